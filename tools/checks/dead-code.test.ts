@@ -17,7 +17,7 @@ test('reports a file, an export and a dependency that nobody uses', async (t) =>
   const output = await reportOn(t, {
     'libs/pool/src/forgotten.ts': 'export const forgotten = 1;\n',
     'libs/pool/src/size.ts': 'export const size = 1;\nexport const weight = 2;\n',
-    'libs/other/package.json': manifest('other', 'adapter', ['ws']),
+    'libs/other/package.json': manifest('other', ['ws']),
   });
   assert.match(output, /Unused files \(1\)\s+libs\/pool\/src\/forgotten\.ts/);
   assert.match(output, /Unused exports \(1\)\s+weight\s+libs\/pool\/src\/size\.ts/);

@@ -31,14 +31,6 @@ test('reports a file that no tsconfig includes', async (t) => {
   });
 });
 
-test('reports a core that compiles with an environment', async (t) => {
-  const root = makeFixture(t, { ...CONFIGS, 'libs/pool/tsconfig.json': WITH_NODE });
-  assert.deepEqual(await typecheck.run(root), {
-    kind: 'failed',
-    output: 'libs/pool/tsconfig.json: a core compiles with "types": [] and "lib": ["ES2022"]',
-  });
-});
-
 test('reports an error of the compiler once, under its path in the repository', async (t) => {
   const root = makeFixture(t, { ...CONFIGS, 'libs/pool/src/size.ts': "export const size: number = 'one';\n" });
   const outcome = await typecheck.run(root);

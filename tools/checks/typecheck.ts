@@ -5,13 +5,12 @@ import ts from 'typescript';
 
 import { outcomeOf, type Check, type CheckOutcome, type Problem } from './check.ts';
 import { runCommand, type CommandResult } from './command.ts';
-import { PLANES } from './planes.ts';
 import { listFiles, readWorkspace, type Project } from './workspace.ts';
 
-/** Every file is compiled by a tsconfig of its project, cores without any environment, and all of that compiles. */
+/** Every file is compiled by a tsconfig of its project, and all of that compiles. */
 export const typecheck: Check = {
   name: 'typecheck',
-  purpose: 'every file compiles, cores without any environment',
+  purpose: 'every file compiles',
   run: checkTypes,
 };
 
@@ -81,18 +80,8 @@ function coverageProblems(
   const files = listFiles(root).filter((file) => file.endsWith('.ts'));
   return projects.flatMap(({ project, configs }) => {
     const compiled = new Set(configs.flatMap((config) => config.files.map((file) => relative(root, file))));
-    const missing = files
+    return files
       .filter((file) => file.startsWith(`${project.folder}/`) && !compiled.has(file))
       .map((file) => ({ file, message: `no tsconfig of ${project.folder} includes it` }));
-    return [...missing, ...environmentProblems(project, configs[0])];
   });
-}
-
-/** A core's timers, console, process and node:* do not compile. */
-function environmentProblems({ folder, kind }: Project, main: Config | undefined): readonly Problem[] {
-  if (kind === undefined || PLANES.get(kind)?.external !== false) return [];
-  const file = `${folder}/tsconfig.json`;
-  const { types, lib } = main?.options ?? {};
-  const pure = types?.length === 0 && lib?.length === 1 && /^lib\.es20\d\d\.d\.ts$/.test(lib[0] ?? '');
-  return pure ? [] : [{ file, message: `a ${kind} compiles with "types": [] and "lib": ["ES2022"]` }];
 }

@@ -6,8 +6,6 @@ export interface Project {
   readonly name: string;
   /** Relative to the repository's root, with `/`. */
   readonly folder: string;
-  /** The value of its `kind:` tag; undefined where it has none, or several. */
-  readonly kind: string | undefined;
   readonly dependencies: ReadonlySet<string>;
   readonly devDependencies: ReadonlySet<string>;
   /** Every specifier by which others may import it, e.g. `@xylem/pool` and `@xylem/pool/extras`. */
@@ -28,7 +26,6 @@ interface PackageJson {
   readonly dependencies?: Readonly<Record<string, string>>;
   readonly devDependencies?: Readonly<Record<string, string>>;
   readonly exports?: Readonly<Record<string, string>>;
-  readonly nx?: { readonly tags?: readonly string[] };
 }
 
 const NEVER_OURS = ['**/node_modules/**', '.git/**', '.nx/**', '.xylem/**', '**/dist/**', 'coverage/**'];
@@ -48,12 +45,10 @@ export function readWorkspace(root: string): Workspace {
 }
 
 function readProject(root: string, folder: string): Project {
-  const { name, nx, dependencies, devDependencies, exports } = readPackage(root, folder);
-  const kinds = (nx?.tags ?? []).filter((tag) => tag.startsWith('kind:')).map((tag) => tag.slice('kind:'.length));
+  const { name, dependencies, devDependencies, exports } = readPackage(root, folder);
   return {
     name: name ?? folder,
     folder,
-    kind: kinds.length === 1 ? kinds[0] : undefined,
     dependencies: new Set(Object.keys(dependencies ?? {})),
     devDependencies: new Set(Object.keys(devDependencies ?? {})),
     entries: new Set(Object.keys(exports ?? {}).map((path) => `${name ?? folder}${path.slice(1)}`)),

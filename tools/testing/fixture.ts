@@ -5,7 +5,7 @@ import type { TestContext } from 'node:test';
 
 export const REPOSITORY = dirname(dirname(import.meta.dirname));
 
-/** Every plane once, in order: a small workspace that passes the checks, for a test to break in one place. */
+/** A small workspace that passes the checks, for a test to break in one place. */
 const SOUND: Readonly<Record<string, string>> = {
   'package.json': JSON.stringify({
     name: 'fixture',
@@ -13,37 +13,28 @@ const SOUND: Readonly<Record<string, string>> = {
     devDependencies: { 'fast-check': '*' },
   }),
   '.gitignore': 'node_modules\n',
-  'docs/ARCHITECTURE.md': [
-    '## Planes',
-    '| kind | libs | may import |',
-    '|---|---|---|',
-    '| core | pool | nothing |',
-    '| adapter | link, other | core |',
-    '| app | agent | everything |',
-    '',
-  ].join('\n'),
-  'libs/pool/package.json': manifest('pool', 'core'),
+  'docs/ARCHITECTURE.md': '| `libs/pool` |\n| `libs/link` |\n| `libs/other` |\n| `apps/agent` |\n',
+  'libs/pool/package.json': manifest('pool'),
   'libs/pool/src/index.ts': "export { size } from './size.ts';\n",
   'libs/pool/src/size.ts': 'export const size = 1;\n',
   'libs/pool/src/size.test.ts': "import fc from 'fast-check';\nimport 'node:test';\nfc.assert;\n",
-  'libs/link/package.json': manifest('link', 'adapter', ['@fixture/pool', 'ws']),
+  'libs/link/package.json': manifest('link', ['@fixture/pool', 'ws']),
   'libs/link/src/index.ts':
     "import 'node:net';\nimport 'ws';\nexport { size as linkSize } from '@fixture/pool';\nexport const link = 1;\n",
-  'libs/other/package.json': manifest('other', 'adapter'),
+  'libs/other/package.json': manifest('other'),
   'libs/other/src/index.ts': 'export const other = 1;\n',
-  'apps/agent/package.json': manifest('agent', 'app', ['@fixture/link']),
+  'apps/agent/package.json': manifest('agent', ['@fixture/link']),
   'apps/agent/src/main.ts': "import { link } from '@fixture/link';\nlink.toFixed();\n",
 };
 
 /** The package.json of a fixture's project. */
-export function manifest(name: string, kind: string, dependencies: readonly string[] = []): string {
+export function manifest(name: string, dependencies: readonly string[] = []): string {
   return JSON.stringify({
     name: `@fixture/${name}`,
     version: '0.0.0',
     type: 'module',
     exports: { '.': './src/index.ts' },
     dependencies: Object.fromEntries(dependencies.map((dependency) => [dependency, '*'])),
-    nx: { tags: [`kind:${kind}`] },
   });
 }
 

@@ -1,11 +1,12 @@
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
+import { messageOf } from '@xylem/base';
 import type { HttpProxy } from '@xylem/connection';
 import { ConnectError } from '@xylem/connection';
 import { StatusError, createChannel } from '@xylem/grpc';
 import type { GrpcChannel } from '@xylem/grpc';
-import { KeyFileError, fileTlsSource } from '@xylem/identity';
-import type { FileTlsSource, TlsFiles } from '@xylem/identity';
+import { KeyFileError, fileTlsSource } from '@xylem/trust';
+import type { FileTlsSource, TlsFiles } from '@xylem/trust';
 import { duration } from '@xylem/matrix';
 import { httpProxyFor } from '@xylem/service';
 import { MAX_ANSWER_BYTES } from '@xylem/wire';
@@ -80,7 +81,7 @@ export function proxyTo(address: string): HttpProxy | undefined {
   try {
     return httpProxyFor(address);
   } catch (error) {
-    throw new CommandError(STATUS.usage, `HTTPS_PROXY: ${error instanceof Error ? error.message : String(error)}`);
+    throw new CommandError(STATUS.usage, `HTTPS_PROXY: ${messageOf(error)}`);
   }
 }
 

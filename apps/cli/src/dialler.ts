@@ -1,6 +1,7 @@
 import { duplexPair } from 'node:stream';
 import type { Duplex } from 'node:stream';
 import { setTimeout as delay, setImmediate as turnOver } from 'node:timers/promises';
+import { messageOf, addressOf, portName } from '@xylem/base';
 import {
   Connection,
   DatagramSide,
@@ -14,10 +15,9 @@ import {
 } from '@xylem/connection';
 import type { Authority, DialOutcome, Lane, Resume, Side } from '@xylem/connection';
 import { openLane } from '@xylem/grpc';
-import { askForDial, parseIdentity, verifyHostKey } from '@xylem/identity';
-import type { FileTlsSource, WantedDial } from '@xylem/identity';
+import { askForDial, parseIdentity, verifyHostKey } from '@xylem/trust';
+import type { FileTlsSource, WantedDial } from '@xylem/trust';
 import { printable } from '@xylem/matrix';
-import { addressOf, portName } from '@xylem/policy';
 import type { carry } from '@xylem/wire';
 import { assertLoggedIn, explained, learnNames, openIdentity, proxyTo, rootProxies, waitFor } from './client.ts';
 import type { ClientConfig } from './config.ts';
@@ -217,7 +217,7 @@ export class Dialler {
         if (resumed.kind !== 'connected') lane.close();
         return resumed;
       } catch (error) {
-        const detail = error instanceof Error ? error.message : String(error);
+        const detail = messageOf(error);
         const isOver = error instanceof CommandError && error.status === STATUS.denied;
         return isOver ? { kind: 'over', reason: 'denied', detail } : { kind: 'no-way', detail };
       }

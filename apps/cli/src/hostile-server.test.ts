@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { after, before, describe, test } from 'node:test';
 import { StatusError, createServer, handleUnary } from '@xylem/grpc';
 import type { GrpcServer } from '@xylem/grpc';
-import { memoryTlsSource } from '@xylem/identity';
+import { memoryTlsSource } from '@xylem/trust';
 import { tunnel } from '@xylem/wire';
 import { AccessService, access } from '@xylem/wire/access';
 import { AdminService, admin } from '@xylem/wire/admin';

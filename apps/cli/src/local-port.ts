@@ -4,6 +4,7 @@ import { readFile, lstat, rm } from 'node:fs/promises';
 import { connect, createServer } from 'node:net';
 import type { Server, Socket } from 'node:net';
 import { dirname } from 'node:path';
+import { messageOf } from '@xylem/base';
 import { DatagramPort } from '@xylem/connection';
 import type { DatagramSide } from '@xylem/connection';
 import { CommandError, STATUS } from './exit.ts';
@@ -70,7 +71,7 @@ export async function listenAtFile(path: string, serve: (socket: Socket) => void
 function whyNot(path: string, error: unknown): string {
   if (!existsSync(dirname(path))) return `there is no folder ${dirname(path)}`;
   if (Buffer.byteLength(path) > MAX_PATH_BYTES) return `names of socket files have at most ${MAX_PATH_BYTES} bytes`;
-  return error instanceof Error ? error.message : String(error);
+  return messageOf(error);
 }
 
 /** A process that was killed leaves its socket file behind. */

@@ -1,4 +1,4 @@
-import type { FileTlsSource } from '@xylem/identity';
+import type { FileTlsSource } from '@xylem/trust';
 
 const WARNING_MS = 600_000;
 /** Commands that end sooner say nothing. */

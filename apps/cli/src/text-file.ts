@@ -1,4 +1,5 @@
 import { readFileSync } from 'node:fs';
+import { messageOf } from '@xylem/base';
 import { CommandError, STATUS } from './exit.ts';
 
 /** The text of a file that the command line names; `-` is standard input. Throws a CommandError that names it. */
@@ -26,6 +27,6 @@ function reasonOf(error: unknown): string {
     case 'ERR_ENCODING_INVALID_ENCODED_DATA':
       return 'it is not UTF-8 text';
     default:
-      return error instanceof Error ? error.message : String(error);
+      return messageOf(error);
   }
 }

@@ -1,6 +1,6 @@
 import type { Command } from 'commander';
-import { hasIdentity } from '@xylem/identity';
-import type { Secret } from '@xylem/identity';
+import { hasIdentity } from '@xylem/trust';
+import type { Secret } from '@xylem/trust';
 import { withRegistry } from './admin-client.ts';
 import { readClientFile } from './client-file.ts';
 import type { Registry } from './admin-client.ts';

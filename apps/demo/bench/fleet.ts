@@ -1,6 +1,6 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import { createChannel } from '@xylem/grpc';
-import { fileTlsSource } from '@xylem/identity';
+import { fileTlsSource } from '@xylem/trust';
 import { AdminService } from '@xylem/wire/admin';
 import type { Rig } from '../e2e/support/rig.ts';
 import { DOMAIN, ECHO_PORT } from '../src/layout.ts';

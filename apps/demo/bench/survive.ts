@@ -8,7 +8,7 @@ import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { pipeline } from 'node:stream/promises';
 import { setTimeout as delay } from 'node:timers/promises';
-import { EVENT } from '@xylem/telemetry';
+import { EVENT } from '@xylem/service';
 import { startHaproxy, startSshd } from '@xylem/testkit';
 import { WebSocketServer } from 'ws';
 import { startPostgres } from '../e2e/support/postgres.ts';

@@ -2,7 +2,7 @@ import { spawnSync } from 'node:child_process';
 import { generateKeyPairSync } from 'node:crypto';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
-import { EVENT } from '@xylem/telemetry';
+import { EVENT } from '@xylem/service';
 import type { Rig } from '../e2e/support/rig.ts';
 import { findTools } from '../src/config.ts';
 import { Files } from '../src/files.ts';

@@ -1,7 +1,7 @@
 /** What was switched off comes back by itself, and is shown as gone until then. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { EVENT } from '@xylem/telemetry';
+import { EVENT } from '@xylem/service';
 import { EchoConnection } from '../src/check/echo.ts';
 import { DEADLINE_MS, ECHO, joinedBerlin } from './support/berlin.ts';
 

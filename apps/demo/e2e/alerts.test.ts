@@ -4,7 +4,7 @@ import { execFileSync } from 'node:child_process';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
-import { EVENT } from '@xylem/telemetry';
+import { EVENT } from '@xylem/service';
 import { etcdctl, programPath, startEtcd } from '@xylem/testkit';
 import type { EtcdProcess } from '@xylem/testkit';
 import { z } from 'zod';

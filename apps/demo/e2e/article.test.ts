@@ -13,7 +13,7 @@ import { after, before, test } from 'node:test';
 import { connect as tlsConnect } from 'node:tls';
 import { promisify } from 'node:util';
 import type { Matrix } from '@xylem/matrix';
-import { EVENT } from '@xylem/telemetry';
+import { EVENT } from '@xylem/service';
 import { EchoConnection } from '../src/check/echo.ts';
 import { fetchText } from '../src/check/transfer.ts';
 import { findTools } from '../src/config.ts';

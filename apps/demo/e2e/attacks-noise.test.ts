@@ -5,7 +5,7 @@
  */
 import assert from 'node:assert/strict';
 import { after, before, test } from 'node:test';
-import { EVENT } from '@xylem/telemetry';
+import { EVENT } from '@xylem/service';
 import { NOISE_KINDS } from './processes/noise-kinds.ts';
 import { Neighbours } from './support/noisy.ts';
 import type { Felt } from './support/noisy.ts';

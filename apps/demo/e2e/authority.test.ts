@@ -6,7 +6,7 @@ import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, test } from 'node:test';
-import { EVENT } from '@xylem/telemetry';
+import { EVENT } from '@xylem/service';
 import { DEADLINE_MS, ECHO, joinedBerlin, renewals, renewUnderLoad, undisturbed } from './support/berlin.ts';
 import { EchoLoad } from './support/load.ts';
 import type { JoinedDeployment, JoinedProxy } from './support/joined.ts';

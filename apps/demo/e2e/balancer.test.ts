@@ -6,7 +6,7 @@ import type { AddressInfo, Socket } from 'node:net';
 import { connect as connectTls } from 'node:tls';
 import { after, before, test } from 'node:test';
 import { setTimeout as pause } from 'node:timers/promises';
-import { EVENT } from '@xylem/telemetry';
+import { EVENT } from '@xylem/service';
 import { startHaproxy } from '@xylem/testkit';
 import type { HaproxyProcess } from '@xylem/testkit';
 import { EchoConnection } from '../src/check/echo.ts';

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { after, before, describe, test } from 'node:test';
 import { connect } from 'node:tls';
-import { EVENT } from '@xylem/telemetry';
+import { EVENT } from '@xylem/service';
 import { freeAddress, startHaproxy, startPebble } from '@xylem/testkit';
 import type { HaproxyProcess, Pebble } from '@xylem/testkit';
 import { DOMAIN } from '../src/layout.ts';

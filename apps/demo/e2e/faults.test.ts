@@ -7,7 +7,7 @@ import { once } from 'node:events';
 import type { Socket } from 'node:net';
 import { after, before, describe, test } from 'node:test';
 import type { LeafRows } from '@xylem/matrix';
-import { EVENT } from '@xylem/telemetry';
+import { EVENT } from '@xylem/service';
 import { startEtcd, startHaproxy } from '@xylem/testkit';
 import type { EtcdProcess, HaproxyProcess, HaproxyServer } from '@xylem/testkit';
 import { openConnect } from '../src/check/connect.ts';

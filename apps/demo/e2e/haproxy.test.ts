@@ -5,7 +5,7 @@
 import assert from 'node:assert/strict';
 import { after, before, test } from 'node:test';
 import type { TestContext } from 'node:test';
-import { EVENT } from '@xylem/telemetry';
+import { EVENT } from '@xylem/service';
 import { startHaproxy } from '@xylem/testkit';
 import type { HaproxyMode, HaproxyProcess } from '@xylem/testkit';
 import { EchoConnection } from '../src/check/echo.ts';

@@ -5,7 +5,7 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { text } from 'node:stream/consumers';
-import { EVENT } from '@xylem/telemetry';
+import { EVENT } from '@xylem/service';
 import { Rig } from './support/rig.ts';
 
 const DEADLINE_MS = 20_000;

@@ -10,7 +10,7 @@ import { userInfo } from 'node:os';
 import { join } from 'node:path';
 import { after, before, describe, test } from 'node:test';
 import { promisify } from 'node:util';
-import { EVENT } from '@xylem/telemetry';
+import { EVENT } from '@xylem/service';
 import { LocalProvider, startSshd } from '@xylem/testkit';
 import type { SshdProcess } from '@xylem/testkit';
 import type { Browser, Page } from 'playwright-core';

@@ -10,7 +10,7 @@ import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { after, before, describe, test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { EVENT } from '@xylem/telemetry';
+import { EVENT } from '@xylem/service';
 import { startSshd } from '@xylem/testkit';
 import type { SshdProcess } from '@xylem/testkit';
 import { JoinedDeployment } from './support/joined.ts';

@@ -10,7 +10,7 @@ import { join } from 'node:path';
 import { pipeline } from 'node:stream/promises';
 import { after, before, describe, test } from 'node:test';
 import { fileURLToPath } from 'node:url';
-import { EVENT } from '@xylem/telemetry';
+import { EVENT } from '@xylem/service';
 import { z } from 'zod';
 import { connectRequest, openConnect } from '../src/check/connect.ts';
 import { CLOSED_PORT, DOMAIN, LEAVES } from '../src/layout.ts';

@@ -1,7 +1,7 @@
 /** What an operator sees of a user's connection, of attaching and of claiming: traces of real processes at an OTLP endpoint. */
 import assert from 'node:assert/strict';
 import { after, before, test } from 'node:test';
-import { EVENT, SPAN } from '@xylem/telemetry';
+import { EVENT, SPAN } from '@xylem/service';
 import { EchoConnection } from '../src/check/echo.ts';
 import type { ProxyPart } from '../src/deployment.ts';
 import { DOMAIN, ECHO_PORT } from '../src/layout.ts';

@@ -10,7 +10,7 @@ import { connect } from 'node:net';
 import type { Socket } from 'node:net';
 import { join } from 'node:path';
 import { after, before, describe, test } from 'node:test';
-import { EVENT } from '@xylem/telemetry';
+import { EVENT } from '@xylem/service';
 import { freeAddress } from '@xylem/testkit';
 import { childEnvironment, xylemCommand } from '../src/config.ts';
 import { DEADLINE_MS } from './support/berlin.ts';

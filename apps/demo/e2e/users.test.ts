@@ -9,7 +9,7 @@ import { connect } from 'node:net';
 import type { Socket } from 'node:net';
 import { join } from 'node:path';
 import { after, before, describe, test } from 'node:test';
-import { EVENT } from '@xylem/telemetry';
+import { EVENT } from '@xylem/service';
 import { ECHO_PORT } from '../src/layout.ts';
 import { JoinedDeployment } from './support/joined.ts';
 import type { Ended, JoinedProxy } from './support/joined.ts';

@@ -1,7 +1,7 @@
 /** The last release and this checkout serve each other. `npm run versions` makes both executables and runs this. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { EVENT } from '@xylem/telemetry';
+import { EVENT } from '@xylem/service';
 import { releasedXylem, xylemCommand } from '../src/config.ts';
 import type { Command } from '../src/config.ts';
 import { ECHO_PORT } from '../src/layout.ts';

@@ -2,7 +2,7 @@ import { mkdtempSync, rmSync, readFileSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join, relative, resolve } from 'node:path';
 import { EXIT, OperatingError } from '@xylem/service';
-import { makePrivateDirectory } from '@xylem/identity';
+import { makePrivateDirectory } from '@xylem/trust';
 import { runCheck } from './check/run.ts';
 import { findTools } from './config.ts';
 import type { DemoConfig, HostTools } from './config.ts';

@@ -1,8 +1,8 @@
 import { randomBytes } from 'node:crypto';
 import { readFileSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
-import { ACCESS_TOKEN_FILE, Secret, askForSshCertificate, joinByToken, logIn, writeKeyFile } from '@xylem/identity';
-import type { JoinAs } from '@xylem/identity';
+import { ACCESS_TOKEN_FILE, Secret, askForSshCertificate, joinByToken, logIn, writeKeyFile } from '@xylem/trust';
+import type { JoinAs } from '@xylem/trust';
 import { parseHostPort } from '@xylem/connection';
 import { putRoot, rootIn } from '@xylem/testkit';
 import { Administrator } from './administrator.ts';

@@ -1,6 +1,6 @@
 import { chmodSync, mkdirSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { forgetIdentity, makePrivateDirectory } from '@xylem/identity';
+import { forgetIdentity, makePrivateDirectory } from '@xylem/trust';
 import { stringify } from 'yaml';
 
 /** Files of one part of the deployment: a folder with config.yaml, ca.pem, cert.pem and key.pem, and a log beside it. */

@@ -1,7 +1,8 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import { styleText } from 'node:util';
+import { messageOf } from '@xylem/base';
 import { duration, renderMatrix, table } from '@xylem/matrix';
-import { EVENT, inWords } from '@xylem/telemetry';
+import { EVENT, inWords } from '@xylem/service';
 import { relative } from 'node:path';
 import type { Deployment } from './deployment.ts';
 import { DOMAIN } from './layout.ts';
@@ -95,7 +96,7 @@ async function startAgain(deployment: Deployment, first: Service, start: () => P
     try {
       service = await start();
     } catch (error) {
-      return note(error instanceof Error ? error.message : String(error));
+      return note(messageOf(error));
     }
     note(`${service.name} started again, ready after ${duration(performance.now() - startedAt)}`);
   }

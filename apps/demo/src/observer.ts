@@ -1,7 +1,7 @@
 import { readFileSync } from 'node:fs';
 import { setTimeout as delay } from 'node:timers/promises';
 import { createChannel } from '@xylem/grpc';
-import { memoryTlsSource } from '@xylem/identity';
+import { memoryTlsSource } from '@xylem/trust';
 import { buildMatrix } from '@xylem/matrix';
 import type { Matrix } from '@xylem/matrix';
 import { MAX_ANSWER_BYTES } from '@xylem/wire';

@@ -1,19 +1,23 @@
-import { openAudit } from '@xylem/audit';
-import type { AuditLog } from '@xylem/audit';
-import { defaultLeafConfig, DialFence } from '@xylem/discovery';
-import type { LeafConfig, LeafStatus } from '@xylem/discovery';
+import { messageOf, isAgentId, isLeafId } from '@xylem/base';
+import { openAudit, StatementVerifier, openCredentials, CredentialError, readSecret } from '@xylem/trust';
+import type { AuditLog, EnrolmentAddress, IdentityKeeper } from '@xylem/trust';
+import { defaultLeafConfig, DialFence } from '@xylem/control';
+import type { LeafConfig, LeafStatus } from '@xylem/control';
 import { LastingConnections, HttpProxy, parseHostPort } from '@xylem/connection';
-import { StatementVerifier, openCredentials, CredentialError, readSecret } from '@xylem/identity';
-import type { EnrolmentAddress, IdentityKeeper } from '@xylem/identity';
-import { OperatingError, httpProxyFor } from '@xylem/service';
-import type { ConfigOutcome, RunningService } from '@xylem/service';
+import {
+  OperatingError,
+  httpProxyFor,
+  auditHooks,
+  EVENT,
+  serveOps,
+  startTelemetry,
+  credentialHooks,
+} from '@xylem/service';
+import type { ConfigOutcome, RunningService, Telemetry, TelemetryOptions } from '@xylem/service';
 import { VERSION } from '@xylem/service/version';
-import { auditHooks, EVENT, serveOps, startTelemetry, credentialHooks } from '@xylem/telemetry';
-import type { Telemetry, TelemetryOptions } from '@xylem/telemetry';
 import { randomUUID } from 'node:crypto';
 import type { AgentConfig } from './config.ts';
 import { DiscoveryAgent } from './discovery/agent.ts';
-import { isAgentId, isLeafId } from './ids.ts';
 import type { Resolver } from './nodes/resolve.ts';
 import { HostKeys } from './nodes/host-keys.ts';
 import { NodeList } from './nodes/list.ts';
@@ -96,7 +100,7 @@ async function openOwnAudit(config: AgentConfig, telemetry: Telemetry): Promise<
   const { audit, leaf, agent } = config;
   const settings = { file: audit.file, service: 'leaf-agent', instance: `${leaf}/${agent}`, ...auditHooks(telemetry) };
   return openAudit(settings).catch((error: unknown) => {
-    throw new OperatingError(`audit.file: ${error instanceof Error ? error.message : String(error)}`, { cause: error });
+    throw new OperatingError(`audit.file: ${messageOf(error)}`, { cause: error });
   });
 }
 
@@ -197,6 +201,6 @@ async function openHttpProxy({ proxyFile, root }: AgentConfig): Promise<HttpProx
     return url === undefined ? httpProxyFor(root) : new HttpProxy(url.reveal());
   } catch (error) {
     const key = proxyFile === undefined ? 'HTTPS_PROXY' : `proxyFile: ${proxyFile}`;
-    throw new CredentialError(`${key}: ${error instanceof Error ? error.message : String(error)}`, { cause: error });
+    throw new CredentialError(`${key}: ${messageOf(error)}`, { cause: error });
   }
 }

@@ -1,4 +1,4 @@
-import { isName } from '@xylem/discovery';
+import { isName, isUdp, parsePort, portName } from '@xylem/base';
 import { parseHostPort } from '@xylem/connection';
 import {
   address,
@@ -13,7 +13,6 @@ import {
 import type { ConfigInput, ConfigOutcome } from '@xylem/service';
 import { VERSION } from '@xylem/service/version';
 import * as z from 'zod';
-import { isUdp, parsePort, portName } from '@xylem/policy';
 
 function label(what: string) {
   return z.string().refine(isName, {

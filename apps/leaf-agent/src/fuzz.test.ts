@@ -4,7 +4,7 @@ import type { Duplex } from 'node:stream';
 import { after, afterEach, before, beforeEach, describe, test } from 'node:test';
 import { createServer, handleDuplex } from '@xylem/grpc';
 import type { GrpcServer } from '@xylem/grpc';
-import { memoryTlsSource } from '@xylem/identity';
+import { memoryTlsSource } from '@xylem/trust';
 import { HOSTILE_MESSAGES, mutated, retainedHeapBytes } from '@xylem/testkit';
 import { carry, TunnelService, tunnel } from '@xylem/wire';
 import { startTestAgent } from './testing/agent.ts';

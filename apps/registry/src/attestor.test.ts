@@ -1,8 +1,9 @@
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { before, describe, it } from 'node:test';
-import type { Incarnation, InstanceNonce, Member, ProxyId } from '@xylem/discovery';
-import { CertificateIssuer, makeRoot, StatementSigner, StatementVerifier } from '@xylem/identity';
+import type { Incarnation, InstanceNonce, ProxyId } from '@xylem/base';
+import type { Member } from '@xylem/control';
+import { CertificateIssuer, makeRoot, StatementSigner, StatementVerifier } from '@xylem/trust';
 import { Attestor } from './attestor.ts';
 
 const DOMAIN = 'xylem.internal';

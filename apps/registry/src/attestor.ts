@@ -1,7 +1,8 @@
-import { canonicalText, normalise } from '@xylem/discovery';
-import type { Member } from '@xylem/discovery';
-import { membershipDigest } from '@xylem/identity';
-import type { StatementSigner, TlsSource } from '@xylem/identity';
+import { messageOf } from '@xylem/base';
+import { canonicalText, normalise } from '@xylem/control';
+import type { Member } from '@xylem/control';
+import { membershipDigest } from '@xylem/trust';
+import type { StatementSigner, TlsSource } from '@xylem/trust';
 import type { Replica } from './replica.ts';
 
 /** Signs member lists for agents: each list once per revision, however many root proxies it goes to. */
@@ -30,7 +31,7 @@ export class Attestor {
       this.#last = { revision, sha256, statement };
       return statement;
     } catch (error) {
-      this.#onProblem(error instanceof Error ? error.message : String(error));
+      this.#onProblem(messageOf(error));
       return '';
     }
   }

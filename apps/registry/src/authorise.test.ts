@@ -1,11 +1,10 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { status } from '@grpc/grpc-js';
-import type { AuditEntry } from '@xylem/audit';
+import type { AuditEntry, Identity } from '@xylem/trust';
 import { StatusError } from '@xylem/grpc';
 import type { StreamPeer } from '@xylem/grpc';
-import { identityUri } from '@xylem/identity';
-import type { Identity } from '@xylem/identity';
+import { identityUri } from '@xylem/trust';
 import { RenewalService } from '@xylem/wire';
 import { AdminService } from '@xylem/wire/admin';
 import { RegistryService } from '@xylem/wire/registry';

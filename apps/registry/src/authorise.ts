@@ -1,11 +1,10 @@
 import { status as Status } from '@grpc/grpc-js';
-import type { AuditLog } from '@xylem/audit';
+import type { AuditLog, Identity } from '@xylem/trust';
 import { StatusError } from '@xylem/grpc';
 import type { StreamPeer } from '@xylem/grpc';
-import { describeIdentity, parseIdentity } from '@xylem/identity';
-import type { Identity } from '@xylem/identity';
-import type { SessionIdentity } from '@xylem/membership';
-import { RateQuota } from '@xylem/quota';
+import { describeIdentity, parseIdentity } from '@xylem/trust';
+import type { SessionIdentity } from '@xylem/control';
+import { RateQuota } from '@xylem/base';
 import { nameOf } from './authority/enrolments.ts';
 import { ADMIN_PREFIX } from './authority/own-identity.ts';
 

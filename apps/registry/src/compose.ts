@@ -1,11 +1,10 @@
-import { openAudit } from '@xylem/audit';
-import type { AuditLog } from '@xylem/audit';
-import type { RegistryConfig, RegistryStatus } from '@xylem/membership';
-import { OperatingError } from '@xylem/service';
-import type { RunningService } from '@xylem/service';
+import { messageOf } from '@xylem/base';
+import { openAudit } from '@xylem/trust';
+import type { AuditLog } from '@xylem/trust';
+import type { RegistryConfig, RegistryStatus } from '@xylem/control';
+import { OperatingError, auditHooks, EVENT, serveOps, startTelemetry } from '@xylem/service';
+import type { RunningService, Telemetry } from '@xylem/service';
 import { VERSION } from '@xylem/service/version';
-import { auditHooks, EVENT, serveOps, startTelemetry } from '@xylem/telemetry';
-import type { Telemetry } from '@xylem/telemetry';
 import { openEmbeddedStore, openEtcdStore, openToStrangers, takeOverEmbeddedStore } from '@xylem/store';
 import type { EtcdTls, RecordStore } from '@xylem/store';
 import { readFileSync } from 'node:fs';
@@ -119,7 +118,7 @@ async function openOwnAudit({ id, audit }: RegistrySettings, telemetry: Telemetr
   try {
     return await openAudit({ file: audit.file, service: 'registry', instance: id, ...auditHooks(telemetry) });
   } catch (error) {
-    throw new OperatingError(`audit.file: ${error instanceof Error ? error.message : String(error)}`, { cause: error });
+    throw new OperatingError(`audit.file: ${messageOf(error)}`, { cause: error });
   }
 }
 
@@ -142,7 +141,7 @@ async function openStore(settings: RegistrySettings): Promise<RecordStore> {
     }
   }
   await takeOverEmbeddedStore(dataDirOf(settings), etcd).catch((error: unknown) => {
-    throw new OperatingError(`store: ${error instanceof Error ? error.message : String(error)}`, { cause: error });
+    throw new OperatingError(`store: ${messageOf(error)}`, { cause: error });
   });
   return openEtcdStore(etcd);
 }

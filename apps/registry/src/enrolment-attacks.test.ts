@@ -15,8 +15,8 @@ import {
   renewIdentity,
   requestFor,
   signRequest,
-} from '@xylem/identity';
-import type { JoinToken, TlsMaterial } from '@xylem/identity';
+} from '@xylem/trust';
+import type { JoinToken, TlsMaterial } from '@xylem/trust';
 import { createChannel } from '@xylem/grpc';
 import { AdminService, admin } from '@xylem/wire/admin';
 import { DOMAIN, addressesOf, adminChannel, enrol, makeToken } from './testing/enrolment.ts';

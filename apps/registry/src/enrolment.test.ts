@@ -12,8 +12,8 @@ import {
   requestFor,
   signRequest,
   writeKeyFile,
-} from '@xylem/identity';
-import type { StoredIdentity } from '@xylem/identity';
+} from '@xylem/trust';
+import type { StoredIdentity } from '@xylem/trust';
 import { createChannel } from '@xylem/grpc';
 import type { GrpcChannel } from '@xylem/grpc';
 import { startEtcd } from '@xylem/testkit';

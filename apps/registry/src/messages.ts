@@ -1,5 +1,12 @@
-import type { ClaimRecord, Member, RegistryRefusal, View, ViewDelta } from '@xylem/discovery';
-import type { SessionReply, SessionRequest } from '@xylem/membership';
+import type {
+  ClaimRecord,
+  Member,
+  RegistryRefusal,
+  View,
+  ViewDelta,
+  SessionReply,
+  SessionRequest,
+} from '@xylem/control';
 import { tunnel } from '@xylem/wire';
 import { registry } from '@xylem/wire/registry';
 

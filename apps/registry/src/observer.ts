@@ -1,6 +1,6 @@
-import type { RegistryReport } from '@xylem/membership';
-import { EVENT, METRIC } from '@xylem/telemetry';
-import type { Counter, Telemetry } from '@xylem/telemetry';
+import type { RegistryReport } from '@xylem/control';
+import { EVENT, METRIC } from '@xylem/service';
+import type { Counter, Telemetry } from '@xylem/service';
 import type { Replica, ReplicaOptions } from './replica.ts';
 import type { Roster } from './roster.ts';
 

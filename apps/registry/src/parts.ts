@@ -1,15 +1,14 @@
-import type { AuditLog } from '@xylem/audit';
+import { messageOf, parsePort } from '@xylem/base';
+import type { AuditLog, TlsSource } from '@xylem/trust';
 import { createServer } from '@xylem/grpc';
 import type { GrpcServer, MethodBinding, ServerFault } from '@xylem/grpc';
-import { StatementSigner, StatementVerifier } from '@xylem/identity';
-import type { TlsSource } from '@xylem/identity';
-import { DEFAULT_REGISTRY_CONFIG } from '@xylem/membership';
-import type { RegistryConfig } from '@xylem/membership';
-import { parsePort } from '@xylem/policy';
+import { StatementSigner, StatementVerifier } from '@xylem/trust';
+import { DEFAULT_REGISTRY_CONFIG } from '@xylem/control';
+import type { RegistryConfig } from '@xylem/control';
 import { parseHostPort } from '@xylem/connection';
 import type { RecordStore } from '@xylem/store';
-import { EVENT } from '@xylem/telemetry';
-import type { Telemetry } from '@xylem/telemetry';
+import { EVENT } from '@xylem/service';
+import type { Telemetry } from '@xylem/service';
 import { Attestor, attestAnew } from './attestor.ts';
 import { Guard } from './authorise.ts';
 import { openPlane } from './authority/open.ts';
@@ -282,7 +281,7 @@ function coreConfig(
 }
 
 function logFault(telemetry: Telemetry, fault: ServerFault): void {
-  const detail = fault.cause instanceof Error ? fault.cause.message : String(fault.cause);
+  const detail = messageOf(fault.cause);
   if (fault.kind === 'handler') telemetry.log.error(EVENT.internalError, { where: fault.where, error: fault.cause });
   else telemetry.log.warn(EVENT.handshakeFailed, { where: fault.where, detail });
 }

@@ -1,7 +1,6 @@
 import { randomUUID } from 'node:crypto';
-import type { Member } from '@xylem/discovery';
-import { PREFIX, PREFIX_END, RegistryCore } from '@xylem/membership';
 import type {
+  Member,
   CloseReason,
   RegistryConfig,
   RegistryEffect,
@@ -12,7 +11,8 @@ import type {
   SessionIdentity,
   SessionReply,
   StoreOperation,
-} from '@xylem/membership';
+} from '@xylem/control';
+import { PREFIX, PREFIX_END, RegistryCore } from '@xylem/control';
 import { Driver } from '@xylem/service';
 import type { RecordStore, StoreClient, StoreNews } from '@xylem/store';
 

@@ -1,6 +1,6 @@
-import { IDENTITIES_PREFIX, ROSTER_PREFIX, decodeIdentity, identityKey, rosterKey } from '@xylem/authority';
-import type { IdentityRecord } from '@xylem/authority';
-import { isName } from '@xylem/identity';
+import { IDENTITIES_PREFIX, ROSTER_PREFIX, decodeIdentity, identityKey, rosterKey } from '@xylem/trust';
+import type { IdentityRecord } from '@xylem/trust';
+import { isName } from '@xylem/base';
 import type { access } from '@xylem/wire/access';
 import * as z from 'zod';
 import type { AuthorityStore } from './authority/store.ts';

@@ -5,12 +5,19 @@ import type { TestContext } from 'node:test';
 import { setTimeout as pause } from 'node:timers/promises';
 import { createChannel } from '@xylem/grpc';
 import type { GrpcChannel } from '@xylem/grpc';
-import { LOGIN_PATH, derOfPem, fileTlsSource, makePrivateKey, renewIdentity, requestFor } from '@xylem/identity';
+import {
+  LOGIN_PATH,
+  derOfPem,
+  fileTlsSource,
+  makePrivateKey,
+  renewIdentity,
+  requestFor,
+  memoryTlsSource,
+} from '@xylem/trust';
 import { AdminService, admin } from '@xylem/wire/admin';
 import { DOMAIN, addressesOf, enrol, makeToken } from './testing/enrolment.ts';
 import { ProxyClient } from './testing/proxy-client.ts';
 import { post, sendRaw } from './testing/raw-enrolment.ts';
-import { memoryTlsSource } from '@xylem/identity';
 import { STORES, authorityRegistry, folder } from './testing/world.ts';
 import type { TestRegistry } from './testing/world.ts';
 

@@ -4,7 +4,7 @@ import { status as Status } from '@grpc/grpc-js';
 import type { Lane } from '@xylem/connection';
 import { createChannel } from '@xylem/grpc';
 import type { GrpcChannel } from '@xylem/grpc';
-import type { Identity, TlsMaterial } from '@xylem/identity';
+import type { Identity, TlsMaterial } from '@xylem/trust';
 import { carry, tunnel, TunnelService } from '@xylem/wire';
 import { AccessService } from '@xylem/wire/access';
 import { PeerService } from '@xylem/wire/peer';

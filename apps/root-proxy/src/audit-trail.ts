@@ -1,4 +1,5 @@
-import { mergeAnswers, searchAudit } from '@xylem/audit';
+import { messageOf } from '@xylem/base';
+import { mergeAnswers, searchAudit } from '@xylem/trust';
 import { PeerService } from '@xylem/wire/peer';
 import type { access } from '@xylem/wire/access';
 import { RegistryService } from '@xylem/wire/registry';
@@ -51,7 +52,7 @@ export class AuditTrail {
 
 async function orSilent(name: string, answer: Promise<Answer>): Promise<Answer> {
   return answer.catch((error: unknown) => {
-    const why = error instanceof Error ? error.message : String(error);
+    const why = messageOf(error);
     return { lines: [], sinceMs: 0n, silent: [`${name} does not answer: ${why}`] };
   });
 }

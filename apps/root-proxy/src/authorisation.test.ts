@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { after, afterEach, before, describe, test } from 'node:test';
 import { createChannel } from '@xylem/grpc';
 import type { GrpcChannel } from '@xylem/grpc';
-import type { Identity } from '@xylem/identity';
+import type { Identity } from '@xylem/trust';
 import { AccessService } from '@xylem/wire/access';
 import { AdminService } from '@xylem/wire/admin';
 import { firstOnly } from './testing/balancer.ts';

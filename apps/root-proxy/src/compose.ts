@@ -1,16 +1,12 @@
-import { openAudit } from '@xylem/audit';
-import type { AuditLog } from '@xylem/audit';
-import type { RegistryLinkStatus, RootStatus, RootTunnelStatus } from '@xylem/discovery';
+import { messageOf, isProxyId } from '@xylem/base';
+import { openAudit, openCredentials } from '@xylem/trust';
+import type { AuditLog, IdentityKeeper } from '@xylem/trust';
+import type { RegistryLinkStatus, RootStatus, RootTunnelStatus } from '@xylem/control';
 import { parseHostPort, formatHostPort } from '@xylem/connection';
-import { OperatingError } from '@xylem/service';
-import type { RunningService } from '@xylem/service';
+import { OperatingError, auditHooks, EVENT, serveOps, startTelemetry, credentialHooks, METRIC } from '@xylem/service';
+import type { RunningService, OpsServer, Telemetry, Metrics } from '@xylem/service';
 import { VERSION } from '@xylem/service/version';
-import { auditHooks, EVENT, serveOps, startTelemetry, credentialHooks, METRIC } from '@xylem/telemetry';
-import type { OpsServer, Telemetry, Metrics } from '@xylem/telemetry';
-import { openCredentials } from '@xylem/identity';
-import type { IdentityKeeper } from '@xylem/identity';
 import type { ProxyConfig } from './config.ts';
-import { isProxyId } from './registry/messages.ts';
 import { assemble } from './parts.ts';
 import type { Parts, Tuning } from './parts.ts';
 import { EnrolmentAddresses } from './registry/enrolment-addresses.ts';
@@ -174,7 +170,7 @@ function withPort(address: string, port: number): string {
 
 function named(key: string): (error: unknown) => never {
   return (error) => {
-    throw new OperatingError(`${key}: ${error instanceof Error ? error.message : String(error)}`, { cause: error });
+    throw new OperatingError(`${key}: ${messageOf(error)}`, { cause: error });
   };
 }
 

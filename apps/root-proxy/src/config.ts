@@ -1,4 +1,4 @@
-import { isName, isProxyName } from '@xylem/discovery';
+import { isName, isProxyName } from '@xylem/base';
 import { parseHostPort } from '@xylem/connection';
 import {
   address,

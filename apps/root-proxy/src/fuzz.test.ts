@@ -4,7 +4,7 @@ import { after, before, test } from 'node:test';
 import type { MethodDefinition } from '@grpc/grpc-js';
 import { createChannel } from '@xylem/grpc';
 import type { GrpcChannel } from '@xylem/grpc';
-import type { Identity } from '@xylem/identity';
+import type { Identity } from '@xylem/trust';
 import { HOSTILE_MESSAGES, mutated, retainedHeapBytes } from '@xylem/testkit';
 import type { HostileMessage } from '@xylem/testkit';
 import { TunnelService, tunnel } from '@xylem/wire';

@@ -1,4 +1,5 @@
-import type { LeafId, RegistryView } from '@xylem/discovery';
+import type { LeafId } from '@xylem/base';
+import type { RegistryView } from '@xylem/control';
 import type { PeerAddress } from './peers/peer.ts';
 
 /** Another root proxy that has a recorded claim of a leaf cluster. */

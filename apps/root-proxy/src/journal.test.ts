@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import type { AuditEntry } from '@xylem/audit';
-import { startTelemetry } from '@xylem/telemetry';
+import type { AuditEntry } from '@xylem/trust';
+import { startTelemetry } from '@xylem/service';
 import { Journal } from './journal.ts';
 
 const target = { user: 'alice', leaf: 'berlin', node: 'web', port: 80 };

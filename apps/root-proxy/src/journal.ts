@@ -1,11 +1,11 @@
-import type { ClaimAnswer } from '@xylem/discovery';
-import type { AuditLog } from '@xylem/audit';
+import { messageOf, addressOf, portName } from '@xylem/base';
+import type { ClaimAnswer } from '@xylem/control';
+import type { AuditLog } from '@xylem/trust';
 import type { ServerFault } from '@xylem/grpc';
-import { ATTRIBUTE, EVENT, METRIC, SPAN } from '@xylem/telemetry';
-import type { SpanHandle, Telemetry, Tracing } from '@xylem/telemetry';
+import { ATTRIBUTE, EVENT, METRIC, SPAN } from '@xylem/service';
+import type { SpanHandle, Telemetry, Tracing } from '@xylem/service';
 import { DIAL_OUTCOMES, RESET_REASONS } from '@xylem/connection';
 import type { ConnectionEnd, DialOutcome } from '@xylem/connection';
-import { addressOf, portName } from '@xylem/policy';
 import type { KeptRecording } from '@xylem/web';
 import { now } from './clock.ts';
 import type { DialWay } from './dials/next-way.ts';
@@ -318,7 +318,7 @@ export class Journal implements PlaneObserver, DialObserver {
   // ---- servers -----------------------------------------------------------------------------------------------------
 
   fault(plane: 'public' | 'peer', { kind, where, cause }: ServerFault): void {
-    const detail = cause instanceof Error ? cause.message : String(cause);
+    const detail = messageOf(cause);
     if (kind === 'handler') {
       this.#telemetry.log.error(EVENT.internalError, { plane, where, error: cause });
       return;

@@ -1,4 +1,4 @@
-import { isCredentialProblem } from '@xylem/identity';
+import { isCredentialProblem } from '@xylem/trust';
 import { runService } from '@xylem/service';
 import { start } from './compose.ts';
 import { readConfig } from './config.ts';

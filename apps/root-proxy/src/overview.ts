@@ -1,8 +1,9 @@
 import { status as Status } from '@grpc/grpc-js';
+import { messageOf } from '@xylem/base';
 import { Pacer, STARTS } from '@xylem/connection';
-import type { RegistryView, RootTunnelStatus } from '@xylem/discovery';
+import type { RegistryView, RootTunnelStatus } from '@xylem/control';
 import { StatusError } from '@xylem/grpc';
-import type { IdentityKeeper } from '@xylem/identity';
+import type { IdentityKeeper } from '@xylem/trust';
 import type { tunnel as wire } from '@xylem/wire';
 import { access } from '@xylem/wire/access';
 import type { registry } from '@xylem/wire/registry';
@@ -156,7 +157,7 @@ export class Overview {
         .view()
         ?.members()
         .find((member) => member.record.id === name)?.record;
-      const detail = error instanceof Error ? error.message : String(error);
+      const detail = messageOf(error);
       const proxy = record === undefined ? unknownProxy(name) : proxyToWire(record);
       return { ...access.ProxyStatus.fromPartial({ detail }), proxy };
     }

@@ -1,6 +1,7 @@
 import { Pacer, STARTS } from '@xylem/connection';
-import { destinationOf, MAX_CLIENT_HELLO_BYTES, peekClientHello } from '@xylem/discovery';
-import type { ClientHello, ProxyId } from '@xylem/discovery';
+import { destinationOf, MAX_CLIENT_HELLO_BYTES, peekClientHello } from '@xylem/control';
+import type { ClientHello } from '@xylem/control';
+import type { ProxyId, Gate } from '@xylem/base';
 import { LANE_PROTOCOL } from '@xylem/grpc';
 import type { GrpcServer } from '@xylem/grpc';
 import type { FrontDoorServer } from './front-door/server.ts';
@@ -8,7 +9,6 @@ import type { TunnelConnections } from './relay/connections.ts';
 import type { Enrolments } from './relay/enrolments.ts';
 import type { Handshakes } from './relay/handshakes.ts';
 import type { Relays } from './relay/relays.ts';
-import type { Gate } from '@xylem/quota';
 import { groupOf, hostOf } from './sockets/listen.ts';
 import { peek } from './sockets/peek.ts';
 import type { PeekResult, PeekStep } from './sockets/peek.ts';

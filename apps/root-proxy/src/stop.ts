@@ -1,6 +1,6 @@
 import { setTimeout as delay } from 'node:timers/promises';
-import { ATTRIBUTE, EVENT, SPAN } from '@xylem/telemetry';
-import type { Telemetry } from '@xylem/telemetry';
+import { ATTRIBUTE, EVENT, SPAN } from '@xylem/service';
+import type { Telemetry } from '@xylem/service';
 import type { ProxyConfig } from './config.ts';
 import { isAgent } from './handlers/authority.ts';
 import type { Parts } from './parts.ts';

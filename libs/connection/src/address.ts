@@ -1,10 +1,10 @@
-import { parsePort } from '@xylem/policy';
+import { parsePort } from '@xylem/base';
 
 /** Address of a node as people write it. */
 export interface Authority {
   readonly node: string;
   readonly leaf: string;
-  /** As @xylem/policy has them; 0 when the text names none, which stands for the node's only port. */
+  /** As @xylem/base has them; 0 when the text names none, which stands for the node's only port. */
   readonly port: number;
 }
 

@@ -1,3 +1,5 @@
+import { messageOf } from '@xylem/base';
+
 export type ConnectStage = 'resolve' | 'tcp' | 'tls' | 'http2' | 'deadline';
 
 /** A connection that could not be made. `stage` is how far it came. */
@@ -18,7 +20,7 @@ export class ConnectError extends Error {
 
 /** Translates an error of Node or OpenSSL into a cause and its remedy. */
 export function connectError(stage: ConnectStage, address: string, cause: unknown): ConnectError {
-  const text = cause instanceof Error ? cause.message : String(cause);
+  const text = messageOf(cause);
   const unresolved = stage === 'tcp' && /\b(?:ENOTFOUND|EAI_AGAIN|EAI_FAIL|ENODATA)\b/.test(text);
   return new ConnectError(unresolved ? 'resolve' : stage, address, remedyFor(text) ?? text, { cause });
 }

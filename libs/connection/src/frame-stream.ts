@@ -2,7 +2,7 @@ import type { carry } from '@xylem/wire';
 import type { LaneMessage, Requester } from './lane.ts';
 import { outcomeFromWire, reasonFromWire, reasonToWire } from './outcome.ts';
 import type { DialOutcome, ResetReason } from './outcome.ts';
-import { plainText } from './plain-text.ts';
+import { plainText } from '@xylem/base';
 import { MOST_WAITING_BYTES } from './side.ts';
 import type { SideListener } from './side.ts';
 

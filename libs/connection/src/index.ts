@@ -1,16 +1,18 @@
-export * from './address.ts';
-export type { Gate, OpenGate } from './gate.ts';
+export { parseAuthority } from './address.ts';
+export type { Authority } from './address.ts';
 export { connectError, ConnectError, noAnswer, SERVER_CLOSED } from './connect-error.ts';
 export type { ConnectStage } from './connect-error.ts';
 export { Connection } from './connection.ts';
-export { failWhenCut } from './cut-answer.ts';
 export type { ConnectionEnd } from './connection.ts';
+export { failWhenCut } from './cut-answer.ts';
 export { DatagramPort, udpSocket } from './datagrams/datagram-port.ts';
 export { DatagramSide } from './datagrams/datagram-side.ts';
 export { Flows } from './datagrams/flows.ts';
 export { FrameStream } from './frame-stream.ts';
+export type { OpenGate } from './gate.ts';
 export { HeadedSide } from './headed-side.ts';
-export * from './host-port.ts';
+export { formatHostPort, parseHostPort, readHostPort } from './host-port.ts';
+export type { HostPort } from './host-port.ts';
 export { HttpProxy } from './http-proxy.ts';
 export { IdleLanes } from './idle-lanes.ts';
 export { KeptConnections, OF_CONNECTION } from './kept-connections.ts';
@@ -23,10 +25,16 @@ export { notResumed, readResumed, UsersEnd } from './lasting/users-end.ts';
 export type { Resume, Resumed } from './lasting/users-end.ts';
 export { openTls, resolveHost, TCP_KEEPALIVE } from './open-tls.ts';
 export type { TlsWay } from './open-tls.ts';
-export * from './outcome.ts';
+export {
+  DIAL_OUTCOMES,
+  outcomeFromWire,
+  outcomeToWire,
+  reasonFromWire,
+  RESET_REASONS,
+  USERS_MISTAKES,
+} from './outcome.ts';
+export type { DialOutcome, ResetReason } from './outcome.ts';
 export { Pacer, READS, STARTS } from './pacer.ts';
-export { plainText } from './plain-text.ts';
 export type { Side, SideListener } from './side.ts';
-export { MOST_WAITING_BYTES } from './side.ts';
+export { resetSocket, SocketSide } from './socket-side.ts';
 export { MEMORY_BYTES } from './stalled.ts';
-export { SocketSide, resetSocket } from './socket-side.ts';

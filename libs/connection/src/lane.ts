@@ -14,7 +14,7 @@ import { carry } from '@xylem/wire';
 import type { Duplex } from 'node:stream';
 import { reasonFromWire, reasonToWire } from './outcome.ts';
 import type { ResetReason } from './outcome.ts';
-import { plainText } from './plain-text.ts';
+import { plainText } from '@xylem/base';
 import { MOST_WAITING_BYTES } from './side.ts';
 import type { Side, SideListener } from './side.ts';
 

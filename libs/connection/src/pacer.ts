@@ -1,5 +1,5 @@
-import { FairTurns } from '@xylem/quota';
-import type { TurnLimits } from '@xylem/quota';
+import { FairTurns } from './fair-turns.ts';
+import type { TurnLimits } from './fair-turns.ts';
 import type { Gate } from './gate.ts';
 
 /** Reads that are handed on together. */

@@ -1,5 +1,5 @@
 import { totalmem } from 'node:os';
-import { Gate } from '@xylem/quota';
+import { Gate } from '@xylem/base';
 
 /** What this process may use: all of its container's, or of the machine's. */
 export const MEMORY_BYTES = Math.min(totalmem(), process.constrainedMemory() || Infinity);

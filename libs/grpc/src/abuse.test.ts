@@ -3,7 +3,7 @@ import { randomBytes } from 'node:crypto';
 import { test } from 'node:test';
 import type { TestContext } from 'node:test';
 import { gzipSync } from 'node:zlib';
-import { handleDuplex, handleUnary } from './index.ts';
+import { handleDuplex, handleUnary } from './handlers.ts';
 import { within } from './testing/deadline.ts';
 import { Echo } from './testing/echo.ts';
 import { connectTo, makeWorld, SERVER_NAME, startServer } from './testing/pair.ts';

@@ -1,28 +1,14 @@
 import type { MethodDefinition, Server } from '@grpc/grpc-js';
+import type { TlsSource } from '@xylem/trust';
 import type { HttpProxy } from '@xylem/connection';
 import type { Duplex } from 'node:stream';
 import type { OpenLane } from './lanes.ts';
-
-/** PEM texts of one process's credentials. Never logged. */
-export interface TlsMaterial {
-  /** Certificates of every CA that is trusted now. */
-  readonly ca: string;
-  readonly cert: string;
-  readonly key: string;
-}
-
-/** Credentials that may be renewed while in use. @xylem/identity makes these. */
-export interface TlsSource {
-  current(): TlsMaterial;
-  /** Calls back after each renewal; returns the way to stop. */
-  onChange(listener: (material: TlsMaterial) => void): () => void;
-}
 
 /** Who is at the other end, from the verified certificate only. One object per connection. */
 export interface StreamPeer {
   /** host:port as the socket saw it. */
   readonly address: string;
-  /** URI SANs of the verified client certificate; empty without one. Identity is exactly one of them (see @xylem/identity). */
+  /** URI SANs of the verified client certificate; empty without one. Identity is exactly one of them (see @xylem/trust). */
   readonly uris: readonly string[];
   /** End of the certificate that the peer showed in the handshake: milliseconds since 1970. undefined without a verified one. */
   readonly notAfterMs: number | undefined;

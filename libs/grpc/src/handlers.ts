@@ -72,7 +72,7 @@ export function handleStream<In, Out>(
 
 /**
  * The bare grpc-js stream, for code that moves bytes at full speed. The handler ends the call itself, unless it throws.
- * `call` emits 'cancelled' when nothing more can be sent or received; see also `onCallClosed`.
+ * `call` emits 'cancelled' when nothing more can be sent or received.
  */
 export function handleDuplex<In, Out>(
   method: MethodDefinition<In, Out>,

@@ -3,7 +3,7 @@ import { connect, constants } from 'node:http2';
 import type { ClientHttp2Session, ClientHttp2Stream, OutgoingHttpHeaders } from 'node:http2';
 import { test } from 'node:test';
 import type { TestContext } from 'node:test';
-import { handleUnary } from './index.ts';
+import { handleUnary } from './handlers.ts';
 import { occurs, within } from './testing/deadline.ts';
 import { Echo } from './testing/echo.ts';
 import { connectTo, makeWorld, SERVER_NAME, startServer } from './testing/pair.ts';

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { TestContext } from 'node:test';
-import { handleDuplex, handleUnary } from './index.ts';
+import { handleDuplex, handleUnary } from './handlers.ts';
 import { within } from './testing/deadline.ts';
 import { Echo } from './testing/echo.ts';
 import { AGENT_URI, connectTo, makeWorld, SERVER_NAME, startServer } from './testing/pair.ts';

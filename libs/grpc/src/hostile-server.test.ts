@@ -5,7 +5,7 @@ import { test } from 'node:test';
 import type { TestContext } from 'node:test';
 import { createServer } from 'node:tls';
 import type { TLSSocket } from 'node:tls';
-import { createChannel } from './index.ts';
+import { createChannel } from './channel.ts';
 import { occurs, within } from './testing/deadline.ts';
 import { Echo } from './testing/echo.ts';
 import { connectTo, makeWorld, SERVER_NAME, startServer } from './testing/pair.ts';

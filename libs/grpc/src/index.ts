@@ -1,10 +1,17 @@
-export type * from './api.ts';
+export type {
+  GrpcChannel,
+  GrpcServer,
+  LifetimeOptions,
+  MessageStream,
+  MethodBinding,
+  ServerFault,
+  StreamEnd,
+  StreamPeer,
+} from './api.ts';
 export { createChannel } from './channel.ts';
 export { StatusError } from './errors.ts';
 export { handleDuplex, handleStream, handleUnary } from './handlers.ts';
 export { openLane } from './lanes.ts';
-export { LANE_PROTOCOL } from './tls.ts';
 export type { LaneOptions, OpenLane } from './lanes.ts';
 export { createServer } from './server.ts';
-export { failCall, onCallClosed } from './server-stream.ts';
-export { peerOf } from './session-peer.ts';
+export { LANE_PROTOCOL } from './tls.ts';

@@ -4,8 +4,9 @@ import { createServer as createTcpServer } from 'node:net';
 import type { AddressInfo, Socket } from 'node:net';
 import { test } from 'node:test';
 import { Connection, SocketSide } from '@xylem/connection';
-import { createServer, openLane } from './index.ts';
-import type { OpenLane } from './index.ts';
+import { createServer } from './server.ts';
+import { openLane } from './lanes.ts';
+import type { OpenLane } from './lanes.ts';
 import { makeWorld, SERVER_NAME } from './testing/pair.ts';
 
 const world = await makeWorld();

@@ -1,7 +1,8 @@
 import { Lane, openTls } from '@xylem/connection';
 import type { TlsWay } from '@xylem/connection';
 import type { TLSSocket } from 'node:tls';
-import type { ServerOptions, StreamPeer, TlsSource } from './api.ts';
+import type { ServerOptions, StreamPeer } from './api.ts';
+import type { TlsSource } from '@xylem/trust';
 import { addressOf } from './peer.ts';
 import { SessionLife } from './session-life.ts';
 import type { EndingSession } from './session-life.ts';

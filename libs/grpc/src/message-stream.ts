@@ -1,4 +1,5 @@
 import { status as Status } from '@grpc/grpc-js';
+import { messageOf } from '@xylem/base';
 import type { MessageStream, StreamEnd, StreamPeer } from './api.ts';
 import { Signal } from './signal.ts';
 
@@ -131,7 +132,7 @@ export class ByteCountedStream<Out, In> implements MessageStream<Out, In> {
     try {
       return { value: this.#codec.decode(bytes) };
     } catch (error) {
-      const detail = error instanceof Error ? error.message : String(error);
+      const detail = messageOf(error);
       this.cancel(`malformed message: ${detail}`, Status.INVALID_ARGUMENT);
       return undefined;
     }

@@ -10,7 +10,7 @@ import { promisify } from 'node:util';
 import { AccessService, access } from '@xylem/wire/access';
 import { PeerService } from '@xylem/wire/peer';
 import { reflection } from '@xylem/wire/reflection';
-import { handleUnary } from './index.ts';
+import { handleUnary } from './handlers.ts';
 import { within } from './testing/deadline.ts';
 import { connectTo, makeWorld, SERVER_NAME, startServer } from './testing/pair.ts';
 import type { ServerUnderTest } from './testing/pair.ts';

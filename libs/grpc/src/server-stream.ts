@@ -38,7 +38,7 @@ function sessionPeerOf(call: object): SessionPeer {
  * Reports how a server's call ended, once. grpc-js tells a crash of the client from a clean end by nothing at all: both
  * emit 'end' first, then 'cancelled'. The reset code of the HTTP/2 stream does.
  */
-export function onCallClosed<In, Out>(call: ServerDuplexStream<In, Out>, listener: (end: StreamEnd) => void): void {
+function onCallClosed<In, Out>(call: ServerDuplexStream<In, Out>, listener: (end: StreamEnd) => void): void {
   const stream = http2StreamOf(call);
   const report = (): void => {
     const clean = stream.rstCode === constants.NGHTTP2_NO_ERROR && call.writableFinished && !stream.aborted;

@@ -59,11 +59,6 @@ export class SessionPeer implements StreamPeer {
   }
 }
 
-/** Who is at the far end of a connection that serves something else than gRPC. */
-export function peerOf(connection: Duplex, address: string): StreamPeer {
-  return new SessionPeer(connection, address);
-}
-
 /**
  * Names of an end entity; none where they cannot be read. An authority is nobody, whatever its certificate says: TLS lets one be shown as
  * anybody's.

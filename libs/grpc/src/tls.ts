@@ -4,7 +4,7 @@ import { checkServerIdentity, connect, createSecureContext, createServer } from 
 import type { ConnectionOptions, SecureContext, SecureContextOptions, Server, TLSSocket, TlsOptions } from 'node:tls';
 import type { Socket } from 'node:net';
 import { constants } from 'node:crypto';
-import type { TlsMaterial } from './api.ts';
+import type { TlsMaterial } from '@xylem/trust';
 
 /** TLS as all our connections use it: version 1.3, no resumption, HTTP/2 or a lane. */
 

@@ -1,4 +1,4 @@
-import { portName } from '@xylem/policy';
+import { portName } from '@xylem/base';
 import type { tunnel } from '@xylem/wire';
 import type { access } from '@xylem/wire/access';
 import { duration } from './render.ts';

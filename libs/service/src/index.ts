@@ -1,13 +1,7 @@
-export { Alarm, Driver } from './driver.ts';
-export { addressGroup, plainAddress, reachableHost } from './addresses.ts';
-export { commonKeys, identityKeys, LOG_LEVELS, REMOVED_KEYS } from './common.ts';
-export { loadConfig } from './config.ts';
-export type { ConfigInput, ConfigOutcome, ConfigSpec } from './config.ts';
-export { httpProxyFor, httpProxyUrlFor } from './addresses.ts';
-export { printable } from './problem.ts';
-export type { ConfigProblem } from './problem.ts';
-export { EXIT, OperatingError, runService } from './run.ts';
-export type { RunningService, ServiceOptions } from './run.ts';
+export { addressGroup, httpProxyFor, httpProxyUrlFor, plainAddress, reachableHost } from './addresses.ts';
+export { commonKeys, identityKeys, REMOVED_KEYS } from './config/common.ts';
+export { loadConfig } from './config/config.ts';
+export type { ConfigInput, ConfigOutcome } from './config/config.ts';
 export {
   address,
   domainName,
@@ -18,5 +12,18 @@ export {
   parseServiceAddress,
   readableFile,
   serviceAddress,
-} from './schemas.ts';
-export type { ServiceAddress } from './schemas.ts';
+} from './config/schemas.ts';
+export type { ServiceAddress } from './config/schemas.ts';
+export { Alarm, Driver } from './driver.ts';
+export { EXIT, OperatingError, runService } from './run.ts';
+export type { RunningService } from './run.ts';
+export { auditHooks, credentialHooks } from './telemetry/credentials.ts';
+export type { Log, LogFields } from './telemetry/log.ts';
+export type { Counter, CounterBy, Metrics } from './telemetry/metrics.ts';
+export { ATTRIBUTE, EVENT, METRIC, SPAN } from './telemetry/names.ts';
+export { serveOps } from './telemetry/ops.ts';
+export type { OpsServer } from './telemetry/ops.ts';
+export { startTelemetry } from './telemetry/telemetry.ts';
+export type { Telemetry, TelemetryOptions } from './telemetry/telemetry.ts';
+export type { SpanHandle, Tracing } from './telemetry/tracing.ts';
+export { inWords } from './telemetry/words.ts';

@@ -1,7 +1,8 @@
 import { writeSync } from 'node:fs';
 import { constants } from 'node:os';
-import type { ConfigOutcome } from './config.ts';
-import { printable } from './problem.ts';
+import { messageOf } from '@xylem/base';
+import type { ConfigOutcome } from './config/config.ts';
+import { printable } from './config/problem.ts';
 
 /** Exit statuses of every program of the product; 70 is EX_SOFTWARE of sysexits.h. */
 export const EXIT = { ok: 0, operating: 1, configuration: 2, internal: 70 } as const;
@@ -110,7 +111,7 @@ function trapBugs(name: string): void {
 
 function failed(name: string, error: unknown, status: number = EXIT.operating): never {
   const isBug = !(error instanceof Error) || error instanceof TypeError || error instanceof ReferenceError;
-  const message = error instanceof Error ? error.message : String(error);
+  const message = messageOf(error);
   const stack = isBug && error instanceof Error ? `\n${error.stack ?? ''}` : '';
   return leave(isBug ? EXIT.internal : status, 2, `${name}: ${printable(message)}${stack}\n`);
 }

@@ -1,19 +1,14 @@
 import type {
   Admission,
-  AgentId,
   DialFailure,
   DialFence,
-  DialId,
   FenceMark,
-  InstanceNonce,
   LeafConfig,
   LeafDiscovery,
   LeafEffect,
   LeafEvent,
-  LeafId,
-  ProxyId,
-  TunnelId,
-} from '@xylem/discovery';
+} from '@xylem/control';
+import type { AgentId, DialId, InstanceNonce, LeafId, ProxyId, TunnelId } from '@xylem/base';
 import type { Host } from './host.ts';
 import type { ProxyMessage } from './messages.ts';
 import type { End } from './network.ts';

@@ -1,4 +1,4 @@
-import type { MvccState } from '@xylem/mvcc';
+import type { MvccState } from '@xylem/store/mvcc';
 import type { AgentProcess } from './agent-process.ts';
 import type { Fault } from './faults.ts';
 import type { Host } from './host.ts';

@@ -1,4 +1,4 @@
-import { quietDeadAfterMs } from '@xylem/discovery';
+import { quietDeadAfterMs } from '@xylem/control';
 import type { AgentProcess } from './agent-process.ts';
 import { LIVENESS } from './messages.ts';
 import { PromptChecks } from './prompt-checks.ts';

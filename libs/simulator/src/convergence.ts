@@ -1,5 +1,5 @@
-import { decodeClaim, decodeMember, PREFIX, PREFIX_END } from '@xylem/membership';
-import type { KeyValue } from '@xylem/membership';
+import { decodeClaim, decodeMember, PREFIX, PREFIX_END } from '@xylem/control';
+import type { KeyValue } from '@xylem/control';
 import type { AgentProcess } from './agent-process.ts';
 import type { ProxyProcess } from './proxy-process.ts';
 import type { World } from './world.ts';

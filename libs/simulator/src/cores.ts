@@ -1,7 +1,5 @@
-import { DialFence, LeafDiscovery, Liveness, RegistryLink, RootDiscovery } from '@xylem/discovery';
-import type { LeafConfig, RootConfig } from '@xylem/discovery';
-import { RegistryCore } from '@xylem/membership';
-import type { RegistryConfig } from '@xylem/membership';
+import { DialFence, LeafDiscovery, Liveness, RegistryLink, RootDiscovery, RegistryCore } from '@xylem/control';
+import type { LeafConfig, RootConfig, RegistryConfig } from '@xylem/control';
 import type { Host } from './host.ts';
 import { LIVENESS } from './messages.ts';
 

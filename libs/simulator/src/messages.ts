@@ -1,13 +1,5 @@
-import type {
-  AgentId,
-  FencingToken,
-  Incarnation,
-  InstanceNonce,
-  LeafId,
-  ProxyId,
-  Snapshot,
-  TunnelId,
-} from '@xylem/discovery';
+import type { AgentId, FencingToken, Incarnation, InstanceNonce, LeafId, ProxyId, TunnelId } from '@xylem/base';
+import type { Snapshot } from '@xylem/control';
 
 /** What travels both ways on the control stream of a tunnel. */
 export type PingMessage =

@@ -1,4 +1,4 @@
-import type { Liveness } from '@xylem/discovery';
+import type { Liveness } from '@xylem/control';
 import type { Host } from './host.ts';
 import type { PingMessage } from './messages.ts';
 import type { End } from './network.ts';

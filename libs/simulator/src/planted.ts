@@ -1,7 +1,15 @@
-import { DialFence } from '@xylem/discovery';
-import type { LeafEffect, LeafEvent, RootEffect, RootEvent } from '@xylem/discovery';
-import type { RegistryEffect as LinkEffect, RegistryEvent as LinkEvent } from '@xylem/discovery';
-import type { RegistryEffect, RegistryEvent, TxnOperation } from '@xylem/membership';
+import { DialFence } from '@xylem/control';
+import type {
+  LeafEffect,
+  LeafEvent,
+  RootEffect,
+  RootEvent,
+  LinkEffect,
+  LinkEvent,
+  RegistryEffect,
+  RegistryEvent,
+  TxnOperation,
+} from '@xylem/control';
 import { PRODUCTION } from './cores.ts';
 import type { CoreMakers } from './cores.ts';
 import { simulate } from './run.ts';

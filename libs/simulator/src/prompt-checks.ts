@@ -1,4 +1,4 @@
-import { parseKey } from '@xylem/membership';
+import { parseKey } from '@xylem/control';
 import type { ProxyProcess } from './proxy-process.ts';
 import type { StoreChecks } from './store-checks.ts';
 import type { World } from './world.ts';

@@ -1,17 +1,6 @@
-import { defaultRootConfig, HandshakeAdmission } from '@xylem/discovery';
-import type {
-  AgentId,
-  InstanceNonce,
-  LeafId,
-  ProxyId,
-  RegistryLink,
-  RootCloseReason,
-  RootDiscovery,
-  RootEffect,
-  RootEvent,
-  Snapshot,
-  TunnelId,
-} from '@xylem/discovery';
+import { defaultRootConfig, HandshakeAdmission } from '@xylem/control';
+import type { AgentId, InstanceNonce, LeafId, ProxyId, TunnelId } from '@xylem/base';
+import type { RegistryLink, RootCloseReason, RootDiscovery, RootEffect, RootEvent, Snapshot } from '@xylem/control';
 import type { Host } from './host.ts';
 import type { AgentMessage } from './messages.ts';
 import type { End } from './network.ts';

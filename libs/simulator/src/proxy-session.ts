@@ -1,5 +1,12 @@
-import type { RegistryEffect, RegistryEvent, RegistryLink, RootEvent, Snapshot } from '@xylem/discovery';
-import type { SessionReply, SessionRequest } from '@xylem/membership';
+import type {
+  LinkEffect,
+  LinkEvent,
+  RegistryLink,
+  RootEvent,
+  Snapshot,
+  SessionReply,
+  SessionRequest,
+} from '@xylem/control';
 import type { End } from './network.ts';
 import type { ProxyProcess } from './proxy-process.ts';
 
@@ -39,7 +46,7 @@ export class ProxySession {
     if ((this.#link?.nextTimeout() ?? Infinity) <= this.#proxy.host.now) this.tell({ type: 'timeout' });
   }
 
-  tell(event: RegistryEvent): void {
+  tell(event: LinkEvent): void {
     this.#link?.handle(event, this.#proxy.host.now);
   }
 
@@ -50,12 +57,12 @@ export class ProxySession {
     else this.#proxy.host.after(0, () => this.#proxy.toRoot(otherwise));
   }
 
-  #handle(event: RegistryEvent): void {
+  #handle(event: LinkEvent): void {
     this.tell(event);
     this.#proxy.perform();
   }
 
-  #do(effect: RegistryEffect): void {
+  #do(effect: LinkEffect): void {
     switch (effect.type) {
       case 'openSession':
         return this.#open(effect);
@@ -100,7 +107,7 @@ export class ProxySession {
     if (this.#session?.number === session) this.#session.end.send(request);
   }
 
-  #open(effect: Extract<RegistryEffect, { type: 'openSession' }>): void {
+  #open(effect: Extract<LinkEffect, { type: 'openSession' }>): void {
     const { session: number } = effect;
     const ended = (detail: string): void => {
       if (this.#session?.number === number) this.#session = undefined;

@@ -1,4 +1,4 @@
-import { DEFAULT_REGISTRY_CONFIG } from '@xylem/membership';
+import { DEFAULT_REGISTRY_CONFIG } from '@xylem/control';
 import type {
   RegistryConfig,
   RegistryCore,
@@ -6,7 +6,7 @@ import type {
   RegistryEvent,
   SessionId,
   SessionRequest,
-} from '@xylem/membership';
+} from '@xylem/control';
 import type { Host } from './host.ts';
 import type { End } from './network.ts';
 import type { World } from './world.ts';

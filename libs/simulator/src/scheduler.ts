@@ -1,4 +1,4 @@
-import { Heap } from '@xylem/discovery';
+import { Heap } from '@xylem/base';
 import { draw } from './random.ts';
 
 /** Cancels a scheduled event; harmless once it has run. */

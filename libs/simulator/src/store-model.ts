@@ -1,6 +1,6 @@
-import type { KeyValue, StoreOperation, StoreOutcome } from '@xylem/membership';
-import { MvccStore } from '@xylem/mvcc';
-import type { MvccState } from '@xylem/mvcc';
+import type { KeyValue, StoreOperation, StoreOutcome } from '@xylem/control';
+import { MvccStore } from '@xylem/store/mvcc';
+import type { MvccState } from '@xylem/store/mvcc';
 import type { Host } from './host.ts';
 import { KeyedRandom } from './random.ts';
 import type { Scheduled, Scheduler } from './scheduler.ts';

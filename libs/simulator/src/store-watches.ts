@@ -1,6 +1,6 @@
-import { PREFIX, PREFIX_END } from '@xylem/membership';
-import type { RegistryEvent } from '@xylem/membership';
-import type { MvccStore } from '@xylem/mvcc';
+import { PREFIX, PREFIX_END } from '@xylem/control';
+import type { RegistryEvent } from '@xylem/control';
+import type { MvccStore } from '@xylem/store/mvcc';
 import { KeyedRandom } from './random.ts';
 import type { Scheduler } from './scheduler.ts';
 import type { StoreLies } from './store-model.ts';

@@ -1,5 +1,6 @@
-import { defaultLeafConfig, destinationOf, serverNameFor } from '@xylem/discovery';
-import type { AgentId, DialFailure, LeafId, Member, ProxyId } from '@xylem/discovery';
+import { defaultLeafConfig, destinationOf, serverNameFor } from '@xylem/control';
+import type { AgentId, LeafId, ProxyId } from '@xylem/base';
+import type { DialFailure, Member } from '@xylem/control';
 import { AgentProcess } from './agent-process.ts';
 import { Balancer } from './balancer.ts';
 import type { Backend, BalancerPolicy } from './balancer.ts';

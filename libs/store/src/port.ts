@@ -1,4 +1,5 @@
-import type { Instant, LeaseId, RegistryEvent, StoreOperation, StoreOutcome } from '@xylem/membership';
+import type { Instant } from '@xylem/base';
+import type { LeaseId, RegistryEvent, StoreOperation, StoreOutcome } from '@xylem/control';
 
 /** What a store tells on its own. */
 export type StoreNews = Extract<

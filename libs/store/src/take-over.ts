@@ -1,7 +1,7 @@
 import { existsSync, renameSync } from 'node:fs';
 import { join } from 'node:path';
-import type { KeyValue, StoreOperation, StoreResult, TxnStep } from '@xylem/membership';
-import type { MvccState } from '@xylem/mvcc';
+import type { KeyValue, StoreOperation, StoreResult, TxnStep } from '@xylem/control';
+import type { MvccState } from './mvcc/store.ts';
 import { FILE_NAME, openStoreFile } from './embedded/file.ts';
 import { BASE_KEY, COPYING } from './etcd/base.ts';
 import { parseEndpoints } from './etcd/endpoints.ts';

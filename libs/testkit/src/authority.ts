@@ -1,5 +1,5 @@
-import { TRUST_KEY, activeRoot, decodeTrust, encodeRecord, firstTrust } from '@xylem/authority';
-import type { NewRoot } from '@xylem/authority';
+import { TRUST_KEY, activeRoot, decodeTrust, encodeRecord, firstTrust } from '@xylem/trust';
+import type { NewRoot } from '@xylem/trust';
 import { openEmbeddedStore, openEtcdStore } from '@xylem/store';
 import type { RecordStore } from '@xylem/store';
 

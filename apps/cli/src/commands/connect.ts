@@ -3,7 +3,7 @@ import type { Duplex } from 'node:stream';
 import { parseAuthority } from '@xylem/connection';
 import type { Authority, Connection } from '@xylem/connection';
 import { printable } from '@xylem/matrix';
-import { addressOf, isUdp } from '@xylem/policy';
+import { addressOf, isUdp } from '@xylem/base';
 import { Dialler, SIGNALS } from '../dialler.ts';
 import type { ClientConfig } from '../config.ts';
 import { CommandError, STATUS } from '../exit.ts';

@@ -1,10 +1,10 @@
 import { spawn } from 'node:child_process';
 import type { Socket } from 'node:net';
 import { constants } from 'node:os';
+import { messageOf, addressOf, isUdp } from '@xylem/base';
 import { DatagramSide, resetSocket } from '@xylem/connection';
 import type { Authority } from '@xylem/connection';
 import { printable } from '@xylem/matrix';
-import { addressOf, isUdp } from '@xylem/policy';
 import { Dialler } from '../dialler.ts';
 import type { ClientConfig } from '../config.ts';
 import { CommandError, STATUS } from '../exit.ts';
@@ -83,7 +83,7 @@ function openForward(
       (error: unknown) => {
         if (socket instanceof DatagramSide) socket.fail('the dial failed');
         else resetSocket(socket, socket);
-        note(`xylem: ${error instanceof Error ? error.message : String(error)}\n`);
+        note(`xylem: ${messageOf(error)}\n`);
       },
     );
   };

@@ -3,14 +3,13 @@ import { dirname, join, resolve } from 'node:path';
 import {
   EnrolmentError,
   KeyFileError,
-  isName,
-  isProxyName,
   joinByToken,
   parseJoinLine,
   readIdentityFacts,
   writeKeyFile,
-} from '@xylem/identity';
-import type { EnrolmentAddress, JoinLine } from '@xylem/identity';
+} from '@xylem/trust';
+import { isName, isProxyName } from '@xylem/base';
+import type { EnrolmentAddress, JoinLine } from '@xylem/trust';
 import { parseHostPort, formatHostPort } from '@xylem/connection';
 import { httpProxyUrlFor, reachableHost } from '@xylem/service';
 import { parse } from 'yaml';

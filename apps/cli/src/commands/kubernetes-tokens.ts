@@ -3,6 +3,7 @@ import { request } from 'node:https';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import * as z from 'zod';
+import { messageOf } from '@xylem/base';
 import { withRegistry } from '../admin-client.ts';
 import type { AdminFlags } from '../admin-client.ts';
 import { kubernetesEnvironment } from '../config.ts';
@@ -54,7 +55,7 @@ export async function handOutTokens(flags: AdminFlags, options: HandOut, note: (
       await round(flags, options, kubernetes, givenAtMs, note);
       problem = '';
     } catch (error) {
-      const text = error instanceof Error ? error.message : String(error);
+      const text = messageOf(error);
       if (text !== problem) note(`no tokens handed out: ${text}\n`);
       problem = text;
     }

@@ -13,8 +13,8 @@ import {
   trustByPin,
   userPinOf,
   waysToLogIn,
-} from '@xylem/identity';
-import type { EnrolmentAddress, LoginProof, Secret, WaysIn } from '@xylem/identity';
+} from '@xylem/trust';
+import type { EnrolmentAddress, LoginProof, Secret, WaysIn } from '@xylem/trust';
 import { duration } from '@xylem/matrix';
 import { parseHostPort } from '@xylem/connection';
 import { writeClientFile } from '../client-file.ts';

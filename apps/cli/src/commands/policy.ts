@@ -1,7 +1,7 @@
 import { readFileSync, writeFileSync } from 'node:fs';
 import { parseAuthority } from '@xylem/connection';
 import { printable, table } from '@xylem/matrix';
-import { portName } from '@xylem/policy';
+import { portName } from '@xylem/base';
 import { AdminService } from '@xylem/wire/admin';
 import type { Registry } from '../admin-client.ts';
 import { CommandError, STATUS } from '../exit.ts';

@@ -1,5 +1,6 @@
 import { once } from 'node:events';
 import type { Socket } from 'node:net';
+import { messageOf } from '@xylem/base';
 import type { ClientConfig } from '../config.ts';
 import { Dialler } from '../dialler.ts';
 import { LOOPBACK, listenLocally } from '../local-port.ts';
@@ -55,7 +56,7 @@ export async function serveProxy(
 function onceInARow(note: (text: string) => void): (error: unknown) => void {
   let last = '';
   return (error) => {
-    const text = `xylem: ${error instanceof Error ? error.message : String(error)}\n`;
+    const text = `xylem: ${messageOf(error)}\n`;
     if (text !== last) note(text);
     last = text;
   };

@@ -1,7 +1,8 @@
 import { readFileSync } from 'node:fs';
 import { dirname, join, resolve } from 'node:path';
 import { isSea } from 'node:sea';
-import { isCredentialProblem, isName, userPinOf } from '@xylem/identity';
+import { isCredentialProblem, userPinOf } from '@xylem/trust';
+import { isName } from '@xylem/base';
 import { parseHostPort } from '@xylem/connection';
 import { runService } from '@xylem/service';
 import { withRegistry } from '../admin-client.ts';

@@ -2,8 +2,9 @@ import { spawn } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
 import { createServer } from 'node:http';
 import type { Server } from 'node:http';
-import { SignOn } from '@xylem/identity';
-import type { Secret, WaysIn } from '@xylem/identity';
+import { messageOf } from '@xylem/base';
+import { SignOn } from '@xylem/trust';
+import type { Secret, WaysIn } from '@xylem/trust';
 import { printable } from '@xylem/matrix';
 import { CommandError, STATUS } from '../exit.ts';
 
@@ -94,7 +95,7 @@ function openBrowser(address: string): void {
 
 function explained(error: unknown, issuer: string): unknown {
   if (error instanceof CommandError) return error;
-  const detail = error instanceof Error ? error.message : String(error);
+  const detail = messageOf(error);
   return new CommandError(STATUS.failed, `single sign-on at ${printable(issuer)}: ${printable(detail)}`, {
     cause: error,
   });

@@ -11,8 +11,8 @@ import {
   readIdentityFacts,
   sshKeyLine,
   writeKeyFile,
-} from '@xylem/identity';
-import type { SshLogin } from '@xylem/identity';
+} from '@xylem/trust';
+import type { SshLogin } from '@xylem/trust';
 import { printable } from '@xylem/matrix';
 import * as z from 'zod';
 import { openIdentity, proxyTo } from '../client.ts';

@@ -1,4 +1,4 @@
-import { isName, isProxyName } from '@xylem/identity';
+import { isName, isProxyName } from '@xylem/base';
 import { duration, printable, table } from '@xylem/matrix';
 import { admin, AdminService } from '@xylem/wire/admin';
 import type { Registry } from '../admin-client.ts';

@@ -1,5 +1,5 @@
-import { isUserName } from '@xylem/identity';
-import type { Secret } from '@xylem/identity';
+import { isUserName } from '@xylem/trust';
+import type { Secret } from '@xylem/trust';
 import { printable, table } from '@xylem/matrix';
 import { AdminService } from '@xylem/wire/admin';
 import type { admin } from '@xylem/wire/admin';

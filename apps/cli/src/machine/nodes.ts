@@ -1,6 +1,6 @@
 import { readFileSync } from 'node:fs';
 import { hostname } from 'node:os';
-import { isName } from '@xylem/identity';
+import { isName } from '@xylem/base';
 import { parseServiceAddress } from '@xylem/service';
 import { CommandError, STATUS } from '../exit.ts';
 

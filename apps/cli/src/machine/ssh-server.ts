@@ -2,7 +2,8 @@ import { execFile } from 'node:child_process';
 import { existsSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
-import { askForSshCertificate } from '@xylem/identity';
+import { messageOf } from '@xylem/base';
+import { askForSshCertificate } from '@xylem/trust';
 import { askYes, canAsk } from '../prompt.ts';
 import type { NodeEntry } from './nodes.ts';
 
@@ -50,7 +51,7 @@ export async function offerSshLogins(
       `users log in by SSH with their Xylem login (${file})${reloaded ? '' : ' once the SSH server is reloaded, for example: service ssh reload'}\n`,
     );
   } catch (error) {
-    const reason = error instanceof Error ? error.message : String(error);
+    const reason = messageOf(error);
     note(`the SSH server was told nothing (${reason}); later: xylem ssh-authority ${own[0]}\n`);
   }
 }

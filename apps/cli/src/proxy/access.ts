@@ -1,6 +1,6 @@
 import { createHash, timingSafeEqual } from 'node:crypto';
 import type { IncomingMessage } from 'node:http';
-import type { Secret } from '@xylem/identity';
+import type { Secret } from '@xylem/trust';
 
 /** Who may use the proxy, beside processes of the user's own account. */
 export interface ProxyAccess {

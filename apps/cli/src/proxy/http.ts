@@ -2,8 +2,8 @@ import { createServer, request as ask } from 'node:http';
 import type { IncomingMessage, RequestOptions, Server, ServerResponse } from 'node:http';
 import type { Socket } from 'node:net';
 import { pipeline } from 'node:stream/promises';
+import { messageOf, addressOf } from '@xylem/base';
 import { failWhenCut, KeptConnections, OF_CONNECTION } from '@xylem/connection';
-import { addressOf } from '@xylem/policy';
 import { CommandError, STATUS } from '../exit.ts';
 import { isPassword, isStranger, shownPassword } from './access.ts';
 import type { ProxyAccess } from './access.ts';
@@ -158,7 +158,7 @@ const HTTP_STATUS: ReadonlyMap<number, number> = new Map([
 ]);
 
 function refusalOf(error: unknown) {
-  const text = `xylem: ${error instanceof Error ? error.message : String(error)}\n`;
+  const text = `xylem: ${messageOf(error)}\n`;
   const status = error instanceof CommandError ? (HTTP_STATUS.get(error.status) ?? 502) : 502;
   const headers = { 'Content-Type': 'text/plain; charset=utf-8', 'Content-Length': Buffer.byteLength(text) };
   if (!(error instanceof PasswordError)) return { status, headers, text };

@@ -1,6 +1,6 @@
 import { once } from 'node:events';
 import type { Socket } from 'node:net';
-import { addressOf, udpPort } from '@xylem/policy';
+import { addressOf, udpPort } from '@xylem/base';
 import type { RemoteInfo, Socket as UdpSocket } from 'node:dgram';
 import { Flows, udpSocket } from '@xylem/connection';
 import type { DatagramSide } from '@xylem/connection';

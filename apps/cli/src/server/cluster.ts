@@ -1,4 +1,4 @@
-import { hasIdentity, joinByToken, parseJoinLine } from '@xylem/identity';
+import { hasIdentity, joinByToken, parseJoinLine } from '@xylem/trust';
 import { start as startRegistry } from '@xylem/registry';
 import { loadRegistryConfig } from '@xylem/registry/config';
 import type { RegistrySettings } from '@xylem/registry/config';

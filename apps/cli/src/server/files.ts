@@ -1,6 +1,6 @@
 import { existsSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { writeKeyFile } from '@xylem/identity';
+import { writeKeyFile } from '@xylem/trust';
 import { parseHostPort, formatHostPort } from '@xylem/connection';
 import { reachableHost } from '@xylem/service';
 import { parseDocument } from 'yaml';

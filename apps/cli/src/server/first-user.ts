@@ -1,6 +1,6 @@
 import { randomInt } from 'node:crypto';
 import { join } from 'node:path';
-import { isUserName, readSecret, Secret, writeKeyFile } from '@xylem/identity';
+import { isUserName, readSecret, Secret, writeKeyFile } from '@xylem/trust';
 import { AdminService } from '@xylem/wire/admin';
 import type { Registry } from '../admin-client.ts';
 import { addUser, readUserName } from '../commands/users.ts';

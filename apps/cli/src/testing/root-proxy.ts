@@ -6,8 +6,8 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { Connection, LastingConnections, outcomeToWire, SocketSide } from '@xylem/connection';
 import { createServer, handleUnary } from '@xylem/grpc';
 import type { GrpcServer, LifetimeOptions, StatusError } from '@xylem/grpc';
-import { CertificateIssuer, makeRoot, memoryTlsSource, writeCertificateFile, writeKeyFile } from '@xylem/identity';
-import type { Identity, TlsMaterial } from '@xylem/identity';
+import { CertificateIssuer, makeRoot, memoryTlsSource, writeCertificateFile, writeKeyFile } from '@xylem/trust';
+import type { Identity, TlsMaterial } from '@xylem/trust';
 import type { DialOutcome, Lane } from '@xylem/connection';
 import { AccessService, access } from '@xylem/wire/access';
 

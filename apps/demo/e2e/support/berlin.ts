@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import { EVENT } from '@xylem/telemetry';
+import { EVENT } from '@xylem/service';
 import { startHaproxy } from '@xylem/testkit';
 import { DOMAIN, ECHO_PORT } from '../../src/layout.ts';
 import { JoinedDeployment } from './joined.ts';

@@ -8,8 +8,8 @@ import {
   makeRoot,
   installIssued,
   writeKeyFile,
-} from '@xylem/identity';
-import type { Identity } from '@xylem/identity';
+} from '@xylem/trust';
+import type { Identity } from '@xylem/trust';
 import { putRoot } from '@xylem/testkit';
 import { Files } from '../../src/files.ts';
 import type { PartFolder } from '../../src/files.ts';

@@ -1,4 +1,5 @@
 import { setTimeout as pause } from 'node:timers/promises';
+import { messageOf } from '@xylem/base';
 import { EchoConnection } from '../../src/check/echo.ts';
 
 /** What a load came to. */
@@ -63,7 +64,7 @@ export class EchoLoad {
       }
       await connection.end();
     } catch (error) {
-      this.#failures.push(`${name}: ${error instanceof Error ? error.message : String(error)}`);
+      this.#failures.push(`${name}: ${messageOf(error)}`);
       connection.close();
     }
   }

@@ -1,6 +1,6 @@
 import { setTimeout as pause } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
-import { EVENT } from '@xylem/telemetry';
+import { EVENT } from '@xylem/service';
 import type { ProxyPart } from '../../src/deployment.ts';
 import { ECHO_PORT, ownProgram } from '../../src/layout.ts';
 import type { Service } from '../../src/processes/service.ts';

@@ -1,3 +1,4 @@
+import { messageOf } from '@xylem/base';
 import { duration } from '@xylem/matrix';
 import type { HostTools } from '../config.ts';
 import type { Deployment, ProxyPart } from '../deployment.ts';
@@ -62,7 +63,7 @@ export async function runSteps(
       const figures = await within(Math.min(STEP_DEADLINE_MS, deadline - performance.now()), run(subject), watch);
       say(line(figures.startsWith('skipped') ? 'skip' : 'ok', name, figures));
     } catch (error) {
-      say(line('FAIL', name, error instanceof Error ? error.message : String(error)));
+      say(line('FAIL', name, messageOf(error)));
       return false;
     }
   }

@@ -1,25 +1,14 @@
 import type { HttpProxy } from '@xylem/connection';
-import { LeafDiscovery } from '@xylem/discovery';
-import type {
-  DialId,
-  LeafConfig,
-  LeafEffect,
-  LeafEvent,
-  LeafStatus,
-  ProxyId,
-  Random,
-  TunnelId,
-} from '@xylem/discovery';
-import type { AuditLog } from '@xylem/audit';
-import type { TlsSource } from '@xylem/grpc';
-import type { StatementVerifier } from '@xylem/identity';
-import { ATTRIBUTE, EVENT, SPAN } from '@xylem/telemetry';
-import type { Telemetry } from '@xylem/telemetry';
+import { LeafDiscovery } from '@xylem/control';
+import type { DialId, ProxyId, Random, TunnelId } from '@xylem/base';
+import type { LeafConfig, LeafEffect, LeafEvent, LeafStatus } from '@xylem/control';
+import type { AuditLog, TlsSource, StatementVerifier } from '@xylem/trust';
+import { ATTRIBUTE, EVENT, SPAN, Driver } from '@xylem/service';
+import type { Telemetry } from '@xylem/service';
 import { RenewalService } from '@xylem/wire';
 import type { enrolment, tunnel as wire } from '@xylem/wire';
 import { VERSION } from '@xylem/service/version';
-import { Driver } from '@xylem/service';
-import { isAgentId, isFencingToken, isIncarnation, isTunnelId } from '../ids.ts';
+import { isAgentId, isFencingToken, isIncarnation, isTunnelId } from '@xylem/base';
 import { Journal } from '../telemetry/journal.ts';
 import type { DialFacts } from '../telemetry/journal.ts';
 import { AgentTunnel } from '../tunnel/agent-tunnel.ts';

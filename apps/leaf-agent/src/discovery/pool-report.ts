@@ -1,4 +1,4 @@
-import type { LeafStatus } from '@xylem/discovery';
+import type { LeafStatus } from '@xylem/control';
 import type { tunnel } from '@xylem/wire';
 
 /** The agent's pool as the matrix shows it. */

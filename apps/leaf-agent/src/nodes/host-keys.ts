@@ -1,7 +1,8 @@
 import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import type { Socket } from 'node:net';
 import { join } from 'node:path';
-import { sshKeyLine } from '@xylem/identity';
+import { messageOf } from '@xylem/base';
+import { sshKeyLine } from '@xylem/trust';
 import type { ServiceAddress } from '@xylem/service';
 import type { ServerHostKeyAlgorithm } from 'ssh2';
 import { connectNode, refused } from './connect.ts';
@@ -44,7 +45,7 @@ export class HostKeys {
     const nowMs = performance.now();
     if (last !== undefined && nowMs - last.atMs < FRESH_MS) return last.key;
     const key = this.#read(name, address).catch((error: unknown): HostKey => {
-      const detail = error instanceof Error ? error.message : String(error);
+      const detail = messageOf(error);
       return refused('denied', `the SSH host key of ${node} cannot be read: ${detail}`);
     });
     this.#reads.set(name, { atMs: nowMs, key });

@@ -1,4 +1,4 @@
-import { isUdp, portName } from '@xylem/policy';
+import { isUdp, portName } from '@xylem/base';
 import { parseServiceAddress } from '@xylem/service';
 import type { ServiceAddress } from '@xylem/service';
 import type { tunnel } from '@xylem/wire';

@@ -1,9 +1,9 @@
-import type { AuditLog } from '@xylem/audit';
-import { ATTRIBUTE, EVENT, METRIC, SPAN } from '@xylem/telemetry';
-import type { CounterBy, SpanHandle, Telemetry, LogFields } from '@xylem/telemetry';
+import type { AuditLog } from '@xylem/trust';
+import { ATTRIBUTE, EVENT, METRIC, SPAN } from '@xylem/service';
+import type { CounterBy, SpanHandle, Telemetry, LogFields } from '@xylem/service';
 import { USERS_MISTAKES } from '@xylem/connection';
 import type { Connection, ConnectionEnd, DialOutcome } from '@xylem/connection';
-import { addressOf, numberOf, portName } from '@xylem/policy';
+import { addressOf, numberOf, portName } from '@xylem/base';
 import type { carry } from '@xylem/wire';
 import { DIAL_REFUSALS } from '../trust/dial-admission.ts';
 import type { DialRefusal, DialVerdict } from '../trust/dial-admission.ts';

@@ -25,18 +25,11 @@
  *   drain.finished                 info   (the agent has left every proxy)
  *   peer.silent                    warn   tunnel, proxy, silentMs
  */
-import type {
-  LeafEffect,
-  LeafEvent,
-  LeafStatus,
-  PoolEntryStatus,
-  ProxyId,
-  TunnelId,
-  DialFailure,
-} from '@xylem/discovery';
-import type { AuditLog } from '@xylem/audit';
-import { EVENT, METRIC } from '@xylem/telemetry';
-import type { LogFields, Telemetry, Log } from '@xylem/telemetry';
+import type { LeafEffect, LeafEvent, LeafStatus, PoolEntryStatus, DialFailure } from '@xylem/control';
+import type { ProxyId, TunnelId } from '@xylem/base';
+import type { AuditLog } from '@xylem/trust';
+import { EVENT, METRIC } from '@xylem/service';
+import type { LogFields, Telemetry, Log } from '@xylem/service';
 import { traceFields } from './dials.ts';
 
 type EventOf<Type extends LeafEvent['type']> = Extract<LeafEvent, { type: Type }>;

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { startTelemetry } from '@xylem/telemetry';
+import { startTelemetry } from '@xylem/service';
 import { Outage } from './journal.ts';
 
 test('an agent that reaches no root proxy says so once with a remedy, then with each tenfold count; and when it does, at every log level', async () => {

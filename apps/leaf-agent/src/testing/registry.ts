@@ -1,12 +1,11 @@
 import { generateKeyPairSync } from 'node:crypto';
-import { canonicalText, normalise } from '@xylem/discovery';
-import type { ProxyRecord } from '@xylem/discovery';
-import { membershipDigest, signDial, StatementSigner, unsignedDial } from '@xylem/identity';
-import type { CertificateIssuer, LeafPolicy, Session, WantedDial } from '@xylem/identity';
-import type { Policy } from '@xylem/policy';
+import { canonicalText, normalise } from '@xylem/control';
+import type { ProxyRecord } from '@xylem/control';
+import { membershipDigest, signDial, StatementSigner, unsignedDial } from '@xylem/trust';
+import type { CertificateIssuer, LeafPolicy, Session, WantedDial, Policy } from '@xylem/trust';
 import { tunnel } from '@xylem/wire';
 import type { carry } from '@xylem/wire';
-import { isIncarnation, isProxyId } from '../ids.ts';
+import { isIncarnation, isProxyId } from '@xylem/base';
 
 const HOUR_MS = 3_600_000;
 const OPEN: Policy = {

@@ -2,7 +2,7 @@ import { Connection, LastingSide, SocketSide } from '@xylem/connection';
 import type { Lane } from '@xylem/connection';
 import { createServer, handleStream } from '@xylem/grpc';
 import type { GrpcServer, MessageStream } from '@xylem/grpc';
-import { CertificateIssuer, makeRoot, installIssued, memoryTlsSource } from '@xylem/identity';
+import { CertificateIssuer, makeRoot, installIssued, memoryTlsSource } from '@xylem/trust';
 import { TunnelService } from '@xylem/wire';
 import { carry } from '@xylem/wire';
 import type { tunnel } from '@xylem/wire';

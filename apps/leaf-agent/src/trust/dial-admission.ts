@@ -1,16 +1,18 @@
 import { createPublicKey } from 'node:crypto';
 import type { KeyObject } from 'node:crypto';
+import { BoundedMap, addressOf } from '@xylem/base';
 import {
-  BoundedMap,
   CLOCK_TOLERANCE_MS,
   describeIdentity,
   isSignedDial,
   isUnsigned,
   VerifiedCertificates,
   SIGNED_DIAL_MS,
-} from '@xylem/identity';
-import type { StatementVerifier, WantedDial } from '@xylem/identity';
-import { addressOf, decide, denialText, isOpenWay } from '@xylem/policy';
+  decide,
+  denialText,
+  isOpenWay,
+} from '@xylem/trust';
+import type { StatementVerifier, WantedDial } from '@xylem/trust';
 import type { carry } from '@xylem/wire';
 import type { KnownPolicy } from './leaf-policy.ts';
 

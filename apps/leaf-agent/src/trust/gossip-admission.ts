@@ -1,9 +1,9 @@
-import { canonicalText, normalise } from '@xylem/discovery';
-import type { ProxyRecord, Snapshot } from '@xylem/discovery';
-import { membershipDigest } from '@xylem/identity';
-import type { StatementVerifier } from '@xylem/identity';
+import { canonicalText, normalise } from '@xylem/control';
+import type { ProxyRecord, Snapshot } from '@xylem/control';
+import { membershipDigest } from '@xylem/trust';
+import type { StatementVerifier } from '@xylem/trust';
 import { tunnel } from '@xylem/wire';
-import { isIncarnation, isProxyId } from '../ids.ts';
+import { isIncarnation, isProxyId } from '@xylem/base';
 
 /** Takes gossip only when a registry signed this very list as of this revision. Form and bounds first, then the statement. */
 export async function admitGossip(

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { before, describe, it } from 'node:test';
-import { BACKDATE_MS, CertificateIssuer, StatementVerifier, makeRoot } from '@xylem/identity';
+import { BACKDATE_MS, CertificateIssuer, StatementVerifier, makeRoot } from '@xylem/trust';
 import { SigningRegistry } from '../testing/registry.ts';
 import { DOMAIN } from '../testing/root.ts';
 import { KnownPolicy } from './leaf-policy.ts';

@@ -1,5 +1,5 @@
-import { BACKDATE_MS, CLOCK_TOLERANCE_MS, loginOf, parseIdentity } from '@xylem/identity';
-import type { LeafPolicy, StatementVerifier, VerifiedStatement } from '@xylem/identity';
+import { BACKDATE_MS, CLOCK_TOLERANCE_MS, loginOf, parseIdentity } from '@xylem/trust';
+import type { LeafPolicy, StatementVerifier, VerifiedStatement } from '@xylem/trust';
 import type { StreamPeer } from '@xylem/grpc';
 
 export type PolicyNews =

@@ -1,5 +1,6 @@
-import { Liveness } from '@xylem/discovery';
-import type { CloseReason, Instant, Random, TunnelId } from '@xylem/discovery';
+import { Liveness } from '@xylem/control';
+import type { LeafCloseReason } from '@xylem/control';
+import type { Instant, Random, TunnelId } from '@xylem/base';
 import { carry } from '@xylem/wire';
 import type { tunnel } from '@xylem/wire';
 import { randomBytes } from 'node:crypto';
@@ -46,7 +47,7 @@ const LAST_DIALS_MS = 500;
 /** How long GOODBYE and resets may take to leave before the connection is closed. */
 const GOODBYE_GRACE_MS = 1_000;
 
-const GOODBYE_REASON: Readonly<Record<CloseReason, carry.Reason>> = {
+const GOODBYE_REASON: Readonly<Record<LeafCloseReason, carry.Reason>> = {
   duplicate: Reason.REASON_REPLACED,
   replaced: Reason.REASON_REPLACED,
   drained: Reason.REASON_SHUTDOWN,
@@ -108,14 +109,14 @@ export class AgentTunnel {
   }
 
   /** Says GOODBYE and closes; with a deadline, open connections may finish first. Idempotent. */
-  close(reason: CloseReason, deadline: Instant | undefined): void {
+  close(reason: LeafCloseReason, deadline: Instant | undefined): void {
     if (this.#closing || this.#ended) return;
     this.#closing = true;
     if (deadline === undefined) return this.#leave(reason);
     void this.#drain(reason, deadline);
   }
 
-  async #drain(reason: CloseReason, deadline: Instant): Promise<void> {
+  async #drain(reason: LeafCloseReason, deadline: Instant): Promise<void> {
     const leftMs = Math.max(0, Math.round(deadline - performance.now()));
     this.#send({ $case: 'drain', value: { deadlineMs: leftMs } });
     const late = Promise.withResolvers<void>();
@@ -139,7 +140,7 @@ export class AgentTunnel {
     });
   }
 
-  #leave(reason: CloseReason): void {
+  #leave(reason: LeafCloseReason): void {
     const isLeaving = reason === 'leaving';
     this.connections.abortAll(isLeaving ? 'shutdown' : 'tunnel-lost', `the leaf agent closed the tunnel: ${reason}`);
     this.#goodbye = { graceful: true, reason };

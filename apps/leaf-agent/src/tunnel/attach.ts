@@ -1,12 +1,14 @@
 import type { HttpProxy } from '@xylem/connection';
-import type { DialFailure, Incarnation, ProxyId } from '@xylem/discovery';
+import type { DialFailure } from '@xylem/control';
+import type { Incarnation, ProxyId } from '@xylem/base';
 import { ConnectError } from '@xylem/connection';
 import { createChannel } from '@xylem/grpc';
-import type { GrpcChannel, MessageStream, StreamPeer, TlsSource } from '@xylem/grpc';
-import { parseIdentity } from '@xylem/identity';
+import type { GrpcChannel, MessageStream, StreamPeer } from '@xylem/grpc';
+import type { TlsSource } from '@xylem/trust';
+import { parseIdentity } from '@xylem/trust';
 import { carry, TunnelService } from '@xylem/wire';
 import type { tunnel } from '@xylem/wire';
-import { isIncarnation, isProxyId } from '../ids.ts';
+import { isIncarnation, isProxyId } from '@xylem/base';
 import { systemResolver } from '../nodes/resolve.ts';
 import { PROTOCOL_VERSIONS } from '../version.ts';
 

@@ -1,9 +1,9 @@
 import { Connection, outcomeToWire, SocketSide } from '@xylem/connection';
 import type { DialOutcome, Lane, LastingConnections, LastingSide, Side } from '@xylem/connection';
-import type { Admission, DialFence } from '@xylem/discovery';
-import { signHostKey } from '@xylem/identity';
-import type { TlsMaterial } from '@xylem/identity';
-import { isPort, isUdp } from '@xylem/policy';
+import type { Admission, DialFence } from '@xylem/control';
+import { signHostKey } from '@xylem/trust';
+import type { TlsMaterial } from '@xylem/trust';
+import { isPort, isUdp } from '@xylem/base';
 import type { carry } from '@xylem/wire';
 import { connectNode, openFlow, refused } from '../nodes/connect.ts';
 import type { ConnectOptions, NodeRefusal } from '../nodes/connect.ts';

@@ -3,8 +3,9 @@ import { setTimeout as pause } from 'node:timers/promises';
 import { outcomeToWire } from '@xylem/connection';
 import type { HttpProxy, Lane } from '@xylem/connection';
 import { openLane } from '@xylem/grpc';
-import type { StreamPeer, TlsSource } from '@xylem/grpc';
-import { parseIdentity } from '@xylem/identity';
+import type { StreamPeer } from '@xylem/grpc';
+import type { TlsSource } from '@xylem/trust';
+import { parseIdentity } from '@xylem/trust';
 import { systemResolver } from '../nodes/resolve.ts';
 import type { TunnelConnections } from './connections.ts';
 

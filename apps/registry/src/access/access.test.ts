@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict';
 import { describe, it, test } from 'node:test';
 import type { TestContext } from 'node:test';
-import { REVOCATIONS_PREFIX, decodeRevocation } from '@xylem/authority';
-import type { AuditEntry, AuditLog } from '@xylem/audit';
+import { REVOCATIONS_PREFIX, decodeRevocation } from '@xylem/trust';
+import type { AuditEntry, AuditLog } from '@xylem/trust';
 import { openAuthorityStore } from '../authority/store.ts';
 import type { AuthorityStore } from '../authority/store.ts';
 import { embedded, STORES } from '../testing/world.ts';

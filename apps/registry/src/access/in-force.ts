@@ -1,8 +1,6 @@
 import { isDeepStrictEqual } from 'node:util';
-import { POLICY_KEY, USERS_PREFIX } from '@xylem/authority';
-import { canonicalPolicy, readPolicy } from '@xylem/identity';
-import { decide, isAdmin, loginsFor } from '@xylem/policy';
-import type { Decision, DialQuestion, Policy } from '@xylem/policy';
+import { POLICY_KEY, USERS_PREFIX, canonicalPolicy, readPolicy, decide, isAdmin, loginsFor } from '@xylem/trust';
+import type { Decision, DialQuestion, Policy } from '@xylem/trust';
 import type { Mirror } from '../authority/mirror.ts';
 import { decodePolicyRecord } from './policy-record.ts';
 import { decodeUser, groupsOf, sshKeyOf } from './user-record.ts';

@@ -1,10 +1,10 @@
 import { readFileSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { AuditLog } from '@xylem/audit';
-import { problemText, readPolicy } from '@xylem/identity';
-import { OperatingError } from '@xylem/service';
-import { EVENT } from '@xylem/telemetry';
-import type { Telemetry } from '@xylem/telemetry';
+import { messageOf } from '@xylem/base';
+import type { AuditLog } from '@xylem/trust';
+import { problemText, readPolicy } from '@xylem/trust';
+import { OperatingError, EVENT } from '@xylem/service';
+import type { Telemetry } from '@xylem/service';
 import type { AuthorityStore } from '../authority/store.ts';
 import { pageNamesOf } from '../config.ts';
 import type { RegistrySettings } from '../config.ts';
@@ -79,7 +79,7 @@ async function setFirst(policies: Policies, yaml: string, { log }: Telemetry, cl
       if (await policies.initialise(yaml, 'policy.file')) log.info(EVENT.policySet, { version: 1, by: 'policy.file' });
       return;
     } catch (error) {
-      const detail = error instanceof Error ? error.message : String(error);
+      const detail = messageOf(error);
       if (!told && !closed.aborted) log.warn(EVENT.policyDelayed, { detail });
     }
     await sleep(RETRY_MS, undefined, { signal: closed }).catch(() => undefined);

@@ -1,11 +1,15 @@
 import { randomBytes } from 'node:crypto';
-import type { AuditLog } from '@xylem/audit';
-import { IDENTITIES_PREFIX, POLICY_KEY, USERS_PREFIX, decodeIdentity, unchanged } from '@xylem/authority';
-import type { Read } from '@xylem/authority';
-import { problemText, readPolicy } from '@xylem/identity';
-import type { KnownNames } from '@xylem/identity';
-import { isAdmin } from '@xylem/policy';
-import type { Policy } from '@xylem/policy';
+import type { AuditLog, Read, KnownNames, Policy } from '@xylem/trust';
+import {
+  IDENTITIES_PREFIX,
+  POLICY_KEY,
+  USERS_PREFIX,
+  decodeIdentity,
+  unchanged,
+  problemText,
+  readPolicy,
+  isAdmin,
+} from '@xylem/trust';
 import type { AuthorityStore } from '../authority/store.ts';
 import { AuthorityError } from '../authority/problem.ts';
 import { recorded } from './recorded.ts';

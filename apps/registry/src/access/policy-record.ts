@@ -1,4 +1,4 @@
-import { AUTHORITY_PREFIX } from '@xylem/authority';
+import { AUTHORITY_PREFIX } from '@xylem/trust';
 import * as z from 'zod';
 
 const entry = z.object({

@@ -1,8 +1,7 @@
 import { parseAuthority } from '@xylem/connection';
-import { parseHostName, placeText } from '@xylem/identity';
-import type { PublishAnswer, PublishWish } from '@xylem/identity';
-import { addressOf, denialText, isAt, isUdp, mayPublish, parsePort, placesFor, portName } from '@xylem/policy';
-import type { DialQuestion, Place } from '@xylem/policy';
+import { parseHostName, placeText, denialText, isAt, mayPublish, placesFor } from '@xylem/trust';
+import type { PublishAnswer, PublishWish, DialQuestion, Place } from '@xylem/trust';
+import { addressOf, isUdp, parsePort, portName } from '@xylem/base';
 import { AuthorityError } from '../authority/problem.ts';
 import type { PolicyInForce, PublishedBy } from './in-force.ts';
 import type { Users } from './users.ts';

@@ -1,5 +1,5 @@
-import { isGroupName, isName, isUserName } from '@xylem/identity';
-import { isPort } from '@xylem/policy';
+import { isGroupName, isUserName } from '@xylem/trust';
+import { isName, isPort } from '@xylem/base';
 import * as z from 'zod';
 
 const text = z.string();

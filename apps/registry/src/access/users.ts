@@ -1,7 +1,5 @@
-import type { AuditEntry, AuditLog } from '@xylem/audit';
-import { USERS_PREFIX, encodeRecord, revocationKey, unchanged, userKey } from '@xylem/authority';
-import type { PlanStep, Read } from '@xylem/authority';
-import { isGroupName, isUserName } from '@xylem/identity';
+import type { AuditEntry, AuditLog, PlanStep, Read } from '@xylem/trust';
+import { USERS_PREFIX, encodeRecord, revocationKey, unchanged, userKey, isGroupName, isUserName } from '@xylem/trust';
 import { ADMIN_PREFIX } from '../authority/own-identity.ts';
 import type { AuthorityStore } from '../authority/store.ts';
 import { AuthorityError } from '../authority/problem.ts';

@@ -1,4 +1,5 @@
-import { PAGE_CERTIFICATE_PREFIX } from '@xylem/authority';
+import { messageOf } from '@xylem/base';
+import { PAGE_CERTIFICATE_PREFIX } from '@xylem/trust';
 import { createSecureContext } from 'node:tls';
 import type { SecureContext } from 'node:tls';
 import * as z from 'zod';
@@ -149,7 +150,7 @@ export class PageCertificates {
       await act();
       return true;
     } catch (error) {
-      const detail = error instanceof Error ? error.message : String(error);
+      const detail = messageOf(error);
       if (!this.#closed) this.#options.onNews({ kind: 'failed', names: names.join(' '), detail });
       return false;
     }

@@ -1,7 +1,6 @@
 import { setTimeout as sleep } from 'node:timers/promises';
-import { TRUST_KEY, decodeTrust, encodeRecord, firstTrust, unchanged } from '@xylem/authority';
-import type { TrustRecord } from '@xylem/authority';
-import { makeRoot } from '@xylem/identity';
+import { TRUST_KEY, decodeTrust, encodeRecord, firstTrust, unchanged, makeRoot } from '@xylem/trust';
+import type { TrustRecord } from '@xylem/trust';
 import { OperatingError } from '@xylem/service';
 import { StoreDownError } from './store.ts';
 import type { AuthorityStore } from './store.ts';

@@ -1,6 +1,18 @@
 import { timingSafeEqual } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { AuditLog } from '@xylem/audit';
+import type {
+  AuditLog,
+  Grant,
+  IdentityRecord,
+  IssuedFacts,
+  JoinAsk,
+  Plan,
+  Read,
+  Refusal,
+  Identity,
+  ShownCertificate,
+  SignedCertificate,
+} from '@xylem/trust';
 import {
   decideJoin,
   decideRenewal,
@@ -14,10 +26,12 @@ import {
   revocationKey,
   tokenKey,
   unchanged,
-} from '@xylem/authority';
-import type { Grant, IdentityRecord, IssuedFacts, JoinAsk, Plan, Read, Refusal } from '@xylem/authority';
-import { RequestError, identityUri, joinTokenHash, parseIdentity, requestedKeyFingerprint } from '@xylem/identity';
-import type { Identity, ShownCertificate, SignedCertificate } from '@xylem/identity';
+  RequestError,
+  identityUri,
+  joinTokenHash,
+  parseIdentity,
+  requestedKeyFingerprint,
+} from '@xylem/trust';
 import type { Keyring } from './keyring.ts';
 import { AuthorityError } from './problem.ts';
 import type { AuthorityStore } from './store.ts';

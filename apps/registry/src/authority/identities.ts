@@ -1,7 +1,5 @@
-import type { AuditLog } from '@xylem/audit';
-import { IDENTITIES_PREFIX, decodeIdentity, identityKey, revokePlan } from '@xylem/authority';
-import type { IdentityRecord } from '@xylem/authority';
-import { parseIdentity } from '@xylem/identity';
+import type { AuditLog, IdentityRecord } from '@xylem/trust';
+import { IDENTITIES_PREFIX, decodeIdentity, identityKey, revokePlan, parseIdentity } from '@xylem/trust';
 import { recorded } from '../access/recorded.ts';
 import { AuthorityError } from './problem.ts';
 import type { AuthorityStore } from './store.ts';

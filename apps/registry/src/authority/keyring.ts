@@ -1,7 +1,6 @@
 import { createPrivateKey } from 'node:crypto';
-import { activeRoot, trustPem } from '@xylem/authority';
-import type { TrustRecord, TrustRoot } from '@xylem/authority';
-import { CertificateIssuer, derivedSecret } from '@xylem/identity';
+import { activeRoot, trustPem, CertificateIssuer, derivedSecret } from '@xylem/trust';
+import type { TrustRecord, TrustRoot } from '@xylem/trust';
 
 /** What signs for the domain: the keys of its roots, which all registries have from the store. */
 export class Keyring {

@@ -1,4 +1,5 @@
-import type { KeyValue } from '@xylem/membership';
+import { messageOf } from '@xylem/base';
+import type { KeyValue } from '@xylem/control';
 import type { StoreNews } from '@xylem/store';
 
 export interface MirrorPorts {
@@ -112,7 +113,7 @@ export class Mirror {
       this.#ports.openWatch(this.#watch, revision + 1n);
       this.#notify();
     } catch (error) {
-      this.#again(error instanceof Error ? error.message : String(error));
+      this.#again(messageOf(error));
     }
   }
 

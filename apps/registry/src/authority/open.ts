@@ -1,9 +1,7 @@
-import type { AuditLog } from '@xylem/audit';
-import type { EnrolmentAddress } from '@xylem/identity';
+import type { AuditLog, EnrolmentAddress } from '@xylem/trust';
 import { parseHostPort } from '@xylem/connection';
-import { reachableHost } from '@xylem/service';
-import { EVENT, METRIC } from '@xylem/telemetry';
-import type { Counter, Log, Telemetry } from '@xylem/telemetry';
+import { reachableHost, EVENT, METRIC } from '@xylem/service';
+import type { Counter, Log, Telemetry } from '@xylem/service';
 import { dataDirOf } from '../config.ts';
 import type { RegistrySettings } from '../config.ts';
 import { adminDirectoryOf } from './own-identity.ts';

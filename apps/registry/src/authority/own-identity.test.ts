@@ -1,8 +1,7 @@
 import assert from 'node:assert/strict';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import { firstTrust } from '@xylem/authority';
-import { makeRoot } from '@xylem/identity';
+import { firstTrust, makeRoot } from '@xylem/trust';
 import { folder } from '../testing/world.ts';
 import { Keyring } from './keyring.ts';
 import { OwnIdentity } from './own-identity.ts';

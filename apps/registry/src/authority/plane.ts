@@ -1,7 +1,6 @@
-import type { AuditLog } from '@xylem/audit';
-import { IDENTITIES_PREFIX, TRUST_KEY, decodeIdentity, decodeTrust, trustPem, unchanged } from '@xylem/authority';
-import type { JoinRole } from '@xylem/authority';
-import type { EnrolmentAddress, TlsSource } from '@xylem/identity';
+import { messageOf } from '@xylem/base';
+import type { AuditLog, JoinRole, EnrolmentAddress, TlsSource } from '@xylem/trust';
+import { IDENTITIES_PREFIX, TRUST_KEY, decodeIdentity, decodeTrust, trustPem, unchanged } from '@xylem/trust';
 import { awaitTrust } from './bootstrap.ts';
 import { Enrolments } from './enrolments.ts';
 import type { Rivals } from './enrolments.ts';
@@ -159,7 +158,7 @@ export class AuthorityPlane {
       await this.#sweep();
     } catch (error) {
       nextMs = Math.min(nextMs, TEND_RETRY_MS);
-      const detail = error instanceof Error ? error.message : String(error);
+      const detail = messageOf(error);
       if (!this.#closed) this.#options.onNews({ kind: 'tending-failed', detail });
     }
     if (!this.#closed) this.#timer = setTimeout(() => this.#tend(false), nextMs);

@@ -1,4 +1,4 @@
-import type { RefusalCode } from '@xylem/authority';
+import type { RefusalCode } from '@xylem/trust';
 
 /** Codes of docs/PROTOCOL.md, "Enrolment", and of administration. */
 export type AuthorityCode =

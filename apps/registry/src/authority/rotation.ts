@@ -1,4 +1,4 @@
-import type { AuditLog } from '@xylem/audit';
+import type { AuditLog, Behind, TrustRecord } from '@xylem/trust';
 import {
   TRUST_KEY,
   behind,
@@ -8,9 +8,8 @@ import {
   stepBack,
   stepForward,
   unchanged,
-} from '@xylem/authority';
-import type { Behind, TrustRecord } from '@xylem/authority';
-import { makeRoot } from '@xylem/identity';
+  makeRoot,
+} from '@xylem/trust';
 import { recorded } from '../access/recorded.ts';
 import { KeptLogins } from '../login/kept-logins.ts';
 import type { Identities } from './identities.ts';

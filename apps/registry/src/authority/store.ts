@@ -1,7 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
-import { AUTHORITY_PREFIX, AUTHORITY_PREFIX_END, endOfPrefix } from '@xylem/authority';
-import type { Plan, PlanStep, Read } from '@xylem/authority';
-import type { KeyValue, StoreOperation, StoreResult, TxnStep } from '@xylem/membership';
+import { AUTHORITY_PREFIX, AUTHORITY_PREFIX_END, endOfPrefix } from '@xylem/trust';
+import type { Plan, PlanStep, Read } from '@xylem/trust';
+import type { KeyValue, StoreOperation, StoreResult, TxnStep } from '@xylem/control';
 import type { RecordStore, StoreClient } from '@xylem/store';
 import { Mirror } from './mirror.ts';
 

@@ -1,8 +1,18 @@
-import type { AuditLog } from '@xylem/audit';
-import { TOKENS_PREFIX, decodeToken, encodeRecord, tokenKey, trustedRoots, unchanged } from '@xylem/authority';
-import type { JoinRole, TokenRecord } from '@xylem/authority';
-import { derOfPem, isName, isProxyName, joinLineText, joinTokenHash, makeJoinToken, pinOf } from '@xylem/identity';
-import type { EnrolmentAddress, Secret } from '@xylem/identity';
+import type { AuditLog, JoinRole, TokenRecord, EnrolmentAddress, Secret } from '@xylem/trust';
+import {
+  TOKENS_PREFIX,
+  decodeToken,
+  encodeRecord,
+  tokenKey,
+  trustedRoots,
+  unchanged,
+  derOfPem,
+  joinLineText,
+  joinTokenHash,
+  makeJoinToken,
+  pinOf,
+} from '@xylem/trust';
+import { isName, isProxyName } from '@xylem/base';
 import { recorded } from '../access/recorded.ts';
 import type { Keyring } from './keyring.ts';
 import { AuthorityError } from './problem.ts';

@@ -1,6 +1,6 @@
 import { createPublicKey } from 'node:crypto';
 import { SignJWT } from 'jose';
-import { Seal, derivedKey, derivedSecret, keyFingerprint } from '@xylem/identity';
+import { Seal, derivedKey, derivedSecret, keyFingerprint } from '@xylem/trust';
 import type { registry as wire } from '@xylem/wire/registry';
 import type { Keyring } from '../authority/keyring.ts';
 

@@ -1,5 +1,5 @@
 import type { Socket } from 'node:net';
-import { Gate, RateQuota } from '@xylem/quota';
+import { Gate, RateQuota } from '@xylem/base';
 import { addressGroup } from '@xylem/service';
 
 /** Of all sources together: a tenth of a core, so that strangers take nothing from the sessions of root proxies. */

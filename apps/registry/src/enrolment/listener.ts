@@ -4,6 +4,7 @@ import { createServer as createDoor } from 'node:net';
 import type { Server as Door, Socket } from 'node:net';
 import { TLSSocket, createSecureContext } from 'node:tls';
 import type { SecureContext } from 'node:tls';
+import { messageOf } from '@xylem/base';
 import { parseHostPort } from '@xylem/connection';
 import { plainAddress } from '@xylem/service';
 import { ANSWER_MS } from './desk.ts';
@@ -68,7 +69,7 @@ export class EnrolmentListener {
     try {
       await promise;
     } catch (error) {
-      const detail = error instanceof Error ? error.message : String(error);
+      const detail = messageOf(error);
       throw new Error(`cannot listen on ${address}: ${detail}; choose another enrol.listen`, { cause: error });
     }
     this.#door.off('error', reject);

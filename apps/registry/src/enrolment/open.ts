@@ -1,7 +1,6 @@
-import { EVENT } from '@xylem/telemetry';
-import type { Telemetry } from '@xylem/telemetry';
+import { EVENT, plainAddress } from '@xylem/service';
+import type { Telemetry } from '@xylem/service';
 import { parseHostPort } from '@xylem/connection';
-import { plainAddress } from '@xylem/service';
 import type { AuthorityPlane } from '../authority/plane.ts';
 import type { Replica } from '../replica.ts';
 import { Desk } from './desk.ts';

@@ -1,5 +1,6 @@
 import * as z from 'zod';
-import { RENEW_PATH, isName, verifySignedRequest } from '@xylem/identity';
+import { RENEW_PATH, verifySignedRequest } from '@xylem/trust';
+import { isName } from '@xylem/base';
 import type { Enrolled } from '../authority/enrolments.ts';
 import type { AuthorityPlane } from '../authority/plane.ts';
 import { EnrolmentProblem } from './problem.ts';

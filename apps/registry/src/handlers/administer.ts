@@ -1,8 +1,8 @@
 import { status as Status } from '@grpc/grpc-js';
 import { handleUnary, StatusError } from '@xylem/grpc';
 import type { MethodBinding } from '@xylem/grpc';
-import { BACKDATE_MS, identityUri } from '@xylem/identity';
-import type { StatementVerifier } from '@xylem/identity';
+import { BACKDATE_MS, identityUri } from '@xylem/trust';
+import type { StatementVerifier } from '@xylem/trust';
 import { AdminService, admin } from '@xylem/wire/admin';
 import { RegistryService } from '@xylem/wire/registry';
 import type { Guard } from '../authorise.ts';

@@ -10,10 +10,10 @@ import {
   PASSKEYS_PATH,
   RENEW_PATH,
   sshGatewayKey,
-} from '@xylem/identity';
+  searchAudit,
+} from '@xylem/trust';
 import { parseHostPort } from '@xylem/connection';
 import { RenewalService } from '@xylem/wire';
-import { searchAudit } from '@xylem/audit';
 import type { Guard } from '../authorise.ts';
 import type { Permission } from '../permission/permission.ts';
 import { StoreDownError } from '../authority/store.ts';

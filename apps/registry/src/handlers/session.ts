@@ -1,11 +1,11 @@
 import { status as Status } from '@grpc/grpc-js';
 import { handleStream } from '@xylem/grpc';
 import type { MessageStream, MethodBinding } from '@xylem/grpc';
-import type { CloseReason, SessionReply } from '@xylem/membership';
+import type { CloseReason, SessionReply } from '@xylem/control';
 import { RegistryService } from '@xylem/wire/registry';
 import type { registry } from '@xylem/wire/registry';
-import { ATTRIBUTE, SPAN } from '@xylem/telemetry';
-import type { SpanHandle, Tracing } from '@xylem/telemetry';
+import { ATTRIBUTE, SPAN } from '@xylem/service';
+import type { SpanHandle, Tracing } from '@xylem/service';
 import type { Guard } from '../authorise.ts';
 import { replyToWire, requestFromWire } from '../messages.ts';
 import type { Replica, SessionPort } from '../replica.ts';

@@ -1,5 +1,5 @@
-import { LOGINS_PREFIX } from '@xylem/authority';
-import type { Follower } from '@xylem/authority';
+import { LOGINS_PREFIX } from '@xylem/trust';
+import type { Follower } from '@xylem/trust';
 import * as z from 'zod';
 import type { AuthorityStore } from '../authority/store.ts';
 

@@ -5,9 +5,10 @@ import { createServer } from 'node:http';
 import { join } from 'node:path';
 import { describe, it } from 'node:test';
 import type { TestContext } from 'node:test';
-import { REVOCATIONS_PREFIX, decodeRevocation, loginOf } from '@xylem/authority';
-import { createChannel } from '@xylem/grpc';
 import {
+  REVOCATIONS_PREFIX,
+  decodeRevocation,
+  loginOf,
   EnrolmentError,
   LOGINS_PATH,
   LOGIN_PATH,
@@ -24,8 +25,9 @@ import {
   trustByPin,
   userPinOf,
   waysToLogIn,
-} from '@xylem/identity';
-import type { LoginProof, StoredLogin } from '@xylem/identity';
+} from '@xylem/trust';
+import { createChannel } from '@xylem/grpc';
+import type { LoginProof, StoredLogin } from '@xylem/trust';
 import { AdminService } from '@xylem/wire/admin';
 import { SignJWT, exportJWK, generateKeyPair } from 'jose';
 import type { JWTPayload } from 'jose';

@@ -1,11 +1,8 @@
 import type { AuthenticationResponseJSON } from '@simplewebauthn/server';
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { AuditLog } from '@xylem/audit';
-import { decodeRevocation, encodeRecord, loginId, loginOf, revocationKey, unchanged } from '@xylem/authority';
-import type { Read } from '@xylem/authority';
-import { Secret } from '@xylem/identity';
-import type { AccessToken, StatementSigner } from '@xylem/identity';
-import { RateQuota } from '@xylem/quota';
+import type { AuditLog, Read, AccessToken, StatementSigner } from '@xylem/trust';
+import { decodeRevocation, encodeRecord, loginId, loginOf, revocationKey, unchanged, Secret } from '@xylem/trust';
+import { RateQuota } from '@xylem/base';
 import { addressGroup } from '@xylem/service';
 import type { Passwords } from '../access/passwords.ts';
 import { recorded } from '../access/recorded.ts';

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { createServer } from 'node:http';
 import { before, describe, it } from 'node:test';
 import type { TestContext } from 'node:test';
-import { loginNonce, makePrivateKey, requestFor, requestedKeyFingerprint } from '@xylem/identity';
+import { loginNonce, makePrivateKey, requestFor, requestedKeyFingerprint } from '@xylem/trust';
 import { SignJWT, exportJWK, exportSPKI, generateKeyPair } from 'jose';
 import type { CryptoKey, JWK, JWTPayload } from 'jose';
 import { OidcVerifier } from './oidc.ts';

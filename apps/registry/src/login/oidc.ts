@@ -1,4 +1,4 @@
-import { RequestError, isUserName, loginNonce, requestedKeyFingerprint } from '@xylem/identity';
+import { RequestError, isUserName, loginNonce, requestedKeyFingerprint } from '@xylem/trust';
 import { errors, jwtVerify } from 'jose';
 import type { JWTPayload } from 'jose';
 import { OidcProvider, ProviderError } from './oidc-provider.ts';

@@ -1,5 +1,5 @@
 import type { AuthenticationResponseJSON, RegistrationResponseJSON } from '@simplewebauthn/server';
-import { isUserName } from '@xylem/identity';
+import { isUserName } from '@xylem/trust';
 import { AuthorityError } from '../authority/problem.ts';
 import type { Passkey, UserRecord } from '../access/user-record.ts';
 import type { Users } from '../access/users.ts';

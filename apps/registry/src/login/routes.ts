@@ -10,14 +10,8 @@ import {
   isUserName,
   publishWish,
   verifySignedRequest,
-} from '@xylem/identity';
-import type {
-  AccessToken,
-  ShownCertificate,
-  SignedRequest,
-  StatementVerifier,
-  VerifiedStatement,
-} from '@xylem/identity';
+} from '@xylem/trust';
+import type { AccessToken, ShownCertificate, SignedRequest, StatementVerifier, VerifiedStatement } from '@xylem/trust';
 import * as z from 'zod';
 import type { Publications } from '../access/publications.ts';
 import { EnrolmentProblem } from '../enrolment/problem.ts';
@@ -250,7 +244,7 @@ function sshRoute(parts: LoginRouteParts): EnrolmentRoute {
   };
 }
 
-/** What a user publishes: libs/identity/src/publish.ts. */
+/** What a user publishes: libs/trust/src/users/publish.ts. */
 function publishRoute(parts: LoginRouteParts): EnrolmentRoute {
   return {
     method: 'POST',

@@ -1,7 +1,6 @@
 import type { KeyObject } from 'node:crypto';
-import type { AuditLog } from '@xylem/audit';
-import { CLOCK_TOLERANCE_MS, SshNodeAuthority } from '@xylem/identity';
-import { denialText } from '@xylem/policy';
+import type { AuditLog } from '@xylem/trust';
+import { CLOCK_TOLERANCE_MS, SshNodeAuthority, denialText } from '@xylem/trust';
 import type { PolicyInForce } from '../access/in-force.ts';
 import type { Keyring } from '../authority/keyring.ts';
 

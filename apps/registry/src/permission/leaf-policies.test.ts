@@ -1,9 +1,14 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { encodeRecord } from '@xylem/authority';
-import { CertificateIssuer, makeRoot, StatementError, StatementSigner, StatementVerifier } from '@xylem/identity';
-import type { LeafPolicy } from '@xylem/identity';
-import type { Policy, Rule } from '@xylem/policy';
+import {
+  encodeRecord,
+  CertificateIssuer,
+  makeRoot,
+  StatementError,
+  StatementSigner,
+  StatementVerifier,
+} from '@xylem/trust';
+import type { LeafPolicy, Policy, Rule } from '@xylem/trust';
 import type { Rules } from '../access/in-force.ts';
 import { LeafPolicies } from './leaf-policies.ts';
 

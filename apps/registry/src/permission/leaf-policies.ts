@@ -1,9 +1,5 @@
-import { REVOCATIONS_PREFIX, decodeRevocation } from '@xylem/authority';
-import type { RevocationRecord } from '@xylem/authority';
-import { MAX_POLICY_LIFETIME_MS } from '@xylem/identity';
-import type { StatementSigner } from '@xylem/identity';
-import { sliceFor, withMembers } from '@xylem/policy';
-import type { Policy } from '@xylem/policy';
+import { REVOCATIONS_PREFIX, decodeRevocation, MAX_POLICY_LIFETIME_MS, sliceFor, withMembers } from '@xylem/trust';
+import type { RevocationRecord, StatementSigner, Policy } from '@xylem/trust';
 import type { PolicyInForce, Rules } from '../access/in-force.ts';
 import type { Mirror } from '../authority/mirror.ts';
 

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { status as Status } from '@grpc/grpc-js';
-import { CertificateIssuer, makeRoot, StatementSigner, StatementVerifier } from '@xylem/identity';
+import { CertificateIssuer, makeRoot, StatementSigner, StatementVerifier } from '@xylem/trust';
 import { Permission } from './permission.ts';
 import type { PermissionParts } from './permission.ts';
 

@@ -1,11 +1,10 @@
 import { createPublicKey } from 'node:crypto';
 import type { KeyObject } from 'node:crypto';
 import { status as Status } from '@grpc/grpc-js';
+import { messageOf, isName, addressOf, RateQuota } from '@xylem/base';
 import { StatusError } from '@xylem/grpc';
-import { isName, MAX_SESSION_LIFETIME_MS, publishedLogin } from '@xylem/identity';
-import type { AccessToken, StatementSigner, StatementVerifier, VerifiedStatement } from '@xylem/identity';
-import { addressOf } from '@xylem/policy';
-import { RateQuota } from '@xylem/quota';
+import { MAX_SESSION_LIFETIME_MS, publishedLogin } from '@xylem/trust';
+import type { AccessToken, StatementSigner, StatementVerifier, VerifiedStatement } from '@xylem/trust';
 import type { registry as wire } from '@xylem/wire/registry';
 import type { Publications } from '../access/publications.ts';
 import type { SshCertificates } from '../login/ssh-certificates.ts';
@@ -59,7 +58,7 @@ export class Permission {
       const signed = this.#parts.leafPolicies.get(leaf);
       if (signed.validMs > 0) return signed;
     } catch (error) {
-      const detail = error instanceof Error ? error.message : String(error);
+      const detail = messageOf(error);
       this.#parts.onProblem(`leaf cluster ${leaf} has no policy that is signed, and so no dials: ${detail}`);
       throw new StatusError(Status.FAILED_PRECONDITION, detail, { cause: error });
     }

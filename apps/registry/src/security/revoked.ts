@@ -1,6 +1,5 @@
-import { REVOCATIONS_PREFIX, Revocations, decodeRevocation } from '@xylem/authority';
+import { REVOCATIONS_PREFIX, Revocations, decodeRevocation, BACKDATE_MS, parseIdentity } from '@xylem/trust';
 import type { GrpcServer, StreamPeer } from '@xylem/grpc';
-import { BACKDATE_MS, parseIdentity } from '@xylem/identity';
 import { nameOf } from '../authority/enrolments.ts';
 import type { Mirror } from '../authority/mirror.ts';
 

@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict';
 import { createChannel } from '@xylem/grpc';
-import type { GrpcChannel, MessageStream, StreamEnd, TlsSource } from '@xylem/grpc';
+import type { GrpcChannel, MessageStream, StreamEnd } from '@xylem/grpc';
+import type { TlsSource } from '@xylem/trust';
 import { RegistryService } from '@xylem/wire/registry';
 import type { registry } from '@xylem/wire/registry';
 

@@ -1,12 +1,11 @@
 import { randomUUID } from 'node:crypto';
 import { setTimeout as delay } from 'node:timers/promises';
-import { notResumed, outcomeFromWire, Pacer, plainText, READS, STARTS, UsersEnd } from '@xylem/connection';
+import { notResumed, outcomeFromWire, Pacer, READS, STARTS, UsersEnd } from '@xylem/connection';
+import { plainText, isName, assert } from '@xylem/base';
 import type { Connection, DialOutcome, Lane, ResetReason, Resume, Resumed } from '@xylem/connection';
-import { isName } from '@xylem/discovery';
-import { ATTRIBUTE } from '@xylem/telemetry';
-import type { SpanHandle, Tracing } from '@xylem/telemetry';
+import { ATTRIBUTE } from '@xylem/service';
+import type { SpanHandle, Tracing } from '@xylem/service';
 import type { carry } from '@xylem/wire';
-import { assert } from '../assert.ts';
 import { now } from '../clock.ts';
 import type { Holder } from '../holders.ts';
 import type { Peers } from '../peers/peers.ts';

@@ -1,5 +1,5 @@
 import type { DialOutcome } from '@xylem/connection';
-import { isUdp, portName } from '@xylem/policy';
+import { isUdp, portName } from '@xylem/base';
 import type { Holder } from '../holders.ts';
 import type { Tunnel } from '../tunnels/tunnel.ts';
 import type { DialOrder } from './types.ts';

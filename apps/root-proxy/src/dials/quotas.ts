@@ -1,5 +1,5 @@
-import { publishedLogin } from '@xylem/identity';
-import { CountQuota, RateQuota } from '@xylem/quota';
+import { publishedLogin } from '@xylem/trust';
+import { CountQuota, RateQuota } from '@xylem/base';
 import type { DialOrder } from './types.ts';
 
 /** What one user, or one leaf cluster, may take of this root proxy. */

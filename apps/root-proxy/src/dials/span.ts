@@ -1,8 +1,8 @@
 import { USERS_MISTAKES } from '@xylem/connection';
 import type { DialOutcome } from '@xylem/connection';
-import { numberOf } from '@xylem/policy';
-import { ATTRIBUTE, SPAN } from '@xylem/telemetry';
-import type { SpanHandle, Tracing } from '@xylem/telemetry';
+import { numberOf } from '@xylem/base';
+import { ATTRIBUTE, SPAN } from '@xylem/service';
+import type { SpanHandle, Tracing } from '@xylem/service';
 import { hostOf } from '../sockets/listen.ts';
 import type { DialOrder } from './types.ts';
 

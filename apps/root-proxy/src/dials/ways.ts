@@ -1,5 +1,5 @@
 import type { carry } from '@xylem/wire';
-import { unreachable } from '../assert.ts';
+import { unreachable } from '@xylem/base';
 import type { DialWay } from './next-way.ts';
 
 /** A dial of nothing, to be filled in. */

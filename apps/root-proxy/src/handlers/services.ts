@@ -2,7 +2,7 @@ import { status } from '@grpc/grpc-js';
 import { FrameStream, parseHostPort } from '@xylem/connection';
 import { handleDuplex, handleStream, handleUnary, StatusError } from '@xylem/grpc';
 import type { MethodBinding } from '@xylem/grpc';
-import { RateQuota } from '@xylem/quota';
+import { RateQuota } from '@xylem/base';
 import { RenewalService, TunnelService } from '@xylem/wire';
 import type { carry, enrolment, tunnel } from '@xylem/wire';
 import { AccessService } from '@xylem/wire/access';

@@ -1,8 +1,10 @@
 import type { MethodDefinition } from '@grpc/grpc-js';
+import { messageOf } from '@xylem/base';
 import { IdleLanes } from '@xylem/connection';
 import type { Lane } from '@xylem/connection';
 import { createChannel, openLane } from '@xylem/grpc';
-import type { GrpcChannel, TlsSource } from '@xylem/grpc';
+import type { GrpcChannel } from '@xylem/grpc';
+import type { TlsSource } from '@xylem/trust';
 import { health, MAX_ANSWER_BYTES } from '@xylem/wire';
 import { PeerService } from '@xylem/wire/peer';
 import type { access } from '@xylem/wire/access';
@@ -161,7 +163,7 @@ export class Peer {
     try {
       await channel.connect();
     } catch (error) {
-      return this.#failed(error instanceof Error ? error.message : String(error));
+      return this.#failed(messageOf(error));
     }
     if (this.#closed) return channel.close();
     if (channel.peer !== undefined && this.#parts.revoked.isRevoked(channel.peer)) {

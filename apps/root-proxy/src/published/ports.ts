@@ -1,10 +1,9 @@
 import { isDeepStrictEqual } from 'node:util';
+import { messageOf, isUdp, numberOf, parsePort, Gate } from '@xylem/base';
 import { Connection, DatagramPort, SocketSide, formatHostPort } from '@xylem/connection';
 import type { Side } from '@xylem/connection';
 import { addressGroup } from '@xylem/service';
-import { publishedLogin } from '@xylem/identity';
-import { isUdp, numberOf, parsePort } from '@xylem/policy';
-import { Gate } from '@xylem/quota';
+import { publishedLogin } from '@xylem/trust';
 import type { Dials } from '../dials/dials.ts';
 import { NotConnectedError, openConnection } from '../dials/within.ts';
 import type { PublishedDial } from '../security/policy-gate.ts';
@@ -74,7 +73,7 @@ export class PublishedPorts {
     opening.then(
       () => this.#parts.opened(one),
       (error: unknown) => {
-        failed(one, error instanceof Error ? error.message : String(error));
+        failed(one, messageOf(error));
         setTimeout(retry, this.#parts.retryMs ?? RETRY_MS).unref();
       },
     );

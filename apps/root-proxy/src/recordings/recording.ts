@@ -1,5 +1,6 @@
 import type { FileHandle } from 'node:fs/promises';
 import { StringDecoder } from 'node:string_decoder';
+import { messageOf } from '@xylem/base';
 import { now } from '../clock.ts';
 
 export interface RecordingParts {
@@ -88,7 +89,7 @@ export class Recording {
     this.#waiting += `${JSON.stringify(line)}\n`;
     this.#writing ??= this.#write().catch((error: unknown) => {
       this.#endedAt = now();
-      const detail = error instanceof Error ? error.message : String(error);
+      const detail = messageOf(error);
       this.#fail(`This shell has to be recorded, and cannot be any more: ${detail}.`);
     });
   }

@@ -1,6 +1,7 @@
 import { randomBytes } from 'node:crypto';
 import { mkdir, open, readdir, rm } from 'node:fs/promises';
 import { join } from 'node:path';
+import { messageOf } from '@xylem/base';
 import type { KeptRecording } from '@xylem/web';
 import * as z from 'zod';
 import { Recording } from './recording.ts';
@@ -216,6 +217,6 @@ async function readEntry(path: string): Promise<Kept | undefined> {
 }
 
 function unwritable(error: unknown): never {
-  const detail = error instanceof Error ? error.message : String(error);
+  const detail = messageOf(error);
   throw new Error(`Shells on this node have to be recorded, and this root proxy cannot: ${detail}`, { cause: error });
 }

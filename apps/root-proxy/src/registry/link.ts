@@ -1,24 +1,13 @@
-import { RegistryLink } from '@xylem/discovery';
-import type {
-  Incarnation,
-  InstanceNonce,
-  LeafId,
-  ProxyId,
-  Random,
-  RegistryEffect,
-  RegistryEvent,
-  RegistryLinkStatus,
-  RegistryView,
-  RootEffect,
-  RootEvent,
-} from '@xylem/discovery';
+import { RegistryLink } from '@xylem/control';
+import type { Incarnation, InstanceNonce, LeafId, ProxyId, Random } from '@xylem/base';
+import type { LinkEffect, LinkEvent, RegistryLinkStatus, RegistryView, RootEffect, RootEvent } from '@xylem/control';
 import { status as Status } from '@grpc/grpc-js';
 import type { MethodDefinition } from '@grpc/grpc-js';
 import { StatusError } from '@xylem/grpc';
-import type { IdentityKeeper } from '@xylem/identity';
+import type { IdentityKeeper } from '@xylem/trust';
 import type { registry as wire } from '@xylem/wire/registry';
 import { Driver } from '@xylem/service';
-import { unreachable } from '../assert.ts';
+import { unreachable } from '@xylem/base';
 import { now } from '../clock.ts';
 import type { Dials } from '../dials/dials.ts';
 import { peerAddresses } from '../holders.ts';
@@ -72,7 +61,7 @@ export class Link {
   readonly #options: LinkOptions;
   readonly #parts: LinkParts;
   readonly #core: RegistryLink;
-  readonly #driver: Driver<RegistryEvent, RegistryEffect>;
+  readonly #driver: Driver<LinkEvent, LinkEffect>;
   readonly #left = Promise.withResolvers<boolean>();
   /** Set while there is no session. */
   #silent: { readonly since: number; readonly why: string } | undefined = { since: now(), why: '' };
@@ -152,7 +141,7 @@ export class Link {
     this.#session = undefined;
   }
 
-  #perform(effect: RegistryEffect): void {
+  #perform(effect: LinkEffect): void {
     switch (effect.type) {
       case 'openSession':
         return this.#open(effect);
@@ -182,7 +171,7 @@ export class Link {
     }
   }
 
-  #open({ session, registry, incarnation }: Extract<RegistryEffect, { type: 'openSession' }>): void {
+  #open({ session, registry, incarnation }: Extract<LinkEffect, { type: 'openSession' }>): void {
     const { domain, tls } = this.#options;
     const hello = this.#hello(incarnation);
     const io = new RegistrySession(registry, domain, tls, hello, {
@@ -271,7 +260,7 @@ export class Link {
 
 /** undefined when members changed: whether each holder is ready depends on them. */
 function touchedLeaves(
-  delta: Extract<RegistryEvent, { type: 'viewDeltaReceived' }>['delta'],
+  delta: Extract<LinkEvent, { type: 'viewDeltaReceived' }>['delta'],
 ): ReadonlySet<LeafId> | undefined {
   if (delta.members.length > 0 || delta.removedMembers.length > 0) return undefined;
   return new Set([...delta.claims, ...delta.removedClaims].map(({ leaf }) => leaf));

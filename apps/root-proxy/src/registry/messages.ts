@@ -1,26 +1,21 @@
-import { isName, isProxyName } from '@xylem/discovery';
+import { isName, isProxyId } from '@xylem/base';
+import type { AgentId, FencingToken, Incarnation, InstanceNonce, LeafId, ProxyId } from '@xylem/base';
 import type {
-  AgentId,
   ClaimAnswer,
   ClaimKey,
   ClaimRecord,
-  FencingToken,
-  Incarnation,
-  InstanceNonce,
-  LeafId,
   Member,
   MemberClaim,
-  ProxyId,
-  RegistryEvent,
+  LinkEvent,
   RegistryRefusal,
   View,
   ViewDelta,
-} from '@xylem/discovery';
+} from '@xylem/control';
 import { tunnel } from '@xylem/wire';
 import { registry as wire } from '@xylem/wire/registry';
 
 export type SessionMessage =
-  | { readonly kind: 'link'; readonly event: RegistryEvent }
+  | { readonly kind: 'link'; readonly event: LinkEvent }
   | { readonly kind: 'claim'; readonly answer: ClaimAnswer }
   | { readonly kind: 'security'; readonly security: wire.Security }
   /** Of a later version, or malformed: nothing we can use. */
@@ -54,7 +49,7 @@ export function readMessage(message: wire.SessionResponse, session: number): Ses
   }
 }
 
-function linkEvent(kind: wire.SessionResponse['kind'], session: number): RegistryEvent | undefined {
+function linkEvent(kind: wire.SessionResponse['kind'], session: number): LinkEvent | undefined {
   switch (kind?.$case) {
     case 'welcome': {
       const { registry, incarnation, leaseTtlMs, heartbeatIntervalMs } = kind.value;
@@ -138,10 +133,10 @@ function signedOf({ statement }: { readonly statement: string }): { readonly sta
 
 function memberOf(member: wire.Member): Member[] {
   const { proxy, peerAddress, tunnelAddress, instanceNonce, software } = member;
-  if (proxy === undefined || !isProxyName(proxy.id)) return [];
+  if (proxy === undefined || !isProxyId(proxy.id)) return [];
   const state = proxy.state === tunnel.ProxyState.PROXY_STATE_DRAINING ? 'draining' : 'ready';
   const record = {
-    id: proxy.id as ProxyId,
+    id: proxy.id,
     incarnation: proxy.incarnation as Incarnation,
     state,
   } as const;
@@ -150,7 +145,7 @@ function memberOf(member: wire.Member): Member[] {
 
 function claimOf(claim: wire.Claim): MemberClaim[] {
   const { leaf, proxy, agent, nonce, incarnation, token } = claim;
-  if (!isName(leaf) || !isProxyName(proxy)) return [];
+  if (!isName(leaf) || !isProxyId(proxy)) return [];
   return [
     {
       ...keyOf({ leaf, proxy }),
@@ -164,9 +159,4 @@ function claimOf(claim: wire.Claim): MemberClaim[] {
 
 function keyOf({ leaf, proxy }: wire.ClaimKey): ClaimKey {
   return { leaf: leaf as LeafId, proxy: proxy as ProxyId };
-}
-
-/** Narrows a name from outside; stricter than what certificates may say. */
-export function isProxyId(text: string): text is ProxyId {
-  return isProxyName(text);
 }

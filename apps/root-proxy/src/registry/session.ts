@@ -1,6 +1,8 @@
 import type { MethodDefinition } from '@grpc/grpc-js';
+import { messageOf } from '@xylem/base';
 import { createChannel } from '@xylem/grpc';
-import type { GrpcChannel, MessageStream, TlsSource } from '@xylem/grpc';
+import type { GrpcChannel, MessageStream } from '@xylem/grpc';
+import type { TlsSource } from '@xylem/trust';
 import { RegistryService } from '@xylem/wire/registry';
 import type { registry as wire } from '@xylem/wire/registry';
 
@@ -79,7 +81,7 @@ export class RegistrySession {
     try {
       await this.#channel.connect();
     } catch (error) {
-      return this.#ended(error instanceof Error ? error.message : String(error));
+      return this.#ended(messageOf(error));
     }
     if (this.#over) return;
     const stream: MessageStream<wire.SessionRequest, wire.SessionResponse> = this.#channel.stream(

@@ -1,6 +1,6 @@
 import type { Socket } from 'node:net';
 import type { Duplex } from 'node:stream';
-import type { ProxyId } from '@xylem/discovery';
+import type { ProxyId } from '@xylem/base';
 import type { Journal } from '../journal.ts';
 
 /** A connection of an agent, direct or through another root proxy. */

@@ -2,7 +2,7 @@ import { connect, isIP } from 'node:net';
 import type { Socket } from 'node:net';
 import { Connection, parseHostPort, SocketSide } from '@xylem/connection';
 import type { ConnectionEnd } from '@xylem/connection';
-import { Gate } from '@xylem/quota';
+import { Gate } from '@xylem/base';
 import type { Journal } from '../journal.ts';
 import { groupOf } from '../sockets/listen.ts';
 

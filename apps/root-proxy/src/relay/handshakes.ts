@@ -1,5 +1,5 @@
 import type { Duplex } from 'node:stream';
-import { HandshakeAdmission } from '@xylem/discovery';
+import { HandshakeAdmission } from '@xylem/control';
 import { now } from '../clock.ts';
 import { groupOf } from '../sockets/listen.ts';
 

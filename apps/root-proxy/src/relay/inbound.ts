@@ -1,9 +1,9 @@
-import type { ProxyId } from '@xylem/discovery';
+import type { ProxyId } from '@xylem/base';
 import type { GrpcServer } from '@xylem/grpc';
 import type { carry } from '@xylem/wire';
 import type { Duplex } from 'node:stream';
 import type { Journal } from '../journal.ts';
-import { isProxyId } from '../registry/messages.ts';
+import { isProxyId } from '@xylem/base';
 import type { TunnelConnections } from './connections.ts';
 import type { Handshakes } from './handshakes.ts';
 

@@ -1,6 +1,6 @@
-import { readCanonicalPolicy } from '@xylem/identity';
-import { decide, decideSomePort, denialText, isAdmin, isOpenWay, mayPublish, parsePort } from '@xylem/policy';
-import type { App, DialQuestion, Policy } from '@xylem/policy';
+import { readCanonicalPolicy, decide, decideSomePort, denialText, isAdmin, isOpenWay, mayPublish } from '@xylem/trust';
+import { parsePort } from '@xylem/base';
+import type { App, DialQuestion, Policy } from '@xylem/trust';
 import type { registry as wire } from '@xylem/wire/registry';
 
 /** Registries' own administrators: `admin@r1`. No policy lists them, and no other user may have such a name. */

@@ -1,8 +1,7 @@
-import type { AuditLog } from '@xylem/audit';
-import { Revocations } from '@xylem/authority';
-import type { RevocationRecord } from '@xylem/authority';
+import { plainText } from '@xylem/base';
+import type { AuditLog, RevocationRecord } from '@xylem/trust';
+import { Revocations, BACKDATE_MS } from '@xylem/trust';
 import type { StreamPeer } from '@xylem/grpc';
-import { BACKDATE_MS } from '@xylem/identity';
 import type { registry as wire } from '@xylem/wire/registry';
 
 export interface RevokedPorts {
@@ -39,7 +38,7 @@ export class Revoked {
     const records = revocations.map(({ identity, beforeMs, reason }) => ({
       identity,
       beforeMs: Number(beforeMs),
-      reason: printable(reason),
+      reason: plainText(reason, MAX_REASON),
     }));
     const worse = this.#revocations.replace(revision, records);
     for (const record of worse) this.#cut(record);
@@ -96,7 +95,3 @@ function textOf({ identity, reason }: RevocationRecord): string {
 }
 
 const MAX_REASON = 128;
-
-function printable(text: string): string {
-  return text.slice(0, MAX_REASON).replaceAll(/[^\x20-\x7e]/g, '?');
-}

@@ -1,7 +1,7 @@
-import type { TlsSource } from '@xylem/grpc';
-import { addressOf } from '@xylem/policy';
-import { EVENT } from '@xylem/telemetry';
-import type { Telemetry } from '@xylem/telemetry';
+import type { TlsSource } from '@xylem/trust';
+import { addressOf } from '@xylem/base';
+import { EVENT } from '@xylem/service';
+import type { Telemetry } from '@xylem/service';
 import type { registry as wire } from '@xylem/wire/registry';
 import { RegistryService } from '@xylem/wire/registry';
 import type { Dials } from '../dials/dials.ts';

@@ -1,9 +1,9 @@
 import { generateKeyPairSync } from 'node:crypto';
 import { status as Status } from '@grpc/grpc-js';
 import { StatusError } from '@xylem/grpc';
-import { isUnsigned, publishedLogin, signDial, StatementVerifier, unsignedDial } from '@xylem/identity';
-import type { VerifierOptions, WantedDial } from '@xylem/identity';
-import { addressOf } from '@xylem/policy';
+import { isUnsigned, publishedLogin, signDial, StatementVerifier, unsignedDial } from '@xylem/trust';
+import type { VerifierOptions, WantedDial } from '@xylem/trust';
+import { addressOf } from '@xylem/base';
 import type { carry } from '@xylem/wire';
 import type { registry as wire } from '@xylem/wire/registry';
 import type { DialOrder } from '../dials/types.ts';

@@ -2,8 +2,8 @@ import { generateKeyPairSync } from 'node:crypto';
 import type { KeyObject } from 'node:crypto';
 import { HeadedSide } from '@xylem/connection';
 import type { Side } from '@xylem/connection';
-import { verifyHostKey } from '@xylem/identity';
-import type { WantedDial } from '@xylem/identity';
+import { verifyHostKey } from '@xylem/trust';
+import type { WantedDial } from '@xylem/trust';
 import type { carry } from '@xylem/wire';
 import type { registry as wire } from '@xylem/wire/registry';
 

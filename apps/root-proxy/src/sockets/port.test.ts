@@ -5,7 +5,7 @@ import { test } from 'node:test';
 import type { TestContext } from 'node:test';
 import { setImmediate } from 'node:timers/promises';
 import { RawClient } from '../testing/raw-client.ts';
-import { Gate } from '@xylem/quota';
+import { Gate } from '@xylem/base';
 import { Port } from './port.ts';
 import type { Arrival } from './port.ts';
 

@@ -1,6 +1,6 @@
 import { BlockList, createServer, isIPv6 } from 'node:net';
 import type { Server, Socket } from 'node:net';
-import type { Gate } from '@xylem/quota';
+import type { Gate } from '@xylem/base';
 import type { Duplex } from 'node:stream';
 import { addressOf, bindAll, groupOf, stopListening } from './listen.ts';
 import { peek } from './peek.ts';

@@ -1,6 +1,6 @@
 import { sign } from 'node:crypto';
 import type { KeyObject } from 'node:crypto';
-import { sshString } from '@xylem/identity';
+import { sshString } from '@xylem/trust';
 import type { Client, ParsedKey } from 'ssh2';
 
 /** What ssh2 keeps to itself, as of 1.17. No other file reads it. */

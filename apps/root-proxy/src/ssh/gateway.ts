@@ -1,4 +1,4 @@
-import { Gate } from '@xylem/quota';
+import { messageOf, Gate } from '@xylem/base';
 import { RegistryService } from '@xylem/wire/registry';
 import type { KexAlgorithm } from 'ssh2';
 import type { Link } from '../registry/link.ts';
@@ -69,7 +69,7 @@ export class SshGateway {
       socket.once('end', () => socket.end());
       server.injectSocket(socket);
     } catch (error) {
-      refused(source, 'unreachable', error instanceof Error ? error.message : String(error));
+      refused(source, 'unreachable', messageOf(error));
       socket.destroy();
     }
   }

@@ -1,5 +1,6 @@
 import { addAbortListener } from 'node:events';
 import type { ClientChannel, PseudoTtyInfo, ServerChannel, Session } from 'ssh2';
+import { messageOf } from '@xylem/base';
 import type { Recording } from '../recordings/recording.ts';
 import type { NodeLogin } from './node-ssh.ts';
 import { endStalled } from './stalled.ts';
@@ -49,7 +50,7 @@ export function relaySession(session: Session, node: Promise<NodeLogin>, gone: A
       join(outer, inner);
       endStalled(inner, user, end);
     } catch (error) {
-      fail(outer, error instanceof Error ? error.message : String(error));
+      fail(outer, messageOf(error));
       // The client may never close its end.
       isOver = true;
     }

@@ -1,5 +1,5 @@
 import { MEMORY_BYTES } from '@xylem/connection';
-import { Gate } from '@xylem/quota';
+import { Gate } from '@xylem/base';
 import type { Readable } from 'node:stream';
 
 /** What a node sends before it waits, with the buffers around it. */

@@ -1,13 +1,6 @@
 import { join } from 'node:path';
-import {
-  CertificateIssuer,
-  makeRoot,
-  derOfPem,
-  describeIdentity,
-  installIssued,
-  memoryTlsSource,
-} from '@xylem/identity';
-import type { Identity, RootKey, TlsMaterial, TlsSource } from '@xylem/identity';
+import { CertificateIssuer, makeRoot, derOfPem, describeIdentity, installIssued, memoryTlsSource } from '@xylem/trust';
+import type { Identity, RootKey, TlsMaterial, TlsSource } from '@xylem/trust';
 
 const HOUR_MS = 3_600_000;
 export const DOMAIN = 'xylem.internal';

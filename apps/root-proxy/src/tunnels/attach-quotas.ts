@@ -1,4 +1,4 @@
-import { CountQuota, RateQuota } from '@xylem/quota';
+import { CountQuota, RateQuota } from '@xylem/base';
 
 /** An honest agent attaches once for each life of a root proxy, and a few times more on a bad network. */
 const PER_AGENT = { perSecond: 1, burst: 60 } as const;

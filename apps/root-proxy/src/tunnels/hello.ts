@@ -1,8 +1,6 @@
-import { plainText } from '@xylem/connection';
-import { isName } from '@xylem/discovery';
-import type { AgentId, InstanceNonce, LeafId, TunnelId } from '@xylem/discovery';
-import type { Identity } from '@xylem/identity';
-import { isPort } from '@xylem/policy';
+import { plainText, isName, isPort } from '@xylem/base';
+import type { AgentId, InstanceNonce, LeafId, TunnelId } from '@xylem/base';
+import type { Identity } from '@xylem/trust';
 import { carry } from '@xylem/wire';
 import type { tunnel as wire } from '@xylem/wire';
 

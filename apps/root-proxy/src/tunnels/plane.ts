@@ -1,23 +1,21 @@
 import { status } from '@grpc/grpc-js';
-import { defaultRootConfig, RootDiscovery } from '@xylem/discovery';
+import { defaultRootConfig, RootDiscovery } from '@xylem/control';
 import type {
   ClaimAnswer,
-  Incarnation,
   LivenessConfig,
-  ProxyId,
-  Random,
   RootCloseReason,
   RootEffect,
   RootEvent,
   RootStatus,
   Snapshot,
-} from '@xylem/discovery';
+} from '@xylem/control';
+import type { Incarnation, ProxyId, Random } from '@xylem/base';
 import { StatusError } from '@xylem/grpc';
-import type { Identity } from '@xylem/identity';
+import type { Identity } from '@xylem/trust';
 import { carry } from '@xylem/wire';
 import type { tunnel as wire } from '@xylem/wire';
 import { Driver } from '@xylem/service';
-import { unreachable } from '../assert.ts';
+import { unreachable } from '@xylem/base';
 import { now } from '../clock.ts';
 import type { Dials } from '../dials/dials.ts';
 import type { ClaimsObserved } from '../registry/link.ts';

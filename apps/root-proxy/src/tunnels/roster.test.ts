@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import type { AgentId, LeafId } from '@xylem/discovery';
+import type { AgentId, LeafId } from '@xylem/base';
 import type { access } from '@xylem/wire/access';
 import { Roster } from './roster.ts';
 

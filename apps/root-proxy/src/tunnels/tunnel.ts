@@ -1,7 +1,8 @@
 import { setTimeout as pause } from 'node:timers/promises';
-import { plainText } from '@xylem/connection';
-import { Liveness, isName } from '@xylem/discovery';
-import type { LivenessConfig, LivenessEffect, LivenessEvent, Random, ProxyRecord, Snapshot } from '@xylem/discovery';
+import { plainText, isName } from '@xylem/base';
+import { Liveness } from '@xylem/control';
+import type { LivenessConfig, LivenessEffect, LivenessEvent, ProxyRecord, Snapshot } from '@xylem/control';
+import type { Random } from '@xylem/base';
 import type { MessageStream, StreamPeer } from '@xylem/grpc';
 import { Driver } from '@xylem/service';
 import { tunnel as wire } from '@xylem/wire';

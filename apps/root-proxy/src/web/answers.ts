@@ -3,7 +3,7 @@ import type { Readable, Transform } from 'node:stream';
 import { pipeline } from 'node:stream/promises';
 import { status as Status } from '@grpc/grpc-js';
 import { StatusError } from '@xylem/grpc';
-import type { RateQuota } from '@xylem/quota';
+import type { RateQuota } from '@xylem/base';
 import { now } from '../clock.ts';
 import { groupOf } from '../sockets/listen.ts';
 

@@ -1,7 +1,7 @@
 import { status as Status } from '@grpc/grpc-js';
 import { StatusError } from '@xylem/grpc';
 import type { MethodBinding, StreamPeer } from '@xylem/grpc';
-import { identityUri } from '@xylem/identity';
+import { identityUri } from '@xylem/trust';
 import type { registry as wire } from '@xylem/wire/registry';
 import type { WebSocket } from 'ws';
 import { Refused } from './answers.ts';

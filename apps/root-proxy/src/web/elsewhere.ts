@@ -3,7 +3,7 @@ import type { ClientRequest, IncomingMessage, ServerResponse } from 'node:http';
 import type { Duplex } from 'node:stream';
 import { KeptConnections } from '@xylem/connection';
 import { pipeline } from 'node:stream/promises';
-import { RateQuota } from '@xylem/quota';
+import { RateQuota } from '@xylem/base';
 import { hasBody } from '../apps/headers.ts';
 import type { Peers } from '../peers/peers.ts';
 import { joinStreams } from '../sockets/port.ts';

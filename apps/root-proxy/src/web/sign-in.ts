@@ -8,8 +8,8 @@ import {
   requestedKeyFingerprint,
   requestFor,
   SignOn,
-} from '@xylem/identity';
-import type { WaysIn } from '@xylem/identity';
+} from '@xylem/trust';
+import type { WaysIn } from '@xylem/trust';
 import type { registry as wire } from '@xylem/wire/registry';
 import * as z from 'zod';
 import { now } from '../clock.ts';

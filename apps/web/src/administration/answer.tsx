@@ -2,6 +2,7 @@ import { signal } from '@preact/signals';
 import type { Signal } from '@preact/signals';
 import type { ComponentChildren } from 'preact';
 import { useEffect } from 'preact/hooks';
+import { messageOf } from '@xylem/base';
 import { Waiting } from '../ui/screen.tsx';
 
 /** What a registry has answered last. It is kept, so that a part that is opened again shows it at once. */
@@ -31,7 +32,7 @@ export class Answer<Value> {
       await act();
       this.problem.value = '';
     } catch (error) {
-      this.problem.value = error instanceof Error ? error.message : String(error);
+      this.problem.value = messageOf(error);
       if (isThrown) throw error;
     }
   }

@@ -1,6 +1,6 @@
 import { signal, useSignal } from '@preact/signals';
+import { messageOf, parsePort } from '@xylem/base';
 import { duration } from '@xylem/matrix';
-import { parsePort } from '@xylem/policy';
 import { AdminService } from '@xylem/wire/admin';
 import type { admin } from '@xylem/wire/admin';
 import { call } from '../calls.ts';
@@ -122,9 +122,7 @@ function Trial() {
       return;
     }
     const question = { user: user.value.trim(), node, leaf, port: parsePort(port) ?? 0, groups: [] };
-    verdict.value = await call(AdminService.checkPolicy, question).catch((error: unknown) =>
-      error instanceof Error ? error.message : String(error),
-    );
+    verdict.value = await call(AdminService.checkPolicy, question).catch((error: unknown) => messageOf(error));
   };
   return (
     <form

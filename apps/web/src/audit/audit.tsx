@@ -1,5 +1,6 @@
 import { signal, useSignal } from '@preact/signals';
 import type { Signal } from '@preact/signals';
+import { messageOf } from '@xylem/base';
 import type { access } from '@xylem/wire/access';
 import { useEffect } from 'preact/hooks';
 import { Empty, Screen, Waiting } from '../ui/screen.tsx';
@@ -39,7 +40,7 @@ export function AuditScreen() {
       if (isCurrent()) found.value = { ...answer, lines: [...(older?.lines ?? []), ...answer.lines] };
       problem.value = '';
     } catch (error) {
-      problem.value = error instanceof Error ? error.message : String(error);
+      problem.value = messageOf(error);
     }
   };
   useEffect(() => {
@@ -161,7 +162,7 @@ function ExportButton({ words, problem }: { readonly words: readonly string[]; r
       link.click();
       URL.revokeObjectURL(link.href);
     } catch (error) {
-      problem.value = error instanceof Error ? error.message : String(error);
+      problem.value = messageOf(error);
     }
     count.value = undefined;
   };

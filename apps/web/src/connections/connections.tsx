@@ -1,4 +1,4 @@
-import { addressOf } from '@xylem/policy';
+import { addressOf } from '@xylem/base';
 import { signal, useSignal, useSignalEffect } from '@preact/signals';
 import { duration } from '@xylem/matrix';
 import { AccessService } from '@xylem/wire/access';

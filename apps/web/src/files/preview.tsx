@@ -1,5 +1,6 @@
 import { useSignal } from '@preact/signals';
 import { useEffect } from 'preact/hooks';
+import { messageOf } from '@xylem/base';
 import { ask, atHome } from '../session.ts';
 import { Dialog } from '../ui/dialog.tsx';
 
@@ -23,7 +24,7 @@ export function Preview({ name, url, onClose }: PreviewProps) {
         text.value = read?.text;
         note.value = read === undefined ? 'This is no text.' : read.isWhole ? '' : 'Only the beginning is shown.';
       },
-      (error: unknown) => (note.value = error instanceof Error ? error.message : String(error)),
+      (error: unknown) => (note.value = messageOf(error)),
     );
     return () => gone.abort();
   }, [url]);

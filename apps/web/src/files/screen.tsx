@@ -1,4 +1,5 @@
 import { signal, useSignal } from '@preact/signals';
+import { messageOf } from '@xylem/base';
 import { printable } from '@xylem/matrix';
 import { useEffect, useRef } from 'preact/hooks';
 import { size } from '../connections/rates.ts';
@@ -285,7 +286,7 @@ async function open(at: Place, login = lastLogin(at.address), proof?: Proof): Pr
     const isGone = error instanceof Refused && error.status === GATEWAY_FAILED;
     // Another root proxy leads there as well.
     if (isGone && own !== at.proxy) return go(linkTo({ ...at, proxy: own }));
-    shown.value = { kind: 'failed', detail: error instanceof Error ? error.message : String(error) };
+    shown.value = { kind: 'failed', detail: messageOf(error) };
   }
 }
 

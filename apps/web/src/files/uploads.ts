@@ -1,4 +1,5 @@
 import { signal } from '@preact/signals';
+import { messageOf } from '@xylem/base';
 import { ask, Refused } from '../session.ts';
 import type { UploadState } from './messages.ts';
 import { join, urlOf } from './place.ts';
@@ -100,7 +101,7 @@ async function sendOne(
       there = undefined;
       change(({ sent }) => ({ sent: sent - known }));
       const isPassing = error instanceof Refused && PASSING.includes(error.status);
-      const detail = `${name}: ${error instanceof Error ? error.message : String(error)}`;
+      const detail = `${name}: ${messageOf(error)}`;
       if (!isPassing) return change(({ problems }) => ({ problems: [...problems, detail] }));
       change(() => ({ isWaiting: true, moved: 0, movingSinceMs: performance.now() + RETRY_MS }));
       await new Promise((resolve) => setTimeout(resolve, RETRY_MS));

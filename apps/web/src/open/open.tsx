@@ -1,5 +1,6 @@
 import { useSignal } from '@preact/signals';
 import { useEffect } from 'preact/hooks';
+import { messageOf } from '@xylem/base';
 import { path } from '../route.ts';
 import { ask } from '../session.ts';
 import { Logo } from '../ui/logo.tsx';
@@ -15,7 +16,7 @@ export function OpenScreen() {
   useEffect(() => {
     document.title = `${host} · Xylem`;
     open(host, decodeURIComponent(location.hash.slice(1))).catch((error: unknown) => {
-      problem.value = error instanceof Error ? error.message : String(error);
+      problem.value = messageOf(error);
     });
   }, [host]);
   return (

@@ -1,5 +1,6 @@
 import { useSignal } from '@preact/signals';
 import { useEffect, useRef } from 'preact/hooks';
+import { messageOf } from '@xylem/base';
 import { ask, atHome } from '../session.ts';
 import { Icon } from '../ui/icon.tsx';
 import type { Playback } from './playback.ts';
@@ -32,7 +33,7 @@ export function Player({ recording, from }: PlayerProps) {
       playback.value.seek(from);
       playback.value.play();
     };
-    start().catch((error: unknown) => (note.value = error instanceof Error ? error.message : String(error)));
+    start().catch((error: unknown) => (note.value = messageOf(error)));
     return () => {
       gone.abort();
       playback.value?.close();

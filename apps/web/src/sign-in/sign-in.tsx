@@ -1,5 +1,6 @@
 import { useSignal, signal } from '@preact/signals';
 import { useEffect } from 'preact/hooks';
+import { messageOf } from '@xylem/base';
 import { leave, reason, signIn, waysIn } from '../session.ts';
 import type { WaysIn } from '../session.ts';
 import { Logo } from '../ui/logo.tsx';
@@ -15,7 +16,7 @@ export function SignInScreen() {
     try {
       await signIn({ user: said('user').trim(), password: said('password') });
     } catch (error) {
-      reason.value = error instanceof Error ? error.message : String(error);
+      reason.value = messageOf(error);
       form.querySelector<HTMLInputElement>('[name=password]')?.select();
     } finally {
       isBusy.value = false;

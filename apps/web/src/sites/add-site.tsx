@@ -1,4 +1,5 @@
 import { useSignal } from '@preact/signals';
+import { messageOf } from '@xylem/base';
 import { AdminService, admin } from '@xylem/wire/admin';
 import { useEffect } from 'preact/hooks';
 import { call } from '../calls.ts';
@@ -24,7 +25,7 @@ export function AddSiteDialog({ onClose }: { readonly onClose: () => void }) {
       const wish = { role: admin.Role.ROLE_AGENT, leaf: name.value, name: '', ttlSeconds: TTL_SECONDS };
       line.value = (await call(AdminService.addToken, wish)).token;
     } catch (error) {
-      problem.value = error instanceof Error ? error.message : String(error);
+      problem.value = messageOf(error);
     }
   };
   if (line.value !== '') return <Line site={name.value} line={line.value} onClose={onClose} />;

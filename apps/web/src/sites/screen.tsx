@@ -1,4 +1,4 @@
-import { portName } from '@xylem/policy';
+import { portName } from '@xylem/base';
 import { signal, useSignal } from '@preact/signals';
 import { linkToFiles } from '../files/place.ts';
 import { sites } from '../live.ts';

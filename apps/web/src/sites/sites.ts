@@ -1,5 +1,5 @@
 import { buildMatrix, duration } from '@xylem/matrix';
-import { portName, udpPort } from '@xylem/policy';
+import { portName, udpPort } from '@xylem/base';
 import type { access } from '@xylem/wire/access';
 
 export interface SiteNode {

@@ -1,5 +1,6 @@
 import { useSignal } from '@preact/signals';
 import { useEffect } from 'preact/hooks';
+import { messageOf } from '@xylem/base';
 import { path } from '../route.ts';
 import { ask, session } from '../session.ts';
 import { Copyable } from '../ui/copy.tsx';
@@ -13,7 +14,7 @@ export function SshCodeScreen() {
   useEffect(() => {
     ask('POST', `/at/${encodeURIComponent(proxy)}/api/link`)
       .then(async (answer) => (code.value = ((await answer.json()) as { readonly link: string }).link))
-      .catch((error: unknown) => (problem.value = error instanceof Error ? error.message : String(error)));
+      .catch((error: unknown) => (problem.value = messageOf(error)));
   }, [proxy]);
   return (
     <Screen title="Sign in to SSH">

@@ -1,4 +1,4 @@
-import { Gate } from '@xylem/quota';
+import { Gate } from '@xylem/base';
 import { DatagramSide } from './datagram-side.ts';
 import type { DatagramPeer } from './datagram-side.ts';
 

@@ -1,5 +1,5 @@
 import type { Side } from '../side.ts';
-import type { Instant } from '../time.ts';
+import type { Instant } from '@xylem/base';
 import { LastingSide } from './lasting-side.ts';
 import type { Ledger } from './ledger.ts';
 

@@ -2,7 +2,7 @@ import { setTimeout as delay } from 'node:timers/promises';
 import type { Lane, LaneMessage } from '../lane.ts';
 import { outcomeFromWire, reasonFromWire } from '../outcome.ts';
 import type { DialOutcome, ResetReason } from '../outcome.ts';
-import { plainText } from '../plain-text.ts';
+import { plainText } from '@xylem/base';
 import type { Side } from '../side.ts';
 import { APART_MS } from './lasting-connections.ts';
 import { LastingSide } from './lasting-side.ts';

@@ -1,9 +1,9 @@
 import 'reflect-metadata';
 import * as x509 from '@peculiar/x509';
 import { webcrypto } from 'node:crypto';
-import type { TlsMaterial, TlsSource } from '../api.ts';
+import type { TlsMaterial, TlsSource } from '@xylem/trust';
 
-/** Certificates for tests of this lib: the product's come from @xylem/identity, which adapters do not import. */
+/** Certificates for tests of this lib: the product's come from @xylem/trust. */
 
 const ALGORITHM = { name: 'ECDSA', namedCurve: 'P-256', hash: 'SHA-256' } as const;
 const DAY_MS = 86_400_000;

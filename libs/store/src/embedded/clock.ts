@@ -1,4 +1,4 @@
-import type { Instant } from '@xylem/membership';
+import type { Instant } from '@xylem/base';
 
 /** Looks at the time at least this often. */
 const BEAT_MS = 100;

@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { setTimeout as wait } from 'node:timers/promises';
-import type { StoreOutcome } from '@xylem/membership';
-import type { MvccChange } from '@xylem/mvcc';
+import type { StoreOutcome } from '@xylem/control';
+import type { MvccChange } from '../mvcc/store.ts';
 import { Engine } from './engine.ts';
 
 /** A file that can be told to fail. */

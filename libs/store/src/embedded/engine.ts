@@ -1,7 +1,7 @@
 import { randomBytes } from 'node:crypto';
-import type { LeaseId, StoreOperation, StoreOutcome } from '@xylem/membership';
-import { MvccStore } from '@xylem/mvcc';
-import type { MvccChange, MvccConfig } from '@xylem/mvcc';
+import type { LeaseId, StoreOperation, StoreOutcome } from '@xylem/control';
+import { MvccStore } from '../mvcc/store.ts';
+import type { MvccChange, MvccConfig } from '../mvcc/store.ts';
 import type { PauseAwareClock } from './clock.ts';
 import type { OpenedStore } from './file.ts';
 

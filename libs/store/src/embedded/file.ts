@@ -3,8 +3,9 @@ import { closeSync, fsyncSync, linkSync, mkdirSync, openSync, realpathSync, rmSy
 import { dirname, join, resolve } from 'node:path';
 import { DatabaseSync } from 'node:sqlite';
 import type { StatementSync } from 'node:sqlite';
-import type { KeyValue, StoreEvent } from '@xylem/membership';
-import type { LeaseGrant, MvccChange, MvccState } from '@xylem/mvcc';
+import type { KeyValue, StoreEvent } from '@xylem/control';
+import type { LeaseGrant } from '../mvcc/leases.ts';
+import type { MvccChange, MvccState } from '../mvcc/store.ts';
 import {
   APPLICATION_ID,
   SCHEMA_VERSION,

@@ -1,4 +1,4 @@
-import type { Compare, KeyValue, StoreEvent, StoreOperation, StoreOutcome, StoreResult } from '@xylem/membership';
+import type { Compare, KeyValue, StoreEvent, StoreOperation, StoreOutcome, StoreResult } from '@xylem/control';
 import type { StoreRequests } from './requests.ts';
 
 /**

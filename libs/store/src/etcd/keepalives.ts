@@ -1,5 +1,6 @@
 import type { ChannelCredentials } from '@grpc/grpc-js';
-import type { Instant, LeaseId } from '@xylem/membership';
+import type { Instant } from '@xylem/base';
+import type { LeaseId } from '@xylem/control';
 import { etcd } from '@xylem/wire/etcd';
 import { CHANNEL_OPTIONS, EndpointRing } from './endpoints.ts';
 import type { Endpoint } from './endpoints.ts';

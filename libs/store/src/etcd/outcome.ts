@@ -1,5 +1,6 @@
 import { status } from '@grpc/grpc-js';
-import type { StoreOutcome } from '@xylem/membership';
+import { messageOf } from '@xylem/base';
+import type { StoreOutcome } from '@xylem/control';
 
 type Failure = Exclude<StoreOutcome, { readonly status: 'done' }>;
 
@@ -12,7 +13,7 @@ const MAX_DETAIL_LENGTH = 200;
  * before it proposes anything, is certain; everything else may have been, or may still be, executed.
  */
 export function failureOf(error: unknown, endpoint: string): Failure {
-  const text = error instanceof Error ? error.message : String(error);
+  const text = messageOf(error);
   const [, code, detail = text] = GRPC_MESSAGE.exec(text) ?? [];
   const shown = `${endpoint}: ${oneLine(detail)}`;
   // etcd3 rewrites this one beyond recognition of its code.

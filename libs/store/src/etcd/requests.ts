@@ -1,4 +1,4 @@
-import type { StoreOperation, StoreOutcome, StoreResult, StoreHeader } from '@xylem/membership';
+import type { StoreOperation, StoreOutcome, StoreResult, StoreHeader } from '@xylem/control';
 import type { Etcd3, IOptions } from 'etcd3';
 import { CHANNEL_OPTIONS, EndpointRing, isSecure } from './endpoints.ts';
 import type { Endpoint, EtcdTls } from './endpoints.ts';

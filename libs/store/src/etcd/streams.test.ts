@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { TestContext } from 'node:test';
-import type { LeaseId } from '@xylem/membership';
+import type { LeaseId } from '@xylem/control';
 import { startEtcd, startEtcdCluster } from '@xylem/testkit';
 import type { EtcdProcess } from '@xylem/testkit';
 import { put, Recorder, resultOf } from '../testing/recorder.ts';

@@ -1,4 +1,4 @@
-import type { Compare, KeyValue, StoreEvent, StoreHeader, TxnOperation, TxnResult, TxnStep } from '@xylem/membership';
+import type { Compare, KeyValue, StoreEvent, StoreHeader, TxnOperation, TxnResult, TxnStep } from '@xylem/control';
 import type { mvcc } from '@xylem/wire/etcd';
 import type { ICompare, IKeyValue, IRequestOp, IResponseHeader, ITxnRequest, ITxnResponse } from 'etcd3';
 

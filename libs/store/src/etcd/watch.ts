@@ -1,6 +1,7 @@
 import { Metadata } from '@grpc/grpc-js';
 import type { ChannelCredentials, ClientDuplexStream, ServiceError } from '@grpc/grpc-js';
-import type { Instant, StoreEvent } from '@xylem/membership';
+import type { Instant } from '@xylem/base';
+import type { StoreEvent } from '@xylem/control';
 import { etcd } from '@xylem/wire/etcd';
 import type { mvcc } from '@xylem/wire/etcd';
 import type { KeyRange } from '../port.ts';

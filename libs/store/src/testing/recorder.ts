@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import type { StoreEvent, StoreOutcome, StoreResult, TxnStep } from '@xylem/membership';
+import type { StoreEvent, StoreOutcome, StoreResult, TxnStep } from '@xylem/control';
 import { openEtcdStore } from '../etcd/store.ts';
 import type { RecordStore, StoreClient, StoreNews } from '../port.ts';
 

@@ -1,4 +1,4 @@
-import type { TxnStep } from '@xylem/membership';
+import type { TxnStep } from '@xylem/control';
 import { openEmbeddedStore } from '../embedded/store.ts';
 
 /**

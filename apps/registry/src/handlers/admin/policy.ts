@@ -1,6 +1,6 @@
 import type { MethodBinding } from '@xylem/grpc';
-import { isName, isUserName } from '@xylem/identity';
-import { isPort } from '@xylem/policy';
+import { isName, isPort } from '@xylem/base';
+import { isUserName } from '@xylem/trust';
 import { AdminService } from '@xylem/wire/admin';
 import type { admin } from '@xylem/wire/admin';
 import { AuthorityError } from '../../authority/problem.ts';

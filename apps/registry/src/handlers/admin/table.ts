@@ -1,7 +1,6 @@
-import type { AuditLog } from '@xylem/audit';
+import type { AuditLog, IdentityRecord, JoinRole, Behind } from '@xylem/trust';
 import type { MethodBinding } from '@xylem/grpc';
-import { userPinOf } from '@xylem/identity';
-import type { IdentityRecord, JoinRole, Behind } from '@xylem/authority';
+import { userPinOf } from '@xylem/trust';
 import { AdminService, admin } from '@xylem/wire/admin';
 import type { Access } from '../../access/open.ts';
 import type { Guard } from '../../authorise.ts';

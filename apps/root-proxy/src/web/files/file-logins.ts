@@ -1,3 +1,4 @@
+import { messageOf } from '@xylem/base';
 import type { Authority } from '@xylem/connection';
 import type { FilesLogin } from '@xylem/web';
 import { NoLoginError } from '../../ssh/node-ssh.ts';
@@ -55,7 +56,7 @@ export class FileLogins {
     } catch (error) {
       if (error instanceof NoLoginError) return { kind: 'login', login: '', problem: '' };
       if (question !== undefined) return question;
-      throw error instanceof Refused ? error : new Refused(409, error instanceof Error ? error.message : String(error));
+      throw error instanceof Refused ? error : new Refused(409, messageOf(error));
     }
   }
 

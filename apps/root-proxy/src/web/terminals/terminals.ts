@@ -1,3 +1,4 @@
+import { messageOf } from '@xylem/base';
 import type { Authority } from '@xylem/connection';
 import type { KeptShell } from '@xylem/web';
 import type { Client, ClientChannel } from 'ssh2';
@@ -50,7 +51,7 @@ export class Terminals {
       shell.show(viewer, start);
     } catch (error) {
       if (error instanceof NoLoginError) viewer.say({ kind: 'login', login: '', problem: '' });
-      viewer.end({ kind: 'ended', detail: error instanceof Error ? error.message : String(error) });
+      viewer.end({ kind: 'ended', detail: messageOf(error) });
     }
   }
 

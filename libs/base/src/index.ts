@@ -1,0 +1,23 @@
+export { assert, unreachable } from './assert.ts';
+export { earliest, fullJitterMs, spreadMs } from './backoff.ts';
+export { BoundedMap } from './bounded-map.ts';
+export { Deadlines } from './deadlines.ts';
+export { Gate } from './gate.ts';
+export { Heap } from './heap.ts';
+export {
+  isAgentId,
+  isFencingToken,
+  isIncarnation,
+  isLeafId,
+  isName,
+  isProxyId,
+  isProxyName,
+  isTunnelId,
+} from './ids.ts';
+export type { AgentId, DialId, FencingToken, Incarnation, InstanceNonce, LeafId, ProxyId, TunnelId } from './ids.ts';
+export { addressOf, isPort, isUdp, numberOf, parsePort, portName, udpPort } from './port.ts';
+export { Queue } from './queue.ts';
+export { CountQuota, RateQuota } from './quotas.ts';
+export { messageOf, plainText } from './text.ts';
+export { roundDown } from './time.ts';
+export type { Instant, Random } from './time.ts';

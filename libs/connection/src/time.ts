@@ -1,2 +1,0 @@
-/** Milliseconds on a monotonic clock whose zero means nothing. Never goes backwards. */
-export type Instant = number;

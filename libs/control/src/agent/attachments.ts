@@ -1,0 +1,121 @@
+import { assert } from '@xylem/base';
+import type { FencingToken, Instant } from '@xylem/base';
+import type { Claims } from './claims.ts';
+import type { DialPlanner } from './dial-planner.ts';
+import type { Dial } from './dials.ts';
+import { closeTunnel, type LeafParts } from './parts.ts';
+import type { Entry, Tunnel } from './pool.ts';
+import type { LeafEvent } from './types.ts';
+import { CLAIM_TIMEOUT_MS, EXPIRY_MS } from './types.ts';
+
+/** A root proxy that has enough standby tunnels of this leaf cluster is tried again after this, at the earliest. */
+const UNWANTED_MS = 15_000;
+/** How long a replaced tunnel may finish its connections. */
+const LINGER_MS = 3_600_000;
+
+type EventOf<Type extends LeafEvent['type']> = Extract<LeafEvent, { type: Type }>;
+
+/** How tunnels come and go: which one carries a pool entry, and what becomes of the entry when it ends. */
+export class Attachments {
+  readonly #parts: LeafParts;
+  readonly #planner: DialPlanner;
+  readonly #claims: Claims;
+
+  constructor(parts: LeafParts, planner: DialPlanner, claims: Claims) {
+    this.#parts = parts;
+    this.#planner = planner;
+    this.#claims = claims;
+  }
+
+  /** Takes the tunnel into the books, as one that serves nobody yet, and gives the dial's permit back. */
+  register(event: EventOf<'tunnelEstablished'>): { tunnel: Tunnel; dial: Dial | undefined } {
+    const { pool } = this.#parts;
+    const { tunnel: id, proxy, incarnation, via } = event;
+    assert(!pool.tunnels.has(id), `tunnel ${id} exists already`);
+    const dial = this.#planner.finish(event.dial);
+    assert(dial?.target === undefined || dial.target === proxy, `dial to ${dial?.target} reached ${proxy}`);
+    const token = 0n as FencingToken;
+    const tunnel: Tunnel = { id, proxy, incarnation, via, role: 'closing', token };
+    pool.tunnels.set(id, tunnel);
+    return { tunnel, dial };
+  }
+
+  attach(tunnel: Tunnel, dial: Dial | undefined, now: Instant): void {
+    const { pool, knowledge } = this.#parts;
+    const wasConnected = pool.connected > 0;
+    knowledge.shookHands(tunnel.proxy, tunnel.incarnation, now);
+    const entry = pool.get(tunnel.proxy) ?? pool.add(tunnel.proxy, { kind: 'seeking' });
+    const useful = this.#place(entry, tunnel, dial, now);
+    if (dial?.purpose === 'probe') this.#planner.probeLanded();
+    if (useful && !wasConnected) this.#planner.connectivityReturned();
+  }
+
+  /** Gives a new tunnel its role. False when it is of no use. */
+  #place(entry: Entry, tunnel: Tunnel, dial: Dial | undefined, now: Instant): boolean {
+    const { pool } = this.#parts;
+    const old = pool.currentOf(entry);
+    const stale = this.#claims.isStale(entry, tunnel.incarnation);
+    if (old !== undefined) {
+      const isUpgrade = dial?.purpose === 'upgrade' && dial.entry === entry.proxy;
+      const isOver = tunnel.incarnation > old.incarnation;
+      if (stale || !(isUpgrade || isOver)) {
+        closeTunnel(this.#parts, tunnel, stale ? 'stale-incarnation' : 'duplicate');
+        return false;
+      }
+      closeTunnel(this.#parts, old, isOver ? 'stale-incarnation' : 'replaced', isOver ? undefined : now + LINGER_MS);
+    }
+    this.#planner.abandon(entry);
+    tunnel.role = 'current';
+    const { upgrade } = entry;
+    pool.move(entry, { kind: 'claiming', tunnel: tunnel.id, until: now + CLAIM_TIMEOUT_MS, granted: false });
+    entry.upgrade = upgrade;
+    if (!stale) this.#claims.raiseFence(entry, tunnel.incarnation);
+    return true;
+  }
+
+  /** A second live instance uses our id, as a proxy told us. */
+  reportDuplicate(now: Instant): void {
+    const { leaf, agent } = this.#parts.config;
+    this.#parts.account.problem = `another live instance uses the id ${agent} of leaf ${leaf}: give each agent its own id`;
+    this.#planner.duplicateReported(now);
+  }
+
+  closed(tunnel: Tunnel, event: EventOf<'tunnelClosed'>, now: Instant): void {
+    const { pool } = this.#parts;
+    pool.tunnels.delete(tunnel.id);
+    if (tunnel.role === 'closing') return;
+    this.#afterLoss(pool.of(tunnel), tunnel, event, now);
+  }
+
+  #afterLoss(entry: Entry, tunnel: Tunnel, event: EventOf<'tunnelClosed'>, now: Instant): void {
+    const { pool, knowledge } = this.#parts;
+    const { phase } = entry;
+    knowledge.shookHands(entry.proxy, tunnel.incarnation, now);
+    const gaveReason = (reason: string): boolean => event.graceful && event.reason.startsWith(reason);
+    if (gaveReason('draining') || gaveReason('drain-deadline')) entry.drained = tunnel.incarnation;
+    const verdict = knowledge.verdict(entry.proxy, now);
+    const retired = verdict.kind === 'draining' || (entry.drained === tunnel.incarnation && verdict.kind === 'ready');
+    if (verdict.kind === 'gone' || verdict.kind === 'expired') {
+      pool.move(entry, { kind: 'gone', until: now + EXPIRY_MS });
+    } else if (retired || phase.kind === 'retiring') {
+      pool.move(entry, { kind: 'retired' });
+    } else if (gaveReason('duplicate-id')) {
+      this.#planner.backOff(entry, 'duplicate-id', 0, now);
+      this.reportDuplicate(now);
+    } else if (gaveReason('standby-unwanted') && phase.kind === 'standby') {
+      this.#planner.backOff(
+        entry,
+        'refused',
+        UNWANTED_MS,
+        now,
+        `held by agent ${phase.holder}, and enough others stand by`,
+      );
+    } else if (event.graceful || phase.kind === 'claiming') {
+      this.#planner.backOff(entry, 'lost', 0, now, event.graceful ? `the proxy closed: ${event.reason}` : undefined);
+    } else {
+      entry.attempts = 0;
+      entry.lost = tunnel.id;
+      this.#planner.tunnelLost(entry, now);
+    }
+  }
+}

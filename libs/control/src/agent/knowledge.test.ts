@@ -1,0 +1,113 @@
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import fc from 'fast-check';
+import type { Snapshot } from '../shared/gossip.ts';
+import { compareSnapshots, MAX_PROXIES, normalise } from '../shared/gossip-view.ts';
+import type { Incarnation, ProxyId } from '@xylem/base';
+import { Knowledge } from './knowledge.ts';
+
+const EXPIRY = 180_000;
+const A = 'a' as ProxyId;
+const B = 'b' as ProxyId;
+
+function snapshot(revision: bigint, ids: readonly string[]): Snapshot {
+  const proxies = ids.map((id) => ({
+    id: id as ProxyId,
+    incarnation: 1n as Incarnation,
+    state: 'ready' as const,
+  }));
+  return { revision, proxies };
+}
+
+test('a greater revision that omits a proxy is evidence, an older one is not', () => {
+  const knowledge = new Knowledge(EXPIRY);
+  knowledge.receive(snapshot(10n, ['a', 'b']), 0);
+  assert.equal(knowledge.receive(snapshot(9n, ['b']), 1), 'older');
+  assert.equal(knowledge.verdict(A, 1).kind, 'ready');
+  knowledge.receive(snapshot(11n, ['b']), 2);
+  assert.equal(knowledge.verdict(A, 2).kind, 'gone');
+  assert.deepEqual(knowledge.records(2), [B]);
+});
+
+test('what nobody repeats expires, and the next message vouches for it again', () => {
+  const knowledge = new Knowledge(EXPIRY);
+  knowledge.receive(snapshot(10n, ['a']), 0);
+  assert.equal(knowledge.nextExpiry(0), EXPIRY + 1);
+  assert.equal(knowledge.verdict(A, EXPIRY).kind, 'ready');
+  assert.equal(knowledge.verdict(A, EXPIRY + 1).kind, 'expired');
+  assert.deepEqual(knowledge.records(EXPIRY + 1), []);
+  assert.equal(knowledge.receive(snapshot(10n, ['a']), EXPIRY + 2), 'advanced');
+  assert.equal(knowledge.verdict(A, EXPIRY + 2).kind, 'ready');
+});
+
+test('a handshake newer than the head is believed until a head covers it', () => {
+  const knowledge = new Knowledge(EXPIRY);
+  knowledge.receive(snapshot(10n, ['a']), 0);
+  knowledge.shookHands(B, 15n as Incarnation, 1);
+  assert.equal(knowledge.verdict(B, 1).kind, 'ready');
+  knowledge.receive(snapshot(14n, ['a']), 2);
+  assert.equal(knowledge.verdict(B, 2).kind, 'ready');
+  knowledge.receive(snapshot(15n, ['a']), 3);
+  assert.equal(knowledge.verdict(B, 3).kind, 'gone');
+});
+
+test('no head speaks of a root proxy that was never registered', () => {
+  const knowledge = new Knowledge(EXPIRY);
+  knowledge.shookHands(B, 0n as Incarnation, 1);
+  knowledge.receive(snapshot(50n, ['a']), 2);
+  assert.equal(knowledge.verdict(B, 2).kind, 'ready');
+  assert.equal(knowledge.verdict(B, EXPIRY + 2).kind, 'gone');
+});
+
+test('what handshakes told is bounded, the oldest forgotten first', () => {
+  const knowledge = new Knowledge(EXPIRY);
+  for (let at = 0; at < MAX_PROXIES + 10; at += 1) knowledge.shookHands(`p${at}` as ProxyId, 0n as Incarnation, at);
+  const known = knowledge.records(MAX_PROXIES + 10);
+  assert.deepEqual(
+    [known.length, known.includes('p9' as ProxyId), known.includes('p10' as ProxyId)],
+    [MAX_PROXIES, false, true],
+  );
+});
+
+const tricky = fc.constantFrom(0n, 1n, 2n, 3n, 2n ** 63n, 2n ** 64n - 1n);
+/** Few values, so that equal revisions and equal ids happen; the same id twice in one message, too. */
+const snapshots: fc.Arbitrary<Snapshot> = fc.record({
+  revision: tricky,
+  proxies: fc.array(
+    fc.record({
+      id: fc.constantFrom('a', 'b', 'c').map((id) => id as ProxyId),
+      incarnation: tricky.map((value) => value as Incarnation),
+      state: fc.constantFrom('ready', 'draining'),
+    }),
+    { maxLength: 5 },
+  ),
+});
+
+test('every order, repetition and subset that holds the greatest message leads to the same knowledge', () => {
+  const input = fc
+    .array(snapshots, { minLength: 1, maxLength: 8 })
+    .chain((messages) => fc.tuple(fc.constant(messages), fc.shuffledSubarray([...messages, ...messages]), fc.nat()));
+  const known = (messages: readonly Snapshot[]): unknown => {
+    const knowledge = new Knowledge(EXPIRY);
+    for (const message of messages) knowledge.receive(message, 0);
+    return [knowledge.revision, knowledge.records(0).map((id) => knowledge.verdict(id, 0))];
+  };
+  fc.assert(
+    fc.property(input, ([messages, shuffled, where]) => {
+      const normal = messages.map(({ revision, proxies }) => ({ revision, proxies: normalise(proxies) }));
+      const greatest = normal.reduce((a, b) => (compareSnapshots(a, b) >= 0 ? a : b));
+      assert.deepEqual(known(shuffled.toSpliced(where % (shuffled.length + 1), 0, greatest)), known(messages));
+    }),
+    { numRuns: 1_000 },
+  );
+});
+
+test('a hundred thousand rotations leave no more than the last membership behind', () => {
+  const knowledge = new Knowledge(EXPIRY);
+  for (let round = 1; round <= 100_000; round += 1) {
+    const revision = BigInt(round);
+    knowledge.shookHands(`p${round}` as ProxyId, revision as Incarnation, round * 10);
+    knowledge.receive(snapshot(revision, [`p${round}`, `p${round + 1}`]), round * 10);
+  }
+  assert.equal(knowledge.records(1_000_000).length, 2);
+});

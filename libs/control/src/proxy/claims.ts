@@ -1,0 +1,86 @@
+import { assert } from '@xylem/base';
+import type { LeafId } from '@xylem/base';
+import { moveTunnel, type RootTunnel } from './tunnels.ts';
+
+interface LeafClaim {
+  holder: RootTunnel | undefined;
+  /** Longest-waiting first. */
+  readonly standbys: RootTunnel[];
+}
+
+/**
+ * Who holds the claim of each leaf cluster on this proxy, and who waits for it. Decided in memory, in the turn of the event, so
+ * that exclusivity depends on no clock and no store. S1: at most one tunnel per leaf cluster, asserted here.
+ */
+export class Claims {
+  readonly #leaves = new Map<LeafId, LeafClaim>();
+
+  holder(leaf: LeafId): RootTunnel | undefined {
+    return this.#leaves.get(leaf)?.holder;
+  }
+
+  occupy(tunnel: RootTunnel): void {
+    const claim = this.#leaf(tunnel.leaf);
+    assert(
+      claim.holder === undefined,
+      `S1: the claim of ${tunnel.leaf} is held by ${claim.holder?.id}, not free for ${tunnel.id}`,
+    );
+    unqueue(claim, tunnel);
+    claim.holder = tunnel;
+    moveTunnel(tunnel, { kind: 'claimed' });
+  }
+
+  /** Gives up whatever the tunnel holds or waits for. Returns whether the claim became free. */
+  vacate(tunnel: RootTunnel): boolean {
+    const claim = this.#leaves.get(tunnel.leaf);
+    if (claim === undefined) return false;
+    unqueue(claim, tunnel);
+    const held = claim.holder === tunnel;
+    if (held) claim.holder = undefined;
+    if (claim.standbys.length === 0 && claim.holder === undefined) this.#leaves.delete(tunnel.leaf);
+    return held;
+  }
+
+  standbyCount(leaf: LeafId): number {
+    return this.#leaves.get(leaf)?.standbys.length ?? 0;
+  }
+
+  enqueue(tunnel: RootTunnel): void {
+    const claim = this.#leaf(tunnel.leaf);
+    assert(!claim.standbys.includes(tunnel), `tunnel ${tunnel.id} stands by already`);
+    claim.standbys.push(tunnel);
+    moveTunnel(tunnel, { kind: 'standby' });
+  }
+
+  /** The longest-waiting standby. */
+  nextStandby(leaf: LeafId): RootTunnel | undefined {
+    return this.#leaves.get(leaf)?.standbys[0];
+  }
+
+  /** Throws when claims and tunnels disagree. For tests and the simulator: it looks at everything. */
+  check(tunnels: readonly RootTunnel[]): void {
+    for (const tunnel of tunnels) {
+      const claim = this.#leaves.get(tunnel.leaf);
+      const { kind } = tunnel.phase;
+      assert((claim?.holder === tunnel) === (kind === 'claimed'), `S1: tunnel ${tunnel.id} is ${kind} by mistake`);
+      const queued = claim?.standbys.includes(tunnel) === true;
+      assert(queued === (kind === 'standby'), `tunnel ${tunnel.id} is ${kind}, queued: ${queued}`);
+    }
+    for (const [name, { holder }] of this.#leaves)
+      assert(holder === undefined || tunnels.includes(holder), `S1: the claim of ${name} is held by a closed tunnel`);
+  }
+
+  #leaf(name: LeafId): LeafClaim {
+    let claim = this.#leaves.get(name);
+    if (claim === undefined) {
+      claim = { holder: undefined, standbys: [] };
+      this.#leaves.set(name, claim);
+    }
+    return claim;
+  }
+}
+
+function unqueue({ standbys }: LeafClaim, tunnel: RootTunnel): void {
+  const index = standbys.indexOf(tunnel);
+  if (index >= 0) standbys.splice(index, 1);
+}

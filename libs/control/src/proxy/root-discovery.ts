@@ -1,0 +1,417 @@
+import { assert, unreachable, spreadMs, Deadlines, Queue, roundDown } from '@xylem/base';
+import type { Snapshot } from '../shared/gossip.ts';
+import { canonicalText, normalise } from '../shared/gossip-view.ts';
+import type { InstanceNonce, LeafId, TunnelId, Instant, Random } from '@xylem/base';
+import { ClaimRecorder, type RecordOutcome } from './claim-recorder.ts';
+import { Claims } from './claims.ts';
+import { agentKey, moveTunnel, TunnelTable, type RootDeadline, type RootTunnel } from './tunnels.ts';
+import type { RootCloseReason, RootConfig, RootEffect, RootEvent, RootStatus, RootTunnelStatus } from './types.ts';
+
+/** Gossip is repeated to every tunnel at this interval, jittered, even when nothing changed. */
+const GOSSIP_INTERVAL_MS = 45_000;
+/** Repetitions that are due within this go out in one turn. */
+const GOSSIP_STEP_MS = 1_000;
+/** How long a challenged tunnel may take to answer. */
+const CHALLENGE_TIMEOUT_MS = 1_000;
+/** How long a replaced tunnel may finish its connections before it is closed. */
+const LINGER_MS = 3_600_000;
+/** Newcomers of one agent id that may wait for the outcome of one challenge. */
+const MAX_CHALLENGERS = 4;
+
+type EventOf<Type extends RootEvent['type']> = Extract<RootEvent, { type: Type }>;
+
+/** Older tunnels of an agent id are asked for a sign of life while newcomers with that id wait. */
+interface Challenge {
+  readonly silent: Set<RootTunnel>;
+  readonly waiting: RootTunnel[];
+}
+
+/**
+ * Decides who holds the claims on one root proxy, what gossip its agents get, and what has to be recorded in etcd.
+ * Performs no I/O and reads no clock; used like LeafDiscovery. A claim is granted and passed on in the very `handle()`
+ * that freed it; the record in etcd follows, so that claims go on while etcd or every registry is down.
+ */
+export class RootDiscovery {
+  readonly #config: RootConfig;
+  readonly #random: Random;
+  readonly #deadlines = new Deadlines<RootDeadline>();
+  readonly #effects = new Queue<RootEffect>();
+  readonly #tunnels = new TunnelTable();
+  readonly #claims = new Claims();
+  readonly #recorder: ClaimRecorder;
+  readonly #challenges = new Map<string, Challenge>();
+  #membership: Snapshot | undefined;
+  #draining: 'no' | 'announced' | 'done' = 'no';
+  #now: Instant;
+
+  constructor(config: RootConfig, random: Random, now: Instant) {
+    this.#config = config;
+    this.#random = random;
+    this.#now = now;
+    const emit = (effect: RootEffect): void => this.#effects.push(effect);
+    this.#recorder = new ClaimRecorder({
+      random,
+      deadlines: this.#deadlines,
+      emit,
+    });
+  }
+
+  handle(event: RootEvent, now: Instant): void {
+    assert(now >= this.#now, `time went backwards from ${this.#now} to ${now}`);
+    this.#now = now;
+    this.#dispatch(event, now);
+    this.#recorder.pump(now);
+    if (this.#draining === 'announced' && this.#tunnels.size === 0) this.#drained();
+  }
+
+  pollEffect(): RootEffect | undefined {
+    return this.#effects.shift();
+  }
+
+  nextTimeout(): Instant | undefined {
+    return this.#deadlines.next();
+  }
+
+  /** Tunnels and records are looked at when they are read: there may be ten thousand, and every attach asks for the rest. */
+  status(): RootStatus {
+    const tunnels = (): RootTunnelStatus[] => this.#tunnels.sorted().flatMap((tunnel) => this.#describe(tunnel));
+    const recorder = this.#recorder;
+    return {
+      incarnation: recorder.incarnation,
+      registryConnected: recorder.connected,
+      draining: this.#draining !== 'no',
+      revision: this.#membership?.revision,
+      get tunnels() {
+        return tunnels();
+      },
+      get unrecorded() {
+        return recorder.unrecorded;
+      },
+    };
+  }
+
+  /** Whether the tunnel only finishes what it carries. */
+  isFinishing(tunnel: TunnelId): boolean {
+    const { kind } = this.#tunnels.expect(tunnel).phase;
+    return kind === 'leaving' || kind === 'replaced';
+  }
+
+  /** Throws when the machine's parts disagree. Looks at everything: for tests and the simulator. */
+  checkInvariants(): void {
+    this.#claims.check(this.#tunnels.sorted());
+  }
+
+  #dispatch(event: RootEvent, now: Instant): void {
+    switch (event.type) {
+      case 'attachRequested':
+        return this.#attach(event, now);
+      case 'challengeAnswered':
+        return this.#challengeAnswered(this.#tunnels.expect(event.tunnel));
+      case 'agentDraining':
+        return this.#agentDraining(this.#tunnels.expect(event.tunnel), now);
+      case 'tunnelClosed':
+        return this.#closed(this.#tunnels.expect(event.tunnel), now);
+      case 'registryConnected':
+        return this.#recorder.registryConnected(event.incarnation);
+      case 'registryLost':
+        return this.#recorder.registryLost();
+      case 'claimRecorded':
+        return this.#applyOutcome(this.#recorder.recorded(event.request, event.token));
+      case 'claimRefused':
+        return this.#applyOutcome(this.#recorder.refused(event.request, event.cause, event.holder, now));
+      case 'claimUnknown':
+        return this.#recorder.unknown(event.request, 'record', now);
+      case 'claimReleased':
+        return this.#recorder.released(event.request);
+      case 'releaseUnknown':
+        return this.#recorder.unknown(event.request, 'release', now);
+      case 'claimsObserved':
+        return this.#claimsObserved(event);
+      case 'membershipChanged':
+        return this.#membershipChanged(event.snapshot, now);
+      case 'drainRequested':
+        return this.#drain(event.spreadMs, event.deadlineMs, now);
+      case 'timeout':
+        return this.#timeouts(now);
+      default:
+        return unreachable(event);
+    }
+  }
+
+  // ---- attach and challenge ----------------------------------------------------------------------------------------
+
+  #attach(event: EventOf<'attachRequested'>, now: Instant): void {
+    const { tunnel: id, leaf, agent, nonce } = event;
+    const tunnel: RootTunnel = { id, leaf, agent, nonce, phase: { kind: 'waiting' } };
+    this.#tunnels.add(tunnel);
+    this.#sendSnapshot(tunnel, now);
+    if (this.#draining !== 'no') return this.#refuseDraining(tunnel);
+    this.#admit(tunnel, event.replaces, now);
+  }
+
+  #admit(tunnel: RootTunnel, replaces: TunnelId | undefined, now: Instant): void {
+    const rivals = this.#tunnels.rivals(tunnel);
+    const replaced = rivals.find((rival) => rival.id === replaces && rival.nonce === tunnel.nonce);
+    if (replaced !== undefined) return this.#replace(replaced, tunnel, now);
+    const key = agentKey(tunnel);
+    const challenge = this.#challenges.get(key);
+    if (challenge !== undefined) return this.#joinChallenge(challenge, tunnel);
+    if (rivals.length === 0) return this.#offer(tunnel);
+    this.#challenges.set(key, { silent: new Set(rivals), waiting: [tunnel] });
+    this.#deadlines.set(`challenge:${key}`, now + CHALLENGE_TIMEOUT_MS);
+    for (const rival of rivals) this.#effects.push({ type: 'challengeTunnel', tunnel: rival.id });
+  }
+
+  #joinChallenge(challenge: Challenge, tunnel: RootTunnel): void {
+    if (challenge.waiting.length < MAX_CHALLENGERS) challenge.waiting.push(tunnel);
+    else this.#close(tunnel, 'overloaded', `too many tunnels of agent ${agentKey(tunnel)} at once`);
+  }
+
+  /** Grants the claim where it is free; else tells who holds it, and keeps the tunnel as standby. */
+  #offer(tunnel: RootTunnel): void {
+    const holder = this.#claims.holder(tunnel.leaf);
+    if (holder === undefined) return this.#grant(tunnel);
+    this.#effects.push({ type: 'reportHeld', tunnel: tunnel.id, holder: holder.agent });
+    const { maxStandbysPerLeaf } = this.#config;
+    if (this.#claims.standbyCount(tunnel.leaf) < maxStandbysPerLeaf) return this.#claims.enqueue(tunnel);
+    this.#close(tunnel, 'standby-unwanted', `leaf ${tunnel.leaf} has ${maxStandbysPerLeaf} standbys here`);
+  }
+
+  #grant(tunnel: RootTunnel): void {
+    this.#claims.occupy(tunnel);
+    const grant = { tunnel: tunnel.id, agent: tunnel.agent, nonce: this.#recorder.nextNonce() };
+    this.#recorder.desire(tunnel.leaf, grant);
+    this.#effects.push({ type: 'grantClaim', tunnel: tunnel.id });
+  }
+
+  /** The same instance comes by another way: its claim moves in one step, what the old tunnel carries may finish. */
+  #replace(old: RootTunnel, tunnel: RootTunnel, now: Instant): void {
+    const held = this.#claims.vacate(old);
+    moveTunnel(old, { kind: 'replaced' });
+    this.#deadlines.set(`linger:${old.id}`, now + LINGER_MS);
+    this.#leaveChallenge(old);
+    if (held) this.#grant(tunnel);
+    else this.#offer(tunnel);
+    this.#resolveIfSilent(agentKey(old), now);
+  }
+
+  #challengeAnswered(tunnel: RootTunnel): void {
+    const key = agentKey(tunnel);
+    const challenge = this.#challenges.get(key);
+    if (challenge === undefined || !challenge.silent.has(tunnel)) return;
+    this.#endChallenge(key);
+    for (const newcomer of challenge.waiting) {
+      if (newcomer.nonce === tunnel.nonce) this.#offer(newcomer);
+      else this.#close(newcomer, 'duplicate-id', duplicateDetail(tunnel, newcomer.nonce));
+    }
+  }
+
+  /** Nobody answered: the old tunnels are dead ends, and their claim goes to the first who waits. */
+  #challengeTimedOut(key: string, now: Instant): void {
+    const challenge = this.#challenges.get(key);
+    if (challenge === undefined) return;
+    this.#endChallenge(key);
+    const [first, ...others] = challenge.waiting;
+    let freed = false;
+    for (const old of challenge.silent) {
+      freed = this.#release(old) || freed;
+      this.#close(old, 'replaced', `agent ${key} did not answer here and has come back by another tunnel`);
+    }
+    if (first !== undefined && freed) this.#grant(first);
+    else if (first !== undefined) this.#offer(first);
+    for (const other of others) this.#admit(other, undefined, now);
+    if (first !== undefined) this.#promote(first.leaf);
+  }
+
+  #endChallenge(key: string): void {
+    this.#challenges.delete(key);
+    this.#deadlines.set(`challenge:${key}`, undefined);
+  }
+
+  #leaveChallenge(tunnel: RootTunnel): void {
+    const key = agentKey(tunnel);
+    const challenge = this.#challenges.get(key);
+    if (challenge === undefined) return;
+    challenge.silent.delete(tunnel);
+    const index = challenge.waiting.indexOf(tunnel);
+    if (index >= 0) challenge.waiting.splice(index, 1);
+    if (challenge.waiting.length === 0) this.#endChallenge(key);
+  }
+
+  #resolveIfSilent(key: string, now: Instant): void {
+    if (this.#challenges.get(key)?.silent.size === 0) this.#challengeTimedOut(key, now);
+  }
+
+  // ---- claims ------------------------------------------------------------------------------------------------------
+
+  /** Takes claim or place in the queue from the tunnel. Returns whether the claim became free; promoting is the caller's to do. */
+  #release(tunnel: RootTunnel): boolean {
+    const held = this.#claims.vacate(tunnel);
+    if (held) this.#recorder.desire(tunnel.leaf, undefined);
+    return held;
+  }
+
+  /** Hands a free claim to the longest-waiting standby, in the turn that freed it. */
+  #promote(leaf: LeafId): void {
+    if (this.#draining !== 'no' || this.#claims.holder(leaf) !== undefined) return;
+    const next = this.#claims.nextStandby(leaf);
+    if (next !== undefined) this.#grant(next);
+  }
+
+  #agentDraining(tunnel: RootTunnel, now: Instant): void {
+    const { kind } = tunnel.phase;
+    if (kind === 'closing' || kind === 'replaced' || kind === 'leaving') return;
+    this.#release(tunnel);
+    this.#leaveChallenge(tunnel);
+    moveTunnel(tunnel, { kind: 'leaving' });
+    this.#resolveIfSilent(agentKey(tunnel), now);
+    this.#promote(tunnel.leaf);
+  }
+
+  #closed(tunnel: RootTunnel, now: Instant): void {
+    this.#release(tunnel);
+    this.#leaveChallenge(tunnel);
+    this.#tunnels.remove(tunnel);
+    this.#deadlines.set(`gossip:${tunnel.id}`, undefined);
+    this.#deadlines.set(`linger:${tunnel.id}`, undefined);
+    this.#resolveIfSilent(agentKey(tunnel), now);
+    this.#promote(tunnel.leaf);
+  }
+
+  #close(tunnel: RootTunnel, reason: RootCloseReason, detail: string): void {
+    if (tunnel.phase.kind === 'closing') return;
+    this.#release(tunnel);
+    this.#leaveChallenge(tunnel);
+    moveTunnel(tunnel, { kind: 'closing' });
+    this.#deadlines.set(`gossip:${tunnel.id}`, undefined);
+    this.#deadlines.set(`linger:${tunnel.id}`, undefined);
+    this.#effects.push({ type: 'closeTunnel', tunnel: tunnel.id, reason, detail });
+    this.#resolveIfSilent(agentKey(tunnel), this.#now);
+  }
+
+  #applyOutcome(outcome: RecordOutcome | undefined): void {
+    if (outcome === undefined) return;
+    const tunnel = this.#tunnels.expect(outcome.tunnel);
+    if (outcome.kind === 'confirmed') {
+      const { token } = outcome;
+      const { incarnation } = this.#recorder;
+      this.#effects.push({ type: 'confirmClaim', tunnel: tunnel.id, token, incarnation });
+      return;
+    }
+    const holder = outcome.holder === undefined ? 'somebody else' : `agent ${outcome.holder.agent}`;
+    this.#close(
+      tunnel,
+      'claim-lost',
+      `etcd has the claim of leaf ${tunnel.leaf} on ${this.#config.proxy} for ${holder}`,
+    );
+    this.#promote(tunnel.leaf);
+  }
+
+  #claimsObserved({ revision, claims, removed, complete }: EventOf<'claimsObserved'>): void {
+    const own = claims.filter((claim) => claim.proxy === this.#config.proxy);
+    const gone = removed.filter((key) => key.proxy === this.#config.proxy);
+    const outcomes = this.#recorder.observed(own, complete ? 'others-missing' : gone, revision);
+    for (const outcome of outcomes) this.#applyOutcome(outcome);
+  }
+
+  // ---- gossip ------------------------------------------------------------------------------------------------------
+
+  #sendSnapshot(tunnel: RootTunnel, now: Instant): void {
+    if (tunnel.phase.kind === 'closing') return;
+    const wait = spreadMs(0.75 * GOSSIP_INTERVAL_MS, 1.25 * GOSSIP_INTERVAL_MS, this.#random, `gossip:${tunnel.id}`);
+    this.#deadlines.set(`gossip:${tunnel.id}`, roundDown(now + wait, GOSSIP_STEP_MS));
+    if (this.#membership === undefined) return;
+    this.#effects.push({ type: 'sendGossip', tunnel: tunnel.id, snapshot: this.#membership });
+  }
+
+  #membershipChanged(snapshot: Snapshot, now: Instant): void {
+    const before = this.#membership;
+    if (before !== undefined && snapshot.revision < before.revision) return;
+    const after: Snapshot = { ...snapshot, proxies: normalise(snapshot.proxies) };
+    if (snapshot.revision === before?.revision) return this.#signedAnew(after);
+    this.#membership = after;
+    for (const tunnel of this.#tunnels.sorted()) this.#sendSnapshot(tunnel, now);
+  }
+
+  /** The same list, with a statement that verifies for longer: it goes out with the next repetition. */
+  #signedAnew(snapshot: Snapshot): void {
+    const before = this.#membership;
+    if (before === undefined || snapshot.statement === undefined) return;
+    if (canonicalText(before.proxies) === canonicalText(snapshot.proxies)) this.#membership = snapshot;
+  }
+
+  // ---- drain, timeouts, status -------------------------------------------------------------------------------------
+
+  #drain(spread: number, deadlineMs: number, now: Instant): void {
+    if (this.#draining !== 'no') return;
+    this.#draining = 'announced';
+    this.#deadlines.set('drain', now + deadlineMs);
+    this.#effects.push({ type: 'deregister' });
+    for (const tunnel of this.#tunnels.sorted()) {
+      if (tunnel.phase.kind === 'waiting') this.#refuseDraining(tunnel);
+      else if (tunnel.phase.kind !== 'closing') {
+        this.#effects.push({ type: 'announceDrain', tunnel: tunnel.id, spreadMs: spread, deadlineMs });
+      }
+    }
+  }
+
+  #refuseDraining(tunnel: RootTunnel): void {
+    this.#close(tunnel, 'draining', `root proxy ${this.#config.proxy} is about to stop`);
+  }
+
+  #drainDeadline(): void {
+    for (const tunnel of this.#tunnels.sorted()) {
+      this.#close(tunnel, 'drain-deadline', `root proxy ${this.#config.proxy} stops now`);
+    }
+    this.#drained();
+  }
+
+  #drained(): void {
+    if (this.#draining === 'done') return;
+    this.#draining = 'done';
+    this.#deadlines.set('drain', undefined);
+    this.#effects.push({ type: 'drained' });
+  }
+
+  #timeouts(now: Instant): void {
+    for (let key = this.#deadlines.takeDue(now); key !== undefined; key = this.#deadlines.takeDue(now)) {
+      this.#expired(key, now);
+    }
+  }
+
+  #expired(key: RootDeadline, now: Instant): void {
+    if (key === 'drain') return this.#drainDeadline();
+    const name = key.slice(key.indexOf(':') + 1);
+    if (key.startsWith('challenge:')) return this.#challengeTimedOut(name, now);
+    if (key.startsWith('record:')) return this.#recorder.expired(name as LeafId, now);
+    const tunnel = this.#tunnels.expect(name as TunnelId);
+    if (key.startsWith('gossip:')) return this.#sendSnapshot(tunnel, now);
+    return this.#close(tunnel, 'replaced', 'a newer tunnel of this agent took over');
+  }
+
+  #describe(tunnel: RootTunnel): RootTunnelStatus[] {
+    const { id, leaf, agent, phase } = tunnel;
+    if (phase.kind === 'closing') return [];
+    const token = this.#recorder.tokenOf(leaf, id);
+    return [{ tunnel: id, leaf, agent, state: shownState(phase.kind, token), token }];
+  }
+}
+
+function shownState(kind: Exclude<RootTunnel['phase']['kind'], 'closing'>, token: bigint): RootTunnelStatus['state'] {
+  switch (kind) {
+    case 'claimed':
+      return token === 0n ? 'provisional' : 'claimed';
+    case 'standby':
+    case 'waiting':
+      return kind;
+    case 'leaving':
+    case 'replaced':
+      return 'draining';
+  }
+}
+
+/** Names both instances; a nonce is no secret, eight characters tell them apart. */
+function duplicateDetail(old: RootTunnel, newcomer: InstanceNonce): string {
+  const [live, refused] = [old.nonce, newcomer].map((nonce) => nonce.slice(0, 8));
+  return `agent ${agentKey(old)} is attached by live instance ${live}; instance ${refused} is refused, give it an id of its own`;
+}

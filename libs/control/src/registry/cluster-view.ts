@@ -1,0 +1,182 @@
+import type { ClaimKey, Member, MemberClaim, View, ViewDelta } from '../proxy/registry-types.ts';
+import type { FencingToken, Incarnation, LeafId, ProxyId } from '@xylem/base';
+import { claimKey, parseKey, decodeClaim, decodeMember } from './records.ts';
+import type { MemberRecord } from './records.ts';
+import type { KeyValue, StoreEvent } from './store.ts';
+
+export interface MemberEntry {
+  readonly record: MemberRecord;
+  readonly incarnation: Incarnation;
+  readonly kv: KeyValue;
+}
+
+/** What one step of history changed. Claims by key. */
+export interface ViewChanges {
+  readonly members: Set<ProxyId>;
+  /** Members of which root proxies see something else than before. */
+  readonly seenMembers: Set<ProxyId>;
+  /** Members that are gone and had not announced it. */
+  readonly lostMembers: Set<ProxyId>;
+  readonly claims: Map<string, ClaimKey>;
+  /** Keys under our prefix whose value cannot be read; such a record counts as absent. */
+  readonly malformed: string[];
+}
+
+export function readMember(kv: KeyValue): MemberEntry | undefined {
+  const record = decodeMember(kv.value);
+  return record && { record, incarnation: kv.createRevision as Incarnation, kv };
+}
+
+export function readClaim(key: ClaimKey, kv: KeyValue): MemberClaim | undefined {
+  const record = decodeClaim(kv.value);
+  const token = kv.createRevision as FencingToken;
+  return record && { ...key, ...record, incarnation: record.incarnation as Incarnation, token };
+}
+
+/** The replica's copy of everything under the prefix, exact as of `revision`. */
+export class ClusterView {
+  /** Every key, also those that cannot be read. */
+  readonly #kvs = new Map<string, KeyValue>();
+  readonly #members = new Map<ProxyId, MemberEntry>();
+  readonly #claims = new Map<string, MemberClaim>();
+  readonly #claimsPerLeaf = new Map<LeafId, number>();
+  #revision = 0n;
+
+  /** 0n before the first list. */
+  get revision(): bigint {
+    return this.#revision;
+  }
+
+  get claimCount(): number {
+    return this.#claims.size;
+  }
+
+  member(proxy: ProxyId): MemberEntry | undefined {
+    return this.#members.get(proxy);
+  }
+
+  claimsOf(leaf: LeafId): number {
+    return this.#claimsPerLeaf.get(leaf) ?? 0;
+  }
+
+  /** Replaces everything with a complete list as of `revision`. */
+  replace(kvs: readonly KeyValue[], revision: bigint): ViewChanges {
+    const listed = new Set(kvs.map(({ key }) => key));
+    const gone = [...this.#kvs.keys()].filter((key) => !listed.has(key));
+    const events = [
+      ...gone.map((key) => ({ type: 'delete', key, modRevision: revision }) as const),
+      ...kvs.map((kv) => ({ type: 'put', kv }) as const),
+    ];
+    this.#revision = 0n;
+    return this.advance(events, revision);
+  }
+
+  /** Takes over what a watch told; whole revisions in order, up to `revision`. */
+  advance(events: readonly StoreEvent[], revision: bigint): ViewChanges {
+    const changes: ViewChanges = {
+      members: new Set(),
+      seenMembers: new Set(),
+      lostMembers: new Set(),
+      claims: new Map(),
+      malformed: [],
+    };
+    for (const event of events) {
+      if (event.type === 'delete') this.#put(event.key, undefined, changes);
+      else if (!isSame(event.kv, this.#kvs.get(event.kv.key))) this.#put(event.kv.key, event.kv, changes);
+    }
+    if (revision > this.#revision) this.#revision = revision;
+    return changes;
+  }
+
+  /** Sorted by name. */
+  members(): readonly Member[] {
+    return [...this.#members].sort(byKey).map(([proxy, entry]) => viewMember(proxy, entry));
+  }
+
+  /** `revision`: the last revision at which members or claims changed; the view is the same at every revision since. */
+  full(revision: bigint): View {
+    return { revision, members: this.members(), claims: [...this.#claims].sort(byKey).map(([, claim]) => claim) };
+  }
+
+  /** What leads from `from` to now, given everything that changed in between. */
+  delta(from: bigint, members: ReadonlySet<ProxyId>, claims: ReadonlyMap<string, ClaimKey>): ViewDelta {
+    const proxies = [...members].sort();
+    const changed = [...claims].sort(byKey);
+    return {
+      from,
+      to: this.revision,
+      members: proxies.flatMap((proxy) => {
+        const entry = this.#members.get(proxy);
+        return entry === undefined ? [] : [viewMember(proxy, entry)];
+      }),
+      removedMembers: proxies.filter((proxy) => !this.#members.has(proxy)),
+      claims: changed.flatMap(([key]) => this.#claims.get(key) ?? []),
+      removedClaims: changed.filter(([key]) => !this.#claims.has(key)).map(([, claim]) => claim),
+    };
+  }
+
+  /** `kv` undefined: the key is gone. */
+  #put(text: string, kv: KeyValue | undefined, changes: ViewChanges): void {
+    const key = parseKey(text);
+    if (key.kind === 'foreign') return;
+    if (kv !== undefined) this.#kvs.set(text, kv);
+    else if (!this.#kvs.delete(text)) return;
+    const isKnown =
+      key.kind === 'member' ? this.#putMember(key.proxy, kv, changes) : this.#putClaim(key.claim, kv, changes);
+    if (kv !== undefined && !isKnown) changes.malformed.push(text);
+  }
+
+  #putMember(proxy: ProxyId, kv: KeyValue | undefined, changes: ViewChanges): boolean {
+    const before = this.#members.get(proxy);
+    const entry = kv && readMember(kv);
+    if (entry === undefined) this.#members.delete(proxy);
+    else this.#members.set(proxy, entry);
+    changes.members.add(proxy);
+    if (entry !== undefined) changes.lostMembers.delete(proxy);
+    else if (before?.record.draining === false) changes.lostMembers.add(proxy);
+    const [old, now] = [before, entry].map((each) => each && JSON.stringify(viewMember(proxy, each), bigintsAsText));
+    if (old !== now) changes.seenMembers.add(proxy);
+    return entry !== undefined;
+  }
+
+  #putClaim(of: ClaimKey, kv: KeyValue | undefined, changes: ViewChanges): boolean {
+    const key = claimKey(of);
+    const claim = kv && readClaim(of, kv);
+    const added = Number(claim !== undefined) - Number(this.#claims.has(key));
+    this.#claimsPerLeaf.set(of.leaf, this.claimsOf(of.leaf) + added);
+    if (this.claimsOf(of.leaf) === 0) this.#claimsPerLeaf.delete(of.leaf);
+    if (claim === undefined) this.#claims.delete(key);
+    else this.#claims.set(key, claim);
+    changes.claims.set(key, of);
+    return claim !== undefined;
+  }
+}
+
+/** To the last byte: a restored store may have something else at the same revision. */
+function isSame(kv: KeyValue, known: KeyValue | undefined): boolean {
+  return (
+    known?.modRevision === kv.modRevision &&
+    known.createRevision === kv.createRevision &&
+    known.lease === kv.lease &&
+    known.value === kv.value
+  );
+}
+
+function viewMember(proxy: ProxyId, { record, incarnation }: MemberEntry): Member {
+  const { draining, peerAddress, tunnelAddress, nonce, software } = record;
+  return {
+    record: { id: proxy, incarnation, state: draining ? 'draining' : 'ready' },
+    peerAddress,
+    tunnelAddress,
+    instanceNonce: nonce,
+    software,
+  };
+}
+
+function bigintsAsText(_key: string, value: unknown): unknown {
+  return typeof value === 'bigint' ? String(value) : value;
+}
+
+function byKey([a]: readonly [string, unknown], [b]: readonly [string, unknown]): number {
+  return a < b ? -1 : a > b ? 1 : 0;
+}

@@ -1,0 +1,50 @@
+import { isProxyName } from '@xylem/base';
+import type { InstanceNonce, ProxyId } from '@xylem/base';
+import type { RegistryRefusal } from '../proxy/registry-types.ts';
+import { isAddress, isInstanceNonce } from './types.ts';
+import type { Hello, SessionIdentity } from './types.ts';
+
+/** Version of the session protocol spoken here. */
+const PROTOCOL_VERSION = 1;
+
+const SOFTWARE = /^[\x20-\x7e]{0,128}$/;
+
+/** A hello that was found well-formed and allowed. */
+export interface CheckedHello extends Omit<Hello, 'proxy' | 'instanceNonce'> {
+  readonly proxy: ProxyId;
+  readonly instanceNonce: InstanceNonce;
+}
+
+export interface HelloProblem {
+  readonly code: RegistryRefusal;
+  /** Names the field. */
+  readonly detail: string;
+}
+
+/** Version first (nothing else may be understood), then form, then authority. */
+export function checkHello(hello: Hello, identity: SessionIdentity): CheckedHello | HelloProblem {
+  const { proxy, instanceNonce, peerAddress, tunnelAddress, software, minVersion, maxVersion } = hello;
+  if (minVersion > PROTOCOL_VERSION || maxVersion < PROTOCOL_VERSION) {
+    const detail = `this registry speaks version ${PROTOCOL_VERSION}, the proxy ${minVersion} to ${maxVersion}`;
+    return { code: 'version', detail };
+  }
+  if (!isProxyName(proxy))
+    return invalid(`proxy ${quote(proxy)}: a name is 1 to 63 of a-z, 0-9 and -, and neither starts nor ends with -`);
+  if (identity.kind === 'denied') return { code: 'denied', detail: `proxy ${proxy}: ${identity.detail}` };
+  if (identity.proxy !== proxy)
+    return { code: 'denied', detail: `proxy ${proxy}: the certificate is for proxy ${identity.proxy}` };
+  if (!isInstanceNonce(instanceNonce)) return invalid('instance_nonce: 1 to 64 of letters, digits and ._:-');
+  if (!isAddress(peerAddress)) return invalid(`peer_address ${quote(peerAddress)}: host:port wanted`);
+  if (!isAddress(tunnelAddress)) return invalid(`tunnel_address ${quote(tunnelAddress)}: host:port wanted`);
+  if (!SOFTWARE.test(software)) return invalid('software: at most 128 printable ASCII characters');
+  return { ...hello, proxy: proxy as ProxyId, instanceNonce: instanceNonce as InstanceNonce };
+}
+
+function invalid(detail: string): HelloProblem {
+  return { code: 'invalid', detail };
+}
+
+/** Short and on one line, whatever was sent. */
+export function quote(text: string): string {
+  return JSON.stringify(text.length > 80 ? `${text.slice(0, 80)}...` : text);
+}

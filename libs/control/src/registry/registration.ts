@@ -1,0 +1,232 @@
+import type { Incarnation, ProxyId } from '@xylem/base';
+import { readMember } from './cluster-view.ts';
+import type { CheckedHello } from './hello-check.ts';
+import { memberKey, encodeRecord } from './records.ts';
+import type { Attendance, MemberRecord } from './records.ts';
+import { LeaseLife } from './lease-life.ts';
+import { found, hasLapsed, restoredDetail, succeeded, txn } from './reactor.ts';
+import type { Reactor } from './reactor.ts';
+import type { Registering, Session, Sessions } from './session.ts';
+import type { KeyValue, StoreOutcome } from './store.ts';
+
+/** Attempts that follow each other at once, before pauses begin: contention is over in fewer. */
+const EAGER_ATTEMPTS = 4;
+/** From hello to welcome. */
+const REGISTER_TIMEOUT_MS = 5_000;
+/** How long another live instance with the same id may take to go before the newcomer is refused. */
+const DUPLICATE_GRACE_MS = 1_000;
+
+/**
+ * From hello to membership. The member record says which session attends the root proxy, so that at each moment one instance of a name
+ * can be a member. What the record is decides the next step, and every outcome, known or not, leads back to reading it:
+ * - there is none: it is put, under a fresh lease;
+ * - it is of this instance: the instance resumes it;
+ * - it is of another that nobody attends: it goes by revoking its lease, which takes all its claims in the same revision;
+ * - it is of another that is attended: that one gets a moment to go (a restarted root proxy may be faster than the news of its
+ *   predecessor's end); if it stays, the newcomer is a duplicate.
+ */
+export class Registration {
+  readonly #reactor: Reactor;
+  readonly #sessions: Sessions;
+  /** The session has become a member: greet it. */
+  readonly #onAttached: (session: Session, resumed: boolean, tookMs: number) => void;
+
+  constructor(
+    reactor: Reactor,
+    sessions: Sessions,
+    onAttached: (session: Session, resumed: boolean, tookMs: number) => void,
+  ) {
+    this.#reactor = reactor;
+    this.#sessions = sessions;
+    this.#onAttached = onAttached;
+  }
+
+  begin(session: Session, hello: CheckedHello): void {
+    for (const older of this.#sessions.of(hello.proxy)) {
+      if (older.hello?.instanceNonce === hello.instanceNonce)
+        this.#sessions.end(older, 'superseded', 'the same instance has a newer session');
+    }
+    const none = { lease: undefined, rival: undefined, graceEndsAt: undefined };
+    const state: Registering = {
+      kind: 'registering',
+      hello,
+      since: this.#reactor.now,
+      attempts: 0,
+      problem: '',
+      ...none,
+    };
+    session.state = state;
+    this.#reactor.after(`register:${session.id}`, REGISTER_TIMEOUT_MS, () => {
+      if (session.state === state) this.#expired(session, state);
+    });
+    this.#read(session, state);
+  }
+
+  /** The record of a root proxy has changed: a rival may be gone. */
+  changed(proxy: ProxyId): void {
+    for (const session of this.#sessions.of(proxy)) {
+      if (session.state.kind === 'registering' && session.state.rival !== undefined) this.#read(session, session.state);
+    }
+  }
+
+  /** Writes down that nobody attends the root proxy, unless the record has changed meanwhile. */
+  vacate(proxy: ProxyId, value: string, lease: bigint, attempt = 1): void {
+    const key = memberKey(proxy);
+    const record = readMember({ key, value, lease, createRevision: 0n, modRevision: 0n })?.record;
+    if (record === undefined) return;
+    const put = { type: 'put', key, value: encodeRecord({ ...record, attendance: undefined }), lease } as const;
+    this.#reactor.request(txn([{ key, target: 'value', equals: value }], put), (outcome) => {
+      if (succeeded(outcome) !== undefined || hasLapsed(outcome)) return;
+      const again = (): void => this.vacate(proxy, value, lease, attempt + 1);
+      this.#reactor.after(`vacate:${proxy}`, this.#reactor.retryDelay(attempt), again);
+    });
+  }
+
+  #read(session: Session, state: Registering): void {
+    const { hello } = state;
+    state.rival = undefined;
+    const get = { type: 'get', key: memberKey(hello.proxy) } as const;
+    this.#request(session, state, txn([], get), (outcome) => {
+      if (outcome.status !== 'done') return this.#again(session, state, outcome.detail);
+      // An incarnation is a revision, too.
+      const seen = [hello.incarnation, hello.newestRevision].reduce((a, b) => (a > b ? a : b));
+      const present = outcome.header.revision;
+      // Its word counts for itself only: it may lie.
+      if (seen > present) {
+        const detail = restoredDetail(this.#reactor.config.storeName, seen, present);
+        return this.#sessions.refuse(session, 'store-unavailable', detail);
+      }
+      const kv = found(outcome, 0);
+      if (kv === undefined) return this.#enter(session, state);
+      return this.#meet(session, state, kv);
+    });
+  }
+
+  #meet(session: Session, state: Registering, kv: KeyValue): void {
+    const { hello } = state;
+    const record = readMember(kv)?.record;
+    const isOwn = record?.nonce === hello.instanceNonce;
+    // A store that was restored from a backup may have an older record than the instance was told of.
+    if (isOwn && kv.lease !== 0n && kv.createRevision >= hello.incarnation)
+      return this.#resume(session, state, kv, record);
+    const rival = record?.attendance;
+    if (isOwn || rival === undefined || this.#sessions.isOver(rival)) return this.#displace(session, state, kv);
+    state.graceEndsAt ??= this.#reactor.now + DUPLICATE_GRACE_MS;
+    state.rival = rival;
+    this.#reactor.after(`rival:${session.id}`, state.graceEndsAt - this.#reactor.now, () => {
+      if (session.state === state && state.rival !== undefined) this.#refuseDuplicate(session, record, state.rival);
+    });
+  }
+
+  #enter(session: Session, state: Registering): void {
+    const { lease } = state;
+    if (lease === undefined) return this.#grantLease(session, state);
+    const key = memberKey(state.hello.proxy);
+    const value = encodeRecord(memberRecord(session, state.hello, false));
+    const put = { type: 'put', key, value, lease: lease.id } as const;
+    this.#request(session, state, txn([{ key, target: 'create', equals: 0n }], put), (outcome) => {
+      if (outcome.status !== 'done' || succeeded(outcome) !== true) return this.#unwritten(session, state, outcome);
+      const { revision } = outcome.header;
+      return this.#attach(session, state, lease, revision, { value, modRevision: revision }, false);
+    });
+  }
+
+  #grantLease(session: Session, state: Registering): void {
+    this.#request(session, state, { type: 'leaseGrant', ttlMs: this.#reactor.config.leaseTtlMs }, (outcome) => {
+      if (outcome.status !== 'done' || outcome.result.type !== 'leaseGrant')
+        return this.#unwritten(session, state, outcome);
+      state.lease = new LeaseLife(outcome.result.lease, this.#reactor.config.heartbeatIntervalMs, outcome.result.ttlMs);
+      return this.#enter(session, state);
+    });
+  }
+
+  #resume(
+    session: Session,
+    state: Registering,
+    { key, lease, createRevision, modRevision }: KeyValue,
+    old: MemberRecord,
+  ): void {
+    const value = encodeRecord(memberRecord(session, state.hello, old.draining));
+    const put = { type: 'put', key, value, lease } as const;
+    this.#request(session, state, txn([{ key, target: 'mod', equals: modRevision }], put), (outcome) => {
+      if (outcome.status !== 'done' || succeeded(outcome) !== true) return this.#unwritten(session, state, outcome);
+      // A put of unknown outcome was ours; any other lease is of unknown rest.
+      const isNew = state.lease?.id === lease;
+      const life = isNew ? state.lease : new LeaseLife(lease, this.#reactor.config.heartbeatIntervalMs, 0);
+      const record = { value, modRevision: outcome.header.revision };
+      return life && this.#attach(session, state, life, createRevision, record, !isNew);
+    });
+  }
+
+  /** Revoking the lease takes the member record and its claims together; a record without a lease that lives is deleted. */
+  #displace(session: Session, state: Registering, { key, lease, modRevision }: KeyValue): void {
+    const read = (outcome: StoreOutcome): void => {
+      if (outcome.status === 'done') this.#read(session, state);
+      else this.#unwritten(session, state, outcome);
+    };
+    const remove = txn([{ key, target: 'mod', equals: modRevision }], { type: 'delete', key });
+    if (lease === 0n) return this.#request(session, state, remove, read);
+    this.#request(session, state, { type: 'leaseRevoke', lease }, (outcome) => {
+      if (hasLapsed(outcome)) this.#request(session, state, remove, read);
+      else read(outcome);
+    });
+  }
+
+  #attach(
+    session: Session,
+    state: Registering,
+    lease: LeaseLife,
+    createRevision: bigint,
+    record: { readonly value: string; readonly modRevision: bigint },
+    resumed: boolean,
+  ): void {
+    const { hello, since } = state;
+    const incarnation = createRevision as Incarnation;
+    session.state = { kind: 'attached', hello, incarnation, lease, record, leaving: false };
+    this.#onAttached(session, resumed, this.#reactor.now - since);
+  }
+
+  /** Asks the store for a registration that is still under way when it answers. */
+  #request(
+    session: Session,
+    state: Registering,
+    operation: Parameters<Reactor['request']>[0],
+    done: (outcome: StoreOutcome) => void,
+  ): void {
+    this.#reactor.request(operation, (outcome) => {
+      if (session.state === state) done(outcome);
+    });
+  }
+
+  #unwritten(session: Session, state: Registering, outcome: StoreOutcome): void {
+    if (hasLapsed(outcome)) state.lease = undefined;
+    this.#again(session, state, outcome.status === 'done' ? '' : outcome.detail);
+  }
+
+  #again(session: Session, state: Registering, problem: string): void {
+    state.attempts += 1;
+    state.problem = problem;
+    if (state.attempts <= EAGER_ATTEMPTS && problem === '') return this.#read(session, state);
+    this.#reactor.after(`register-retry:${session.id}`, this.#reactor.retryDelay(state.attempts), () => {
+      if (session.state === state) this.#read(session, state);
+    });
+  }
+
+  #expired(session: Session, { problem }: Registering): void {
+    const why = problem === '' ? '' : `: ${problem}`;
+    const detail = `the store at ${this.#reactor.config.storeName} does not answer${why}; try another registry, or later`;
+    this.#sessions.refuse(session, 'store-unavailable', detail);
+  }
+
+  #refuseDuplicate(session: Session, rival: MemberRecord | undefined, { registry, address, since }: Attendance): void {
+    const detail =
+      `proxy ${session.hello?.proxy ?? ''} is already registered by a live instance at ${address} (nonce ${rival?.nonce ?? ''}), ` +
+      `attended by registry ${registry} since ${since}; give this instance another id or stop that one`;
+    this.#sessions.refuse(session, 'duplicate-id', detail);
+  }
+}
+
+export function memberRecord({ attendance }: Session, hello: CheckedHello, draining: boolean): MemberRecord {
+  const { instanceNonce: nonce, peerAddress, tunnelAddress, software } = hello;
+  return { nonce, peerAddress, tunnelAddress, software, draining, attendance };
+}

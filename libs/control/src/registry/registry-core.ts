@@ -1,0 +1,272 @@
+import type { Instant, LeafId, ProxyId } from '@xylem/base';
+import type { Member } from '../proxy/registry-types.ts';
+import { ClusterView } from './cluster-view.ts';
+import type { ViewChanges } from './cluster-view.ts';
+import { Heartbeats } from './heartbeats.ts';
+import { checkHello } from './hello-check.ts';
+import { Reactor } from './reactor.ts';
+import { Readiness } from './readiness.ts';
+import { Registration } from './registration.ts';
+import { Requests } from './requests.ts';
+import { Sessions } from './session.ts';
+import type { Session } from './session.ts';
+import type { Hello, RegistryConfig, RegistryEffect, RegistryEvent, RegistryStatus, SessionRequest } from './types.ts';
+import { ViewFeed } from './view-feed.ts';
+import { WatchCursor } from './watch-cursor.ts';
+
+/**
+ * Decides everything one registry replica does: who is a member, who attends whom, which claims are recorded, what
+ * every root proxy is told. Performs no I/O and reads no clock. Any number of replicas run on one store; what they
+ * may not do at the same time, the store's transactions forbid.
+ */
+export class RegistryCore {
+  readonly #reactor: Reactor;
+  readonly #view = new ClusterView();
+  readonly #sessions: Sessions;
+  readonly #cursor: WatchCursor;
+  readonly #feed: ViewFeed;
+  readonly #heartbeats: Heartbeats;
+  readonly #registration: Registration;
+  readonly #requests: Requests;
+  readonly #readiness: Readiness;
+  #stopping = false;
+
+  constructor(config: RegistryConfig, now: Instant) {
+    const reactor = new Reactor(config, now);
+    const view = this.#view;
+    const sessions = new Sessions(reactor);
+    this.#reactor = reactor;
+    this.#sessions = sessions;
+    this.#cursor = new WatchCursor(reactor, {
+      listed: (kvs, revision) => {
+        this.#apply(view.replace(kvs, revision));
+        for (const session of sessions.all()) this.#inspect(session);
+      },
+      advanced: (events, revision) => this.#apply(view.advance(events, revision)),
+    });
+    this.#feed = new ViewFeed(reactor, view, sessions);
+    this.#heartbeats = new Heartbeats(reactor, sessions);
+    this.#registration = new Registration(reactor, sessions, (session, resumed, tookMs) =>
+      this.#attached(session, resumed, tookMs),
+    );
+    this.#requests = new Requests(reactor, view, sessions);
+    this.#readiness = new Readiness({ reactor, view, cursor: this.#cursor });
+    sessions.onEnding = (session) => this.#ending(session);
+    reactor.onWentBack = () => this.#storeWentBack();
+    this.#cursor.start();
+  }
+
+  /** The only mutator; `now` never goes backwards. */
+  handle(event: RegistryEvent, now: Instant): void {
+    if (now < this.#reactor.now) throw new Error('bug in membership: time went backwards');
+    this.#reactor.now = now;
+    this.#dispatch(event);
+    this.#turnEnded();
+  }
+
+  /** Drain to undefined after every `handle`, and once after the constructor. */
+  pollEffect(): RegistryEffect | undefined {
+    return this.#reactor.pollEffect();
+  }
+
+  /** When `timeout` is due. */
+  nextTimeout(): Instant | undefined {
+    return this.#reactor.nextTimeout();
+  }
+
+  /** Whether views can be given and claims recorded; `why` not, in a few words. */
+  readiness(): { readonly ready: boolean; readonly why: string } {
+    const why = this.#stopping ? 'shutting down' : this.#readiness.whyNot();
+    return { ready: why === '', why };
+  }
+
+  /** Every member as of now, sorted by name: what a view or delta that was just sent leads to. */
+  members(): readonly Member[] {
+    return this.#view.members();
+  }
+
+  /** At how many root proxies agents of a leaf cluster have claims. */
+  claimsOf(leaf: string): number {
+    return this.#view.claimsOf(leaf as LeafId);
+  }
+
+  status(): RegistryStatus {
+    return {
+      ...this.readiness(),
+      revision: this.#feed.revision,
+      members: this.#view.members().length,
+      sessions: this.#sessions.all().map(({ attendance, attached }) => ({
+        address: attendance.address,
+        isMember: attached !== undefined,
+      })),
+      lists: this.#cursor.lists,
+    };
+  }
+
+  #dispatch(event: RegistryEvent): void {
+    switch (event.type) {
+      case 'sessionOpened':
+        return this.#opened(event);
+      case 'messageReceived':
+        return this.#received(this.#sessions.get(event.session), event.message);
+      case 'sessionStalled':
+        return this.#flow(this.#sessions.get(event.session), false);
+      case 'sessionFlowing':
+        return this.#flow(this.#sessions.get(event.session), true);
+      case 'sessionClosed':
+        return this.#closed(this.#sessions.get(event.session));
+      case 'storeReplied':
+        return this.#reactor.replied(event.operation, event.outcome);
+      case 'leaseKeptAlive':
+        this.#reactor.heardFromStore();
+        return this.#heartbeats.acknowledged(event.lease, event.sentAt, event.ttlMs);
+      case 'watchOpened':
+        return this.#cursor.opened(event.watch);
+      case 'watchAdvanced':
+        return this.#cursor.advanced(event.watch, event.events, event.revision);
+      case 'watchCompacted':
+        return this.#cursor.compacted(event.watch);
+      case 'watchLost':
+        return this.#cursor.lost(event.watch, event.detail);
+      case 'attestationDue':
+        return this.#feed.repeat();
+      case 'shutdownRequested':
+        return this.#shutDown();
+      case 'timeout':
+        return this.#reactor.timeout();
+    }
+  }
+
+  #opened(event: Extract<RegistryEvent, { readonly type: 'sessionOpened' }>): void {
+    const session = this.#sessions.open(event.session, event.identity, event.address, event.since);
+    if (this.#stopping) return this.#sessions.refuse(session, 'shutdown', this.#shutdownDetail());
+    const { wentBack } = this.#reactor;
+    if (wentBack !== '') return this.#sessions.refuse(session, 'store-unavailable', wentBack);
+    const { maxSessions } = this.#reactor.config;
+    if (this.#sessions.size > maxSessions) {
+      this.#sessions.refuse(
+        session,
+        'store-unavailable',
+        `this registry attends ${maxSessions} proxies already; try another`,
+      );
+    }
+  }
+
+  #received(session: Session | undefined, message: SessionRequest): void {
+    if (session === undefined) return;
+    this.#sessions.heard(session);
+    if (message.type === 'hello') return this.#hello(session, message);
+    const { attached } = session;
+    // A heartbeat before the welcome, or anything after `leave`, is no fault.
+    if (attached?.leaving === true || (attached === undefined && message.type === 'heartbeat')) return;
+    if (attached === undefined) return this.#sessions.refuse(session, 'invalid', `${message.type} before the welcome`);
+    switch (message.type) {
+      case 'heartbeat':
+        return this.#heartbeats.received(session, attached, message.sequence);
+      case 'recordClaim':
+        return this.#requests.record(session, attached, message);
+      case 'releaseClaim':
+        return this.#requests.release(session, attached, message);
+      case 'drain':
+        return this.#requests.drain(session, attached);
+      case 'leave':
+        return this.#requests.leave(session, attached);
+    }
+  }
+
+  #hello(session: Session, hello: Hello): void {
+    if (session.state.kind !== 'opened') return this.#sessions.refuse(session, 'invalid', 'a second hello');
+    const checked = checkHello(hello, session.identity);
+    if ('code' in checked) return this.#sessions.refuse(session, checked.code, checked.detail);
+    this.#registration.begin(session, checked);
+  }
+
+  #attached(session: Session, resumed: boolean, tookMs: number): void {
+    const { attached } = session;
+    if (attached === undefined) return;
+    const { registry, leaseTtlMs, heartbeatIntervalMs } = this.#reactor.config;
+    const { incarnation, hello, lease } = attached;
+    this.#reactor.report({ type: 'registered', proxy: hello.proxy, incarnation, resumed, tookMs });
+    this.#reactor.emit({
+      type: 'send',
+      session: session.id,
+      message: {
+        type: 'welcomed',
+        registry,
+        incarnation,
+        leaseTtlMs: lease.ttlMs > 0 ? lease.ttlMs : leaseTtlMs,
+        heartbeatIntervalMs,
+      },
+    });
+    session.feed = 'stale';
+    this.#heartbeats.keepAlive(attached);
+  }
+
+  #flow(session: Session | undefined, flowing: boolean): void {
+    if (session !== undefined) session.flowing = flowing;
+  }
+
+  #closed(session: Session | undefined): void {
+    if (session !== undefined) this.#sessions.end(session, 'closed', 'the stream ended');
+  }
+
+  /** Who goes on with a newer session, or has left, is not to be written down as gone. */
+  #ending({ attached }: Session): void {
+    if (attached === undefined || attached.leaving || this.#stopping) return;
+    this.#registration.vacate(attached.hello.proxy, attached.record.value, attached.lease.id);
+  }
+
+  #apply(changes: ViewChanges): void {
+    for (const key of changes.malformed) this.#reactor.report({ type: 'malformedRecord', key });
+    for (const proxy of changes.lostMembers) this.#reactor.report({ type: 'lost', proxy });
+    this.#feed.changed(changes);
+    for (const proxy of changes.members) this.#memberChanged(proxy);
+  }
+
+  #memberChanged(proxy: ProxyId): void {
+    const entry = this.#view.member(proxy);
+    const attendance = entry?.record.attendance;
+    // Written for a session of ours by a request that came late.
+    if (entry !== undefined && attendance !== undefined && this.#sessions.isOver(attendance))
+      this.#registration.vacate(proxy, entry.kv.value, entry.kv.lease);
+    for (const session of this.#sessions.of(proxy)) this.#inspect(session);
+    this.#registration.changed(proxy);
+  }
+
+  /** Ends a session whose member record is gone or another's. A view from before what the session wrote says nothing. */
+  #inspect(session: Session): void {
+    const { attached } = session;
+    if (attached === undefined || attached.leaving || this.#view.revision < attached.record.modRevision) return;
+    const entry = this.#view.member(attached.hello.proxy);
+    if (entry?.incarnation !== attached.incarnation) return this.#sessions.evict(session, 'the member record is gone');
+    const { attendance } = entry.record;
+    const isOurs = attendance?.session === session.id && attendance.boot === session.attendance.boot;
+    if (!isOurs)
+      this.#sessions.end(session, 'superseded', `attended by registry ${attendance?.registry ?? 'none'} now`);
+  }
+
+  /** What the store says now may give out again what was given before: nothing more is done with it. */
+  #storeWentBack(): void {
+    const { wentBack } = this.#reactor;
+    this.#reactor.report({ type: 'storeWentBack', detail: wentBack });
+    this.#cursor.stop();
+    for (const session of this.#sessions.all()) this.#sessions.refuse(session, 'store-unavailable', wentBack);
+  }
+
+  #shutDown(): void {
+    if (this.#stopping) return;
+    this.#stopping = true;
+    this.#readiness.stop();
+    for (const session of this.#sessions.all()) this.#sessions.refuse(session, 'shutdown', this.#shutdownDetail());
+    this.#cursor.stop();
+  }
+
+  #shutdownDetail(): string {
+    return `registry ${this.#reactor.config.registry} is shutting down; go to another`;
+  }
+
+  #turnEnded(): void {
+    if (this.#view.revision > 0n) this.#feed.flush();
+    if (this.#readiness.turnEnded()) this.#reactor.report({ type: 'storeAnswers', revision: this.#view.revision });
+  }
+}

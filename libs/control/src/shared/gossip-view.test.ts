@@ -1,0 +1,41 @@
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import type { ProxyRecord, Snapshot } from './gossip.ts';
+import { canonicalText, checkSnapshot, MAX_PROXIES, normalise } from './gossip-view.ts';
+import type { Incarnation, ProxyId } from '@xylem/base';
+
+const UINT64_MAX = 2n ** 64n - 1n;
+
+function record(id: string, incarnation: bigint): ProxyRecord {
+  return { id: id as ProxyId, incarnation: incarnation as Incarnation, state: 'ready' };
+}
+
+function snapshotOf(proxies: readonly ProxyRecord[], revision = 1n): Snapshot {
+  return { revision, proxies };
+}
+
+test('a proxy named twice in one message counts once, whatever the order', () => {
+  const twice = [record('a', 3n), record('a', 9n), record('b', 1n)];
+  assert.deepEqual(normalise(twice), normalise(twice.toReversed()));
+  assert.equal(canonicalText(normalise(twice)).split(' ').length, 2);
+});
+
+for (const [what, message] of [
+  ['an invalid name', snapshotOf([record('UPPER', 1n)])],
+  ['a name with a slash', snapshotOf([record('a/b', 1n)])],
+  ['__proto__', snapshotOf([record('__proto__', 1n)])],
+  ['a negative incarnation', snapshotOf([record('a', -1n)])],
+  ['an incarnation of 65 bits', snapshotOf([record('a', 2n ** 64n)])],
+  ['a negative revision', snapshotOf([], -1n)],
+  ['a revision of 65 bits', snapshotOf([], 2n ** 64n)],
+  ['too many proxies', snapshotOf(Array.from({ length: MAX_PROXIES + 1 }, (_, index) => record(`p${index}`, 1n)))],
+] as const) {
+  test(`refuses a message with ${what}`, () => {
+    assert.notEqual(checkSnapshot(message), undefined);
+  });
+}
+
+test('accepts a message of the greatest size and the greatest numbers', () => {
+  const full = Array.from({ length: MAX_PROXIES }, (_, index) => record(`p${index}`, UINT64_MAX));
+  assert.equal(checkSnapshot(snapshotOf(full, UINT64_MAX)), undefined);
+});

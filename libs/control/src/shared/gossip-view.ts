@@ -1,0 +1,55 @@
+/**
+ * Which of two messages of gossip counts: the greatest snapshot by (revision, canonical text). A maximum in a total order is
+ * commutative, associative and idempotent for any input, hostile input included.
+ */
+import type { ProxyRecord, Snapshot } from './gossip.ts';
+import { isProxyName } from '@xylem/base';
+import type { ProxyId } from '@xylem/base';
+
+/** Greatest number of root proxies in one message; beyond it the message is refused whole. */
+export const MAX_PROXIES = 4096;
+const MAX_UINT64 = 2n ** 64n - 1n;
+
+function compareText(a: string, b: string): number {
+  return a < b ? -1 : a > b ? 1 : 0;
+}
+
+function recordText(record: ProxyRecord): string {
+  return `${record.id}@${record.incarnation.toString(16).padStart(16, '0')}:${record.state}`;
+}
+
+/** The exact text of a member list, equal for equal lists: the digest that breaks ties between equal stamps. */
+export function canonicalText(proxies: readonly ProxyRecord[]): string {
+  return proxies.map(recordText).join(' ');
+}
+
+/** Sorted by id, each id once: of several records for one id the one with the greatest canonical text stays. */
+export function normalise(records: readonly ProxyRecord[]): readonly ProxyRecord[] {
+  const byId = new Map<ProxyId, ProxyRecord>();
+  for (const record of records) {
+    const other = byId.get(record.id);
+    if (other === undefined || recordText(record) > recordText(other)) byId.set(record.id, record);
+  }
+  return [...byId.values()].sort((a, b) => compareText(a.id, b.id));
+}
+
+export function compareSnapshots(a: Snapshot, b: Snapshot): number {
+  if (a.revision !== b.revision) return a.revision < b.revision ? -1 : 1;
+  return compareText(canonicalText(a.proxies), canonicalText(b.proxies));
+}
+
+/** Why a snapshot must not be believed, for a person; undefined when it may. Bounds and forms only. */
+export function checkSnapshot({ revision, proxies }: Snapshot): string | undefined {
+  if (proxies.length > MAX_PROXIES) return `more than ${MAX_PROXIES} root proxies in one message`;
+  if (!isUint64(revision)) return 'revision is not an unsigned 64-bit number';
+  for (const { id, incarnation, state } of proxies) {
+    if (!isProxyName(id)) return 'a root proxy id is not a valid name';
+    if (!isUint64(incarnation)) return `incarnation of ${id} is out of range`;
+    if (state !== 'ready' && state !== 'draining') return `state of ${id} is unknown`;
+  }
+  return undefined;
+}
+
+function isUint64(value: bigint): boolean {
+  return value >= 0n && value <= MAX_UINT64;
+}

@@ -1,0 +1,69 @@
+import { EVENT, METRIC } from './names.ts';
+import type { EventName } from './names.ts';
+import type { LogLevel } from './log.ts';
+import type { Telemetry } from './telemetry.ts';
+
+/** What credentials tell; @xylem/trust's CredentialNews has this shape. */
+export interface CredentialReport {
+  readonly kind: keyof typeof LINES;
+  readonly detail?: string;
+  readonly facts?: { readonly identity: string; readonly generation: number; readonly notAfterMs: number };
+}
+
+/** What there is to measure of credentials in use. */
+export interface ObservedCredentials {
+  notAfterMs(): number;
+}
+
+const MS_PER_SECOND = 1_000;
+
+/** Level and event of each kind of news. Whatever ends a process in the end is an error, and says the remedy. */
+const LINES = {
+  joined: ['info', EVENT.identityJoined],
+  'join-failed': ['warn', EVENT.identityJoinFailed],
+  renewed: ['info', EVENT.identityRenewed],
+  replaced: ['info', EVENT.identityReplaced],
+  'renewal-failed': ['warn', EVENT.identityRenewalFailed],
+  'renewal-refused': ['error', EVENT.identityRenewalRefused],
+  expired: ['error', EVENT.identityExpired],
+  'folder-broken': ['error', EVENT.identityFolderBroken],
+} as const satisfies Record<string, readonly [LogLevel, EventName]>;
+
+/** How a service shows what happens to its credentials: `onNews` while they are opened and used, `observe` once they are open. */
+export function credentialHooks({ log, metrics }: Pick<Telemetry, 'log' | 'metrics'>): {
+  readonly onNews: (report: CredentialReport) => void;
+  readonly observe: (credentials: ObservedCredentials) => void;
+} {
+  return {
+    onNews(report) {
+      const [level, event] = LINES[report.kind];
+      const { facts, detail } = report;
+      log[level](event, {
+        detail,
+        identity: facts?.identity,
+        generation: facts?.generation,
+        notAfter: facts && new Date(facts.notAfterMs).toISOString(),
+      });
+    },
+    observe(credentials) {
+      metrics.observe(METRIC.certificateExpirySeconds, () => (credentials.notAfterMs() - Date.now()) / MS_PER_SECOND);
+    },
+  };
+}
+
+/** How a service shows what its audit log has to say: entries without a file of their own, and whether lines can be written. */
+export function auditHooks({ log, metrics }: Pick<Telemetry, 'log' | 'metrics'>): {
+  readonly onEntry: (entry: object) => void;
+  readonly onAlarm: (problem: Error | undefined) => void;
+} {
+  let writable = true;
+  metrics.observe(METRIC.auditWritable, () => (writable ? 1 : 0));
+  return {
+    onEntry: (entry) => log.info(EVENT.audit, { ...entry }),
+    onAlarm: (problem) => {
+      writable = problem === undefined;
+      if (problem === undefined) log.info(EVENT.auditRecovered);
+      else log.error(EVENT.auditFailed, { detail: problem.message });
+    },
+  };
+}

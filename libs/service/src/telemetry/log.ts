@@ -1,0 +1,141 @@
+import { isatty } from 'node:tty';
+import { pino } from 'pino';
+import type { DestinationStream, Logger } from 'pino';
+import { RateQuota } from '@xylem/base';
+import { EVENT } from './names.ts';
+import type { EventName } from './names.ts';
+import { inWords } from './words.ts';
+import type { LogFormat } from './words.ts';
+
+export type LogLevel = 'debug' | 'info' | 'warn' | 'error';
+
+/** Values of one line. Errors become message and code; bigints become numbers; undefined is left out. */
+export type LogFields = Readonly<Record<string, unknown>>;
+
+/**
+ * Structured log: one JSON line per event (on a terminal, the same in words) with time, level, service, instance, event and the fields. Whatever a field
+ * holds, the line stays one line of printable text, and known secrets are `[redacted]`.
+ */
+export interface Log {
+  debug(event: EventName, fields?: LogFields): void;
+  info(event: EventName, fields?: LogFields): void;
+  warn(event: EventName, fields?: LogFields): void;
+  error(event: EventName, fields?: LogFields): void;
+  /** A log whose lines all carry these fields. */
+  child(fields: LogFields): Log;
+}
+
+export interface LogOptions {
+  readonly service: string;
+  readonly instance: string;
+  readonly level: LogLevel;
+  /** On standard output. Default: words on a terminal, JSON elsewhere. */
+  readonly format?: LogFormat | undefined;
+  /** Default: standard output, where no line is lost when the process ends by itself. */
+  readonly destination?: DestinationStream;
+}
+
+const STDOUT = 1;
+const RANK: Readonly<Record<LogLevel, number>> = { debug: 0, info: 1, warn: 2, error: 3 };
+/** Written at every level: else an error would stay the last word after its end. */
+const ENDS_OF_ERRORS: ReadonlySet<EventName> = new Set([
+  EVENT.rootReached,
+  EVENT.registryConnected,
+  EVENT.storeRecovered,
+]);
+/** Also one level deeper. */
+const SECRET_FIELDS = new Set(['key', 'password', 'secret', 'authorization', 'cookie', 'joinToken', 'privateKey']);
+const PRIVATE_KEY = /-----BEGIN [A-Z ]*PRIVATE KEY-----.*?(?:-----END [A-Z ]*PRIVATE KEY-----|(?="))/g;
+/**
+ * JSON escapes C0 controls. These are the others that act on terminals or readers: DEL and C1 controls, line and
+ * paragraph separators, and the marks and overrides of writing direction.
+ */
+const UNSAFE = /[\u007f-\u009f\u061c\u200e\u200f\u2028\u2029\u202a-\u202e\u2066-\u2069\ufeff]/g;
+/** Lines of one moment leave as one write: each write costs a busy root proxy as much as the rest of its line. */
+const JOINED_MS = 50;
+const JOINED_CHARACTERS = 16_384;
+const SOURCE_LIMIT_CHARACTERS = 4_096;
+/** Warnings of one kind about one far end. More are left out: a stranger would fill the disk with them. */
+const WARNINGS = { perSecond: 5, burst: 500 } as const;
+const MAX_SOURCES = 1_000;
+
+export function createLog(options: LogOptions): Log {
+  const logger = pino(
+    {
+      level: 'debug',
+      base: { service: options.service, instance: options.instance },
+      timestamp: () => `,"time":"${new Date().toISOString()}"`,
+      formatters: { level: (label) => ({ level: label }), log: (fields) => withoutSecrets(fields, plain) },
+      hooks: { streamWrite: safeLine },
+    },
+    options.destination ?? standardOutput(options.format),
+  );
+  return wrap(logger, options.level, new RateQuota(WARNINGS, MAX_SOURCES));
+}
+
+function standardOutput(format: LogFormat = isatty(STDOUT) ? 'text' : 'json'): DestinationStream {
+  const output = pino.destination({ fd: STDOUT, sync: true });
+  let waiting = '';
+  let timer: NodeJS.Timeout | undefined;
+  const flush = (): void => {
+    clearTimeout(timer);
+    timer = undefined;
+    if (waiting !== '') output.write(waiting);
+    waiting = '';
+  };
+  process.once('exit', flush);
+  return {
+    write(line) {
+      waiting += format === 'json' ? line : inWords(line);
+      if (waiting.length > JOINED_CHARACTERS) flush();
+      else timer ??= setTimeout(flush, JOINED_MS).unref();
+    },
+  };
+}
+
+/** Lines that are not written cost nothing: every dial has a log of its own. */
+function wrap(logger: Logger, least: LogLevel, warnings: RateQuota, own: LogFields = {}): Log {
+  const at =
+    (level: LogLevel): Log['info'] =>
+    (event, fields) => {
+      if (RANK[level] >= RANK[least] || ENDS_OF_ERRORS.has(event)) logger[level]({ event, ...own, ...fields });
+    };
+  const warn = at('warn');
+  return {
+    debug: at('debug'),
+    info: at('info'),
+    warn: (event, fields) => {
+      const source = fields?.['source'];
+      const about = typeof source === 'string' ? `${event} ${source.replace(/:\d+$/, '')}` : undefined;
+      if (about === undefined || warnings.take(about, performance.now()).kind === 'granted') warn(event, fields);
+    },
+    error: at('error'),
+    child: (fields) => wrap(logger, least, warnings, { ...own, ...fields }),
+  };
+}
+
+function withoutSecrets(fields: object, show: (value: unknown) => unknown): Record<string, unknown> {
+  const shown: Record<string, unknown> = {};
+  for (const [name, value] of Object.entries(fields))
+    shown[name] = SECRET_FIELDS.has(name) ? '[redacted]' : show(value);
+  return shown;
+}
+
+function plain(value: unknown): unknown {
+  if (typeof value === 'string' && value.length > SOURCE_LIMIT_CHARACTERS)
+    return `${value.slice(0, SOURCE_LIMIT_CHARACTERS)}...`;
+  if (typeof value !== 'object' || value === null || Array.isArray(value)) return value;
+  if (!(value instanceof Error)) return withoutSecrets(value, (inner) => inner);
+  const code = 'code' in value ? value.code : undefined;
+  return {
+    message: value.message,
+    ...(code === undefined ? {} : { code }),
+    ...(value.cause === undefined ? {} : { cause: plain(value.cause) }),
+  };
+}
+
+function safeLine(line: string): string {
+  return line
+    .replace(UNSAFE, (character) => `\\u${character.charCodeAt(0).toString(16).padStart(4, '0')}`)
+    .replace(PRIVATE_KEY, '[redacted]');
+}

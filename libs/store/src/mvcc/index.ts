@@ -1,0 +1,2 @@
+export { MvccStore } from './store.ts';
+export type { MvccState } from './store.ts';

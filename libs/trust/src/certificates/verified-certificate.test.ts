@@ -1,0 +1,136 @@
+// Side effect, and first: @peculiar/x509 does not load without it.
+import 'reflect-metadata';
+import assert from 'node:assert/strict';
+import { before, describe, it } from 'node:test';
+import { ExtendedKeyUsage, Extension, KeyUsageFlags } from '@peculiar/x509';
+import type { JsonGeneralNames, X509Certificate } from '@peculiar/x509';
+import { generateKeyPair, makeIdentityCertificate, validity } from './certificate.ts';
+import type { Signer } from './certificate.ts';
+import type { Identity, IdentityProblem } from './identity.ts';
+import { pemOfDer } from './pem.ts';
+import { forge, forgeRoot } from '../testing/forged.ts';
+import type { Wish } from '../testing/forged.ts';
+import { readVerifiedCertificate, verifyCertificate } from './verified-certificate.ts';
+
+const DOMAIN = 'xylem.internal';
+const HOUR_MS = 3_600_000;
+const CLIENT = { domain: DOMAIN, eku: 'client' } as const;
+const AGENT = { kind: 'agent', leaf: 'berlin', agent: 'a1' } as const;
+const NOW = Date.now();
+
+/** The identity in a certificate, or the reason for which it is refused. */
+function identityIn(...shown: Parameters<typeof verifyCertificate>): Identity | IdentityProblem {
+  const verified = verifyCertificate(...shown);
+  return verified.kind === 'problem' ? verified : verified.identity;
+}
+
+function derOf(certificate: X509Certificate): Uint8Array {
+  return new Uint8Array(certificate.rawData);
+}
+
+function problemWith(der: Uint8Array | undefined, trust: string, nowMs = NOW): string {
+  const result = identityIn(der, trust, nowMs, CLIENT);
+  return result.kind === 'problem' ? result.detail : `accepted ${result.kind}`;
+}
+
+describe('a certificate shown outside a handshake', () => {
+  let root: Signer;
+  let trust: string;
+  before(async () => {
+    root = await forgeRoot();
+    trust = pemOfDer(derOf(root.certificate));
+  });
+  const shown = async (wish: Wish = {}): Promise<Uint8Array> => (await forge(root, wish)).der;
+
+  it('says who it is, whichever of the trusted roots signed it', async () => {
+    assert.deepEqual(identityIn(await shown(), trust, NOW, CLIENT), AGENT);
+    const other = pemOfDer(derOf((await forgeRoot()).certificate));
+    assert.deepEqual(identityIn(await shown(), `${other}${trust}`, NOW, CLIENT), AGENT);
+  });
+
+  it('A1: is refused when another root signed it, or it is none', async () => {
+    const der = await shown();
+    const nowhere = /is not signed by a root that is trusted/;
+    assert.match(problemWith(der, pemOfDer(derOf((await forgeRoot()).certificate))), nowhere);
+    assert.match(problemWith(der, ''), nowhere);
+    const changed = Buffer.from(der);
+    changed[changed.length - 3] = (changed[changed.length - 3] ?? 0) ^ 1;
+    assert.match(problemWith(changed, trust), nowhere);
+    assert.match(problemWith(undefined, trust), /no certificate/);
+    assert.match(problemWith(Buffer.from('nonsense'), trust), /no X\.509/);
+    assert.match(problemWith(Buffer.from(pemOfDer(der)), trust), /no X\.509/);
+    assert.match(problemWith(Buffer.concat([der, Buffer.alloc(1)]), trust), /no X\.509/);
+    assert.match(problemWith(Buffer.alloc(9_000), trust), /no X\.509/);
+  });
+
+  it('A1: is refused when its key is of a kind that OpenSSL does not know', async () => {
+    const strange = Buffer.from(await shown());
+    const ecPublicKey = Buffer.from('06072a8648ce3d0201', 'hex');
+    const at = strange.indexOf(ecPublicKey);
+    strange[at + ecPublicKey.length - 1] = 0x7f;
+    assert.match(problemWith(strange, trust), /no X\.509/);
+  });
+
+  it('A1: is refused before and after its time, and after that of the root', async () => {
+    assert.match(problemWith(await shown({ from: NOW + 1_000 }), trust), /the certificate is not valid yet/);
+    assert.match(problemWith(await shown({ to: NOW - 1_000 }), trust), /the certificate has expired/);
+    const long = await shown({ to: NOW + 90 * HOUR_MS });
+    assert.match(problemWith(long, trust, NOW + 20 * HOUR_MS), /the root has expired/);
+  });
+
+  it('A1: is refused when it is that of an authority, or one that is none signed it', async () => {
+    assert.match(problemWith(await shown({ ca: true }), trust), /that of an authority/);
+    assert.match(problemWith(derOf(root.certificate), trust), /that of an authority/);
+    const keys = await generateKeyPair();
+    const leaf = await makeIdentityCertificate(AGENT, DOMAIN, keys.publicKey, validity(NOW, HOUR_MS), root);
+    const { der } = await forge({ certificate: leaf, privateKey: keys.privateKey });
+    assert.match(problemWith(der, trust), /is not signed by a root/);
+    assert.match(problemWith(der, pemOfDer(derOf(leaf))), /is not signed by a root/);
+  });
+
+  it('A1: is refused for the wrong usages', async () => {
+    const serverOnly = await shown({ usages: [ExtendedKeyUsage.serverAuth] });
+    assert.match(problemWith(serverOnly, trust), /not one for a client/);
+    assert.match(problemWith(await shown({ usages: [ExtendedKeyUsage.codeSigning] }), trust), /not one for a client/);
+    assert.match(problemWith(await shown({ keyUsages: KeyUsageFlags.keyEncipherment }), trust), /may not sign/);
+    const verdict = identityIn(await shown(), trust, NOW, { domain: DOMAIN, eku: 'server' });
+    assert.ok(verdict.kind === 'problem' && verdict.detail.includes('not one for a server'));
+  });
+
+  it('A1: is refused unless it names exactly one identity of the domain, to the letter', async () => {
+    const url = (value: string): JsonGeneralNames => [{ type: 'url', value }];
+    const base = `spiffe://${DOMAIN}/leaf/berlin/agent/a1`;
+    const wrong = [
+      [...url(base), ...url(`spiffe://${DOMAIN}/leaf/tokyo/agent/a1`)],
+      [{ type: 'dns', value: 'a1.xylem.internal' }] satisfies JsonGeneralNames,
+      url('spiffe://other.internal/leaf/berlin/agent/a1'),
+      url(`spiffe://${DOMAIN}/leaf/berlin%2ftokyo/agent/a1`),
+      url(`spiffe://${DOMAIN}/leaf/../agent/a1`),
+      url(`spiffe://${DOMAIN}/leaf/Berlin/agent/a1`),
+      url(`spiffe://${DOMAIN}/leaf/berlin/agent/a1\0`),
+      url(`${base}/`),
+      url(`SPIFFE://${DOMAIN}/leaf/berlin/agent/a1`),
+    ];
+    for (const names of wrong)
+      assert.match(problemWith(await shown({ names }), trust), /name|domain/, JSON.stringify(names));
+  });
+
+  it('is refused for a critical extension that is not understood', async () => {
+    const unknown = new Extension('1.2.3.4.5', true, new Uint8Array([5, 0]));
+    assert.match(problemWith(await shown({ extra: [unknown] }), trust), /critical extension/);
+    const harmless = new Extension('1.2.3.4.5', false, new Uint8Array([5, 0]));
+    assert.deepEqual(identityIn(await shown({ extra: [harmless] }), trust, NOW, CLIENT), AGENT);
+  });
+
+  it('whose signature TLS has verified is checked the same way', async () => {
+    const read = async (wish: Wish): Promise<string> => {
+      const verified = readVerifiedCertificate(await shown(wish), NOW, CLIENT);
+      return verified.kind === 'problem' ? verified.detail : verified.identity.kind;
+    };
+    assert.equal(await read({}), 'agent');
+    assert.match(await read({ to: NOW - 1_000 }), /has expired/);
+    assert.match(await read({ ca: true }), /authority/);
+    assert.match(await read({ usages: [ExtendedKeyUsage.serverAuth] }), /not one for a client/);
+    assert.match(await read({ names: [] }), /no URI name/);
+  });
+});

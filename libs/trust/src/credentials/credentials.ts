@@ -1,0 +1,172 @@
+import { existsSync } from 'node:fs';
+import { joinByToken, renewIdentity } from '../joining/enrolment.ts';
+import type { JoinAs } from '../joining/enrolment.ts';
+import { EnrolmentError } from '../joining/enrolment-error.ts';
+import { hasIdentity, readIdentityFolder } from './identity-folder.ts';
+import type { EnrolmentAddress, StoredIdentity } from './identity-folder.ts';
+import { describeIdentity, parseIdentity } from '../certificates/identity.ts';
+import type { Identity } from '../certificates/identity.ts';
+import { IdentityKeeper } from './identity-keeper.ts';
+import type { IdentityNews } from './identity-keeper.ts';
+import { parseJoinToken } from '../joining/join-token.ts';
+import { KeyFileError, readSecret } from './key-file.ts';
+import { readOwnUris } from '../certificates/verified-certificate.ts';
+
+/** What a service's credentials tell, beside what an identity that joined does. */
+export type CredentialNews =
+  | IdentityNews
+  /** Joined at first start. */
+  | { readonly kind: 'joined'; readonly facts: StoredIdentity['facts'] }
+  | { readonly kind: 'join-failed'; readonly detail: string };
+
+/** The folder of an identity that joins by token and renews itself. */
+export interface CredentialFolder {
+  readonly directory: string;
+  /** Used when nobody has joined with the folder yet, or when what it holds has ended and may not renew. `-`: standard input. */
+  readonly tokenFile: string | undefined;
+  /** Asked each time. */
+  readonly addresses: () => readonly EnrolmentAddress[];
+  /** For messages: how a person joins by hand. */
+  readonly joinCommand: string;
+}
+
+/** Where a service's credentials are, and how it gets them. */
+export interface CredentialOptions {
+  readonly domain: string;
+  /** Who the configuration says this process is. */
+  readonly identity: Identity;
+  readonly folder: CredentialFolder;
+  readonly onNews: (news: CredentialNews) => void;
+}
+
+/** Credentials cannot be had. The message is one line that names the thing and the remedy. */
+export class CredentialError extends Error {
+  constructor(message: string, options?: ErrorOptions) {
+    super(message, options);
+    this.name = 'CredentialError';
+  }
+}
+
+/** Whether credentials cannot be had because of what is configured, or of the files it names: starting again does not help. */
+export function isCredentialProblem(error: unknown): boolean {
+  return error instanceof CredentialError || error instanceof KeyFileError;
+}
+
+/** After power has come back a registry takes seconds to start: waits stay short against what has passed already. */
+const RETRY = { minMs: 500, growth: 1.5, maxMs: 10_000 } as const;
+
+/**
+ * Opens a service's credentials. Where it has to join first and no registry answers, it tries again until one does. Rejects with a
+ * CredentialError or KeyFileError when trying again cannot help, or when the files are somebody else's.
+ */
+export async function openCredentials(options: CredentialOptions): Promise<IdentityKeeper> {
+  const { folder } = options;
+  await joinIfNeeded(options);
+  const keeper = new IdentityKeeper({
+    directory: folder.directory,
+    addresses: folder.addresses,
+    onNews: options.onNews,
+  });
+  const problem = mismatch(keeper.current().cert, options, `identity.dir: ${folder.directory} holds`);
+  if (problem !== undefined) {
+    keeper.close();
+    throw new CredentialError(problem);
+  }
+  return keeper;
+}
+
+/** Everybody would refuse a process whose certificate names somebody else: better said here, with the remedy. */
+function mismatch(cert: string, { domain, identity: wanted }: CredentialOptions, subject: string): string | undefined {
+  const uris = readOwnUris(cert);
+  const found = 'kind' in uris ? uris : parseIdentity(uris, domain);
+  if (found.kind === 'problem') return `${subject} a certificate that cannot be used: ${found.detail}`;
+  const [is, should] = [describeIdentity(found), describeIdentity(wanted)];
+  if (is === should) return undefined;
+  return `${subject} the certificate of ${is}, the configuration says ${should}; correct the names there or use the right files`;
+}
+
+async function joinIfNeeded(options: CredentialOptions): Promise<void> {
+  const { folder } = options;
+  const { directory, tokenFile, joinCommand } = folder;
+  const ended = endOf(directory);
+  if (ended === undefined || (ended !== 'none' && (await cameBack(options)))) return;
+  const what =
+    ended === 'none'
+      ? `identity.dir: ${directory} holds no identity`
+      : `identity.dir: the identity in ${directory} ended at ${ended}`;
+  const remedy = `make a token at a registry (${tokenCommand(options.identity)}) and run: ${joinCommand}`;
+  if (tokenFile === undefined) throw new CredentialError(`${what}; ${remedy}`);
+  if (tokenFile !== '-' && !existsSync(tokenFile)) {
+    throw new CredentialError(`${what}, and identity.tokenFile ${tokenFile} does not exist; ${remedy}`);
+  }
+  const token = parseJoinToken((await readSecret(tokenFile, 'join token')).reveal());
+  if (token === undefined) {
+    throw new CredentialError(`identity.tokenFile: ${tokenFile} holds no join token; they begin with xylem-join.`);
+  }
+  const join = { directory, domain: options.domain, token, as: joinAs(options.identity) };
+  for (let failures = 0; ; failures += 1) {
+    try {
+      const { facts } = await joinByToken({ ...join, addresses: folder.addresses() });
+      return options.onNews({ kind: 'joined', facts });
+    } catch (error) {
+      const detail = joinFailure(error, what);
+      options.onNews({ kind: 'join-failed', detail });
+    }
+    await pause(failures);
+  }
+}
+
+/** Renews an identity that ended while its service was off, as soon as a registry answers. False when that is refused for good. */
+async function cameBack({ onNews, folder }: CredentialOptions): Promise<boolean> {
+  for (let failures = 0; ; failures += 1) {
+    try {
+      const { facts } = await renewIdentity(folder.directory, folder.addresses());
+      onNews({ kind: 'renewed', facts });
+      return true;
+    } catch (error) {
+      if (!(error instanceof EnrolmentError)) throw error;
+      const detail = error.remedy === '' ? error.message : `${error.message}; ${error.remedy}`;
+      onNews({ kind: error.final ? 'renewal-refused' : 'renewal-failed', detail });
+      if (error.final) return false;
+    }
+    await pause(failures);
+  }
+}
+
+/** When the identity in the folder ended, or that there is none; undefined while it is good. */
+function endOf(directory: string): string | undefined {
+  if (!hasIdentity(directory)) return 'none';
+  const { notAfterMs } = readIdentityFolder(directory).facts;
+  return Date.now() < notAfterMs ? undefined : new Date(notAfterMs).toISOString();
+}
+
+/** The text of a failure after which trying again may help; otherwise it is thrown. */
+function joinFailure(error: unknown, what: string): string {
+  if (!(error instanceof EnrolmentError)) throw error;
+  const detail = error.remedy === '' ? error.message : `${error.message}; ${error.remedy}`;
+  if (error.final) throw new CredentialError(`${what}, and joining was refused: ${detail}`, { cause: error });
+  return detail;
+}
+
+function joinAs(identity: Identity): JoinAs {
+  switch (identity.kind) {
+    case 'agent':
+      return { role: 'agent', leaf: identity.leaf, name: identity.agent };
+    case 'proxy':
+      return { role: 'proxy', name: identity.proxy };
+    case 'registry':
+    case 'user':
+      throw new Error(`assertion failed: a ${identity.kind} does not join`);
+  }
+}
+
+function tokenCommand(identity: Identity): string {
+  return identity.kind === 'agent'
+    ? `xylem tokens add --leaf ${identity.leaf}`
+    : `xylem tokens add --role ${identity.kind}`;
+}
+
+function pause(failures: number): Promise<void> {
+  const ms = Math.min(RETRY.maxMs, RETRY.minMs * RETRY.growth ** failures);
+  return new Promise((resolve) => setTimeout(resolve, ms * (0.5 + 0.5 * Math.random())));
+}

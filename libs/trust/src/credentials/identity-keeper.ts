@@ -1,0 +1,231 @@
+import { messageOf } from '@xylem/base';
+import { assertSame, renewIdentity } from '../joining/enrolment.ts';
+import type { StandingWay } from '../joining/enrolment.ts';
+import { EnrolmentError } from '../joining/enrolment-error.ts';
+import { readIdentityFacts, readIdentityFolder } from './identity-folder.ts';
+import type { EnrolmentAddress, IdentityFacts, StoredIdentity } from './identity-folder.ts';
+import type { TlsMaterial } from './tls-material.ts';
+import type { TlsSource } from './tls-source.ts';
+
+/** What happens to an identity in use, for logs and metrics. `detail` is one line without secrets. */
+export type IdentityNews =
+  | { readonly kind: 'renewed'; readonly facts: IdentityFacts }
+  /** Somebody put another version into the folder, by joining again for instance. */
+  | { readonly kind: 'replaced'; readonly facts: IdentityFacts }
+  | { readonly kind: 'renewal-failed'; readonly detail: string }
+  /** Revoked or replaced: it ends with its certificate. */
+  | { readonly kind: 'renewal-refused'; readonly detail: string }
+  | { readonly kind: 'expired' }
+  /** What is in the folder now cannot be used; the version before goes on. */
+  | { readonly kind: 'folder-broken'; readonly detail: string };
+
+export interface IdentityKeeperOptions {
+  /** An identity folder that somebody has joined with. */
+  readonly directory: string;
+  /** Where renewals are asked for, in turn; asked each time. */
+  readonly addresses: () => readonly EnrolmentAddress[];
+  readonly onNews: (news: IdentityNews) => void;
+}
+
+/** The certificate in use. Moments are on the monotonic clock. */
+interface Life {
+  readonly lifetimeMs: number;
+  readonly takenAt: number;
+  /** Comes earlier when the wall clock is set on, and no later when it is set back: for all others the certificate ends when it would have. */
+  endsAt: number;
+  isOver: boolean;
+}
+
+/** Renewals come at half life, within this share of the life. */
+const JITTER = 0.1;
+/** After a failure; doubles from the first to the last. */
+const RETRY_MS = { first: 500, last: 30_000 } as const;
+/** From one renewal to the next that news of a registry or root proxy brings, and the time over which those are spread: a liar cannot keep us busy. */
+const ADVICE_MS = { rest: 10_000, spread: 5_000 } as const;
+/** Bound on every pause, as a share of the life: certificates of a minute are not retried every half minute. */
+const PAUSE_SHARE = 1 / 10;
+/** Looks at the folder and the wall clock at least this often. */
+const LOOK_INTERVAL_MS = 2_000;
+
+/** Keeps an identity that joined by token alive, and is the TlsSource of its service. Throws a KeyFileError at once when the folder cannot be used. */
+export class IdentityKeeper implements TlsSource {
+  readonly #options: IdentityKeeperOptions;
+  readonly #listeners = new Set<(material: TlsMaterial) => void>();
+  #stored: StoredIdentity;
+  #life: Life;
+  /** undefined while a renewal is under way, and after one was refused for good. */
+  #renewAt: number | undefined;
+  #isRenewing = false;
+  /** Advice came during a renewal, whose answer may be older than the advice. */
+  #isAdvised = false;
+  /** In a row, for this certificate. */
+  #failures = 0;
+  #timer: NodeJS.Timeout | undefined;
+  #standing: StandingWay | undefined;
+  #lastProblem = '';
+  #closed = false;
+
+  constructor(options: IdentityKeeperOptions) {
+    this.#options = options;
+    this.#stored = readIdentityFolder(options.directory);
+    this.#life = this.#begin();
+    this.#look();
+  }
+
+  current(): TlsMaterial {
+    return this.#stored.material;
+  }
+
+  onChange(listener: (material: TlsMaterial) => void): () => void {
+    const entry = (material: TlsMaterial): void => listener(material);
+    this.#listeners.add(entry);
+    return () => void this.#listeners.delete(entry);
+  }
+
+  notAfterMs(): number {
+    return this.#stored.facts.notAfterMs;
+  }
+
+  facts(): IdentityFacts {
+    return this.#stored.facts;
+  }
+
+  /** Renewals go this way first from now on. */
+  renewThrough(standing: StandingWay): void {
+    this.#standing = standing;
+  }
+
+  /** What is trusted, or who signs, has changed to this generation: the renewal comes soon, when it is news. */
+  trustChanged(generation: number): void {
+    if (generation <= this.#stored.facts.trustGeneration) return;
+    if (this.#isRenewing) this.#isAdvised = true;
+    else this.#hurry();
+  }
+
+  /** Idempotent. A renewal on its way is finished by whoever opens the folder next. */
+  close(): void {
+    this.#closed = true;
+    clearTimeout(this.#timer);
+  }
+
+  /** The life of the certificate that is stored now, and when it is renewed. */
+  #begin(): Life {
+    const { issuedAtMs, notAfterMs } = this.#stored.facts;
+    const lifetimeMs = Math.max(1, notAfterMs - issuedAtMs);
+    const takenAt = performance.now();
+    // More is left than there ever was where a clock is off.
+    const endsAt = takenAt + Math.min(Math.max(0, notAfterMs - Date.now()), lifetimeMs);
+    const share = 0.5 + JITTER * (Math.random() - 0.5);
+    this.#renewAt = endsAt - lifetimeMs * share;
+    this.#failures = 0;
+    return { lifetimeMs, takenAt, endsAt, isOver: false };
+  }
+
+  #taken(kind: 'renewed' | 'replaced'): void {
+    this.#life = this.#begin();
+    this.#options.onNews({ kind, facts: this.#stored.facts });
+    for (const listener of [...this.#listeners]) listener(this.#stored.material);
+  }
+
+  /** Does every step that is due by now, and comes back for the next one. */
+  readonly #look = (): void => {
+    if (this.#closed) return;
+    if (!this.#isRenewing) this.#lookAtFolder();
+    this.#followClock();
+    const life = this.#life;
+    const now = performance.now();
+    if (now >= life.endsAt && !life.isOver) {
+      life.isOver = true;
+      this.#options.onNews({ kind: 'expired' });
+    }
+    if (this.#renewAt !== undefined && now >= this.#renewAt) void this.#renew();
+    const due = [this.#renewAt ?? Infinity, life.endsAt].filter((at) => at > now);
+    clearTimeout(this.#timer);
+    this.#timer = setTimeout(this.#look, Math.ceil(Math.min(LOOK_INTERVAL_MS, ...due.map((at) => at - now)))).unref();
+  };
+
+  #followClock(): void {
+    const life = this.#life;
+    const endsAt = performance.now() + Math.max(0, this.#stored.facts.notAfterMs - Date.now());
+    const earlierMs = life.endsAt - endsAt;
+    if (earlierMs <= 0) return;
+    life.endsAt = endsAt;
+    if (this.#renewAt !== undefined && this.#failures === 0) this.#renewAt -= earlierMs;
+  }
+
+  /** Renews soon. After a failure the next attempt is near anyway, and its pause is what the registry asked for. */
+  #hurry(): void {
+    if (this.#renewAt === undefined || this.#failures > 0) return;
+    const spreadMs = this.#pause(ADVICE_MS.spread) * Math.random();
+    const restedAt = this.#life.takenAt + this.#pause(ADVICE_MS.rest);
+    this.#renewAt = Math.min(this.#renewAt, Math.max(performance.now(), restedAt) + spreadMs);
+    this.#look();
+  }
+
+  #pause(mostMs: number): number {
+    return Math.min(mostMs, this.#life.lifetimeMs * PAUSE_SHARE);
+  }
+
+  async #renew(): Promise<void> {
+    const { directory, addresses } = this.#options;
+    this.#renewAt = undefined;
+    this.#isRenewing = true;
+    try {
+      this.#stored = await renewIdentity(directory, addresses(), this.#stored.facts, this.#standing);
+    } catch (error) {
+      this.#isRenewing = false;
+      if (!this.#closed) this.#failed(error);
+      return;
+    }
+    this.#isRenewing = false;
+    if (this.#closed) return;
+    this.#taken('renewed');
+    // By a wall clock that is wrong the new certificate may have ended already.
+    this.#renewAt = Math.max(this.#renewAt ?? 0, performance.now() + this.#pause(RETRY_MS.last));
+    if (this.#isAdvised) this.#hurry();
+    this.#isAdvised = false;
+    this.#look();
+  }
+
+  #failed(error: unknown): void {
+    const { onNews } = this.#options;
+    const text = messageOf(error);
+    const detail = error instanceof EnrolmentError && error.remedy !== '' ? `${text}; ${error.remedy}` : text;
+    if (error instanceof EnrolmentError && error.final) {
+      onNews({ kind: 'renewal-refused', detail });
+    } else {
+      onNews({ kind: 'renewal-failed', detail });
+      const ceilingMs = Math.min(this.#pause(RETRY_MS.last), RETRY_MS.first * 2 ** this.#failures);
+      // Half of the ceiling for certain, so that a refusal that comes at once cannot make a busy loop.
+      const pauseMs = ceilingMs * (0.5 + 0.5 * Math.random());
+      const askedMs = error instanceof EnrolmentError ? this.#pause(Math.min(error.retryAfterMs, RETRY_MS.last)) : 0;
+      this.#renewAt = performance.now() + Math.max(pauseMs, askedMs);
+      this.#failures += 1;
+    }
+    this.#look();
+  }
+
+  #lookAtFolder(): void {
+    const { directory, onNews } = this.#options;
+    try {
+      const facts = readIdentityFacts(directory);
+      const { facts: known, material } = this.#stored;
+      if (facts === undefined || sameVersion(facts, known)) return;
+      const found = readIdentityFolder(directory);
+      assertSame(directory, found.facts, known);
+      this.#lastProblem = '';
+      if (found.material.cert === material.cert) return;
+      this.#stored = found;
+    } catch (error) {
+      const detail = messageOf(error);
+      if (detail !== this.#lastProblem) onNews({ kind: 'folder-broken', detail });
+      this.#lastProblem = detail;
+      return;
+    }
+    this.#taken('replaced');
+  }
+}
+
+function sameVersion(a: IdentityFacts, b: IdentityFacts): boolean {
+  return a.generation === b.generation && a.issuedAtMs === b.issuedAtMs && a.notAfterMs === b.notAfterMs;
+}

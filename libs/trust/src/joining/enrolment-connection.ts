@@ -1,0 +1,119 @@
+import { ConnectError, formatHostPort, openTls, SERVER_CLOSED } from '@xylem/connection';
+import { connect as startTls } from 'node:tls';
+import type { ConnectionOptions, TLSSocket } from 'node:tls';
+import { EnrolmentError } from './enrolment-error.ts';
+import type { EnrolmentAddress } from '../credentials/identity-folder.ts';
+import { describeIdentity } from '../certificates/identity.ts';
+import { pinOf } from './join-token.ts';
+import { readVerifiedCertificate } from '../certificates/verified-certificate.ts';
+
+/** For names, TCP and TLS together; then the next address is tried. */
+const TIMEOUT_MS = 10_000;
+
+/** Where a pin came from, and how to get the right one. */
+const OTHER_ROOT = {
+  token: { which: 'that the token pins', remedy: 'make a new token' },
+  person: { which: 'with this pin', remedy: 'ask an administrator for the pin' },
+} as const;
+
+/**
+ * Connects to a registry's enrolment listener, directly or relayed. Resolves when the chain leads to a trusted root and names a registry of
+ * the domain. Rejects with an EnrolmentError.
+ *
+ * @param ca PEM of the roots that are trusted.
+ */
+export function connectVerified(target: EnrolmentAddress, domain: string, ca: string): Promise<TLSSocket> {
+  return connect(target, domain, {
+    ca,
+    rejectUnauthorized: true,
+    checkServerIdentity: (_host, { raw }) => notARegistry(raw, domain),
+  });
+}
+
+/** Pins of roots, and whose word they are. */
+interface Pinned {
+  readonly pins: readonly string[];
+  readonly by: keyof typeof OTHER_ROOT;
+}
+
+/**
+ * PEM of the root that a registry shows at an address. The connection is closed without a byte sent on it. Rejects with an EnrolmentError.
+ *
+ * @param pinned The root has to have one of these. undefined: nothing says that it is the right one; a person has to compare its pin with what
+ * an administrator said.
+ */
+export async function fetchRoot(target: EnrolmentAddress, domain: string, pinned: Pinned | undefined): Promise<string> {
+  const socket = await connect(target, domain, { rejectUnauthorized: false });
+  try {
+    const shown = socket.getPeerX509Certificate();
+    const problem = notARegistry(shown?.raw, domain);
+    if (problem !== undefined) throw problem;
+    const root = shown?.issuerCertificate;
+    if (root === undefined) throw new EnrolmentError('no root certificate is shown', { stage: 'tls' });
+    if (pinned === undefined || pinned.pins.includes(pinOf(root.raw))) return root.toString();
+    const { which, remedy } = OTHER_ROOT[pinned.by];
+    throw new EnrolmentError(`the registry shows another root certificate than the one ${which}`, {
+      stage: 'tls',
+      remedy: `${remedy}; if that does not help, another server stands between this machine and the registry`,
+    });
+  } catch (error) {
+    throw at(target, error);
+  } finally {
+    socket.destroy();
+  }
+}
+
+/** Only a registry may hear tokens and answer renewals; a root proxy's certificate has the same root. */
+function notARegistry(der: Uint8Array | undefined, domain: string): EnrolmentError | undefined {
+  const verified = readVerifiedCertificate(der ?? new Uint8Array(), Date.now(), { domain, eku: 'server' });
+  const identity = verified.kind === 'problem' ? verified : verified.identity;
+  if (identity.kind === 'registry') return undefined;
+  if (identity.kind === 'problem') {
+    const remedy = "check the address, the domain (--domain) and this machine's clock";
+    return new EnrolmentError(`the server there is no registry of ${domain}: ${identity.detail}`, {
+      stage: 'tls',
+      remedy,
+    });
+  }
+  return new EnrolmentError(`${describeIdentity(identity)} answers, not a registry`, {
+    stage: 'tls',
+    remedy: 'the address of root proxies is that of their port for agents (7200); a registry enrols at port 7101',
+  });
+}
+
+async function connect(
+  target: EnrolmentAddress,
+  domain: string,
+  options: Pick<ConnectionOptions, 'ca' | 'rejectUnauthorized' | 'checkServerIdentity'>,
+): Promise<TLSSocket> {
+  const tls = {
+    minVersion: 'TLSv1.3',
+    ALPNProtocols: ['http/1.1'],
+    servername: `enrol.${domain}`,
+    ...options,
+  } as const;
+  const way = { address: formatHostPort(target), proxy: target.via, timeoutMs: TIMEOUT_MS };
+  try {
+    return await openTls(way, (socket) => startTls({ ...tls, socket }));
+  } catch (error) {
+    if (!(error instanceof ConnectError)) throw error;
+    const { stage, detail, cause } = error;
+    throw at(
+      target,
+      cause instanceof EnrolmentError ? cause : new EnrolmentError(detail, { stage, cause, remedy: remedyOf(detail) }),
+    );
+  }
+}
+
+function remedyOf(detail: string): string {
+  if (detail.endsWith('is the port right?')) return 'agents and users come to port 7200, others to 7101';
+  return detail === SERVER_CLOSED ? 'a root proxy does that while it reaches no registry' : '';
+}
+
+/** The same failure with the address in front. */
+function at(target: EnrolmentAddress, error: unknown): unknown {
+  if (!(error instanceof EnrolmentError)) return error;
+  const { stage, code, remedy, final, cause } = error;
+  const where = `${formatHostPort(target)}${target.via === undefined ? '' : ` through ${target.via.name}`}`;
+  return new EnrolmentError(`${where}: ${error.message}`, { stage, code, remedy, final, cause });
+}

@@ -1,0 +1,147 @@
+import type { Policy, Rule } from '../policy/types.ts';
+import * as z from 'zod';
+import {
+  parseAdmin,
+  parseApp,
+  parseGroupName,
+  parseHostName,
+  parseLogin,
+  parsePattern,
+  parsePlace,
+  parseRuleName,
+  parseSubject,
+  parseTarget,
+  parseUserName,
+  quoted,
+} from './grammar.ts';
+import type { Parsed } from './grammar.ts';
+
+/** Bounds of a policy document; docs/LIMITS.md. */
+export const POLICY_LIMITS = {
+  bytes: 262_144,
+  rules: 2_000,
+  /** Names in one list of a rule. */
+  names: 256,
+  /** Members of one group, groups, administrators. */
+  members: 10_000,
+  apps: 1_000,
+} as const;
+
+/** Every scalar arrives as text (YAML's failsafe schema), so that `no`, `1e3` or `0755` are names and nothing else. */
+function parsed<Value>(parse: (text: string) => Parsed<Value>) {
+  return z.string().transform((text, context): Value => {
+    const outcome = parse(text);
+    if (outcome.ok) return outcome.value;
+    context.addIssue({ code: 'custom', message: outcome.why });
+    return z.NEVER;
+  });
+}
+
+function names<Value>(parse: (text: string) => Parsed<Value>) {
+  return z.array(parsed(parse)).min(1).max(POLICY_LIMITS.names);
+}
+
+const EFFECTS = ['allow', 'deny', 'record'] as const;
+/** Only shells are recorded: a rule that records a node without a port closes none of its other services. */
+const SSH_PORT = 22;
+
+const rule = z
+  .strictObject({
+    name: parsed(parseRuleName),
+    allow: names(parseSubject).optional(),
+    deny: names(parseSubject).optional(),
+    record: names(parseSubject).optional(),
+    leaves: names(parsePattern),
+    nodes: names(parseTarget),
+    logins: names(parseLogin).optional(),
+    publish: names(parsePlace).optional(),
+  })
+  .transform(({ name, leaves, nodes, logins, publish, ...rest }, context): Rule => {
+    const [written, ...more] = EFFECTS.filter((effect) => rest[effect] !== undefined);
+    if (written === undefined || more.length > 0) {
+      const which = written === undefined ? 'none' : 'more than one';
+      context.addIssue({ code: 'custom', message: `has ${which} of allow, deny and record; write one of them` });
+      return z.NEVER;
+    }
+    const given = logins === undefined ? publish && 'publish' : 'logins';
+    if (written !== 'allow' && given !== undefined) {
+      context.addIssue({ code: 'custom', message: `has ${given}, which only a rule that allows can give` });
+      return z.NEVER;
+    }
+    return {
+      name,
+      effect: written,
+      subjects: rest[written] ?? [],
+      leaves,
+      targets: written === 'record' ? nodes.map(({ node, ports = [SSH_PORT] }) => ({ node, ports })) : nodes,
+      ...(logins === undefined ? {} : { logins }),
+      ...(publish === undefined ? {} : { publish }),
+    };
+  });
+
+const flag = z.enum(['true', 'false']).transform((text) => text === 'true');
+
+/** From the plain values of the document to a policy. `groups` and `apps` arrive as pairs. */
+export const policySchema = z
+  .strictObject({
+    groups: z
+      .array(z.tuple([parsed(parseGroupName), z.array(parsed(parseUserName)).max(POLICY_LIMITS.members)]))
+      .max(POLICY_LIMITS.members)
+      .optional(),
+    admins: z.array(parsed(parseAdmin)).max(POLICY_LIMITS.members).optional(),
+    rules: z.array(rule).max(POLICY_LIMITS.rules).optional(),
+    apps: z
+      .array(z.tuple([parsed(parseHostName), parsed(parseApp)]))
+      .max(POLICY_LIMITS.apps)
+      .optional(),
+    cutOpenConnections: flag.optional(),
+  })
+  .transform(({ groups, admins, rules, apps, cutOpenConnections }): Policy => ({
+    groups: new Map((groups ?? []).map(([group, members]) => [group, [...new Set(members)]])),
+    admins: admins ?? [],
+    rules: rules ?? [],
+    ...(apps === undefined ? {} : { apps: new Map(apps) }),
+    cutOpenConnections: cutOpenConnections ?? true,
+  }));
+
+/** From canonical JSON, where a truth value is one, to what `policySchema` takes. */
+export const canonicalSchema = z
+  .looseObject({
+    groups: z.record(z.string(), z.unknown()),
+    apps: z.record(z.string(), z.unknown()).optional(),
+    cutOpenConnections: z.boolean(),
+  })
+  .transform((plain) => ({
+    ...plain,
+    groups: Object.entries(plain.groups),
+    ...(plain.apps === undefined ? {} : { apps: Object.entries(plain.apps) }),
+    cutOpenConnections: String(plain.cutOpenConnections),
+  }));
+
+const KEYS = ['groups', 'admins', 'rules', 'apps', 'cutOpenConnections'];
+const RULE_KEYS = ['name', 'allow', 'deny', 'record', 'leaves', 'nodes', 'logins', 'publish'];
+
+/** What is said about one issue, without the place. */
+export function issueText(issue: z.core.$ZodIssue): string {
+  switch (issue.code) {
+    case 'unrecognized_keys': {
+      const known = issue.path.length === 0 ? KEYS : RULE_KEYS;
+      const unknown = issue.keys.slice(0, 3).map(quoted).join(', ');
+      const more = issue.keys.length > 3 ? ` and ${issue.keys.length - 3} more` : '';
+      if (issue.keys[0] === 'ports') return `${unknown} stand behind the name of a node: nodes: ['web:80,443']`;
+      return `${unknown}${more} is not known here; keys are ${known.join(', ')}`;
+    }
+    case 'invalid_type':
+      return issue.expected === 'array' || issue.expected === 'tuple'
+        ? 'must be a list: [a, b], or one line with "- " for each'
+        : `must be ${issue.expected === 'object' ? 'a mapping of keys' : 'a single text'}, or is missing`;
+    case 'too_big':
+      return `has more than ${issue.maximum} entries`;
+    case 'too_small':
+      return 'is empty; list at least one';
+    case 'invalid_value':
+      return `must be ${issue.values.join(' or ')}`;
+    default:
+      return issue.message;
+  }
+}

@@ -1,0 +1,162 @@
+import { deflateRawSync, inflateRawSync } from 'node:zlib';
+import type { Policy } from '../policy/types.ts';
+import * as z from 'zod';
+import { isDomain, isUserName } from '../certificates/identity.ts';
+import { isName } from '@xylem/base';
+import { canonicalPolicy } from '../policy-file/canonical.ts';
+import { readCanonicalPolicy } from '../policy-file/read-policy.ts';
+import { POLICY_LIMITS } from '../policy-file/schema.ts';
+import type { AccessToken, LeafPolicy, MembershipStatement, Session } from './types.ts';
+
+/** What every statement says of itself. Times in whole seconds since 1970 (RFC 7519 4.1). */
+export interface Frame {
+  readonly iat: number;
+  readonly exp: number;
+}
+
+/** One of P-256 takes 124. */
+const MAX_KEY_CHARACTERS = 256;
+/** Two names and a port. */
+const MAX_TARGET_CHARACTERS = 140;
+const MS_PER_SECOND = 1_000;
+const MAX_UINT64 = 2n ** 64n - 1n;
+const seconds = z.int().min(0).max(1e11);
+const version = z.int().min(0);
+const text = z.string().min(1).max(128);
+const uint64 = z
+  .string()
+  .regex(/^(?:0|[1-9][0-9]{0,19})$/)
+  .transform(BigInt)
+  .refine((value) => value <= MAX_UINT64);
+const prefixed = (prefix: string, isValid: (rest: string) => boolean) =>
+  z
+    .string()
+    .refine((value) => value.startsWith(prefix) && isValid(value.slice(prefix.length)))
+    .transform((value) => value.slice(prefix.length));
+const audience = prefixed('leaf/', isName);
+const timed = { iat: seconds, exp: seconds };
+
+const canonical = z.string().transform((value, context): Policy => {
+  const read = readCanonicalPolicy(value);
+  if (read !== undefined) return read;
+  context.addIssue({ code: 'custom', message: 'no canonical policy' });
+  return z.NEVER;
+});
+
+const membershipClaims = z
+  .strictObject({
+    ...timed,
+    revision: uint64,
+    sha256: z.string().regex(/^[0-9a-f]{64}$/),
+  })
+  .transform((claims) => ({
+    frame: frameOf(claims),
+    content: { revision: claims.revision, sha256: claims.sha256 } satisfies MembershipStatement,
+  }));
+
+/** Names repeat in policies, so that a third of the length is left. */
+const packed = z.base64().transform((value, context): string => {
+  try {
+    const options = { maxOutputLength: 2 * POLICY_LIMITS.bytes };
+    return inflateRawSync(Buffer.from(value, 'base64'), options).toString('utf8');
+  } catch {
+    context.addIssue({ code: 'custom', message: 'no deflated text' });
+    return z.NEVER;
+  }
+});
+
+const policyClaims = z
+  .strictObject({
+    ...timed,
+    aud: audience,
+    rev: uint64,
+    pol: version,
+    policy: packed.pipe(canonical),
+    revoked: z.array(z.tuple([z.string(), z.int().min(0)])),
+  })
+  .transform((claims) => ({
+    frame: frameOf(claims),
+    content: {
+      leaf: claims.aud,
+      revision: claims.rev,
+      policyVersion: claims.pol,
+      policy: claims.policy,
+      revoked: new Map(claims.revoked),
+    } satisfies LeafPolicy,
+  }));
+
+const accessClaims = z
+  .strictObject({
+    ...timed,
+    sub: prefixed('user/', isUserName),
+    aud: z.string().refine(isDomain),
+    jti: text,
+    by: z.literal('ssh-key').optional(),
+  })
+  .transform((claims) => ({
+    frame: frameOf(claims),
+    content: {
+      user: claims.sub,
+      domain: claims.aud,
+      login: claims.jti,
+      ...(claims.by === undefined ? {} : { by: claims.by }),
+    } satisfies AccessToken,
+  }));
+
+const sessionClaims = z
+  .strictObject({
+    ...timed,
+    sub: prefixed('user/', isUserName),
+    aud: prefixed('proxy/', isName),
+    jti: text,
+    auth_time: seconds,
+    key: z.base64().max(MAX_KEY_CHARACTERS),
+    only: z.string().max(MAX_TARGET_CHARACTERS).optional(),
+  })
+  .transform((claims) => ({
+    frame: frameOf(claims),
+    content: {
+      user: claims.sub,
+      proxy: claims.aud,
+      login: claims.jti,
+      loginAtMs: claims.auth_time * MS_PER_SECOND,
+      key: Buffer.from(claims.key, 'base64'),
+      ...(claims.only === undefined ? {} : { only: claims.only }),
+    } satisfies Session,
+  }));
+
+/** From claims to content. Strict: a claim that is missing, malformed or not known refuses the whole. */
+export const CLAIMS = {
+  membership: membershipClaims,
+  access: accessClaims,
+  policy: policyClaims,
+  session: sessionClaims,
+} as const;
+
+/** From content to claims. */
+export const TO_CLAIMS = {
+  membership: ({ revision, sha256 }: MembershipStatement) => ({
+    revision: revision.toString(),
+    sha256,
+  }),
+  policy: ({ leaf, revision, policyVersion, policy, revoked }: LeafPolicy) => ({
+    aud: `leaf/${leaf}`,
+    rev: revision.toString(),
+    pol: policyVersion,
+    policy: deflateRawSync(canonicalPolicy(policy)).toString('base64'),
+    revoked: [...revoked],
+  }),
+  session: ({ user, proxy, login, loginAtMs, key, only }: Session) => ({
+    sub: `user/${user}`,
+    aud: `proxy/${proxy}`,
+    jti: login,
+    auth_time: Math.floor(loginAtMs / MS_PER_SECOND),
+    key: key.toString('base64'),
+    only,
+  }),
+  access: ({ user, domain, login, by }: AccessToken) => ({ sub: `user/${user}`, aud: domain, jti: login, by }),
+} as const;
+
+function frameOf({ iat, exp }: Frame): Frame {
+  return { iat, exp };
+}

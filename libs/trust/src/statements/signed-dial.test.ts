@@ -1,0 +1,63 @@
+import assert from 'node:assert/strict';
+import { createPublicKey, generateKeyPairSync } from 'node:crypto';
+import { test } from 'node:test';
+import fc from 'fast-check';
+import { askForDial, isSignedDial, signDial, unsignedDial } from './signed-dial.ts';
+import { CertificateIssuer } from '../certificates/issuer.ts';
+import { makeRoot } from '../certificates/root.ts';
+
+const DOMAIN = 'xylem.internal';
+const HOUR_MS = 3_600_000;
+const DIAL = { user: 'alice', leaf: 'berlin', node: 'web', port: 80 };
+const { privateKey, publicKey } = generateKeyPairSync('ec', { namedCurve: 'P-256' });
+
+test('a signed dial is good for that user, root proxy, node and port only', () => {
+  const signature = signDial(privateKey, unsignedDial('p1', 80), DIAL);
+  assert.equal(isSignedDial(signature, publicKey, DIAL), true);
+  for (const changes of [{ user: 'bob' }, { leaf: 'tokyo' }, { node: 'db' }, { port: 443 }]) {
+    assert.equal(isSignedDial(signature, publicKey, { ...DIAL, ...changes }), false, JSON.stringify(changes));
+  }
+  const others = [
+    { entry: 'p2' },
+    { port: 0 },
+    { signedAtMs: signature.signedAtMs + 1n },
+    { nonce: Buffer.alloc(16) },
+    { nonce: Buffer.alloc(0) },
+    { signature: Buffer.alloc(0) },
+  ];
+  for (const changes of others) {
+    assert.equal(isSignedDial({ ...signature, ...changes }, publicKey, DIAL), false, Object.keys(changes).join());
+  }
+  const { publicKey: stranger } = generateKeyPairSync('ec', { namedCurve: 'P-256' });
+  assert.equal(isSignedDial(signature, stranger, DIAL), false);
+});
+
+test('one that names no port counts for the port that the node has', () => {
+  const signature = signDial(privateKey, unsignedDial('p1', 0), DIAL);
+  assert.equal(isSignedDial(signature, publicKey, DIAL), true);
+});
+
+test('whatever is shown as a signature is refused without an error', () => {
+  const bytes = fc.uint8Array({ maxLength: 100 }).map((each) => Buffer.from(each));
+  const shown = fc.record({
+    entry: fc.string(),
+    port: fc.constantFrom(0, 80),
+    signedAtMs: fc.bigInt({ min: 0n, max: 2n ** 64n - 1n }),
+    nonce: fc.constant(Buffer.alloc(16)),
+    signature: bytes,
+  });
+  fc.assert(fc.property(shown, (signature) => !isSignedDial(signature, publicKey, DIAL)));
+});
+
+test("a user's certificate asks for dials, and no other one", async () => {
+  const authority = new CertificateIssuer({ domain: DOMAIN, root: await makeRoot(DOMAIN) });
+  const alice = await authority.issue({ kind: 'user', user: 'alice' }, HOUR_MS);
+  const asked = askForDial({ ...alice, key: alice.key.reveal() }, DOMAIN, 'p1', DIAL);
+  assert.ok(typeof asked !== 'string' && asked.signature !== undefined);
+  assert.equal(asked.who?.$case, 'certificate');
+  assert.equal(isSignedDial(asked.signature, createPublicKey(alice.cert), DIAL), true);
+  const proxy = await authority.issue({ kind: 'proxy', proxy: 'p1' }, HOUR_MS);
+  const refused = askForDial({ ...proxy, key: proxy.key.reveal() }, DOMAIN, 'p1', DIAL);
+  assert.ok(typeof refused === 'string');
+  assert.match(refused, /not of a user/);
+});

@@ -1,0 +1,88 @@
+import { sign } from 'node:crypto';
+import type { KeyObject } from 'node:crypto';
+import type { CertificateIssuer } from '../certificates/issuer.ts';
+import { TO_CLAIMS } from './claims.ts';
+import {
+  MAX_ACCESS_LIFETIME_MS,
+  MAX_POLICY_LIFETIME_MS,
+  MAX_SESSION_LIFETIME_MS,
+  MAX_STATEMENT_CHARACTERS,
+  STATEMENT_TYPE,
+} from './types.ts';
+import type { AccessToken, LeafPolicy, MembershipStatement, Session, StatementKind } from './types.ts';
+
+export interface SignerOptions {
+  /** As it is now: it changes with the root. */
+  readonly issuer: () => Pick<CertificateIssuer, 'signingKey'>;
+  /** Wall clock, milliseconds since 1970. Default Date.now. */
+  readonly now?: () => number;
+}
+
+/** A statement cannot be made. The message is one line for logs. */
+export class StatementError extends Error {
+  constructor(message: string, options?: ErrorOptions) {
+    super(message, options);
+    this.name = 'StatementError';
+  }
+}
+
+const MS_PER_SECOND = 1_000;
+
+/**
+ * Signs statements with the key of the root, as registries sign certificates. Every method throws a StatementError. Signing does not
+ * wait (about 0.1 ms), so that messages which carry statements keep their order.
+ */
+export class StatementSigner {
+  readonly #options: SignerOptions;
+
+  constructor(options: SignerOptions) {
+    this.#options = options;
+  }
+
+  /** @param lifetimeMs At most 15 minutes. */
+  session(session: Session, lifetimeMs: number): string {
+    return this.#sign('session', TO_CLAIMS.session(session), bounded(lifetimeMs, MAX_SESSION_LIFETIME_MS));
+  }
+
+  /** @param lifetimeMs At most 30 days. @param issuedAtMs By the wall clock. Default now. */
+  accessToken(token: AccessToken, lifetimeMs: number, issuedAtMs?: number): string {
+    return this.#sign('access', TO_CLAIMS.access(token), bounded(lifetimeMs, MAX_ACCESS_LIFETIME_MS), issuedAtMs);
+  }
+
+  /** @param lifetimeMs At most 30 days. */
+  membership(statement: MembershipStatement, lifetimeMs: number): string {
+    return this.#sign('membership', TO_CLAIMS.membership(statement), bounded(lifetimeMs, MAX_ACCESS_LIFETIME_MS));
+  }
+
+  /** @param lifetimeMs At most 15 minutes. */
+  leafPolicy(policy: LeafPolicy, lifetimeMs: number): string {
+    return this.#sign('policy', TO_CLAIMS.policy(policy), bounded(lifetimeMs, MAX_POLICY_LIFETIME_MS));
+  }
+
+  #sign(kind: StatementKind, claims: object, lifetimeMs: number, nowMs = (this.#options.now ?? Date.now)()): string {
+    const iat = Math.floor(nowMs / MS_PER_SECOND);
+    const exp = iat + Math.max(1, Math.floor(lifetimeMs / MS_PER_SECOND));
+    const header = { alg: 'ES256', typ: STATEMENT_TYPE[kind] };
+    const text = compactJws(header, { iat, exp, ...claims }, this.#options.issuer().signingKey);
+    if (text.length <= MAX_STATEMENT_CHARACTERS) return text;
+    throw new StatementError(
+      `a ${STATEMENT_TYPE[kind]} of ${text.length} characters is longer than ${MAX_STATEMENT_CHARACTERS}; use groups and patterns to make the policy shorter`,
+    );
+  }
+}
+
+function bounded(lifetimeMs: number, mostMs: number): number {
+  if (lifetimeMs > 0 && lifetimeMs <= mostMs) return lifetimeMs;
+  throw new StatementError(`a lifetime of ${lifetimeMs} ms is not between 1 and ${mostMs} ms`);
+}
+
+/** A compact JWS by ES256 (RFC 7515, RFC 7518 3.4). Does not wait: about 0.1 ms. @param key P-256. */
+function compactJws(header: object, claims: object, key: KeyObject): string {
+  const signed = `${base64url(header)}.${base64url(claims)}`;
+  const signature = sign('sha256', Buffer.from(signed), { key, dsaEncoding: 'ieee-p1363' });
+  return `${signed}.${signature.toString('base64url')}`;
+}
+
+function base64url(part: object): string {
+  return Buffer.from(JSON.stringify(part)).toString('base64url');
+}

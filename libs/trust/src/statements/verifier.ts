@@ -1,0 +1,185 @@
+import { verify } from 'node:crypto';
+import * as z from 'zod';
+import { BoundedMap } from '@xylem/base';
+import { CLAIMS } from './claims.ts';
+import type { Frame } from './claims.ts';
+import {
+  CLOCK_TOLERANCE_MS,
+  MAX_ACCESS_LIFETIME_MS,
+  MAX_POLICY_LIFETIME_MS,
+  MAX_SESSION_LIFETIME_MS,
+  MAX_STATEMENT_CHARACTERS,
+  STATEMENT_TYPE,
+} from './types.ts';
+import type {
+  AccessToken,
+  LeafPolicy,
+  MembershipStatement,
+  RefusedStatement,
+  Session,
+  StatementKind,
+  VerifiedStatement,
+} from './types.ts';
+import { trustedKeys } from '../certificates/verified-certificate.ts';
+
+export interface VerifierOptions {
+  readonly domain: string;
+  /** PEM of every root that is trusted now. */
+  readonly trust: () => string;
+  /** Wall clock, milliseconds since 1970. Default Date.now. */
+  readonly now?: () => number;
+}
+
+/** What a statement says, apart from whether its times count now. */
+interface Parsed<Content> {
+  readonly frame: Frame;
+  readonly content: Content;
+}
+
+interface Repeated<Content> extends Parsed<Content> {
+  /** Under which the signature was good. */
+  readonly trust: string;
+}
+
+interface Kind<Content> {
+  readonly name: StatementKind;
+  readonly maxLifetimeMs: number;
+  readonly parse: (claims: unknown) => Parsed<Content> | undefined;
+  /** Those whose signature was good, by their text; undefined where none comes twice. */
+  readonly repeated: BoundedMap<string, Repeated<Content>> | undefined;
+}
+
+/** One per registry and revision. */
+const MAX_REPEATED = 128;
+/** Access tokens in use at one root proxy; one that was put out is verified again. */
+const MAX_TOKENS = 1_024;
+const MS_PER_SECOND = 1_000;
+
+/** Header, claims and signature (RFC 7515 7.1). */
+const COMPACT_JWS = /^[\w-]+\.[\w-]+\.[\w-]*$/;
+
+const header = z.strictObject({ alg: z.literal('ES256'), typ: z.string() });
+
+/**
+ * Verifies what registries sign: kind, algorithm, that a root that is trusted now signed it, every claim, and the times. Never rejects:
+ * whatever is wrong refuses the whole statement.
+ */
+export class StatementVerifier {
+  readonly #options: VerifierOptions;
+  readonly #session: Kind<Session> = {
+    name: 'session',
+    maxLifetimeMs: MAX_SESSION_LIFETIME_MS,
+    parse: (claims) => CLAIMS.session.safeParse(claims).data,
+    repeated: undefined,
+  };
+  readonly #membership: Kind<MembershipStatement> = {
+    name: 'membership',
+    maxLifetimeMs: MAX_ACCESS_LIFETIME_MS,
+    parse: (claims) => CLAIMS.membership.safeParse(claims).data,
+    repeated: new BoundedMap(MAX_REPEATED),
+  };
+  readonly #policy: Kind<LeafPolicy> = {
+    name: 'policy',
+    maxLifetimeMs: MAX_POLICY_LIFETIME_MS,
+    parse: (claims) => CLAIMS.policy.safeParse(claims).data,
+    repeated: undefined,
+  };
+
+  readonly #access: Kind<AccessToken> = {
+    name: 'access',
+    maxLifetimeMs: MAX_ACCESS_LIFETIME_MS,
+    parse: (claims) => CLAIMS.access.safeParse(claims).data,
+    repeated: new BoundedMap(MAX_TOKENS),
+  };
+
+  constructor(options: VerifierOptions) {
+    this.#options = options;
+  }
+
+  session(text: string): Promise<VerifiedStatement<Session> | RefusedStatement> {
+    return this.#verify(this.#session, text);
+  }
+
+  membership(text: string): Promise<VerifiedStatement<MembershipStatement> | RefusedStatement> {
+    return this.#verify(this.#membership, text);
+  }
+
+  leafPolicy(text: string): Promise<VerifiedStatement<LeafPolicy> | RefusedStatement> {
+    return this.#verify(this.#policy, text);
+  }
+
+  /** That the user is neither disabled nor revoked since is for the caller to check: `issuedAtMs` against the revocations. */
+  async accessToken(text: string): Promise<VerifiedStatement<AccessToken> | RefusedStatement> {
+    const outcome = await this.#verify(this.#access, text);
+    if (outcome.kind === 'refused' || outcome.content.domain === this.#options.domain) return outcome;
+    return refused('it is for another domain');
+  }
+
+  async #verify<Content>(kind: Kind<Content>, text: string): Promise<VerifiedStatement<Content> | RefusedStatement> {
+    if (text === '') return refused('there is none');
+    if (text.length > MAX_STATEMENT_CHARACTERS) {
+      return refused(`its ${text.length} characters are more than ${MAX_STATEMENT_CHARACTERS}`);
+    }
+    const trust = this.#options.trust();
+    const known = kind.repeated?.get(text);
+    const parsed = known?.trust === trust ? known : signed(text, STATEMENT_TYPE[kind.name], trust, kind.parse);
+    if (typeof parsed === 'string') return refused(parsed);
+    if (parsed !== known) kind.repeated?.set(text, { ...parsed, trust });
+    const flaw = flawOf(parsed.frame, kind.maxLifetimeMs, (this.#options.now ?? Date.now)());
+    return flaw === undefined ? verified(parsed) : refused(flaw);
+  }
+}
+
+/** The claims when header and signature are good, else what is wrong. ES256 (RFC 7518 3.4): r and s, 32 bytes each. */
+function signed<Content>(
+  text: string,
+  type: string,
+  trust: string,
+  parse: (claims: unknown) => Parsed<Content> | undefined,
+): Parsed<Content> | string {
+  if (!COMPACT_JWS.test(text)) return 'it is no compact JWS';
+  const { data } = header.safeParse(jsonOf(text.slice(0, text.indexOf('.'))));
+  if (data === undefined) return 'its header is not exactly alg ES256 and typ';
+  if (data.typ !== type) return `it is not a ${type}`;
+  const end = text.lastIndexOf('.');
+  const [shown, signature] = [Buffer.from(text.slice(0, end)), Buffer.from(text.slice(end + 1), 'base64url')];
+  const isGood = trustedKeys(trust).some((key) =>
+    verify('sha256', shown, { key, dsaEncoding: 'ieee-p1363' }, signature),
+  );
+  if (!isGood) return 'it is not signed by a root that is trusted';
+  return parse(jsonOf(text.slice(text.indexOf('.') + 1, end))) ?? 'its claims are not what they have to be';
+}
+
+/** undefined: it is no JSON. */
+function jsonOf(part: string): unknown {
+  try {
+    return JSON.parse(Buffer.from(part, 'base64url').toString('utf8'));
+  } catch {
+    return undefined;
+  }
+}
+
+function flawOf({ iat, exp }: Frame, maxLifetimeMs: number, nowMs: number): string | undefined {
+  const aheadMs = iat * MS_PER_SECOND - nowMs;
+  if (aheadMs > CLOCK_TOLERANCE_MS) return `it was issued ${seconds(aheadMs)} s in the future; check both clocks`;
+  if (exp <= iat || (exp - iat) * MS_PER_SECOND > maxLifetimeMs) return 'it claims a lifetime that none may have';
+  const lateMs = nowMs - exp * MS_PER_SECOND;
+  return lateMs > CLOCK_TOLERANCE_MS ? `it expired ${seconds(lateMs)} s ago; check the clocks if it is new` : undefined;
+}
+
+function verified<Content>({ frame, content }: Parsed<Content>): VerifiedStatement<Content> {
+  return {
+    kind: 'verified',
+    content,
+    issuedAtMs: frame.iat * MS_PER_SECOND,
+    expiresAtMs: frame.exp * MS_PER_SECOND,
+  };
+}
+
+function seconds(ms: number): number {
+  return Math.round(ms / MS_PER_SECOND);
+}
+
+function refused(detail: string): RefusedStatement {
+  return { kind: 'refused', detail };
+}
