@@ -145,7 +145,6 @@ describe('an agent attaching', { timeout: 30_000 }, () => {
     tunnel.welcome();
     tunnel.send({ $case: 'claimHeld', value: { holder: 'a2' } });
     tunnel.send({ $case: 'discoveryRequest', value: onlyProxy(root.registry, 'p1') });
-    await tunnel.next('standby');
     tunnel.send({ $case: 'claimGranted', value: {} });
     await soon(log.has({ event: 'standby.promoted', proxy: 'p1' }), 'the promotion');
   });

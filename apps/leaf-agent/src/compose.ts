@@ -1,7 +1,7 @@
 import { messageOf, isAgentId, isLeafId } from '@xylem/base';
 import { openAudit, StatementVerifier, openCredentials, CredentialError, readSecret } from '@xylem/trust';
 import type { AuditLog, EnrolmentAddress, IdentityKeeper } from '@xylem/trust';
-import { defaultLeafConfig, DialFence } from '@xylem/control';
+import { defaultLeafConfig } from '@xylem/control';
 import type { LeafConfig, LeafStatus } from '@xylem/control';
 import { LastingConnections, HttpProxy, parseHostPort } from '@xylem/connection';
 import {
@@ -138,13 +138,11 @@ function makeAgent(
       instance,
       statements: verifier,
       policy,
-      random: { next: () => Math.random() },
       trustChanged: (generation) => tls.trustChanged(generation),
       carrying: {
         leaf,
         agent,
         nodes: new NodeList(config.nodes, machineFingerprint()),
-        fence: new DialFence(),
         admission: new DialAdmission({ domain, leaf, trust, verifier, policy }),
         telemetry: new DialTelemetry(telemetry, audit),
         lanes: new Lanes({ root, proxy, domain, tls, refusal: (peer) => policy.refusal(peer) }),

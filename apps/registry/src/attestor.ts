@@ -1,9 +1,8 @@
 import { messageOf } from '@xylem/base';
 import { canonicalText, normalise } from '@xylem/control';
-import type { Member } from '@xylem/control';
+import type { Member, RegistryRunner } from '@xylem/control';
 import { membershipDigest } from '@xylem/trust';
 import type { StatementSigner, TlsSource } from '@xylem/trust';
-import type { Replica } from './replica.ts';
 
 /** Signs member lists for agents: each list once per revision, however many root proxies it goes to. */
 export class Attestor {
@@ -48,7 +47,7 @@ const ATTEST_INTERVAL_MS = 300_000;
 /** Has statements signed anew with each new certificate, and every five minutes. Returns the way to stop. */
 export function attestAnew(
   attestor: Attestor,
-  replica: Pick<Replica, 'attestAgain'>,
+  replica: Pick<RegistryRunner, 'attestAgain'>,
   tls: Pick<TlsSource, 'onChange'>,
 ): () => void {
   const again = (): void => {

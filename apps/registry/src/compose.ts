@@ -74,7 +74,7 @@ export async function start(settings: RegistrySettings, ports: Ports = {}): Prom
         await telemetry.shutdown();
       },
       async kill() {
-        replica.kill();
+        replica.stop();
         await closeAll(closers);
       },
     };

@@ -1,7 +1,6 @@
-import type { RegistryReport } from '@xylem/control';
+import type { RegistryReport, RegistryRunner } from '@xylem/control';
 import { EVENT, METRIC } from '@xylem/service';
 import type { Counter, Telemetry } from '@xylem/service';
-import type { Replica, ReplicaOptions } from './replica.ts';
 import type { Roster } from './roster.ts';
 
 /** Turns what the replica tells into log lines and metrics. */
@@ -15,17 +14,15 @@ export class Observer {
     this.#lostProxies = telemetry.metrics.counter(METRIC.rootProxiesLost);
   }
 
-  get hooks(): Pick<ReplicaOptions, 'onReport' | 'onReady' | 'onWatchLost'> {
-    return {
-      onReport: (report) => this.#report(report),
-      onReady: (ready) => {
-        if (ready) this.#whenReady.resolve();
-      },
-      onWatchLost: (detail) => this.#telemetry.log.info(EVENT.watchRestarted, { detail }),
-    };
+  becameReady(): void {
+    this.#whenReady.resolve();
   }
 
-  attach(replica: Replica, roster: Roster): void {
+  watchLost(detail: string): void {
+    this.#telemetry.log.info(EVENT.watchRestarted, { detail });
+  }
+
+  attach(replica: RegistryRunner, roster: Roster): void {
     const { metrics } = this.#telemetry;
     metrics.observe(METRIC.claims, () =>
       [...new Set(roster.list().map(({ leaf }) => leaf))].map((leaf) => {
@@ -40,7 +37,7 @@ export class Observer {
     return this.#whenReady.promise;
   }
 
-  #report(report: RegistryReport): void {
+  report(report: RegistryReport): void {
     const { log } = this.#telemetry;
     switch (report.type) {
       case 'registered':

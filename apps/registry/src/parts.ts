@@ -4,7 +4,7 @@ import { createServer } from '@xylem/grpc';
 import type { GrpcServer, MethodBinding, ServerFault } from '@xylem/grpc';
 import { StatementSigner, StatementVerifier } from '@xylem/trust';
 import { DEFAULT_REGISTRY_CONFIG } from '@xylem/control';
-import type { RegistryConfig } from '@xylem/control';
+import type { RegistryConfig, RegistryRunner } from '@xylem/control';
 import { parseHostPort } from '@xylem/connection';
 import type { RecordStore } from '@xylem/store';
 import { EVENT } from '@xylem/service';
@@ -40,7 +40,7 @@ import { sessionHandler } from './handlers/session.ts';
 import type { Observer } from './observer.ts';
 import { LeafPolicies } from './permission/leaf-policies.ts';
 import { Permission } from './permission/permission.ts';
-import { newBoot, Replica } from './replica.ts';
+import { startReplica } from './replica.ts';
 import { loginRoutes } from './login/routes.ts';
 import type { Logins } from './login/logins.ts';
 import { openLogins } from './login/logins.ts';
@@ -65,7 +65,7 @@ export interface Opened {
 
 /** The parts of one replica, put together and not yet listening. */
 export interface Parts {
-  readonly replica: Replica;
+  readonly replica: RegistryRunner;
   readonly server: GrpcServer;
   readonly records: AuthorityStore;
   readonly roster: Roster;
@@ -152,7 +152,7 @@ function serveEnrolment(
     readonly plane: AuthorityPlane;
     readonly ssh: SshCertificates;
     readonly logins: Logins;
-    readonly replica: Replica;
+    readonly replica: RegistryRunner;
     readonly access: Access;
     readonly revoked: Revoked;
     readonly verifier: StatementVerifier;
@@ -179,7 +179,7 @@ function serveEnrolment(
 function openPageCertificates(
   settings: RegistrySettings,
   store: AuthorityStore,
-  { replica, access }: { readonly replica: Replica; readonly access: Access },
+  { replica, access }: { readonly replica: RegistryRunner; readonly access: Access },
   { log }: Telemetry,
 ): PageCertificates | undefined {
   const { acme } = settings;
@@ -248,17 +248,12 @@ function openReplica(
   { settings, telemetry, observer, store, core, closers }: Opened,
   tls: TlsSource,
   signer: StatementSigner,
-): Replica {
+): RegistryRunner {
   const attestor = new Attestor(signer, settings.authority.certificateTtlMs, (detail) =>
     telemetry.log.error(EVENT.statementFailed, { detail }),
   );
-  const replica = new Replica({
-    store,
-    ...observer.hooks,
-    config: coreConfig(settings, store, core),
-    attest: (revision, members) => attestor.attest(revision, members),
-  });
-  closers.unshift(() => replica.kill());
+  const replica = startReplica(coreConfig(settings, store, core), store, attestor, observer);
+  closers.unshift(() => replica.stop());
   closers.unshift(attestAnew(attestor, replica, tls));
   return replica;
 }
@@ -267,11 +262,10 @@ function coreConfig(
   { id, leaseTtlMs, heartbeatIntervalMs }: RegistrySettings,
   { name }: RecordStore,
   core: Partial<RegistryConfig> | undefined,
-): RegistryConfig {
+): Omit<RegistryConfig, 'boot'> {
   return {
     ...DEFAULT_REGISTRY_CONFIG,
     registry: id,
-    boot: newBoot(),
     storeName: name,
     leaseTtlMs,
     heartbeatIntervalMs,

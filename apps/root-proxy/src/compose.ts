@@ -1,16 +1,18 @@
+import { randomBytes } from 'node:crypto';
 import { messageOf, isProxyId } from '@xylem/base';
 import { openAudit, openCredentials } from '@xylem/trust';
 import type { AuditLog, IdentityKeeper } from '@xylem/trust';
-import type { RegistryLinkStatus, RootStatus, RootTunnelStatus } from '@xylem/control';
+import type { Introduction, RegistryLinkStatus, RootStatus, RootTunnelStatus } from '@xylem/control';
 import { parseHostPort, formatHostPort } from '@xylem/connection';
 import { OperatingError, auditHooks, EVENT, serveOps, startTelemetry, credentialHooks, METRIC } from '@xylem/service';
 import type { RunningService, OpsServer, Telemetry, Metrics } from '@xylem/service';
 import { VERSION } from '@xylem/service/version';
+import { SOFTWARE } from './config.ts';
 import type { ProxyConfig } from './config.ts';
 import { assemble } from './parts.ts';
 import type { Parts, Tuning } from './parts.ts';
 import { EnrolmentAddresses } from './registry/enrolment-addresses.ts';
-import type { Advertised, Link } from './registry/link.ts';
+import type { Link } from './registry/link.ts';
 import { drainAndStop } from './stop.ts';
 import type { Dials } from './dials/dials.ts';
 import type { TunnelPlane } from './tunnels/plane.ts';
@@ -68,7 +70,7 @@ export async function start(config: ProxyConfig, overrides: ProxyOverrides = {})
     await release();
     throw error instanceof Error ? new OperatingError(error.message, { cause: error }) : error;
   });
-  parts.link.start(advertised(config, ports));
+  parts.runner.register(introduction(config, ports), parts.link);
   telemetry.log.info(EVENT.serviceStarted, { proxy: id, ...ports });
   return {
     ports,
@@ -140,12 +142,12 @@ function statusOf({ link, plane, dials, security, peers, relays }: Parts): Proxy
 
 /** Lets go of everything at once. Idempotent. */
 function closeNow(parts: Parts): void {
-  const { link, plane, dials, security, peers, relays, enrolments, connections, ports, frontDoor, ssh, servers } =
+  const { runner, plane, dials, security, peers, relays, enrolments, connections, ports, frontDoor, ssh, servers } =
     parts;
   for (const port of Object.values(ports)) port.close();
   frontDoor.close();
   ssh.close();
-  link.close();
+  runner.stop();
   security.close();
   plane.stop();
   dials.abortAll('shutdown', 'the root proxy stops');
@@ -157,10 +159,11 @@ function closeNow(parts: Parts): void {
   dials.stop();
 }
 
-/** host:port of each port as other root proxies reach it. They dial the peer port alone. */
-function advertised({ peer }: ProxyConfig, ports: RunningProxy['ports']): Advertised {
+/** Has host:port of each port as other root proxies reach it. They dial the peer port alone. */
+function introduction({ id, peer }: ProxyConfig, ports: RunningProxy['ports']): Introduction {
   const peerAddress = peer.advertise ?? withPort(peer.listen, ports.peer);
-  return { peerAddress, tunnelAddress: withPort(peerAddress, ports.public) };
+  const tunnelAddress = withPort(peerAddress, ports.public);
+  return { proxy: id, instanceNonce: randomBytes(16).toString('hex'), software: SOFTWARE, peerAddress, tunnelAddress };
 }
 
 function withPort(address: string, port: number): string {

@@ -1,5 +1,5 @@
 import { messageOf, addressOf, portName } from '@xylem/base';
-import type { ClaimAnswer } from '@xylem/control';
+import type { ClaimAnswer, RecordRequest, ReleaseRequest } from '@xylem/control';
 import type { AuditLog } from '@xylem/trust';
 import type { ServerFault } from '@xylem/grpc';
 import { ATTRIBUTE, EVENT, METRIC, SPAN } from '@xylem/service';
@@ -9,12 +9,11 @@ import type { ConnectionEnd, DialOutcome } from '@xylem/connection';
 import type { KeptRecording } from '@xylem/web';
 import { now } from './clock.ts';
 import type { DialWay } from './dials/next-way.ts';
-import type { DialObserver, DialOrder } from './dials/types.ts';
+import type { DialOrder } from './dials/types.ts';
 import type { FrontDoorRefusal, FrontDoorRequest } from './front-door/server.ts';
 import type { Denied } from './handlers/authority.ts';
 import type { EnrolmentEnd } from './relay/enrolments.ts';
 import type { ArrivalRefusal } from './public-port.ts';
-import type { ClaimOrder, PlaneObserver } from './tunnels/plane.ts';
 import type { Tunnel, TunnelEnd } from './tunnels/tunnel.ts';
 import type { RecordedShell } from './recordings/recordings.ts';
 import type { FileMove } from './web/files/files-page.ts';
@@ -45,7 +44,7 @@ const MAX_FAILURES = 100;
  *
  * Label values come from closed sets: outcomes, causes, states. Names of nodes and users are never labels.
  */
-export class Journal implements PlaneObserver, DialObserver {
+export class Journal {
   readonly #telemetry: Telemetry;
   readonly #audit: AuditLog;
   readonly #tracing: Tracing;
@@ -134,7 +133,7 @@ export class Journal implements PlaneObserver, DialObserver {
   }
 
   /** Answers with the trace context to hand on; empty when no attach waits for this. */
-  claimOrdered({ type, leaf, request }: ClaimOrder): string {
+  claimOrdered({ type, leaf, request }: RecordRequest | ReleaseRequest): string {
     this.#orders.set(request, leaf);
     return type === 'recordClaim' ? (this.#claiming.get(leaf)?.traceparent ?? '') : '';
   }

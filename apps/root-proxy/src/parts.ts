@@ -1,14 +1,14 @@
-import { randomBytes } from 'node:crypto';
 import { join } from 'node:path';
 import { isSea } from 'node:sea';
 import type { Duplex } from 'node:stream';
+import { defaultRootConfig, ProxyRunner, RegistryLink, RootDiscovery } from '@xylem/control';
 import type { AuditLog, IdentityKeeper } from '@xylem/trust';
-import type { InstanceNonce, ProxyId, Random } from '@xylem/base';
+import type { ProxyId } from '@xylem/base';
 import type { LivenessConfig } from '@xylem/control';
 import { createServer } from '@xylem/grpc';
 import type { GrpcServer, LifetimeOptions, ServerFault, StreamPeer } from '@xylem/grpc';
 import { parseIdentity } from '@xylem/trust';
-import { EVENT } from '@xylem/service';
+import { EVENT, SYSTEM_CLOCK, SYSTEM_RANDOM } from '@xylem/service';
 import type { Telemetry } from '@xylem/service';
 import { MAX_ANSWER_BYTES } from '@xylem/wire';
 import { Gate } from '@xylem/base';
@@ -28,7 +28,6 @@ import { isAgent } from './handlers/authority.ts';
 import type { Denied } from './handlers/authority.ts';
 import { peerServices, publicServices } from './handlers/services.ts';
 import type { ServicePorts } from './handlers/services.ts';
-import { holdersOf } from './holders.ts';
 import { Journal } from './journal.ts';
 import { Lanes } from './lanes.ts';
 import { LiveConnections } from './live-connections.ts';
@@ -79,6 +78,7 @@ export interface Tuning {
 
 /** Everything that runs in a root proxy, wired. */
 export interface Parts {
+  readonly runner: ProxyRunner;
   readonly link: Link;
   readonly plane: TunnelPlane;
   readonly dials: Dials;
@@ -111,7 +111,6 @@ interface Context {
   readonly journal: Journal;
   readonly tls: IdentityKeeper;
   readonly enrolment: EnrolmentAddresses;
-  readonly random: Random;
 }
 
 /** PING interval and patience, stated in every welcome. */
@@ -143,7 +142,6 @@ export function assemble(
     journal: new Journal(telemetry, audit),
     tls,
     enrolment,
-    random: { next: () => Math.random() },
   };
   const revoked = new Revoked(proxy, config.domain, audit, {
     cutSessions: (matches, detail) =>
@@ -157,19 +155,19 @@ export function assemble(
   const late = { link: () => link, dials: () => dials, plane: () => plane };
   const certificate = makeCertificate(context);
   const security = new Security({ proxy, domain, listen, balancers, tls, telemetry, revoked, certificate, ...late });
-  const { gate, sessions } = security;
+  const { gate, sessions, leafPolicies } = security;
   const tunnels = new Map<string, Tunnel>();
   const leaves = new Map<string, Set<Tunnel>>();
   const agentLanes = new AgentLanes(tunnels);
-  const holders: DialParts['holders'] = (leaf) => holdersOf(link.view(), leaf, proxy);
-  const dials: Dials = makeDials(context, { gate, sessions, tunnels: leaves, holders, peers, agentLanes });
-  const plane: TunnelPlane = makePlane(context, { dials, agentLanes, tunnels, leaves, security, link: () => link });
-  const instanceNonce = randomBytes(16).toString('hex') as InstanceNonce;
-  const { registries } = config;
-  const link: Link = new Link(
-    { proxy, domain, registries, tls, random: context.random, instanceNonce, software: SOFTWARE },
-    { plane, dials, peers, security, enrolment, journal },
+  const runner = makeRunner(context);
+  const dials: Dials = makeDials(context, { gate, sessions, tunnels: leaves, runner, peers, agentLanes });
+  const { liveness = LIVENESS, maxTunnels = MAX_TUNNELS } = tuning;
+  const plane: TunnelPlane = new TunnelPlane(
+    { proxy, software: SOFTWARE, liveness, maxTunnels },
+    { runner, dials, agentLanes, tunnels, leaves, leafPolicies, journal, registry: late.link },
   );
+  runner.serve(plane);
+  const link: Link = new Link({ domain, tls, runner, plane, dials, peers, security, enrolment, journal });
   const connections = new TunnelConnections(tuning.attachTimeoutMs ?? ATTACH_TIMEOUT_MS, journal);
   const relays = new Relays(peers, journal);
   const enrolments = new Enrolments(journal);
@@ -190,7 +188,7 @@ export function assemble(
   const frontDoor: FrontDoorServer = makeFrontDoor(context, dials, security, { site, certificate });
   const ports = makePorts(context, { servers, frontDoor, ssh, connections, relays, ...lines, enrolments, link });
   const carrying = { dials, lanes, peers, relays, connections, recordings };
-  return { link, plane, security, enrolments, ports, frontDoor, ssh, servers, ...carrying };
+  return { runner, link, plane, security, enrolments, ports, frontDoor, ssh, servers, ...carrying };
 }
 
 /** Where arrivals wait for their handshakes. */
@@ -220,35 +218,10 @@ function makeDials({ proxy, config, tuning, telemetry, audit, journal }: Context
   return new Dials(proxy, bounds, parts, telemetry.tracing, journal);
 }
 
-function makePlane(
-  { proxy, tuning, journal, random }: Context,
-  parts: {
-    readonly dials: Dials;
-    readonly agentLanes: AgentLanes;
-    readonly tunnels: Map<string, Tunnel>;
-    readonly leaves: Map<string, Set<Tunnel>>;
-    readonly security: Security;
-    readonly link: () => Link;
-  },
-): TunnelPlane {
-  const { dials, agentLanes, tunnels, leaves, security, link } = parts;
-  const { liveness = LIVENESS, maxTunnels = MAX_TUNNELS } = tuning;
-  const options = { proxy, software: SOFTWARE, liveness, random, maxTunnels };
-  const plane: TunnelPlane = new TunnelPlane(options, {
-    dials,
-    agentLanes,
-    tunnels,
-    leaves,
-    order: (order) => {
-      link().order(order, journal.claimOrdered(order));
-    },
-    deregister: () => link().drain(),
-    leafChanged: (leaf, isHere) => security.leafPolicies.keep(leaf, isHere),
-    leafPolicy: (leaf) => security.leafPolicies.get(leaf),
-    registry: link,
-    observer: journal,
-  });
-  return plane;
+function makeRunner({ proxy, config }: Context): ProxyRunner {
+  const now = SYSTEM_CLOCK.now();
+  const claims = new RootDiscovery(defaultRootConfig(proxy), SYSTEM_RANDOM, now);
+  return new ProxyRunner(claims, new RegistryLink(config.registries, SYSTEM_RANDOM, now), SYSTEM_CLOCK);
 }
 
 function makeServers(

@@ -2,6 +2,7 @@ export { assert, unreachable } from './assert.ts';
 export { earliest, fullJitterMs, spreadMs } from './backoff.ts';
 export { BoundedMap } from './bounded-map.ts';
 export { Deadlines } from './deadlines.ts';
+export { Driver } from './driver.ts';
 export { Gate } from './gate.ts';
 export { Heap } from './heap.ts';
 export {
@@ -20,4 +21,4 @@ export { Queue } from './queue.ts';
 export { CountQuota, RateQuota } from './quotas.ts';
 export { messageOf, plainText } from './text.ts';
 export { roundDown } from './time.ts';
-export type { Instant, Random } from './time.ts';
+export type { Clock, Instant, Random } from './time.ts';

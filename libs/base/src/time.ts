@@ -1,6 +1,13 @@
 /** Milliseconds on a monotonic clock whose zero means nothing. Never goes backwards; wall-clock jumps do not show in it. */
 export type Instant = number;
 
+/** The time of one process: the system's, or the simulator's. */
+export interface Clock {
+  now(): Instant;
+  /** Calls `ring` at that instant, and never within this call. Returns the way to cancel. */
+  at(instant: Instant, ring: () => void): () => void;
+}
+
 /**
  * Chance as an argument. Every draw names its site, so that a simulator can key draws by (seed, entity, site, counter)
  * and removing one draw leaves the others as they were.

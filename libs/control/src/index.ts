@@ -1,6 +1,8 @@
 export { DialFence } from './agent/dial-fence.ts';
-export type { Admission, FenceMark } from './agent/dial-fence.ts';
+export type { FenceMark } from './agent/dial-fence.ts';
 export { LeafDiscovery } from './agent/leaf-discovery.ts';
+export { AgentRunner } from './agent/runner.ts';
+export type { AgentHost } from './agent/runner.ts';
 export { defaultLeafConfig } from './agent/types.ts';
 export type {
   DialFailure,
@@ -25,7 +27,10 @@ export type {
   ViewDelta,
 } from './proxy/registry-types.ts';
 export { RegistryView } from './proxy/registry-view.ts';
+export type { Holder } from './proxy/registry-view.ts';
 export { RootDiscovery } from './proxy/root-discovery.ts';
+export { isClaimAnswer, ProxyRunner } from './proxy/runner.ts';
+export type { Introduction, ProxySession, SessionHost, TunnelEffect, TunnelHost } from './proxy/runner.ts';
 export { defaultRootConfig } from './proxy/types.ts';
 export type {
   ClaimAnswer,
@@ -39,6 +44,8 @@ export type {
 } from './proxy/types.ts';
 export { decodeClaim, decodeMember, parseKey, PREFIX, PREFIX_END } from './registry/records.ts';
 export { RegistryCore } from './registry/registry-core.ts';
+export { RegistryRunner } from './registry/runner.ts';
+export type { RegistryHost, SessionPort } from './registry/runner.ts';
 export type {
   Compare,
   KeyValue,
@@ -55,13 +62,15 @@ export type {
 export { DEFAULT_REGISTRY_CONFIG } from './registry/types.ts';
 export type {
   CloseReason,
+  Hello,
   LeaseId,
+  RecordRequest,
   RegistryConfig,
   RegistryEffect,
   RegistryEvent,
   RegistryReport,
   RegistryStatus,
-  SessionId,
+  ReleaseRequest,
   SessionIdentity,
   SessionReply,
   SessionRequest,
@@ -71,5 +80,7 @@ export type { ClientHello } from './shared/client-hello.ts';
 export { canonicalText, normalise } from './shared/gossip-view.ts';
 export type { ProxyRecord, Snapshot } from './shared/gossip.ts';
 export { Liveness, quietDeadAfterMs } from './shared/liveness.ts';
-export type { LivenessConfig, LivenessEffect, LivenessEvent } from './shared/liveness.ts';
+export type { LivenessConfig } from './shared/liveness.ts';
+export { Pings } from './shared/pings.ts';
+export type { PingHost } from './shared/pings.ts';
 export { destinationOf, serverNameFor } from './shared/steering.ts';

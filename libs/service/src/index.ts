@@ -14,9 +14,9 @@ export {
   serviceAddress,
 } from './config/schemas.ts';
 export type { ServiceAddress } from './config/schemas.ts';
-export { Alarm, Driver } from './driver.ts';
 export { EXIT, OperatingError, runService } from './run.ts';
 export type { RunningService } from './run.ts';
+export { SYSTEM_CLOCK, SYSTEM_RANDOM } from './system.ts';
 export { auditHooks, credentialHooks } from './telemetry/credentials.ts';
 export type { Log, LogFields } from './telemetry/log.ts';
 export type { Counter, CounterBy, Metrics } from './telemetry/metrics.ts';

@@ -1,18 +1,17 @@
+import type { AgentId, DialId, InstanceNonce, LeafId, ProxyId, TunnelId } from '@xylem/base';
+import { AgentRunner, Pings } from '@xylem/control';
 import type {
-  Admission,
+  AgentHost,
   DialFailure,
-  DialFence,
   FenceMark,
   LeafConfig,
   LeafDiscovery,
   LeafEffect,
   LeafEvent,
 } from '@xylem/control';
-import type { AgentId, DialId, InstanceNonce, LeafId, ProxyId, TunnelId } from '@xylem/base';
 import type { Host } from './host.ts';
 import type { ProxyMessage } from './messages.ts';
 import type { End } from './network.ts';
-import { Pings } from './pings.ts';
 import type { World } from './world.ts';
 
 /** What an agent takes a busy root proxy to ask for, as in apps/leaf-agent. */
@@ -24,15 +23,21 @@ const GIVE_UP_REASONS: ReadonlySet<string> = new Set(['replaced', 'drained', 'st
 interface Tunnel {
   readonly id: TunnelId;
   readonly proxy: ProxyId;
+  readonly life: string;
   readonly end: End;
   readonly pings: Pings;
-  readonly admission: Admission;
   granted: boolean;
   drainAnnounced: boolean;
 }
 
-/** One leaf agent: its real core, with dials, tunnels and liveness simulated. */
-export class AgentProcess {
+/** The start of a root proxy's process that an agent heard from last, and when. */
+interface Meeting {
+  readonly life: string;
+  readonly at: number;
+}
+
+/** One leaf agent: the product's runner, with simulated connections. */
+export class AgentProcess implements AgentHost {
   readonly host: Host;
   readonly leaf: LeafId;
   readonly agent: AgentId;
@@ -40,14 +45,12 @@ export class AgentProcess {
   readonly #config: LeafConfig;
   readonly #tunnels = new Map<TunnelId, Tunnel>();
   readonly #dials = new Map<DialId, End | undefined>();
-  readonly #lastMet = new Map<ProxyId, string>();
+  readonly #lastMet = new Map<ProxyId, Meeting>();
   /** The greatest marks that root proxies named of themselves: the truth that the fence is judged by. */
   readonly #seen = new Map<ProxyId, FenceMark>();
-  #brain: LeafDiscovery | undefined;
-  #fence: DialFence | undefined;
+  #runner: AgentRunner | undefined;
   #nextTunnel = 0;
   #dialsMade = 0;
-  #turns = 0;
 
   constructor(world: World, host: Host, config: LeafConfig) {
     this.host = host;
@@ -58,12 +61,7 @@ export class AgentProcess {
   }
 
   get brain(): LeafDiscovery | undefined {
-    return this.#brain;
-  }
-
-  /** Rises whenever the core was told something: checkers look again then. */
-  get turns(): number {
-    return this.#turns;
+    return this.#runner?.discovery;
   }
 
   /** Connections opened to the balancer since the simulation began. */
@@ -76,22 +74,21 @@ export class AgentProcess {
     return [...this.#tunnels.values()];
   }
 
-  /** Which start of the proxy's process this one shook hands with last: for checkers. */
-  lastMet(proxy: ProxyId): string | undefined {
+  /** For checkers. */
+  lastMet(proxy: ProxyId): Meeting | undefined {
     return this.#lastMet.get(proxy);
   }
 
   start(): void {
     this.host.start();
     this.#reset();
-    this.#brain = this.#world.cores.leaf(this.#config, this.host);
-    this.#fence = this.#world.cores.fence();
-    this.#perform();
+    const { cores } = this.#world;
+    this.#runner = new AgentRunner(cores.leaf(this.#config, this.host), cores.fence(), this.host, this);
+    this.#runner.start();
   }
 
   crash(): void {
-    this.#brain = undefined;
-    this.#fence = undefined;
+    this.#runner = undefined;
     this.#reset();
     this.host.crash();
   }
@@ -104,33 +101,10 @@ export class AgentProcess {
   }
 
   #handle(event: LeafEvent): void {
-    this.#brain?.handle(event, this.host.now);
-    if (event.type === 'gossipReceived' && this.#brain !== undefined)
-      this.#fence?.keepOnly(new Set(this.#brain.status().entries.map(({ proxy }) => proxy)));
-    this.#perform();
+    this.#runner?.feed(event);
   }
 
-  #perform(): void {
-    const brain = this.#brain;
-    this.#turns += 1;
-    if (brain === undefined) return;
-    for (let effect = brain.pollEffect(); effect !== undefined; effect = brain.pollEffect()) this.#do(effect);
-    this.#wake();
-  }
-
-  #wake(): void {
-    const due = [...this.#tunnels.values()].map(({ pings }) => pings.nextTimeout());
-    this.host.wakeAt([this.#brain?.nextTimeout(), ...due], () => this.#timeout());
-  }
-
-  #timeout(): void {
-    for (const { pings } of [...this.#tunnels.values()]) pings.timeout();
-    if ((this.#brain?.nextTimeout() ?? Infinity) <= this.host.now)
-      this.#brain?.handle({ type: 'timeout' }, this.host.now);
-    this.#perform();
-  }
-
-  #do(effect: LeafEffect): void {
+  perform(effect: LeafEffect): void {
     switch (effect.type) {
       case 'dial':
         return this.#dial(effect);
@@ -198,6 +172,7 @@ export class AgentProcess {
     const tunnel = this.#tunnels.get(id);
     if (tunnel === undefined) return;
     this.#tunnels.delete(id);
+    tunnel.pings.stop();
     this.host.note(`tunnel to ${tunnel.proxy} over: ${reason}`);
     this.#handle({ type: 'tunnelClosed', tunnel: id, graceful, reason });
   }
@@ -206,7 +181,10 @@ export class AgentProcess {
     if (message.type === 'welcome') return this.#welcomed(dial, id, end, message);
     const tunnel = this.#tunnels.get(id);
     if (tunnel === undefined) return;
-    const { proxy } = tunnel;
+    const { proxy, life, pings } = tunnel;
+    this.#lastMet.set(proxy, { life, at: this.#world.now });
+    if (message.type === 'ping' || message.type === 'pong') return pings.received(message.type, message.nonce);
+    pings.receivedOther();
     switch (message.type) {
       case 'granted':
         tunnel.granted = true;
@@ -215,7 +193,6 @@ export class AgentProcess {
       case 'recorded': {
         const { token, incarnation } = message;
         this.#see(proxy, message);
-        this.#fence?.raise(proxy, message);
         return this.#handle({ type: 'claimRecorded', tunnel: id, token, incarnation });
       }
       case 'held':
@@ -223,10 +200,6 @@ export class AgentProcess {
         return this.#handle({ type: 'claimHeld', tunnel: id, holder: message.holder });
       case 'gossip':
         return this.#handle({ type: 'gossipReceived', tunnel: id, snapshot: message.snapshot });
-      case 'ping':
-      case 'pong':
-        tunnel.pings.received(message);
-        return this.#wake();
       case 'drain':
         tunnel.drainAnnounced = true;
         return this.#handle({ ...message, type: 'drainAnnounced', tunnel: id });
@@ -239,15 +212,18 @@ export class AgentProcess {
   }
 
   #welcomed(dial: DialId, id: TunnelId, end: End, welcome: Extract<ProxyMessage, { type: 'welcome' }>): void {
-    if (!this.#dials.delete(dial) || this.#fence === undefined) return end.reset();
+    if (!this.#dials.delete(dial)) return end.reset();
     const { proxy, incarnation, via, life } = welcome;
-    const admission = this.#fence.admit(proxy, incarnation);
-    this.#lastMet.set(proxy, life);
+    this.#lastMet.set(proxy, { life, at: this.#world.now });
     this.#see(proxy, { incarnation, token: 0n });
-    const silent = (): void => this.#closed(id, false, 'silent');
-    const liveness = this.#world.cores.agentLiveness(this.host);
-    const pings = new Pings(end, this.host, liveness, { answered: () => undefined, silent });
-    this.#tunnels.set(id, { id, proxy, end, pings, admission, granted: false, drainAnnounced: false });
+    const pings = new Pings(this.#world.cores.agentLiveness(this.host), this.host, {
+      sendPing: (type, nonce) => end.send({ type, nonce }),
+      fellSilent: () => {
+        end.reset();
+        this.#closed(id, false, 'silent');
+      },
+    });
+    this.#tunnels.set(id, { id, proxy, life, end, pings, granted: false, drainAnnounced: false });
     this.host.note(via === undefined ? `reaches ${proxy} directly` : `reaches ${proxy} relayed by ${via}`);
     this.#handle({ type: 'tunnelEstablished', dial, tunnel: id, proxy, incarnation, via });
   }
@@ -259,8 +235,8 @@ export class AgentProcess {
   }
 
   /** A user's connection. S3: what is over is refused. L4: nothing else is. */
-  #serve({ proxy, end, admission }: Tunnel, mark: Extract<ProxyMessage, { type: 'dial' }>): void {
-    const refusal = this.#fence?.check(proxy, mark, admission);
+  #serve({ id, proxy, end }: Tunnel, mark: Extract<ProxyMessage, { type: 'dial' }>): void {
+    const refusal = this.#runner?.whyStale(id, mark);
     const seen = this.#seen.get(proxy);
     if (mark.incarnation > 0n && isOlder(mark, seen) !== (refusal !== undefined)) {
       const what = `a dial of ${proxy} at ${describe(mark)}, having seen ${describe(seen)}`;

@@ -43,8 +43,8 @@ export class Checkers {
   }
 
   #moved(process: ProxyProcess | AgentProcess): boolean {
-    if (this.#turns.get(process) === process.turns) return false;
-    this.#turns.set(process, process.turns);
+    if (this.#turns.get(process) === process.host.turns) return false;
+    this.#turns.set(process, process.host.turns);
     return true;
   }
 
@@ -90,7 +90,7 @@ export class Checkers {
       wanted > 0 &&
       dialsInFlight === 0 &&
       problem === undefined &&
-      (nextDialAt === undefined || nextDialAt > agent.host.now + DIAL_DUE_MS)
+      (nextDialAt === undefined || nextDialAt > agent.host.now() + DIAL_DUE_MS)
     ) {
       agent.host.fail(
         'L6',

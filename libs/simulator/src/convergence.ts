@@ -71,7 +71,7 @@ function agentNotConverged(agent: AgentProcess, live: readonly string[]): string
 /**
  * Why agents may take longer; undefined when nothing allows it. What nobody vouches for any more expires after three minutes only, for
  * an omission is no evidence:
- * - a root proxy that is gone, and the life of it that they met last was never registered: no membership can speak of it;
+ * - a root proxy that is gone, and was not registered yet when they last heard from it: no membership can speak of it;
  * - a balancer whose health checks lag for minutes, for who has lost every tunnel and knows no living name: chance decides;
  * - a list of root proxies that was lost on its way to an agent, which is repeated within a minute.
  */
@@ -84,11 +84,11 @@ export function patience(world: World): string | undefined {
       return `${agent.host.name} has missed a list`;
     const known = agent.brain?.status().entries.filter(({ state }) => state !== 'gone') ?? [];
     const unheard = known.find(({ proxy }) => {
-      const life = agent.lastMet(proxy);
+      const met = agent.lastMet(proxy);
       const isGone = !world.instances(proxy).some(({ host }) => host.alive);
-      return isGone && life !== undefined && !world.registeredLives.has(life);
+      return isGone && met !== undefined && met.at < (world.registeredAt.get(met.life) ?? Infinity);
     });
-    return unheard && `${agent.host.name} met a life of ${unheard.proxy} that was never registered`;
+    return unheard && `${agent.host.name} last heard from ${unheard.proxy} before it was registered`;
   });
 }
 

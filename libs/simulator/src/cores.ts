@@ -17,11 +17,11 @@ export interface CoreMakers {
 
 /** As production makes them. */
 export const PRODUCTION: CoreMakers = {
-  leaf: (config, host) => new LeafDiscovery(config, host.random, host.now),
-  root: (config, host) => new RootDiscovery(config, host.random, host.now),
-  link: (registries, host) => new RegistryLink(registries, host.random, host.now),
-  registry: (config, host) => new RegistryCore(config, host.now),
+  leaf: (config, host) => new LeafDiscovery(config, host.random, host.now()),
+  root: (config, host) => new RootDiscovery(config, host.random, host.now()),
+  link: (registries, host) => new RegistryLink(registries, host.random, host.now()),
+  registry: (config, host) => new RegistryCore(config, host.now()),
   fence: () => new DialFence(),
-  agentLiveness: (host) => new Liveness(LIVENESS, host.random, host.now),
-  proxyLiveness: (host) => new Liveness(LIVENESS, host.random, host.now),
+  agentLiveness: (host) => new Liveness(LIVENESS, host.random, host.now()),
+  proxyLiveness: (host) => new Liveness(LIVENESS, host.random, host.now()),
 };

@@ -1,5 +1,6 @@
+import type { Clock } from '@xylem/base';
 import { KeyedRandom } from './random.ts';
-import type { Scheduled, Scheduler } from './scheduler.ts';
+import type { Scheduler } from './scheduler.ts';
 import type { Trace } from './trace.ts';
 
 /** How a host's monotonic clock differs from virtual time. */
@@ -21,7 +22,7 @@ export interface Surroundings {
  * One simulated process: its clock, its timers, its pauses and deaths. Work arrives through `run`; a paused process finds
  * it all, in order, when it resumes (SIGSTOP: the clock goes on, nothing is handled); a dead one loses it.
  */
-export class Host {
+export class Host implements Clock {
   readonly name: string;
   readonly random: KeyedRandom;
   readonly #scheduler: Scheduler;
@@ -33,8 +34,8 @@ export class Host {
   #everPaused = false;
   #resumedAt = -Infinity;
   #inbox: (() => void)[] = [];
-  #timer: Scheduled | undefined;
-  #timerAt = Infinity;
+  /** Rises whenever the process does some work: checkers look again then. */
+  turns = 0;
 
   constructor(name: string, { seed, scheduler, trace }: Surroundings, clock: ClockShape) {
     this.name = name;
@@ -73,7 +74,7 @@ export class Host {
   }
 
   /** The process's own monotonic clock, in milliseconds. */
-  get now(): number {
+  now(): number {
     return this.#clock.offsetMs + this.#scheduler.now * this.#clock.rate;
   }
 
@@ -90,8 +91,6 @@ export class Host {
     this.note('crashes');
     this.#alive = false;
     this.#inbox = [];
-    this.#timer?.cancel();
-    this.#timerAt = Infinity;
   }
 
   pause(): void {
@@ -110,8 +109,9 @@ export class Host {
   /** Handles `work` now, after the pause, or never. */
   run(work: () => void): void {
     if (!this.#alive) return;
-    if (this.#paused) this.#inbox.push(work);
-    else work();
+    if (this.#paused) return void this.#inbox.push(work);
+    this.turns += 1;
+    work();
   }
 
   /** Wraps work for later so that it only runs in this life of the process. */
@@ -127,20 +127,17 @@ export class Host {
     this.#scheduler.after(delayMs / this.#clock.rate, this.bind(work));
   }
 
-  /** One wake-up for the process's cores, at the earliest of these readings of its own clock; replaces the one before. */
-  wakeAt(instants: readonly (number | undefined)[], work: () => void): void {
-    const earliest = instants.reduce<number>((least, at = Infinity) => Math.min(least, at), Infinity);
-    if (earliest === this.#timerAt) return;
-    this.#timer?.cancel();
-    this.#timerAt = earliest;
-    if (earliest === Infinity) return;
-    const wake = this.bind(() => work());
-    // A nanosecond late, never early: a rounding error early finds nothing due, and would wake us again for ever.
-    const at = (earliest - this.#clock.offsetMs) / this.#clock.rate + 1e-6;
-    this.#timer = this.#scheduler.at(at, () => {
-      this.#timerAt = Infinity;
-      wake();
+  at(instant: number, ring: () => void): () => void {
+    let isCancelled = false;
+    const wake = this.bind(() => {
+      if (!isCancelled) ring();
     });
+    // A nanosecond late, never early: a rounding error early finds nothing due, and would wake us again for ever.
+    const timer = this.#scheduler.at((instant - this.#clock.offsetMs) / this.#clock.rate + 1e-6, wake);
+    return () => {
+      isCancelled = true;
+      timer.cancel();
+    };
   }
 
   /** Writes down what the process does. */

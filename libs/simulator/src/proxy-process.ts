@@ -1,15 +1,25 @@
-import { defaultRootConfig, HandshakeAdmission } from '@xylem/control';
-import type { AgentId, InstanceNonce, LeafId, ProxyId, TunnelId } from '@xylem/base';
-import type { RegistryLink, RootCloseReason, RootDiscovery, RootEffect, RootEvent, Snapshot } from '@xylem/control';
+import { defaultRootConfig, HandshakeAdmission, Pings, ProxyRunner } from '@xylem/control';
+import type { AgentId, Incarnation, InstanceNonce, LeafId, ProxyId, TunnelId } from '@xylem/base';
+import type {
+  RegistryLink,
+  RootCloseReason,
+  RootDiscovery,
+  Hello,
+  ProxySession,
+  SessionHost,
+  SessionReply,
+  Snapshot,
+  TunnelEffect,
+  TunnelHost,
+} from '@xylem/control';
 import type { Host } from './host.ts';
 import type { AgentMessage } from './messages.ts';
 import type { End } from './network.ts';
-import { Pings } from './pings.ts';
-import { ProxySession } from './proxy-session.ts';
 import type { World } from './world.ts';
 
 /** As in apps/root-proxy. */
 const ADMISSION = { handshakesPerSecond: 50, maxWaitMs: 5_000 } as const;
+const LEAVE_MS = 2_000;
 /** A challenge is answered within a second; whoever was held up within this may have had no chance to. */
 const ANSWER_MS = 2_000;
 
@@ -27,19 +37,17 @@ interface Tunnel {
   drainAnnounced: boolean;
 }
 
-/** One root proxy: its real cores, with tunnels, registry sessions and gossip simulated. */
-export class ProxyProcess {
+/** One root proxy: the product's runner, with simulated tunnels and registry sessions. */
+export class ProxyProcess implements TunnelHost, SessionHost {
   readonly host: Host;
   readonly id: ProxyId;
   readonly world: World;
-  readonly #session: ProxySession;
   readonly #tunnels = new Map<TunnelId, Tunnel>();
   /** Users' connections of the last round that are not served yet. */
   readonly #unserved = new Map<number, TunnelId>();
-  #root: RootDiscovery | undefined;
+  #runner: ProxyRunner | undefined;
   #admission: HandshakeAdmission | undefined;
   #lastDial = 0;
-  #turns = 0;
   /** Called when it has drained and left the registry. */
   onEnded: () => void = () => undefined;
 
@@ -47,24 +55,18 @@ export class ProxyProcess {
     this.world = world;
     this.host = host;
     this.id = id;
-    this.#session = new ProxySession(this);
   }
 
   get root(): RootDiscovery | undefined {
-    return this.#root;
+    return this.#runner?.claims;
   }
 
   get link(): RegistryLink | undefined {
-    return this.#session.link;
-  }
-
-  /** Rises whenever a core was told something: checkers look again then. */
-  get turns(): number {
-    return this.#turns;
+    return this.#runner?.link;
   }
 
   get isDraining(): boolean {
-    return this.#root?.status().draining === true;
+    return this.root?.status().draining === true;
   }
 
   get nonce(): InstanceNonce {
@@ -78,14 +80,12 @@ export class ProxyProcess {
 
   /** Users come: one connection over every claimed tunnel, with incarnation and token as in production. */
   dialNodes(): void {
-    const status = this.#root?.status();
     this.#unserved.clear();
-    for (const { tunnel, state, token } of status?.tunnels ?? []) {
-      if (status === undefined || (state !== 'claimed' && state !== 'provisional')) continue;
+    for (const { tunnel, state } of this.root?.status().tunnels ?? []) {
+      if (state !== 'claimed' && state !== 'provisional') continue;
       this.#lastDial += 1;
       this.#unserved.set(this.#lastDial, tunnel);
-      const { incarnation } = status;
-      this.#tunnels.get(tunnel)?.end.send({ type: 'dial', dial: this.#lastDial, incarnation, token });
+      this.#tunnels.get(tunnel)?.end.send({ type: 'dial', dial: this.#lastDial, ...this.#runner?.markOf(tunnel) });
     }
   }
 
@@ -95,17 +95,23 @@ export class ProxyProcess {
   }
 
   start(): void {
-    this.host.start();
+    const { host, id } = this;
+    const { cores, registries } = this.world;
+    host.start();
     this.#tunnels.clear();
-    this.#root = this.world.cores.root(defaultRootConfig(this.id), this.host);
-    this.#admission = new HandshakeAdmission(ADMISSION, this.host.now);
-    this.#session.start();
-    this.perform();
+    this.#admission = new HandshakeAdmission(ADMISSION, host.now());
+    this.#runner = new ProxyRunner(
+      cores.root(defaultRootConfig(id), host),
+      cores.link([...registries.keys()], host),
+      host,
+    );
+    this.#runner.serve(this);
+    const addresses = { peerAddress: `${host.name}:7201`, tunnelAddress: `${host.name}:7200` };
+    this.#runner.register({ proxy: id, instanceNonce: this.nonce, software: 'simulated', ...addresses }, this);
   }
 
   crash(): void {
-    this.#root = undefined;
-    this.#session.crash();
+    this.#runner = undefined;
     this.#tunnels.clear();
     this.#unserved.clear();
     this.host.crash();
@@ -115,12 +121,12 @@ export class ProxyProcess {
   drain(spreadMs: number, deadlineMs: number, onEnded: () => void): void {
     this.host.note('drains');
     this.onEnded = onEnded;
-    this.toRoot({ type: 'drainRequested', spreadMs, deadlineMs });
+    this.#runner?.feed({ type: 'drainRequested', spreadMs, deadlineMs });
   }
 
   /** A ClientHello has come: milliseconds until its handshake may begin; undefined when too many wait. */
   admit(): number | undefined {
-    return this.#admission?.arrive(this.host.now);
+    return this.#admission?.arrive(this.host.now());
   }
 
   /** A tunnel's connection has arrived, TLS done. */
@@ -141,33 +147,35 @@ export class ProxyProcess {
   }
 
   #attach(end: End, hello: Extract<AgentMessage, { type: 'hello' }>, via: ProxyId | undefined): void {
-    const root = this.#root;
+    const root = this.root;
     if (root === undefined) return;
     const { tunnel: id, leaf, agent } = hello;
-    const pings = new Pings(end, this.host, this.world.cores.proxyLiveness(this.host), {
-      answered: () => {
+    const pings = new Pings(this.world.cores.proxyLiveness(this.host), this.host, {
+      sendPing: (type, nonce) => end.send({ type, nonce }),
+      challengeAnswered: () => {
         this.host.note(`challenge answered by ${id}`);
-        this.toRoot({ type: 'challengeAnswered', tunnel: id });
+        this.#runner?.feed({ type: 'challengeAnswered', tunnel: id });
       },
-      silent: () => this.#closed(id, 'silent'),
+      fellSilent: () => {
+        end.reset();
+        this.#closed(id, 'silent');
+      },
     });
     const told = { granted: false, grantedOffline: false, standsBy: false, drainAnnounced: false };
     this.#tunnels.set(id, { id, leaf, agent, end, pings, ...told });
     const { incarnation } = root.status();
     end.send({ type: 'welcome', proxy: this.id, incarnation, via, life: this.host.life });
-    this.toRoot({ ...hello, type: 'attachRequested' });
+    this.#runner?.feed({ ...hello, type: 'attachRequested' });
   }
 
   #received(id: TunnelId, message: AgentMessage): void {
     const tunnel = this.#tunnels.get(id);
     if (tunnel === undefined) return;
+    if (message.type === 'ping' || message.type === 'pong') return tunnel.pings.received(message.type, message.nonce);
+    tunnel.pings.receivedOther();
     switch (message.type) {
       case 'hello':
         return;
-      case 'ping':
-      case 'pong':
-        tunnel.pings.received(message);
-        return this.#wake();
       case 'goodbye':
         tunnel.end.close();
         return this.#closed(id, message.reason);
@@ -177,64 +185,55 @@ export class ProxyProcess {
   }
 
   #closed(id: TunnelId, how: string): void {
+    this.#tunnels.get(id)?.pings.stop();
     if (!this.#tunnels.delete(id)) return;
     this.host.note(`tunnel ${id} over: ${how}`);
-    this.toRoot({ type: 'tunnelClosed', tunnel: id });
+    this.#runner?.feed({ type: 'tunnelClosed', tunnel: id });
   }
 
-  toRoot(event: RootEvent): void {
-    this.inform(event);
-    this.perform();
+  openSession(session: number, registry: string, hello: Hello): ProxySession {
+    let stream: End | undefined;
+    let isClosed = false;
+    const onEnd = (detail: string): void => this.#runner?.sessionEnded(session, detail);
+    const reached = (end: End | undefined): void => {
+      if (end === undefined) return onEnd('refused');
+      if (isClosed) return end.close();
+      stream = end;
+      end.listen({ onMessage: (reply) => this.#runner?.received(session, reply as SessionReply), onEnd });
+      end.send({ type: 'hello', ...hello });
+    };
+    this.world.openSession(this, registry, this.host.bind(reached));
+    return {
+      send: (request) => stream?.send(request),
+      close: () => {
+        isClosed = true;
+        stream?.close();
+      },
+    };
   }
 
-  /** Tells the core without running what follows from it: for who is about to do that. */
-  inform(event: RootEvent): void {
-    if (event.type === 'registryConnected') this.world.registeredLives.add(this.host.life);
-    this.#root?.handle(event, this.host.now);
+  registered(incarnation: Incarnation): void {
+    const { registeredAt, now } = this.world;
+    if (!registeredAt.has(this.host.life)) registeredAt.set(this.host.life, now);
+    this.host.note(`is registered as incarnation ${String(incarnation)}`);
   }
 
-  /** Runs both cores' effects to the end; the one may feed the other. */
-  perform(): void {
-    this.#turns += 1;
-    for (;;) {
-      if (this.#session.step()) continue;
-      const effect = this.#root?.pollEffect();
-      if (effect === undefined) break;
-      this.#do(effect);
-    }
-    this.#wake();
+  registryLost(): void {
+    this.host.note('has no registry');
   }
 
-  #wake(): void {
-    const due = [...this.#tunnels.values()].map(({ pings }) => pings.nextTimeout());
-    this.host.wakeAt([this.#root?.nextTimeout(), this.link?.nextTimeout(), ...due], () => this.#timeout());
+  drained(): void {
+    this.#runner?.leave(LEAVE_MS);
   }
 
-  #timeout(): void {
-    for (const { pings } of [...this.#tunnels.values()]) pings.timeout();
-    this.#session.timeout();
-    if ((this.#root?.nextTimeout() ?? Infinity) <= this.host.now) this.inform({ type: 'timeout' });
-    this.perform();
+  left(): void {
+    this.host.note('has left');
+    this.host.after(0, () => this.onEnded());
   }
 
-  #do(effect: RootEffect): void {
-    switch (effect.type) {
-      case 'recordClaim':
-        return this.#session.ask(effect, { type: 'claimUnknown', request: effect.request });
-      case 'releaseClaim':
-        return this.#session.ask(effect, { type: 'releaseUnknown', request: effect.request });
-      case 'deregister':
-        return this.#session.tell({ type: 'drainRequested' });
-      case 'drained':
-        return this.#session.tell({ type: 'leaveRequested', deadlineMs: 3_000 });
-      default: {
-        const tunnel = this.#tunnels.get(effect.tunnel);
-        if (tunnel !== undefined) this.#say(tunnel, effect);
-      }
-    }
-  }
-
-  #say(tunnel: Tunnel, effect: Extract<RootEffect, { readonly tunnel: TunnelId }>): void {
+  tell(effect: TunnelEffect): void {
+    const tunnel = this.#tunnels.get(effect.tunnel);
+    if (tunnel === undefined) return;
     const { id, end } = tunnel;
     switch (effect.type) {
       case 'grantClaim':
@@ -249,7 +248,7 @@ export class ProxyProcess {
         tunnel.standsBy = true;
         return end.send({ type: 'held', holder: effect.holder });
       case 'sendGossip':
-        return this.#tell(id, effect.snapshot);
+        return this.#gossip(id, effect.snapshot);
       case 'challengeTunnel':
         this.host.note(`challenges ${id}`);
         return tunnel.pings.challenge();
@@ -262,7 +261,7 @@ export class ProxyProcess {
   }
 
   /** Gossip is the one thing that may be lost, doubled, late and out of order even while the connection is fine. */
-  #tell(id: TunnelId, snapshot: Snapshot): void {
+  #gossip(id: TunnelId, snapshot: Snapshot): void {
     for (const delayMs of this.world.gossip.deliveries(this.host.random)) {
       const say = (): void => this.#tunnels.get(id)?.end.send({ type: 'gossip', snapshot });
       if (delayMs === 0) say();
@@ -272,7 +271,7 @@ export class ProxyProcess {
 
   #grant(tunnel: Tunnel): void {
     tunnel.granted = true;
-    tunnel.grantedOffline = this.#root?.status().registryConnected !== true;
+    tunnel.grantedOffline = this.root?.status().registryConnected !== true;
     const what = tunnel.standsBy ? 'promotes standby' : 'grants the claim';
     this.host.note(`${what}${tunnel.grantedOffline ? ', without a registry,' : ''} to ${tunnel.id}`);
     tunnel.standsBy = false;

@@ -1,9 +1,9 @@
 import type { HttpProxy } from '@xylem/connection';
-import { LeafDiscovery } from '@xylem/control';
-import type { DialId, ProxyId, Random, TunnelId } from '@xylem/base';
-import type { LeafConfig, LeafEffect, LeafEvent, LeafStatus } from '@xylem/control';
+import { AgentRunner, DialFence, LeafDiscovery } from '@xylem/control';
+import type { DialId, ProxyId, TunnelId } from '@xylem/base';
+import type { AgentHost, LeafConfig, LeafEffect, LeafEvent, LeafStatus } from '@xylem/control';
 import type { AuditLog, TlsSource, StatementVerifier } from '@xylem/trust';
-import { ATTRIBUTE, EVENT, SPAN, Driver } from '@xylem/service';
+import { ATTRIBUTE, EVENT, SPAN, SYSTEM_CLOCK, SYSTEM_RANDOM } from '@xylem/service';
 import type { Telemetry } from '@xylem/service';
 import { RenewalService } from '@xylem/wire';
 import type { enrolment, tunnel as wire } from '@xylem/wire';
@@ -17,7 +17,7 @@ import { attach } from '../tunnel/attach.ts';
 import type { AttachResult } from '../tunnel/attach.ts';
 import type { ListedNode } from '../nodes/list.ts';
 import type { CarryingPorts } from '../tunnel/connections.ts';
-import { admitGossip, Suspicion } from '../trust/gossip-admission.ts';
+import { admitGossip } from '../trust/gossip-admission.ts';
 import type { KnownPolicy } from '../trust/leaf-policy.ts';
 import { PROTOCOL_VERSIONS } from '../version.ts';
 import { PoolReporter, poolReport } from './pool-report.ts';
@@ -30,7 +30,6 @@ export interface AgentPorts {
   readonly tls: TlsSource;
   readonly telemetry: Telemetry;
   readonly audit: Pick<AuditLog, 'record'>;
-  readonly random: Random;
   /** A root proxy says that what is trusted has changed. */
   readonly trustChanged: (generation: number) => void;
   readonly carrying: CarryingPorts;
@@ -47,35 +46,26 @@ const LEAVE_MARGIN_MS = 2_000;
 /** A root proxy gives its registry 6 s. */
 const RENEWAL_MS = 7_000;
 
-/** The shell of LeafDiscovery: performs its effects, tells it what became of them, and nothing else. */
-export class DiscoveryAgent {
+/** Opens and closes the tunnels that AgentRunner asks for, and reports their messages to it. */
+export class DiscoveryAgent implements AgentHost {
+  readonly runner: AgentRunner;
   readonly #ports: AgentPorts;
   readonly #config: LeafConfig;
-  readonly #discovery: LeafDiscovery;
   readonly #journal: Journal;
   readonly #reporter: PoolReporter;
-  readonly #driver: Driver<LeafEvent, LeafEffect>;
   readonly #dials = new Map<DialId, AbortController>();
   readonly #tunnels = new Map<TunnelId, AgentTunnel>();
-  readonly #suspicions = new Map<TunnelId, Suspicion>();
   #serial = 0;
   #left: (() => void) | undefined;
 
   constructor(config: LeafConfig, ports: AgentPorts) {
     this.#config = config;
     this.#ports = ports;
-    this.#discovery = new LeafDiscovery(config, ports.random, performance.now());
-    this.#driver = new Driver(
-      this.#discovery,
-      (effect) => {
-        this.#journal.effect(effect);
-        this.#perform(effect);
-      },
-      () => this.#settled(),
-    );
-    this.#journal = new Journal(ports.telemetry, ports.audit, this.#discovery.status(), ports.root);
+    const discovery = new LeafDiscovery(config, SYSTEM_RANDOM, SYSTEM_CLOCK.now());
+    this.runner = new AgentRunner(discovery, new DialFence(), SYSTEM_CLOCK, this);
+    this.#journal = new Journal(ports.telemetry, ports.audit, this.status(), ports.root);
     this.#reporter = new PoolReporter(
-      () => poolReport(this.#discovery.status()),
+      () => poolReport(this.status()),
       (report) => {
         for (const tunnel of this.#tunnels.values()) tunnel.report(report);
       },
@@ -83,11 +73,11 @@ export class DiscoveryAgent {
   }
 
   start(): void {
-    this.#driver.start();
+    this.runner.start();
   }
 
   status(): LeafStatus {
-    return this.#discovery.status();
+    return this.runner.discovery.status();
   }
 
   /** Lists these nodes from now on. Open connections go on. */
@@ -104,13 +94,13 @@ export class DiscoveryAgent {
     });
     const left = Promise.withResolvers<void>();
     this.#left = left.resolve;
-    this.#driver.feed({ type: 'leaveRequested', deadlineMs });
+    this.runner.feed({ type: 'leaveRequested', deadlineMs });
     const timer = setTimeout(left.resolve, deadlineMs + LEAVE_MARGIN_MS);
     this.#settleLeaving();
     await left.promise;
     clearTimeout(timer);
     this.#ports.carrying.lasting.close('the leaf agent has left');
-    this.#driver.stop();
+    this.runner.stop();
     this.#reporter.stop();
     span.end();
     this.#ports.telemetry.log.info(EVENT.drainFinished);
@@ -129,14 +119,13 @@ export class DiscoveryAgent {
     throw failure;
   }
 
-  #settled(): void {
-    const status = this.#discovery.status();
-    this.#ports.carrying.fence.keepOnly(new Set(status.entries.map(({ proxy }) => proxy)));
+  settled(status: LeafStatus): void {
     this.#journal.changed(status);
     this.#reporter.touch();
   }
 
-  #perform(effect: LeafEffect): void {
+  perform(effect: LeafEffect): void {
+    this.#journal.effect(effect);
     switch (effect.type) {
       case 'dial':
         return void this.#dial(effect);
@@ -188,29 +177,19 @@ export class DiscoveryAgent {
     if (result.kind === 'failed') {
       const event: LeafEvent = { type: 'dialFailed', dial, reason: result.reason, retryAfterMs: result.retryAfterMs };
       this.#journal.dialFailed(event, facts, result.detail);
-      return this.#driver.feed(event);
+      return this.runner.feed(event);
     }
     const { attached } = result;
     const { proxy, incarnation, via } = attached;
     if (!isTunnelId(id)) throw new Error(`assertion failed: ${id} names no tunnel`);
-    const doubt = new Suspicion();
-    const tunnel: AgentTunnel = new AgentTunnel(id, attached, this.#ports.carrying, this.#ports.random, {
-      message: (message) => this.#message(tunnel, message),
-      silent: (silentMs) => this.#silent(tunnel, silentMs),
-      renewalDue: (generation) => this.#ports.trustChanged(generation),
-      leafPolicy: (statement) => this.#policyTold(tunnel, doubt, statement),
-      rejected: (detail) => this.#ports.telemetry.log.warn(EVENT.requestRejected, { proxy, detail }),
-      ended: (end) => this.#ended(tunnel, end),
-    });
+    const tunnel = new AgentTunnel(id, attached, this.#ports.carrying, this);
     this.#tunnels.set(id, tunnel);
-    this.#suspicions.set(id, new Suspicion());
     const event: LeafEvent = { type: 'tunnelEstablished', dial, tunnel: id, proxy, incarnation, via };
     this.#journal.established(event, facts);
-    tunnel.start();
-    tunnel.report(poolReport(this.#discovery.status()));
+    tunnel.report(poolReport(this.status()));
     const { offered } = this.#ports.carrying.nodes;
     if (offered !== told) tunnel.offer(offered);
-    this.#driver.feed(event);
+    this.runner.feed(event);
     // It may have been revoked since the handshake.
     this.#dropIfRevoked(tunnel);
   }
@@ -231,46 +210,53 @@ export class DiscoveryAgent {
     };
   }
 
-  #message(tunnel: AgentTunnel, message: DiscoveryMessage): void | Promise<void> {
+  /** The root proxy says that the trusted roots have changed. Only a renewal tells for certain. */
+  renewalDue(trustGeneration: number): void {
+    this.#ports.trustChanged(trustGeneration);
+  }
+
+  /** A message breaks the protocol; the tunnel goes on. */
+  rejected(tunnel: AgentTunnel, detail: string): void {
+    this.#ports.telemetry.log.warn(EVENT.requestRejected, { proxy: tunnel.attached.proxy, detail });
+  }
+
+  received(tunnel: AgentTunnel, message: DiscoveryMessage): void | Promise<void> {
     if (message.$case === 'discoveryRequest') return this.#gossip(tunnel, message.value);
     const event = this.#eventOf(tunnel, message);
-    if (typeof event === 'string') {
-      this.#ports.telemetry.log.warn(EVENT.requestRejected, { proxy: tunnel.attached.proxy, detail: event });
-      return;
-    }
+    if (typeof event === 'string') return this.rejected(tunnel, event);
     this.#journal.event(event);
-    this.#driver.feed(event);
+    this.runner.feed(event);
   }
 
   async #gossip(tunnel: AgentTunnel, request: wire.DiscoveryRequest): Promise<void> {
     const { statements } = this.#ports;
     const { id } = tunnel;
-    const suspicion = this.#suspicions.get(id);
-    if (suspicion === undefined || suspicion.ignores(performance.now())) return;
+    const suspicion = tunnel.suspicions.gossip;
+    if (suspicion.ignores(performance.now())) return;
     const reading = await admitGossip(statements, request);
     // The tunnel may have ended meanwhile.
     if (!this.#tunnels.has(id)) return;
-    if (reading.kind === 'malformed') return this.#refuseGossip(tunnel, suspicion, reading.detail);
+    if (reading.kind === 'malformed') return this.#refuseGossip(tunnel, reading.detail);
     const event: LeafEvent = { type: 'gossipReceived', tunnel: id, snapshot: reading.snapshot };
     suspicion.believed();
     this.#journal.gossip(event);
-    this.#driver.feed(event);
+    this.runner.feed(event);
   }
 
   /** The root proxy lies, or what it has is too old: it is not listened to for a while. */
-  #refuseGossip(tunnel: AgentTunnel, suspicion: Suspicion, detail: string): void {
-    suspicion.refused(performance.now());
+  #refuseGossip(tunnel: AgentTunnel, detail: string): void {
+    tunnel.suspicions.gossip.refused(performance.now());
     this.#journal.gossipRefused(tunnel.id, detail);
   }
 
-  /** Any root proxy may pass this on, and none needs to be believed. @param doubt Bounds what one that lies costs. */
-  async #policyTold(tunnel: AgentTunnel, doubt: Suspicion, statement: string): Promise<void> {
+  /** Any root proxy may pass this on, and none needs to be believed. */
+  async policyTold(tunnel: AgentTunnel, statement: string): Promise<void> {
+    const doubt = tunnel.suspicions.policy;
     if (doubt.ignores(performance.now())) return;
     const news = await this.#ports.policy.told(statement);
     if (news.kind === 'refused') {
       doubt.refused(performance.now());
-      this.#ports.telemetry.log.warn(EVENT.requestRejected, { proxy: tunnel.attached.proxy, detail: news.detail });
-      return;
+      return this.rejected(tunnel, news.detail);
     }
     doubt.believed();
     if (news.revoked.length > 0) for (const open of [...this.#tunnels.values()]) this.#dropIfRevoked(open);
@@ -293,12 +279,10 @@ export class DiscoveryAgent {
       case 'claimRecorded': {
         const { token, incarnation } = message.value;
         if (!isFencingToken(token) || !isIncarnation(incarnation)) return 'a claim record without a valid token';
-        this.#ports.carrying.fence.raise(tunnel.attached.proxy, { incarnation, token });
         return { type: 'claimRecorded', tunnel: id, token, incarnation };
       }
       case 'claimHeld':
         if (!isAgentId(message.value.holder)) return 'a held claim without a valid holder';
-        tunnel.standBy();
         return { type: 'claimHeld', tunnel: id, holder: message.value.holder };
       case 'drain':
         return {
@@ -310,7 +294,7 @@ export class DiscoveryAgent {
     }
   }
 
-  #silent(tunnel: AgentTunnel, silentMs: number): void {
+  silent(tunnel: AgentTunnel, silentMs: number): void {
     this.#ports.telemetry.log.warn(EVENT.peerSilent, {
       tunnel: tunnel.id,
       proxy: tunnel.attached.proxy,
@@ -318,12 +302,12 @@ export class DiscoveryAgent {
     });
   }
 
-  #ended(tunnel: AgentTunnel, { graceful, reason }: TunnelEnd): void {
+  /** A tunnel's last call. */
+  ended(tunnel: AgentTunnel, { graceful, reason }: TunnelEnd): void {
     this.#tunnels.delete(tunnel.id);
-    this.#suspicions.delete(tunnel.id);
     const event: LeafEvent = { type: 'tunnelClosed', tunnel: tunnel.id, graceful, reason };
     this.#journal.event(event);
-    this.#driver.feed(event);
+    this.runner.feed(event);
     this.#settleLeaving();
   }
 

@@ -1,11 +1,13 @@
-import { Liveness } from '@xylem/control';
-import type { LeafCloseReason } from '@xylem/control';
-import type { Instant, Random, TunnelId } from '@xylem/base';
+import { Liveness, Pings } from '@xylem/control';
+import type { FenceMark, LeafCloseReason, PingHost } from '@xylem/control';
+import type { Instant, TunnelId } from '@xylem/base';
 import { carry } from '@xylem/wire';
 import type { tunnel } from '@xylem/wire';
 import { randomBytes } from 'node:crypto';
 import { setTimeout as delay } from 'node:timers/promises';
-import { Alarm } from '@xylem/service';
+import { SYSTEM_CLOCK, SYSTEM_RANDOM } from '@xylem/service';
+import type { DiscoveryAgent } from '../discovery/agent.ts';
+import { Suspicion } from '../trust/gossip-admission.ts';
 import type { Attached } from './attach.ts';
 import { TunnelConnections } from './connections.ts';
 import type { CarryingPorts } from './connections.ts';
@@ -23,21 +25,6 @@ export interface TunnelEnd {
   readonly graceful: boolean;
   /** One line; after a GOODBYE of the proxy it starts with the proxy's own code where it gave one. */
   readonly reason: string;
-}
-
-export interface TunnelListener {
-  /** Nothing more is read until it has resolved: gossip keeps its order. */
-  message(message: DiscoveryMessage): void | Promise<void>;
-  /** The peer has not answered PINGs; `ended` follows. */
-  silent(silentMs: number): void;
-  /** What is trusted has changed, as far as the root proxy knows: only a renewal tells for certain. */
-  renewalDue(trustGeneration: number): void;
-  /** A registry's statement, as the root proxy passes it on. Nothing more is read until it has resolved. */
-  leafPolicy(statement: string): Promise<void>;
-  /** A message that breaks the protocol; the tunnel goes on. */
-  rejected(detail: string): void;
-  /** Exactly once, the last call. */
-  ended(end: TunnelEnd): void;
 }
 
 const { Reason } = carry;
@@ -60,14 +47,15 @@ const GOODBYE_REASON: Readonly<Record<LeafCloseReason, carry.Reason>> = {
  * One tunnel from its welcome to its end: reads the control stream, answers and sends PINGs, carries connections, and
  * closes in order: drain announced, connections finished, GOODBYE last.
  */
-export class AgentTunnel {
+export class AgentTunnel implements PingHost {
   readonly id: TunnelId;
   readonly attached: Attached;
   readonly connections: TunnelConnections;
-  readonly #listener: TunnelListener;
-  readonly #liveness: Liveness;
+  readonly pings: Pings;
+  /** Bound the cost of a root proxy that sends false statements. */
+  readonly suspicions = { gossip: new Suspicion(), policy: new Suspicion() };
+  readonly #agent: DiscoveryAgent;
   readonly #lanes: Lanes;
-  readonly #timer = new Alarm(() => this.#beat({ type: 'timeout' }));
   #goodbye: TunnelEnd | undefined;
   /** The PING whose PONG shows that the proxy has read everything before it. */
   #barrier: { readonly nonce: bigint; readonly passed: () => void } | undefined;
@@ -77,27 +65,21 @@ export class AgentTunnel {
   #closing = false;
   #ended = false;
 
-  constructor(id: TunnelId, attached: Attached, carrying: CarryingPorts, random: Random, listener: TunnelListener) {
+  constructor(id: TunnelId, attached: Attached, carrying: CarryingPorts, agent: DiscoveryAgent) {
     this.id = id;
     this.attached = attached;
-    const admission = carrying.fence.admit(attached.proxy, attached.incarnation);
-    this.connections = new TunnelConnections(carrying, attached.proxy, admission, () => this.#watchUse());
+    this.connections = new TunnelConnections(carrying, this);
     this.#lanes = carrying.lanes;
     this.#lanes.tunnelOpened(attached.proxy, id, this.connections);
-    this.#listener = listener;
+    this.#agent = agent;
     const { pingIntervalMs, deadAfterMs } = attached;
-    this.#liveness = new Liveness({ intervalMs: pingIntervalMs, deadAfterMs }, random, performance.now());
-  }
-
-  /** Starts reading and pinging. */
-  start(): void {
-    this.#timer.set(this.#liveness.nextTimeout());
+    const liveness = new Liveness({ intervalMs: pingIntervalMs, deadAfterMs }, SYSTEM_RANDOM, SYSTEM_CLOCK.now());
+    this.pings = new Pings(liveness, SYSTEM_CLOCK, this);
     void this.#read();
   }
 
-  /** For older root proxies, which keep a tunnel without a claim only if they are asked. */
-  standBy(): void {
-    this.#send({ $case: 'standby', value: {} });
+  whyStale(mark: FenceMark): string | undefined {
+    return this.#agent.runner.whyStale(this.id, mark);
   }
 
   report(report: tunnel.PoolReport): void {
@@ -174,16 +156,14 @@ export class AgentTunnel {
     );
   }
 
+  /** Nothing more is read until this has resolved: gossip keeps its order. */
   #receive({ kind }: tunnel.AttachResponse): void | Promise<void> {
-    if (kind?.$case !== 'pong') this.#beat({ type: 'messageReceived' });
+    if (kind?.$case === 'pong' && kind.value.nonce === this.#barrier?.nonce) return this.#barrier.passed();
+    if (kind?.$case === 'ping' || kind?.$case === 'pong') return this.pings.received(kind.$case, kind.value.nonce);
+    this.pings.receivedOther();
     // A kind of message that a later version knows.
     if (kind === undefined) return;
     switch (kind.$case) {
-      case 'ping':
-        return this.#send({ $case: 'pong', value: { nonce: kind.value.nonce } });
-      case 'pong':
-        if (kind.value.nonce === this.#barrier?.nonce) return this.#barrier.passed();
-        return this.#beat({ type: 'pongReceived', nonce: kind.value.nonce });
       case 'laneWanted':
         return this.#lanes.wanted(this.attached.proxy);
       case 'goodbye':
@@ -191,39 +171,24 @@ export class AgentTunnel {
         this.#goodbye ??= { graceful: true, reason: goodbyeText(kind.value, this.#claimed) };
         return this.attached.stream.end();
       case 'welcome':
-        return this.#listener.rejected('a second welcome');
+        return this.#agent.rejected(this, 'a second welcome');
       case 'renewalDue':
-        return this.#listener.renewalDue(Number(kind.value.trustGeneration));
+        return this.#agent.renewalDue(Number(kind.value.trustGeneration));
       case 'leafPolicy':
-        return this.#listener.leafPolicy(kind.value.statement);
+        return this.#agent.policyTold(this, kind.value.statement);
       default:
         this.#claimed ||= kind.$case === 'claimGranted';
-        return this.#listener.message(kind);
+        return this.#agent.received(this, kind);
     }
   }
 
-  /** A silent root proxy is to be noticed sooner while it has connections here. */
-  #watchUse(): void {
-    if (this.#ended) return;
-    this.#liveness.handle({ type: 'useChanged', isUsed: true }, performance.now());
-    this.#timer.set(this.#liveness.nextTimeout());
+  sendPing($case: 'ping' | 'pong', nonce: bigint): void {
+    this.#send({ $case, value: { nonce } });
   }
 
-  #beat(event: Parameters<Liveness['handle']>[0]): void {
-    if (this.#ended) return;
-    this.#liveness.handle({ type: 'useChanged', isUsed: this.connections.size > 0 }, performance.now());
-    this.#liveness.handle(event, performance.now());
-    for (let effect = this.#liveness.pollEffect(); effect !== undefined; effect = this.#liveness.pollEffect()) {
-      if (effect.type === 'sendPing') this.#send({ $case: 'ping', value: { nonce: effect.nonce } });
-      if (effect.type === 'declareDead') {
-        this.#listener.silent(effect.silentMs);
-        return this.#end({
-          graceful: false,
-          reason: `the root proxy has not answered for ${Math.round(effect.silentMs)} ms`,
-        });
-      }
-    }
-    this.#timer.set(this.#liveness.nextTimeout());
+  fellSilent(silentMs: number): void {
+    this.#agent.silent(this, silentMs);
+    this.#end({ graceful: false, reason: `the root proxy has not answered for ${Math.round(silentMs)} ms` });
   }
 
   #send(kind: NonNullable<tunnel.AttachRequest['kind']>): void {
@@ -235,11 +200,11 @@ export class AgentTunnel {
     if (this.#ended) return;
     this.#ended = true;
     this.#over.resolve();
-    this.#timer.set(undefined);
+    this.pings.stop();
     this.connections.abortAll('tunnel-lost', 'the tunnel to the root proxy was lost');
     this.#lanes.tunnelClosed(this.attached.proxy, this.id);
     this.attached.channel.close();
-    this.#listener.ended(end);
+    this.#agent.ended(this, end);
   }
 }
 

@@ -1,6 +1,5 @@
 import { Connection, outcomeToWire, SocketSide } from '@xylem/connection';
 import type { DialOutcome, Lane, LastingConnections, LastingSide, Side } from '@xylem/connection';
-import type { Admission, DialFence } from '@xylem/control';
 import { signHostKey } from '@xylem/trust';
 import type { TlsMaterial } from '@xylem/trust';
 import { isPort, isUdp } from '@xylem/base';
@@ -12,6 +11,7 @@ import type { NodeList, NodeLookup } from '../nodes/list.ts';
 import type { Resolver } from '../nodes/resolve.ts';
 import type { DialRecord, DialTelemetry } from '../telemetry/dials.ts';
 import type { DialAdmission } from '../trust/dial-admission.ts';
+import type { AgentTunnel } from './agent-tunnel.ts';
 import type { Lanes } from './lanes.ts';
 
 /** What every tunnel of an agent shares for carrying connections. */
@@ -20,7 +20,6 @@ export interface CarryingPorts {
   /** The agent's own name, for the outcome's `via`. */
   readonly agent: string;
   readonly nodes: NodeList;
-  readonly fence: DialFence;
   readonly admission: DialAdmission;
   readonly telemetry: DialTelemetry;
   readonly lanes: Lanes;
@@ -49,8 +48,7 @@ const CONNECTION_ID = /^[\x21-\x7e]{1,128}$/;
 export class TunnelConnections {
   readonly #ports: CarryingPorts;
   readonly #proxy: string;
-  readonly #admission: Admission;
-  readonly #onDial: () => void;
+  readonly #tunnel: AgentTunnel;
   /** Dials without an outcome yet. */
   readonly #dialling = new Set<AbortController>();
   /** Lanes with a connection. */
@@ -58,11 +56,10 @@ export class TunnelConnections {
   #idle: (() => void)[] = [];
   #aborted = false;
 
-  constructor(ports: CarryingPorts, proxy: string, admission: Admission, onDial: () => void) {
+  constructor(ports: CarryingPorts, tunnel: AgentTunnel) {
     this.#ports = ports;
-    this.#proxy = proxy;
-    this.#admission = admission;
-    this.#onDial = onDial;
+    this.#proxy = tunnel.attached.proxy;
+    this.#tunnel = tunnel;
   }
 
   get size(): number {
@@ -77,7 +74,7 @@ export class TunnelConnections {
     const record = this.#ports.telemetry.start(open, this.#proxy);
     const giveUp = new AbortController();
     this.#dialling.add(giveUp);
-    this.#onDial();
+    this.#tunnel.pings.setUsed(true);
     lane.onClosed = () => giveUp.abort();
     const result = this.#check(open) ?? (await this.#connect(open, record, giveUp.signal));
     lane.onClosed = undefined;
@@ -128,7 +125,7 @@ export class TunnelConnections {
   #check({ target, claim }: carry.Open): NodeRefusal | undefined {
     if (this.#aborted) return refused('tunnel-lost', 'the leaf agent has closed this tunnel');
     const { incarnation = 0n, token = 0n } = claim ?? {};
-    const stale = this.#ports.fence.check(this.#proxy, { incarnation, token }, this.#admission);
+    const stale = this.#tunnel.whyStale({ incarnation, token });
     if (stale !== undefined) return refused('tunnel-lost', stale);
     if (target === undefined || (target.port !== 0 && !isPort(target.port)))
       return refused('invalid', 'the dial names no valid target');
@@ -245,6 +242,7 @@ export class TunnelConnections {
 
   #settle(): void {
     if (this.size > 0) return;
+    this.#tunnel.pings.setUsed(false);
     const waiting = this.#idle;
     this.#idle = [];
     for (const resolve of waiting) resolve();

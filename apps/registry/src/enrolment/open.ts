@@ -2,7 +2,7 @@ import { EVENT, plainAddress } from '@xylem/service';
 import type { Telemetry } from '@xylem/service';
 import { parseHostPort } from '@xylem/connection';
 import type { AuthorityPlane } from '../authority/plane.ts';
-import type { Replica } from '../replica.ts';
+import type { RegistryRunner } from '@xylem/control';
 import { Desk } from './desk.ts';
 import { EnrolmentListener } from './listener.ts';
 import type { ListenerOptions } from './listener.ts';
@@ -19,7 +19,7 @@ export interface EnrolmentOptions {
   /** As the listener asks for it. */
   readonly challengeFor: ListenerOptions['challengeFor'];
   /** Whose sessions say which addresses are those of root proxies. */
-  readonly replica: Pick<Replica, 'status'>;
+  readonly replica: Pick<RegistryRunner, 'status'>;
   readonly telemetry: Telemetry;
 }
 

@@ -1,20 +1,19 @@
 import { status as Status } from '@grpc/grpc-js';
 import { handleStream } from '@xylem/grpc';
 import type { MessageStream, MethodBinding } from '@xylem/grpc';
-import type { CloseReason, SessionReply } from '@xylem/control';
+import type { CloseReason, SessionReply, RegistryRunner, SessionPort } from '@xylem/control';
 import { RegistryService } from '@xylem/wire/registry';
 import type { registry } from '@xylem/wire/registry';
 import { ATTRIBUTE, SPAN } from '@xylem/service';
 import type { SpanHandle, Tracing } from '@xylem/service';
 import type { Guard } from '../authorise.ts';
 import { replyToWire, requestFromWire } from '../messages.ts';
-import type { Replica, SessionPort } from '../replica.ts';
 import type { SecurityHub } from '../security/hub.ts';
 
 type SessionStream = MessageStream<registry.SessionResponse, registry.SessionRequest>;
 
 export interface SessionParts {
-  readonly replica: Replica;
+  readonly replica: RegistryRunner;
   readonly guard: Guard;
   readonly hub: SecurityHub;
   /** Told in the welcome; 0 for none. */
@@ -27,7 +26,8 @@ export function sessionHandler(parts: SessionParts): MethodBinding {
   const { replica, guard } = parts;
   return handleStream(RegistryService.session, async (stream) => {
     const port = new StreamPort(stream, parts, () => replica.flowing(session));
-    const session = replica.open(guard.session(stream.peer), stream.peer.address, port);
+    const since = new Date().toISOString();
+    const session = replica.open({ identity: guard.session(stream.peer), address: stream.peer.address, since }, port);
     try {
       for await (const message of stream) {
         const request = requestFromWire(message);

@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import type { Journal } from '../journal.ts';
 import { outcomeToWire } from '@xylem/connection';
 import type { DialOutcome, LaneMessage } from '@xylem/connection';
 import type { Tunnel } from '../tunnels/tunnel.ts';
@@ -49,7 +50,7 @@ function start({ agents = 0, peers = [] as readonly string[], timeoutMs = 10_000
     const made = {
       id: `berlin/a${at}/x/t1`,
       hello,
-      token: 1n,
+      hasClaim: true,
       isDraining: false,
       isMute: false,
       asked: () => undefined,
@@ -64,7 +65,10 @@ function start({ agents = 0, peers = [] as readonly string[], timeoutMs = 10_000
     gate: { denial: () => undefined },
     sessions: { requestFor: () => undefined },
     tunnels: new Map([['berlin', new Set(tunnels)]]),
-    holders: () => peers.map((proxy) => ({ proxy, isReady: true })),
+    runner: {
+      markOf: () => ({ incarnation: 1n, token: 1n }),
+      link: { view: () => ({ holdersOf: () => peers.map((proxy) => ({ proxy, isReady: true })) }) },
+    },
     peers: { takeLane: take, giveBackLane: (_: string, lane: FakeLane) => back.push(lane) },
     agentLanes: { take, giveBack: (_: string, lane: FakeLane) => back.push(lane) },
   };
@@ -86,7 +90,7 @@ function start({ agents = 0, peers = [] as readonly string[], timeoutMs = 10_000
     bounds as unknown as DialBounds,
     parts as unknown as DialParts,
     { startSpan: () => span, shutdown: () => Promise.resolve() },
-    observer,
+    observer as unknown as Journal,
   );
   return {
     dials,

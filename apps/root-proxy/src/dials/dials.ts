@@ -1,5 +1,6 @@
 import { randomUUID } from 'node:crypto';
 import { setTimeout as delay } from 'node:timers/promises';
+import type { ProxyRunner } from '@xylem/control';
 import { notResumed, outcomeFromWire, Pacer, READS, STARTS, UsersEnd } from '@xylem/connection';
 import { plainText, isName, assert } from '@xylem/base';
 import type { Connection, DialOutcome, Lane, ResetReason, Resume, Resumed } from '@xylem/connection';
@@ -7,7 +8,7 @@ import { ATTRIBUTE } from '@xylem/service';
 import type { SpanHandle, Tracing } from '@xylem/service';
 import type { carry } from '@xylem/wire';
 import { now } from '../clock.ts';
-import type { Holder } from '../holders.ts';
+import type { Journal } from '../journal.ts';
 import type { Peers } from '../peers/peers.ts';
 import type { PolicyGate } from '../security/policy-gate.ts';
 import type { Sessions } from '../security/sessions.ts';
@@ -20,7 +21,7 @@ import type { Open, Totals } from './open.ts';
 import type { DialQuotas, QuotaAdmission } from './quotas.ts';
 import { endSpan, startSpan } from './span.ts';
 import { NO_DIAL, ownNameOf, restOfWay } from './ways.ts';
-import type { Dial, DialAnswer, DialObserver, DialOrder, LiveConnection, OpenConnection } from './types.ts';
+import type { Dial, DialAnswer, DialOrder, LiveConnection, OpenConnection } from './types.ts';
 
 /** Root proxies and an agent: longer ways do not exist. */
 const MAX_VIA = 4;
@@ -74,8 +75,8 @@ export interface DialParts {
   readonly sessions: Sessions;
   /** By leaf cluster. TunnelPlane keeps them. */
   readonly tunnels: ReadonlyMap<string, ReadonlySet<Tunnel>>;
-  /** Other root proxies that have a claim of a leaf cluster, as registries told last. */
-  readonly holders: (leaf: string) => readonly Holder[];
+  /** Knows the claims, here and at other root proxies. */
+  readonly runner: ProxyRunner;
   readonly peers: Peers;
   readonly agentLanes: AgentLanes;
 }
@@ -96,14 +97,12 @@ export class Dials {
   readonly #parts: DialParts;
   readonly #tracing: Tracing;
   readonly #bounds: DialBounds;
-  readonly #observer: DialObserver;
+  readonly #journal: Journal;
   readonly #reads = new Pacer(READS);
   readonly #starts = new Pacer(STARTS);
   readonly #dialling = new Map<string, Dialling>();
   /** Leaf clusters that were there once, in the order of last mention. */
   readonly #known = new Set<string>();
-  /** Agents refuse dials of an older one. */
-  #incarnation = 0n;
   readonly #open = new Map<string, Open>();
   /** Of connections that have ended. */
   #ended: Totals = { upBytes: 0, downBytes: 0 };
@@ -111,17 +110,12 @@ export class Dials {
   /** Set when every connection was given up: those that open later are, too. */
   #aborted: { readonly reason: ResetReason; readonly detail: string } | undefined;
 
-  constructor(self: string, limits: DialBounds, parts: DialParts, tracing: Tracing, observer: DialObserver) {
+  constructor(self: string, limits: DialBounds, parts: DialParts, tracing: Tracing, journal: Journal) {
     this.#self = self;
     this.#bounds = limits;
     this.#tracing = tracing;
     this.#parts = parts;
-    this.#observer = observer;
-  }
-
-  /** The process is registered as this incarnation now. */
-  registered(incarnation: bigint): void {
-    this.#incarnation = incarnation;
+    this.#journal = journal;
   }
 
   /** Dials of these are answered `leaf-offline` while they are away. */
@@ -247,8 +241,8 @@ export class Dials {
     const tried: Tried = { peers: new Set(), unlisted: undefined };
     while (!dialling.isOver) {
       const tunnels = [...(this.#parts.tunnels.get(leaf) ?? [])];
-      const around = { tunnels, holders: this.#parts.holders, isKnown: this.#known.has(leaf) };
-      const way = nextWay(order, around, tried);
+      const holders = this.#parts.runner.link.view()?.holdersOf(leaf, this.#self) ?? [];
+      const way = nextWay(order, { tunnels, holders, isKnown: this.#known.has(leaf) }, tried);
       dialling.way = way;
       if (way.kind === 'none') return way;
       if (way.kind === 'tunnel') return this.#askAgent(dialling, way.tunnel, way.port);
@@ -268,7 +262,7 @@ export class Dials {
     // Which port it is may only be known now.
     const denial = this.#parts.gate.denial({ user, leaf, node, port, isRecorded });
     if (denial !== undefined) return { outcome: 'denied', detail: denial };
-    const fence = { incarnation: this.#incarnation, token: tunnel.token ?? 0n };
+    const fence = this.#parts.runner.markOf(tunnel.id);
     const claim = { tunnelId: ownNameOf(tunnel.id), connection: dialling.id, ...fence };
     const open = { ...NO_DIAL, target: { leaf, node, port }, claim };
     const answer = await this.#ask(dialling, { kind: 'tunnel', tunnel }, open);
@@ -277,7 +271,7 @@ export class Dials {
 
   #turnAway(order: DialOrder, id: string, outcome: 'overloaded' | 'denied', detail: string, span: SpanHandle): Dial {
     endSpan(span, outcome, detail);
-    this.#observer.dialAnswered(order, id, outcome, detail, { kind: 'none' }, 0);
+    this.#journal.dialAnswered(order, id, outcome, detail, { kind: 'none' }, 0);
     const answer = Promise.resolve({ outcome, detail, via: [this.#self] });
     return { answer, abandon: () => undefined };
   }
@@ -414,7 +408,7 @@ export class Dials {
     if (outcome === 'connected') {
       answer({ outcome, via, connection: this.#opened(dialling) });
       // The user waits for the answer, and for no line of a log.
-      setImmediate(() => this.#observer.dialAnswered(order, id, outcome, detail, way, tookMs));
+      setImmediate(() => this.#journal.dialAnswered(order, id, outcome, detail, way, tookMs));
       return;
     }
     // The agent or peer has not answered: its lane serves nothing else.
@@ -422,7 +416,7 @@ export class Dials {
     release(way);
     leave();
     if (outcome !== 'cancelled') {
-      this.#observer.dialAnswered(order, id, outcome, detail, way, tookMs);
+      this.#journal.dialAnswered(order, id, outcome, detail, way, tookMs);
       answer({ outcome, detail, via });
     }
     this.#settled();
@@ -471,7 +465,7 @@ export class Dials {
     this.#open.delete(id);
     this.#ended = totalsOf(this.#ended, [open]);
     release(open.way);
-    this.#observer.connectionClosed(order, id, end, now() - open.openedAt);
+    this.#journal.connectionClosed(order, id, end, now() - open.openedAt);
     this.#settled();
   }
 }

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import type { Holder } from '../holders.ts';
+import type { Holder } from '@xylem/control';
 import type { Tunnel } from '../tunnels/tunnel.ts';
 import { nextWay } from './next-way.ts';
 import type { Around, Tried } from './next-way.ts';
@@ -15,7 +15,7 @@ const WEB = { leaf: 'berlin', node: 'web', port: 80, hops: 0 };
 function tunnel(agent: string, changes: Partial<Tunnel> = {}, nodes = NODES): Tunnel {
   return {
     hello: { agent, nodes },
-    token: 5n,
+    hasClaim: true,
     isDraining: false,
     isMute: false,
     uses: 0,
@@ -33,27 +33,27 @@ function way(
   changes: Partial<Parameters<typeof nextWay>[0]> = {},
   tried: Tried = { peers: new Set(), unlisted: undefined },
 ): string {
-  const found = nextWay({ ...WEB, ...changes }, { tunnels, holders: () => others, isKnown }, tried);
+  const found = nextWay({ ...WEB, ...changes }, { tunnels, holders: others, isKnown }, tried);
   if (found.kind === 'none') return found.outcome;
   return found.kind === 'tunnel' ? `${found.tunnel.hello.agent}:${found.port}` : found.proxy;
 }
 
 test('an agent with the claim comes first, then the one with the fewest connections', () => {
-  const [holds, standsBy] = [tunnel('a1', { uses: 7 }), tunnel('a2', { token: undefined })];
+  const [holds, standsBy] = [tunnel('a1', { uses: 7 }), tunnel('a2', { hasClaim: false })];
   assert.equal(way({ tunnels: [standsBy, holds], others: [holder('p2')] }), 'a1:80');
   assert.equal(way({ tunnels: [holds, tunnel('a3', { uses: 6 })] }), 'a3:80');
   assert.equal(way({ tunnels: [tunnel('a1', { uses: 10_000 })], others: [holder('p2')] }), 'overloaded');
 });
 
 test('agents of one leaf cluster may list different nodes', () => {
-  const mail = tunnel('a2', { token: undefined }, [{ name: 'mail', ports: [25] }]);
+  const mail = tunnel('a2', { hasClaim: false }, [{ name: 'mail', ports: [25] }]);
   assert.equal(way({ tunnels: [tunnel('a1'), mail] }, { node: 'mail', port: 25 }), 'a2:25');
 });
 
 test('A57: an agent that offers the name of another machine gets nothing of what is meant for it while that is there', () => {
   const thief = tunnel('a1', {}, [{ name: 'web', ports: [80, 443] }]);
   const own = [{ name: 'web', ports: [80] }];
-  const web = tunnel('web', { token: undefined, uses: 9 }, own);
+  const web = tunnel('web', { hasClaim: false, uses: 9 }, own);
   assert.equal(way({ tunnels: [thief, web] }), 'web:80');
   assert.equal(way({ tunnels: [thief, web] }, { port: 443 }), 'no-such-node');
   assert.equal(way({ tunnels: [thief, tunnel('web', { isMute: true }, own)] }), 'web:80');
@@ -70,7 +70,7 @@ test('what drains is dialled only when nothing else serves the leaf cluster', ()
 
 test('an agent that left a dial unanswered comes last, too', () => {
   const mute = tunnel('a1', { isMute: true });
-  assert.equal(way({ tunnels: [mute, tunnel('a2', { token: undefined })] }), 'a2:80');
+  assert.equal(way({ tunnels: [mute, tunnel('a2', { hasClaim: false })] }), 'a2:80');
   assert.equal(way({ tunnels: [mute] }), 'a1:80');
 });
 

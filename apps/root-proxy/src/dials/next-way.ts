@@ -1,6 +1,6 @@
 import type { DialOutcome } from '@xylem/connection';
 import { isUdp, portName } from '@xylem/base';
-import type { Holder } from '../holders.ts';
+import type { Holder } from '@xylem/control';
 import type { Tunnel } from '../tunnels/tunnel.ts';
 import type { DialOrder } from './types.ts';
 
@@ -22,8 +22,8 @@ export interface NoWay {
 export interface Around {
   /** Here. */
   readonly tunnels: readonly Tunnel[];
-  /** Elsewhere. */
-  readonly holders: (leaf: string) => readonly Holder[];
+  /** Other root proxies with a claim of it. */
+  readonly holders: readonly Holder[];
   /** The leaf cluster was there once. */
   readonly isKnown: boolean;
 }
@@ -63,7 +63,7 @@ export function nextWay(dial: Wanted, { tunnels, holders, isKnown }: Around, tri
       dial,
     );
     if (here !== undefined) return here;
-    const others = mayLeave ? holders(leaf) : [];
+    const others = mayLeave ? holders : [];
     const peer = anyOf(others.filter(({ proxy, isReady }) => isReady !== isLast && !tried.peers.has(proxy)));
     if (peer !== undefined) return { kind: 'peer', proxy: peer.proxy, port: dial.port };
   }
@@ -80,7 +80,7 @@ function chooseTunnel(tunnels: readonly Tunnel[], { leaf, node, port }: Wanted):
     const real = portOn(tunnel, node, port);
     return real === undefined ? [] : [{ kind: 'tunnel', tunnel, port: real } as const];
   });
-  const claimed = listing.filter(({ tunnel }) => tunnel.token !== undefined);
+  const claimed = listing.filter(({ tunnel }) => tunnel.hasClaim);
   const fitting = claimed.length > 0 ? claimed : listing;
   const least = Math.min(...fitting.map(({ tunnel }) => tunnel.uses));
   if (fitting.length > 0 && least >= MAX_CONNECTIONS_PER_TUNNEL) {

@@ -1,8 +1,7 @@
-import type { Connection, ConnectionEnd, DialOutcome, Lane, OpenGate, Side } from '@xylem/connection';
+import type { Connection, DialOutcome, Lane, OpenGate, Side } from '@xylem/connection';
 import type { carry } from '@xylem/wire';
 import type { Tunnel } from '../tunnels/tunnel.ts';
 import type { AskAgain } from '../security/sessions.ts';
-import type { DialWay } from './next-way.ts';
 
 /** A connection somebody asks for. Identity and authority have been checked; names are DNS labels. */
 export interface DialOrder {
@@ -66,17 +65,4 @@ export interface LiveConnection extends Pick<DialOrder, 'user' | 'leaf' | 'node'
   readonly ageMs: number;
   readonly upBytes: number;
   readonly downBytes: number;
-}
-
-/** For logs and metrics. */
-export interface DialObserver {
-  dialAnswered(
-    order: DialOrder,
-    connection: string,
-    outcome: DialOutcome,
-    detail: string,
-    way: DialWay,
-    durationMs: number,
-  ): void;
-  connectionClosed(order: DialOrder, connection: string, end: ConnectionEnd, durationMs: number): void;
 }

@@ -6,20 +6,13 @@ import type {
   ClaimRecord,
   Member,
   MemberClaim,
-  LinkEvent,
+  SessionReply,
   RegistryRefusal,
   View,
   ViewDelta,
 } from '@xylem/control';
 import { tunnel } from '@xylem/wire';
 import { registry as wire } from '@xylem/wire/registry';
-
-export type SessionMessage =
-  | { readonly kind: 'link'; readonly event: LinkEvent }
-  | { readonly kind: 'claim'; readonly answer: ClaimAnswer }
-  | { readonly kind: 'security'; readonly security: wire.Security }
-  /** Of a later version, or malformed: nothing we can use. */
-  | { readonly kind: 'unknown' };
 
 const { AcquireCode, RefusalCode, ReleaseCode } = wire;
 
@@ -32,50 +25,31 @@ const REFUSALS: ReadonlyMap<wire.RefusalCode, RegistryRefusal> = new Map([
   [RefusalCode.REFUSAL_CODE_SHUTDOWN, 'shutdown'],
 ]);
 
-/** A message of a registry session in the words of the cores. Names are checked here; a stranger's entry is left out. */
-export function readMessage(message: wire.SessionResponse, session: number): SessionMessage {
-  const { kind } = message;
+/** A registry's message in the words of the cores, without entries whose names are invalid. undefined: of a later version. */
+export function readReply(kind: wire.SessionResponse['kind']): SessionReply | undefined {
   switch (kind?.$case) {
     case 'acquireResult':
-      return { kind: 'claim', answer: acquired(kind.value) };
+      return acquired(kind.value);
     case 'releaseResult':
-      return { kind: 'claim', answer: released(kind.value) };
-    case 'security':
-      return { kind: 'security', security: kind.value };
-    default: {
-      const event = linkEvent(kind, session);
-      return event === undefined ? { kind: 'unknown' } : { kind: 'link', event };
-    }
-  }
-}
-
-function linkEvent(kind: wire.SessionResponse['kind'], session: number): LinkEvent | undefined {
-  switch (kind?.$case) {
+      return released(kind.value);
     case 'welcome': {
       const { registry, incarnation, leaseTtlMs, heartbeatIntervalMs } = kind.value;
-      return {
-        type: 'welcomed',
-        session,
-        registry,
-        incarnation: incarnation as Incarnation,
-        leaseTtlMs,
-        heartbeatIntervalMs,
-      };
+      return { type: 'welcomed', registry, incarnation: incarnation as Incarnation, leaseTtlMs, heartbeatIntervalMs };
     }
     case 'refused':
-      return { type: 'refused', session, code: REFUSALS.get(kind.value.code) ?? 'invalid', detail: kind.value.detail };
+      return { type: 'refused', code: REFUSALS.get(kind.value.code) ?? 'invalid', detail: kind.value.detail };
     case 'heartbeatAck':
-      return { type: 'heartbeatAcked', session, sequence: kind.value.sequence };
+      return { type: 'heartbeatAcked', sequence: kind.value.sequence };
     case 'evicted':
-      return { type: 'evicted', session, detail: kind.value.detail };
+      return { type: 'evicted', detail: kind.value.detail };
     case 'view':
-      return { type: 'viewReceived', session, view: viewOf(kind.value) };
+      return { type: 'viewReceived', view: viewOf(kind.value) };
     case 'viewDelta':
-      return { type: 'viewDeltaReceived', session, delta: deltaOf(kind.value) };
+      return { type: 'viewDeltaReceived', delta: deltaOf(kind.value) };
     case 'drainResult':
-      return { type: 'drainAnswered', session, recorded: kind.value.recorded };
+      return { type: 'drainAnswered', recorded: kind.value.recorded };
     case 'left':
-      return { type: 'left', session };
+      return { type: 'left' };
     default:
       return undefined;
   }

@@ -1,16 +1,12 @@
 import type { MethodDefinition } from '@grpc/grpc-js';
+import type { Hello, ProxySession, SessionRequest } from '@xylem/control';
 import { messageOf } from '@xylem/base';
 import { createChannel } from '@xylem/grpc';
 import type { GrpcChannel, MessageStream } from '@xylem/grpc';
 import type { TlsSource } from '@xylem/trust';
 import { RegistryService } from '@xylem/wire/registry';
 import type { registry as wire } from '@xylem/wire/registry';
-
-export interface SessionListener {
-  message(message: wire.SessionResponse): void;
-  /** Exactly once, the last call. */
-  ended(detail: string): void;
-}
+import type { Journal } from '../journal.ts';
 
 /** A whole view of a large deployment has to fit into one message. */
 const MAX_MESSAGE_BYTES = 16 * 1_024 * 1_024;
@@ -21,16 +17,19 @@ const GATHER_MS = 50;
 const CLOSE_GRACE_MS = 500;
 
 /** One session with one registry replica, on a connection of its own. */
-export class RegistrySession {
+export class RegistrySession implements ProxySession {
+  /** host:port */
+  readonly registry: string;
   readonly #channel: GrpcChannel;
-  readonly #listener: SessionListener;
+  readonly #journal: Journal;
   #stream: MessageStream<wire.SessionRequest, wire.SessionResponse> | undefined;
   readonly #claims: NonNullable<wire.SessionRequest['kind']>[] = [];
   #gathering: NodeJS.Timeout | undefined;
   #over = false;
 
-  constructor(address: string, domain: string, tls: TlsSource, hello: wire.ProxyHello, listener: SessionListener) {
-    this.#listener = listener;
+  constructor(address: string, domain: string, tls: TlsSource, journal: Journal) {
+    this.registry = address;
+    this.#journal = journal;
     this.#channel = createChannel({
       address,
       tls,
@@ -38,17 +37,38 @@ export class RegistrySession {
       connectTimeoutMs: CONNECT_TIMEOUT_MS,
       maxMessageBytes: MAX_MESSAGE_BYTES,
     });
-    void this.#run(hello);
+  }
+
+  get isOpen(): boolean {
+    return !this.#over;
   }
 
   /** Dropped when the session is not up: its end is told, and the core asks again. */
-  send(kind: NonNullable<wire.SessionRequest['kind']>): void {
+  send(message: SessionRequest): void {
+    switch (message.type) {
+      case 'recordClaim': {
+        const traceparent = this.#journal.claimOrdered(message);
+        return this.#gather({ $case: 'acquire', value: { ...message, request: BigInt(message.request), traceparent } });
+      }
+      case 'releaseClaim':
+        this.#journal.claimOrdered(message);
+        return this.#gather({ $case: 'release', value: { ...message, request: BigInt(message.request) } });
+      case 'hello':
+        return this.#sendNow({ $case: 'hello', value: message });
+      case 'heartbeat':
+        return this.#sendNow({ $case: 'heartbeat', value: message });
+      case 'drain':
+      case 'leave':
+        return this.#sendNow({ $case: message.type, value: {} });
+    }
+  }
+
+  #sendNow(kind: NonNullable<wire.SessionRequest['kind']>): void {
     this.#sendClaims();
     this.#stream?.send({ kind });
   }
 
-  /** As `send`, soon. */
-  sendClaim(kind: Extract<wire.SessionRequest['kind'], { $case: 'acquire' | 'release' }>): void {
+  #gather(kind: NonNullable<wire.SessionRequest['kind']>): void {
     this.#claims.push(kind);
     this.#gathering ??= setTimeout(() => this.#sendClaims(), GATHER_MS);
   }
@@ -77,29 +97,30 @@ export class RegistrySession {
     setTimeout(() => this.#channel.close(), this.#stream === undefined ? 0 : CLOSE_GRACE_MS);
   }
 
-  async #run(hello: wire.ProxyHello): Promise<void> {
+  /** Connects, and reads to the end. Resolves with the reason; with undefined after `close`. */
+  async run(hello: Hello, received: (message: wire.SessionResponse) => void): Promise<string | undefined> {
     try {
       await this.#channel.connect();
     } catch (error) {
       return this.#ended(messageOf(error));
     }
-    if (this.#over) return;
+    if (this.#over) return undefined;
     const stream: MessageStream<wire.SessionRequest, wire.SessionResponse> = this.#channel.stream(
       RegistryService.session,
     );
     this.#stream = stream;
     stream.send({ kind: { $case: 'hello', value: hello } });
     for await (const message of stream) {
-      if (!this.#over) this.#listener.message(message);
+      if (!this.#over) received(message);
     }
     const end = await stream.closed;
-    this.#ended(end.kind === 'ended' ? 'the registry ended the session' : end.detail);
+    return this.#ended(end.kind === 'ended' ? 'the registry ended the session' : end.detail);
   }
 
-  #ended(detail: string): void {
-    if (this.#over) return;
+  #ended(detail: string): string | undefined {
+    if (this.#over) return undefined;
     this.#over = true;
     this.#channel.close();
-    this.#listener.ended(detail);
+    return detail;
   }
 }

@@ -1,24 +1,22 @@
 import { status } from '@grpc/grpc-js';
-import { defaultRootConfig, RootDiscovery } from '@xylem/control';
 import type {
-  ClaimAnswer,
   LivenessConfig,
+  ProxyRunner,
   RootCloseReason,
-  RootEffect,
-  RootEvent,
   RootStatus,
-  Snapshot,
+  TunnelEffect,
+  TunnelHost,
 } from '@xylem/control';
-import type { Incarnation, ProxyId, Random } from '@xylem/base';
+import type { ProxyId } from '@xylem/base';
 import { StatusError } from '@xylem/grpc';
 import type { Identity } from '@xylem/trust';
 import { carry } from '@xylem/wire';
 import type { tunnel as wire } from '@xylem/wire';
-import { Driver } from '@xylem/service';
 import { unreachable } from '@xylem/base';
 import { now } from '../clock.ts';
 import type { Dials } from '../dials/dials.ts';
-import type { ClaimsObserved } from '../registry/link.ts';
+import type { Journal } from '../journal.ts';
+import type { KeptStatements } from '../security/kept-statements.ts';
 import type { TunnelConnection } from '../relay/connections.ts';
 import type { AgentLanes } from './agent-lanes.ts';
 import { AttachQuotas } from './attach-quotas.ts';
@@ -34,41 +32,20 @@ export interface PlaneOptions {
   readonly proxy: ProxyId;
   readonly software: string;
   readonly liveness: LivenessConfig;
-  readonly random: Random;
 }
 
-export type ClaimOrder = Extract<RootEffect, { type: 'recordClaim' | 'releaseClaim' }>;
-
-export interface PlanePorts {
+export interface PlaneParts {
   readonly dials: Dials;
   readonly agentLanes: AgentLanes;
   /** By id; kept here, and looked up by others. */
   readonly tunnels: Map<string, Tunnel>;
   /** The same of each leaf cluster. */
   readonly leaves: Map<string, Set<Tunnel>>;
-  /** Sends claim orders to the registry; answered through `claimAnswered`, or voided by `registryLost`. */
-  order(order: ClaimOrder): void;
-  /** Marks this proxy's member record as draining. */
-  deregister(): void;
-  /** A leaf cluster has its first tunnel here, or lost its last one. */
-  leafChanged(leaf: string, isHere: boolean): void;
-  /** The signed policy of a leaf cluster; undefined before the first one. */
-  leafPolicy(leaf: string): string | undefined;
-  readonly observer: PlaneObserver;
+  readonly runner: ProxyRunner;
+  /** Signed by a registry, for each leaf cluster with a tunnel here. */
+  readonly leafPolicies: KeptStatements;
+  readonly journal: Journal;
   readonly registry: RosterParts['registry'];
-}
-
-/** For logs, spans and metrics. */
-export interface PlaneObserver {
-  tunnelRefused(source: string, identity: string, reason: string, detail: string): void;
-  tunnelAttached(tunnel: Tunnel): void;
-  /** The answer to a claim, or a later promotion. */
-  granted(tunnel: Tunnel): void;
-  held(tunnel: Tunnel, holder: string): void;
-  recorded(tunnel: Tunnel, token: bigint): void;
-  gossipSent(tunnel: Tunnel): void;
-  rejected(tunnel: Tunnel, detail: string): void;
-  tunnelClosed(tunnel: Tunnel, end: TunnelEnd): void;
 }
 
 const { Reason } = carry;
@@ -90,12 +67,11 @@ const HELLO_TIMEOUT_MS = 5_000;
 const LAST_MESSAGES_MS = 1_000;
 const RETRY_AFTER_MS = { draining: 1_000, overloaded: 20_000, refused: 5_000 } as const;
 
-/** Runs RootDiscovery: takes tunnels in, tells agents what was decided, and lets dials know who serves. */
-export class TunnelPlane {
+/** Takes tunnels in, reports them to ProxyRunner, and tells its decisions to agents. */
+export class TunnelPlane implements TunnelHost {
   readonly #options: PlaneOptions;
-  readonly #ports: PlanePorts;
-  readonly #core: RootDiscovery;
-  readonly #driver: Driver<RootEvent, RootEffect>;
+  readonly #parts: PlaneParts;
+  readonly #runner: ProxyRunner;
   readonly #tunnels: Map<string, Tunnel>;
   readonly #leaves: Map<string, Set<Tunnel>>;
   readonly #quotas = new AttachQuotas();
@@ -103,19 +79,18 @@ export class TunnelPlane {
   #trustGeneration = 0n;
   readonly #drained = Promise.withResolvers<void>();
 
-  constructor(options: PlaneOptions, ports: PlanePorts) {
+  constructor(options: PlaneOptions, parts: PlaneParts) {
     this.#options = options;
-    this.#ports = ports;
-    this.#tunnels = ports.tunnels;
-    this.#leaves = ports.leaves;
-    this.#core = new RootDiscovery(defaultRootConfig(options.proxy), options.random, now());
-    this.#driver = new Driver(this.#core, (effect) => this.#perform(effect));
+    this.#parts = parts;
+    this.#tunnels = parts.tunnels;
+    this.#leaves = parts.leaves;
+    this.#runner = parts.runner;
     const isAttached = (leaf: string, agent: string): boolean => this.#quotas.isAttached(leaf, agent);
-    this.roster = new Roster({ registry: ports.registry, isAttached });
+    this.roster = new Roster({ registry: parts.registry, isAttached });
   }
 
   status(): RootStatus {
-    return this.#core.status();
+    return this.#runner.claims.status();
   }
 
   tunnel(id: string): Tunnel | undefined {
@@ -124,32 +99,6 @@ export class TunnelPlane {
 
   get size(): number {
     return this.#tunnels.size;
-  }
-
-  /** Dials carry the new incarnation at once: agents hold dials of the old one against us as soon as they hear of it. */
-  registryConnected(incarnation: Incarnation): void {
-    this.#driver.feed({ type: 'registryConnected', incarnation });
-    this.#ports.dials.registered(incarnation);
-    for (const { tunnel, state, token } of this.#core.status().tunnels) {
-      const claimed = state === 'claimed' || state === 'provisional' ? this.#tunnels.get(tunnel) : undefined;
-      if (claimed !== undefined) claimed.token = token;
-    }
-  }
-
-  registryLost(): void {
-    this.#driver.feed({ type: 'registryLost' });
-  }
-
-  membershipChanged(snapshot: Snapshot): void {
-    this.#driver.feed({ type: 'membershipChanged', snapshot });
-  }
-
-  claimsObserved(observed: ClaimsObserved): void {
-    this.#driver.feed(observed);
-  }
-
-  claimAnswered(answer: ClaimAnswer): void {
-    this.#driver.feed(answer);
   }
 
   /** Tells every agent, those that attach later included, that a renewal is due; who knows this generation ignores it. */
@@ -171,7 +120,7 @@ export class TunnelPlane {
 
   /** Announces that this proxy is about to stop. Resolves when every tunnel has gone, at the deadline at the latest. */
   drain(spreadMs: number, deadlineMs: number): Promise<void> {
-    this.#driver.feed({ type: 'drainRequested', spreadMs, deadlineMs });
+    this.#runner.feed({ type: 'drainRequested', spreadMs, deadlineMs });
     return this.#drained.promise;
   }
 
@@ -180,7 +129,6 @@ export class TunnelPlane {
     this.roster.close();
     for (const tunnel of [...this.#tunnels.values()])
       tunnel.goodbye(Reason.REASON_SHUTDOWN, 'shutdown', 'the root proxy stops');
-    this.#driver.stop();
   }
 
   /** Serves one Attach stream on a connection that has no other, and ends the connection with it. */
@@ -231,7 +179,7 @@ export class TunnelPlane {
   /** Why a well-formed hello is not welcome now. */
   #unwelcome(hello: AcceptedHello): [carry.Reason, string, number] | undefined {
     const { proxy, maxTunnels } = this.#options;
-    if (this.#core.status().draining)
+    if (this.#runner.claims.status().draining)
       return [Reason.REASON_SHUTDOWN, `root proxy ${proxy} is about to stop`, RETRY_AFTER_MS.draining];
     if (this.#tunnels.has(hello.tunnel))
       return [Reason.REASON_PROTOCOL_ERROR, 'this tunnel_id is in use', RETRY_AFTER_MS.refused];
@@ -249,38 +197,31 @@ export class TunnelPlane {
     detail: string,
     retryAfterMs: number,
   ): void {
-    this.#ports.observer.tunnelRefused(connection.source, `${identity.leaf}/${identity.agent}`, nameOf(reason), detail);
+    this.#parts.journal.tunnelRefused(connection.source, `${identity.leaf}/${identity.agent}`, nameOf(reason), detail);
     stream.send({ kind: { $case: 'refused', value: { reason, detail, retryAfterMs } } });
   }
 
   #welcome(stream: ControlStream, hello: AcceptedHello, connection: TunnelConnection): Tunnel {
-    const { proxy, software, liveness, random } = this.#options;
-    const tunnel = new Tunnel(stream, hello, connection, liveness, random, this.#listener);
+    const { proxy, software, liveness } = this.#options;
+    const tunnel = new Tunnel(stream, hello, connection, liveness, this);
     this.#tunnels.set(hello.tunnel, tunnel);
-    const { incarnation } = this.#core.status();
+    const { incarnation } = this.#runner.claims.status();
     const { intervalMs: pingIntervalMs, deadAfterMs } = liveness;
     const via = connection.via ?? '';
     tunnel.send({
       $case: 'welcome',
       value: { version: hello.version, proxy, incarnation, pingIntervalMs, deadAfterMs, via, software },
     });
-    this.#ports.observer.tunnelAttached(tunnel);
+    this.#parts.journal.tunnelAttached(tunnel);
     this.roster.came(hello);
     const { leaf, agent, nonce, replaces } = hello;
-    this.#ports.agentLanes.tunnelOpened(tunnel.id);
-    this.#ports.dials.leavesKnown([leaf]);
+    this.#parts.agentLanes.tunnelOpened(tunnel.id);
+    this.#parts.dials.leavesKnown([leaf]);
     this.#enter(tunnel);
-    this.#driver.feed({
-      type: 'attachRequested',
-      tunnel: tunnel.id,
-      leaf,
-      agent,
-      nonce,
-      replaces,
-    });
+    this.#runner.feed({ type: 'attachRequested', tunnel: tunnel.id, leaf, agent, nonce, replaces });
     this.#stopDialling(replaces);
     this.#adviseRenewal(tunnel);
-    const statement = this.#ports.leafPolicy(leaf);
+    const statement = this.#parts.leafPolicies.get(leaf);
     if (statement !== undefined) tunnel.send({ $case: 'leafPolicy', value: { statement } });
     // What the agent sees when it dials again says whether it may come back.
     stream.peer.onEnding((detail) => tunnel.goodbye(Reason.REASON_DENIED, 'cut', detail));
@@ -292,7 +233,7 @@ export class TunnelPlane {
     const own = this.#leaves.get(leaf);
     if (own !== undefined) return void own.add(tunnel);
     this.#leaves.set(leaf, new Set([tunnel]));
-    this.#ports.leafChanged(leaf, true);
+    this.#parts.leafPolicies.keep(leaf, true);
   }
 
   #leave(tunnel: Tunnel): void {
@@ -301,78 +242,77 @@ export class TunnelPlane {
     own?.delete(tunnel);
     if (own?.size !== 0) return;
     this.#leaves.delete(leaf);
-    this.#ports.leafChanged(leaf, false);
+    this.#parts.leafPolicies.keep(leaf, false);
   }
 
   /** A tunnel that was replaced finishes what it carries. */
   #stopDialling(replaced: string | undefined): void {
     const tunnel = replaced === undefined ? undefined : this.#tunnels.get(replaced);
-    if (tunnel === undefined || !this.#core.isFinishing(tunnel.id)) return;
+    if (tunnel === undefined || !this.#runner.claims.isFinishing(tunnel.id)) return;
     tunnel.isDraining = true;
   }
 
-  readonly #listener = {
-    leaving: (tunnel: Tunnel): void => {
-      tunnel.isDraining = true;
-      this.#driver.feed({ type: 'agentDraining', tunnel: tunnel.id });
-    },
-    restMs: ({ hello }: Tunnel): number => this.#quotas.restMs(hello.leaf, hello.agent, now()),
-    alive: (tunnel: Tunnel): void => this.#driver.feed({ type: 'challengeAnswered', tunnel: tunnel.id }),
-    rejected: (tunnel: Tunnel, detail: string): void => this.#ports.observer.rejected(tunnel, detail),
-    ended: (tunnel: Tunnel, end: TunnelEnd): void => {
-      this.#tunnels.delete(tunnel.id);
-      this.#leave(tunnel);
-      this.#quotas.left(tunnel.hello.leaf, tunnel.hello.agent);
-      this.#ports.agentLanes.tunnelClosed(tunnel.id);
-      this.#ports.dials.tunnelClosed(tunnel);
-      // Before its own GOODBYE an agent has ended every connection; their last bytes may still be on the way to users.
-      const cut = (): void =>
-        this.#ports.dials.cutTunnel(tunnel, 'tunnel-lost', 'the tunnel to the leaf agent was lost');
-      if (end.cause === 'cut') this.#ports.dials.cutTunnel(tunnel, 'denied', end.detail);
-      else if (!end.graceful) cut();
-      else if (end.cause !== 'goodbye') setTimeout(cut, LAST_MESSAGES_MS).unref();
-      this.#ports.observer.tunnelClosed(tunnel, end);
-      this.roster.went(tunnel.hello, end);
-      this.#driver.feed({ type: 'tunnelClosed', tunnel: tunnel.id });
-    },
-  };
-
-  #perform(effect: RootEffect): void {
-    switch (effect.type) {
-      case 'recordClaim':
-      case 'releaseClaim':
-        return this.#ports.order(effect);
-      case 'deregister':
-        return this.#ports.deregister();
-      case 'drained':
-        return this.#drained.resolve();
-      default: {
-        // A tunnel may have ended while earlier effects were performed; its end is fed to the core next.
-        const tunnel = this.#tunnels.get(effect.tunnel);
-        if (tunnel !== undefined) this.#tell(tunnel, effect);
-      }
-    }
+  /** The agent is about to leave. */
+  leaving(tunnel: Tunnel): void {
+    tunnel.isDraining = true;
+    this.#runner.feed({ type: 'agentDraining', tunnel: tunnel.id });
   }
 
-  #tell(tunnel: Tunnel, effect: Extract<RootEffect, { readonly tunnel: unknown }>): void {
-    const { observer } = this.#ports;
+  /** Counts a message that this end has not asked for. Returns how long to wait before the next one is read. */
+  restMs({ hello }: Tunnel): number {
+    return this.#quotas.restMs(hello.leaf, hello.agent, now());
+  }
+
+  alive(tunnel: Tunnel): void {
+    this.#runner.feed({ type: 'challengeAnswered', tunnel: tunnel.id });
+  }
+
+  /** The agent sent a message that has no place here; the tunnel goes on. */
+  rejected(tunnel: Tunnel, detail: string): void {
+    this.#parts.journal.rejected(tunnel, detail);
+  }
+
+  /** A tunnel's last call. */
+  ended(tunnel: Tunnel, end: TunnelEnd): void {
+    this.#tunnels.delete(tunnel.id);
+    this.#leave(tunnel);
+    this.#quotas.left(tunnel.hello.leaf, tunnel.hello.agent);
+    this.#parts.agentLanes.tunnelClosed(tunnel.id);
+    this.#parts.dials.tunnelClosed(tunnel);
+    // Before its own GOODBYE an agent has ended every connection; their last bytes may still be on the way to users.
+    const cut = (): void => this.#parts.dials.cutTunnel(tunnel, 'tunnel-lost', 'the tunnel to the leaf agent was lost');
+    if (end.cause === 'cut') this.#parts.dials.cutTunnel(tunnel, 'denied', end.detail);
+    else if (!end.graceful) cut();
+    else if (end.cause !== 'goodbye') setTimeout(cut, LAST_MESSAGES_MS).unref();
+    this.#parts.journal.tunnelClosed(tunnel, end);
+    this.roster.went(tunnel.hello, end);
+    this.#runner.feed({ type: 'tunnelClosed', tunnel: tunnel.id });
+  }
+
+  drained(): void {
+    this.#drained.resolve();
+  }
+
+  tell(effect: TunnelEffect): void {
+    const tunnel = this.#tunnels.get(effect.tunnel);
+    if (tunnel === undefined) return;
+    const { journal } = this.#parts;
     switch (effect.type) {
       case 'grantClaim':
         tunnel.send({ $case: 'claimGranted', value: {} });
-        tunnel.token = 0n;
-        return observer.granted(tunnel);
+        tunnel.hasClaim = true;
+        return journal.granted(tunnel);
       case 'confirmClaim': {
         const { token, incarnation } = effect;
         tunnel.send({ $case: 'claimRecorded', value: { token, incarnation } });
-        tunnel.token = token;
-        return observer.recorded(tunnel, token);
+        return journal.recorded(tunnel, token);
       }
       case 'reportHeld':
         tunnel.send({ $case: 'claimHeld', value: { holder: effect.holder } });
-        return observer.held(tunnel, effect.holder);
+        return journal.held(tunnel, effect.holder);
       case 'sendGossip':
         tunnel.send({ $case: 'discoveryRequest', value: gossipToWire(effect.snapshot) });
-        return observer.gossipSent(tunnel);
+        return journal.gossipSent(tunnel);
       case 'challengeTunnel':
         return tunnel.challenge();
       case 'closeTunnel':

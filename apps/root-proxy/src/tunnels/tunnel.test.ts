@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import type { TunnelPlane } from './plane.ts';
 import type { AcceptedHello } from './hello.ts';
 import type { TunnelConnection } from '../relay/connections.ts';
 import { Tunnel } from './tunnel.ts';
@@ -18,7 +19,6 @@ test('answers to PINGs of the root proxy are read as they come, and whatever els
     {} as AcceptedHello,
     { close: () => undefined } as TunnelConnection,
     { intervalMs: 60_000, deadAfterMs: 60_000 },
-    { next: () => 0.5 },
     {
       leaving: () => undefined,
       restMs: () => {
@@ -28,7 +28,7 @@ test('answers to PINGs of the root proxy are read as they come, and whatever els
       alive: () => undefined,
       rejected: () => undefined,
       ended: () => undefined,
-    },
+    } as unknown as TunnelPlane,
   );
   for (let terminal = 0; terminal < 8; terminal += 1) tunnel.challenge();
   async function* messages() {

@@ -1,16 +1,16 @@
 import { setTimeout as pause } from 'node:timers/promises';
 import { plainText, isName } from '@xylem/base';
-import { Liveness } from '@xylem/control';
-import type { LivenessConfig, LivenessEffect, LivenessEvent, ProxyRecord, Snapshot } from '@xylem/control';
-import type { Random } from '@xylem/base';
+import { Liveness, Pings } from '@xylem/control';
+import type { LivenessConfig, PingHost, ProxyRecord, Snapshot } from '@xylem/control';
 import type { MessageStream, StreamPeer } from '@xylem/grpc';
-import { Driver } from '@xylem/service';
+import { SYSTEM_CLOCK, SYSTEM_RANDOM } from '@xylem/service';
 import { tunnel as wire } from '@xylem/wire';
 import type { carry } from '@xylem/wire';
 import { now } from '../clock.ts';
 import type { TunnelConnection } from '../relay/connections.ts';
 import { readNodes } from './hello.ts';
 import type { AcceptedHello } from './hello.ts';
+import type { TunnelPlane } from './plane.ts';
 
 export type ControlStream = MessageStream<wire.AttachResponse, wire.AttachRequest>;
 export type AgentMessage = NonNullable<wire.AttachRequest['kind']>;
@@ -25,32 +25,19 @@ export interface TunnelEnd {
   readonly detail: string;
 }
 
-export interface TunnelListener {
-  /** The agent is about to leave. */
-  leaving(tunnel: Tunnel): void;
-  /** One more message was read that this end has not asked for. Returns how long to wait before the next one is. */
-  restMs(tunnel: Tunnel): number;
-  /** The agent answered a PING that was sent after `challenge()`. */
-  alive(tunnel: Tunnel): void;
-  /** A message that has no place here; the tunnel goes on. */
-  rejected(tunnel: Tunnel, detail: string): void;
-  /** Exactly once, the last call. */
-  ended(tunnel: Tunnel, end: TunnelEnd): void;
-}
-
 /** An agent that holds the claim and answers no dials costs one user in this time a wait. */
 const MUTE_MS = 60_000;
 /** How long GOODBYE may take to leave before the connection goes. */
 const GOODBYE_GRACE_MS = 1_000;
 
 /** One tunnel of this root proxy, from its welcome to its end: reads the control stream, answers and sends PINGs. */
-export class Tunnel {
+export class Tunnel implements PingHost {
   #hello: AcceptedHello;
   readonly connection: TunnelConnection;
   readonly openedAt = now();
   readonly #stream: ControlStream;
-  readonly #listener: TunnelListener;
-  readonly #driver: Driver<LivenessEvent, LivenessEffect>;
+  readonly #plane: TunnelPlane;
+  readonly #pings: Pings;
   /** The last one that was sent. */
   #ping = { nonce: 0n, sentAt: 0 };
   /** Each of many open terminals sends some. */
@@ -58,8 +45,8 @@ export class Tunnel {
   #roundTripMs: number | undefined;
   #pool: wire.PoolReport | undefined;
   #uses = 0;
-  /** Fences dials; undefined until a claim is granted, and 0n until that is recorded. */
-  token: bigint | undefined;
+  /** Its agent was granted the claim of the leaf cluster. */
+  hasClaim = false;
   /** Dialled only when nothing else serves the leaf cluster. */
   isDraining = false;
   #muteUntil = 0;
@@ -70,14 +57,13 @@ export class Tunnel {
     hello: AcceptedHello,
     connection: TunnelConnection,
     liveness: LivenessConfig,
-    random: Random,
-    listener: TunnelListener,
+    plane: TunnelPlane,
   ) {
     this.#stream = stream;
     this.#hello = hello;
     this.connection = connection;
-    this.#listener = listener;
-    this.#driver = new Driver(new Liveness(liveness, random, now()), (effect) => this.#perform(effect));
+    this.#plane = plane;
+    this.#pings = new Pings(new Liveness(liveness, SYSTEM_RANDOM, now()), SYSTEM_CLOCK, this);
   }
 
   /** As the agent would say it now. */
@@ -115,10 +101,8 @@ export class Tunnel {
 
   /** One more or one less. While there are any, silence is noticed sooner. */
   use(by: 1 | -1): void {
-    const wasUsed = this.#uses > 0;
     this.#uses += by;
-    const isUsed = this.#uses > 0;
-    if (isUsed !== wasUsed && !this.#ended) this.#driver.feed({ type: 'useChanged', isUsed });
+    this.#pings.setUsed(this.#uses > 0);
   }
 
   /** A dial was made over it. */
@@ -133,7 +117,7 @@ export class Tunnel {
 
   /** Asks for a sign of life now. */
   challenge(): void {
-    this.#driver.feed({ type: 'challengeRequested' });
+    this.#pings.challenge();
   }
 
   /** Says GOODBYE and ends the tunnel. */
@@ -144,12 +128,11 @@ export class Tunnel {
 
   /** Reads until the tunnel is over. */
   async run(messages: AsyncIterator<wire.AttachRequest>): Promise<void> {
-    this.#driver.start();
     for (let next = await messages.next(); next.done !== true && !this.#ended; next = await messages.next()) {
       this.#receive(next.value.kind);
       const isAnswer = next.value.kind?.$case === 'pong' && this.#unansweredPings > 0;
       if (isAnswer) this.#unansweredPings -= 1;
-      const restMs = isAnswer ? 0 : this.#listener.restMs(this);
+      const restMs = isAnswer ? 0 : this.#plane.restMs(this);
       if (restMs > 0) await pause(restMs);
     }
     if (this.#ended) return;
@@ -159,63 +142,63 @@ export class Tunnel {
   }
 
   #receive(message: wire.AttachRequest['kind']): void {
-    if (message?.$case !== 'pong') this.#driver.feed({ type: 'messageReceived' });
+    if (message?.$case === 'pong' && message.value.nonce === this.#ping.nonce)
+      this.#roundTripMs = now() - this.#ping.sentAt;
+    if (message?.$case === 'ping' || message?.$case === 'pong')
+      return this.#pings.received(message.$case, message.value.nonce);
+    this.#pings.receivedOther();
     switch (message?.$case) {
-      case 'ping':
-        return this.send({ $case: 'pong', value: { nonce: message.value.nonce } });
-      case 'pong':
-        if (message.value.nonce === this.#ping.nonce) this.#roundTripMs = now() - this.#ping.sentAt;
-        return this.#driver.feed({ type: 'pongReceived', nonce: message.value.nonce });
       case 'poolReport':
         this.#pool = readPool(message.value);
         return;
       case 'offer': {
         const nodes = readNodes(message.value.nodes);
-        if (typeof nodes === 'string') return this.#listener.rejected(this, nodes);
+        if (typeof nodes === 'string') return this.#plane.rejected(this, nodes);
         this.#hello = { ...this.#hello, nodes };
         return;
       }
       case 'drain':
-        return this.#listener.leaving(this);
+        return this.#plane.leaving(this);
       case 'goodbye':
         return this.#end({ graceful: true, cause: 'goodbye', detail: plainText(message.value.detail) });
       case 'hello':
-        return this.#listener.rejected(this, 'a second hello');
-      case 'standby':
+        return this.#plane.rejected(this, 'a second hello');
       case undefined:
-        // What goes without saying now, and kinds of messages that a later version knows.
+        // A kind of message that a later version knows.
         return;
     }
   }
 
-  #perform(effect: LivenessEffect): void {
-    switch (effect.type) {
-      case 'sendPing':
-        this.#ping = { nonce: effect.nonce, sentAt: now() };
-        this.#unansweredPings += 1;
-        return this.send({ $case: 'ping', value: { nonce: effect.nonce } });
-      case 'reportAlive':
-        return this.#listener.alive(this);
-      case 'declareDead':
-        this.#end({
-          graceful: false,
-          cause: 'silent',
-          detail: `the agent has not answered for ${Math.round(effect.silentMs)} ms`,
-        });
-        this.connection.close();
-        return;
+  sendPing($case: 'ping' | 'pong', nonce: bigint): void {
+    if ($case === 'ping') {
+      this.#ping = { nonce, sentAt: now() };
+      this.#unansweredPings += 1;
     }
+    this.send({ $case, value: { nonce } });
+  }
+
+  challengeAnswered(): void {
+    this.#plane.alive(this);
+  }
+
+  fellSilent(silentMs: number): void {
+    this.#end({
+      graceful: false,
+      cause: 'silent',
+      detail: `the agent has not answered for ${Math.round(silentMs)} ms`,
+    });
+    this.connection.close();
   }
 
   #end(end: TunnelEnd): void {
     if (this.#ended) return;
     this.#ended = true;
-    this.#driver.stop();
+    this.#pings.stop();
     this.#stream.end();
     // Whatever the agent does with its end: the descriptors on this side are given back.
     const close = setTimeout(() => this.connection.close(), end.graceful ? GOODBYE_GRACE_MS : 0);
     close.unref();
-    this.#listener.ended(this, end);
+    this.#plane.ended(this, end);
   }
 }
 

@@ -3,6 +3,13 @@ import { canonicalText, MAX_PROXIES, normalise } from '../shared/gossip-view.ts'
 import type { LeafId, ProxyId } from '@xylem/base';
 import type { ClaimKey, Member, MemberClaim, View, ViewDelta } from './registry-types.ts';
 
+/** A root proxy that has a recorded claim of a leaf cluster. */
+export interface Holder {
+  readonly proxy: string;
+  /** False while that root proxy drains. */
+  readonly isReady: boolean;
+}
+
 /** Claims in one view: 4,096 proxies would have them for 128 leaf clusters each. About 200 bytes each. */
 const MAX_CLAIMS = 524_288;
 
@@ -56,6 +63,13 @@ export class RegistryView {
   claimsOf(leaf: LeafId): readonly MemberClaim[] {
     const claims = [...(this.#claims.get(leaf)?.values() ?? [])].filter((claim) => this.#members.has(claim.proxy));
     return claims.sort((a, b) => (a.proxy < b.proxy ? -1 : 1));
+  }
+
+  holdersOf(leaf: string, except: string): readonly Holder[] {
+    return this.claimsOf(leaf as LeafId).flatMap(({ proxy }) => {
+      const member = proxy === except ? undefined : this.member(proxy);
+      return member === undefined ? [] : { proxy, isReady: member.record.state === 'ready' };
+    });
   }
 
   /** Every claim, in no order. */

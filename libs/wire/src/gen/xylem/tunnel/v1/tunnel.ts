@@ -34,26 +34,15 @@ export namespace ProxyState {
 }
 
 export interface AttachRequest {
-  kind?:
-    | { $case: "hello"; value: AgentHello }
-    | //
-    /** After `claim_held`: older root proxies keep a tunnel without a claim only if they are asked. */
-    { $case: "standby"; value: Standby }
-    | { $case: "ping"; value: Ping }
-    | { $case: "pong"; value: Pong }
-    | //
-    /** What the agent's pool looks like, for the agent x proxy matrix. On change, at most once a second. */
-    { $case: "poolReport"; value: PoolReport }
-    | //
-    /** The agent is about to leave: no new dials, open connections finish. */
-    { $case: "drain"; value: AgentDrain }
-    | //
-    /** The last message of a stream that ends on purpose. */
-    { $case: "goodbye"; value: Goodbye }
-    | //
-    /** The agent's list of nodes has changed since its hello. */
-    { $case: "offer"; value: Offer }
-    | undefined;
+  kind?: { $case: "hello"; value: AgentHello } | { $case: "ping"; value: Ping } | { $case: "pong"; value: Pong } | //
+  /** What the agent's pool looks like, for the agent x proxy matrix. On change, at most once a second. */
+  { $case: "poolReport"; value: PoolReport } | //
+  /** The agent is about to leave: no new dials, open connections finish. */
+  { $case: "drain"; value: AgentDrain } | //
+  /** The last message of a stream that ends on purpose. */
+  { $case: "goodbye"; value: Goodbye } | //
+  /** The agent's list of nodes has changed since its hello. */
+  { $case: "offer"; value: Offer } | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -165,10 +154,6 @@ export interface ClaimHeld {
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
-export interface Standby {
-  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
-}
-
 /** The exact membership as of `revision` of the store: gossip. */
 export interface DiscoveryRequest {
   revision: bigint;
@@ -261,9 +246,6 @@ export const AttachRequest: MessageFns<AttachRequest> = {
       case "hello":
         AgentHello.encode(message.kind.value, writer.uint32(10).fork()).join();
         break;
-      case "standby":
-        Standby.encode(message.kind.value, writer.uint32(18).fork()).join();
-        break;
       case "ping":
         Ping.encode(message.kind.value, writer.uint32(26).fork()).join();
         break;
@@ -313,14 +295,6 @@ export const AttachRequest: MessageFns<AttachRequest> = {
             }
 
             message.kind = { $case: "hello", value: AgentHello.decode(reader, reader.uint32()) };
-            continue;
-          }
-          case 2: {
-            if (tag !== 18) {
-              break;
-            }
-
-            message.kind = { $case: "standby", value: Standby.decode(reader, reader.uint32()) };
             continue;
           }
           case 3: {
@@ -400,12 +374,6 @@ export const AttachRequest: MessageFns<AttachRequest> = {
       case "hello": {
         if (object.kind?.value !== undefined && object.kind?.value !== null) {
           message.kind = { $case: "hello", value: AgentHello.fromPartial(object.kind.value) };
-        }
-        break;
-      }
-      case "standby": {
-        if (object.kind?.value !== undefined && object.kind?.value !== null) {
-          message.kind = { $case: "standby", value: Standby.fromPartial(object.kind.value) };
         }
         break;
       }
@@ -1603,65 +1571,6 @@ export const ClaimHeld: MessageFns<ClaimHeld> = {
   fromPartial<I extends Exact<DeepPartial<ClaimHeld>, I>>(object: I): ClaimHeld {
     const message = createBaseClaimHeld();
     message.holder = object.holder ?? "";
-    return message;
-  },
-};
-
-function createBaseStandby(): Standby {
-  return { _unknownFields: {} };
-}
-
-export const Standby: MessageFns<Standby> = {
-  encode(message: Standby, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
-    if (message._unknownFields !== undefined) {
-      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
-        const tag = parseInt(key, 10);
-        for (const value of values) {
-          writer.uint32(tag).raw(value);
-        }
-      }
-    }
-    return writer;
-  },
-
-  decode(input: BinaryReader | Uint8Array, length?: number): Standby {
-    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
-    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
-    if (previousRecursionDepth >= 100) {
-      throw new globalThis.Error("protobuf decode recursion limit exceeded");
-    }
-    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
-    try {
-      const end = length === undefined ? reader.len : reader.pos + length;
-      const message = createBaseStandby();
-      while (reader.pos < end) {
-        const tag = reader.uint32();
-        switch (tag >>> 3) {
-        }
-        if ((tag & 7) === 4 || tag === 0) {
-          break;
-        }
-        const buf = reader.skip(tag & 7);
-
-        const list = message._unknownFields![tag];
-
-        if (list === undefined) {
-          message._unknownFields![tag] = [buf];
-        } else {
-          list.push(buf);
-        }
-      }
-      return message;
-    } finally {
-      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
-    }
-  },
-
-  create<I extends Exact<DeepPartial<Standby>, I>>(base?: I): Standby {
-    return Standby.fromPartial(base ?? ({} as any));
-  },
-  fromPartial<I extends Exact<DeepPartial<Standby>, I>>(_: I): Standby {
-    const message = createBaseStandby();
     return message;
   },
 };

@@ -1,0 +1,164 @@
+import { assert, Driver } from '@xylem/base';
+import type { Clock, Incarnation, TunnelId } from '@xylem/base';
+import type { FenceMark } from '../agent/dial-fence.ts';
+import type { Hello, SessionReply, SessionRequest } from '../registry/types.ts';
+import type { RegistryLink } from './registry-link.ts';
+import type { LinkEffect, LinkEvent } from './registry-types.ts';
+import type { RootDiscovery } from './root-discovery.ts';
+import type { ClaimAnswer, RootEffect, RootEvent } from './types.ts';
+
+/** Versions of the registry protocol that this build speaks. */
+const VERSIONS = { minVersion: 1, maxVersion: 1 } as const;
+
+export type TunnelEffect = Extract<RootEffect, { readonly tunnel: TunnelId }>;
+
+/** The tunnels of a root proxy: real in apps/root-proxy, simulated in libs/simulator. */
+export interface TunnelHost {
+  /** The tunnel may have ended during an earlier effect. */
+  tell(effect: TunnelEffect): void;
+  /** Every tunnel has gone, or the drain's deadline came. */
+  drained(): void;
+}
+
+/** The way of a root proxy to registries, real or simulated in the same places. */
+export interface SessionHost {
+  /** Connects and sends the hello. Later it calls the runner's `received` and `sessionEnded` with this number. */
+  openSession(session: number, registry: string, hello: Hello): ProxySession;
+  registered(incarnation: Incarnation): void;
+  registryLost(): void;
+  /** @param isClean The registry has removed this root proxy's records. */
+  left(isClean: boolean): void;
+}
+
+export interface ProxySession {
+  send(request: SessionRequest): void;
+  close(): void;
+}
+
+/** Names and addresses under which a root proxy registers. */
+export type Introduction = Omit<Hello, keyof typeof VERSIONS | 'incarnation' | 'newestRevision'>;
+
+/** Runs a root proxy's two cores, and carries the effects of each to the other: claims go up, membership comes down. */
+export class ProxyRunner {
+  readonly claims: RootDiscovery;
+  readonly link: RegistryLink;
+  readonly #clock: Clock;
+  #claimsDriver: Driver<RootEvent, RootEffect> | undefined;
+  #linkDriver: Driver<LinkEvent, LinkEffect> | undefined;
+  #session: { readonly number: number; readonly stream: ProxySession } | undefined;
+  /** Of tunnels whose claim is recorded under the present incarnation. */
+  readonly #tokens = new Map<TunnelId, bigint>();
+  #incarnation = 0n;
+
+  constructor(claims: RootDiscovery, link: RegistryLink, clock: Clock) {
+    this.claims = claims;
+    this.link = link;
+    this.#clock = clock;
+  }
+
+  /** Begins to grant claims, which needs no registry. */
+  serve(host: TunnelHost): void {
+    this.#claimsDriver = new Driver(this.claims, this.#clock, (effect) => this.#performForClaims(effect, host));
+  }
+
+  /** Begins to keep a session with a registry. */
+  register(self: Introduction, host: SessionHost): void {
+    this.#linkDriver = new Driver(this.link, this.#clock, (effect) => this.#performForLink(effect, self, host));
+    this.#linkDriver.start();
+  }
+
+  feed(event: RootEvent): void {
+    assert(this.#claimsDriver !== undefined, `${event.type} before the root proxy serves`);
+    this.#claimsDriver.feed(event);
+    if (event.type === 'tunnelClosed') this.#tokens.delete(event.tunnel);
+  }
+
+  /** Goes with each dial over a tunnel, so that the agent can refuse a root proxy that was replaced. */
+  markOf(tunnel: TunnelId): FenceMark {
+    return { incarnation: this.#incarnation, token: this.#tokens.get(tunnel) ?? 0n };
+  }
+
+  received(session: number, reply: SessionReply): void {
+    if (this.#session?.number !== session) return;
+    if (isClaimAnswer(reply)) return this.feed(reply);
+    this.#linkDriver?.feed({ ...reply, session });
+    if (reply.type === 'refused') this.#closeSession();
+  }
+
+  sessionEnded(session: number, detail: string): void {
+    if (this.#session?.number === session) this.#session = undefined;
+    this.#linkDriver?.feed({ type: 'sessionEnded', session, detail });
+  }
+
+  /** Removes this root proxy's records. The host hears `left` within the deadline. */
+  leave(deadlineMs: number): void {
+    this.#linkDriver?.feed({ type: 'leaveRequested', deadlineMs });
+  }
+
+  /** Ends at once, as a crash would. */
+  stop(): void {
+    this.#claimsDriver?.stop();
+    this.#linkDriver?.stop();
+    this.#closeSession();
+  }
+
+  #performForClaims(effect: RootEffect, host: TunnelHost): void {
+    switch (effect.type) {
+      case 'recordClaim':
+      case 'releaseClaim':
+        // Without a session the core hears `registryLost`, and asks again on the next one.
+        return this.#session?.stream.send(effect);
+      case 'deregister':
+        return this.#linkDriver?.feed({ type: 'drainRequested' });
+      case 'drained':
+        return host.drained();
+      case 'confirmClaim':
+        this.#tokens.set(effect.tunnel, effect.token);
+        return host.tell(effect);
+      default:
+        return host.tell(effect);
+    }
+  }
+
+  #performForLink(effect: LinkEffect, self: Introduction, host: SessionHost): void {
+    switch (effect.type) {
+      case 'openSession': {
+        const { session, registry, incarnation } = effect;
+        const hello = { ...VERSIONS, ...self, incarnation, newestRevision: this.link.view()?.revision ?? 0n };
+        this.#session = { number: session, stream: host.openSession(session, registry, hello) };
+        return;
+      }
+      case 'closeSession':
+        return this.#closeSession();
+      case 'sendHeartbeat':
+        return this.#session?.stream.send({ type: 'heartbeat', sequence: effect.sequence });
+      case 'sendDrain':
+        return this.#session?.stream.send({ type: 'drain' });
+      case 'sendLeave':
+        return this.#session?.stream.send({ type: 'leave' });
+      case 'reportConnected':
+        if (effect.incarnation !== this.#incarnation) this.#tokens.clear();
+        this.#incarnation = effect.incarnation;
+        host.registered(effect.incarnation);
+        return this.feed({ type: 'registryConnected', incarnation: effect.incarnation });
+      case 'reportLost':
+        host.registryLost();
+        return this.feed({ type: 'registryLost' });
+      case 'reportMembership':
+        return this.feed({ type: 'membershipChanged', snapshot: effect.snapshot });
+      case 'reportClaims':
+        return this.feed({ ...effect, type: 'claimsObserved' });
+      case 'reportLeft':
+        return host.left(effect.clean);
+    }
+  }
+
+  #closeSession(): void {
+    this.#session?.stream.close();
+    this.#session = undefined;
+  }
+}
+
+export function isClaimAnswer(reply: SessionReply): reply is ClaimAnswer {
+  return 'request' in reply;
+}
