@@ -59,6 +59,7 @@ test('the log says once why a registry cannot be reached, and again after a sess
   fail();
   assert.equal(lines.length, 2);
   journal.registryConnected(1n, 'r1');
+  assert.equal(lines.length, 3);
   fail();
-  assert.equal(lines.length, 4);
+  assert.equal(lines.length, 5);
 });
