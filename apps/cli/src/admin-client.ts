@@ -1,8 +1,7 @@
 import { existsSync, readFileSync, readdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { ConnectError, parseHostPort } from '@xylem/connection';
-import { StatusError, createChannel } from '@xylem/grpc';
-import type { GrpcChannel } from '@xylem/grpc';
+import { StatusError, GrpcChannel } from '@xylem/grpc';
 import { KeyFileError, fileTlsSource, readIdentityFacts } from '@xylem/trust';
 import type { FileTlsSource } from '@xylem/trust';
 import { MAX_ANSWER_BYTES } from '@xylem/wire';
@@ -40,7 +39,7 @@ export async function withRegistry<T>(flags: AdminFlags, run: (registry: Registr
   const directory = adminDirectory(flags);
   const tls = openAdmin(directory);
   const domain = flags.domain ?? readIdentityFacts(directory)?.domain ?? DEFAULT_DOMAIN;
-  const channel = createChannel({
+  const channel = new GrpcChannel({
     address: registriesOf(flags, directory),
     tls,
     serverName: `registry.${domain}`,

@@ -3,8 +3,7 @@ import { join } from 'node:path';
 import { messageOf } from '@xylem/base';
 import type { HttpProxy } from '@xylem/connection';
 import { ConnectError } from '@xylem/connection';
-import { StatusError, createChannel } from '@xylem/grpc';
-import type { GrpcChannel } from '@xylem/grpc';
+import { StatusError, GrpcChannel } from '@xylem/grpc';
 import { KeyFileError, fileTlsSource } from '@xylem/trust';
 import type { FileTlsSource, TlsFiles } from '@xylem/trust';
 import { duration } from '@xylem/matrix';
@@ -88,7 +87,7 @@ export function proxyTo(address: string): HttpProxy | undefined {
 /** Connects to the first root proxy that answers, runs with the channel, and closes. */
 export async function withRootProxy<T>(config: ClientConfig, run: (channel: GrpcChannel) => Promise<T>): Promise<T> {
   const tls = openIdentity(config);
-  const channel = createChannel({
+  const channel = new GrpcChannel({
     address: rootProxies(config),
     proxy: proxyTo(config.root[0] ?? ''),
     tls,

@@ -135,7 +135,7 @@ export class Dialler {
     const [port, ...more] = ports.get(name) ?? [];
     if (port === undefined || port === target.port || more.includes(target.port)) return offer(name, nodes, 'xylem ls');
     if (isSsh && more.length === 0) return `; try: xylem ssh -p ${port} ${name}`;
-    // Who misses the port names the others.
+    // The root proxy's `no-such-node` lists the ports already.
     return outcome === 'no-such-node' ? '' : `; ${name} offers port ${[port, ...more].map(portName).join(', ')}`;
   }
 

@@ -3,8 +3,7 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, before, describe, test } from 'node:test';
-import { StatusError, createServer, handleUnary } from '@xylem/grpc';
-import type { GrpcServer } from '@xylem/grpc';
+import { StatusError, GrpcServer, handleUnary } from '@xylem/grpc';
 import { memoryTlsSource } from '@xylem/trust';
 import { tunnel } from '@xylem/wire';
 import { AccessService, access } from '@xylem/wire/access';
@@ -129,7 +128,7 @@ async function hostileRegistry(proxy: StandInRootProxy, refusal?: StatusError): 
       refusal === undefined ? Promise.resolve(value) : Promise.reject(refusal);
   const record = { identity: NASTY, generation: 1n, issuedAtMs: 1n, notAfterMs: 2n, state: NASTY, detail: NASTY };
   const root = { fingerprint: NASTY, notAfterMs: 2n, state: NASTY };
-  return createServer({
+  return new GrpcServer({
     tls: memoryTlsSource(own),
     services: [
       handleUnary(AccessService.getStatus, answer(STATUS)),

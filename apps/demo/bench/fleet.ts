@@ -1,5 +1,5 @@
 import { setTimeout as delay } from 'node:timers/promises';
-import { createChannel } from '@xylem/grpc';
+import { GrpcChannel } from '@xylem/grpc';
 import { fileTlsSource } from '@xylem/trust';
 import { AdminService } from '@xylem/wire/admin';
 import type { Rig } from '../e2e/support/rig.ts';
@@ -97,7 +97,7 @@ async function costOf(
 /** Adds a rule to the policy. */
 async function changePolicy(rig: Rig): Promise<void> {
   const tls = fileTlsSource(rig.user.tls);
-  const channel = createChannel({ address: rig.registryAddress, tls, serverName: `registry.${DOMAIN}` });
+  const channel = new GrpcChannel({ address: rig.registryAddress, tls, serverName: `registry.${DOMAIN}` });
   try {
     await channel.connect();
     const { yaml, version } = await channel.unary(AdminService.getPolicy, { version: 0n }, ADMINISTRATOR_MS);

@@ -7,8 +7,7 @@ import { readFileSync, readdirSync } from 'node:fs';
 import { connect as connectTls } from 'node:tls';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
-import { StatusError, createChannel } from '@xylem/grpc';
-import type { GrpcChannel } from '@xylem/grpc';
+import { StatusError, GrpcChannel } from '@xylem/grpc';
 import { readIdentityFolder } from '@xylem/trust';
 import { EVENT } from '@xylem/service';
 import { rootIn } from '@xylem/testkit';
@@ -71,7 +70,7 @@ async function joinAgent(leaf: string): Promise<void> {
 /** Takes whatever certificate it is given, and whatever the other end shows: the attacker's own TLS. */
 function channelWith(address: string, serverName: string, { cert, key }: ShownMaterial): GrpcChannel {
   const tls = { current: () => ({ ca: trust, cert, key }), verify: () => undefined, onChange: () => () => undefined };
-  return createChannel({ address, serverName, tls });
+  return new GrpcChannel({ address, serverName, tls });
 }
 
 interface Port {

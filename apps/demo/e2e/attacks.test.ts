@@ -11,7 +11,8 @@ import { join } from 'node:path';
 import { connect as connectTls } from 'node:tls';
 import { after, before, test } from 'node:test';
 import type { TestContext } from 'node:test';
-import { createChannel } from '@xylem/grpc';
+import type { TlsSource } from '@xylem/trust';
+import { GrpcChannel } from '@xylem/grpc';
 import { fileTlsSource } from '@xylem/trust';
 import { EVENT } from '@xylem/service';
 import { TunnelService } from '@xylem/wire';
@@ -134,8 +135,8 @@ test('A14: an agent that attaches again and again is told to wait, and writes in
   assert.ok(refused.some(({ fields }) => /attaches too often/.test(String(fields['detail']))));
 });
 
-async function attachOnce(tls: Parameters<typeof createChannel>[0]['tls'], round: number): Promise<string> {
-  const channel = createChannel({ address: p1.addresses.public, tls, serverName: `p1.${DOMAIN}` });
+async function attachOnce(tls: TlsSource | undefined, round: number): Promise<string> {
+  const channel = new GrpcChannel({ address: p1.addresses.public, tls, serverName: `p1.${DOMAIN}` });
   try {
     await channel.connect();
     const stream = channel.stream(TunnelService.attach);

@@ -1,7 +1,6 @@
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { createChannel } from '@xylem/grpc';
-import type { GrpcChannel } from '@xylem/grpc';
+import { GrpcChannel } from '@xylem/grpc';
 import { fileTlsSource, parseJoinLine } from '@xylem/trust';
 import type { FileTlsSource, JoinAs, JoinToken, Secret } from '@xylem/trust';
 import { MAX_ANSWER_BYTES } from '@xylem/wire';
@@ -23,7 +22,7 @@ export class Administrator {
     const [ca, cert, key] = [join(directory, 'ca.pem'), join(directory, 'cert.pem'), join(directory, 'key.pem')];
     this.trust = readFileSync(ca, 'utf8');
     this.#tls = fileTlsSource({ ca, cert, key });
-    this.#channel = createChannel({
+    this.#channel = new GrpcChannel({
       address: registry,
       tls: this.#tls,
       serverName: `registry.${DOMAIN}`,

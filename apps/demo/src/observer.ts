@@ -1,6 +1,6 @@
 import { readFileSync } from 'node:fs';
 import { setTimeout as delay } from 'node:timers/promises';
-import { createChannel } from '@xylem/grpc';
+import { GrpcChannel } from '@xylem/grpc';
 import { memoryTlsSource } from '@xylem/trust';
 import { buildMatrix } from '@xylem/matrix';
 import type { Matrix } from '@xylem/matrix';
@@ -26,7 +26,7 @@ export class Observer {
 
   /** undefined when nobody answers in time. A new connection each time, so that every root proxy is asked in turn. */
   async look(): Promise<Matrix | undefined> {
-    const channel = createChannel({
+    const channel = new GrpcChannel({
       address: this.#address,
       tls: this.#tls,
       serverName: this.#domain,

@@ -2,8 +2,7 @@ import assert from 'node:assert/strict';
 import { randomBytes } from 'node:crypto';
 import type { Duplex } from 'node:stream';
 import { after, afterEach, before, beforeEach, describe, test } from 'node:test';
-import { createServer, handleDuplex } from '@xylem/grpc';
-import type { GrpcServer } from '@xylem/grpc';
+import { GrpcServer, handleDuplex } from '@xylem/grpc';
 import { memoryTlsSource } from '@xylem/trust';
 import { HOSTILE_MESSAGES, mutated, retainedHeapBytes } from '@xylem/testkit';
 import { carry, TunnelService, tunnel } from '@xylem/wire';
@@ -71,7 +70,7 @@ describe('an agent at a root proxy that sends rubbish', { timeout: 90_000 }, () 
     lanes = new Mailbox();
     const { ca, cert, key } = await identity.authority.issue({ kind: 'proxy', proxy: 'p1' }, 3_600_000);
     const keep = (call: RawCall): void => attached.put(call.on('error', () => undefined));
-    evil = createServer({
+    evil = new GrpcServer({
       tls: memoryTlsSource({ ca, cert, key: key.reveal() }),
       services: [handleDuplex(attachMethod, keep)],
       onLane: ({ lane }) => lanes.put(lane.release().on('error', () => undefined)),

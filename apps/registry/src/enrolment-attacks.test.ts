@@ -17,7 +17,7 @@ import {
   signRequest,
 } from '@xylem/trust';
 import type { JoinToken, TlsMaterial } from '@xylem/trust';
-import { createChannel } from '@xylem/grpc';
+import { GrpcChannel } from '@xylem/grpc';
 import { AdminService, admin } from '@xylem/wire/admin';
 import { DOMAIN, addressesOf, adminChannel, enrol, makeToken } from './testing/enrolment.ts';
 import { codeOf, post, sendRaw } from './testing/raw-enrolment.ts';
@@ -238,7 +238,7 @@ test('A32: an administrator whom the policy names adds agents, and changes nothi
   );
   const { ca, cert, key } = await keyring.issuer.issue({ kind: 'user', user: 'eve' }, 60_000);
   const tls = memoryTlsSource({ ca, cert, key: key.reveal() });
-  const eve = createChannel({ address: `127.0.0.1:${registry.port}`, tls, serverName: `registry.${DOMAIN}` });
+  const eve = new GrpcChannel({ address: `127.0.0.1:${registry.port}`, tls, serverName: `registry.${DOMAIN}` });
   t.after(() => eve.close());
   const wish = { leaf: '', name: '', ttlSeconds: 60 };
   assert.ok(

@@ -14,8 +14,7 @@ import {
   writeKeyFile,
 } from '@xylem/trust';
 import type { StoredIdentity } from '@xylem/trust';
-import { createChannel } from '@xylem/grpc';
-import type { GrpcChannel } from '@xylem/grpc';
+import { GrpcChannel } from '@xylem/grpc';
 import { startEtcd } from '@xylem/testkit';
 import { RenewalService } from '@xylem/wire';
 import { AdminService } from '@xylem/wire/admin';
@@ -116,7 +115,7 @@ it('A33: renews for root proxies over their own connection, as what they pass on
   const proxy = await enrol(t, registry, await makeToken(registry, { role: 'proxy', leaf: '' }), as);
   const channelOf = ({ material }: StoredIdentity): GrpcChannel => {
     const options = { address: `127.0.0.1:${registry.port}`, serverName: `registry.${DOMAIN}` };
-    const channel = createChannel({ ...options, tls: memoryTlsSource(material) });
+    const channel = new GrpcChannel({ ...options, tls: memoryTlsSource(material) });
     t.after(() => channel.close());
     return channel;
   };

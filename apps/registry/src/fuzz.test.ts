@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { randomBytes } from 'node:crypto';
 import { before, test } from 'node:test';
 import type { MethodDefinition } from '@grpc/grpc-js';
-import { createChannel } from '@xylem/grpc';
+import { GrpcChannel } from '@xylem/grpc';
 import { makePrivateKey, requestFor } from '@xylem/trust';
 import type { TlsSource } from '@xylem/trust';
 import { HOSTILE_MESSAGES, mutated } from '@xylem/testkit';
@@ -43,7 +43,7 @@ const hello: wire.ProxyHello = {
 };
 
 async function session(address: string, tls: TlsSource, ...messages: readonly Buffer[]): Promise<void> {
-  const channel = createChannel({ address, tls, serverName: 'registry.xylem.internal' });
+  const channel = new GrpcChannel({ address, tls, serverName: 'registry.xylem.internal' });
   const stream = channel.stream(raw(RegistryService.session));
   for (const message of messages) stream.send(message);
   stream.end();

@@ -1,7 +1,7 @@
 import { messageOf, parsePort } from '@xylem/base';
 import type { AuditLog, TlsSource } from '@xylem/trust';
-import { createServer } from '@xylem/grpc';
-import type { GrpcServer, MethodBinding, ServerFault } from '@xylem/grpc';
+import { GrpcServer } from '@xylem/grpc';
+import type { MethodBinding, ServerFault } from '@xylem/grpc';
 import { StatementSigner, StatementVerifier } from '@xylem/trust';
 import { DEFAULT_REGISTRY_CONFIG } from '@xylem/control';
 import type { RegistryConfig, RegistryRunner } from '@xylem/control';
@@ -112,7 +112,7 @@ export async function assemble(opened: Opened): Promise<Parts> {
   closers.unshift(() => enrolment.listener.close());
   const roster = new Roster(records);
   const methods = administration(opened, { guard, access, plane });
-  const server = createServer({
+  const server = new GrpcServer({
     tls,
     services: [
       sessionHandler({ replica, guard, hub, enrolPort: () => plane.enrolPort, tracing: telemetry.tracing }),

@@ -3,7 +3,7 @@ import { join } from 'node:path';
 import { test } from 'node:test';
 import type { TestContext } from 'node:test';
 import { setTimeout as pause } from 'node:timers/promises';
-import { createChannel } from '@xylem/grpc';
+import { GrpcChannel } from '@xylem/grpc';
 import { derOfPem, fileTlsSource, renewIdentity } from '@xylem/trust';
 import type { RecordStore } from '@xylem/store';
 import { AdminService, admin } from '@xylem/wire/admin';
@@ -53,11 +53,11 @@ class Member {
   }
 
   /** One call of AdminService there, with the administrator's credentials as they are now. */
-  async call<T>(run: (channel: ReturnType<typeof createChannel>) => Promise<T>): Promise<T> {
+  async call<T>(run: (channel: GrpcChannel) => Promise<T>): Promise<T> {
     const at = (name: string): string => join(this.dataDir, 'admin', `${name}.pem`);
     const tls = fileTlsSource({ ca: at('ca'), cert: at('cert'), key: at('key') });
     const address = `127.0.0.1:${this.running.port}`;
-    const channel = createChannel({ address, tls, serverName: `registry.${DOMAIN}` });
+    const channel = new GrpcChannel({ address, tls, serverName: `registry.${DOMAIN}` });
     try {
       return await run(channel);
     } finally {

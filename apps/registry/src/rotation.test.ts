@@ -3,8 +3,7 @@ import { join } from 'node:path';
 import { test } from 'node:test';
 import type { TestContext } from 'node:test';
 import { setTimeout as pause } from 'node:timers/promises';
-import { createChannel } from '@xylem/grpc';
-import type { GrpcChannel } from '@xylem/grpc';
+import { GrpcChannel } from '@xylem/grpc';
 import {
   LOGIN_PATH,
   derOfPem,
@@ -33,7 +32,7 @@ function following(t: TestContext, registry: TestRegistry, dataDir: string): () 
   return () => {
     source.reload();
     const address = `127.0.0.1:${registry.port}`;
-    const channel = createChannel({ address, tls: source, serverName: `registry.${DOMAIN}` });
+    const channel = new GrpcChannel({ address, tls: source, serverName: `registry.${DOMAIN}` });
     t.after(() => channel.close());
     return channel;
   };
@@ -85,7 +84,7 @@ for (const kind of STORES) {
       assert.equal(derOfPem(last.material.ca).length, 1);
       assert.notEqual(last.material.ca, first);
       assert.equal(registry.authority.keyring.trust.roots.length, 1, 'the key of the old root is gone');
-      const old = createChannel({
+      const old = new GrpcChannel({
         address: `127.0.0.1:${registry.port}`,
         tls: memoryTlsSource({ ...agent.stored.material, ca: last.material.ca }),
         serverName: `registry.${DOMAIN}`,

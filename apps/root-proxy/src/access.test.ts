@@ -2,8 +2,7 @@ import assert from 'node:assert/strict';
 import { after, before, test } from 'node:test';
 import { status as Status } from '@grpc/grpc-js';
 import type { Lane } from '@xylem/connection';
-import { createChannel } from '@xylem/grpc';
-import type { GrpcChannel } from '@xylem/grpc';
+import { GrpcChannel } from '@xylem/grpc';
 import type { Identity, TlsMaterial } from '@xylem/trust';
 import { carry, tunnel, TunnelService } from '@xylem/wire';
 import { AccessService } from '@xylem/wire/access';
@@ -38,7 +37,7 @@ after(async () => {
 });
 
 async function channelTo(port: number, identity: Identity, serverName = DOMAIN): Promise<GrpcChannel> {
-  const channel = createChannel({
+  const channel = new GrpcChannel({
     address: `127.0.0.1:${port}`,
     tls: await world.credentials.source(identity),
     serverName,

@@ -1,7 +1,6 @@
 import assert from 'node:assert/strict';
 import { after, afterEach, before, describe, test } from 'node:test';
-import { createChannel } from '@xylem/grpc';
-import type { GrpcChannel } from '@xylem/grpc';
+import { GrpcChannel } from '@xylem/grpc';
 import type { Identity } from '@xylem/trust';
 import { AccessService } from '@xylem/wire/access';
 import { AdminService } from '@xylem/wire/admin';
@@ -32,7 +31,7 @@ const channels: GrpcChannel[] = [];
 
 async function channelTo(port: number, identity: Identity, serverName = DOMAIN): Promise<GrpcChannel> {
   const tls = await world.credentials.source(identity);
-  const channel = createChannel({ address: `127.0.0.1:${port}`, tls, serverName });
+  const channel = new GrpcChannel({ address: `127.0.0.1:${port}`, tls, serverName });
   channels.push(channel);
   await channel.connect();
   return channel;

@@ -2,8 +2,7 @@ import assert from 'node:assert/strict';
 import { randomBytes } from 'node:crypto';
 import { after, before, test } from 'node:test';
 import type { MethodDefinition } from '@grpc/grpc-js';
-import { createChannel } from '@xylem/grpc';
-import type { GrpcChannel } from '@xylem/grpc';
+import { GrpcChannel } from '@xylem/grpc';
 import type { Identity } from '@xylem/trust';
 import { HOSTILE_MESSAGES, mutated, retainedHeapBytes } from '@xylem/testkit';
 import type { HostileMessage } from '@xylem/testkit';
@@ -114,7 +113,7 @@ async function channelTo({
 }: Door): Promise<{ readonly now: () => GrpcChannel; readonly close: () => void }> {
   const tls = await world.credentials.source(identity);
   const open = (): GrpcChannel => {
-    const opened = createChannel({ address: `127.0.0.1:${port()}`, tls, serverName });
+    const opened = new GrpcChannel({ address: `127.0.0.1:${port()}`, tls, serverName });
     void opened.lost.then(({ kind }) => {
       if (kind !== 'closed') channel = open();
     });

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { afterEach, beforeEach, test } from 'node:test';
-import { createChannel, StatusError } from '@xylem/grpc';
+import { GrpcChannel, StatusError } from '@xylem/grpc';
 import { MAX_ANSWER_BYTES } from '@xylem/wire';
 import { AccessService } from '@xylem/wire/access';
 import { DOMAIN } from './testing/credentials.ts';
@@ -90,7 +90,7 @@ test('A23: a pool report as long as an agent likes leaves the matrix whole', asy
   const strange = { proxy: '../etc', state: 'x'.repeat(1_000), why: '', via: '' };
   agent.say({ $case: 'poolReport', value: { entries: [strange, ...entries], dialsTotal: 1n } });
   const tls = await world.credentials.source({ kind: 'user', user: 'ada' });
-  const channel = createChannel({
+  const channel = new GrpcChannel({
     address: `127.0.0.1:${p1.ports.public}`,
     tls,
     serverName: DOMAIN,
@@ -103,7 +103,7 @@ test('A23: a pool report as long as an agent likes leaves the matrix whole', asy
   await eventually('the agent has its claim', () => claimedBy(p1, 'a1'));
 });
 
-async function eventuallyPool(channel: ReturnType<typeof createChannel>) {
+async function eventuallyPool(channel: GrpcChannel) {
   const deadline = performance.now() + 5_000;
   for (;;) {
     const { proxies } = await channel.unary(AccessService.getStatus, {}, 2_000).catch((error: unknown) => {

@@ -1,6 +1,6 @@
 import type { Duplex } from 'node:stream';
 import { isDeepStrictEqual } from 'node:util';
-import { Connection, Lane, outcomeToWire } from '@xylem/connection';
+import { Lane, outcomeToWire } from '@xylem/connection';
 import type { DialOutcome, LaneMessage, Requester } from '@xylem/connection';
 import { isName, isPort } from '@xylem/base';
 import type { OpenLane, StreamPeer } from '@xylem/grpc';
@@ -194,9 +194,9 @@ export async function serveDial(
     return false;
   }
   const { connection } = result;
-  answer('connected', '', result.via, connection.receivedBytes);
+  answer('connected', '', result.via, connection.dial.receivedBytes);
   const towardsNode = requester instanceof Lane ? connection.lane : connection.usersEnd();
-  connection.join(new Connection(requester, towardsNode, connection.gate));
+  connection.carry(requester, towardsNode);
   return true;
 }
 

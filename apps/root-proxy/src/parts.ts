@@ -5,8 +5,8 @@ import { defaultRootConfig, ProxyRunner, RegistryLink, RootDiscovery } from '@xy
 import type { AuditLog, IdentityKeeper } from '@xylem/trust';
 import type { ProxyId } from '@xylem/base';
 import type { LivenessConfig } from '@xylem/control';
-import { createServer } from '@xylem/grpc';
-import type { GrpcServer, LifetimeOptions, ServerFault, StreamPeer } from '@xylem/grpc';
+import { GrpcServer } from '@xylem/grpc';
+import type { LifetimeOptions, ServerFault, StreamPeer } from '@xylem/grpc';
 import { parseIdentity } from '@xylem/trust';
 import { EVENT, SYSTEM_CLOCK, SYSTEM_RANDOM } from '@xylem/service';
 import type { Telemetry } from '@xylem/service';
@@ -156,15 +156,14 @@ export function assemble(
   const certificate = makeCertificate(context);
   const security = new Security({ proxy, domain, listen, balancers, tls, telemetry, revoked, certificate, ...late });
   const { gate, sessions, leafPolicies } = security;
-  const tunnels = new Map<string, Tunnel>();
   const leaves = new Map<string, Set<Tunnel>>();
-  const agentLanes = new AgentLanes(tunnels);
+  const agentLanes = new AgentLanes();
   const runner = makeRunner(context);
   const dials: Dials = makeDials(context, { gate, sessions, tunnels: leaves, runner, peers, agentLanes });
   const { liveness = LIVENESS, maxTunnels = MAX_TUNNELS } = tuning;
   const plane: TunnelPlane = new TunnelPlane(
     { proxy, software: SOFTWARE, liveness, maxTunnels },
-    { runner, dials, agentLanes, tunnels, leaves, leafPolicies, journal, registry: late.link },
+    { runner, dials, agentLanes, leaves, leafPolicies, journal, registry: late.link },
   );
   runner.serve(plane);
   const link: Link = new Link({ domain, tls, runner, plane, dials, peers, security, enrolment, journal });
@@ -208,13 +207,14 @@ function handshakeLines({ limits }: ProxyConfig): HandshakeLines {
 }
 
 function makeDials({ proxy, config, tuning, telemetry, audit, journal }: Context, parts: DialParts): Dials {
-  const closed = (): string | undefined => {
-    const isUnaudited = config.audit.required && !audit.healthy;
-    return isUnaudited ? `root proxy ${proxy} cannot write its audit file; try another one` : parts.gate.problem;
-  };
   const { maxOpen = MAX_OPEN, dialTimeoutMs = 10_000 } = tuning;
   const quotas = new DialQuotas(config.limits);
-  const bounds = { defaultTimeoutMs: dialTimeoutMs, quotas, maxOpen, closed };
+  const bounds = {
+    defaultTimeoutMs: dialTimeoutMs,
+    quotas,
+    maxOpen,
+    requiredAudit: config.audit.required ? audit : undefined,
+  };
   return new Dials(proxy, bounds, parts, telemetry.tracing, journal);
 }
 
@@ -241,13 +241,13 @@ function makeServers(
     onError: (fault: ServerFault): void => journal.fault(plane, fault),
     onLane: lanes.serve,
   });
-  const publicServer = createServer({
+  const publicServer = new GrpcServer({
     ...base('public'),
     endsWithCertificate: (shown) => parseIdentity(shown.uris, config.domain).kind === 'user',
     maxAnswerBytes: MAX_ANSWER_BYTES,
     services: publicServices(ports),
   });
-  const peer = createServer({
+  const peer = new GrpcServer({
     ...base('peer'),
     maxMessageBytes: MAX_ANSWER_BYTES,
     services: peerServices(ports),

@@ -7,8 +7,7 @@ import assert from 'node:assert/strict';
 import { connect } from 'node:net';
 import { text } from 'node:stream/consumers';
 import { after, before, describe, it } from 'node:test';
-import { createChannel } from '@xylem/grpc';
-import type { GrpcChannel } from '@xylem/grpc';
+import { GrpcChannel } from '@xylem/grpc';
 import { canonicalPolicy } from '@xylem/trust';
 import type { Policy, Rule, Subject, TargetPattern } from '@xylem/trust';
 import { AdminService } from '@xylem/wire/admin';
@@ -89,7 +88,7 @@ describe('policy check and the front door', { timeout: 240_000 }, () => {
     world = await World.create(undefined, 'rules: []');
     proxy = await world.proxy('p1');
     const tls = await world.credentials.source({ kind: 'user', user: 'admin@r1' });
-    admin = createChannel({ address: `127.0.0.1:${world.registryPort}`, tls, serverName: `registry.${DOMAIN}` });
+    admin = new GrpcChannel({ address: `127.0.0.1:${world.registryPort}`, tls, serverName: `registry.${DOMAIN}` });
     for (const name of USERS) {
       const kept = KEPT_GROUPS[name] ?? [];
       const everywhere = Array.from({ length: AT_ONCE }, (_, index) => kept.map((each) => own(index, each))).flat();

@@ -3,7 +3,7 @@ import { once } from 'node:events';
 import { after, before, test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { connect as tlsConnect } from 'node:tls';
-import { createChannel } from '@xylem/grpc';
+import { GrpcChannel } from '@xylem/grpc';
 import { TunnelService } from '@xylem/wire';
 import { Credentials, DOMAIN } from './testing/credentials.ts';
 import { RawClient } from './testing/raw-client.ts';
@@ -67,7 +67,7 @@ test('A1: refuses a client without a certificate, one of another authority, and 
 });
 
 test('an Attach that begins with anything but a hello ends its connection, too', async () => {
-  const channel = createChannel({
+  const channel = new GrpcChannel({
     address: `127.0.0.1:${proxy.ports.public}`,
     tls: await world.credentials.source({ kind: 'agent', leaf: 'berlin', agent: 'a2' }),
     serverName: `p1.${DOMAIN}`,
@@ -106,7 +106,7 @@ test('one port serves agents and users of gRPC, and HTTP, by what they offer', a
 });
 
 test('a user who is connected and silent is kept beyond the time that agents have to attach', async () => {
-  const channel = createChannel({
+  const channel = new GrpcChannel({
     address: `127.0.0.1:${proxy.ports.public}`,
     tls: await world.credentials.source({ kind: 'user', user: 'ada' }),
     serverName: DOMAIN,

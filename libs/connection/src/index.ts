@@ -9,7 +9,6 @@ export { DatagramPort, udpSocket } from './datagrams/datagram-port.ts';
 export { DatagramSide } from './datagrams/datagram-side.ts';
 export { Flows } from './datagrams/flows.ts';
 export { FrameStream } from './frame-stream.ts';
-export type { OpenGate } from './gate.ts';
 export { HeadedSide } from './headed-side.ts';
 export { formatHostPort, parseHostPort, readHostPort } from './host-port.ts';
 export type { HostPort } from './host-port.ts';

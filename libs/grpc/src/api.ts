@@ -1,7 +1,6 @@
-import type { MethodDefinition, Server } from '@grpc/grpc-js';
+import type { Server } from '@grpc/grpc-js';
 import type { TlsSource } from '@xylem/trust';
 import type { HttpProxy } from '@xylem/connection';
-import type { Duplex } from 'node:stream';
 import type { OpenLane } from './lanes.ts';
 
 /** Who is at the other end, from the verified certificate only. One object per connection. */
@@ -41,30 +40,8 @@ export type StreamEnd =
   /** We cancelled it. */
   | { readonly kind: 'cancelled'; readonly detail: string };
 
-/**
- * One bidirectional stream of messages, the same shape on both sides. Iterating reads (with back-pressure: the next
- * message is fetched when asked for); iteration finishes when the stream has ended and never throws; `closed` says how.
- */
-export interface MessageStream<Out, In> extends AsyncIterable<In> {
-  readonly peer: StreamPeer;
-  /** First value of a metadata key sent by the other side's opening; undefined when absent. */
-  metadata(key: string): string | undefined;
-  /**
-   * Queues a message. Returns false once more than the soft bound is queued; past `queueLimitBytes` the stream is
-   * cancelled with RESOURCE_EXHAUSTED, because a control stream whose peer does not read is dead.
-   */
-  send(message: Out): boolean;
-  /** Resolves when the queue is below the soft bound again, or the stream has ended. */
-  drained(): Promise<void>;
-  /** Ends our direction after what is queued. Idempotent. */
-  end(): void;
-  /** Gives the whole stream up. Idempotent. On a server `code` (default CANCELLED) becomes the status. */
-  cancel(detail: string, code?: number): void;
-  readonly closed: Promise<StreamEnd>;
-}
-
 export interface ServerOptions {
-  /** undefined: plaintext, for the embedded etcd API on loopback and for tests only. */
+  /** undefined: plaintext, for tests only. */
   readonly tls: TlsSource | undefined;
   /** Made by handleStream, handleDuplex and handleUnary. */
   readonly services: readonly MethodBinding[];
@@ -124,26 +101,6 @@ export interface UnaryContext {
   metadata(key: string): string | undefined;
 }
 
-/** A gRPC server with health (grpc.health.v1) and reflection beside its services. */
-export interface GrpcServer {
-  /** Binds and listens; answers with the real port. Rejects with a message naming address and remedy (port taken, no permission). */
-  listen(address: string): Promise<number>;
-  /**
-   * Takes over a raw connection (not yet TLS), after bytes already read were unshifted. `source` is the peer's address
-   * to report in place of the connection's own: a relayed tunnel has none, and behind a balancer it is the balancer's.
-   */
-  inject(connection: Duplex, source?: string): void;
-  /** Sessions of these peers take no new streams (GOAWAY) and end with their last open one. */
-  retire(matches: (peer: StreamPeer) => boolean, detail: string): void;
-  /**
-   * Ends every session whose peer matches: tells its handlers (StreamPeer.onEnding), takes no new streams (GOAWAY), and
-   * cuts what is left after `lifetime.lastWordsMs`. `detail` is one line that the peer may see. Returns how many.
-   */
-  cut(matches: (peer: StreamPeer) => boolean, detail: string): number;
-  /** Stops accepting; lets calls finish until the limit; then closes everything. A later call with a shorter limit holds. */
-  close(limitMs: number): Promise<void>;
-}
-
 export interface ChannelOptions {
   /** host:port, or a list of them tried in turn by `connect()`. */
   readonly address: string | readonly string[];
@@ -168,26 +125,4 @@ export interface ConnectionLoss {
   /** closed: by us. goaway: the server lets open streams finish but takes no new ones. broken: the connection is gone. */
   readonly kind: 'closed' | 'goaway' | 'broken';
   readonly detail: string;
-}
-
-/** One connection of its own (never shared with another channel), made at the first call or `connect()`. */
-export interface GrpcChannel {
-  /** Resolves when connected. Rejects with a ConnectError whose `stage` says how far it came; the channel is then closed. */
-  connect(): Promise<void>;
-  stream<Out, In>(
-    method: MethodDefinition<Out, In>,
-    metadata?: Readonly<Record<string, string>>,
-  ): MessageStream<Out, In>;
-  /** One request, one answer. Rejects with a StatusError. */
-  unary<Request, Response>(
-    method: MethodDefinition<Request, Response>,
-    request: Request,
-    deadlineMs: number,
-  ): Promise<Response>;
-  /** The verified server; undefined until connected. */
-  readonly peer: StreamPeer | undefined;
-  /** Resolves once, when a connection that was made goes, or on `close()`. */
-  readonly lost: Promise<ConnectionLoss>;
-  /** Closes at once; streams end as failed. Idempotent. */
-  close(): void;
 }

@@ -4,7 +4,7 @@ import type { ChannelOptions, ConnectionLoss } from './api.ts';
 import { Connection } from './connection.ts';
 import { StatusError } from './errors.ts';
 import { sessionOf } from './grpc-internals.ts';
-import { channelGrpcOptions, CONNECTION_WINDOW_BYTES, MAX_FRAME_BYTES } from './options.ts';
+import { channelGrpcOptions, CONNECTION_WINDOW_BYTES } from './options.ts';
 import { callUnary } from './unary-call.ts';
 
 const MAX_REASON_BYTES = 256;
@@ -109,7 +109,6 @@ function prepareSession(attempt: Attempt): void {
     throw new ConnectError('http2', address, 'the server closed the connection at once');
   // grpc-js gives connection and streams the same window; the connection's has to be out of the streams' way.
   session.setLocalWindowSize(CONNECTION_WINDOW_BYTES);
-  session.settings({ maxFrameSize: MAX_FRAME_BYTES });
   session.once('goaway', (_code: number, _stream: number, reason?: Buffer) => connection.goaway(printable(reason)));
   // Not the socket's event: grpc-js has to have heard of the loss, or the next call would still use the connection.
   session.once('close', () => connection.broken());

@@ -5,7 +5,7 @@ import type { AddressInfo, Socket } from 'node:net';
 import { test } from 'node:test';
 import type { TestContext } from 'node:test';
 import { createServer as createTlsServer } from 'node:tls';
-import { createChannel } from './channel.ts';
+import { GrpcChannel } from './channel.ts';
 import { handleStream, handleUnary } from './handlers.ts';
 import { StatusError } from './errors.ts';
 import type { ChannelOptions } from './api.ts';
@@ -47,7 +47,7 @@ function portOf(address: AddressInfo | string | null): number {
 }
 
 async function failureOf(options: Partial<ChannelOptions> & Pick<ChannelOptions, 'address'>): Promise<ConnectError> {
-  const channel = createChannel({ tls: world.clientTls, serverName: SERVER_NAME, ...options });
+  const channel = new GrpcChannel({ tls: world.clientTls, serverName: SERVER_NAME, ...options });
   try {
     await within(channel.connect(), 'the answer of connect');
   } catch (error) {
@@ -78,7 +78,7 @@ test('connects at the first call without connect()', async (t) => {
     tls: world.serverTls,
     services: [handleUnary(Echo.unary, async (request) => request)],
   });
-  const channel = createChannel({ address, tls: world.clientTls, serverName: SERVER_NAME });
+  const channel = new GrpcChannel({ address, tls: world.clientTls, serverName: SERVER_NAME });
   t.after(() => channel.close());
   assert.equal((await channel.unary(Echo.unary, Buffer.from('x'), 2_000)).toString(), 'x');
   await channel.connect();
@@ -104,7 +104,7 @@ test('asks the resolver it is given, and tries each address in turn', async (t) 
   const channel = await connectTo(t, world, { address: `proxy.example:${port}`, resolve });
   assert.deepEqual(asked, ['proxy.example']);
   assert.equal(channel.peer?.address, address);
-  const slow = createChannel({
+  const slow = new GrpcChannel({
     address: 'proxy.example:1',
     tls: world.clientTls,
     connectTimeoutMs: 50,
@@ -219,12 +219,12 @@ test('close() ends open streams as failed, and the channel as closed', async (t)
 test('close() ends a connect() that is still at work', async (t) => {
   const dialled = Promise.withResolvers<void>();
   const address = await tcpServer(t, () => dialled.resolve());
-  const channel = createChannel({ address, tls: world.clientTls, serverName: SERVER_NAME });
+  const channel = new GrpcChannel({ address, tls: world.clientTls, serverName: SERVER_NAME });
   const connecting = channel.connect();
   await within(dialled.promise, 'the dial');
   channel.close();
   await assert.rejects(within(connecting, 'the end of connect'), ConnectError);
-  const early = createChannel({ address, tls: world.clientTls, serverName: SERVER_NAME });
+  const early = new GrpcChannel({ address, tls: world.clientTls, serverName: SERVER_NAME });
   const resolving = early.connect();
   early.close();
   await assert.rejects(within(resolving, 'the end of connect'), ConnectError);
@@ -232,6 +232,6 @@ test('close() ends a connect() that is still at work', async (t) => {
 
 test('refuses a malformed address with an example', () => {
   for (const address of ['localhost', 'localhost:99999', 'http://x:1', '', '::1:5']) {
-    assert.throws(() => createChannel({ address, tls: undefined }), /is no address; write host:port/, address);
+    assert.throws(() => new GrpcChannel({ address, tls: undefined }), /is no address; write host:port/, address);
   }
 });

@@ -3,27 +3,23 @@ import type { ClientDuplexStream, MethodDefinition, StatusObject } from '@grpc/g
 import { ConnectError, formatHostPort, readHostPort, resolveHost } from '@xylem/connection';
 import type { HostPort } from '@xylem/connection';
 import { isIP } from 'node:net';
-import type { ChannelOptions, ConnectionLoss, GrpcChannel, MessageStream, StreamEnd, StreamPeer } from './api.ts';
+import type { ChannelOptions, ConnectionLoss, StreamEnd, StreamPeer } from './api.ts';
 import { abandon, establish, prepareAttempt } from './attempt.ts';
 import type { Attempt } from './attempt.ts';
 import { StatusError } from './errors.ts';
-import { ByteCountedStream } from './message-stream.ts';
+import { MessageStream } from './message-stream.ts';
 import type { StreamCodec, StreamSide } from './message-stream.ts';
 import { DEFAULTS } from './options.ts';
 import { SessionPeer } from './session-peer.ts';
 import { callUnary } from './unary-call.ts';
 import { guardJsStreams } from './js-stream-guard.ts';
 
-/** See GrpcChannel. Dials at the first call or `connect()`. @throws Error when an address is malformed. */
-export function createChannel(options: ChannelOptions): GrpcChannel {
-  guardJsStreams();
-  return new Channel(options);
-}
-
 const unchanged = (bytes: Buffer): Buffer => bytes;
 const CLOSED = 'the channel is closed';
 
-class Channel implements GrpcChannel {
+/** One connection of its own (never shared with another channel), made at the first call or `connect()`. */
+export class GrpcChannel {
+  /** Resolves once, when a connection that was made goes, or on `close()`. */
   readonly lost: Promise<ConnectionLoss>;
   readonly #options: ChannelOptions;
   readonly #addresses: readonly HostPort[];
@@ -36,7 +32,9 @@ class Channel implements GrpcChannel {
   #connecting: Promise<void> | undefined;
   #closed = false;
 
+  /** @throws Error when an address is malformed. */
   constructor(options: ChannelOptions) {
+    guardJsStreams();
     const { address } = options;
     this.#options = options;
     this.#addresses = (typeof address === 'string' ? address.split(',') : address).map(readHostPort);
@@ -45,10 +43,12 @@ class Channel implements GrpcChannel {
     this.lost = this.#lost.promise;
   }
 
+  /** The verified server; undefined until connected. */
   get peer(): StreamPeer | undefined {
     return this.#attempt?.connection.peer;
   }
 
+  /** Resolves when connected. Rejects with a ConnectError whose `stage` says how far it came; the channel is then closed. */
   connect(): Promise<void> {
     if (this.#closed) return Promise.reject(new ConnectError('tcp', this.#name(), CLOSED));
     this.#connecting ??= this.#connect();
@@ -135,14 +135,15 @@ class Channel implements GrpcChannel {
       queueLimitBytes: DEFAULTS.queueLimitBytes,
     };
     const attempt = this.#usable();
-    if (attempt === undefined) return new ByteCountedStream(closedSide(this.#peer(), CLOSED), codec);
+    if (attempt === undefined) return new MessageStream(closedSide(this.#peer(), CLOSED), codec);
     const call = open(attempt, method.path, metadata);
-    return new ByteCountedStream(
+    return new MessageStream(
       clientSide(call, () => this.#peer()),
       codec,
     );
   }
 
+  /** One request, one answer. Rejects with a StatusError. */
   unary<Request, Response>(
     method: MethodDefinition<Request, Response>,
     request: Request,
@@ -153,6 +154,7 @@ class Channel implements GrpcChannel {
     return callUnary(attempt.client, method, request, deadlineMs);
   }
 
+  /** Closes at once; streams end as failed. Idempotent. */
   close(): void {
     if (this.#closed) return;
     this.#closed = true;

@@ -8,9 +8,9 @@ import type {
   ServerUnaryCall,
 } from '@grpc/grpc-js';
 import { Pacer, STARTS } from '@xylem/connection';
-import type { HandlerContext, MessageStream, MethodBinding, StreamPeer, UnaryContext } from './api.ts';
+import type { HandlerContext, MethodBinding, StreamPeer, UnaryContext } from './api.ts';
 import { StatusError } from './errors.ts';
-import { ByteCountedStream } from './message-stream.ts';
+import { MessageStream } from './message-stream.ts';
 import { admittedPeerOf, failCall, serverSide } from './server-stream.ts';
 
 /**
@@ -50,7 +50,7 @@ export function handleStream<In, Out>(
     path,
     bind(server, context) {
       const run = async (call: ServerDuplexStream<Buffer, Buffer>): Promise<void> => {
-        const stream = new ByteCountedStream<Out, In>(serverSide(call), {
+        const stream = new MessageStream<Out, In>(serverSide(call), {
           encode: method.responseSerialize,
           decode: method.requestDeserialize,
           maxMessageBytes: context.maxMessageBytes,

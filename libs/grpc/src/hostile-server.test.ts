@@ -5,7 +5,7 @@ import { test } from 'node:test';
 import type { TestContext } from 'node:test';
 import { createServer } from 'node:tls';
 import type { TLSSocket } from 'node:tls';
-import { createChannel } from './channel.ts';
+import { GrpcChannel } from './channel.ts';
 import { occurs, within } from './testing/deadline.ts';
 import { Echo } from './testing/echo.ts';
 import { connectTo, makeWorld, SERVER_NAME, startServer } from './testing/pair.ts';
@@ -59,7 +59,7 @@ for (const [what, batch] of FLOODS) {
     const honest = await startServer(t, { tls: world.serverTls, services: [] });
     const other = await connectTo(t, world, { address: honest.address });
     const address = await hostileServer(t, batch);
-    const channel = createChannel({ address, tls: world.clientTls, serverName: SERVER_NAME });
+    const channel = new GrpcChannel({ address, tls: world.clientTls, serverName: SERVER_NAME });
     t.after(() => channel.close());
     const connected = await channel.connect().then(
       () => true,

@@ -4,7 +4,7 @@ import { createServer as createTcpServer } from 'node:net';
 import type { AddressInfo, Socket } from 'node:net';
 import { test } from 'node:test';
 import { Connection, SocketSide } from '@xylem/connection';
-import { createServer } from './server.ts';
+import { GrpcServer } from './server.ts';
 import { openLane } from './lanes.ts';
 import type { OpenLane } from './lanes.ts';
 import { makeWorld, SERVER_NAME } from './testing/pair.ts';
@@ -13,8 +13,8 @@ const world = await makeWorld();
 
 test('a lane relayed over another lane is TLS within TLS, and carries messages both ways', async (t) => {
   const arrived = Promise.withResolvers<OpenLane>();
-  const inner = createServer({ tls: world.serverTls, services: [], onLane: arrived.resolve });
-  const outer = createServer({
+  const inner = new GrpcServer({ tls: world.serverTls, services: [], onLane: arrived.resolve });
+  const outer = new GrpcServer({
     tls: world.serverTls,
     services: [],
     onLane: ({ lane }) => void lane.next(5_000).then(() => inner.inject(lane.release(), 'relayed')),
@@ -61,7 +61,7 @@ test("a client's hello fits into one packet", async (t) => {
 test('an address that is silent does not hold up the next one', async (t) => {
   const silent = createTcpServer(() => undefined).listen(0, '127.0.0.1');
   await once(silent, 'listening');
-  const server = createServer({ tls: world.serverTls, services: [], onLane: () => undefined });
+  const server = new GrpcServer({ tls: world.serverTls, services: [], onLane: () => undefined });
   const port = await server.listen('127.0.0.1:0');
   const left = new Promise((resolve) => silent.once('connection', (socket) => socket.resume().once('close', resolve)));
   t.after(async () => {

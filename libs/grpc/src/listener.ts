@@ -1,21 +1,22 @@
+import { TLSSocket } from 'node:tls';
 import { readHostPort, TCP_KEEPALIVE } from '@xylem/connection';
 import { createServer, Socket } from 'node:net';
 import type { Server as NetServer } from 'node:net';
 import type { Duplex } from 'node:stream';
 import type { ServerFault } from './api.ts';
 import type { TlsSource } from '@xylem/trust';
+import type { LaneServer } from './lanes.ts';
 import { addressOf } from './peer.ts';
 import { SessionPeer } from './session-peer.ts';
-import { TLSSocket } from 'node:tls';
+import type { Sessions } from './sessions.ts';
 import { createTlsServer, LANE_PROTOCOL, renewTlsServer } from './tls.ts';
 
 export interface ListenerOptions {
   readonly tls: TlsSource | undefined;
   readonly handshakeTimeoutMs: number;
-  /** A connection that is ready for HTTP/2: plain, or TLS with its handshake done and its certificate verified. */
-  readonly onConnection: (connection: Duplex, peer: SessionPeer) => void;
-  /** A lane, in the same state; undefined where none are taken. */
-  readonly onLane: ((connection: TLSSocket, peer: SessionPeer) => void) | undefined;
+  readonly sessions: Sessions;
+  /** undefined where no lanes are taken. */
+  readonly lanes: LaneServer | undefined;
   readonly onFault: (fault: ServerFault) => void;
 }
 
@@ -51,7 +52,7 @@ export class Listener {
   }
 
   #tlsServer(tls: TlsSource, source: string | undefined): ReturnType<typeof createTlsServer> {
-    const server = createTlsServer(tls.current(), { ...this.#options, lanes: this.#options.onLane !== undefined });
+    const server = createTlsServer(tls.current(), { ...this.#options, lanes: this.#options.lanes !== undefined });
     server.on('connection', (raw: Socket) => this.#track(raw));
     const sourceOf = (socket: Socket): string =>
       source ?? this.#sources.get(connectionKey(socket)) ?? addressOf(socket, 'unknown');
@@ -80,9 +81,9 @@ export class Listener {
       return;
     }
     const peer = new SessionPeer(connection, address);
-    const { onLane, onConnection } = this.#options;
-    if (connection instanceof TLSSocket && connection.alpnProtocol === LANE_PROTOCOL) onLane?.(connection, peer);
-    else onConnection(connection, peer);
+    const { lanes, sessions } = this.#options;
+    if (connection instanceof TLSSocket && connection.alpnProtocol === LANE_PROTOCOL) lanes?.accept(connection, peer);
+    else sessions.accept(connection, peer);
   }
 
   /** See GrpcServer.listen. */

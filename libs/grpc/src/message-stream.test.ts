@@ -7,9 +7,10 @@ import { createInterface } from 'node:readline';
 import { test } from 'node:test';
 import type { TestContext } from 'node:test';
 import { fileURLToPath } from 'node:url';
-import { createChannel } from './channel.ts';
+import { GrpcChannel } from './channel.ts';
 import { handleStream } from './handlers.ts';
-import type { GrpcChannel, MessageStream, ServerOptions, StreamEnd } from './api.ts';
+import type { MessageStream } from './message-stream.ts';
+import type { ServerOptions, StreamEnd } from './api.ts';
 import { within } from './testing/deadline.ts';
 import { Echo } from './testing/echo.ts';
 import { startServer } from './testing/pair.ts';
@@ -31,7 +32,7 @@ async function plainPair(
     services: [handleStream(Echo.stream, handler)],
     ...options,
   });
-  const channel = createChannel({ address, tls: undefined });
+  const channel = new GrpcChannel({ address, tls: undefined });
   t.after(() => channel.close());
   await channel.connect();
   return channel;
@@ -242,7 +243,7 @@ function child(t: TestContext, ...args: readonly string[]): { process: ChildProc
 
 test('a server that is killed fails the stream, it does not end it', async (t) => {
   const { process: server, firstLine } = child(t, 'serve');
-  const channel = createChannel({ address: `127.0.0.1:${await firstLine}`, tls: undefined });
+  const channel = new GrpcChannel({ address: `127.0.0.1:${await firstLine}`, tls: undefined });
   t.after(() => channel.close());
   await channel.connect();
   const stream = channel.stream(Echo.stream);

@@ -1,6 +1,6 @@
 import { status as Status } from '@grpc/grpc-js';
 import { messageOf } from '@xylem/base';
-import type { MessageStream, StreamEnd, StreamPeer } from './api.ts';
+import type { StreamEnd, StreamPeer } from './api.ts';
 import { Signal } from './signal.ts';
 
 /** The part of a grpc-js duplex stream that is read from; its messages are Buffers. */
@@ -36,8 +36,11 @@ export interface StreamCodec<Out, In> {
 /** Above this `send` asks the sender to wait: one message of the greatest size, or many small ones. */
 const SOFT_BOUND_BYTES = 64 * 1024;
 
-/** MessageStream over a grpc-js stream of either side. */
-export class ByteCountedStream<Out, In> implements MessageStream<Out, In> {
+/**
+ * One bidirectional stream of messages, the same shape on both sides. Iterating reads (with back-pressure: the next
+ * message is fetched when asked for); iteration finishes when the stream has ended and never throws; `closed` says how.
+ */
+export class MessageStream<Out, In> implements AsyncIterable<In> {
   readonly closed: Promise<StreamEnd>;
   readonly #side: StreamSide;
   readonly #codec: StreamCodec<Out, In>;
@@ -69,10 +72,15 @@ export class ByteCountedStream<Out, In> implements MessageStream<Out, In> {
     return this.#side.peer;
   }
 
+  /** First value of a metadata key sent by the other side's opening; undefined when absent. */
   metadata(key: string): string | undefined {
     return this.#side.metadata(key);
   }
 
+  /**
+   * Queues a message. Returns false once more than the soft bound is queued; past `queueLimitBytes` the stream is
+   * cancelled with RESOURCE_EXHAUSTED, because a control stream whose peer does not read is dead.
+   */
   send(message: Out): boolean {
     if (this.#ended || this.#cancelled !== undefined || this.#end !== undefined) return false;
     const bytes = this.#codec.encode(message);
@@ -93,18 +101,21 @@ export class ByteCountedStream<Out, In> implements MessageStream<Out, In> {
     return this.#queuedBytes <= SOFT_BOUND_BYTES;
   }
 
+  /** Resolves when the queue is below the soft bound again, or the stream has ended. */
   async drained(): Promise<void> {
     while (this.#queuedBytes > SOFT_BOUND_BYTES && this.#end === undefined && this.#cancelled === undefined) {
       await this.#writable.raised();
     }
   }
 
+  /** Ends our direction after what is queued. Idempotent. */
   end(): void {
     if (this.#ended || this.#end !== undefined) return;
     this.#ended = true;
     this.#side.end();
   }
 
+  /** Gives the whole stream up. Idempotent. On a server `code` (default CANCELLED) becomes the status. */
   cancel(detail: string, code: number = Status.CANCELLED): void {
     if (this.#end !== undefined || this.#cancelled !== undefined) return;
     this.#cancelled = { kind: 'cancelled', detail };

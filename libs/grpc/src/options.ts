@@ -13,7 +13,7 @@ export const DEFAULTS = {
   /** Each begins within the read that brings it, and takes 0.1 ms of everybody's time. */
   maxConcurrentStreams: 100,
   queueLimitBytes: MIB,
-  /** FAULTS control: slow handshakes are cut after this. */
+  /** Slow handshakes are cut after this. */
   handshakeTimeoutMs: 10_000,
   connectTimeoutMs: 5_000,
 } as const;
@@ -26,9 +26,6 @@ export const CONNECTION_WINDOW_BYTES = 2 ** 31 - 1;
 
 /** What one stopped reader of control messages holds in memory. Payload travels on lanes. */
 const STREAM_WINDOW_BYTES = MIB;
-
-/** Fewer, larger HTTP/2 frames: up to twice the throughput of the default 16 KiB. */
-export const MAX_FRAME_BYTES = 256 * KIB;
 
 /**
  * Per session, in MB (Node counts in 10^6 bytes): headers, frame queues, and messages that are not read. Above it Node stops reading
@@ -87,7 +84,6 @@ export function channelGrpcOptions(options: ChannelOptions, authority: string): 
 export const SERVER_HTTP2_OPTIONS: Http2Options = {
   settings: {
     initialWindowSize: STREAM_WINDOW_BYTES,
-    maxFrameSize: MAX_FRAME_BYTES,
     maxConcurrentStreams: DEFAULTS.maxConcurrentStreams,
     maxHeaderListSize: 8 * KIB,
     enablePush: false,

@@ -8,8 +8,8 @@ import { test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { connect as tlsConnect } from 'node:tls';
 import { ConnectError } from '@xylem/connection';
-import { createChannel } from './channel.ts';
-import { createServer } from './server.ts';
+import { GrpcChannel } from './channel.ts';
+import { GrpcServer } from './server.ts';
 import { handleDuplex, handleStream, handleUnary } from './handlers.ts';
 import { StatusError } from './errors.ts';
 import type { StreamPeer } from './api.ts';
@@ -81,7 +81,7 @@ test('refuses certificates of another CA, expired ones and TLS 1.2', async (t) =
   const stranger = await (await makeAuthority()).issue({ uris: [AGENT_URI] });
   const expired = await world.authority.issue({ uris: [AGENT_URI], validTo: new Date(Date.now() - 1_000) });
   for (const material of [{ ...stranger, ca: world.authority.pem }, expired]) {
-    const channel = createChannel({ address, tls: sourceOf(material), serverName: SERVER_NAME });
+    const channel = new GrpcChannel({ address, tls: sourceOf(material), serverName: SERVER_NAME });
     await assert.rejects(within(channel.connect(), 'the refusal'), ConnectError);
   }
   const { ca, cert, key } = world.clientTls.current();
@@ -152,7 +152,7 @@ test('a CA that is no longer trusted is refused after renewal', async (t) => {
   const serverTls = sourceOf(world.serverTls.current());
   const { address } = await startServer(t, { tls: serverTls, services: [echo] });
   serverTls.renew({ ...world.serverTls.current(), ca: (await makeAuthority('next CA')).pem });
-  const channel = createChannel({ address, tls: world.clientTls, serverName: SERVER_NAME });
+  const channel = new GrpcChannel({ address, tls: world.clientTls, serverName: SERVER_NAME });
   await assert.rejects(within(channel.connect(), 'the refusal'), ConnectError);
 });
 
@@ -194,7 +194,7 @@ test('survives peers that vanish at any moment of the handshake, and blames none
 
 test('says which address is taken and what to do', async (t) => {
   const { port } = await startServer(t, { tls: undefined, services: [] });
-  const second = createServer({ tls: undefined, services: [] });
+  const second = new GrpcServer({ tls: undefined, services: [] });
   await assert.rejects(second.listen(`127.0.0.1:${port}`), {
     message: `cannot listen on 127.0.0.1:${port}: the port is taken; stop the process that uses it or choose another port`,
   });
@@ -331,7 +331,10 @@ test('hides what a handler threw, and keeps a StatusError', async (t) => {
 });
 
 test('refuses two handlers for one method', () => {
-  assert.throws(() => createServer({ tls: undefined, services: [echo, echo] }), /two handlers for \/test\.Echo\/Unary/);
+  assert.throws(
+    () => new GrpcServer({ tls: undefined, services: [echo, echo] }),
+    /two handlers for \/test\.Echo\/Unary/,
+  );
 });
 
 test('answers UNIMPLEMENTED for a method without handler, whatever the path', async (t) => {
@@ -358,6 +361,6 @@ test('closing a server ends what is open at the limit, and refuses new connectio
   const closing = server.close(50);
   assert.equal((await within(stream.closed, 'the end of the stream')).kind, 'failed');
   await within(closing, 'the close');
-  const late = createChannel({ address, tls: world.clientTls, serverName: SERVER_NAME });
+  const late = new GrpcChannel({ address, tls: world.clientTls, serverName: SERVER_NAME });
   await assert.rejects(late.connect(), { stage: 'tcp' });
 });

@@ -1,5 +1,9 @@
+import { ServerCredentials } from '@grpc/grpc-js';
+import type { ConnectionInjector, Server } from '@grpc/grpc-js';
 import { constants } from 'node:http2';
-import type { Http2Server, ServerHttp2Session } from 'node:http2';
+import type { ServerHttp2Session } from 'node:http2';
+import type { Duplex } from 'node:stream';
+import { http2ServerOf } from './grpc-internals.ts';
 import type { ServerFault, ServerOptions, StreamPeer } from './api.ts';
 import { CONNECTION_WINDOW_BYTES, DEFAULTS } from './options.ts';
 import { setSessionPeer, UNKNOWN_PEER } from './server-stream.ts';
@@ -32,17 +36,20 @@ export class Sessions {
   readonly #options: SessionOptions;
   /** By the name in the certificate. */
   readonly #flooders = new Set<string>();
+  readonly #injector: ConnectionInjector;
   #starting = UNKNOWN_PEER;
 
-  constructor(http2Server: Http2Server, options: SessionOptions) {
+  constructor(server: Server, options: SessionOptions) {
     this.#options = options;
-    http2Server.on('session', (session) => this.#prepare(session, this.#starting));
+    // grpc-js gets connections that are verified already, hence its insecure credentials.
+    this.#injector = server.createConnectionInjector(ServerCredentials.createInsecure());
+    http2ServerOf(server).on('session', (session) => this.#prepare(session, this.#starting));
   }
 
-  /** Runs `start`, within which Node creates the session and emits it, and says who is at its other end. */
-  start(peer: SessionPeer, start: () => void): void {
+  /** Serves gRPC on a connection whose handshake is done. Node creates and emits its session within this call. */
+  accept(connection: Duplex, peer: SessionPeer): void {
     this.#starting = peer;
-    start();
+    this.#injector.injectConnection(connection);
     this.#starting = UNKNOWN_PEER;
   }
 

@@ -4,7 +4,7 @@ import type { Socket } from 'node:net';
 import { test } from 'node:test';
 import type { TestContext } from 'node:test';
 import { handleStream } from './handlers.ts';
-import type { MessageStream } from './api.ts';
+import type { MessageStream } from './message-stream.ts';
 import { occurs, within } from './testing/deadline.ts';
 import { Echo } from './testing/echo.ts';
 import { connectTo, makeWorld, startServer } from './testing/pair.ts';

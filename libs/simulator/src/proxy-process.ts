@@ -85,6 +85,7 @@ export class ProxyProcess implements TunnelHost, SessionHost {
       if (state !== 'claimed' && state !== 'provisional') continue;
       this.#lastDial += 1;
       this.#unserved.set(this.#lastDial, tunnel);
+      this.#tunnels.get(tunnel)?.pings.setUsed(true);
       this.#tunnels.get(tunnel)?.end.send({ type: 'dial', dial: this.#lastDial, ...this.#runner?.markOf(tunnel) });
     }
   }
@@ -180,6 +181,7 @@ export class ProxyProcess implements TunnelHost, SessionHost {
         tunnel.end.close();
         return this.#closed(id, message.reason);
       case 'dialServed':
+        tunnel.pings.setUsed(false);
         return void this.#unserved.delete(message.dial);
     }
   }

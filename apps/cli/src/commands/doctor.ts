@@ -2,7 +2,7 @@ import { X509Certificate } from 'node:crypto';
 import { MAX_ANSWER_BYTES } from '@xylem/wire';
 import { AccessService } from '@xylem/wire/access';
 import { ConnectError } from '@xylem/connection';
-import { StatusError, createChannel } from '@xylem/grpc';
+import { StatusError, GrpcChannel } from '@xylem/grpc';
 import { KeyFileError, describeIdentity, fileTlsSource, parseIdentity, readOwnUris } from '@xylem/trust';
 import type { FileTlsSource } from '@xylem/trust';
 import { duration, printable } from '@xylem/matrix';
@@ -91,7 +91,7 @@ async function checkRoot(
   found: (finding: Finding) => void,
 ): Promise<Answer | undefined> {
   const what = `root ${address}`;
-  const channel = createChannel({
+  const channel = new GrpcChannel({
     address,
     tls,
     serverName: config.domain,
@@ -137,7 +137,7 @@ async function checkBalancer(
   const reached = new Set<string>();
   const failures: string[] = [];
   const attempt = async (): Promise<void> => {
-    const channel = createChannel({ address, tls, serverName: domain, connectTimeoutMs: timeoutMs });
+    const channel = new GrpcChannel({ address, tls, serverName: domain, connectTimeoutMs: timeoutMs });
     try {
       await channel.connect();
       const identity = parseIdentity(channel.peer?.uris ?? [], domain);

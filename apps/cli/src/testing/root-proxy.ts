@@ -4,8 +4,8 @@ import type { Socket } from 'node:net';
 import { connect } from 'node:net';
 import { setTimeout as delay } from 'node:timers/promises';
 import { Connection, LastingConnections, outcomeToWire, SocketSide } from '@xylem/connection';
-import { createServer, handleUnary } from '@xylem/grpc';
-import type { GrpcServer, LifetimeOptions, StatusError } from '@xylem/grpc';
+import { GrpcServer, handleUnary } from '@xylem/grpc';
+import type { LifetimeOptions, StatusError } from '@xylem/grpc';
 import { CertificateIssuer, makeRoot, memoryTlsSource, writeCertificateFile, writeKeyFile } from '@xylem/trust';
 import type { Identity, TlsMaterial } from '@xylem/trust';
 import type { DialOutcome, Lane } from '@xylem/connection';
@@ -44,7 +44,7 @@ export class StandInRootProxy {
     const authority = new CertificateIssuer({ domain: DOMAIN, root: await makeRoot(DOMAIN) });
     const proxy = new StandInRootProxy(authority);
     const own = await authority.issue({ kind: 'proxy', proxy: 'p1' }, TTL_MS);
-    const server = createServer({
+    const server = new GrpcServer({
       lifetime,
       endsWithCertificate: () => true,
       tls: memoryTlsSource({ ca: own.ca, cert: own.cert, key: own.key.reveal() }),

@@ -16,7 +16,7 @@ import type { DiscoveryMessage, TunnelEnd } from '../tunnel/agent-tunnel.ts';
 import { attach } from '../tunnel/attach.ts';
 import type { AttachResult } from '../tunnel/attach.ts';
 import type { ListedNode } from '../nodes/list.ts';
-import type { CarryingPorts } from '../tunnel/connections.ts';
+import type { CarryingPorts } from '../tunnel/dials.ts';
 import { admitGossip } from '../trust/gossip-admission.ts';
 import type { KnownPolicy } from '../trust/leaf-policy.ts';
 import { PROTOCOL_VERSIONS } from '../version.ts';

@@ -1,7 +1,7 @@
 import { Connection, LastingSide, SocketSide } from '@xylem/connection';
 import type { Lane } from '@xylem/connection';
-import { createServer, handleStream } from '@xylem/grpc';
-import type { GrpcServer, MessageStream } from '@xylem/grpc';
+import { GrpcServer, handleStream } from '@xylem/grpc';
+import type { MessageStream } from '@xylem/grpc';
 import { CertificateIssuer, makeRoot, installIssued, memoryTlsSource } from '@xylem/trust';
 import { TunnelService } from '@xylem/wire';
 import { carry } from '@xylem/wire';
@@ -100,7 +100,7 @@ export async function startScriptedRoot(
   const registry = SigningRegistry.of(authority);
   const attached = new Mailbox<ScriptedTunnel>();
   const lanes = new Mailbox<Lane>();
-  const server: GrpcServer = createServer({
+  const server: GrpcServer = new GrpcServer({
     tls: memoryTlsSource({ ca: issued.ca, cert: issued.cert, key: issued.key.reveal() }),
     onLane: ({ lane }) => {
       lane.onFree = () => lanes.put(lane);

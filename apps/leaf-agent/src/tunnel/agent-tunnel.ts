@@ -9,8 +9,8 @@ import { SYSTEM_CLOCK, SYSTEM_RANDOM } from '@xylem/service';
 import type { DiscoveryAgent } from '../discovery/agent.ts';
 import { Suspicion } from '../trust/gossip-admission.ts';
 import type { Attached } from './attach.ts';
-import { TunnelConnections } from './connections.ts';
-import type { CarryingPorts } from './connections.ts';
+import { TunnelDials } from './dials.ts';
+import type { CarryingPorts } from './dials.ts';
 import type { Lanes } from './lanes.ts';
 
 export type ControlMessage = NonNullable<tunnel.AttachResponse['kind']>;
@@ -50,7 +50,7 @@ const GOODBYE_REASON: Readonly<Record<LeafCloseReason, carry.Reason>> = {
 export class AgentTunnel implements PingHost {
   readonly id: TunnelId;
   readonly attached: Attached;
-  readonly connections: TunnelConnections;
+  readonly connections: TunnelDials;
   readonly pings: Pings;
   /** Bound the cost of a root proxy that sends false statements. */
   readonly suspicions = { gossip: new Suspicion(), policy: new Suspicion() };
@@ -68,7 +68,7 @@ export class AgentTunnel implements PingHost {
   constructor(id: TunnelId, attached: Attached, carrying: CarryingPorts, agent: DiscoveryAgent) {
     this.id = id;
     this.attached = attached;
-    this.connections = new TunnelConnections(carrying, this);
+    this.connections = new TunnelDials(carrying, this);
     this.#lanes = carrying.lanes;
     this.#lanes.tunnelOpened(attached.proxy, id, this.connections);
     this.#agent = agent;

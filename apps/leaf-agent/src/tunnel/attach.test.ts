@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { createServer, handleStream } from '@xylem/grpc';
+import { GrpcServer, handleStream } from '@xylem/grpc';
 import { CertificateIssuer, makeRoot, memoryTlsSource } from '@xylem/trust';
 import type { Identity, TlsSource } from '@xylem/trust';
 import { TunnelService, tunnel } from '@xylem/wire';
@@ -13,7 +13,7 @@ test('an agent whose certificate is refused is told, so that it asks for a newer
     const { ca, cert, key } = await authority.issue(identity, 60_000);
     return memoryTlsSource({ ca, cert, key: key.reveal() });
   };
-  const server = createServer({
+  const server = new GrpcServer({
     tls: await tlsOf({ kind: 'proxy', proxy: 'p1' }),
     services: [handleStream(TunnelService.attach, () => assert.fail('it was served'))],
     admit: () => 'registry/r2 was revoked',

@@ -2,8 +2,8 @@ import type { HttpProxy } from '@xylem/connection';
 import type { DialFailure } from '@xylem/control';
 import type { Incarnation, ProxyId } from '@xylem/base';
 import { ConnectError } from '@xylem/connection';
-import { createChannel } from '@xylem/grpc';
-import type { GrpcChannel, MessageStream, StreamPeer } from '@xylem/grpc';
+import { GrpcChannel } from '@xylem/grpc';
+import type { MessageStream, StreamPeer } from '@xylem/grpc';
 import type { TlsSource } from '@xylem/trust';
 import { parseIdentity } from '@xylem/trust';
 import { carry, TunnelService } from '@xylem/wire';
@@ -53,10 +53,7 @@ export interface AttachOptions {
 const PERMISSION_DENIED = 7;
 /** Connecting takes at most this part of the whole; the proxy's answer gets the rest. */
 const CONNECT_SHARE = 0.75;
-/**
- * The wait is jittered up to twice that. A busy root proxy has a line of 5 s, which is as long for an agent that comes sooner: ten
- * thousand would keep it busy with sending them away.
- */
+/** Jittered up to twice as long. A busy root proxy has handshakes for 5 s in its line, and would send an earlier try away again. */
 const BUSY_RETRY_MS = 6_000;
 /** Pings outside of this are a mistake at the other end. */
 const PING_LIMITS_MS = { min: 10, max: 600_000 } as const;
@@ -67,7 +64,7 @@ const PING_LIMITS_MS = { min: 10, max: 600_000 } as const;
  */
 export async function attach(options: AttachOptions): Promise<AttachResult> {
   const { wantedProxy } = options.hello;
-  const channel = createChannel({
+  const channel = new GrpcChannel({
     address: options.root,
     proxy: options.proxy,
     tls: options.tls,

@@ -5,7 +5,7 @@ import { test } from 'node:test';
 import { setImmediate } from 'node:timers/promises';
 import type { TestContext } from 'node:test';
 import type { Lane } from '@xylem/connection';
-import { createServer } from '@xylem/grpc';
+import { GrpcServer } from '@xylem/grpc';
 import { CertificateIssuer, makeRoot, memoryTlsSource } from '@xylem/trust';
 import type { Identity } from '@xylem/trust';
 import { DOMAIN, Mailbox, soon } from '../testing/root.ts';
@@ -35,7 +35,7 @@ async function startBalancer(t: TestContext): Promise<Balancer> {
   for (const proxy of ['p1', 'p2']) {
     const lanes = new Mailbox<Lane>();
     const tls = await tlsOf({ kind: 'proxy', proxy });
-    const server = createServer({ tls, services: [], onLane: ({ lane }) => lanes.put(lane) });
+    const server = new GrpcServer({ tls, services: [], onLane: ({ lane }) => lanes.put(lane) });
     ports.set(proxy, await server.listen('127.0.0.1:0'));
     arrived.set(proxy, lanes);
     t.after(() => server.close(0));

@@ -7,9 +7,9 @@ import type { StreamPeer } from '@xylem/grpc';
 import type { TlsSource } from '@xylem/trust';
 import { parseIdentity } from '@xylem/trust';
 import { systemResolver } from '../nodes/resolve.ts';
-import type { TunnelConnections } from './connections.ts';
+import type { TunnelDials } from './dials.ts';
 
-type Dials = Pick<TunnelConnections, 'dial'>;
+type Dials = Pick<TunnelDials, 'dial'>;
 
 export interface LanesOptions {
   /** The load balancer's host:port. */

@@ -26,7 +26,7 @@ import {
   userPinOf,
   waysToLogIn,
 } from '@xylem/trust';
-import { createChannel } from '@xylem/grpc';
+import { GrpcChannel } from '@xylem/grpc';
 import type { LoginProof, StoredLogin } from '@xylem/trust';
 import { AdminService } from '@xylem/wire/admin';
 import { SignJWT, exportJWK, generateKeyPair } from 'jose';
@@ -48,7 +48,7 @@ interface Bench {
   readonly registry: TestRegistry;
   readonly pin: string;
   /** Calls AdminService as the registry's own administrator. */
-  readonly admin: ReturnType<typeof createChannel>;
+  readonly admin: GrpcChannel;
   readonly dataDir: string;
 }
 
@@ -62,7 +62,7 @@ async function openBench(t: TestContext, change: Partial<RegistrySettings> = {})
     cert: join(directory, 'cert.pem'),
     key: join(directory, 'key.pem'),
   });
-  const admin = createChannel({ address: `127.0.0.1:${registry.port}`, tls, serverName: `registry.${DOMAIN}` });
+  const admin = new GrpcChannel({ address: `127.0.0.1:${registry.port}`, tls, serverName: `registry.${DOMAIN}` });
   t.after(() => {
     admin.close();
     tls.close();

@@ -1,8 +1,7 @@
 import assert from 'node:assert/strict';
 import { join } from 'node:path';
 import type { TestContext } from 'node:test';
-import { createChannel } from '@xylem/grpc';
-import type { GrpcChannel } from '@xylem/grpc';
+import { GrpcChannel } from '@xylem/grpc';
 import { joinByToken, parseJoinToken, readIdentityFolder, memoryTlsSource } from '@xylem/trust';
 import type { EnrolmentAddress, JoinAs, JoinToken, StoredIdentity } from '@xylem/trust';
 import type { TokenWish } from '../authority/tokens.ts';
@@ -42,7 +41,7 @@ export async function enrol(
 /** A connection with the administrator's credentials that a registry keeps in its data directory; closed after the test. */
 export function adminChannel(t: TestContext, registry: TestRegistry, dataDir: string): GrpcChannel {
   const { material } = readIdentityFolder(join(dataDir, 'admin'));
-  const channel = createChannel({
+  const channel = new GrpcChannel({
     address: `127.0.0.1:${registry.port}`,
     tls: memoryTlsSource(material),
     serverName: `registry.${DOMAIN}`,

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
-import { createChannel } from '@xylem/grpc';
-import type { GrpcChannel, MessageStream, StreamEnd } from '@xylem/grpc';
+import { GrpcChannel } from '@xylem/grpc';
+import type { MessageStream, StreamEnd } from '@xylem/grpc';
 import type { TlsSource } from '@xylem/trust';
 import { RegistryService } from '@xylem/wire/registry';
 import type { registry } from '@xylem/wire/registry';
@@ -34,7 +34,7 @@ export class ProxyClient {
 
   constructor(options: ProxyOptions) {
     const { port, tls, proxy, nonce, hello } = options;
-    this.#channel = createChannel({
+    this.#channel = new GrpcChannel({
       address: `127.0.0.1:${port}`,
       tls,
       serverName: 'registry.xylem.internal',

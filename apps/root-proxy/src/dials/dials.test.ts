@@ -81,7 +81,6 @@ function start({ agents = 0, peers = [] as readonly string[], timeoutMs = 10_000
     defaultTimeoutMs: timeoutMs,
     quotas: { enter },
     maxOpen: 9,
-    closed: () => undefined,
   };
   const span = { traceparent: '', setAttribute: () => undefined, fail: () => undefined, end: () => undefined };
   const observer = { dialAnswered: () => undefined, connectionClosed: () => undefined };

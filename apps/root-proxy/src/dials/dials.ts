@@ -1,9 +1,10 @@
 import { randomUUID } from 'node:crypto';
 import { setTimeout as delay } from 'node:timers/promises';
+import type { AuditLog } from '@xylem/trust';
 import type { ProxyRunner } from '@xylem/control';
-import { notResumed, outcomeFromWire, Pacer, READS, STARTS, UsersEnd } from '@xylem/connection';
+import { outcomeFromWire, Pacer, READS, STARTS } from '@xylem/connection';
 import { plainText, isName, assert } from '@xylem/base';
-import type { Connection, DialOutcome, Lane, ResetReason, Resume, Resumed } from '@xylem/connection';
+import type { ConnectionEnd, DialOutcome, Lane } from '@xylem/connection';
 import { ATTRIBUTE } from '@xylem/service';
 import type { SpanHandle, Tracing } from '@xylem/service';
 import type { carry } from '@xylem/wire';
@@ -16,18 +17,17 @@ import type { AgentLanes } from '../tunnels/agent-lanes.ts';
 import type { Tunnel } from '../tunnels/tunnel.ts';
 import { nextWay, none } from './next-way.ts';
 import type { DialWay, LaneWay, Tried } from './next-way.ts';
-import { byTwoWays, cut, orderAgain, shown, totalsOf } from './open.ts';
-import type { Open, Totals } from './open.ts';
+import { OpenConnection } from './open.ts';
+import type { Cut } from './open.ts';
 import type { DialQuotas, QuotaAdmission } from './quotas.ts';
 import { endSpan, startSpan } from './span.ts';
-import { NO_DIAL, ownNameOf, restOfWay } from './ways.ts';
-import type { Dial, DialAnswer, DialOrder, LiveConnection, OpenConnection } from './types.ts';
+import type { Dial, DialAnswer, DialOrder, LiveConnection } from './types.ts';
 
 /** Root proxies and an agent: longer ways do not exist. */
 const MAX_VIA = 4;
 /** A peer that is a member but not connected yet is waited for this long before the next one is asked. */
 const PEER_CONNECT_MS = 1_000;
-/** A peer that says so itself is known to be there: a node that does not answer must not look like a lost root proxy. */
+/** Time for the next station's own `timed-out` to arrive, so that a silent node does not look like a lost way. */
 const ANSWER_MARGIN_MS = 1_000;
 /** The longest that a requester may ask for: a pending dial holds memory at three places. */
 const MAX_TIMEOUT_MS = 60_000;
@@ -87,8 +87,8 @@ export interface DialBounds {
   readonly quotas: DialQuotas;
   /** Open connections and dials under way. */
   readonly maxOpen: number;
-  /** Why no dial at all can be taken now; undefined when they can. */
-  readonly closed: () => string | undefined;
+  /** No dial is taken while this log cannot be written. */
+  readonly requiredAudit: AuditLog | undefined;
 }
 
 /** The one way in which a connection is asked for at this root proxy, wherever it came from. */
@@ -98,17 +98,18 @@ export class Dials {
   readonly #tracing: Tracing;
   readonly #bounds: DialBounds;
   readonly #journal: Journal;
-  readonly #reads = new Pacer(READS);
+  /** Gives the connections of each leaf cluster their turns. */
+  readonly reads = new Pacer(READS);
   readonly #starts = new Pacer(STARTS);
   readonly #dialling = new Map<string, Dialling>();
   /** Leaf clusters that were there once, in the order of last mention. */
   readonly #known = new Set<string>();
-  readonly #open = new Map<string, Open>();
+  readonly #open = new Map<string, OpenConnection>();
   /** Of connections that have ended. */
-  #ended: Totals = { upBytes: 0, downBytes: 0 };
+  readonly #ended = { upBytes: 0, downBytes: 0 };
   #whenIdle: (() => void)[] = [];
   /** Set when every connection was given up: those that open later are, too. */
-  #aborted: { readonly reason: ResetReason; readonly detail: string } | undefined;
+  #aborted: Cut | undefined;
 
   constructor(self: string, limits: DialBounds, parts: DialParts, tracing: Tracing, journal: Journal) {
     this.#self = self;
@@ -153,7 +154,18 @@ export class Dials {
   }
 
   /** Payload bytes of all connections, open and ended. */
-  carriedTotals = (): Totals => totalsOf(this.#ended, this.#open.values());
+  carriedTotals(): { readonly upBytes: number; readonly downBytes: number } {
+    let { upBytes, downBytes } = this.#ended;
+    for (const open of this.live()) {
+      upBytes += open.upBytes;
+      downBytes += open.downBytes;
+    }
+    return { upBytes, downBytes };
+  }
+
+  get aborted(): Cut | undefined {
+    return this.#aborted;
+  }
 
   get openConnections(): number {
     return this.#open.size;
@@ -161,18 +173,34 @@ export class Dials {
 
   /** The newest first. */
   live(): readonly LiveConnection[] {
-    return [...this.#open.values()].map(shown).toReversed();
+    return [...this.#open.values()].map((open) => open.shown()).toReversed();
   }
 
   /** Resets one open connection at both ends. */
   end(id: string, detail: string): void {
-    const open = this.#open.get(id);
-    if (open !== undefined) cut(open, 'cancelled', detail);
+    this.#open.get(id)?.cut('cancelled', detail);
   }
 
   /** Asks for a connection. The dial is answered within its time, whatever happens. */
   dial(order: DialOrder): Dial {
-    return byTwoWays(order, (each) => this.#dialOnce(each));
+    let current = this.#dialOnce(order);
+    const { leaf, node, port, askAgain, resume } = order;
+    if (askAgain === undefined || resume !== undefined) return current;
+    let isAbandoned = false;
+    const answer = async (): Promise<DialAnswer> => {
+      const first = await current.answer;
+      if (first.outcome !== 'tunnel-lost') return first;
+      // Nothing was carried yet, and the user's end is here: one more way may be tried.
+      const userRequest = await askAgain({ leaf, node, port });
+      if ('kind' in userRequest || isAbandoned) return first;
+      current = this.#dialOnce({ ...order, userRequest });
+      return current.answer;
+    };
+    const abandon = (): void => {
+      isAbandoned = true;
+      current.abandon();
+    };
+    return { answer: answer(), abandon };
   }
 
   #dialOnce(asked: DialOrder): Dial {
@@ -181,7 +209,7 @@ export class Dials {
     const connection = randomUUID();
     const admission = this.#admit(order);
     if (admission.kind === 'refused') return this.#turnAway(order, connection, 'overloaded', admission.detail, span);
-    // Before anything is looked up: whether there is such a node is for those who may dial it.
+    // Before anything is looked up: a user without the right must not learn whether the node exists.
     const denial = this.#parts.gate.denial(order);
     if (denial !== undefined) {
       admission.leave();
@@ -215,7 +243,7 @@ export class Dials {
     return { answer, abandon: () => dialling.end(CANCELLED) };
   }
 
-  /** Waits for its turn, and then for the answer of the first who may have dialled. */
+  /** Waits for its turn, then tries ways until the deadline. */
   async #find(dialling: Dialling, waitMs: number): Promise<Result> {
     const { order, end } = dialling;
     const { leaf, node } = order;
@@ -241,13 +269,13 @@ export class Dials {
     const tried: Tried = { peers: new Set(), unlisted: undefined };
     while (!dialling.isOver) {
       const tunnels = [...(this.#parts.tunnels.get(leaf) ?? [])];
-      const holders = this.#parts.runner.link.view()?.holdersOf(leaf, this.#self) ?? [];
+      const holders = () => this.#parts.runner.link.view()?.holdersOf(leaf, this.#self) ?? [];
       const way = nextWay(order, { tunnels, holders, isKnown: this.#known.has(leaf) }, tried);
       dialling.way = way;
       if (way.kind === 'none') return way;
       if (way.kind === 'tunnel') return this.#askAgent(dialling, way.tunnel, way.port);
       tried.peers.add(way.proxy);
-      const open = { ...NO_DIAL, target: { leaf, node, port }, hops: order.hops + 1, user };
+      const open = { target: { leaf, node, port }, hops: order.hops + 1, user };
       const answer = await this.#ask(dialling, way, open);
       if (answer !== undefined && !NOT_DIALLED.has(answer.outcome)) return answer;
       if (answer?.outcome === 'no-such-node') tried.unlisted = none('no-such-node', answer.detail);
@@ -263,8 +291,8 @@ export class Dials {
     const denial = this.#parts.gate.denial({ user, leaf, node, port, isRecorded });
     if (denial !== undefined) return { outcome: 'denied', detail: denial };
     const fence = this.#parts.runner.markOf(tunnel.id);
-    const claim = { tunnelId: ownNameOf(tunnel.id), connection: dialling.id, ...fence };
-    const open = { ...NO_DIAL, target: { leaf, node, port }, claim };
+    const claim = { tunnelId: tunnel.ownName, connection: dialling.id, ...fence };
+    const open = { target: { leaf, node, port }, hops: 0, user: '', claim };
     const answer = await this.#ask(dialling, { kind: 'tunnel', tunnel }, open);
     return answer ?? { outcome: 'tunnel-lost', detail: `leaf agent ${tunnel.hello.agent} opened no lane in time` };
   }
@@ -286,19 +314,16 @@ export class Dials {
   /** Resets the connections of users whose end is here, and sends the others elsewhere; those that are about to open, too. */
   abortAll(reason: 'drain-deadline' | 'shutdown', detail: string): void {
     this.#aborted = { reason, detail };
-    for (const { isUsersEnd, connection, lane } of [...this.#open.values()]) {
-      if (isUsersEnd) connection?.abort(reason, detail);
-      else lane.fail('tunnel-lost', detail);
-    }
+    for (const open of [...this.#open.values()]) open.sendAway(reason, detail);
   }
 
   /** Resets every open connection that the policy does not allow any more. Returns how many there were. */
   cutDenied(): number {
     let total = 0;
     for (const entry of [...this.#open.values()]) {
-      const denial = this.#parts.gate.denial(entry.dial);
+      const denial = this.#parts.gate.denial({ ...entry.dial.order, port: entry.dial.port });
       if (denial === undefined) continue;
-      cut(entry, 'denied', denial);
+      entry.cut('denied', denial);
       total += 1;
     }
     return total;
@@ -306,28 +331,34 @@ export class Dials {
 
   /** Resets every open connection of a user or of one login, and denies those that wait. Returns how many there were. */
   cutAll(of: 'user' | 'login', name: string, detail: string): number {
-    const open = [...this.#open.values()].filter(({ order }) => order[of] === name);
-    for (const entry of open) cut(entry, 'denied', detail);
+    const open = [...this.#open.values()].filter(({ dial }) => dial.order[of] === name);
+    for (const entry of open) entry.cut('denied', detail);
     const waiting = [...this.#dialling.values()].filter(({ order }) => order[of] === name);
     for (const { end } of waiting) end({ outcome: 'denied', detail });
     return open.length + waiting.length;
   }
 
-  /** Finds another way to the agent that has the connection of a user whose end is here. */
-  async #resume(open: Open, agent: string, from: Parameters<Resume>[0]): Promise<Resumed> {
-    if (this.#aborted !== undefined) return { kind: 'over', ...this.#aborted };
-    const order = await orderAgain(open.order, agent, from);
-    if ('kind' in order) return order;
-    const answer = await this.dial(order).answer;
-    if (answer.outcome !== 'connected') return notResumed(answer.outcome, answer.detail);
-    const next = this.#open.get(answer.connection.id);
-    assert(next !== undefined, `connection ${answer.connection.id} is connected and not open`);
-    // From here on it is the same connection as before, on its new way; unless the user has gone meanwhile.
-    this.#open.delete(next.id);
-    next.leave();
-    release(this.#open.get(open.id) === open ? open.way : next.way);
+  /** A connection goes on over the way that `next` was dialled on. */
+  moved(open: OpenConnection, next: OpenConnection): void {
+    this.#open.delete(next.dial.id);
+    next.dial.leave();
+    // The user may have gone meanwhile.
+    release(this.#open.has(open.dial.id) ? open.way : next.way);
     [open.way, open.lane] = [next.way, next.lane];
-    return { kind: 'connected', lane: next.lane, receivedBytes: Number(answer.connection.receivedBytes ?? 0n) };
+  }
+
+  /** The one end of every connection. */
+  closed(open: OpenConnection, end: ConnectionEnd): void {
+    const { id, order, leave } = open.dial;
+    const { upBytes, downBytes, ageMs } = open.shown();
+    leave();
+    this.#giveBackLane(open.way, open.lane);
+    release(open.way);
+    this.#open.delete(id);
+    this.#ended.upBytes += upBytes;
+    this.#ended.downBytes += downBytes;
+    this.#journal.connectionClosed(order, id, end, ageMs);
+    this.#settled();
   }
 
   stop(): void {
@@ -336,9 +367,11 @@ export class Dials {
   }
 
   #admit(order: DialOrder): QuotaAdmission {
-    const closed = this.#bounds.closed();
-    if (closed !== undefined) return { kind: 'refused', detail: closed };
-    const { maxOpen, quotas } = this.#bounds;
+    const { maxOpen, quotas, requiredAudit } = this.#bounds;
+    if (requiredAudit?.healthy === false)
+      return { kind: 'refused', detail: `root proxy ${this.#self} cannot write its audit file; try another one` };
+    const { problem } = this.#parts.gate;
+    if (problem !== undefined) return { kind: 'refused', detail: problem };
     if (this.#open.size + this.#dialling.size < maxOpen) return quotas.enter(order, now());
     const detail = `root proxy ${this.#self} carries ${maxOpen} connections, try again later or another root proxy`;
     return { kind: 'refused', detail };
@@ -350,7 +383,11 @@ export class Dials {
   }
 
   /** Asks the agent or the other root proxy on a lane. undefined: it was not reached. */
-  async #ask(dialling: Dialling, way: LaneWay, open: carry.Open): Promise<Result | undefined> {
+  async #ask(
+    dialling: Dialling,
+    way: LaneWay,
+    open: Pick<carry.Open, 'target' | 'hops' | 'user' | 'claim'>,
+  ): Promise<Result | undefined> {
     const { order, deadline } = dialling;
     const giveUpAt = deadline - marginOf(deadline - now());
     const lane = await this.#takeLane(way, Math.max(1, giveUpAt - now()));
@@ -365,7 +402,6 @@ export class Dials {
     const { isRecorded: recorded, resume, traceparent } = order;
     const userRequest = this.#parts.sessions.requestFor(order, way.kind === 'tunnel' ? way.tunnel : undefined);
     lane.send({ $case: 'open', value: { ...open, userRequest, recorded, resume, timeoutMs, traceparent } });
-    // The dial's own deadline, which is later than the other end's by less than this, comes first.
     const answer = await lane.next(timeoutMs + ANSWER_MARGIN_MS);
     if (dialling.isOver) return undefined;
     const told = answer?.$case === 'outcome' ? answer.value : undefined;
@@ -386,27 +422,31 @@ export class Dials {
 
   #takeLane(way: LaneWay, withinMs: number): Promise<Lane | undefined> {
     // An agent that opens none lets the dial run out of time, as one that does not answer.
-    if (way.kind === 'tunnel') return this.#parts.agentLanes.take(way.tunnel.id, withinMs + ANSWER_MARGIN_MS);
+    if (way.kind === 'tunnel') return this.#parts.agentLanes.take(way.tunnel, withinMs + ANSWER_MARGIN_MS);
     return this.#parts.peers.takeLane(way.proxy, Math.min(withinMs, PEER_CONNECT_MS));
   }
 
   /** The lane may serve the next dial. */
   #giveBackLane(way: LaneWay, lane: Lane): void {
-    if (way.kind === 'tunnel') this.#parts.agentLanes.giveBack(way.tunnel.id, lane);
+    if (way.kind === 'tunnel') this.#parts.agentLanes.giveBack(way.tunnel, lane);
     else this.#parts.peers.giveBackLane(way.proxy, lane);
   }
 
   /** The one end of every dial. */
   #finish(dialling: Dialling, { outcome, detail }: Result, answer: (answer: DialAnswer) => void): void {
-    const { id, order, startedAt, span, way, lane, leave } = dialling;
+    const { id, order, port, startedAt, span, way, lane, leave, receivedBytes } = dialling;
     dialling.isOver = true;
     this.#dialling.delete(id);
     const tookMs = now() - startedAt;
-    const via = [this.#self, ...restOfWay(way, dialling.peerVia)];
+    const via = [this.#self, ...restOfWay(dialling)];
     span.setAttribute(ATTRIBUTE.via, via.join());
     endSpan(span, outcome, detail);
     if (outcome === 'connected') {
-      answer({ outcome, via, connection: this.#opened(dialling) });
+      assert(lane !== undefined && way.kind !== 'none', `connection ${id} was reported connected without a lane`);
+      const agent = via.at(-1) ?? '';
+      const connection = new OpenConnection(this, { id, order, port, agent, receivedBytes, leave }, way, lane);
+      this.#open.set(id, connection);
+      answer({ outcome, via, connection });
       // The user waits for the answer, and for no line of a log.
       setImmediate(() => this.#journal.dialAnswered(order, id, outcome, detail, way, tookMs));
       return;
@@ -421,53 +461,13 @@ export class Dials {
     }
     this.#settled();
   }
+}
 
-  #opened({ id, order, port, way, lane, leave, peerVia, receivedBytes }: Dialling): OpenConnection {
-    assert(lane !== undefined && way.kind !== 'none', `connection ${id} was reported connected without a lane`);
-    const { user, leaf, node, isRecorded } = order;
-    const open: Open = {
-      id,
-      dial: { user, leaf, node, port, isRecorded },
-      order,
-      openedAt: now(),
-      way,
-      lane,
-      isUsersEnd: false,
-      leave,
-      connection: undefined,
-      cut: this.#aborted,
-    };
-    this.#open.set(id, open);
-    return {
-      id,
-      lane,
-      receivedBytes,
-      gate: (go) => this.#reads.gate(order.leaf, go),
-      tunnel: () => (open.way.kind === 'tunnel' ? open.way.tunnel : undefined),
-      usersEnd: () => {
-        open.isUsersEnd = true;
-        const agent = restOfWay(way, peerVia).at(-1) ?? '';
-        return new UsersEnd(lane, (from) => this.#resume(open, agent, from));
-      },
-      join: (connection) => void this.#join(open, connection),
-    };
-  }
-
-  async #join(open: Open, connection: Connection): Promise<void> {
-    const { id, order } = open;
-    open.connection = connection;
-    connection.owner = order.user;
-    const early = open.cut ?? this.#aborted;
-    if (early !== undefined) connection.abort(early.reason, early.detail);
-    const end = await connection.closed;
-    open.leave();
-    this.#giveBackLane(open.way, open.lane);
-    this.#open.delete(id);
-    this.#ended = totalsOf(this.#ended, [open]);
-    release(open.way);
-    this.#journal.connectionClosed(order, id, end, now() - open.openedAt);
-    this.#settled();
-  }
+/** The stations behind this root proxy. */
+function restOfWay({ way, peerVia }: Dialling): readonly string[] {
+  if (way.kind === 'none') return [];
+  if (way.kind === 'tunnel') return [way.tunnel.hello.agent];
+  return peerVia.length > 0 ? peerVia : [way.proxy];
 }
 
 /** A part of the time is kept back from the next on the way, so that its precise answer arrives before our deadline. */

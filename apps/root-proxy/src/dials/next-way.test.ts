@@ -33,7 +33,7 @@ function way(
   changes: Partial<Parameters<typeof nextWay>[0]> = {},
   tried: Tried = { peers: new Set(), unlisted: undefined },
 ): string {
-  const found = nextWay({ ...WEB, ...changes }, { tunnels, holders: others, isKnown }, tried);
+  const found = nextWay({ ...WEB, ...changes }, { tunnels, holders: () => others, isKnown }, tried);
   if (found.kind === 'none') return found.outcome;
   return found.kind === 'tunnel' ? `${found.tunnel.hello.agent}:${found.port}` : found.proxy;
 }

@@ -23,7 +23,7 @@ export interface Around {
   /** Here. */
   readonly tunnels: readonly Tunnel[];
   /** Other root proxies with a claim of it. */
-  readonly holders: readonly Holder[];
+  readonly holders: () => readonly Holder[];
   /** The leaf cluster was there once. */
   readonly isKnown: boolean;
 }
@@ -63,7 +63,7 @@ export function nextWay(dial: Wanted, { tunnels, holders, isKnown }: Around, tri
       dial,
     );
     if (here !== undefined) return here;
-    const others = mayLeave ? holders : [];
+    const others = mayLeave ? holders() : [];
     const peer = anyOf(others.filter(({ proxy, isReady }) => isReady !== isLast && !tried.peers.has(proxy)));
     if (peer !== undefined) return { kind: 'peer', proxy: peer.proxy, port: dial.port };
   }

@@ -1,94 +1,111 @@
-import type { Connection, Lane, ResetReason, Resume, Resumed } from '@xylem/connection';
+import { Connection, notResumed, UsersEnd } from '@xylem/connection';
+import type { Lane, ResetReason, Resume, Resumed, Side } from '@xylem/connection';
 import { now } from '../clock.ts';
-import type { AskedDial } from '../security/policy-gate.ts';
+import type { Tunnel } from '../tunnels/tunnel.ts';
+import type { Dials } from './dials.ts';
 import type { LaneWay } from './next-way.ts';
-import type { Dial, DialAnswer, DialOrder, LiveConnection } from './types.ts';
+import type { DialOrder, LiveConnection } from './types.ts';
 
 /** For one try to go on with a connection over another way. */
 const RESUME_MS = 3_000;
 
-/** A connection whose node has accepted. */
-export interface Open {
+export interface Cut {
+  readonly reason: ResetReason;
+  readonly detail: string;
+}
+
+/** The facts of a dial that a node has accepted. */
+interface Connected {
   readonly id: string;
-  readonly dial: AskedDial;
   readonly order: DialOrder;
-  readonly openedAt: number;
-  /** Which way it goes now. */
-  way: LaneWay;
-  lane: Lane;
-  /** The user's end is at this root proxy. */
-  isUsersEnd: boolean;
+  /** The real one, also where the order names none. */
+  readonly port: number;
+  readonly agent: string;
+  /** Of a connection that goes on: how much the agent has received. */
+  readonly receivedBytes: bigint | undefined;
   /** Gives the place in the quotas back. */
   readonly leave: () => void;
-  /** undefined until it is joined. */
-  connection: Connection | undefined;
-  /** Why it is given up as soon as it is joined. */
-  cut: { readonly reason: ResetReason; readonly detail: string } | undefined;
 }
 
-/** Resets the connection at both ends. */
-export function cut(open: Open, reason: ResetReason, detail: string): void {
-  open.cut = { reason, detail };
-  open.connection?.abort(reason, detail);
-}
+/** A connection whose node has accepted. The asker has to call `carry`, once. */
+export class OpenConnection {
+  readonly dial: Connected;
+  readonly openedAt = now();
+  /** Both change when the connection goes on over another way. */
+  way: LaneWay;
+  lane: Lane;
+  readonly #dials: Dials;
+  #carried: Connection | undefined;
+  #cut: Cut | undefined;
+  #isUsersEnd = false;
 
-/** For people to look at. */
-export function shown({ id, dial, order, openedAt, connection }: Open): LiveConnection {
-  const { source, hops } = order;
-  const { upBytes = 0, downBytes = 0 } = connection ?? {};
-  return { ...dial, id, source, hops, ageMs: now() - openedAt, upBytes, downBytes };
-}
-
-/** Payload bytes. */
-export interface Totals {
-  readonly upBytes: number;
-  readonly downBytes: number;
-}
-
-export function totalsOf({ upBytes, downBytes }: Totals, more: Iterable<Open>): Totals {
-  let [up, down] = [upBytes, downBytes];
-  for (const { connection } of more) {
-    up += connection?.upBytes ?? 0;
-    down += connection?.downBytes ?? 0;
+  constructor(dials: Dials, dial: Connected, way: LaneWay, lane: Lane) {
+    this.#dials = dials;
+    this.dial = dial;
+    this.way = way;
+    this.lane = lane;
   }
-  return { upBytes: up, downBytes: down };
-}
 
-/** Makes a dial once more when its way is lost before the answer, where the user's end is here: nothing was carried yet. */
-export function byTwoWays(order: DialOrder, dial: (order: DialOrder) => Dial): Dial {
-  let current = dial(order);
-  const { leaf, node, port, askAgain, resume } = order;
-  if (askAgain === undefined || resume !== undefined) return current;
-  let isAbandoned = false;
-  const answer = async (): Promise<DialAnswer> => {
-    const first = await current.answer;
-    if (first.outcome !== 'tunnel-lost') return first;
-    const userRequest = await askAgain({ leaf, node, port });
-    if ('kind' in userRequest || isAbandoned) return first;
-    current = dial({ ...order, userRequest });
-    return current.answer;
-  };
-  const abandon = (): void => {
-    isAbandoned = true;
-    current.abandon();
-  };
-  return { answer: answer(), abandon };
-}
-
-/** The dial by which a user whose end is here goes on with a connection, or why there can be none. */
-export async function orderAgain(
-  order: DialOrder,
-  agent: string,
-  { attempt, receivedBytes }: Parameters<Resume>[0],
-): Promise<DialOrder | Exclude<Resumed, { readonly kind: 'connected' }>> {
-  const { leaf, node, port, userRequest, askAgain } = order;
-  const connection = userRequest.signature?.nonce ?? Buffer.alloc(0);
-  const asked = await askAgain?.({ leaf, node, port, resumes: { connection, attempt } });
-  if (asked === undefined) return { kind: 'over', reason: 'tunnel-lost', detail: 'only its user could go on with it' };
-  if ('kind' in asked) {
-    const { cause, detail } = asked;
-    return cause === 'token' ? { kind: 'over', reason: 'denied', detail } : { kind: 'no-way', detail };
+  /** To the agent that carries it now; undefined where another root proxy has that tunnel. */
+  get tunnel(): Tunnel | undefined {
+    return this.way.kind === 'tunnel' ? this.way.tunnel : undefined;
   }
-  const resume = { connection, agent, attempt, receivedBytes: BigInt(receivedBytes) };
-  return { ...order, userRequest: asked, resume, timeoutMs: RESUME_MS };
+
+  /** The side towards the node for a user whose end is here: it outlives the lane. Once. */
+  usersEnd(): Side {
+    this.#isUsersEnd = true;
+    return new UsersEnd(this.lane, (from) => this.#resume(from));
+  }
+
+  /** Carries bytes between the two sides until both have ended. */
+  carry(user: Side, node: Side = this.usersEnd()): Connection {
+    const { order } = this.dial;
+    const carried = new Connection(user, node, (go) => this.#dials.reads.gate(order.leaf, go));
+    carried.owner = order.user;
+    this.#carried = carried;
+    const early = this.#cut ?? this.#dials.aborted;
+    if (early !== undefined) carried.abort(early.reason, early.detail);
+    void carried.closed.then((end) => this.#dials.closed(this, end));
+    return carried;
+  }
+
+  /** Resets the connection at both ends, now or as soon as it is carried. */
+  cut(reason: ResetReason, detail: string): void {
+    this.#cut = { reason, detail };
+    this.#carried?.abort(reason, detail);
+  }
+
+  /** This root proxy stops: a user's own client goes on through another one, and other users see a reset. */
+  sendAway(reason: ResetReason, detail: string): void {
+    if (this.#isUsersEnd) this.#carried?.abort(reason, detail);
+    else this.lane.fail('tunnel-lost', detail);
+  }
+
+  shown(): LiveConnection {
+    const { id, order, port } = this.dial;
+    const { user, leaf, node, source, hops } = order;
+    const { upBytes = 0, downBytes = 0 } = this.#carried ?? {};
+    return { id, user, leaf, node, port, source, hops, ageMs: now() - this.openedAt, upBytes, downBytes };
+  }
+
+  /** Finds another way to the agent that has this connection. */
+  async #resume({ attempt, receivedBytes }: Parameters<Resume>[0]): Promise<Resumed> {
+    const dials = this.#dials;
+    if (dials.aborted !== undefined) return { kind: 'over', ...dials.aborted };
+    const { order, agent } = this.dial;
+    const { leaf, node, port, userRequest, askAgain } = order;
+    const connection = userRequest.signature?.nonce ?? Buffer.alloc(0);
+    const asked = await askAgain?.({ leaf, node, port, resumes: { connection, attempt } });
+    if (asked === undefined)
+      return { kind: 'over', reason: 'tunnel-lost', detail: 'only its user could go on with it' };
+    if ('kind' in asked) {
+      const { cause, detail } = asked;
+      return cause === 'token' ? { kind: 'over', reason: 'denied', detail } : { kind: 'no-way', detail };
+    }
+    const resume = { connection, agent, attempt, receivedBytes: BigInt(receivedBytes) };
+    const answer = await dials.dial({ ...order, userRequest: asked, resume, timeoutMs: RESUME_MS }).answer;
+    if (answer.outcome !== 'connected') return notResumed(answer.outcome, answer.detail);
+    dials.moved(this, answer.connection);
+    return { kind: 'connected', lane: this.lane, receivedBytes: Number(answer.connection.dial.receivedBytes ?? 0n) };
+  }
 }

@@ -1,9 +1,9 @@
-import type { Connection, DialOutcome, Lane, OpenGate, Side } from '@xylem/connection';
+import type { DialOutcome } from '@xylem/connection';
 import type { carry } from '@xylem/wire';
-import type { Tunnel } from '../tunnels/tunnel.ts';
+import type { OpenConnection } from './open.ts';
 import type { AskAgain } from '../security/sessions.ts';
 
-/** A connection somebody asks for. Identity and authority have been checked; names are DNS labels. */
+/** A connection that a user asks for. Identity and authority have been checked; names are DNS labels. */
 export interface DialOrder {
   readonly leaf: string;
   readonly node: string;
@@ -41,23 +41,6 @@ export interface Dial {
 export type DialAnswer =
   | { readonly outcome: 'connected'; readonly via: readonly string[]; readonly connection: OpenConnection }
   | { readonly outcome: Exclude<DialOutcome, 'connected'>; readonly detail: string; readonly via: readonly string[] };
-
-/** A connection whose node has accepted. It has to be joined, once. */
-export interface OpenConnection {
-  readonly id: string;
-  /** Towards the node, for a user whose end is elsewhere. Its outcome was read. */
-  readonly lane: Lane;
-  /** Towards the node, for a user whose end is here: outlives the lane. Once. */
-  usersEnd(): Side;
-  /** Of a connection that goes on: what the agent has. */
-  readonly receivedBytes: bigint | undefined;
-  /** For both directions. */
-  readonly gate: OpenGate;
-  /** To the agent that carries it now; undefined where another root proxy has that tunnel. */
-  readonly tunnel: () => Tunnel | undefined;
-  /** Says what carries the connection from now on, so that a drain or a change of the policy can end it. */
-  join(connection: Connection): void;
-}
 
 /** An open connection, for people to look at. */
 export interface LiveConnection extends Pick<DialOrder, 'user' | 'leaf' | 'node' | 'port' | 'source' | 'hops'> {

@@ -1,9 +1,10 @@
 import { duplexPair } from 'node:stream';
 import type { Duplex } from 'node:stream';
-import { Connection, SocketSide } from '@xylem/connection';
+import { SocketSide } from '@xylem/connection';
 import type { DialOutcome, Side } from '@xylem/connection';
 import type { Dials } from './dials.ts';
-import type { DialOrder, OpenConnection } from './types.ts';
+import type { DialOrder } from './types.ts';
+import type { OpenConnection } from './open.ts';
 
 /** Why a dial opened no connection. The message is for the user. */
 export class NotConnectedError extends Error {
@@ -26,10 +27,10 @@ export async function openConnection(
 }
 
 /** Joins a connection that ends in this process instead of at a socket. @param node The node's side of it. */
-export function streamOf(connection: OpenConnection, node: Side = connection.usersEnd()): Duplex {
+export function streamOf(connection: OpenConnection, node?: Side): Duplex {
   const [near, far] = duplexPair();
   near.once('close', () => far.destroy());
   far.once('close', () => near.destroy());
-  connection.join(new Connection(new SocketSide(near), node, connection.gate));
+  connection.carry(new SocketSide(near), node);
   return far;
 }

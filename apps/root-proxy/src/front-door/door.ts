@@ -1,6 +1,7 @@
-import { Connection, SocketSide } from '@xylem/connection';
+import { SocketSide } from '@xylem/connection';
 import type { Dials } from '../dials/dials.ts';
-import type { DialAnswer, OpenConnection } from '../dials/types.ts';
+import type { DialAnswer } from '../dials/types.ts';
+import type { OpenConnection } from '../dials/open.ts';
 import type { Journal } from '../journal.ts';
 import type { Entered, Sessions } from '../security/sessions.ts';
 import { LOGIN_WANTED, loginUnavailable, refusalOf, renderConnected, tokenRefused } from './answer.ts';
@@ -88,7 +89,7 @@ export class FrontDoor {
   #carry(request: FrontDoorRequest, connection: OpenConnection, via: readonly string[]): void {
     const { socket, rawSocket } = request;
     socket.write(renderConnected(via));
-    connection.join(new Connection(new SocketSide(socket, rawSocket), connection.usersEnd(), connection.gate));
+    connection.carry(new SocketSide(socket, rawSocket));
   }
 
   #refuse(request: FrontDoorRequest, user: string, refusal: Refusal): void {

@@ -2,8 +2,7 @@ import type { MethodDefinition } from '@grpc/grpc-js';
 import { messageOf } from '@xylem/base';
 import { IdleLanes } from '@xylem/connection';
 import type { Lane } from '@xylem/connection';
-import { createChannel, openLane } from '@xylem/grpc';
-import type { GrpcChannel } from '@xylem/grpc';
+import { GrpcChannel, openLane } from '@xylem/grpc';
 import type { TlsSource } from '@xylem/trust';
 import { health, MAX_ANSWER_BYTES } from '@xylem/wire';
 import { PeerService } from '@xylem/wire/peer';
@@ -159,7 +158,7 @@ export class Peer {
   }
 
   async #try(): Promise<void> {
-    const channel = createChannel({ ...this.#to(), maxMessageBytes: MAX_ANSWER_BYTES });
+    const channel = new GrpcChannel({ ...this.#to(), maxMessageBytes: MAX_ANSWER_BYTES });
     try {
       await channel.connect();
     } catch (error) {

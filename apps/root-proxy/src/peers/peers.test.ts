@@ -1,8 +1,7 @@
 import assert from 'node:assert/strict';
 import { afterEach, beforeEach, test } from 'node:test';
 import type { Lane } from '@xylem/connection';
-import { createServer, handleUnary } from '@xylem/grpc';
-import type { GrpcServer } from '@xylem/grpc';
+import { GrpcServer, handleUnary } from '@xylem/grpc';
 import { MAX_ANSWER_BYTES } from '@xylem/wire';
 import { access } from '@xylem/wire/access';
 import { PeerService } from '@xylem/wire/peer';
@@ -47,7 +46,7 @@ async function startServer(at: number): Promise<void> {
   const describe = handleUnary(PeerService.describe, () =>
     Promise.resolve({ status: access.ProxyStatus.fromPartial({ answered: true, detail: 'x'.repeat(2 ** 20) }) }),
   );
-  server = createServer({
+  server = new GrpcServer({
     tls: await credentials.source({ kind: 'proxy', proxy: 'p2' }),
     services: [describe],
     onLane: ({ lane }) => void echo(lane),

@@ -6,6 +6,7 @@ import type { Server, Socket } from 'node:net';
 import { duplexPair } from 'node:stream';
 import { test } from 'node:test';
 import type { TestContext } from 'node:test';
+import type { OpenConnection } from '../dials/open.ts';
 import { Connection, Lane, LastingSide } from '@xylem/connection';
 import type { Side, SideListener } from '@xylem/connection';
 import { freeAddress } from '@xylem/testkit';
@@ -49,14 +50,8 @@ async function published(t: TestContext, suffix: '' | '/udp', maxVisitors: numbe
         const lane = new Lane(near);
         void new Connection(new LastingSide(new Lane(far)), new Echo()).closed;
         const connection = {
-          id: '',
-          lane,
-          usersEnd: () => new LastingSide(lane),
-          receivedBytes: undefined,
-          gate: () => ({ passed: () => true, close: () => undefined }),
-          tunnel: () => undefined,
-          join: () => undefined,
-        };
+          carry: (visitor: Side) => new Connection(visitor, new LastingSide(lane)),
+        } as OpenConnection;
         return { answer: Promise.resolve({ outcome: 'connected', via: [], connection }), abandon: () => undefined };
       },
     }),

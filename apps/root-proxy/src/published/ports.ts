@@ -1,6 +1,6 @@
 import { isDeepStrictEqual } from 'node:util';
 import { messageOf, isUdp, numberOf, parsePort, Gate } from '@xylem/base';
-import { Connection, DatagramPort, SocketSide, formatHostPort } from '@xylem/connection';
+import { DatagramPort, SocketSide, formatHostPort } from '@xylem/connection';
 import type { Side } from '@xylem/connection';
 import { addressGroup } from '@xylem/service';
 import { publishedLogin } from '@xylem/trust';
@@ -115,7 +115,7 @@ export class PublishedPorts {
     try {
       const order = await sessions.visit(one);
       const opened = await openConnection(dials(), { ...order, source, traceparent: '' });
-      opened.join(new Connection(visitor, opened.usersEnd(), opened.gate));
+      opened.carry(visitor);
     } catch (error) {
       visitor.reset('denied', '');
       // Dials are in the audit log as they are.

@@ -1,8 +1,8 @@
 import type { MethodDefinition } from '@grpc/grpc-js';
 import type { Hello, ProxySession, SessionRequest } from '@xylem/control';
 import { messageOf } from '@xylem/base';
-import { createChannel } from '@xylem/grpc';
-import type { GrpcChannel, MessageStream } from '@xylem/grpc';
+import { GrpcChannel } from '@xylem/grpc';
+import type { MessageStream } from '@xylem/grpc';
 import type { TlsSource } from '@xylem/trust';
 import { RegistryService } from '@xylem/wire/registry';
 import type { registry as wire } from '@xylem/wire/registry';
@@ -30,7 +30,7 @@ export class RegistrySession implements ProxySession {
   constructor(address: string, domain: string, tls: TlsSource, journal: Journal) {
     this.registry = address;
     this.#journal = journal;
-    this.#channel = createChannel({
+    this.#channel = new GrpcChannel({
       address,
       tls,
       serverName: `registry.${domain}`,
@@ -44,7 +44,7 @@ export class RegistrySession implements ProxySession {
   }
 
   /** Dropped when the session is not up: its end is told, and the core asks again. */
-  send(message: SessionRequest): void {
+  send(message: Exclude<SessionRequest, { type: 'hello' }>): void {
     switch (message.type) {
       case 'recordClaim': {
         const traceparent = this.#journal.claimOrdered(message);
@@ -53,8 +53,6 @@ export class RegistrySession implements ProxySession {
       case 'releaseClaim':
         this.#journal.claimOrdered(message);
         return this.#gather({ $case: 'release', value: { ...message, request: BigInt(message.request) } });
-      case 'hello':
-        return this.#sendNow({ $case: 'hello', value: message });
       case 'heartbeat':
         return this.#sendNow({ $case: 'heartbeat', value: message });
       case 'drain':

@@ -1,5 +1,5 @@
 import { addAbortListener } from 'node:events';
-import { Connection, parseAuthority, SocketSide } from '@xylem/connection';
+import { parseAuthority, SocketSide } from '@xylem/connection';
 import type { Authority } from '@xylem/connection';
 import { RegistryService } from '@xylem/wire/registry';
 import type {
@@ -147,8 +147,7 @@ export class Guest {
     const named = OWN_NAMES.has(host) ? this.#target : targetOf(host);
     if (named === undefined) throw new Error(NO_NODE);
     const connection = await this.#parts.nodes.dial({ ...named, port }, await this.#visitor());
-    const carried = new Connection(new SocketSide(accept()), connection.usersEnd(), connection.gate);
-    connection.join(carried);
+    const carried = connection.carry(new SocketSide(accept()));
     const end = addAbortListener(this.#gone.signal, () => carried.abort('peer-reset', 'the SSH client is gone'));
     void carried.closed.then(() => end[Symbol.dispose]());
   }

@@ -3,7 +3,7 @@ import type { Authority } from '@xylem/connection';
 import type { carry } from '@xylem/wire';
 import type { Client, NextAuthHandler, ParsedKey } from 'ssh2';
 import type { Dials } from '../dials/dials.ts';
-import type { OpenConnection } from '../dials/types.ts';
+import type { OpenConnection } from '../dials/open.ts';
 import { openConnection, streamOf } from '../dials/within.ts';
 import type { Recording } from '../recordings/recording.ts';
 import type { Recordings, Size } from '../recordings/recordings.ts';
@@ -42,7 +42,7 @@ export interface NodeLogin {
   readonly login: string;
   /** `web.berlin:22` */
   readonly address: string;
-  readonly tunnel: OpenConnection['tunnel'];
+  readonly tunnel: () => OpenConnection['tunnel'];
   /** The policy wants shells there recorded: what is done with `client` has to be. */
   readonly isRecorded: boolean;
   /**
@@ -57,7 +57,7 @@ export interface NodeLogin {
 /** The way to an SSH server. */
 interface Server {
   readonly stream: Duplex;
-  readonly tunnel: OpenConnection['tunnel'];
+  readonly tunnel: () => OpenConnection['tunnel'];
   /** The key that the server has to prove, as the leaf agent vouches for it; there before the server says anything. */
   readonly hostKey: () => Buffer | undefined;
 }
@@ -123,7 +123,7 @@ export class NodeSsh {
     const connection = await this.dial(target, visitor, { userRequest, isRecorded });
     let hostKey: Buffer | undefined;
     const node = this.#parts.logins.server(connection.usersEnd(), userRequest, target, (key) => (hostKey = key));
-    return { stream: streamOf(connection, node), tunnel: connection.tunnel, hostKey: () => hostKey };
+    return { stream: streamOf(connection, node), tunnel: () => connection.tunnel, hostKey: () => hostKey };
   }
 }
 

@@ -1,5 +1,4 @@
-import { createChannel } from '@xylem/grpc';
-import type { GrpcChannel } from '@xylem/grpc';
+import { GrpcChannel } from '@xylem/grpc';
 import { AdminService } from '@xylem/wire/admin';
 import { DOMAIN } from './credentials.ts';
 import type { World } from './world.ts';
@@ -17,7 +16,7 @@ export class Administrator {
   static async of(world: World): Promise<Administrator> {
     const tls = await world.credentials.source({ kind: 'user', user: 'admin@r1' });
     const address = `127.0.0.1:${world.registryPort}`;
-    return new Administrator(createChannel({ address, tls, serverName: `registry.${DOMAIN}` }));
+    return new Administrator(new GrpcChannel({ address, tls, serverName: `registry.${DOMAIN}` }));
   }
 
   /** Returns when it was asked for, on the clock of performance.now(). */

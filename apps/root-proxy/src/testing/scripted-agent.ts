@@ -1,7 +1,7 @@
 import { outcomeToWire } from '@xylem/connection';
 import type { DialOutcome, Lane } from '@xylem/connection';
-import { createChannel, openLane } from '@xylem/grpc';
-import type { GrpcChannel, LaneOptions, MessageStream } from '@xylem/grpc';
+import { GrpcChannel, openLane } from '@xylem/grpc';
+import type { LaneOptions, MessageStream } from '@xylem/grpc';
 import { TunnelService } from '@xylem/wire';
 import type { carry, tunnel } from '@xylem/wire';
 import { PassThrough } from 'node:stream';
@@ -60,7 +60,7 @@ export class ScriptedAgent {
   static async open(world: World, proxy: WorldProxy, leaf: string, agent: string): Promise<ScriptedAgent> {
     const tls = await world.credentials.source({ kind: 'agent', leaf, agent });
     const options = { address: `127.0.0.1:${proxy.ports.public}`, tls, serverName: DOMAIN };
-    const channel = createChannel(options);
+    const channel = new GrpcChannel(options);
     await channel.connect();
     return new ScriptedAgent(channel, options);
   }

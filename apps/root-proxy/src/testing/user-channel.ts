@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict';
 import type { TestContext } from 'node:test';
 import type { Lane } from '@xylem/connection';
-import { createChannel, openLane } from '@xylem/grpc';
-import type { GrpcChannel, MessageStream } from '@xylem/grpc';
+import { GrpcChannel, openLane } from '@xylem/grpc';
+import type { MessageStream } from '@xylem/grpc';
 import { askForDial, memoryTlsSource } from '@xylem/trust';
 import type { TlsMaterial } from '@xylem/trust';
 import { AccessService } from '@xylem/wire/access';
@@ -17,7 +17,7 @@ export const WEB = { leaf: 'berlin', node: 'web', port: 80 } as const;
 /** A channel to AccessService with a user's certificate; it goes with the test. */
 export async function accessTo(t: TestContext, { ports }: WorldProxy, own: TlsMaterial): Promise<GrpcChannel> {
   const address = `127.0.0.1:${ports.public}`;
-  const channel = createChannel({ address, tls: memoryTlsSource(own), serverName: DOMAIN });
+  const channel = new GrpcChannel({ address, tls: memoryTlsSource(own), serverName: DOMAIN });
   t.after(() => channel.close());
   await channel.connect();
   return channel;

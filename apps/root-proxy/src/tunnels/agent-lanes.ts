@@ -14,25 +14,19 @@ const MAX_FREE = 256;
 
 /** The free lanes of leaf agents. An agent opens one when a dial finds none. */
 export class AgentLanes {
-  readonly #tunnels: ReadonlyMap<string, Tunnel>;
   /** By `leaf/agent`. */
   readonly #agents = new Map<string, Agent>();
   /** Those that come through another root proxy. */
   readonly #relayed = new WeakSet<Lane>();
 
-  /** @param tunnels By id: `leaf/agent/...` */
-  constructor(tunnels: ReadonlyMap<string, Tunnel>) {
-    this.#tunnels = tunnels;
-  }
-
-  tunnelOpened(tunnel: string): void {
+  tunnelOpened(tunnel: Tunnel): void {
     const name = agentOf(tunnel);
     const agent = this.#agents.get(name) ?? { tunnels: 0, idle: new IdleLanes(), waiting: new Set() };
     agent.tunnels += 1;
     this.#agents.set(name, agent);
   }
 
-  tunnelClosed(tunnel: string): void {
+  tunnelClosed(tunnel: Tunnel): void {
     const name = agentOf(tunnel);
     const agent = this.#agents.get(name);
     if (agent === undefined) return;
@@ -43,14 +37,14 @@ export class AgentLanes {
   }
 
   /** A free lane of the tunnel's agent; undefined when it opens none within the time. */
-  async take(tunnel: string, withinMs: number): Promise<Lane | undefined> {
+  async take(tunnel: Tunnel, withinMs: number): Promise<Lane | undefined> {
     const agent = this.#agents.get(agentOf(tunnel));
     if (agent === undefined) return undefined;
     for (let lane = agent.idle.take(); lane !== undefined; lane = agent.idle.take()) {
       if (!lane.hasUnasked) return lane;
       lane.fail('protocol-error', 'an agent speaks when it is asked');
     }
-    this.#tunnels.get(tunnel)?.send({ $case: 'laneWanted', value: {} });
+    tunnel.send({ $case: 'laneWanted', value: {} });
     return new Promise((resolve) => {
       const settle = (opened: Lane | undefined): void => {
         clearTimeout(late);
@@ -63,7 +57,7 @@ export class AgentLanes {
   }
 
   /** Takes a lane back after its connection. */
-  giveBack(tunnel: string, lane: Lane): void {
+  giveBack(tunnel: Tunnel, lane: Lane): void {
     this.#put(agentOf(tunnel), lane);
   }
 
@@ -82,6 +76,6 @@ export class AgentLanes {
   }
 }
 
-function agentOf(tunnel: string): string {
-  return tunnel.slice(0, tunnel.indexOf('/', tunnel.indexOf('/') + 1));
+function agentOf({ hello }: Tunnel): string {
+  return `${hello.leaf}/${hello.agent}`;
 }

@@ -37,9 +37,7 @@ export interface PlaneOptions {
 export interface PlaneParts {
   readonly dials: Dials;
   readonly agentLanes: AgentLanes;
-  /** By id; kept here, and looked up by others. */
-  readonly tunnels: Map<string, Tunnel>;
-  /** The same of each leaf cluster. */
+  /** The tunnels of each leaf cluster: kept here, and read by dials. */
   readonly leaves: Map<string, Set<Tunnel>>;
   readonly runner: ProxyRunner;
   /** Signed by a registry, for each leaf cluster with a tunnel here. */
@@ -57,7 +55,6 @@ const REASON_OF_CLOSE: Readonly<Record<RootCloseReason, carry.Reason>> = {
   'drain-deadline': Reason.REASON_DRAIN_DEADLINE,
   draining: Reason.REASON_SHUTDOWN,
   'standby-unwanted': Reason.REASON_CLAIM_HELD,
-  'stale-incarnation': Reason.REASON_STALE_INCARNATION,
   'claim-lost': Reason.REASON_CLAIM_HELD,
   overloaded: Reason.REASON_OVERLOADED,
 };
@@ -72,7 +69,7 @@ export class TunnelPlane implements TunnelHost {
   readonly #options: PlaneOptions;
   readonly #parts: PlaneParts;
   readonly #runner: ProxyRunner;
-  readonly #tunnels: Map<string, Tunnel>;
+  readonly #tunnels = new Map<string, Tunnel>();
   readonly #leaves: Map<string, Set<Tunnel>>;
   readonly #quotas = new AttachQuotas();
   readonly roster: Roster;
@@ -82,7 +79,6 @@ export class TunnelPlane implements TunnelHost {
   constructor(options: PlaneOptions, parts: PlaneParts) {
     this.#options = options;
     this.#parts = parts;
-    this.#tunnels = parts.tunnels;
     this.#leaves = parts.leaves;
     this.#runner = parts.runner;
     const isAttached = (leaf: string, agent: string): boolean => this.#quotas.isAttached(leaf, agent);
@@ -129,6 +125,7 @@ export class TunnelPlane implements TunnelHost {
     this.roster.close();
     for (const tunnel of [...this.#tunnels.values()])
       tunnel.goodbye(Reason.REASON_SHUTDOWN, 'shutdown', 'the root proxy stops');
+    this.#drained.resolve();
   }
 
   /** Serves one Attach stream on a connection that has no other, and ends the connection with it. */
@@ -215,7 +212,7 @@ export class TunnelPlane implements TunnelHost {
     this.#parts.journal.tunnelAttached(tunnel);
     this.roster.came(hello);
     const { leaf, agent, nonce, replaces } = hello;
-    this.#parts.agentLanes.tunnelOpened(tunnel.id);
+    this.#parts.agentLanes.tunnelOpened(tunnel);
     this.#parts.dials.leavesKnown([leaf]);
     this.#enter(tunnel);
     this.#runner.feed({ type: 'attachRequested', tunnel: tunnel.id, leaf, agent, nonce, replaces });
@@ -277,7 +274,7 @@ export class TunnelPlane implements TunnelHost {
     this.#tunnels.delete(tunnel.id);
     this.#leave(tunnel);
     this.#quotas.left(tunnel.hello.leaf, tunnel.hello.agent);
-    this.#parts.agentLanes.tunnelClosed(tunnel.id);
+    this.#parts.agentLanes.tunnelClosed(tunnel);
     this.#parts.dials.tunnelClosed(tunnel);
     // Before its own GOODBYE an agent has ended every connection; their last bytes may still be on the way to users.
     const cut = (): void => this.#parts.dials.cutTunnel(tunnel, 'tunnel-lost', 'the tunnel to the leaf agent was lost');

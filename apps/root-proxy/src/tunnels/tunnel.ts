@@ -75,6 +75,11 @@ export class Tunnel implements PingHost {
     return this.hello.tunnel;
   }
 
+  /** The agent's name for this tunnel. */
+  get ownName(): string {
+    return this.id.slice(this.id.lastIndexOf('/') + 1);
+  }
+
   /** The far end of the TLS connection. */
   get peer(): StreamPeer {
     return this.#stream.peer;

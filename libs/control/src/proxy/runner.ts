@@ -31,7 +31,7 @@ export interface SessionHost {
 }
 
 export interface ProxySession {
-  send(request: SessionRequest): void;
+  send(request: Exclude<SessionRequest, { type: 'hello' }>): void;
   close(): void;
 }
 
@@ -46,7 +46,7 @@ export class ProxyRunner {
   #claimsDriver: Driver<RootEvent, RootEffect> | undefined;
   #linkDriver: Driver<LinkEvent, LinkEffect> | undefined;
   #session: { readonly number: number; readonly stream: ProxySession } | undefined;
-  /** Of tunnels whose claim is recorded under the present incarnation. */
+  /** Of tunnels whose claim was recorded. */
   readonly #tokens = new Map<TunnelId, bigint>();
   #incarnation = 0n;
 
@@ -137,7 +137,7 @@ export class ProxyRunner {
       case 'sendLeave':
         return this.#session?.stream.send({ type: 'leave' });
       case 'reportConnected':
-        if (effect.incarnation !== this.#incarnation) this.#tokens.clear();
+        if (effect.incarnation !== this.#incarnation) this.#voidTokens();
         this.#incarnation = effect.incarnation;
         host.registered(effect.incarnation);
         return this.feed({ type: 'registryConnected', incarnation: effect.incarnation });
@@ -149,8 +149,15 @@ export class ProxyRunner {
       case 'reportClaims':
         return this.feed({ ...effect, type: 'claimsObserved' });
       case 'reportLeft':
+        this.#closeSession();
         return host.left(effect.clean);
     }
+  }
+
+  /** Claims get new tokens. A tunnel that has given its claim up keeps the old one, by which the agent can refuse it. */
+  #voidTokens(): void {
+    for (const { tunnel, state } of this.claims.status().tunnels)
+      if (state === 'claimed' || state === 'provisional') this.#tokens.delete(tunnel);
   }
 
   #closeSession(): void {

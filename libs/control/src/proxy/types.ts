@@ -121,7 +121,6 @@ export type RootCloseReason =
   /** This proxy is about to stop and takes no new tunnels. */
   | 'draining'
   | 'standby-unwanted'
-  | 'stale-incarnation'
   /** The record of a later incarnation, or of one that was not told, has this claim: the provisional claim lost its race. */
   | 'claim-lost'
   | 'overloaded';

@@ -1,7 +1,7 @@
 import type { TestContext } from 'node:test';
-import type { ChannelOptions, GrpcChannel, GrpcServer, ServerFault, ServerOptions } from '../api.ts';
-import { createChannel } from '../channel.ts';
-import { createServer } from '../server.ts';
+import type { ChannelOptions, ServerFault, ServerOptions } from '../api.ts';
+import { GrpcChannel } from '../channel.ts';
+import { GrpcServer } from '../server.ts';
 import { makeAuthority, sourceOf } from './certificates.ts';
 import type { RenewableSource, TestAuthority } from './certificates.ts';
 
@@ -41,7 +41,7 @@ export async function startServer(t: TestContext, options: ServerOptions): Promi
     faults.push(fault);
     firstFault.resolve(fault);
   };
-  const server = createServer({ ...options, onError });
+  const server = new GrpcServer({ ...options, onError });
   const port = await server.listen('127.0.0.1:0');
   t.after(() => server.close(0));
   return { server, port, address: `127.0.0.1:${port}`, faults, firstFault: firstFault.promise };
@@ -53,7 +53,7 @@ export async function connectTo(
   world: World,
   options: Partial<ChannelOptions> & Pick<ChannelOptions, 'address'>,
 ): Promise<GrpcChannel> {
-  const channel = createChannel({ tls: world.clientTls, serverName: SERVER_NAME, ...options });
+  const channel = new GrpcChannel({ tls: world.clientTls, serverName: SERVER_NAME, ...options });
   t.after(() => channel.close());
   await channel.connect();
   return channel;

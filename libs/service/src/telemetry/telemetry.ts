@@ -1,6 +1,5 @@
 import { existsSync, readFileSync, readdirSync } from 'node:fs';
 import type { DestinationStream } from 'pino';
-import { createLog } from './log.ts';
 import type { Log, LogLevel } from './log.ts';
 import { createMetrics } from './metrics.ts';
 import type { Metrics } from './metrics.ts';
@@ -43,6 +42,8 @@ const DESCRIPTORS = '/proc/self/fd';
 
 /** Logs, spans and metrics of one process. Call once. */
 export async function startTelemetry(options: TelemetryOptions): Promise<Telemetry> {
+  // Loaded late: commands of `xylem` use this library, and write no log.
+  const { createLog } = await import('./log.ts');
   const tracing = await openTracing(options, (problem) => reportExport(log, problem));
   const log = createLog({
     service: options.service,

@@ -45,7 +45,7 @@ const MAX_TIMEOUT_MS = 60_000;
 const CONNECTION_ID = /^[\x21-\x7e]{1,128}$/;
 
 /** The dials of one tunnel, and the connections that its lanes carry. */
-export class TunnelConnections {
+export class TunnelDials {
   readonly #ports: CarryingPorts;
   readonly #proxy: string;
   readonly #tunnel: AgentTunnel;
@@ -159,7 +159,7 @@ export class TunnelConnections {
     if (signal.aborted) return refused('tunnel-lost', 'the dial was given up');
     const { owner } = verdict;
     const begunBy = resume?.connection ?? userRequest?.signature?.nonce;
-    // With the node: the right to reach one goes on with no connection to another.
+    // The id names the node, so that the right to one node cannot resume a connection to another.
     const id = `${begunBy?.toString('hex')} ${node}:${found.port}`;
     if (resume !== undefined) return this.#resume(id, owner, resume.attempt);
     const head = await this.#hostKeyFor(open, found);
