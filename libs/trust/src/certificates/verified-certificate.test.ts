@@ -10,7 +10,7 @@ import type { Identity, IdentityProblem } from './identity.ts';
 import { pemOfDer } from './pem.ts';
 import { forge, forgeRoot } from '../testing/forged.ts';
 import type { Wish } from '../testing/forged.ts';
-import { readVerifiedCertificate, verifyCertificate } from './verified-certificate.ts';
+import { readOwnUris, readVerifiedCertificate, verifyCertificate } from './verified-certificate.ts';
 
 const DOMAIN = 'xylem.internal';
 const HOUR_MS = 3_600_000;
@@ -46,6 +46,15 @@ describe('a certificate shown outside a handshake', () => {
     assert.deepEqual(identityIn(await shown(), trust, NOW, CLIENT), AGENT);
     const other = pemOfDer(derOf((await forgeRoot()).certificate));
     assert.deepEqual(identityIn(await shown(), `${other}${trust}`, NOW, CLIENT), AGENT);
+  });
+
+  it('A1: is refused without an exception, whichever of its bytes is wrong', async () => {
+    const der = await shown();
+    for (const [at, byte] of der.entries()) {
+      const broken = der.with(at, byte ^ 0x20);
+      assert.doesNotThrow(() => readOwnUris(pemOfDer(broken)), `byte ${at}`);
+      assert.doesNotThrow(() => readVerifiedCertificate(broken, NOW, CLIENT), `byte ${at}`);
+    }
   });
 
   it('A1: is refused when another root signed it, or it is none', async () => {

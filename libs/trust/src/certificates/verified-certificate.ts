@@ -111,7 +111,10 @@ function readCertificate(der: Uint8Array): Certificate | undefined {
     const node = new NodeCertificate(copy);
     // Both parsers take PEM and trailing bytes too; here it is DER and nothing behind it.
     if (!node.raw.equals(copy)) return undefined;
-    return { fields: new X509Certificate(new Uint8Array(copy)), node, publicKey: node.publicKey };
+    const fields = new X509Certificate(new Uint8Array(copy));
+    // Getters parse these at their first use, and throw when they are malformed.
+    void [fields.extensions, fields.notBefore, fields.notAfter];
+    return { fields, node, publicKey: node.publicKey };
   } catch {
     return undefined;
   }
