@@ -8,6 +8,7 @@ import { text } from 'node:stream/consumers';
 import { after, before, describe, test } from 'node:test';
 import { createRemoteJWKSet, jwtVerify } from 'jose';
 import { WebSocket, WebSocketServer } from 'ws';
+import { RawClient } from '../testing/raw-client.ts';
 import { claimedBy, eventually, World } from '../testing/world.ts';
 import type { WorldProxy } from '../testing/world.ts';
 
@@ -236,6 +237,18 @@ describe('an app', { timeout: 60_000 }, () => {
     const socket = new WebSocket(url, { headers: { host: HOST, cookie }, origin: other.origin });
     const [error] = await once(socket, 'error');
     assert.match(String(error), /403/);
+  });
+
+  test('A38: a stranger who asks for a WebSocket behind an unanswered request loses the connection', async () => {
+    const head = `HTTP/1.1\r\nHost: ${HOST}\r\n`;
+    for (const first of ['/', `http://${HOST}/`]) {
+      const client = await RawClient.connect(proxy.ports.public);
+      client.say(`GET / ${head}\r\n`);
+      await client.hears('Sign in');
+      client.say(`GET ${first} ${head}\r\nGET / ${head}Connection: Upgrade\r\nUpgrade: websocket\r\n\r\n`);
+      await client.closes();
+    }
+    assert.equal((await ask('/', { cookie })).statusCode, 200);
   });
 
   test('A45: hears of no request that its user has hidden in the body of another one', async () => {

@@ -119,6 +119,8 @@ export class Apps {
     const response = new ServerResponse(request);
     response.shouldKeepAlive = false;
     try {
+      // Throws while an earlier request of this connection has no answer.
+      response.assignSocket(socket as TLSSocket);
       const visit = this.#visitOf(request, source);
       if (hasBody(request)) throw new Refused(400, 'A request for a WebSocket has no body.');
       const user = await this.#enter(visit);
@@ -126,6 +128,7 @@ export class Apps {
       const asked = this.#ask(visit, user, { Connection: 'Upgrade', Upgrade: upgrade });
       socket.once('close', () => asked.destroy());
       asked.once('upgrade', (answer, far: Duplex, farHead: Buffer) => {
+        response.detachSocket(socket as TLSSocket);
         const lines = ['HTTP/1.1 101 Switching Protocols', 'Connection: Upgrade', `Upgrade: ${String(upgrade)}`];
         const passed = toBrowser(answer);
         for (let index = 0; index < passed.length; index += 2) lines.push(`${passed[index]}: ${passed[index + 1]}`);
@@ -135,12 +138,9 @@ export class Apps {
         joinStreams(socket, far);
       });
       const answer = await answerOf(asked, () => asked.end());
-      response.assignSocket(socket as TLSSocket);
       await passOn(answer, response);
     } catch (error) {
-      if (socket.destroyed) return;
-      // The app's answer may have failed after it had got that far.
-      if (response.socket === null) response.assignSocket(socket as TLSSocket);
+      if (socket.destroyed || response.socket === null) return void socket.destroy();
       this.#refuse(response, error);
     }
     socket.end();
