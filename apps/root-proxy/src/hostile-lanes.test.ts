@@ -6,6 +6,7 @@ import type { Duplex } from 'node:stream';
 import { LaneEnd } from './testing/lane-end.ts';
 import type { RawClient } from './testing/raw-client.ts';
 import { ScriptedAgent } from './testing/scripted-agent.ts';
+import { laneTo, openOf, outcomeOf, signed } from './testing/user-channel.ts';
 import { connectThrough, eventually, World } from './testing/world.ts';
 import type { WorldProxy } from './testing/world.ts';
 
@@ -165,3 +166,16 @@ test('lanes of an agent that falls silent are given up within seconds, idle ones
   for (const { user } of [idle, busy]) user.socket.resetAndDestroy();
   await eventually('nothing is open', () => strict.status().dials.openConnections === 0);
 });
+
+for (const liar of ['user', 'agent'] as const) {
+  test(`A7: the ${liar} confirms 2^64 - 1 bytes, and loses that connection alone`, { timeout: 10_000 }, async (t) => {
+    const own = (await world.credentials.source({ kind: 'user', user: 'alice' })).current();
+    const user = await laneTo(t, p1.ports.public, own);
+    const outcome = outcomeOf(user, openOf(signed(own, 'p1')));
+    const lane = { user, agent: agent.connects(await agent.asked()) }[liar];
+    await outcome;
+    lane.send({ $case: 'confirmed', value: { bytes: 2n ** 64n - 1n, end: false } });
+    assert.equal(await new LaneEnd(lane).over, 'protocol-error');
+    await worksBothWays(await carried(t));
+  });
+}

@@ -360,6 +360,7 @@ export class Lane implements Requester {
   }
 
   #receiveConfirmation(bytes: number, hasEnd: boolean): void {
+    if (!Number.isSafeInteger(bytes)) return this.#violate('more bytes were confirmed than a connection carries');
     if (hasEnd && !this.#sentEnd) return this.#violate('an end was confirmed that was not sent');
     if (this.#receivedConfirmation) return this.#violate('an end was confirmed twice');
     const listener = this.#listener;
