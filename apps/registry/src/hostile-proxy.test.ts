@@ -56,3 +56,14 @@ test('A3: a root proxy registers under the name in its certificate only', LIMIT,
   const sequence = p1.heartbeat();
   await p1.next('heartbeatAck', (ack) => ack.sequence === sequence);
 });
+
+test('A7: a request with the number 2^64 - 1 is passed over, and the next one is answered', LIMIT, async (t) => {
+  const registry = await world.registry(t, 'r1', await embedded(t));
+  await registry.ready();
+  const p1 = await world.proxy(t, registry, 'p1', 'one');
+  await p1.welcome();
+  const request = 2n ** 64n - 1n;
+  p1.send({ $case: 'acquire', value: { request, leaf: 'paris', agent: 'a1', nonce: 'n1', traceparent: '' } });
+  p1.send({ $case: 'release', value: { request, leaf: 'paris', token: 1n } });
+  assert.equal((await p1.acquire('berlin', 'a1')).code, AcquireCode.ACQUIRE_CODE_GRANTED);
+});

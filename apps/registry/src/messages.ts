@@ -12,8 +12,9 @@ import { registry } from '@xylem/wire/registry';
 
 /** Between xylem.registry.v1 and the words of the cores. */
 
-/** undefined for a message of a kind that is not known here. */
+/** undefined for a message of a kind that is not known here, or with a number that no answer could repeat. */
 export function requestFromWire({ kind }: registry.SessionRequest): SessionRequest | undefined {
+  if (kind !== undefined && 'request' in kind.value && kind.value.request > Number.MAX_SAFE_INTEGER) return undefined;
   switch (kind?.$case) {
     case 'hello':
       return { type: 'hello', ...kind.value };
