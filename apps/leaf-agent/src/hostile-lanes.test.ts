@@ -3,7 +3,9 @@ import { once } from 'node:events';
 import type { Socket } from 'node:net';
 import type { Duplex } from 'node:stream';
 import { after, afterEach, before, beforeEach, describe, test } from 'node:test';
+import { udpPort } from '@xylem/base';
 import type { Lane } from '@xylem/connection';
+import { carry } from '@xylem/wire';
 import { startTestAgent, startTestNode } from './testing/agent.ts';
 import type { TestAgent, TestNode } from './testing/agent.ts';
 import { makeIdentity, soon, startScriptedRoot, userOf } from './testing/root.ts';
@@ -28,7 +30,7 @@ describe('an agent whose root proxy breaks the rules of lanes', { timeout: 60_00
   beforeEach(async () => {
     root = await startScriptedRoot(identity.authority);
     node = await startTestNode();
-    const nodes = [{ name: 'web', ports: [{ port: 80, address: node.address }] }];
+    const nodes = [{ name: 'web', ports: [80, udpPort(80)].map((port) => ({ port, address: node.address })) }];
     agent = await startTestAgent({ identity, rootPort: root.port, nodes });
     tunnel = await root.attached();
     tunnel.accept();
@@ -67,6 +69,19 @@ describe('an agent whose root proxy breaks the rules of lanes', { timeout: 60_00
     const [answer] = await soon(once(user, 'data'), 'the answer');
     assert.equal(String(answer), 'pong');
   }
+
+  test('A7: a datagram and its end that come together with the dial harm no other connection', async () => {
+    const { lane } = await tunnel.dial({ target: { ...WEB, node: 'none' } });
+    const stream = bytesOf(lane);
+    const flow = Buffer.concat([header(0, 3), Buffer.from([0, 1, 33]), endFrame(3)]);
+    lane.send = (kind) => {
+      const open = carry.Frame.encode({ kind }).finish();
+      stream.write(Buffer.concat([header(1, open.length), open, flow]));
+    };
+    await tunnel.ask({ target: { ...WEB, port: udpPort(80) } });
+    await soon(once(stream, 'data'), 'the outcome');
+    await worksBothWays(await carried());
+  });
 
   const BROKEN: readonly (readonly [string, (stream: Duplex) => unknown])[] = [
     [

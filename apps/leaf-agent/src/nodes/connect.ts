@@ -1,6 +1,7 @@
 import { DatagramSide, udpSocket } from '@xylem/connection';
 import type { DialOutcome } from '@xylem/connection';
 import type { ServiceAddress } from '@xylem/service';
+import { once } from 'node:events';
 import { connect, isIP, isIPv6, BlockList, isIPv4 } from 'node:net';
 import type { Socket, SocketConnectOpts } from 'node:net';
 import { systemResolver } from './resolve.ts';
@@ -56,7 +57,11 @@ export function openFlow(
     socket.on('message', (datagram) => side.receive(datagram));
     socket.on('error', (error) => side.fail(failureOf(codeOf(error)).detail));
     socket.connect(address.port, host);
-    return { kind: 'connected', side };
+    // Until then `send` throws.
+    return once(socket, 'connect').then(
+      () => ({ kind: 'connected', side }) as const,
+      (error: unknown) => failureOf(codeOf(error)),
+    );
   });
 }
 

@@ -25,6 +25,8 @@ export class DatagramPort {
     this.#socket = socket;
     this.port = socket.address().port;
     socket.on('message', (datagram, from) => {
+      // No answer can go there, and Node throws at the attempt.
+      if (from.port === 0) return;
       const answer = (sent: Buffer): void => socket.send(sent, from.port, from.address, () => undefined);
       this.#flows.receive(`${sourceOf(from.address)} ${from.address} ${from.port}`, datagram, answer, (flow) =>
         open(from, flow),

@@ -37,6 +37,8 @@ export class DatagramSide implements Side {
   #partBytes = 0;
   #neededBytes = LENGTH_BYTES;
   #isPaused = false;
+  /** The far end has one mark under way at a time, so one answer serves all that have come. */
+  #owesAnswer = false;
   #over = false;
 
   constructor(peer: DatagramPeer) {
@@ -82,6 +84,7 @@ export class DatagramSide implements Side {
       this.#partBytes += piece.length;
       if (this.#partBytes >= this.#neededBytes) this.#take();
     }
+    this.#answer();
     return true;
   }
 
@@ -101,7 +104,14 @@ export class DatagramSide implements Side {
 
   resume(): void {
     this.#isPaused = false;
+    this.#answer();
     this.#sendKept();
+  }
+
+  #answer(): void {
+    if (!this.#owesAnswer || this.#isPaused || this.#over) return;
+    this.#owesAnswer = false;
+    this.#listener?.read(lengthOf(ANSWER));
   }
 
   #keep(datagram: Buffer): void {
@@ -126,7 +136,7 @@ export class DatagramSide implements Side {
       this.#neededBytes = LENGTH_BYTES + size;
       if (bytes.length - at < this.#neededBytes) break;
       at += LENGTH_BYTES;
-      if (length === ASK) this.#listener?.read(lengthOf(ANSWER));
+      if (length === ASK) this.#owesAnswer = true;
       else if (length === ANSWER) this.#pace.answered(performance.now());
       else if (size < length) return this.fail(`a datagram of ${length} bytes cannot be`);
       else this.#peer.send(bytes.subarray(at, at + size));

@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import { createSocket } from 'node:dgram';
+import { createSocket, Socket } from 'node:dgram';
 import { once } from 'node:events';
 import { duplexPair } from 'node:stream';
 import { test } from 'node:test';
@@ -216,4 +216,27 @@ test('A47: a stranger with thousands of flows takes no place of others, however 
   for (let port = 0; port < 3_000; port += 1) open(`stranger ${port}`);
   flows.receive('honest 1', Buffer.from('?'), ignore, () => assert.fail('it has lost its flow'));
   flows.close();
+});
+
+test('A47: a datagram from port 0, which no answer can reach, begins no flow', async (t) => {
+  const bind = t.mock.method(Socket.prototype, 'bind');
+  const port = await DatagramPort.listen('127.0.0.1', 0, () => assert.fail('a flow has begun'));
+  t.after(() => port.close());
+  // Only a raw socket sends one.
+  const socket = bind.mock.calls[0]?.this as Socket;
+  socket.emit('message', Buffer.from('?'), { address: '127.0.0.1', family: 'IPv4', port: 0, size: 1 });
+});
+
+test('A51: marks of a far end that does not read get one answer, when it reads again', () => {
+  const { side: flow } = side();
+  const answers: string[] = [];
+  const read = (piece: Buffer): void => void answers.push(piece.toString('hex'));
+  flow.start({ read, ended: ignore, drained: ignore, flushed: ignore, confirmed: ignore, lost: ignore });
+  flow.pause();
+  flow.write([Buffer.alloc(1_000, 0xff)]);
+  assert.equal(answers.length, 0);
+  flow.resume();
+  assert.deepEqual(answers, ['fffe']);
+  flow.write([Buffer.alloc(1_000, 0xff)]);
+  assert.deepEqual(answers, ['fffe', 'fffe']);
 });
