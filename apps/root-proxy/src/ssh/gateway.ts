@@ -8,6 +8,7 @@ import type { Arrival } from '../sockets/port.ts';
 import type { SignIn } from '../web/sign-in.ts';
 import { Guest } from './guest.ts';
 import type { NodeSsh } from './node-ssh.ts';
+import { NO_COMPRESSION } from './packets.ts';
 
 export interface SshGatewayParts {
   readonly proxy: string;
@@ -46,7 +47,8 @@ export class SshGateway {
       const { hostKey, root } = await link.unary(RegistryService.getSshGateway, {});
       // Most root proxies never meet such a client.
       const { Server } = (await import('ssh2')).default;
-      const options = { hostKeys: [hostKey], ident: 'Xylem', algorithms: { kex: KEY_EXCHANGES } };
+      const algorithms = { kex: KEY_EXCHANGES, compress: NO_COMPRESSION };
+      const options = { hostKeys: [hostKey], ident: 'Xylem', algorithms };
       const server = new Server(options, (connection) => {
         const page = pageAt(root === '' ? `${socket.localAddress ?? ''}:${socket.localPort ?? ''}` : root, proxy);
         const end = (): void => {

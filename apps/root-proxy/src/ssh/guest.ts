@@ -13,6 +13,7 @@ import { hostOf } from '../sockets/listen.ts';
 import type { Visitor } from '../web/site.ts';
 import type { SshGatewayParts } from './gateway.ts';
 import type { Ask, NodeLogin } from './node-ssh.ts';
+import { refuseTinyPackets } from './packets.ts';
 import { relaySession } from './relay.ts';
 
 export interface GuestParts extends Pick<SshGatewayParts, 'link' | 'sessions' | 'signIn' | 'nodes'> {
@@ -58,6 +59,7 @@ export class Guest {
     this.#parts = parts;
     this.#node.catch(ignore);
     this.#timer = setTimeout(() => this.end(), LOGIN_MS);
+    refuseTinyPackets(connection);
     connection.on('error', ignore);
     connection.on('authentication', (asked) => {
       this.#authenticate(asked).catch(() => asked.reject([...METHODS]));

@@ -11,6 +11,7 @@ import type { PolicyGate } from '../security/policy-gate.ts';
 import type { SshLogin, SshLogins } from '../security/ssh-logins.ts';
 import type { Visitor } from '../web/site.ts';
 import { certifiedKey } from './certificate.ts';
+import { NO_COMPRESSION, refuseTinyPackets } from './packets.ts';
 
 /** A server that leaves three of them unanswered is gone. */
 const KEEPALIVE_MS = 15_000;
@@ -152,11 +153,13 @@ async function logIn(
   client.connect({
     sock: stream,
     username,
+    algorithms: { compress: NO_COMPRESSION },
     readyTimeout: 0,
     keepaliveInterval: KEEPALIVE_MS,
     hostVerifier: (key: Buffer) => hostKey()?.equals(key) === true,
     authHandler: proofs(ask, username, certified.promise),
   });
+  refuseTinyPackets(client);
   const isOwn = own !== undefined && own.logins.includes(username);
   certified.resolve(isOwn ? certifiedKey(client, own.key, own.certificate) : undefined);
   try {

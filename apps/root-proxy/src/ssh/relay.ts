@@ -37,6 +37,8 @@ export function relaySession(session: Session, node: Promise<NodeLogin>, gone: A
     const listener = addAbortListener(gone, end);
     outer.once('close', () => listener[Symbol.dispose]());
     outer.once('close', end).once('close', closed);
+    // The node may still print errors when the client has closed the session. A channel closes only when everything was read.
+    outer.stderr.on('error', () => inner?.stderr.resume());
     try {
       const { user, client, isRecorded, record } = await node;
       if (isRecorded && pty === undefined) {

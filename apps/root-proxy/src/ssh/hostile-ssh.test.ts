@@ -1,0 +1,118 @@
+import assert from 'node:assert/strict';
+import { generateKeyPairSync } from 'node:crypto';
+import { once } from 'node:events';
+import { afterEach, beforeEach, test } from 'node:test';
+import type { TestContext } from 'node:test';
+import ssh2 from 'ssh2';
+import { ScriptedAgent } from '../testing/scripted-agent.ts';
+import { claimedBy, eventually, World } from '../testing/world.ts';
+import type { WorldProxy } from '../testing/world.ts';
+
+/** What SSH clients, and the SSH servers of nodes, can do to a root proxy. */
+
+const LIMIT = { timeout: 15_000 };
+const { privateKey } = generateKeyPairSync('ec', { namedCurve: 'P-256' });
+const hostKeys = [privateKey.export({ type: 'sec1', format: 'pem' })];
+
+let world: World;
+let p1: WorldProxy;
+/** Each test may change the node before it logs in. */
+let node: { algorithms: ssh2.Algorithms; packetBytes: number; run: (channel: ssh2.ServerChannel) => void };
+
+beforeEach(async () => {
+  world = await World.create();
+  node = { algorithms: {}, packetBytes: 32_768, run: (channel) => channel.write('hello') };
+  await world.node('web', (socket) => {
+    socket.once('end', () => socket.end());
+    new ssh2.Server({ hostKeys, algorithms: node.algorithms }, (client) => {
+      announce(client, 'channelOpenConfirm', 65_536, node.packetBytes);
+      client.on('error', () => undefined);
+      client.on('authentication', (asked) => asked.accept());
+      client.on('session', (accept) => accept().on('exec', (start) => node.run(start())));
+    }).injectSocket(socket);
+  });
+  p1 = await world.proxy('p1');
+  await world.agent('berlin', 'a1');
+  await eventually('the root proxy is claimed', () => claimedBy(p1, 'a1'));
+});
+afterEach(() => world.close());
+
+/** Makes a peer name this window and packet size for its channels. */
+function announce(peer: object, message: 'session' | 'channelOpenConfirm', window: number, packet: number): void {
+  const protocol = Reflect.get(peer, '_protocol') as Record<typeof message, (...values: number[]) => void>;
+  const send = protocol[message].bind(protocol);
+  protocol[message] = (...values) => send(...values.slice(0, -2), window, packet);
+}
+
+async function logIn(t: TestContext, algorithms: ssh2.Algorithms = {}): Promise<ssh2.Client> {
+  const port = p1.ports.public;
+  const headers = { authorization: `Bearer ${world.token('alice')}` };
+  const answer = await fetch(`http://127.0.0.1:${port}/api/link`, { method: 'POST', headers });
+  const { link } = (await answer.json()) as { readonly link: string };
+  const client = new ssh2.Client().on('error', () => undefined);
+  t.after(() => client.destroy());
+  client.on('keyboard-interactive', (_name, _text, _language, _prompts, finish) => finish([link]));
+  client.connect({ host: '127.0.0.1', port, username: 'any@web.berlin:80', tryKeyboard: true, algorithms });
+  await once(client, 'ready');
+  return client;
+}
+
+function exec(client: ssh2.Client): Promise<ssh2.ClientChannel> {
+  return new Promise((resolve, reject) => {
+    client.exec('any', (error, channel) => (error === undefined ? resolve(channel) : reject(error)));
+  });
+}
+
+function allClosed(): Promise<boolean> {
+  return eventually('the connection to the node has ended', () => p1.status().dials.openConnections === 0);
+}
+
+test('A44: a client that takes packets of no bytes loses its connection', LIMIT, async (t) => {
+  const client = await logIn(t);
+  announce(client, 'session', 65_536, 0);
+  await exec(client).catch(() => undefined);
+  await allClosed();
+});
+
+test('A44: a node that takes packets of no bytes loses its connection', LIMIT, async (t) => {
+  node.packetBytes = 0;
+  (await exec(await logIn(t))).write('hello');
+  await allClosed();
+});
+
+test('A44: a client that wants compression and goes away before an answer harms no other', LIMIT, async (t) => {
+  const client = await logIn(t, { compress: ['zlib@openssh.com', 'none'] });
+  const agent = await ScriptedAgent.attach(world, p1, 'paris', 'b1');
+  t.after(() => agent.channel.close());
+  client.forwardOut('', 0, 'web.paris', 80, () => undefined);
+  const dial = await agent.asked();
+  client.destroy();
+  await allClosed();
+  agent.refuses(dial, 'refused', '');
+  await once(await exec(await logIn(t)), 'data');
+});
+
+test('A44: a node that insists on compression is refused', LIMIT, async (t) => {
+  node.algorithms = { compress: ['zlib'] };
+  const [problem] = await once((await exec(await logIn(t))).stderr, 'data');
+  assert.match(String(problem), /no matching .*compression/);
+});
+
+test('A44: a client that closes a session with unread errors keeps its other sessions', LIMIT, async (t) => {
+  const client = await logIn(t);
+  const started = new Promise<ssh2.ServerChannel>((resolve) => (node.run = resolve));
+  announce(client, 'session', 1, 32_768);
+  const [channel, atNode] = [await exec(client), await started];
+  atNode.stderr.write('more than the window takes');
+  await once(channel.stderr, 'data');
+  // The node has more on its way when it hears of the end.
+  const close = atNode.close.bind(atNode);
+  atNode.close = () => {
+    Reflect.get(atNode, '_client')._protocol.channelExtData(0, Buffer.from('late'), 1);
+    close();
+  };
+  channel.close();
+  await once(atNode.resume(), 'close');
+  node.run = (next) => next.write('x');
+  await once(await exec(client), 'data');
+});
