@@ -6,6 +6,7 @@ import { AccessService } from '@xylem/wire/access';
 import { AdminService } from '@xylem/wire/admin';
 import { firstOnly } from './testing/balancer.ts';
 import { DOMAIN } from './testing/credentials.ts';
+import { ScriptedAgent } from './testing/scripted-agent.ts';
 import { claimedBy, connectThrough, eventually, WITHOUT_TUNNELS, World } from './testing/world.ts';
 import type { WorldProxy } from './testing/world.ts';
 
@@ -125,6 +126,17 @@ describe('a policy that becomes tighter', { timeout: 60_000 }, () => {
     assert.ok(cutMs < 2_000, `${cutMs} ms`);
     kept.client.say('still here');
     await kept.client.hears('still here');
+  });
+
+  test('A21: denies a dial that waits for its node', async () => {
+    const agent = await ScriptedAgent.attach(world, p1, 'paris', 'b1');
+    channels.push(agent.channel);
+    const answer = connectAs(BOB, p1, 'web.paris:80');
+    const dial = await agent.asked();
+    await setPolicy(POLICY.replace('allow: [everyone]', 'allow: [alice]'));
+    await eventually('p1 knows', () => p1.status().policyVersion === version);
+    agent.connects(dial);
+    assert.match((await answer).head, /^HTTP\/1\.1 403 /);
   });
 
   test('leaves open connections alone where it says so', async () => {

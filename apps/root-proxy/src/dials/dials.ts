@@ -317,13 +317,19 @@ export class Dials {
     for (const open of [...this.#open.values()]) open.sendAway(reason, detail);
   }
 
-  /** Resets every open connection that the policy does not allow any more. Returns how many there were. */
+  /** Resets every open connection that the policy does not allow any more, and denies such dials. Returns how many there were. */
   cutDenied(): number {
     let total = 0;
     for (const entry of [...this.#open.values()]) {
       const denial = this.#parts.gate.denial({ ...entry.dial.order, port: entry.dial.port });
       if (denial === undefined) continue;
       entry.cut('denied', denial);
+      total += 1;
+    }
+    for (const { order, port, end } of this.#dialling.values()) {
+      const detail = this.#parts.gate.denial({ ...order, port });
+      if (detail === undefined) continue;
+      end({ outcome: 'denied', detail });
       total += 1;
     }
     return total;
