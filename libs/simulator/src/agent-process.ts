@@ -23,17 +23,10 @@ const GIVE_UP_REASONS: ReadonlySet<string> = new Set(['replaced', 'drained', 'st
 interface Tunnel {
   readonly id: TunnelId;
   readonly proxy: ProxyId;
-  readonly life: string;
   readonly end: End;
   readonly pings: Pings;
   granted: boolean;
   drainAnnounced: boolean;
-}
-
-/** The start of a root proxy's process that an agent heard from last, and when. */
-interface Meeting {
-  readonly life: string;
-  readonly at: number;
 }
 
 /** One leaf agent: the product's runner, with simulated connections. */
@@ -45,7 +38,8 @@ export class AgentProcess implements AgentHost {
   readonly #config: LeafConfig;
   readonly #tunnels = new Map<TunnelId, Tunnel>();
   readonly #dials = new Map<DialId, End | undefined>();
-  readonly #lastMet = new Map<ProxyId, Meeting>();
+  /** Root proxies that were unregistered at a welcome, and whose own news of a registration has not arrived. For checkers. */
+  readonly metUnregistered = new Set<ProxyId>();
   /** The greatest marks that root proxies named of themselves: the truth that the fence is judged by. */
   readonly #seen = new Map<ProxyId, FenceMark>();
   #runner: AgentRunner | undefined;
@@ -74,11 +68,6 @@ export class AgentProcess implements AgentHost {
     return [...this.#tunnels.values()];
   }
 
-  /** For checkers. */
-  lastMet(proxy: ProxyId): Meeting | undefined {
-    return this.#lastMet.get(proxy);
-  }
-
   start(): void {
     this.host.start();
     this.#reset();
@@ -96,7 +85,7 @@ export class AgentProcess implements AgentHost {
   #reset(): void {
     this.#tunnels.clear();
     this.#dials.clear();
-    this.#lastMet.clear();
+    this.metUnregistered.clear();
     this.#seen.clear();
   }
 
@@ -181,8 +170,8 @@ export class AgentProcess implements AgentHost {
     if (message.type === 'welcome') return this.#welcomed(dial, id, end, message);
     const tunnel = this.#tunnels.get(id);
     if (tunnel === undefined) return;
-    const { proxy, life, pings } = tunnel;
-    this.#lastMet.set(proxy, { life, at: this.#world.now });
+    const { proxy, pings } = tunnel;
+    if (message.type === 'recorded' || message.type === 'gossip') this.metUnregistered.delete(proxy);
     if (message.type === 'ping' || message.type === 'pong') return pings.received(message.type, message.nonce);
     pings.receivedOther();
     switch (message.type) {
@@ -213,8 +202,8 @@ export class AgentProcess implements AgentHost {
 
   #welcomed(dial: DialId, id: TunnelId, end: End, welcome: Extract<ProxyMessage, { type: 'welcome' }>): void {
     if (!this.#dials.delete(dial)) return end.reset();
-    const { proxy, incarnation, via, life } = welcome;
-    this.#lastMet.set(proxy, { life, at: this.#world.now });
+    const { proxy, incarnation, via } = welcome;
+    if (incarnation === 0n) this.metUnregistered.add(proxy);
     this.#see(proxy, { incarnation, token: 0n });
     const pings = new Pings(this.#world.cores.agentLiveness(this.host), this.host, {
       sendPing: (type, nonce) => end.send({ type, nonce }),
@@ -223,7 +212,7 @@ export class AgentProcess implements AgentHost {
         this.#closed(id, false, 'silent');
       },
     });
-    this.#tunnels.set(id, { id, proxy, life, end, pings, granted: false, drainAnnounced: false });
+    this.#tunnels.set(id, { id, proxy, end, pings, granted: false, drainAnnounced: false });
     this.host.note(via === undefined ? `reaches ${proxy} directly` : `reaches ${proxy} relayed by ${via}`);
     this.#handle({ type: 'tunnelEstablished', dial, tunnel: id, proxy, incarnation, via });
   }

@@ -71,7 +71,7 @@ function agentNotConverged(agent: AgentProcess, live: readonly string[]): string
 /**
  * Why agents may take longer; undefined when nothing allows it. What nobody vouches for any more expires after three minutes only, for
  * an omission is no evidence:
- * - a root proxy that is gone, and was not registered yet when they last heard from it: no membership can speak of it;
+ * - a root proxy that is gone, and that they know only as unregistered: no membership can speak of it;
  * - a balancer whose health checks lag for minutes, for who has lost every tunnel and knows no living name: chance decides;
  * - a list of root proxies that was lost on its way to an agent, which is repeated within a minute.
  */
@@ -84,11 +84,10 @@ export function patience(world: World): string | undefined {
       return `${agent.host.name} has missed a list`;
     const known = agent.brain?.status().entries.filter(({ state }) => state !== 'gone') ?? [];
     const unheard = known.find(({ proxy }) => {
-      const met = agent.lastMet(proxy);
       const isGone = !world.instances(proxy).some(({ host }) => host.alive);
-      return isGone && met !== undefined && met.at < (world.registeredAt.get(met.life) ?? Infinity);
+      return isGone && agent.metUnregistered.has(proxy);
     });
-    return unheard && `${agent.host.name} last heard from ${unheard.proxy} before it was registered`;
+    return unheard && `${agent.host.name} knows ${unheard.proxy} only as unregistered`;
   });
 }
 

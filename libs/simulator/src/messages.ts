@@ -27,8 +27,6 @@ export type ProxyMessage =
       readonly proxy: ProxyId;
       readonly incarnation: Incarnation;
       readonly via: ProxyId | undefined;
-      /** Which start of the process this is: for checkers only, no agent decides by it. */
-      readonly life: string;
     }
   | PingMessage
   | { readonly type: 'granted' }

@@ -165,7 +165,7 @@ export class ProxyProcess implements TunnelHost, SessionHost {
     const told = { granted: false, grantedOffline: false, standsBy: false, drainAnnounced: false };
     this.#tunnels.set(id, { id, leaf, agent, end, pings, ...told });
     const { incarnation } = root.status();
-    end.send({ type: 'welcome', proxy: this.id, incarnation, via, life: this.host.life });
+    end.send({ type: 'welcome', proxy: this.id, incarnation, via });
     this.#runner?.feed({ ...hello, type: 'attachRequested' });
   }
 
@@ -215,8 +215,6 @@ export class ProxyProcess implements TunnelHost, SessionHost {
   }
 
   registered(incarnation: Incarnation): void {
-    const { registeredAt, now } = this.world;
-    if (!registeredAt.has(this.host.life)) registeredAt.set(this.host.life, now);
     this.host.note(`is registered as incarnation ${String(incarnation)}`);
   }
 

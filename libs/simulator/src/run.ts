@@ -14,7 +14,7 @@ import type { WorldOptions } from './world.ts';
 /** Faults strike until here, virtual milliseconds. */
 const CHAOS_MS = 60_000;
 const LOOK_EVERY_MS = 250;
-/** After healing everything is as promised within this (FAULTS row 29; L9 for restored stores). */
+/** After healing everything is as promised within this (L9 for restored stores). */
 const CONVERGE_MS = 30_000;
 /** What agents believe that nobody vouches for any more expires. */
 const PATIENCE_MS = 180_000;

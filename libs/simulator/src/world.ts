@@ -57,8 +57,6 @@ export class World {
   quiet = false;
   /** Root proxies that the balancer's operator has taken out: they live, and it sends them nobody. */
   readonly outOfRotation = new Set<string>();
-  /** When each start of a root proxy first became a member. */
-  readonly registeredAt = new Map<string, number>();
   #nextProxy = 0;
 
   constructor(options: WorldOptions) {

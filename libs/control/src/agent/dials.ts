@@ -18,7 +18,7 @@ export interface Dial {
   readonly deadline: Instant;
 }
 
-/** The shell should have answered by the deadline; after this much longer its permit is taken back. */
+/** The host should have answered by the deadline; after this much longer its permit is taken back. */
 const OVERDUE_GRACE_MS = 2_000;
 
 /**
@@ -76,7 +76,7 @@ export class Dials {
     return cancelled ? undefined : dial;
   }
 
-  /** When `id` counts as forgotten by the shell. */
+  /** When `id` counts as forgotten by the host. */
   static overdueAt(dial: Dial): Instant {
     return dial.deadline + OVERDUE_GRACE_MS;
   }

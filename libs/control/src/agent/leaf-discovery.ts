@@ -24,7 +24,7 @@ type EventOf<Type extends LeafEvent['type']> = Extract<LeafEvent, { type: Type }
  *
  * After every `handle()` poll effects until undefined and perform them in that order; at `nextTimeout()` hand in
  * `{ type: 'timeout' }` (early or late ones are harmless). Events that only a peer can cause are tolerated in any order;
- * events that break the shell's side of the contract throw.
+ * events that break the host's side of the contract throw.
  */
 export class LeafDiscovery {
   readonly #parts: LeafParts;

@@ -1,7 +1,7 @@
 import type { Snapshot } from '../shared/gossip.ts';
 import type { AgentId, DialId, FencingToken, Incarnation, LeafId, ProxyId, TunnelId, Instant } from '@xylem/base';
 
-/** Everything a leaf agent's discovery can be told. The shell maps each transport fact to exactly one event. */
+/** Everything a leaf agent's discovery can be told. The host maps each transport fact to exactly one event. */
 export type LeafEvent =
   /** The TLS and gRPC handshakes of a dial are done and the proxy has said who it is (its welcome). Ends the dial. */
   | {
@@ -62,7 +62,7 @@ export type DialFailure =
   /** The connection broke before the welcome. */
   | 'lost';
 
-/** What the shell must do. Effects are data; the shell performs them in the order polled. */
+/** What the host must do. Effects are data; the host performs them in the order polled. */
 export type LeafEffect =
   /**
    * Open one connection to the balancer (exactly one TCP connection) and attach. Answered by exactly one
@@ -82,7 +82,7 @@ export type LeafEffect =
     }
   /** Give up a dial in flight; still answered by `dialFailed`. */
   | { readonly type: 'cancelDial'; readonly dial: DialId }
-  /** Send GOODBYE with the reason and close, open connections permitting (the shell drains them by `deadline`). */
+  /** Send GOODBYE with the reason and close, open connections permitting (the host drains them by `deadline`). */
   | {
       readonly type: 'closeTunnel';
       readonly tunnel: TunnelId;

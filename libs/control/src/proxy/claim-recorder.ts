@@ -15,7 +15,7 @@ import type { RootDeadline } from './tunnels.ts';
 
 /** Writes under way at once: enough to keep a registry busy, few enough that a thousand claims do not time out together. */
 const MAX_IN_FLIGHT = 64;
-/** The shell answers every request; a request it forgot counts as unknown after this. */
+/** The host answers every request; a request it forgot counts as unknown after this. */
 const ANSWER_TIMEOUT_MS = 10_000;
 /** A claim or release of unknown outcome is asked for again after this, doubling up to 16 times it. */
 const RETRY_MS = 250;

@@ -58,7 +58,7 @@ export class TunnelTable {
   readonly #tunnels = new Map<TunnelId, RootTunnel>();
   readonly #byAgent = new Map<string, Set<RootTunnel>>();
 
-  /** For events that the shell may only send for a tunnel it announced. */
+  /** For events that the host may only send for a tunnel it announced. */
   expect(id: TunnelId): RootTunnel {
     const tunnel = this.#tunnels.get(id);
     assert(tunnel !== undefined, `tunnel ${id} was never attached or is closed already`);

@@ -2,7 +2,7 @@ import type { LeaseId } from './types.ts';
 
 /**
  * Operations on an MVCC store (etcd's model) as data. Keys and values are text; every read outside a watch is
- * linearizable. The shell runs them and answers each with exactly one outcome.
+ * linearizable. The host runs them and answers each with exactly one outcome.
  */
 export type StoreOperation =
   | TxnOperation

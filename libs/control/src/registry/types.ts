@@ -52,7 +52,7 @@ export interface ReleaseRequest {
 /** What a root proxy hears, in the words of its cores. `refused`, `evicted` and `left` are the last message of a session. */
 export type SessionReply = RegistryReply | ClaimAnswer;
 
-/** Everything a registry replica can be told. The shell maps each fact to exactly one event. */
+/** Everything a registry replica can be told. The host maps each fact to exactly one event. */
 export type RegistryEvent =
   | {
       readonly type: 'sessionOpened';
@@ -91,7 +91,7 @@ export type RegistryEvent =
   | { readonly type: 'shutdownRequested' }
   | { readonly type: 'timeout' };
 
-/** What the shell must do, in the order polled. */
+/** What the host must do, in the order polled. */
 export type RegistryEffect =
   | { readonly type: 'send'; readonly session: SessionId; readonly message: SessionReply }
   /** End the stream after what was sent. Answered by `sessionClosed`. */
@@ -101,7 +101,7 @@ export type RegistryEffect =
       readonly reason: CloseReason;
       readonly detail: string;
     }
-  /** Run the operation once: no retry in the shell. Answered by `storeReplied` within `timeoutMs`. */
+  /** Run the operation once: no retry in the host. Answered by `storeReplied` within `timeoutMs`. */
   | {
       readonly type: 'request';
       readonly operation: number;
@@ -221,7 +221,7 @@ export interface RegistryStatus {
 
 /** etcd's lease id; 0n is "no lease". */
 export type LeaseId = bigint;
-/** The shell's name of one session stream, unique within the replica's process. */
+/** The host's name of one session stream, unique within the replica's process. */
 export type SessionId = string;
 
 const NONCE = /^[A-Za-z0-9._:-]{1,64}$/;
