@@ -1,7 +1,9 @@
 import assert from 'node:assert/strict';
 import { after, before, test } from 'node:test';
+import { carry } from '@xylem/wire';
 import { ScriptedAgent } from './testing/scripted-agent.ts';
 import type { AskedDial } from './testing/scripted-agent.ts';
+import { laneTo, openOf, outcomeOf, signed } from './testing/user-channel.ts';
 import { connectThrough, eventually, World } from './testing/world.ts';
 import type { WorldProxy } from './testing/world.ts';
 
@@ -44,5 +46,33 @@ for (const [leaf, what, manner] of BLACK_HOLES) {
       client.socket.destroy();
     }
     blackHole.channel.close();
+  });
+}
+
+for (const [leaf, what] of [
+  ['rome', 'leaves no time for an answer'],
+  ['lima', 'is as long as a message may be'],
+] as const) {
+  test(`A14: a dial that ${what} turns no other user away from the holder`, async (t) => {
+    const holder = await ScriptedAgent.attach(world, p1, leaf, 'a1');
+    t.after(() => holder.channel.close());
+    await world.agent(leaf, 'a2');
+    await eventually('both agents', () => p1.status().root.tunnels.filter((each) => each.leaf === leaf).length === 2);
+    void (async () => {
+      for (;;) {
+        const dial = await holder.asked();
+        if (dial.open.timeoutMs > 1) holder.refuses(dial, 'refused', '');
+      }
+    })().catch(() => undefined);
+    const own = (await world.credentials.source({ kind: 'user', user: 'alice' })).current();
+    const target = { leaf, node: 'web', port: 80 };
+    const request = signed(own, 'p1', target);
+    const usedBytes = carry.Frame.encode({ kind: openOf(request, { target }) }).finish().length;
+    const resume = { connection: Buffer.alloc(65_500 - usedBytes), agent: 'a1', attempt: 1, receivedBytes: 0n };
+    const changes = leaf === 'rome' ? { target, timeoutMs: 1 } : { target, resume };
+    await outcomeOf(await laneTo(t, p1.ports.public, own), openOf(request, changes));
+    const { client, head } = await connectThrough(p1, `web.${leaf}:80`);
+    client.socket.destroy();
+    assert.doesNotMatch(head, / 200 /, 'the agent that stands by has answered');
   });
 }

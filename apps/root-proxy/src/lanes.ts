@@ -213,11 +213,13 @@ async function answerWhileOpen(requester: Requester, { answer }: Dial): Promise<
 
 function problemOf(open: carry.Open | undefined): string | undefined {
   if (open === undefined) return 'the first message must be open';
-  const { target, userRequest } = open;
+  const { target, userRequest, resume } = open;
   if (target === undefined) return 'open names no target';
   if (!isName(target.leaf)) return 'target.leaf is not a name: 1 to 63 of a-z, 0-9 and "-"';
   if (!isName(target.node)) return 'target.node is not a name: 1 to 63 of a-z, 0-9 and "-"';
   if (target.port !== 0 && !isPort(target.port)) return `target.port ${target.port} is no port`;
+  if (resume !== undefined && carry.Resume.encode(resume).finish().length > MAX_REQUEST_BYTES)
+    return 'open.resume is too long';
   const tooLong =
     userRequest !== undefined && carry.UserRequest.encode(userRequest).finish().length > MAX_REQUEST_BYTES;
   return tooLong ? 'open.user_request is too long' : undefined;

@@ -253,7 +253,9 @@ export class Dials {
     const timeoutMs = Math.min(order.timeoutMs || this.#bounds.defaultTimeoutMs, MAX_TIMEOUT_MS);
     dialling.deadline = now() + timeoutMs;
     const late = (): void => {
-      if (dialling.way.kind === 'tunnel') dialling.way.tunnel.asked(false);
+      // The user chooses the time, and a short one says nothing about the agent.
+      const hadTime = timeoutMs >= this.#bounds.defaultTimeoutMs / 2;
+      if (hadTime && dialling.way.kind === 'tunnel') dialling.way.tunnel.asked(false);
       end({ outcome: 'timed-out', detail: `node ${node}.${leaf} gave no answer in time` });
     };
     const timer = setTimeout(late, timeoutMs);
