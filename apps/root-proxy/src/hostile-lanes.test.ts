@@ -3,9 +3,11 @@ import { once } from 'node:events';
 import { afterEach, beforeEach, test } from 'node:test';
 import type { TestContext } from 'node:test';
 import type { Duplex } from 'node:stream';
+import { setTimeout as delay } from 'node:timers/promises';
 import { LaneEnd } from './testing/lane-end.ts';
 import type { RawClient } from './testing/raw-client.ts';
 import { ScriptedAgent } from './testing/scripted-agent.ts';
+import type { AskedDial } from './testing/scripted-agent.ts';
 import { laneTo, openOf, outcomeOf, signed } from './testing/user-channel.ts';
 import { connectThrough, eventually, World } from './testing/world.ts';
 import type { WorldProxy } from './testing/world.ts';
@@ -179,3 +181,15 @@ for (const liar of ['user', 'agent'] as const) {
     await worksBothWays(await carried(t));
   });
 }
+
+test('the search for another way ends soon when the user has gone', async (t) => {
+  const { user, node } = await carried(t);
+  node.lane.close();
+  let resume: AskedDial | undefined = await agent.asked();
+  user.socket.resetAndDestroy();
+  for (let tries = 1; resume !== undefined; tries += 1) {
+    assert.ok(tries < 8, 'the search goes on');
+    agent.refuses(resume, 'overloaded', '');
+    resume = await Promise.race([agent.asked(), delay(2_200, undefined)]);
+  }
+});

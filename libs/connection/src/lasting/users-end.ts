@@ -39,6 +39,8 @@ async function findWay(side: LastingSide, resume: Resume, lostBy: string): Promi
     const found = await resume(side.leave());
     if (found.kind === 'connected') return side.goOn(found.lane, found.receivedBytes);
     if (found.kind === 'over') return side.giveUp(found.reason, found.detail);
+    // A reset connection counts against no quota. The first tries tell the agent; without them it gives up by itself.
+    if (side.isReset && pauseMs === LONGEST_PAUSE_MS) return;
     if (performance.now() > giveUpAt) {
       return side.giveUp('tunnel-lost', `${lostBy}; no other way was found for ${APART_MS / 1_000} s: ${found.detail}`);
     }
