@@ -8,6 +8,8 @@ import { Refused } from '../answers.ts';
 const MOST_ENTRIES = 10_000;
 /** As many entries counts an answer that names none but the folder itself. There is one of them in each folder at most. */
 const NO_NAME = 1_000;
+/** As Linux has them. SFTP takes 256 KiB for each. */
+const [LONGEST_NAME, LONGEST_PATH] = [255, 4_096];
 const PIECE_BYTES = 65_536;
 /** Two mebibytes are under way, as an SSH channel takes them: enough for 40 MB/s over 50 ms. */
 const MOST_PIECES = 32;
@@ -55,8 +57,9 @@ export class RemoteFiles {
     return new Promise((resolve, reject) => {
       client.once('close', () => reject(lost()));
       client.sftp((error, sftp) => {
-        if (error === undefined) resolve(new RemoteFiles(client, sftp));
-        else reject(new Refused(409, 'This node offers no SFTP.'));
+        if (error === undefined) return resolve(new RemoteFiles(client, sftp));
+        reject(new Refused(409, 'This node offers no SFTP.'));
+        client.destroy();
       });
     });
   }
@@ -68,6 +71,7 @@ export class RemoteFiles {
   /** @param path Relative to the user's folder, where it is not absolute. */
   async list(path: string): Promise<Listing> {
     const absolute = await this.#ask<string>((done) => this.#sftp.realpath(path === '' ? '.' : path, done));
+    if (absolute.length > LONGEST_PATH) throw new Refused(409, 'The path of this folder is too long.');
     const handle = await this.#ask<Buffer>((done) => this.#sftp.opendir(absolute, done));
     const found: FileEntryWithStats[] = [];
     let heard = 0;
@@ -78,7 +82,11 @@ export class RemoteFiles {
         );
         if (some === undefined) break;
         heard += some.length || NO_NAME;
-        found.push(...some.filter(({ filename }) => isOwnName(filename)));
+        for (const { filename, attrs } of some) {
+          // Extended attributes and the long name are as long as the node likes.
+          if (isOwnName(filename))
+            found.push({ filename, longname: '', attrs: Object.assign(attrs, { extended: {} }) });
+        }
       }
     } finally {
       this.#release(handle);
@@ -236,7 +244,7 @@ function partOf({ path, bytes, modifiedMs }: Upload): string {
 
 /** A node that lies could name files of other folders. */
 function isOwnName(name: string): boolean {
-  return name !== '' && name !== '.' && name !== '..' && !/[/\0]/.test(name);
+  return name.length <= LONGEST_NAME && name !== '' && name !== '.' && name !== '..' && !/[/\0]/.test(name);
 }
 
 function isEnd(error: Error | null | undefined): boolean {

@@ -20,6 +20,7 @@ const RECHECK_MS = 5_000;
 /** Each holds half a megabyte of what was printed, and its SSH connection. */
 const MAX_SHELLS = 500;
 const MAX_SHELLS_OF_USER = 32;
+const TOO_MANY = 'Too many terminals are open. Close one of them first.';
 /** Without a language most programs take letters beyond ASCII for rubbish. The node's own settings come first. */
 const BROWSER = { LANG: 'C.UTF-8' };
 
@@ -47,6 +48,11 @@ export class Terminals {
     if (start === undefined) return socket.close();
     try {
       const shell = await this.#connect(viewer, target, visitor, start.login, start);
+      // Other terminals may have opened meanwhile.
+      if (this.#isFull(visitor.user)) {
+        shell.end(TOO_MANY);
+        throw new Error(TOO_MANY);
+      }
       this.#keep(shell, visitor.notAfterMs);
       shell.show(viewer, start);
     } catch (error) {
@@ -82,6 +88,10 @@ export class Terminals {
     }
   }
 
+  #isFull(user: string): boolean {
+    return this.#shells.size >= MAX_SHELLS || this.of(user).length >= MAX_SHELLS_OF_USER;
+  }
+
   #keep(shell: Shell, notAfterMs: number): void {
     this.#shells.set(shell.id, shell);
     const stop = untilLoginEnds(notAfterMs, () => shell.end('Your session is over. Sign in again.'));
@@ -93,9 +103,7 @@ export class Terminals {
 
   async #connect(viewer: Viewer, target: Authority, visitor: Visitor, wanted: string, size: Size): Promise<Shell> {
     const { user } = visitor;
-    if (this.#shells.size >= MAX_SHELLS || this.of(user).length >= MAX_SHELLS_OF_USER) {
-      throw new Error('Too many terminals are open. Close one of them first.');
-    }
+    if (this.#isFull(user)) throw new Error(TOO_MANY);
     const node = await this.#ssh.connect(target, visitor, wanted, (name, problem) => {
       viewer.say({ kind: 'login', login: name, problem });
       return viewer.hears(['password', 'key'], PERSON_MS);
