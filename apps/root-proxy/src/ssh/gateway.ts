@@ -6,6 +6,7 @@ import type { Sessions } from '../security/sessions.ts';
 import { hostOf, isLoopback } from '../sockets/listen.ts';
 import type { Arrival } from '../sockets/port.ts';
 import type { SignIn } from '../web/sign-in.ts';
+import { limitBacklog } from './backlog.ts';
 import { Guest } from './guest.ts';
 import type { NodeSsh } from './node-ssh.ts';
 import { NO_COMPRESSION } from './packets.ts';
@@ -23,6 +24,8 @@ export interface SshGatewayParts {
 const MAX_USERS = 2_000;
 /** Every client of the last ten years has one of them. With the largest groups of others, strangers take 50 ms of everybody's time for each key. */
 const KEY_EXCHANGES: KexAlgorithm[] = ['curve25519-sha256', 'curve25519-sha256@libssh.org', 'ecdh-sha2-nistp256'];
+/** A try with a key takes a few kilobytes. ssh2 keeps its answers to a client that does not read. */
+const MAX_STRANGER_BYTES = 131_072;
 /** A client that was sent away closes its end, or loses it. */
 const LINGER_MS = 1_000;
 
@@ -60,6 +63,10 @@ export class SshGateway {
           leave();
           free ??= this.#places.enter(user, end);
         };
+        limitBacklog(connection, socket);
+        socket.on('data', () => {
+          if (free === undefined && socket.bytesRead > MAX_STRANGER_BYTES) socket.destroy();
+        });
         const guest = new Guest(connection, { ...this.#parts, source, page, entered, end });
         this.#guests.add(guest);
         connection.once('close', () => {

@@ -116,3 +116,46 @@ test('A44: a client that closes a session with unread errors keeps its other ses
   node.run = (next) => next.write('x');
   await once(await exec(client), 'data');
 });
+
+const MIB = Buffer.alloc(1_048_576);
+
+for (const [what, stall] of [
+  ['reads nothing', (client) => Reflect.get(client, '_sock').pause()],
+  [
+    'never finishes an exchange of keys',
+    (client) => {
+      Reflect.get(client, '_sock').removeAllListeners('data');
+      Reflect.get(client, '_protocol').rekey();
+    },
+  ],
+] as const satisfies readonly (readonly [string, (client: ssh2.Client) => void])[]) {
+  test(`A44: a client that asks for gigabytes and ${what} loses its connection`, LIMIT, async (t) => {
+    const client = await logIn(t);
+    const started = new Promise<ssh2.ServerChannel>((resolve) => (node.run = resolve));
+    announce(client, 'session', 2 ** 32 - 1, 32_768);
+    await exec(client);
+    const atNode = await started;
+    stall(client);
+    for (let sent = 0; sent < 100; sent += 1) atNode.write(MIB);
+    await allClosed();
+  });
+}
+
+test('A44: a node that sends beyond its window loses its connection', LIMIT, async (t) => {
+  node.run = (channel) => {
+    (channel.outgoing as { window: number }).window = Infinity;
+    for (let sent = 0; sent < 30; sent += 1) channel.write(MIB.subarray(1));
+  };
+  await exec(await logIn(t));
+  await allClosed();
+});
+
+test('A44: a stranger who asks without end and never logs in loses the connection', LIMIT, async (t) => {
+  const client = new ssh2.Client().on('error', () => undefined);
+  t.after(() => client.destroy());
+  await new Promise((asked) => {
+    client.connect({ host: '127.0.0.1', port: p1.ports.public, username: 'any', authHandler: asked });
+  });
+  for (let sent = 0; sent < 10_000; sent += 1) Reflect.get(client, '_protocol').ping();
+  await new Promise<void>((resolve) => client.once('close', resolve));
+});

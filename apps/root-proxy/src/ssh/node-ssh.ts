@@ -10,6 +10,7 @@ import type { Recordings, Size } from '../recordings/recordings.ts';
 import type { PolicyGate } from '../security/policy-gate.ts';
 import type { SshLogin, SshLogins } from '../security/ssh-logins.ts';
 import type { Visitor } from '../web/site.ts';
+import { limitBacklog } from './backlog.ts';
 import { certifiedKey } from './certificate.ts';
 import { NO_COMPRESSION, refuseTinyPackets } from './packets.ts';
 
@@ -160,6 +161,7 @@ async function logIn(
     authHandler: proofs(ask, username, certified.promise),
   });
   refuseTinyPackets(client);
+  limitBacklog(client, stream);
   const isOwn = own !== undefined && own.logins.includes(username);
   certified.resolve(isOwn ? certifiedKey(client, own.key, own.certificate) : undefined);
   try {
