@@ -3,7 +3,7 @@ import type { KeyObject } from 'node:crypto';
 import { sshString } from '@xylem/trust';
 import type { Client, ParsedKey } from 'ssh2';
 
-/** What ssh2 keeps to itself, as of 1.17. Only packets.ts reads it, too. */
+/** What ssh2 keeps to itself, as of 1.17. Only limits.ts reads it, too. */
 interface Protocol {
   authPK(username: string, key: ParsedKey, algorithm?: string, signs?: unknown): void;
   readonly _kex: { readonly sessionID: Buffer };

@@ -6,6 +6,7 @@ import { connect, createServer } from 'node:net';
 import type { AddressInfo, Socket } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { PassThrough } from 'node:stream';
 import { test } from 'node:test';
 import ssh2 from 'ssh2';
 import type { Recording } from '../recordings/recording.ts';
@@ -114,7 +115,9 @@ test('A44: a client that asks twice for a shell harms nobody, and a session that
   };
   const { signal } = new AbortController();
   const user = await serve((client) =>
-    client.on('session', (accept) => relaySession(accept(), Promise.resolve(login), signal, () => undefined)),
+    client.on('session', (accept) =>
+      relaySession(accept(), new PassThrough(), Promise.resolve(login), signal, () => undefined),
+    ),
   );
   // A hostile client asks for two shells in one session, which has nowhere to run the second.
   const protocol = Reflect.get(user, '_protocol') as Record<'session' | 'shell', (...values: unknown[]) => void>;

@@ -6,10 +6,9 @@ import type { Sessions } from '../security/sessions.ts';
 import { hostOf, isLoopback } from '../sockets/listen.ts';
 import type { Arrival } from '../sockets/port.ts';
 import type { SignIn } from '../web/sign-in.ts';
-import { limitBacklog } from './backlog.ts';
 import { Guest } from './guest.ts';
 import type { NodeSsh } from './node-ssh.ts';
-import { NO_COMPRESSION } from './packets.ts';
+import { limitPeer, NO_COMPRESSION } from './limits.ts';
 
 export interface SshGatewayParts {
   readonly proxy: string;
@@ -63,11 +62,11 @@ export class SshGateway {
           leave();
           free ??= this.#places.enter(user, end);
         };
-        limitBacklog(connection, socket);
+        limitPeer(connection, socket);
         socket.on('data', () => {
           if (free === undefined && socket.bytesRead > MAX_STRANGER_BYTES) socket.destroy();
         });
-        const guest = new Guest(connection, { ...this.#parts, source, page, entered, end });
+        const guest = new Guest(connection, { ...this.#parts, socket, source, page, entered, end });
         this.#guests.add(guest);
         connection.once('close', () => {
           this.#guests.delete(guest);

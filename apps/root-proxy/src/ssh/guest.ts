@@ -1,4 +1,5 @@
 import { addAbortListener } from 'node:events';
+import type { Duplex } from 'node:stream';
 import { parseAuthority, SocketSide } from '@xylem/connection';
 import type { Authority } from '@xylem/connection';
 import { RegistryService } from '@xylem/wire/registry';
@@ -13,10 +14,11 @@ import { hostOf } from '../sockets/listen.ts';
 import type { Visitor } from '../web/site.ts';
 import type { SshGatewayParts } from './gateway.ts';
 import type { Ask, NodeLogin } from './node-ssh.ts';
-import { refuseTinyPackets } from './packets.ts';
+import { paced } from './limits.ts';
 import { relaySession } from './relay.ts';
 
 export interface GuestParts extends Pick<SshGatewayParts, 'link' | 'sessions' | 'signIn' | 'nodes'> {
+  readonly socket: Duplex;
   /** host:port of the client. */
   readonly source: string;
   /** Address of the page that gives users a code for this root proxy. */
@@ -59,7 +61,6 @@ export class Guest {
     this.#parts = parts;
     this.#node.catch(ignore);
     this.#timer = setTimeout(() => this.end(), LOGIN_MS);
-    refuseTinyPackets(connection);
     connection.on('error', ignore);
     connection.on('authentication', (asked) => {
       this.#authenticate(asked).catch(() => asked.reject([...METHODS]));
@@ -67,7 +68,7 @@ export class Guest {
     connection.on('session', (accept, reject) => {
       if (this.#sessions >= MAX_SESSIONS) return reject();
       this.#sessions += 1;
-      relaySession(accept(), this.#node, this.#gone.signal, () => (this.#sessions -= 1));
+      relaySession(accept(), parts.socket, this.#node, this.#gone.signal, () => (this.#sessions -= 1));
     });
     connection.on('tcpip', (accept, reject, { destIP, destPort }) => {
       this.#forward(accept, destIP, destPort).catch(reject);
@@ -149,7 +150,7 @@ export class Guest {
     const named = OWN_NAMES.has(host) ? this.#target : targetOf(host);
     if (named === undefined) throw new Error(NO_NODE);
     const connection = await this.#parts.nodes.dial({ ...named, port }, await this.#visitor());
-    const carried = connection.carry(new SocketSide(accept()));
+    const carried = connection.carry(new SocketSide(paced(accept(), this.#parts.socket)));
     const end = addAbortListener(this.#gone.signal, () => carried.abort('peer-reset', 'the SSH client is gone'));
     void carried.closed.then(() => end[Symbol.dispose]());
   }

@@ -119,27 +119,38 @@ test('A44: a client that closes a session with unread errors keeps its other ses
 
 const MIB = Buffer.alloc(1_048_576);
 
-for (const [what, stall] of [
-  ['reads nothing', (client) => Reflect.get(client, '_sock').pause()],
-  [
-    'never finishes an exchange of keys',
-    (client) => {
-      Reflect.get(client, '_sock').removeAllListeners('data');
-      Reflect.get(client, '_protocol').rekey();
-    },
-  ],
-] as const satisfies readonly (readonly [string, (client: ssh2.Client) => void])[]) {
-  test(`A44: a client that asks for gigabytes and ${what} loses its connection`, LIMIT, async (t) => {
-    const client = await logIn(t);
-    const started = new Promise<ssh2.ServerChannel>((resolve) => (node.run = resolve));
-    announce(client, 'session', 2 ** 32 - 1, 32_768);
-    await exec(client);
-    const atNode = await started;
-    stall(client);
-    for (let sent = 0; sent < 100; sent += 1) atNode.write(MIB);
-    await allClosed();
-  });
+/** A session with a window of gigabytes: the client's end and the node's. */
+async function wideSession(client: ssh2.Client): Promise<readonly [ssh2.ClientChannel, ssh2.ServerChannel]> {
+  const started = new Promise<ssh2.ServerChannel>((resolve) => (node.run = resolve));
+  announce(client, 'session', 2 ** 32 - 1, 32_768);
+  return [await exec(client), await started];
 }
+
+test('A44: a client with a window of gigabytes that reads slowly keeps its connection', LIMIT, async (t) => {
+  const client = await logIn(t);
+  const [atClient, atNode] = await wideSession(client);
+  const socket = Reflect.get(client, '_sock');
+  socket.on('data', () => {
+    socket.pause();
+    setTimeout(() => socket.resume(), 5);
+  });
+  let readBytes = 0;
+  for (let sent = 0; sent < 100; sent += 1) atNode.write(MIB);
+  for await (const { length } of atClient) {
+    readBytes += length;
+    if (readBytes > 24 * MIB.length) break;
+  }
+  assert.ok(readBytes > 24 * MIB.length, 'the connection was cut');
+});
+
+test('A44: a client that never finishes an exchange of keys loses its connection', LIMIT, async (t) => {
+  const client = await logIn(t);
+  const [, atNode] = await wideSession(client);
+  Reflect.get(client, '_sock').removeAllListeners('data');
+  Reflect.get(client, '_protocol').rekey();
+  for (let sent = 0; sent < 100; sent += 1) atNode.write(MIB);
+  await allClosed();
+});
 
 test('A44: a node that sends beyond its window loses its connection', LIMIT, async (t) => {
   node.run = (channel) => {

@@ -10,9 +10,8 @@ import type { Recordings, Size } from '../recordings/recordings.ts';
 import type { PolicyGate } from '../security/policy-gate.ts';
 import type { SshLogin, SshLogins } from '../security/ssh-logins.ts';
 import type { Visitor } from '../web/site.ts';
-import { limitBacklog } from './backlog.ts';
 import { certifiedKey } from './certificate.ts';
-import { NO_COMPRESSION, refuseTinyPackets } from './packets.ts';
+import { limitPeer, NO_COMPRESSION } from './limits.ts';
 
 /** A server that leaves three of them unanswered is gone. */
 const KEEPALIVE_MS = 15_000;
@@ -160,8 +159,7 @@ async function logIn(
     hostVerifier: (key: Buffer) => hostKey()?.equals(key) === true,
     authHandler: proofs(ask, username, certified.promise),
   });
-  refuseTinyPackets(client);
-  limitBacklog(client, stream);
+  limitPeer(client, stream);
   const isOwn = own !== undefined && own.logins.includes(username);
   certified.resolve(isOwn ? certifiedKey(client, own.key, own.certificate) : undefined);
   try {

@@ -1,7 +1,9 @@
 import { addAbortListener } from 'node:events';
+import type { Duplex } from 'node:stream';
 import type { ClientChannel, PseudoTtyInfo, ServerChannel, Session } from 'ssh2';
 import { messageOf } from '@xylem/base';
 import type { Recording } from '../recordings/recording.ts';
+import { paced } from './limits.ts';
 import type { NodeLogin } from './node-ssh.ts';
 import { endStalled } from './stalled.ts';
 
@@ -20,9 +22,15 @@ const FAILED = 255;
  * @param gone The client's connection has ended.
  * @param closed Called when the client has closed the session.
  */
-export function relaySession(session: Session, node: Promise<NodeLogin>, gone: AbortSignal, closed: () => void): void {
-  const env: Record<string, string> = {};
-  let [environment, isStarted, isOver] = [0, false, false];
+export function relaySession(
+  session: Session,
+  socket: Duplex,
+  node: Promise<NodeLogin>,
+  gone: AbortSignal,
+  closed: () => void,
+): void {
+  const env = environmentOf(session);
+  let [isStarted, isOver] = [false, false];
   let pty: PseudoTtyInfo | undefined;
   let recording: Recording | undefined;
   let inner: ClientChannel | undefined;
@@ -58,11 +66,6 @@ export function relaySession(session: Session, node: Promise<NodeLogin>, gone: A
     }
     if (isOver) end();
   };
-  session.on('env', (accept, _reject, { key, val }) => {
-    environment += key.length + val.length;
-    if (environment <= MAX_ENVIRONMENT) env[key] = val;
-    accept?.();
-  });
   session.on('pty', (accept, _reject, info) => {
     pty = info;
     accept?.();
@@ -81,7 +84,7 @@ export function relaySession(session: Session, node: Promise<NodeLogin>, gone: A
   const start = (accept: () => ServerChannel, reject: (() => void) | undefined, command: string, how: Open): void => {
     if (isStarted) return reject?.();
     isStarted = true;
-    void open(accept(), command, how);
+    void open(paced(accept(), socket), command, how);
   };
   session.on('shell', (accept, reject) =>
     start(accept, reject, '', (client, done) => client.shell(pty ?? false, { env }, done)),
@@ -93,6 +96,18 @@ export function relaySession(session: Session, node: Promise<NodeLogin>, gone: A
   session.on('subsystem', (accept, reject, { name }) =>
     start(accept, reject, name, (client, done) => client.subsys(name, done)),
   );
+}
+
+/** Fills as the client sets variables. */
+function environmentOf(session: Session): Record<string, string> {
+  const env: Record<string, string> = {};
+  let characters = 0;
+  session.on('env', (accept, _reject, { key, val }) => {
+    characters += key.length + val.length;
+    if (characters <= MAX_ENVIRONMENT) env[key] = val;
+    accept?.();
+  });
+  return env;
 }
 
 function opened(client: Client, how: Open): Promise<ClientChannel> {

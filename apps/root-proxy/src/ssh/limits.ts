@@ -1,0 +1,70 @@
+/** Bounds that ssh2 lacks. This file and certificate.ts are the only ones that read its private fields, as of 1.17. */
+import type { Duplex, Readable } from 'node:stream';
+import type { Client, CompressionAlgorithm, Connection, ServerChannel } from 'ssh2';
+
+/** With compression, ssh2 throws at each packet for a peer that has gone. */
+export const NO_COMPRESSION: CompressionAlgorithm[] = ['none'];
+
+const MIB = 1_048_576;
+/** Clients and servers take 16 KiB or more; those of small devices a few hundred bytes. */
+const LEAST_PACKET_BYTES = 256;
+/** The windows of sixteen channels of OpenSSH. */
+const MOST_UNSENT_BYTES = 32 * MIB;
+/** Of one channel: twice its window and its buffer. */
+const MOST_UNREAD_BYTES = 8 * MIB;
+const LOOK_MS = 250;
+
+type Handler = (protocol: unknown, channel: { readonly packetSize: number }) => void;
+
+interface Protocol {
+  readonly _handlers: Record<'CHANNEL_OPEN' | 'CHANNEL_OPEN_CONFIRMATION', Handler>;
+  /** Packets that wait for the end of an exchange of keys. */
+  readonly _queue?: readonly Buffer[];
+}
+
+interface Channel {
+  readonly readableLength?: number;
+  readonly stderr?: Partial<Readable>;
+  /** Of a client's session. */
+  readonly _channel?: Channel;
+}
+
+/**
+ * Ends the connection of a peer that asks for tiny packets, or lets bytes pile up. For packets of no bytes ssh2 writes without end,
+ * and it takes bytes beyond its own window.
+ *
+ * @param peer A client has begun to connect.
+ */
+export function limitPeer(peer: Client | Connection, stream: Duplex): void {
+  const protocol = Reflect.get(peer, '_protocol') as Protocol;
+  for (const message of ['CHANNEL_OPEN', 'CHANNEL_OPEN_CONFIRMATION'] as const) {
+    const handle = protocol._handlers[message];
+    protocol._handlers[message] = (own, channel) => {
+      if (channel.packetSize < LEAST_PACKET_BYTES) peer.end();
+      else handle(own, channel);
+    };
+  }
+  const timer = setInterval(() => {
+    if (stream.destroyed) return clearInterval(timer);
+    const { _channels: channels } = Reflect.get(peer, '_chanMgr') as { _channels: Record<number, Channel | undefined> };
+    const unsentBytes = (protocol._queue ?? []).reduce((total, { length }) => total + length, stream.writableLength);
+    if (unsentBytes > MOST_UNSENT_BYTES || Object.values(channels).some(isOverrun)) stream.destroy();
+  }, LOOK_MS).unref();
+}
+
+function isOverrun(channel: Channel | undefined): boolean {
+  const { readableLength = 0, stderr } = channel?._channel ?? channel ?? {};
+  return Math.max(readableLength, stderr?.readableLength ?? 0) > MOST_UNREAD_BYTES;
+}
+
+/** Lets a channel wait for its client's socket. ssh2 waits only for the client's window, which may be gigabytes. */
+export function paced(channel: ServerChannel, socket: Duplex): ServerChannel {
+  const write = channel._write.bind(channel);
+  // One listener for each channel.
+  socket.setMaxListeners(0);
+  channel._write = (...piece) => {
+    if (socket.writableLength > MIB) socket.once('drain', () => write(...piece));
+    else write(...piece);
+  };
+  return channel;
+}
