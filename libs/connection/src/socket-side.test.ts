@@ -70,3 +70,26 @@ test('a reader that is slow sees a reset, never a clean end, where a part of wha
   assert.equal(error.code, 'ECONNRESET');
   assert.ok(far.bytesRead < sent);
 });
+
+/** A side whose far end has sent its FIN, and the reason of its loss. */
+async function halfClosed() {
+  const [near, far] = await pair();
+  const side = new SocketSide(near);
+  const lost = new Promise((resolve) => side.start({ ...silent, lost: resolve }));
+  await Promise.all([once(far.end(), 'finish'), once(near, 'end')]);
+  return { side, far, lost };
+}
+
+test('a far end that has closed is lost when writing to it fails', { timeout: 10_000 }, async (t) => {
+  const { side, far, lost } = await halfClosed();
+  far.destroy();
+  const writing = setInterval(() => side.write([Buffer.from('more')]), 10);
+  t.after(() => clearInterval(writing));
+  assert.equal(await lost, 'peer-reset');
+});
+
+test('a reset right after a half-close is noticed although nothing is written', { timeout: 10_000 }, async () => {
+  const { far, lost } = await halfClosed();
+  far.resetAndDestroy();
+  assert.equal(await lost, 'peer-reset');
+});

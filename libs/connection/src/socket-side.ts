@@ -7,6 +7,8 @@ import type { Side, SideListener } from './side.ts';
 
 /** A reset throws away what the kernel has not sent yet, so it waits this long for a reader that is slow. */
 const RESET_PATIENCE_MS = 1_000;
+/** After a far end's FIN its last words have this long to reach the other end, before a failed write resets that. */
+const LINGER_MS = 2_000;
 
 /** The user's or the node's socket. Made with `allowHalfOpen: true`, and not read from before. */
 export class SocketSide implements Side {
@@ -15,6 +17,8 @@ export class SocketSide implements Side {
   #listener: SideListener | undefined;
   /** Why writing failed. What the far end had sent before is still read. */
   #writeFailure: string | undefined;
+  #lingering: NodeJS.Timeout | undefined;
+  #hasLingered = false;
 
   /** @param tcp Where a reset is made, when `socket` is TLS on top of it. Default: `socket`, if it is TCP. */
   constructor(socket: Duplex, tcp?: Socket) {
@@ -33,6 +37,7 @@ export class SocketSide implements Side {
     socket.on('finish', () => this.#listener?.flushed());
     socket.on('error', (error) => this.#lost(error.message));
     socket.on('close', () => {
+      clearTimeout(this.#lingering);
       if (!socket.readableEnded || !socket.writableFinished) this.#lost('the socket was closed');
     });
     if (socket.destroyed) queueMicrotask(() => this.#lost('the socket was closed'));
@@ -86,8 +91,17 @@ export class SocketSide implements Side {
   }
 
   #ended(): void {
-    if (this.#writeFailure === undefined) this.#listener?.ended();
-    else this.#lost(this.#writeFailure);
+    if (this.#writeFailure !== undefined) return this.#lost(this.#writeFailure);
+    const socket = this.#socket;
+    if (socket instanceof Socket && socket.writable) this.#lingering = setTimeout(() => this.#lingered(), LINGER_MS);
+    this.#listener?.ended();
+  }
+
+  /** Node reads no more after a FIN, so only a write shows that the far end has gone. An empty one sends nothing. */
+  #lingered(): void {
+    this.#hasLingered = true;
+    if (this.#writeFailure !== undefined) this.#lost(this.#writeFailure);
+    else if (this.#socket.writable) this.#socket.write(NOTHING);
   }
 
   #lost(detail: string, reason: ResetReason = 'peer-reset'): void {
@@ -109,7 +123,7 @@ export class SocketSide implements Side {
       (done: (error?: Error | null) => void) =>
       (error?: Error | null): void => {
         if (error) this.#writeFailure ??= error.message;
-        done();
+        done(this.#hasLingered ? error : null);
       };
     socket._write = (chunk, encoding, done) => {
       if (this.#writeFailure === undefined) write(chunk, encoding, survive(done));
