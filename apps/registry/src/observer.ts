@@ -45,7 +45,7 @@ export class Observer {
       case 'sessionEnded':
         return log.info(EVENT.sessionClosed, { ...report });
       case 'refused':
-        return log.warn(EVENT.sessionRefused, { ...report });
+        return log[report.code === 'shutdown' ? 'info' : 'warn'](EVENT.sessionRefused, { ...report });
       case 'evicted':
         return log.warn(EVENT.memberExpired, { ...report });
       case 'left':

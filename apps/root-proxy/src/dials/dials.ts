@@ -193,7 +193,7 @@ export class Dials {
       // Nothing was carried yet, and the user's end is here: one more way may be tried.
       const userRequest = await askAgain({ leaf, node, port });
       if ('kind' in userRequest || isAbandoned) return first;
-      current = this.#dialOnce({ ...order, userRequest });
+      current = this.#dialOnce({ ...order, userRequest: { ...order.userRequest, ...userRequest } });
       return current.answer;
     };
     const abandon = (): void => {

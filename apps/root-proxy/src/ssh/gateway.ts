@@ -1,3 +1,4 @@
+import { sshString } from '@xylem/trust';
 import { messageOf, Gate } from '@xylem/base';
 import { RegistryService } from '@xylem/wire/registry';
 import type { KexAlgorithm } from 'ssh2';
@@ -78,7 +79,10 @@ export class SshGateway {
       server.injectSocket(socket);
     } catch (error) {
       refused(source, 'unreachable', messageOf(error));
-      socket.destroy();
+      socket
+        .resume()
+        .end(farewell(`root proxy ${proxy} cannot log you in: ${messageOf(error)}; try again, or use xylem ssh`));
+      setTimeout(() => socket.destroy(), LINGER_MS);
     }
   }
 
@@ -90,4 +94,13 @@ export class SshGateway {
 /** The page that signs in SSH clients of this root proxy. Plain HTTP is served on its own machine. */
 function pageAt(address: string, proxy: string): string {
   return `${isLoopback(hostOf(address)) ? 'http' : 'https'}://${address}/ssh/${proxy}`;
+}
+
+/** A greeting and SSH_MSG_DISCONNECT with "service not available", whose text clients print (RFC 4253, 6 and 11.1). */
+function farewell(text: string): Buffer {
+  const payload = Buffer.concat([Buffer.of(1, 0, 0, 0, 7), sshString(text), sshString('')]);
+  // With both lengths before it a packet is a multiple of 8 bytes.
+  const padding = 16 - ((5 + payload.length) % 8);
+  const packet = sshString(Buffer.concat([Buffer.of(padding), payload, Buffer.alloc(padding)]));
+  return Buffer.concat([Buffer.from('SSH-2.0-Xylem\r\n'), packet]);
 }

@@ -1,8 +1,10 @@
 import assert from 'node:assert/strict';
+import { execFile } from 'node:child_process';
 import { generateKeyPairSync } from 'node:crypto';
 import { once } from 'node:events';
 import { afterEach, beforeEach, test } from 'node:test';
 import type { TestContext } from 'node:test';
+import { promisify } from 'node:util';
 import ssh2 from 'ssh2';
 import { ScriptedAgent } from '../testing/scripted-agent.ts';
 import { claimedBy, eventually, World } from '../testing/world.ts';
@@ -44,7 +46,7 @@ function announce(peer: object, message: 'session' | 'channelOpenConfirm', windo
   protocol[message] = (...values) => send(...values.slice(0, -2), window, packet);
 }
 
-async function logIn(t: TestContext, algorithms: ssh2.Algorithms = {}): Promise<ssh2.Client> {
+async function logIn(t: TestContext, algorithms: ssh2.Algorithms = {}, leaf = 'berlin'): Promise<ssh2.Client> {
   const port = p1.ports.public;
   const headers = { authorization: `Bearer ${world.token('alice')}` };
   const answer = await fetch(`http://127.0.0.1:${port}/api/link`, { method: 'POST', headers });
@@ -52,7 +54,7 @@ async function logIn(t: TestContext, algorithms: ssh2.Algorithms = {}): Promise<
   const client = new ssh2.Client().on('error', () => undefined);
   t.after(() => client.destroy());
   client.on('keyboard-interactive', (_name, _text, _language, _prompts, finish) => finish([link]));
-  client.connect({ host: '127.0.0.1', port, username: 'any@web.berlin:80', tryKeyboard: true, algorithms });
+  client.connect({ host: '127.0.0.1', port, username: `any@web.${leaf}:80`, tryKeyboard: true, algorithms });
   await once(client, 'ready');
   return client;
 }
@@ -169,4 +171,19 @@ test('A44: a stranger who asks without end and never logs in loses the connectio
   });
   for (let sent = 0; sent < 10_000; sent += 1) Reflect.get(client, '_protocol').ping();
   await new Promise<void>((resolve) => client.once('close', resolve));
+});
+
+test('a login whose agent is lost before it answers goes on with the agent that stands by', LIMIT, async (t) => {
+  const holder = await ScriptedAgent.attach(world, p1, 'oslo', 'a1');
+  await world.agent('oslo', 'a2');
+  await eventually('an agent stands by', () => p1.status().root.tunnels.some(({ state }) => state === 'standby'));
+  void holder.asked().then(() => holder.channel.close());
+  const [said] = await once(await exec(await logIn(t, {}, 'oslo')), 'data');
+  assert.equal(String(said), 'hello');
+});
+
+test('without a registry a plain ssh is told why it cannot log in', LIMIT, async () => {
+  await world.registry?.kill();
+  const ssh = promisify(execFile)('ssh', ['-F', 'none', '-p', `${p1.ports.public}`, 'web.berlin@127.0.0.1', 'true']);
+  await assert.rejects(ssh, /root proxy p1 cannot log you in: .*try again, or use xylem ssh/);
 });

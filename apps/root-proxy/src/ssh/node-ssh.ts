@@ -13,8 +13,8 @@ import type { Visitor } from '../web/site.ts';
 import { certifiedKey } from './certificate.ts';
 import { limitPeer, NO_COMPRESSION } from './limits.ts';
 
-/** A server that leaves three of them unanswered is gone. */
-const KEEPALIVE_MS = 15_000;
+/** A server that leaves three of them unanswered is gone. By then a lost way was sought for its two minutes. */
+const KEEPALIVE_MS = 45_000;
 /** For what waits on its way when a user logs out. */
 const END_MS = 5_000;
 /** Of the server, apart from the time that a person takes. */
@@ -123,7 +123,9 @@ export class NodeSsh {
     const userRequest = { ...visitor.ask(target), wantsHostKey: true };
     const connection = await this.dial(target, visitor, { userRequest, isRecorded });
     let hostKey: Buffer | undefined;
-    const node = this.#parts.logins.server(connection.usersEnd(), userRequest, target, (key) => (hostKey = key));
+    // A dial that was made again has another signature.
+    const signed = connection.dial.order.userRequest;
+    const node = this.#parts.logins.server(connection.usersEnd(), signed, target, (key) => (hostKey = key));
     return { stream: streamOf(connection, node), tunnel: () => connection.tunnel, hostKey: () => hostKey };
   }
 }
