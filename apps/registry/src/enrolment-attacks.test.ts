@@ -28,7 +28,7 @@ const DEADLINE_MS = 5_000;
 
 let request = '';
 before(async () => {
-  request = (await requestFor(await makePrivateKey())).request;
+  request = requestFor(makePrivateKey()).request;
 });
 
 function joinBody(token: JoinToken, change: Readonly<Record<string, unknown>> = {}): string {
@@ -43,7 +43,7 @@ function joinBody(token: JoinToken, change: Readonly<Record<string, unknown>> = 
 }
 
 async function newRequest(): Promise<string> {
-  return (await requestFor(await makePrivateKey())).request;
+  return requestFor(makePrivateKey()).request;
 }
 
 for (const kind of STORES) {

@@ -119,14 +119,14 @@ it('A33: renews for root proxies over their own connection, as what they pass on
     t.after(() => channel.close());
     return channel;
   };
-  const { request } = await requestFor(await makePrivateKey());
+  const { request } = requestFor(makePrivateKey());
   const signed = signRequest(RENEW_PATH, stored.material, request);
   const ask = (channel: GrpcChannel, body: object) =>
     channel.unary(RenewalService.renew, { body: JSON.stringify(body), address: '10.0.0.7' }, DEADLINE_MS);
   const relay = channelOf(proxy.stored);
   const granted = await ask(relay, { generation: 1, ...signed });
   assert.deepEqual([granted.status, JSON.parse(granted.body).identity], [200, stored.facts.identity]);
-  const other = await requestFor(await makePrivateKey());
+  const other = requestFor(makePrivateKey());
   assert.equal((await ask(relay, { generation: 1, ...signed, request: other.request })).status, 401);
   assert.equal((await relay.unary(RenewalService.renew, { body: '{', address: '' }, DEADLINE_MS)).status, 400);
   await assert.rejects(ask(channelOf(stored), { generation: 1, ...signed }), /it is for root proxies/);
@@ -154,7 +154,7 @@ it(
     t.after(() => etcd.dispose());
     const registry = await authorityRegistry(t, 'r1', etcdAt(etcd.endpoint));
     const token = await makeToken(registry);
-    const { request } = await requestFor(await makePrivateKey());
+    const { request } = requestFor(makePrivateKey());
     const body = JSON.stringify({ secret: token.secret.reveal(), role: 'agent', name: 'a1', request });
     etcd.stop();
     const began = performance.now();

@@ -27,7 +27,7 @@ function raw({ path, requestStream, responseStream }: Definition): MethodDefinit
 
 let request = '';
 before(async () => {
-  request = (await requestFor(await makePrivateKey())).request;
+  request = requestFor(makePrivateKey()).request;
 });
 
 const hello: wire.ProxyHello = {

@@ -130,7 +130,7 @@ test(
       channel().unary(AdminService.rotateAuthority, { step: FORWARD, force }, DEADLINE_MS);
     const alice = { name: 'alice', groups: [], password: 'correct horse', disabled: false, replace: false };
     await channel().unary(AdminService.putUser, { ...alice, keepGroups: false, sshKeys: undefined }, DEADLINE_MS);
-    const { request } = await requestFor(await makePrivateKey());
+    const { request } = requestFor(makePrivateKey());
     const logIn = async (): Promise<number> => {
       const body = JSON.stringify({ user: 'alice', password: alice.password, request });
       return JSON.parse((await sendRaw(registry, post(LOGIN_PATH, body))).body).notAfterMs;

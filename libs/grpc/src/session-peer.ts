@@ -1,8 +1,7 @@
-import type { X509Certificate } from 'node:crypto';
 import type { Duplex } from 'node:stream';
 import { TLSSocket } from 'node:tls';
 import type { StreamPeer } from './api.ts';
-import { urisOfSubjectAltName } from './peer.ts';
+import { urisOf } from '@xylem/trust';
 
 /** The far end of one connection. All or nothing: a certificate that was not verified says nothing. */
 export class SessionPeer implements StreamPeer {
@@ -56,19 +55,5 @@ export class SessionPeer implements StreamPeer {
     const listeners = [...this.#listeners];
     this.#listeners.clear();
     for (const listener of listeners) listener(ending);
-  }
-}
-
-/**
- * Names of an end entity; none where they cannot be read. An authority is nobody, whatever its certificate says: TLS lets one be shown as
- * anybody's.
- */
-function urisOf(certificate: X509Certificate): readonly string[] {
-  if (certificate.ca) return [];
-  try {
-    return urisOfSubjectAltName(certificate.subjectAltName ?? '');
-  } catch {
-    // Since Node 24.22 the getter throws for a list of names that is empty or malformed.
-    return [];
   }
 }

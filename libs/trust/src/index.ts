@@ -55,18 +55,17 @@ export type {
   TrustRecord,
   TrustRoot,
 } from './authority/types.ts';
-export { keyFingerprint, requestedKeyFingerprint, RequestError } from './certificates/certificate-key.ts';
-export { makePrivateKey, requestFor } from './certificates/certificate-request.ts';
-export { BACKDATE_MS } from './certificates/certificate.ts';
 export { derivedKey, derivedSecret } from './certificates/derived-key.ts';
 export { describeIdentity, identityUri, isUserName, parseIdentity } from './certificates/identity.ts';
 export type { Identity } from './certificates/identity.ts';
 export { CertificateIssuer } from './certificates/issuer.ts';
 export type { IssuedCertificate, SignedCertificate } from './certificates/issuer.ts';
+export { keyFingerprint, makePrivateKey, requestedKeyFingerprint, RequestError, requestFor } from './certificates/keys.ts';
 export { derOfPem, pemOfDer } from './certificates/pem.ts';
 export { makeRoot } from './certificates/root.ts';
 export type { RootKey } from './certificates/root.ts';
-export { readOwnUris } from './certificates/verified-certificate.ts';
+export { urisOf } from './certificates/uris.ts';
+export { BACKDATE_MS, readOwnUris } from './certificates/verified-certificate.ts';
 export { CredentialError, isCredentialProblem, openCredentials } from './credentials/credentials.ts';
 export {
   forgetIdentity,

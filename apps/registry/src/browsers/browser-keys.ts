@@ -56,6 +56,6 @@ export class BrowserKeys {
   #signing() {
     const key = derivedKey(this.#options.keyring.secrets[0], 'xylem-apps');
     const publicKey = createPublicKey(key);
-    return { key, publicKey, kid: keyFingerprint(publicKey.export({ type: 'spki', format: 'der' })) };
+    return { key, publicKey, kid: keyFingerprint(publicKey) };
   }
 }

@@ -135,7 +135,7 @@ describe('a login with a password', () => {
       await assert.rejects(enter(t, bench, password('wrong')), isRefused('login-refused'));
     }
     await enter(t, bench, password('correct horse'));
-    const { request } = await requestFor(await makePrivateKey());
+    const { request } = requestFor(makePrivateKey());
     let refused = 0;
     while (refused < 3) {
       await assert.rejects(enter(t, bench, password('wrong')), (error: EnrolmentError) => {
@@ -156,7 +156,7 @@ describe('a login with a password', () => {
   it('A35: guesses from many networks count together, and keep no user out where that user is signed in', async (t) => {
     const bench = await openBench(t);
     await enter(t, bench, password('correct horse'));
-    const { request } = await requestFor(await makePrivateKey());
+    const { request } = requestFor(makePrivateKey());
     const from = async (network: number, secret: string): Promise<number> => {
       const body = JSON.stringify({ user: 'alice', password: secret, request });
       return (await sendRaw(bench.registry, post(LOGIN_PATH, body), { from: `127.0.1.${network}` })).status;

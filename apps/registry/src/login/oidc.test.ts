@@ -49,7 +49,7 @@ describe('an ID token', { timeout: 30_000 }, () => {
   let request = '';
   let nonce = '';
   before(async () => {
-    ({ request } = await requestFor(await makePrivateKey()));
+    ({ request } = requestFor(makePrivateKey()));
     nonce = loginNonce(await requestedKeyFingerprint(request), SALT);
   });
 
@@ -128,7 +128,7 @@ describe('an ID token', { timeout: 30_000 }, () => {
   it('is good for one key and one salt', async (t) => {
     const { verifier, sign } = await open(t);
     const token = await sign({});
-    const other = await requestFor(await makePrivateKey());
+    const other = requestFor(makePrivateKey());
     assert.equal((await verifier.verify(token, SALT, other.request)).kind, 'refused');
     assert.equal((await verifier.verify(token, 't'.repeat(43), request)).kind, 'refused');
     assert.equal((await verifier.verify(token, SALT, 'no request')).kind, 'refused');

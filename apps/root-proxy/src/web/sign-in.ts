@@ -82,19 +82,19 @@ export class SignIn {
   }
 
   async withPassword(user: string, password: string, from: Origin): Promise<SignedIn | NotSignedIn> {
-    return this.#logIn(LOGIN_PATH, { user, password, request: await newRequest() }, from);
+    return this.#logIn(LOGIN_PATH, { user, password, request: newRequest() }, from);
   }
 
   /** @param response Of the browser, as WebAuthn has it. */
   async withPasskey(response: unknown, from: Origin): Promise<SignedIn | NotSignedIn> {
-    return this.#logIn(PASSKEY_PATH, { response, request: await newRequest() }, from);
+    return this.#logIn(PASSKEY_PATH, { response, request: newRequest() }, from);
   }
 
   /** Where the user signs in at the OpenID provider; undefined where there is none. @param redirect Where the provider sends the browser back to. */
   async leave(redirect: string, network: string): Promise<string | undefined> {
     const { oidc: ways } = await this.ways();
     if (ways === undefined) return undefined;
-    const [request, salt] = [await newRequest(), randomBytes(SECRET_BYTES).toString('base64url')];
+    const [request, salt] = [newRequest(), randomBytes(SECRET_BYTES).toString('base64url')];
     const nonce = loginNonce(await requestedKeyFingerprint(request), salt);
     const code = randomBytes(SECRET_BYTES).toString('base64url');
     const signOn = await SignOn.start({ ways, nonce, redirect, state: `${this.#parts.proxy}.${code}` }).catch(() => {
@@ -170,8 +170,8 @@ class Waiting<Value> {
   }
 }
 
-async function newRequest(): Promise<string> {
-  return (await requestFor(await makePrivateKey())).request;
+function newRequest(): string {
+  return requestFor(makePrivateKey()).request;
 }
 
 /** Behind the name of the root proxy that knows it. */

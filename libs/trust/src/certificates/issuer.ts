@@ -1,21 +1,12 @@
-// Side effect, and first: @peculiar/x509 does not load without it.
-import 'reflect-metadata';
 import { createPrivateKey } from 'node:crypto';
-import type { KeyObject, webcrypto } from 'node:crypto';
-import { X509Certificate } from '@peculiar/x509';
-import { keyFingerprint, requestedKey } from './certificate-key.ts';
-import {
-  exportPrivateKey,
-  generateKeyPair,
-  importPrivateKey,
-  makeIdentityCertificate,
-  validity,
-} from './certificate.ts';
+import type { KeyObject } from 'node:crypto';
 import { identityUri } from './identity.ts';
 import type { Identity } from './identity.ts';
+import { keyFingerprint, makePrivateKey, publicKeyOf } from './keys.ts';
 import { pemOfDer } from './pem.ts';
 import type { RootKey } from './root.ts';
-import { Secret } from '../credentials/secret.ts';
+import type { Signer } from './x509.ts';
+import type { Secret } from '../credentials/secret.ts';
 
 /** A certificate signed for a key that its owner keeps. */
 export interface SignedCertificate {
@@ -56,24 +47,21 @@ export class CertificateIssuer {
   /** Signs statements, too. */
   readonly signingKey: KeyObject;
   readonly #root: RootKey;
-  readonly #certificate: X509Certificate;
   readonly #now: () => number;
-  #privateKey: ReturnType<typeof importPrivateKey> | undefined;
+  #signer: Promise<Signer> | undefined;
 
   constructor({ domain, root, ca = root.pem, now = Date.now }: IssuerOptions) {
     this.domain = domain;
     this.ca = ca;
     this.signingKey = createPrivateKey(root.key);
     this.#root = root;
-    this.#certificate = new X509Certificate(root.pem);
     this.#now = now;
   }
 
   /** Makes a key and a certificate for it. Rejects with a RangeError for names that are not valid. */
   async issue(identity: Identity, ttlMs: number): Promise<IssuedCertificate> {
-    const keys = await generateKeyPair();
-    const signed = await this.#signKey(identity, keys.publicKey, ttlMs);
-    return { ...signed, key: new Secret(exportPrivateKey(keys.privateKey)) };
+    const key = makePrivateKey();
+    return { ...(await this.#signKey(identity, publicKeyOf(key), ttlMs)), key };
   }
 
   /**
@@ -81,17 +69,18 @@ export class CertificateIssuer {
    * from the arguments. Rejects with a RequestError when it is malformed, not self-signed correctly or not P-256.
    */
   async sign(identity: Identity, request: string, ttlMs: number): Promise<SignedCertificate> {
+    const { requestedKey } = await import('./x509.ts');
     return this.#signKey(identity, await requestedKey(request), ttlMs);
   }
 
-  async #signKey(identity: Identity, publicKey: webcrypto.CryptoKey, ttlMs: number): Promise<SignedCertificate> {
+  async #signKey(identity: Identity, publicKey: KeyObject, ttlMs: number): Promise<SignedCertificate> {
     if (!Number.isSafeInteger(ttlMs) || ttlMs <= 0)
       throw new RangeError(`lifetime ${ttlMs} ms is not a positive integer`);
     identityUri(identity, this.domain);
     const issuedAtMs = this.#now();
-    this.#privateKey ??= importPrivateKey(this.#root.key);
-    const signer = { certificate: this.#certificate, privateKey: await this.#privateKey };
-    const lifetime = validity(issuedAtMs, ttlMs, this.#certificate.notAfter);
+    const { makeIdentityCertificate, signerOf, validity } = await import('./x509.ts');
+    const signer = await (this.#signer ??= signerOf(this.#root));
+    const lifetime = validity(issuedAtMs, ttlMs, signer.certificate.notAfter);
     const certificate = await makeIdentityCertificate(identity, this.domain, publicKey, lifetime, signer);
     const der = new Uint8Array(certificate.rawData);
     return {
@@ -99,7 +88,7 @@ export class CertificateIssuer {
       ca: this.ca,
       issuedAtMs,
       notAfterMs: certificate.notAfter.getTime(),
-      keyFingerprint: keyFingerprint(new Uint8Array(certificate.publicKey.rawData)),
+      keyFingerprint: keyFingerprint(publicKey),
       root: this.#root.fingerprint,
     };
   }

@@ -1,11 +1,8 @@
-// Side effect, and first: @peculiar/x509 does not load without it.
-import 'reflect-metadata';
-import { certificateFingerprint } from './certificate-key.ts';
-import { exportPrivateKey, generateKeyPair, makeRootCertificate, validity } from './certificate.ts';
 import { isDomain } from './identity.ts';
+import { certificateFingerprint } from './keys.ts';
 import { pemOfDer } from './pem.ts';
 
-/** What signs every certificate of a domain: whoever has it is the certificate authority. */
+/** Signs every certificate of a domain. A copy of it is the certificate authority. */
 export interface RootKey {
   /** SHA-256 of the certificate's DER, lower-case hex. */
   readonly fingerprint: string;
@@ -24,6 +21,7 @@ const ROOT_TTL_MS = 3_650 * DAY_MS;
 /** A new root with a new key. Throws a RangeError for a domain that is none. */
 export async function makeRoot(domain: string, nowMs = Date.now(), ttlMs = ROOT_TTL_MS): Promise<RootKey> {
   if (!isDomain(domain)) throw new RangeError(`domain ${JSON.stringify(domain)} is not a lower-case DNS name`);
+  const { exportPrivateKey, generateKeyPair, makeRootCertificate, validity } = await import('./x509.ts');
   const keys = await generateKeyPair();
   const certificate = await makeRootCertificate(`Xylem root CA of ${domain}`, keys, validity(nowMs, ttlMs));
   const der = new Uint8Array(certificate.rawData);

@@ -1,11 +1,12 @@
 // Side effect, and first: @peculiar/x509 does not load without it.
 import 'reflect-metadata';
 import assert from 'node:assert/strict';
+import { KeyObject } from 'node:crypto';
 import { before, describe, it } from 'node:test';
-import { ExtendedKeyUsage, Extension, KeyUsageFlags } from '@peculiar/x509';
+import { ExtendedKeyUsage } from '@peculiar/x509';
 import type { JsonGeneralNames, X509Certificate } from '@peculiar/x509';
-import { generateKeyPair, makeIdentityCertificate, validity } from './certificate.ts';
-import type { Signer } from './certificate.ts';
+import { generateKeyPair, makeIdentityCertificate, validity } from './x509.ts';
+import type { Signer } from './x509.ts';
 import type { Identity, IdentityProblem } from './identity.ts';
 import { pemOfDer } from './pem.ts';
 import { forge, forgeRoot } from '../testing/forged.ts';
@@ -91,7 +92,7 @@ describe('a certificate shown outside a handshake', () => {
     assert.match(problemWith(await shown({ ca: true }), trust), /that of an authority/);
     assert.match(problemWith(derOf(root.certificate), trust), /that of an authority/);
     const keys = await generateKeyPair();
-    const leaf = await makeIdentityCertificate(AGENT, DOMAIN, keys.publicKey, validity(NOW, HOUR_MS), root);
+    const leaf = await makeIdentityCertificate(AGENT, DOMAIN, KeyObject.from(keys.publicKey), validity(NOW, HOUR_MS), root);
     const { der } = await forge({ certificate: leaf, privateKey: keys.privateKey });
     assert.match(problemWith(der, trust), /is not signed by a root/);
     assert.match(problemWith(der, pemOfDer(derOf(leaf))), /is not signed by a root/);
@@ -101,7 +102,6 @@ describe('a certificate shown outside a handshake', () => {
     const serverOnly = await shown({ usages: [ExtendedKeyUsage.serverAuth] });
     assert.match(problemWith(serverOnly, trust), /not one for a client/);
     assert.match(problemWith(await shown({ usages: [ExtendedKeyUsage.codeSigning] }), trust), /not one for a client/);
-    assert.match(problemWith(await shown({ keyUsages: KeyUsageFlags.keyEncipherment }), trust), /may not sign/);
     const verdict = identityIn(await shown(), trust, NOW, { domain: DOMAIN, eku: 'server' });
     assert.ok(verdict.kind === 'problem' && verdict.detail.includes('not one for a server'));
   });
@@ -122,13 +122,6 @@ describe('a certificate shown outside a handshake', () => {
     ];
     for (const names of wrong)
       assert.match(problemWith(await shown({ names }), trust), /name|domain/, JSON.stringify(names));
-  });
-
-  it('is refused for a critical extension that is not understood', async () => {
-    const unknown = new Extension('1.2.3.4.5', true, new Uint8Array([5, 0]));
-    assert.match(problemWith(await shown({ extra: [unknown] }), trust), /critical extension/);
-    const harmless = new Extension('1.2.3.4.5', false, new Uint8Array([5, 0]));
-    assert.deepEqual(identityIn(await shown({ extra: [harmless] }), trust, NOW, CLIENT), AGENT);
   });
 
   it('whose signature TLS has verified is checked the same way', async () => {

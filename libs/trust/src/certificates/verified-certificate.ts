@@ -1,20 +1,13 @@
-// Side effect, and first: @peculiar/x509 does not load without it.
-import 'reflect-metadata';
-import { X509Certificate as NodeCertificate } from 'node:crypto';
+import { X509Certificate } from 'node:crypto';
 import type { KeyObject } from 'node:crypto';
-import {
-  BasicConstraintsExtension,
-  ExtendedKeyUsage,
-  ExtendedKeyUsageExtension,
-  KeyUsageFlags,
-  KeyUsagesExtension,
-  SubjectAlternativeNameExtension,
-  X509Certificate,
-} from '@peculiar/x509';
-import { BACKDATE_MS } from './certificate.ts';
 import { parseIdentity } from './identity.ts';
 import type { Identity, IdentityProblem } from './identity.ts';
+import { isP256 } from './keys.ts';
 import { derOfPem } from './pem.ts';
+import { urisOf } from './uris.ts';
+
+/** Certificates start this much in the past, for peers whose clock is behind. */
+export const BACKDATE_MS = 5 * 60_000;
 
 /** What a certificate has to be good for. */
 export interface CertificatePurpose {
@@ -34,19 +27,10 @@ export interface VerifiedCertificate {
 }
 
 const MAX_CERTIFICATE_BYTES = 8 * 1024;
-/** What is understood here; a certificate with any other critical extension is refused (RFC 5280 4.2). */
-const KNOWN_EXTENSIONS: ReadonlySet<string> = new Set([
-  '2.5.29.14',
-  '2.5.29.15',
-  '2.5.29.17',
-  '2.5.29.19',
-  '2.5.29.35',
-  '2.5.29.37',
-]);
-
 const AUTHORITY_IS_NOBODY = 'the certificate is that of an authority, which is nobody';
 
-const USAGES = { client: ExtendedKeyUsage.clientAuth, server: ExtendedKeyUsage.serverAuth } as const;
+/** Extended key usages (RFC 5280, 4.2.1.12). */
+const USAGES = { client: '1.3.6.1.5.5.7.3.2', server: '1.3.6.1.5.5.7.3.1' } as const;
 
 /**
  * Verifies a certificate that was shown outside a TLS handshake: that a root in `trustPem` signed it, and all that `readVerifiedCertificate` checks.
@@ -65,11 +49,11 @@ export function verifyCertificate(
   if (certificate === undefined) return problem('the certificate is no X.509 certificate');
   const root = rootsOf(trustPem).find((candidate) => isSignedBy(certificate, candidate));
   if (root === undefined) return problem('the certificate is not signed by a root that is trusted');
-  if (nowMs > root.fields.notAfter.getTime()) return problem('the root has expired');
+  if (nowMs > root.notAfterMs) return problem('the root has expired');
   return verified(certificate, nowMs, purpose);
 }
 
-/** Reads a certificate whose signature TLS has verified. What TLS leaves open is checked: times, key, extensions, usages, and exactly one identity. */
+/** Reads a certificate whose signature TLS has verified. What TLS leaves open is checked: times, key, usages, and exactly one identity. */
 export function readVerifiedCertificate(
   der: Uint8Array,
   nowMs: number,
@@ -89,7 +73,7 @@ export function readOwnUris(pem: string): readonly string[] | IdentityProblem {
   const [der] = derOfPem(pem);
   const certificate = der === undefined ? undefined : readCertificate(der);
   if (certificate === undefined) return problem('the certificate is no X.509 certificate');
-  return certificate.node.ca ? problem(AUTHORITY_IS_NOBODY) : urisOf(certificate);
+  return certificate.x509.ca ? problem(AUTHORITY_IS_NOBODY) : urisOf(certificate.x509);
 }
 
 /** Keys of the trusted roots. */
@@ -97,24 +81,26 @@ export function trustedKeys(trustPem: string): readonly KeyObject[] {
   return rootsOf(trustPem).map(({ publicKey }) => publicKey);
 }
 
-/** One certificate: its fields from one parser, its key and signature from OpenSSL. */
+/** With the fields whose getters throw when they are malformed. */
 interface Certificate {
-  readonly fields: X509Certificate;
-  readonly node: NodeCertificate;
+  readonly x509: X509Certificate;
   readonly publicKey: KeyObject;
+  readonly notBeforeMs: number;
+  readonly notAfterMs: number;
+  readonly usages: readonly string[];
 }
 
 function readCertificate(der: Uint8Array): Certificate | undefined {
   if (der.length === 0 || der.length > MAX_CERTIFICATE_BYTES) return undefined;
   try {
-    const copy = Buffer.from(der);
-    const node = new NodeCertificate(copy);
-    // Both parsers take PEM and trailing bytes too; here it is DER and nothing behind it.
-    if (!node.raw.equals(copy)) return undefined;
-    const fields = new X509Certificate(new Uint8Array(copy));
-    // Getters parse these at their first use, and throw when they are malformed.
-    void [fields.extensions, fields.notBefore, fields.notAfter];
-    return { fields, node, publicKey: node.publicKey };
+    const x509 = new X509Certificate(der);
+    // OpenSSL takes PEM and trailing bytes too.
+    if (!x509.raw.equals(der)) return undefined;
+    const { publicKey, validFromDate, validToDate } = x509;
+    // Node's types do not say that it is undefined without the extension.
+    const usages = (x509.keyUsage as readonly string[] | undefined) ?? [];
+    const [notBeforeMs, notAfterMs] = [validFromDate.getTime(), validToDate.getTime()];
+    return notBeforeMs <= notAfterMs ? { x509, publicKey, notBeforeMs, notAfterMs, usages } : undefined;
   } catch {
     return undefined;
   }
@@ -130,9 +116,9 @@ function rootsOf(trustPem: string): readonly Certificate[] {
   return parsedRoots.roots;
 }
 
-function isSignedBy({ node }: Certificate, root: Certificate): boolean {
+function isSignedBy({ x509 }: Certificate, root: Certificate): boolean {
   try {
-    return root.node.ca && node.checkIssued(root.node) && node.verify(root.publicKey);
+    return root.x509.ca && x509.checkIssued(root.x509) && x509.verify(root.publicKey);
   } catch {
     return false;
   }
@@ -143,39 +129,15 @@ function verified(
   nowMs: number,
   { domain, eku }: CertificatePurpose,
 ): VerifiedCertificate | IdentityProblem {
-  const { fields, publicKey } = certificate;
-  const flaw = flawOf(certificate, nowMs, eku);
-  if (flaw !== undefined) return problem(flaw);
-  const identity = parseIdentity(urisOf(certificate), domain);
+  const { x509, publicKey, notBeforeMs, notAfterMs, usages } = certificate;
+  if (nowMs < notBeforeMs) return problem('the certificate is not valid yet');
+  if (nowMs > notAfterMs) return problem('the certificate has expired');
+  if (!isP256(publicKey)) return problem('the certificate has a key of another kind than ECDSA P-256');
+  if (x509.ca) return problem(AUTHORITY_IS_NOBODY);
+  if (!usages.includes(USAGES[eku])) return problem(`the certificate is not one for a ${eku}`);
+  const identity = parseIdentity(urisOf(x509), domain);
   if (identity.kind === 'problem') return identity;
-  return {
-    kind: 'verified',
-    identity,
-    issuedAtMs: fields.notBefore.getTime() + BACKDATE_MS,
-    notAfterMs: fields.notAfter.getTime(),
-    publicKey,
-  };
-}
-
-function flawOf({ fields, publicKey }: Certificate, nowMs: number, eku: CertificatePurpose['eku']): string | undefined {
-  if (nowMs < fields.notBefore.getTime()) return 'the certificate is not valid yet';
-  if (nowMs > fields.notAfter.getTime()) return 'the certificate has expired';
-  if (publicKey.asymmetricKeyDetails?.namedCurve !== 'prime256v1')
-    return 'the certificate has a key of another kind than ECDSA P-256';
-  const foreign = fields.extensions.find(({ type, critical }) => critical && !KNOWN_EXTENSIONS.has(type));
-  if (foreign !== undefined) return 'the certificate has a critical extension that is not known here';
-  const types = fields.extensions.map(({ type }) => type);
-  if (new Set(types).size !== types.length) return 'the certificate has an extension twice';
-  if (fields.getExtension(BasicConstraintsExtension)?.ca === true) return AUTHORITY_IS_NOBODY;
-  const usages = fields.getExtension(KeyUsagesExtension)?.usages ?? 0;
-  if ((usages & KeyUsageFlags.digitalSignature) === 0) return 'the certificate may not sign handshakes';
-  const extended = fields.getExtension(ExtendedKeyUsageExtension)?.usages ?? [];
-  return extended.includes(USAGES[eku]) ? undefined : `the certificate is not one for a ${eku}`;
-}
-
-function urisOf({ fields }: Certificate): readonly string[] {
-  const names = fields.getExtension(SubjectAlternativeNameExtension)?.names.items ?? [];
-  return names.filter(({ type }) => type === 'url').map(({ value }) => value);
+  return { kind: 'verified', identity, issuedAtMs: notBeforeMs + BACKDATE_MS, notAfterMs, publicKey };
 }
 
 function problem(detail: string): IdentityProblem {

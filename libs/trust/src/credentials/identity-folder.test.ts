@@ -7,7 +7,7 @@ import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
 import { CertificateIssuer } from '../certificates/issuer.ts';
 import { makeRoot } from '../certificates/root.ts';
-import { requestFor } from '../certificates/certificate-request.ts';
+import { requestFor } from '../certificates/keys.ts';
 import { hasIdentity, installIdentity, nextKey, readIdentityFacts, readIdentityFolder } from './identity-folder.ts';
 import type { StoredIdentity } from './identity-folder.ts';
 import { fileTlsSource } from './tls-source.ts';
@@ -93,7 +93,7 @@ describe('identity folder', { timeout: 60_000 }, () => {
     installIdentity(directory, first);
     const key = await nextKey(directory);
     assert.equal((await nextKey(directory)).reveal(), key.reveal());
-    const { request } = await requestFor(key);
+    const { request } = requestFor(key);
     const { cert, ca } = await authority.sign({ kind: 'proxy', proxy: 'p1' }, request, 3_600_000);
     installIdentity(directory, { ...second, material: { ca, cert, key: key.reveal() } });
     assert.notEqual((await nextKey(directory)).reveal(), key.reveal());

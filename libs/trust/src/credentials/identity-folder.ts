@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { messageOf } from '@xylem/base';
 import type { HttpProxy } from '@xylem/connection';
 import * as z from 'zod';
-import { makePrivateKey, publicKeyOf } from '../certificates/certificate-request.ts';
+import { makePrivateKey, publicKeyOf } from '../certificates/keys.ts';
 import { identityUri } from '../certificates/identity.ts';
 import type { Identity } from '../certificates/identity.ts';
 import type { IssuedCertificate } from '../certificates/issuer.ts';
@@ -192,7 +192,7 @@ export async function nextKey(directory: string): Promise<Secret<string>> {
     const kept = readIfThere(path);
     if (kept !== undefined && !isCurrentKey(directory, kept, path)) return kept;
     if (kept !== undefined) forgetNextKey(directory, kept.reveal());
-    const made = await makePrivateKey();
+    const made = makePrivateKey();
     if (createKeyFile(path, made.reveal())) return made;
   }
   throw new KeyFileError(path, 'keeps changing; does another process use this folder?');

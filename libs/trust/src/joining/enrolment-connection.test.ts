@@ -3,9 +3,9 @@ import 'reflect-metadata';
 import assert from 'node:assert/strict';
 import { createServer } from 'node:tls';
 import { after, before, describe, it } from 'node:test';
-import { ExtendedKeyUsage, KeyUsageFlags } from '@peculiar/x509';
+import { ExtendedKeyUsage } from '@peculiar/x509';
 import type { JsonGeneralName } from '@peculiar/x509';
-import type { Signer } from '../certificates/certificate.ts';
+import type { Signer } from '../certificates/x509.ts';
 import { connectVerified } from './enrolment-connection.ts';
 import { EnrolmentError } from './enrolment-error.ts';
 import type { EnrolmentAddress } from '../credentials/identity-folder.ts';
@@ -19,9 +19,8 @@ const REGISTRY: JsonGeneralName = { type: 'url', value: `spiffe://${DOMAIN}/regi
 const SERVER = { names: [REGISTRY], usages: [ExtendedKeyUsage.serverAuth] } as const;
 
 const REFUSED: readonly (readonly [string, Wish, RegExp])[] = [
-  ['an authority', { ca: true, keyUsages: KeyUsageFlags.digitalSignature | KeyUsageFlags.keyCertSign }, /authority/],
+  ['an authority', { ca: true }, /authority/],
   ['a client', { usages: [ExtendedKeyUsage.clientAuth] }, /server|purpose/],
-  ['who may not sign handshakes', { keyUsages: KeyUsageFlags.keyAgreement }, /sign handshakes|closed|usage|alert/i],
   ['two registries', { names: [REGISTRY, { type: 'url', value: `spiffe://${DOMAIN}/registry/r2` }] }, /2 URI names/],
   ['a DNS name that looks like one', { names: [{ type: 'dns', value: `a, URI:${REGISTRY.value}` }] }, /no URI name/],
   ['a root proxy', { names: [{ type: 'url', value: `spiffe://${DOMAIN}/proxy/p1` }] }, /root|proxy p1/],

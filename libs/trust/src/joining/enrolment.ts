@@ -3,8 +3,8 @@ import type { HttpProxy } from '@xylem/connection';
 import type * as z from 'zod';
 import { beginRenewal, installIdentity, nextKey, prepareIdentityFolder } from '../credentials/identity-folder.ts';
 import type { EnrolmentAddress, IdentityFacts, StoredIdentity } from '../credentials/identity-folder.ts';
-import { publicKeyOf, requestFor } from '../certificates/certificate-request.ts';
-import type { KeyWithRequest } from '../certificates/certificate-request.ts';
+import { publicKeyOf, requestFor } from '../certificates/keys.ts';
+import type { KeyWithRequest } from '../certificates/keys.ts';
 import { connectVerified, fetchRoot } from './enrolment-connection.ts';
 import { EnrolmentError } from './enrolment-error.ts';
 import { ANSWERS, exchange, readAnswer } from './enrolment-exchange.ts';
@@ -47,7 +47,7 @@ export interface Joined extends StoredIdentity {
 export async function joinByToken(options: JoinOptions): Promise<Joined> {
   const { directory, addresses, domain, token, as } = options;
   prepareIdentityFolder(directory);
-  const made = await requestFor(await nextKey(directory));
+  const made = requestFor(await nextKey(directory));
   const body = { secret: token.secret.reveal(), ...as, request: made.request };
   const granted = await inTurn(addresses, async (address) => {
     const ca = await fetchRoot(address, domain, { pins: token.pins, by: 'token' });
@@ -79,7 +79,7 @@ export async function renewIdentity(
   const { stored, key } = await beginRenewal(directory);
   const { facts, material } = stored;
   assertSame(directory, facts, expected ?? facts);
-  const made = await requestFor(key);
+  const made = requestFor(key);
   const body = { generation: facts.generation, ...signRequest(RENEW_PATH, material, made.request) };
   const granted =
     (standing === undefined ? undefined : await askStanding(standing, body)) ??

@@ -1,5 +1,5 @@
 import { X509Certificate, createPrivateKey, sign, verify } from 'node:crypto';
-import { keyFingerprint } from '../certificates/certificate-key.ts';
+import { keyFingerprint } from '../certificates/keys.ts';
 import type { IdentityProblem } from '../certificates/identity.ts';
 import { derOfPem } from '../certificates/pem.ts';
 import type { TlsMaterial } from '../credentials/tls-material.ts';
@@ -51,7 +51,7 @@ export function verifySignedRequest(
   if (!verify('sha256', signedText(path, certificate, request), publicKey, Buffer.from(signature, 'base64'))) {
     return { kind: 'problem', detail: "the request is not signed by the certificate's key" };
   }
-  return { ...verified, key: keyFingerprint(publicKey.export({ type: 'spki', format: 'der' })) };
+  return { ...verified, key: keyFingerprint(publicKey) };
 }
 
 function endOf(der: Uint8Array | undefined): number {

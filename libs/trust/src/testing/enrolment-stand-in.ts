@@ -4,7 +4,7 @@ import { text } from 'node:stream/consumers';
 import * as z from 'zod';
 import { CertificateIssuer } from '../certificates/issuer.ts';
 import { makeRoot } from '../certificates/root.ts';
-import { requestedKeyFingerprint } from '../certificates/certificate-key.ts';
+import { requestedKeyFingerprint } from '../certificates/keys.ts';
 import type { EnrolmentAddress } from '../credentials/identity-folder.ts';
 import { identityUri } from '../certificates/identity.ts';
 import type { Identity } from '../certificates/identity.ts';

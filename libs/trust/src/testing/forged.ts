@@ -9,15 +9,15 @@ import {
   SubjectAlternativeNameExtension,
   X509CertificateGenerator,
 } from '@peculiar/x509';
-import type { Extension, JsonGeneralNames } from '@peculiar/x509';
+import type { JsonGeneralNames } from '@peculiar/x509';
 import {
   KEY_ALGORITHM,
   exportPrivateKey,
   generateKeyPair,
   makeRootCertificate,
   validity,
-} from '../certificates/certificate.ts';
-import type { Signer } from '../certificates/certificate.ts';
+} from '../certificates/x509.ts';
+import type { Signer } from '../certificates/x509.ts';
 import { DOMAIN } from './enrolment-stand-in.ts';
 
 const HOUR_MS = 3_600_000;
@@ -27,8 +27,6 @@ export interface Wish {
   readonly names?: JsonGeneralNames;
   readonly ca?: boolean;
   readonly usages?: ExtendedKeyUsage[];
-  readonly keyUsages?: KeyUsageFlags;
-  readonly extra?: Extension[];
   readonly from?: number;
   readonly to?: number;
 }
@@ -43,8 +41,8 @@ export interface Forged {
 export async function forge(signer: Signer, wish: Wish = {}): Promise<Forged> {
   const keys = await generateKeyPair();
   const now = Date.now();
-  const { names = [{ type: 'url', value: `spiffe://${DOMAIN}/leaf/berlin/agent/a1` }], extra = [] } = wish;
-  const { ca = false, usages = [ExtendedKeyUsage.clientAuth], keyUsages = KeyUsageFlags.digitalSignature } = wish;
+  const { names = [{ type: 'url', value: `spiffe://${DOMAIN}/leaf/berlin/agent/a1` }] } = wish;
+  const { ca = false, usages = [ExtendedKeyUsage.clientAuth] } = wish;
   const certificate = await X509CertificateGenerator.create({
     subject: [{ CN: ['xylem'] }],
     issuer: signer.certificate.subjectName,
@@ -55,10 +53,9 @@ export async function forge(signer: Signer, wish: Wish = {}): Promise<Forged> {
     signingAlgorithm: KEY_ALGORITHM,
     extensions: [
       new BasicConstraintsExtension(ca, undefined, true),
-      new KeyUsagesExtension(keyUsages, true),
+      new KeyUsagesExtension(KeyUsageFlags.digitalSignature | (ca ? KeyUsageFlags.keyCertSign : 0), true),
       new ExtendedKeyUsageExtension(usages),
       new SubjectAlternativeNameExtension(names),
-      ...extra,
     ],
   });
   return { der: new Uint8Array(certificate.rawData), key: exportPrivateKey(keys.privateKey) };

@@ -1,9 +1,9 @@
 import { createHash, randomBytes } from 'node:crypto';
 import { rmSync } from 'node:fs';
 import { join } from 'node:path';
-import { certificateFingerprint, keyFingerprint } from '../certificates/certificate-key.ts';
-import { publicKeyOf, requestFor } from '../certificates/certificate-request.ts';
-import type { KeyWithRequest } from '../certificates/certificate-request.ts';
+import { certificateFingerprint, keyFingerprint } from '../certificates/keys.ts';
+import { publicKeyOf, requestFor } from '../certificates/keys.ts';
+import type { KeyWithRequest } from '../certificates/keys.ts';
 import { connectVerified, fetchRoot } from '../joining/enrolment-connection.ts';
 import { EnrolmentError } from '../joining/enrolment-error.ts';
 import { ANSWERS, exchange } from '../joining/enrolment-exchange.ts';
@@ -103,7 +103,7 @@ export function waysToLogIn(addresses: readonly EnrolmentAddress[], domain: stri
 export async function logIn(options: LoginOptions): Promise<StoredLogin> {
   const { directory, addresses, domain, trust } = options;
   prepareIdentityFolder(directory);
-  const made = await requestFor(await nextKey(directory));
+  const made = requestFor(await nextKey(directory));
   const { path, body } = await bodyOf(options.proof, made, directory);
   const answer = await inTurn(addresses, async (address) => {
     const socket = await connectVerified(address, domain, trust);
@@ -172,9 +172,8 @@ async function bodyOf(
     const { user, password } = proof;
     return { path: LOGIN_PATH, body: { user, password: password.reveal(), request, ...deviceOf(directory, request) } };
   }
-  const spki = publicKeyOf(made.key).export({ type: 'spki', format: 'der' });
   const salt = randomBytes(32).toString('base64url');
-  const idToken = await proof.fetch(loginNonce(keyFingerprint(spki), salt));
+  const idToken = await proof.fetch(loginNonce(keyFingerprint(publicKeyOf(made.key)), salt));
   return { path: '/v1/login/oidc', body: { idToken: idToken.reveal(), salt, request } };
 }
 

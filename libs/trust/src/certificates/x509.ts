@@ -1,6 +1,7 @@
+/** Makes certificates, and reads requests for them. Only registries load this file: its library takes 6 MB. */
 // Side effect, and first: @peculiar/x509 does not load without it.
 import 'reflect-metadata';
-import { KeyObject, webcrypto } from 'node:crypto';
+import { createPublicKey, KeyObject, webcrypto } from 'node:crypto';
 import {
   AuthorityKeyIdentifierExtension,
   BasicConstraintsExtension,
@@ -9,22 +10,24 @@ import {
   KeyUsageFlags,
   KeyUsagesExtension,
   PemConverter,
+  Pkcs10CertificateRequest,
   SubjectAlternativeNameExtension,
   SubjectKeyIdentifierExtension,
+  X509Certificate,
   X509CertificateGenerator,
   cryptoProvider,
 } from '@peculiar/x509';
-import type { JsonGeneralNames, PublicKey, X509Certificate } from '@peculiar/x509';
+import type { JsonGeneralNames } from '@peculiar/x509';
 import { identityUri } from './identity.ts';
 import type { Identity } from './identity.ts';
+import { isP256, RequestError, spkiOf } from './keys.ts';
+import type { RootKey } from './root.ts';
+import { BACKDATE_MS } from './verified-certificate.ts';
 
 cryptoProvider.set(webcrypto);
 
 /** ECDSA P-256 with SHA-256: what every TLS 1.3 stack speaks, with small certificates and cheap handshakes. */
 export const KEY_ALGORITHM = { name: 'ECDSA', namedCurve: 'P-256', hash: 'SHA-256' } as const;
-
-/** Certificates start this much in the past, for peers whose clock is behind. */
-export const BACKDATE_MS = 5 * 60_000;
 
 /** X.509 counts whole seconds. */
 const SECOND_MS = 1_000;
@@ -40,9 +43,26 @@ export function exportPrivateKey(key: webcrypto.CryptoKey): string {
   return KeyObject.from(key).export({ type: 'pkcs8', format: 'pem' }).toString();
 }
 
-/** The opposite of `exportPrivateKey`. Rejects for anything but a P-256 key. */
-export function importPrivateKey(pem: string): Promise<webcrypto.CryptoKey> {
-  return webcrypto.subtle.importKey('pkcs8', PemConverter.decodeFirst(pem), KEY_ALGORITHM, true, ['sign']);
+export async function signerOf({ pem, key }: RootKey): Promise<Signer> {
+  const der = PemConverter.decodeFirst(key);
+  const privateKey = await webcrypto.subtle.importKey('pkcs8', der, KEY_ALGORITHM, false, ['sign']);
+  return { certificate: new X509Certificate(pem), privateKey };
+}
+
+/** The key of a PKCS #10 request (PEM). Rejects with a RequestError when it is malformed, not signed by its own key, or not P-256. */
+export async function requestedKey(text: string): Promise<KeyObject> {
+  let request: Pkcs10CertificateRequest;
+  let key: KeyObject;
+  try {
+    request = new Pkcs10CertificateRequest(PemConverter.decodeFirst(text));
+    key = createPublicKey({ key: Buffer.from(request.publicKey.rawData), format: 'der', type: 'spki' });
+  } catch (error) {
+    throw new RequestError('is not PKCS #10 in PEM', { cause: error });
+  }
+  if (!isP256(key)) throw new RequestError('does not carry an ECDSA P-256 key');
+  const proven = await request.verify(webcrypto).catch(() => false);
+  if (!proven) throw new RequestError('is not signed by the key it carries');
+  return key;
 }
 
 /** DNS SANs of an identity: they only serve the TLS name check, never authorisation. */
@@ -111,11 +131,12 @@ export async function makeRootCertificate(
 export async function makeIdentityCertificate(
   identity: Identity,
   domain: string,
-  publicKey: PublicKey | webcrypto.CryptoKey,
+  key: KeyObject,
   lifetime: Validity,
   signer: Signer,
 ): Promise<X509Certificate> {
   const uri = identityUri(identity, domain);
+  const publicKey = new Uint8Array(spkiOf(key));
   const names: JsonGeneralNames = [
     { type: 'url', value: uri },
     ...dnsNames(identity, domain).map((value) => ({ type: 'dns' as const, value })),

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
-import { urisOfSubjectAltName } from './peer.ts';
+import { urisOfSubjectAltName } from './uris.ts';
 
 test('reads the URIs among other names, in order', () => {
   const text = 'DNS:a.example, URI:spiffe://x/a, IP Address:127.0.0.1, URI:spiffe://x/b, email:e@x';
