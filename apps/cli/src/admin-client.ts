@@ -43,7 +43,7 @@ export async function withRegistry<T>(flags: AdminFlags, run: (registry: Registr
     address: registriesOf(flags, directory),
     tls,
     serverName: `registry.${domain}`,
-    connectTimeoutMs: deadlineMs,
+    timeoutMs: deadlineMs,
     maxMessageBytes: MAX_ANSWER_BYTES,
   });
   try {

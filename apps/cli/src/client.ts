@@ -92,7 +92,7 @@ export async function withRootProxy<T>(config: ClientConfig, run: (channel: Grpc
     proxy: proxyTo(config.root[0] ?? ''),
     tls,
     serverName: config.domain,
-    connectTimeoutMs: Math.min(config.timeoutMs, CONNECT_MS),
+    timeoutMs: Math.min(config.timeoutMs, CONNECT_MS),
     maxMessageBytes: MAX_ANSWER_BYTES,
   });
   try {

@@ -27,7 +27,7 @@ import { knownNames, offer } from './names.ts';
 
 /** The answer may take this much longer than the dial itself: the way there and back. */
 const OUTCOME_MARGIN_MS = 5_000;
-/** They end a command. */
+/** The signals that end a command. */
 export const SIGNALS = ['SIGHUP', 'SIGINT', 'SIGTERM'] as const;
 /** To go on with a connection over one other way. */
 const RESUME_MS = 3_000;
@@ -101,6 +101,7 @@ export class Dialler {
     const told = answer?.$case === 'outcome' ? answer.value : undefined;
     const outcome: DialOutcome = (told && outcomeFromWire(told.code)) ?? (lane.isOpen ? 'timed-out' : 'tunnel-lost');
     if (outcome === 'connected') {
+      this.#freeAfterwards(lane);
       const side = new UsersEnd(lane, this.#resume(target, userRequest, told?.via.at(-1) ?? ''));
       return takeHostKey === undefined ? side : this.#headOf(side, target, userRequest, takeHostKey);
     }
@@ -185,12 +186,15 @@ export class Dialler {
     const { lane, peer } = await openLane({ ...options, silentMs }).catch((error: unknown) => {
       throw explained(error);
     });
-    lane.onFree = () => this.#free.put(lane);
     this.#lanes.add(lane);
     void lane.closed.then(() => this.#lanes.delete(lane));
     const identity = parseIdentity(peer.uris, domain);
     this.#entries.set(lane, identity.kind === 'proxy' ? identity.proxy : '');
     return lane;
+  }
+
+  #freeAfterwards(lane: Lane): void {
+    void lane.done().then(() => this.#free.put(lane));
   }
 
   /** A root proxy that is frozen, or behind a line that was cut, closes nothing. */
@@ -214,7 +218,8 @@ export class Dialler {
         lane.send({ $case: 'open', value: open });
         const answer = await lane.next(2 * RESUME_MS);
         const resumed = readResumed(lane, answer);
-        if (resumed.kind !== 'connected') lane.close();
+        if (resumed.kind === 'connected') this.#freeAfterwards(lane);
+        else lane.close();
         return resumed;
       } catch (error) {
         const detail = messageOf(error);

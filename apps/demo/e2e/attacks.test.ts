@@ -135,7 +135,7 @@ test('A14: an agent that attaches again and again is told to wait, and writes in
   assert.ok(refused.some(({ fields }) => /attaches too often/.test(String(fields['detail']))));
 });
 
-async function attachOnce(tls: TlsSource | undefined, round: number): Promise<string> {
+async function attachOnce(tls: TlsSource, round: number): Promise<string> {
   const channel = new GrpcChannel({ address: p1.addresses.public, tls, serverName: `p1.${DOMAIN}` });
   try {
     await channel.connect();

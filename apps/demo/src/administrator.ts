@@ -26,7 +26,7 @@ export class Administrator {
       address: registry,
       tls: this.#tls,
       serverName: `registry.${DOMAIN}`,
-      connectTimeoutMs: DEADLINE_MS,
+      timeoutMs: DEADLINE_MS,
       maxMessageBytes: MAX_ANSWER_BYTES,
     });
   }

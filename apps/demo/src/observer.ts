@@ -30,7 +30,7 @@ export class Observer {
       address: this.#address,
       tls: this.#tls,
       serverName: this.#domain,
-      connectTimeoutMs: REQUEST_TIMEOUT_MS,
+      timeoutMs: REQUEST_TIMEOUT_MS,
       maxMessageBytes: MAX_ANSWER_BYTES,
     });
     try {

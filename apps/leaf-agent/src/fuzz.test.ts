@@ -2,9 +2,9 @@ import assert from 'node:assert/strict';
 import { randomBytes } from 'node:crypto';
 import type { Duplex } from 'node:stream';
 import { after, afterEach, before, beforeEach, describe, test } from 'node:test';
-import { GrpcServer, handleDuplex } from '@xylem/grpc';
+import { handleDuplex } from '@xylem/grpc';
 import { memoryTlsSource } from '@xylem/trust';
-import { HOSTILE_MESSAGES, mutated, retainedHeapBytes } from '@xylem/testkit';
+import { HOSTILE_MESSAGES, mutated, retainedHeapBytes, LaneServer } from '@xylem/testkit';
 import { carry, TunnelService, tunnel } from '@xylem/wire';
 import { startTestAgent } from './testing/agent.ts';
 import type { TestAgent } from './testing/agent.ts';
@@ -55,7 +55,7 @@ const honest = {
 
 describe('an agent at a root proxy that sends rubbish', { timeout: 90_000 }, () => {
   let identity: TestIdentity;
-  let evil: GrpcServer;
+  let evil: LaneServer;
   let agent: TestAgent;
   let attached: Mailbox<RawCall>;
   /** The evil end of each lane, byte by byte. */
@@ -70,17 +70,19 @@ describe('an agent at a root proxy that sends rubbish', { timeout: 90_000 }, () 
     lanes = new Mailbox();
     const { ca, cert, key } = await identity.authority.issue({ kind: 'proxy', proxy: 'p1' }, 3_600_000);
     const keep = (call: RawCall): void => attached.put(call.on('error', () => undefined));
-    evil = new GrpcServer({
-      tls: memoryTlsSource({ ca, cert, key: key.reveal() }),
-      services: [handleDuplex(attachMethod, keep)],
-      onLane: ({ lane }) => lanes.put(lane.release().on('error', () => undefined)),
-    });
-    const rootPort = await evil.listen('127.0.0.1:0');
+    evil = new LaneServer(
+      {
+        tls: memoryTlsSource({ ca, cert, key: key.reveal() }),
+        services: [handleDuplex(attachMethod, keep)],
+      },
+      (lane) => lanes.put(lane.release().on('error', () => undefined)),
+    );
+    const rootPort = await evil.listen();
     agent = await startTestAgent({ identity, rootPort, overrides: QUICK });
   });
   afterEach(async () => {
     await agent.agent.stop();
-    await evil.close(0);
+    await evil.close();
   });
 
   /** One attach for each message; resolves when the agent has taken it and its stream is over, or when a PING shows that it goes on. */

@@ -167,7 +167,7 @@ test(
     const token = await makeToken(registry, { role: 'proxy', leaf: '' });
     const { stored } = await enrol(t, registry, token, { role: 'proxy', name: 'p1' });
     const tls = memoryTlsSource(stored.material);
-    const proxy = new ProxyClient({ port: registry.port, tls, proxy: 'p1', nonce: 'one' });
+    const proxy = await ProxyClient.open({ port: registry.port, tls, proxy: 'p1', nonce: 'one' });
     t.after(() => proxy.kill());
     const welcome = await proxy.welcome();
     assert.equal(welcome.enrolPort, registry.enrolPort);

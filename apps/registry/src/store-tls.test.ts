@@ -50,7 +50,7 @@ test('the store is reached over TLS with a client certificate', { timeout: 30_00
   const as = { role: 'proxy', name: 'p1' } as const;
   const { stored } = await enrol(t, registry, await makeToken(registry, { role: 'proxy', leaf: '' }), as);
   const tls = memoryTlsSource(stored.material);
-  const proxy = new ProxyClient({ port: registry.port, tls, proxy: 'p1', nonce: 'one' });
+  const proxy = await ProxyClient.open({ port: registry.port, tls, proxy: 'p1', nonce: 'one' });
   t.after(() => proxy.kill());
   await proxy.welcome();
   assert.equal((await proxy.acquire('berlin', 'a1')).code, wire.AcquireCode.ACQUIRE_CODE_GRANTED);

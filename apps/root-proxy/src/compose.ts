@@ -70,7 +70,7 @@ export async function start(config: ProxyConfig, overrides: ProxyOverrides = {})
     await release();
     throw error instanceof Error ? new OperatingError(error.message, { cause: error }) : error;
   });
-  parts.runner.register(introduction(config, ports), parts.link);
+  parts.runner.register(introduction(config, ports), parts.news);
   telemetry.log.info(EVENT.serviceStarted, { proxy: id, ...ports });
   return {
     ports,
@@ -142,20 +142,20 @@ function statusOf({ link, plane, dials, security, peers, relays }: Parts): Proxy
 
 /** Lets go of everything at once. Idempotent. */
 function closeNow(parts: Parts): void {
-  const { runner, plane, dials, security, peers, relays, enrolments, connections, ports, frontDoor, ssh, servers } =
+  const { runner, plane, dials, security, peers, relays, enrolments, entrance, ports, frontDoor, ssh, published } =
     parts;
   for (const port of Object.values(ports)) port.close();
   frontDoor.close();
   ssh.close();
   runner.stop();
-  security.close();
+  security.sessions.close();
+  published.close();
   plane.stop();
   dials.abortAll('shutdown', 'the root proxy stops');
   relays.abortAll();
   enrolments.abortAll();
-  connections.closeAll();
   peers.close();
-  for (const server of Object.values(servers)) void server.close(0);
+  entrance.close();
   dials.stop();
 }
 

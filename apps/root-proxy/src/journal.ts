@@ -83,7 +83,7 @@ export class Journal {
 
   tunnelAttached(tunnel: Tunnel): void {
     const { leaf, agent, traceparent, software } = tunnel.hello;
-    const { source, via } = tunnel.connection;
+    const [source, via] = [tunnel.peer.address, tunnel.connection.via];
     const attributes = {
       [ATTRIBUTE.leaf]: leaf,
       [ATTRIBUTE.agent]: agent,
@@ -281,6 +281,14 @@ export class Journal {
     this.#counted.handshakesRefused.add('no-attach');
     const detail = 'the connection did not attach in time';
     this.#telemetry.log.warn(EVENT.handshakeFailed, { source, cause: 'no-attach', detail });
+  }
+
+  leafPolicyFailed(leaf: string, detail: string): void {
+    this.#telemetry.log.warn(EVENT.leafPolicyFailed, { leaf, detail });
+  }
+
+  policyChanged(version: bigint, cut: number): void {
+    this.#telemetry.log.info(EVENT.policyChanged, { version, cut });
   }
 
   peerConnected(proxy: string): void {

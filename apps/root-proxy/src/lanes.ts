@@ -1,27 +1,40 @@
 import type { Duplex } from 'node:stream';
 import { isDeepStrictEqual } from 'node:util';
+import { setImmediate as turnOver } from 'node:timers/promises';
 import { Lane, outcomeToWire } from '@xylem/connection';
 import type { DialOutcome, LaneMessage, Requester } from '@xylem/connection';
 import { isName, isPort } from '@xylem/base';
-import type { OpenLane, StreamPeer } from '@xylem/grpc';
+import { SessionLife } from '@xylem/grpc';
+import type { LifetimeOptions, Secured, StreamPeer } from '@xylem/grpc';
 import { isUnsigned, pemOfDer, readOwnUris } from '@xylem/trust';
+import type { Identity } from '@xylem/trust';
 import { carry } from '@xylem/wire';
 import type { Dials } from './dials/dials.ts';
 import type { Dial, DialAnswer, DialOrder } from './dials/types.ts';
 import { laneHolder } from './handlers/authority.ts';
 import type { Guard } from './handlers/authority.ts';
-import type { TunnelConnections } from './relay/connections.ts';
-import type { RelayedAgents } from './relay/inbound.ts';
+import type { Revoked } from './security/revoked.ts';
 import type { AgentLanes } from './tunnels/agent-lanes.ts';
 
 export interface LaneParts {
   readonly guard: Guard;
   readonly dials: Dials;
   readonly agentLanes: AgentLanes;
-  readonly connections: TunnelConnections;
-  readonly relayed: RelayedAgents;
-  /** Serves a browser that another root proxy relays. */
-  readonly browser: (stream: Duplex, source: string) => void;
+  readonly revoked: Revoked;
+  readonly lifetime: LifetimeOptions;
+}
+
+/** A lane that another root proxy has turned into the raw bytes of a client. */
+export interface Relayed {
+  readonly stream: Duplex;
+  readonly via: string;
+  readonly relay: carry.Relay;
+}
+
+interface Served {
+  readonly peer: StreamPeer;
+  readonly kind: 'agent' | 'user' | 'proxy';
+  readonly life: SessionLife;
 }
 
 /** The other end closes a lane that it does not need long before this. */
@@ -52,7 +65,7 @@ const UNSIGNED: Refusal = {
 
 /** A dial that the user of this connection signed. */
 export function signedDial(
-  userRequest: carry.UserRequest | undefined,
+  { userRequest }: carry.Open,
   user: string,
   { certificate, uris, address }: Pick<StreamPeer, 'certificate' | 'uris' | 'address'>,
 ): Asker | Refusal {
@@ -71,68 +84,87 @@ export class Lanes {
   readonly #parts: LaneParts;
   /** Lanes without a connection, by their holder. */
   readonly #freeOf = new Map<string, number>();
-  /** Of users and other root proxies. */
-  readonly #lanes = new Set<Lane>();
+  readonly #served = new Map<Lane, Served>();
   #beats: NodeJS.Timeout | undefined;
 
   constructor(parts: LaneParts) {
     this.#parts = parts;
   }
 
-  /** Takes a lane over for its whole life. */
-  readonly serve = ({ lane, peer }: OpenLane): void => {
-    const holder = laneHolder(peer, this.#parts.guard);
-    if (holder.kind === 'problem') return lane.fail('denied', holder.detail);
-    if (holder.kind === 'agent') {
-      const { agentLanes, connections } = this.#parts;
-      // An agent's connection to the public port is closed unless it attaches, or turns out to be a lane.
-      const arrival = connections.attach(peer.address);
-      const isRelayed = arrival.kind === 'admitted' && arrival.connection.via !== undefined;
-      return agentLanes.opened(holder.leaf, holder.agent, lane, isRelayed);
+  /** Takes a lane over for its whole life, unless it turns into a relay. */
+  async serve(lane: Lane, peer: Secured['peer'], isRelayed: boolean): Promise<Relayed | undefined> {
+    const { guard, revoked, agentLanes } = this.#parts;
+    const refusal = revoked.refusal(peer);
+    const holder = refusal === undefined ? laneHolder(peer, guard) : ({ kind: 'problem', detail: refusal } as const);
+    if (holder.kind === 'problem') {
+      lane.fail('denied', holder.detail);
+      return undefined;
     }
-    const { dials } = this.#parts;
-    this.#beatFor(lane);
-    const next = async (): Promise<void> => {
-      const message = await this.#whileFree(lane, peer.uris.join());
-      if (message === undefined) return lane.close();
-      switch (holder.kind) {
-        case 'user': {
-          const { user } = holder;
-          const asker = ({ userRequest }: carry.Open): Asker | Refusal => signedDial(userRequest, user, peer);
-          if (!(await serveDial(lane, message, dials, asker))) later();
-          return;
-        }
-        case 'proxy':
-          if (message.$case === 'relay') return this.#relayed(lane.release(), holder.proxy, message.value);
-          if (!(await serveDial(lane, message, dials, forwardedBy(holder.proxy)))) later();
-      }
-    };
-    // A turn of the event loop for each: thousands of dials that are refused at once fit into one read.
-    const later = (): void => void setImmediate(() => void next());
-    lane.onFree = () => void next();
-    void next();
-  };
+    this.#keep(lane, peer, holder.kind);
+    if (holder.kind !== 'agent') return this.#serveDials(lane, peer, holder);
+    agentLanes.opened(holder.leaf, holder.agent, lane, isRelayed);
+    return undefined;
+  }
+
+  /** One after the other. */
+  async #serveDials(
+    lane: Lane,
+    peer: StreamPeer,
+    holder: Extract<Identity, { kind: 'user' | 'proxy' }>,
+  ): Promise<Relayed | undefined> {
+    const name = peer.uris.join();
+    for (let message = await this.#whileFree(lane, name); message; message = await this.#whileFree(lane, name)) {
+      if (holder.kind === 'proxy' && message.$case === 'relay')
+        return { stream: lane.release(), via: holder.proxy, relay: message.value };
+      const done = lane.done();
+      const open = readOpen(lane, message);
+      const asker =
+        open && (holder.kind === 'user' ? signedDial(open, holder.user, peer) : forwarded(open, holder.proxy));
+      const isCarried = open && asker && (await serveDial(lane, open, asker, this.#parts.dials));
+      // A turn of the event loop for each refusal: thousands of dials fit into one read.
+      await (isCarried === true ? done : turnOver());
+    }
+    lane.close();
+    return undefined;
+  }
 
   /** Sends users and other root proxies elsewhere, with the connections that they have here. */
   leave(): void {
-    for (const lane of [...this.#lanes]) lane.fail('tunnel-lost', 'the root proxy is about to stop');
+    for (const [lane, { kind }] of this.#served) {
+      if (kind !== 'agent') lane.fail('tunnel-lost', 'the root proxy is about to stop');
+    }
   }
 
-  /** So that a user's client notices when this process is frozen, or cut off. */
-  #beatFor(lane: Lane): void {
-    const lanes = this.#lanes.add(lane);
-    this.#beats ??= setInterval(() => lanes.forEach((each) => each.beat()), BEAT_MS).unref();
+  /** Ends the lanes of these peers. Returns how many there were. */
+  cut(matches: (peer: StreamPeer) => boolean, detail: string): number {
+    const matching = [...this.#served.values()].filter(({ peer }) => matches(peer));
+    for (const { life } of matching) life.cut(detail);
+    return matching.length;
+  }
+
+  close(): void {
+    clearInterval(this.#beats);
+    for (const lane of this.#served.keys()) lane.fail('shutdown', 'the root proxy stops');
+  }
+
+  #keep(lane: Lane, peer: Secured['peer'], kind: Served['kind']): void {
+    const ending = {
+      retire: () => undefined,
+      // After another login the connection goes on over another lane.
+      destroy: (isExpired: boolean) => lane.fail(isExpired ? 'tunnel-lost' : 'denied', peer.ending ?? ''),
+    };
+    const life = new SessionLife(peer, ending, { ...this.#parts.lifetime, endsWithCertificate: kind === 'user' });
+    this.#served.set(lane, { peer, kind, life });
+    if (kind === 'user') this.#beats ??= setInterval(() => this.#beat(), BEAT_MS).unref();
     void lane.closed.then(() => {
-      lanes.delete(lane);
-      if (lanes.size > 0) return;
-      clearInterval(this.#beats);
-      this.#beats = undefined;
+      this.#served.delete(lane);
+      life.over();
     });
   }
 
-  #relayed(stream: Duplex, proxy: string, relay: carry.Relay): void {
-    if (relay.page) this.#parts.browser(stream, relay.source);
-    else this.#parts.relayed.take(stream, proxy, relay);
+  /** So that a user's client notices when this process is frozen, or cut off. A root proxy's lane may turn into raw bytes at any moment. */
+  #beat(): void {
+    for (const [lane, { kind }] of this.#served) if (kind === 'user') lane.beat();
   }
 
   /** The message that begins the next connection. */
@@ -148,71 +180,76 @@ export class Lanes {
   }
 }
 
-function forwardedBy(proxy: string): (open: carry.Open) => Asker | Refusal {
-  return ({ hops, user, userRequest, recorded: isRecorded }) => {
-    if (hops !== 1) return { refused: 'invalid', detail: `a forwarded dial has passed 1 root proxy, not ${hops}` };
-    // An agent takes a dial without a signature from the root proxy of its session, and that may be this one.
-    if (userRequest?.signature === undefined || isUnsigned(userRequest.signature))
-      return { refused: 'denied', detail: 'a forwarded dial shows who asks for it' };
-    return { hops, user, userRequest, source: `proxy/${proxy}`, isRecorded };
-  };
+function forwarded({ hops, user, userRequest, recorded: isRecorded }: carry.Open, proxy: string): Asker | Refusal {
+  if (hops !== 1) return { refused: 'invalid', detail: `a forwarded dial has passed 1 root proxy, not ${hops}` };
+  // An agent takes a dial without a signature from the root proxy of its session, and that may be this one.
+  if (userRequest?.signature === undefined || isUnsigned(userRequest.signature))
+    return { refused: 'denied', detail: 'a forwarded dial must be signed by its user' };
+  return { hops, user, userRequest, source: `proxy/${proxy}`, isRecorded };
 }
 
-/** Makes the connection that `message` asks for. False: there is none, and the requester was told why. */
+/** A request for a connection that is well formed. */
+export type Open = carry.Open & { readonly target: carry.Target };
+
+/** undefined: the message is no such request, and the requester was told why. */
+export function readOpen(requester: Requester, message: LaneMessage | undefined): Open | undefined {
+  const open = message?.$case === 'open' ? checked(message.value) : 'the first message must be open';
+  if (typeof open !== 'string') return open;
+  answer(requester, 'invalid', open);
+  return undefined;
+}
+
+/** Makes the connection and carries it. False: there is none, and the requester was told why. */
 export async function serveDial(
   requester: Requester,
-  message: LaneMessage | undefined,
+  open: Open,
+  asker: Asker | Refusal,
   dials: Pick<Dials, 'dial'>,
-  asker: (open: carry.Open) => Asker | Refusal | Promise<Asker | Refusal>,
 ): Promise<boolean> {
-  const answer = (outcome: DialOutcome, detail: string, via: readonly string[] = [], receivedBytes?: bigint): void =>
-    requester.send({
-      $case: 'outcome',
-      value: { code: outcomeToWire(outcome), detail, via: [...via], receivedBytes },
-    });
-  const open = message?.$case === 'open' ? message.value : undefined;
-  const problem = problemOf(open);
-  if (open?.target === undefined || problem !== undefined) {
-    answer('invalid', problem ?? 'open names no target');
+  if ('refused' in asker) {
+    answer(requester, asker.refused, asker.detail);
     return false;
   }
-  const asked = await asker(open);
-  if ('refused' in asked) {
-    answer(asked.refused, asked.detail);
-    return false;
-  }
-  const { leaf, node, port } = open.target;
-  const { timeoutMs, traceparent, resume } = open;
-  const dial = dials.dial({ leaf, node, port, timeoutMs, ...asked, resume, traceparent });
+  const { target, timeoutMs, traceparent, resume } = open;
+  const dial = dials.dial({ ...target, timeoutMs, ...asker, resume, traceparent });
   const result = await answerWhileOpen(requester, dial);
   if (result === undefined) {
     dial.abandon();
     return false;
   }
   if (result.outcome !== 'connected') {
-    answer(result.outcome, result.detail, result.via);
+    answer(requester, result.outcome, result.detail, result.via);
     return false;
   }
   const { connection } = result;
-  answer('connected', '', result.via, connection.dial.receivedBytes);
-  const towardsNode = requester instanceof Lane ? connection.lane : connection.usersEnd();
-  connection.carry(requester, towardsNode);
+  answer(requester, 'connected', '', result.via, connection.dial.receivedBytes);
+  connection.carry(requester, requester instanceof Lane ? connection.lane : connection.usersEnd());
   return true;
 }
 
+function answer(
+  to: Requester,
+  outcome: DialOutcome,
+  detail: string,
+  via: readonly string[] = [],
+  receivedBytes?: bigint,
+): void {
+  to.send({ $case: 'outcome', value: { code: outcomeToWire(outcome), detail, via: [...via], receivedBytes } });
+}
+
 /** undefined: the requester went away before. */
-async function answerWhileOpen(requester: Requester, { answer }: Dial): Promise<DialAnswer | undefined> {
+async function answerWhileOpen(requester: Requester, dial: Dial): Promise<DialAnswer | undefined> {
   const { promise, resolve } = Promise.withResolvers<DialAnswer | undefined>();
   requester.onClosed = () => resolve(undefined);
   if (!requester.isOpen) resolve(undefined);
-  void answer.then(resolve);
+  void dial.answer.then(resolve);
   const result = await promise;
   requester.onClosed = undefined;
   return result;
 }
 
-function problemOf(open: carry.Open | undefined): string | undefined {
-  if (open === undefined) return 'the first message must be open';
+/** Returns what is wrong with it as text. */
+function checked(open: carry.Open): Open | string {
   const { target, userRequest, resume } = open;
   if (target === undefined) return 'open names no target';
   if (!isName(target.leaf)) return 'target.leaf is not a name: 1 to 63 of a-z, 0-9 and "-"';
@@ -222,5 +259,5 @@ function problemOf(open: carry.Open | undefined): string | undefined {
     return 'open.resume is too long';
   const tooLong =
     userRequest !== undefined && carry.UserRequest.encode(userRequest).finish().length > MAX_REQUEST_BYTES;
-  return tooLong ? 'open.user_request is too long' : undefined;
+  return tooLong ? 'open.user_request is too long' : { ...open, target };
 }

@@ -13,7 +13,6 @@ import { now } from './clock.ts';
 import type { Dials } from './dials/dials.ts';
 import type { Peers } from './peers/peers.ts';
 import type { Link } from './registry/link.ts';
-import type { Security } from './security/security.ts';
 import { proxyToWire } from './tunnels/tunnel.ts';
 import type { TunnelPlane } from './tunnels/plane.ts';
 
@@ -27,7 +26,6 @@ export interface OverviewPorts {
   readonly link: Link;
   readonly peers: Peers;
   readonly tls: Pick<IdentityKeeper, 'notAfterMs'>;
-  readonly security: Pick<Security, 'leafPolicies'>;
 }
 
 /** The deployment as this proxy and its peers see it: data of the agent x proxy matrix. */
@@ -80,14 +78,14 @@ export class Overview {
   }
 
   #control(answer: registry.DescribeResponse | undefined): access.ControlPlane {
-    const { link, security } = this.#ports;
+    const { link, plane } = this.#ports;
     const { silentMs, why } = link.silence();
     return {
       registry: answer?.registry ?? '',
       detail: why,
       registrySilentMs: BigInt(Math.ceil(silentMs)),
       storeSilentMs: answer?.storeSilentMs ?? 0n,
-      dialsForMs: BigInt(Math.round(security.leafPolicies.validForMs())),
+      dialsForMs: BigInt(Math.round(plane.leafPolicies.validForMs())),
       clockAheadMs: answer === undefined ? 0n : answer.clockMs - BigInt(Date.now()),
     };
   }

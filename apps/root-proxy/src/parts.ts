@@ -1,6 +1,5 @@
 import { join } from 'node:path';
 import { isSea } from 'node:sea';
-import type { Duplex } from 'node:stream';
 import { defaultRootConfig, ProxyRunner, RegistryLink, RootDiscovery } from '@xylem/control';
 import type { AuditLog, IdentityKeeper } from '@xylem/trust';
 import type { ProxyId } from '@xylem/base';
@@ -11,7 +10,7 @@ import { parseIdentity } from '@xylem/trust';
 import { EVENT, SYSTEM_CLOCK, SYSTEM_RANDOM } from '@xylem/service';
 import type { Telemetry } from '@xylem/service';
 import { MAX_ANSWER_BYTES } from '@xylem/wire';
-import { Gate } from '@xylem/base';
+import { addressOf, Gate } from '@xylem/base';
 import { RenewalService } from '@xylem/wire';
 import { RegistryService } from '@xylem/wire/registry';
 import { AuditTrail } from './audit-trail.ts';
@@ -21,10 +20,10 @@ import { Apps } from './apps/apps.ts';
 import { Dials } from './dials/dials.ts';
 import type { DialParts } from './dials/dials.ts';
 import { DialQuotas } from './dials/quotas.ts';
+import { Entrance } from './entrance.ts';
+import type { PortName } from './entrance.ts';
 import { FrontDoor } from './front-door/door.ts';
-import { PageCertificate } from './front-door/page-certificate.ts';
 import { FrontDoorServer } from './front-door/server.ts';
-import { isAgent } from './handlers/authority.ts';
 import type { Denied } from './handlers/authority.ts';
 import { peerServices, publicServices } from './handlers/services.ts';
 import type { ServicePorts } from './handlers/services.ts';
@@ -35,18 +34,18 @@ import { Overview } from './overview.ts';
 import { Peers } from './peers/peers.ts';
 import { PublicPort } from './public-port.ts';
 import type { PublicPortParts } from './public-port.ts';
+import { PublishedPorts } from './published/ports.ts';
 import { Link } from './registry/link.ts';
+import { RegistryNews } from './registry/news.ts';
 import type { EnrolmentAddresses } from './registry/enrolment-addresses.ts';
-import { TunnelConnections } from './relay/connections.ts';
 import { Enrolments } from './relay/enrolments.ts';
 import { DEFAULT_HANDSHAKES_PER_SECOND, Handshakes, loopLoad } from './relay/handshakes.ts';
-import { RelayedAgents } from './relay/inbound.ts';
 import { Relays } from './relay/relays.ts';
 import { Recordings } from './recordings/recordings.ts';
-import { Revoked } from './security/revoked.ts';
 import { Security } from './security/security.ts';
 import { SshGateway } from './ssh/gateway.ts';
 import { NodeSsh } from './ssh/node-ssh.ts';
+import { hostOf } from './sockets/listen.ts';
 import { Port } from './sockets/port.ts';
 import { Calls } from './web/calls.ts';
 import { Elsewhere } from './web/elsewhere.ts';
@@ -66,11 +65,11 @@ export interface Tuning {
   readonly liveness?: LivenessConfig;
   /** Default 10_000. */
   readonly dialTimeoutMs?: number;
-  /** Default 20_000: about 170 KB each. */
+  /** Default 20_000: about 130 KB each. */
   readonly maxTunnels?: number;
-  /** Default 20_000: each may hold some 3 MiB in queues and windows when both its ends stop reading. */
+  /** Default 20_000: each may hold some 3 MiB when both its ends stop reading. */
   readonly maxOpen?: number;
-  /** Accept to attach. Default 15_000: TLS handshake, HTTP/2 settings and hello have 5 to 10 s each of their own. */
+  /** For an agent's TLS handshake, and again for its Attach. Default 10_000. */
   readonly attachTimeoutMs?: number;
   /** Of connections, beyond the certificates they were made with. */
   readonly lifetime?: LifetimeOptions;
@@ -88,7 +87,9 @@ export interface Parts {
   readonly peers: Peers;
   readonly relays: Relays;
   readonly enrolments: Enrolments;
-  readonly connections: TunnelConnections;
+  readonly entrance: Entrance;
+  readonly published: PublishedPorts;
+  readonly news: RegistryNews;
   readonly ports: { readonly public: PublicPort; readonly peer: Port };
   readonly frontDoor: FrontDoorServer;
   readonly ssh: SshGateway;
@@ -115,14 +116,14 @@ interface Context {
 
 /** PING interval and patience, stated in every welcome. */
 const LIVENESS: LivenessConfig = { intervalMs: 5_000, deadAfterMs: 10_000 };
-const ATTACH_TIMEOUT_MS = 15_000;
+const ATTACH_TIMEOUT_MS = 10_000;
 const MAX_TUNNELS = 20_000;
 const MAX_OPEN = 20_000;
 /** Connections without a proven identity. Each takes a descriptor. */
 const MAX_WAITING = 4_096;
-/** For each handshake of gRPC. Two thirds of the work, and no attach behind it. */
+/** Handshakes of HTTP for each one of gRPC. They check no certificate, and no attach follows them. */
 const HTTP_HANDSHAKES = 2;
-/** A user waits for each of them, and quotas of dials bound them. */
+/** The same for lanes. A user waits for each of them, and the quotas of dials bound them. */
 const LANE_HANDSHAKES = 4;
 
 /** Makes every part; nothing listens or connects yet. */
@@ -133,61 +134,48 @@ export function assemble(
   { telemetry, audit, enrolment }: Reporting,
   tls: IdentityKeeper,
 ): Parts {
-  const context: Context = {
-    proxy,
-    config,
-    tuning,
-    telemetry,
-    audit,
-    journal: new Journal(telemetry, audit),
-    tls,
-    enrolment,
-  };
-  const revoked = new Revoked(proxy, config.domain, audit, {
-    cutSessions: (matches, detail) =>
-      Object.values(servers).reduce((total, server) => total + server.cut(matches, detail), 0),
-    cutDials: (of, name, detail) => dials.cutAll(of, name, detail),
-    cutPeer: (name, detail) => peers.cut(name, detail),
-  });
-  const { domain, listen, balancers } = config;
-  const { journal } = context;
-  const peers: Peers = new Peers({ self: proxy, domain, tls, revoked, journal });
-  const late = { link: () => link, dials: () => dials, plane: () => plane };
-  const certificate = makeCertificate(context);
-  const security = new Security({ proxy, domain, listen, balancers, tls, telemetry, revoked, certificate, ...late });
-  const { gate, sessions, leafPolicies } = security;
+  const journal = new Journal(telemetry, audit);
+  const context: Context = { proxy, config, tuning, telemetry, audit, journal, tls, enrolment };
+  const { domain } = config;
+  const { liveness = LIVENESS, maxTunnels = MAX_TUNNELS, attachTimeoutMs = ATTACH_TIMEOUT_MS, lifetime = {} } = tuning;
+  const runner = makeRunner(context);
+  const link = new Link(runner);
+  const renew: ServicePorts['renew'] = (request) => link.unary(RenewalService.renew, request);
+  tls.renewThrough((body) => renew({ body, address: '' }));
+  const security = new Security(config, link, tls, audit, telemetry.log);
+  const { gate, sessions, revoked } = security;
+
+  const peers = new Peers({ self: proxy, domain, tls, revoked, journal });
   const leaves = new Map<string, Set<Tunnel>>();
   const agentLanes = new AgentLanes();
-  const runner = makeRunner(context);
-  const dials: Dials = makeDials(context, { gate, sessions, tunnels: leaves, runner, peers, agentLanes });
-  const { liveness = LIVENESS, maxTunnels = MAX_TUNNELS } = tuning;
-  const plane: TunnelPlane = new TunnelPlane(
-    { proxy, software: SOFTWARE, liveness, maxTunnels },
-    { runner, dials, agentLanes, leaves, leafPolicies, journal, registry: late.link },
+  const dials = makeDials(context, { gate, sessions, tunnels: leaves, runner, peers, agentLanes });
+  const plane = new TunnelPlane(
+    { proxy, software: SOFTWARE, liveness, maxTunnels, attachTimeoutMs },
+    { runner, dials, agentLanes, leaves, journal, link },
   );
   runner.serve(plane);
-  const link: Link = new Link({ domain, tls, runner, plane, dials, peers, security, enrolment, journal });
-  const connections = new TunnelConnections(tuning.attachTimeoutMs ?? ATTACH_TIMEOUT_MS, journal);
-  const relays = new Relays(peers, journal);
-  const enrolments = new Enrolments(journal);
-  const overview = new Overview({ proxy, plane, dials, link, peers, tls, security });
-  const lines = handshakeLines(config);
+
+  const overview = new Overview({ proxy, plane, dials, link, peers, tls });
   const live = new LiveConnections(proxy, dials, peers);
   const trail = new AuditTrail({ proxy, file: config.audit.file, link, peers });
-  const relayed = new RelayedAgents({ server: () => servers.public, connections, ...lines, journal });
   const guard = { domain, denied: (denied: Denied) => journal.requestDenied(denied) };
-  tls.renewThrough((body) => link.unary(RenewalService.renew, { body, address: '' }));
-  const renew: ServicePorts['renew'] = (request) => link.unary(RenewalService.renew, request);
-  const services = { guard, dials, plane, connections, overview, live, trail, gate, sessions, renew };
-  const browser = (stream: Duplex, source: string): void => frontDoor.take(stream, source);
-  const lanes = new Lanes({ guard, dials, agentLanes, connections, relayed, browser });
-  const servers = makeServers(context, services, lanes, revoked);
+  const services = { guard, dials, plane, overview, live, trail, gate, sessions, renew };
+  const servers = makeServers(context, services, security);
+  const lanes = new Lanes({ guard, dials, agentLanes, revoked, lifetime });
   const recordings = makeRecordings(context);
   const { ssh, site } = makeDoors(context, services, { link, peers, recordings, security });
-  const frontDoor: FrontDoorServer = makeFrontDoor(context, dials, security, { site, certificate });
-  const ports = makePorts(context, { servers, frontDoor, ssh, connections, relays, ...lines, enrolments, link });
-  const carrying = { dials, lanes, peers, relays, connections, recordings };
-  return { runner, link, plane, security, enrolments, ports, frontDoor, ssh, servers, ...carrying };
+  const frontDoor = makeFrontDoor(context, dials, security, site);
+  const published = makePublished(context, dials, security);
+
+  const lines = handshakeLines(config);
+  const serving = { servers, lanes, plane, frontDoor };
+  const entrance = new Entrance({ domain, tls, handshakeTimeoutMs: attachTimeoutMs, journal, ...serving, ...lines });
+  const relays = new Relays(peers, journal);
+  const enrolments = new Enrolments(journal);
+  const ports = makePorts(context, { entrance, frontDoor, ssh, relays, ...lines, enrolments, link });
+  const hearing = { runner, link, plane, dials, peers, security, entrance, published };
+  const news = new RegistryNews({ ...context, domain, ...hearing });
+  return { ...hearing, ...serving, news, relays, enrolments, ports, ssh, recordings };
 }
 
 /** Where arrivals wait for their handshakes. */
@@ -227,24 +215,19 @@ function makeRunner({ proxy, config }: Context): ProxyRunner {
 function makeServers(
   { config, tls, tuning, journal }: Context,
   ports: ServicePorts,
-  lanes: Lanes,
-  revoked: Revoked,
+  { revoked }: Security,
 ): Parts['servers'] {
-  const { connections } = ports;
-  const base = (plane: keyof Parts['servers']) => ({
+  const base = (port: PortName) => ({
     tls,
     ...(tuning.lifetime === undefined ? {} : { lifetime: tuning.lifetime }),
-    admit: (peer: StreamPeer) => {
-      if (!isAgent(peer, config.domain)) connections.notAnAgent(peer.address);
-      return revoked.refusal(peer);
-    },
-    onError: (fault: ServerFault): void => journal.fault(plane, fault),
-    onLane: lanes.serve,
+    admit: (peer: StreamPeer) => revoked.refusal(peer),
+    onError: (fault: ServerFault): void => journal.fault(port, fault),
   });
   const publicServer = new GrpcServer({
     ...base('public'),
     endsWithCertificate: (shown) => parseIdentity(shown.uris, config.domain).kind === 'user',
     maxAnswerBytes: MAX_ANSWER_BYTES,
+    takesPayload: true,
     services: publicServices(ports),
   });
   const peer = new GrpcServer({
@@ -257,18 +240,16 @@ function makeServers(
 
 function makePorts(
   { proxy, config, journal, enrolment }: Context,
-  parts: Pick<Parts, 'servers' | 'frontDoor' | 'ssh' | 'connections' | 'relays' | 'enrolments' | 'link'> &
-    HandshakeLines,
+  parts: Pick<Parts, 'entrance' | 'frontDoor' | 'ssh' | 'relays' | 'enrolments' | 'link'> & HandshakeLines,
 ): Parts['ports'] {
-  const { servers, frontDoor, ssh, connections, relays, handshakes, laneHandshakes, enrolments, link } = parts;
+  const { entrance, frontDoor, ssh, relays, handshakes, laneHandshakes, enrolments, link } = parts;
   const gate = new Gate(MAX_WAITING);
   const refused: PublicPortParts['refused'] = (source, cause, detail) => journal.arrivalRefused(source, cause, detail);
   const { handshakesPerSecond = DEFAULT_HANDSHAKES_PER_SECOND } = config.limits;
   const publicPort = new PublicPort({
     gate,
     balancers: config.balancers,
-    grpc: servers.public,
-    connections,
+    entrance,
     http: frontDoor,
     ssh,
     relays,
@@ -286,8 +267,7 @@ function makePorts(
     key: 'peer.listen',
     gate,
     balancers: [],
-    onArrival: ({ socket, source, leave }) =>
-      servers.peer.inject(socket, connections.addDirect(socket, source, leave).label),
+    onArrival: (arrival) => void entrance.enter(arrival, 'peer'),
     refused,
   });
   return { public: publicPort, peer };
@@ -296,8 +276,8 @@ function makePorts(
 function makeFrontDoor(
   { tuning, journal, tls }: Context,
   dials: Dials,
-  { sessions }: Security,
-  parts: { readonly site: Site; readonly certificate: PageCertificate },
+  { sessions, certificate }: Security,
+  site: Site,
 ): FrontDoorServer {
   const door = new FrontDoor({ dials, sessions, journal });
   const { graceMs } = tuning.lifetime ?? {};
@@ -306,15 +286,21 @@ function makeFrontDoor(
     ...(graceMs === undefined ? {} : { graceMs }),
     onConnect: (request) => void door.serve(request),
     onRefused: (source, cause, detail) => journal.turnedAway(source, cause, detail),
-    ...parts,
+    site,
+    certificate,
   });
 }
 
-function makeCertificate({ config: { domain, web }, telemetry: { log } }: Context): PageCertificate {
-  const { cert, key } = web;
-  const files = cert === undefined || key === undefined ? undefined : { cert, key };
-  const onProblem = (detail: string): void => log.error(EVENT.pageCertificateFailed, { detail });
-  return new PageCertificate({ files, domain, onProblem });
+function makePublished({ config, telemetry: { log } }: Context, dials: Dials, { sessions }: Security): PublishedPorts {
+  return new PublishedPorts({
+    host: hostOf(config.listen),
+    balancers: config.balancers,
+    dials,
+    sessions,
+    refused: (source, cause, detail) => log.debug(EVENT.handshakeFailed, { source, cause, detail }),
+    opened: ({ at, user, ...to }) => log.info(EVENT.publishOpened, { at, user, to: addressOf(to) }),
+    failed: ({ at }, detail) => log.error(EVENT.publishFailed, { at, detail }),
+  });
 }
 
 function makeRecordings({ proxy, config, telemetry, journal }: Context): Recordings {

@@ -3,9 +3,8 @@ import { destinationOf, MAX_CLIENT_HELLO_BYTES, peekClientHello } from '@xylem/c
 import type { ClientHello } from '@xylem/control';
 import type { ProxyId, Gate } from '@xylem/base';
 import { LANE_PROTOCOL } from '@xylem/grpc';
-import type { GrpcServer } from '@xylem/grpc';
+import type { Entrance } from './entrance.ts';
 import type { FrontDoorServer } from './front-door/server.ts';
-import type { TunnelConnections } from './relay/connections.ts';
 import type { Enrolments } from './relay/enrolments.ts';
 import type { Handshakes } from './relay/handshakes.ts';
 import type { Relays } from './relay/relays.ts';
@@ -37,8 +36,7 @@ export interface PublicPortParts {
   /** Networks of balancers that send the PROXY protocol. */
   readonly balancers: readonly string[];
   /** Serves agents and users, who speak gRPC or open lanes. */
-  readonly grpc: GrpcServer;
-  readonly connections: TunnelConnections;
+  readonly entrance: Entrance;
   readonly http: FrontDoorServer;
   /** Of clients that know nothing of Xylem. */
   readonly ssh: SshGateway;
@@ -150,12 +148,11 @@ export class PublicPort {
 
   /** Lanes and gRPC offer their protocol alone; browsers offer HTTP/1.1 too, and some clients of HTTP proxies nothing. */
   async #serve(arrival: Arrival, { protocols }: ClientHello): Promise<void> {
-    const { socket, source, leave } = arrival;
-    const { handshakes, laneHandshakes, httpHandshakes, connections, grpc, http } = this.#parts;
+    const { handshakes, laneHandshakes, httpHandshakes, entrance, http } = this.#parts;
     const isLane = protocols.includes(LANE_PROTOCOL);
     const isGrpc = protocols.includes('h2') && !protocols.includes('http/1.1');
     if (!(await this.#turn(isLane ? laneHandshakes : isGrpc ? handshakes : httpHandshakes, arrival))) return;
-    if (isLane || isGrpc) grpc.inject(socket, connections.addDirect(socket, source, leave).label);
+    if (isLane || isGrpc) void entrance.enter(arrival, 'public');
     else http.accept(arrival, 'tls');
   }
 

@@ -109,7 +109,7 @@ describe('a dial', { timeout: 60_000 }, () => {
     const lane = await laneTo(t, p1.ports.peer, peer, `p1.${DOMAIN}`);
     const repeated = openOf(asked.open.userRequest, { target, hops: 1, user: 'alice' });
     const { code, detail } = await outcomeOf(lane, repeated);
-    assert.deepEqual([code, detail], [DENIED, 'a forwarded dial shows who asks for it']);
+    assert.deepEqual([code, detail], [DENIED, 'a forwarded dial must be signed by its user']);
     agent.channel.close();
   });
 

@@ -23,14 +23,14 @@ export async function drainAndStop(
   { id, domain, drain }: Pick<ProxyConfig, 'id' | 'domain' | 'drain'>,
   telemetry: Telemetry,
 ): Promise<void> {
-  const { link, plane, dials, lanes, relays, ports, security, frontDoor, servers } = parts;
+  const { link, news, plane, dials, lanes, relays, ports, published, frontDoor, servers } = parts;
   const openConnections = dials.openConnections;
   const span = telemetry.tracing.startSpan(SPAN.drain, {
     attributes: { [ATTRIBUTE.openConnections]: openConnections },
   });
   telemetry.log.info(EVENT.drainStarted, { ...drain, tunnels: plane.size, openConnections });
   ports.public.close();
-  security.published.close();
+  published.close();
   frontDoor.close();
   servers.public.retire((peer) => !isAgent(peer, domain), 'the root proxy is leaving; dial another one');
   lanes.leave();
@@ -42,7 +42,7 @@ export async function drainAndStop(
   const cut = dials.openConnections;
   dials.abortAll('drain-deadline', 'the root proxy stops and the time to finish is over');
   plane.stop();
-  await withDeadline(Promise.all([dials.idle(), link.leave(LEAVE_MS)]), LEAVE_MS);
+  await withDeadline(Promise.all([dials.idle(), news.leave(LEAVE_MS)]), LEAVE_MS);
   telemetry.log.info(EVENT.drainFinished, { cutConnections: cut });
   span.end();
 }

@@ -20,6 +20,7 @@ export class ConnectError extends Error {
 
 /** Translates an error of Node or OpenSSL into a cause and its remedy. */
 export function connectError(stage: ConnectStage, address: string, cause: unknown): ConnectError {
+  if (cause instanceof ConnectError) return cause;
   const text = messageOf(cause);
   const unresolved = stage === 'tcp' && /\b(?:ENOTFOUND|EAI_AGAIN|EAI_FAIL|ENODATA)\b/.test(text);
   return new ConnectError(unresolved ? 'resolve' : stage, address, remedyFor(text) ?? text, { cause });

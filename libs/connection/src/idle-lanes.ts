@@ -30,6 +30,7 @@ export class IdleLanes {
 
   /** @param first Use it before the others. */
   put(lane: Lane, first = true): void {
+    lane.idle();
     if (!lane.isOpen) return;
     if (this.#closed) return lane.close();
     const idle = { lane, since: performance.now() };

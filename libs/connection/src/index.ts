@@ -22,7 +22,7 @@ export { LastingConnections } from './lasting/lasting-connections.ts';
 export { LastingSide } from './lasting/lasting-side.ts';
 export { notResumed, readResumed, UsersEnd } from './lasting/users-end.ts';
 export type { Resume, Resumed } from './lasting/users-end.ts';
-export { openTls, resolveHost, TCP_KEEPALIVE } from './open-tls.ts';
+export { openTls, TCP_KEEPALIVE } from './open-tls.ts';
 export type { TlsWay } from './open-tls.ts';
 export {
   DIAL_OUTCOMES,
@@ -36,4 +36,5 @@ export type { DialOutcome, ResetReason } from './outcome.ts';
 export { Pacer, READS, STARTS } from './pacer.ts';
 export type { Side, SideListener } from './side.ts';
 export { resetSocket, SocketSide } from './socket-side.ts';
+export { bind, connectionKey, farAddressOf } from './sockets.ts';
 export { MEMORY_BYTES } from './stalled.ts';

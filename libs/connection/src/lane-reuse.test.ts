@@ -7,6 +7,7 @@ import { test } from 'node:test';
 import { setImmediate } from 'node:timers/promises';
 import { carry } from '@xylem/wire';
 import { Connection } from './connection.ts';
+import { IdleLanes } from './idle-lanes.ts';
 import { Lane } from './lane.ts';
 import type { LaneMessage } from './lane.ts';
 import type { SideListener } from './side.ts';
@@ -33,7 +34,7 @@ test('a lane serves the next connection when both far ends have everything, and 
   const [atNode, towardsNode] = duplexPair();
   const [user, station, node] = [new Lane(opened), new Lane(accepted), new Lane(atNode)];
   let isFree = false;
-  station.onFree = () => (isFree = true);
+  void station.done().then(() => (isFree = station.isOpen));
   const connection = new Connection(station, new Lane(towardsNode));
   const both = [Promise.withResolvers<void>(), Promise.withResolvers<void>()] as const;
   user.start(listener({ ended: both[0].resolve }));
@@ -54,7 +55,20 @@ test('a lane serves the next connection when both far ends have everything, and 
   assert.ok(station.isOpen);
 });
 
-test('who leaves answers unread is not heard until they are read', async () => {
+test('a lane that is free after a refused dial hears signs of life, and notices silence', async () => {
+  const [near, far] = duplexPair();
+  const [user, proxy] = [new Lane(near), new Lane(far)];
+  proxy.send(OPEN);
+  await user.next(1_000);
+  const idle = new IdleLanes();
+  idle.put(user);
+  proxy.send({ $case: 'alive', value: {} });
+  await setImmediate();
+  assert.deepEqual([user.countSilence(), user.countSilence(), user.countSilence()], [0, 1, 2]);
+  idle.close();
+});
+
+test('a peer that leaves answers unread is not heard until it reads them', async () => {
   const [asking, answering] = duplexPair();
   const server = new Lane(answering);
   let answered = 0;

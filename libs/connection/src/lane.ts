@@ -5,7 +5,7 @@
  *   payload   0x00 and a length of 1 to 2^24 - 1; the bytes are passed on as they arrive
  *   message   0x01 and a length of 1 to 65,536; then a xylem.carry.v1.Frame other than data
  *
- * The side that opened the lane begins each connection by a message. Then each direction is payload up to its `end`, which
+ * The end that is nearer to the user begins each connection by a message. Then each direction is payload up to its `end`, which
  * says how many bytes there were. The far ends confirm what has arrived. After both ends, and the confirmation of each, the
  * lane is free for the next connection. A `reset` is the last message of a lane. A lane that closes before has lost its
  * connection, which may go on over another lane: TLS in Node does not tell a killed process from a clean end.
@@ -26,7 +26,7 @@ const MAX_MESSAGE_BYTES = 65_536;
 const COPIED_BYTES = 2_048;
 /** The longest time that the last confirmation of a connection waits for the next one. */
 const LAST_WORD_MS = 20;
-/** That are read in one turn of the event loop. Frames of a byte take fifty times as long as the same bytes in one, and others wait meanwhile. */
+/** Frames that one turn of the event loop reads. Many tiny ones take fifty times as long as one with the same bytes, and other lanes would wait. */
 const MOST_FRAMES = 64;
 /** For the last message to leave, before the stream is destroyed. */
 const LEAVE_MS = 1_000;
@@ -46,15 +46,13 @@ export interface Requester extends Side {
 }
 
 export class Lane implements Requester {
-  /** Called when a connection has ended in order and the lane may serve the next one. */
-  onFree: (() => void) | undefined;
-  /** Called once, when the present connection is on this lane no more: the lane is free, or closed. */
-  onDone: (() => void) | undefined;
   onClosed: (() => void) | undefined;
   /** Resolves with one line that says why, when it is gone. */
   readonly closed: Promise<string>;
   readonly #stream: Duplex;
   readonly #gone: (detail: string) => void;
+  /** Waits for the present connection to leave this lane. */
+  #done: PromiseWithResolvers<void> | undefined;
   #listener: SideListener | undefined;
   /** Waits for the message that begins a connection, or answers one. */
   #awaiting: ((message: LaneMessage | undefined) => void) | undefined;
@@ -74,7 +72,7 @@ export class Lane implements Requester {
   #receivedBytes = 0;
   #sentEnd = false;
   #receivedEnd = false;
-  /** Of the ends: that the far end has each. */
+  /** Whether the end of each direction was confirmed. */
   #sentConfirmation = false;
   #receivedConfirmation = false;
   /** The latest, while earlier bytes wait to leave: a far end that confirms without end takes no memory. */
@@ -112,6 +110,11 @@ export class Lane implements Requester {
     return !this.#over;
   }
 
+  /** Resolves when a connection ends in order, so that the lane is free for the next one, or when the lane closes. To call before `start`. */
+  done(): Promise<void> {
+    return this.#over ? Promise.resolve() : (this.#done ??= Promise.withResolvers()).promise;
+  }
+
   /** For a root proxy, to call at an interval: says that it is alive, if it has said nothing else since. */
   beat(): void {
     if (!this.#hasSaid) this.send({ $case: 'alive', value: {} });
@@ -123,6 +126,11 @@ export class Lane implements Requester {
     this.#silentLooks = this.#hasHeard || this.#stream.isPaused() ? 0 : this.#silentLooks + 1;
     this.#hasHeard = false;
     return this.#silentLooks;
+  }
+
+  /** No connection follows the last message: reads on, so that signs of life and the end of the lane are heard. */
+  idle(): void {
+    if (this.#held && this.#message === undefined) this.#readNext();
   }
 
   /** The other end has said something that nothing has waited for. */
@@ -144,7 +152,7 @@ export class Lane implements Requester {
       const late = (): void => (this.#awaiting === settle ? settle(undefined) : undefined);
       const timer = setTimeout(() => void setImmediate(late), timeoutMs);
       this.#awaiting = settle;
-      // Who leaves answers unread is not heard: they would pile up here.
+      // A peer that leaves answers unread is not read either: more answers would pile up here.
       if (!this.#stream.writableNeedDrain) this.#readNext();
     });
   }
@@ -381,8 +389,7 @@ export class Lane implements Requester {
     this.#sentBytes = 0;
     this.#receivedBytes = 0;
     this.#readOn();
-    this.#done();
-    this.onFree?.();
+    this.#tellDone();
   }
 
   #violate(detail: string): void {
@@ -410,14 +417,13 @@ export class Lane implements Requester {
     this.#awaiting?.(undefined);
     this.#tellLost('tunnel-lost', detail);
     this.onClosed?.();
-    this.#done();
+    this.#tellDone();
     this.#gone(detail);
   }
 
-  #done(): void {
-    const done = this.onDone;
-    this.onDone = undefined;
-    done?.();
+  #tellDone(): void {
+    this.#done?.resolve();
+    this.#done = undefined;
   }
 }
 

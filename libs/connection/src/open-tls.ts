@@ -18,6 +18,8 @@ export interface TlsWay {
   readonly timeoutMs?: number | undefined;
   /** An address that is silent for so long may be that of a frozen process, or a balancer's that chose one. Default 1_000. */
   readonly silentMs?: number | undefined;
+  /** Gives up before the time. */
+  readonly signal?: AbortSignal;
 }
 
 /** Starts TLS on a connected socket. `host`: of the address as configured. */
@@ -35,12 +37,13 @@ export async function openTls(way: TlsWay, startTls: StartTls): Promise<TLSSocke
   const addresses = (typeof address === 'string' ? [address] : address).map(readHostPort);
   const giveUp = new AbortController();
   const deadline = setTimeout(() => giveUp.abort(), timeoutMs);
+  const signal = way.signal === undefined ? giveUp.signal : AbortSignal.any([giveUp.signal, way.signal]);
   try {
     return await firstToAnswer(addresses, silentMs, async (named) => {
       const first = proxy ?? named;
-      const hosts = await resolveHost(first, way.resolve, giveUp.signal);
+      const hosts = await resolveHost(first, way.resolve, signal);
       return firstToAnswer(hosts, silentMs, (host) =>
-        dial({ at: { host, port: first.port }, named, proxy }, startTls, giveUp.signal),
+        dial({ at: { host, port: first.port }, named, proxy }, startTls, signal),
       );
     });
   } finally {
@@ -87,7 +90,7 @@ function firstToAnswer<Way>(
 }
 
 /** Every address of a host, at least one. Rejects with a ConnectError, at the latest when the signal is aborted. */
-export async function resolveHost(
+async function resolveHost(
   at: HostPort,
   resolve: TlsWay['resolve'] = systemResolve,
   signal: AbortSignal,
@@ -103,7 +106,7 @@ export async function resolveHost(
     if (found.length > 0) return found;
     throw new ConnectError('resolve', formatHostPort(at), 'the host name has no address');
   } catch (error) {
-    throw error instanceof ConnectError ? error : connectError('tcp', formatHostPort(at), error);
+    throw connectError('tcp', formatHostPort(at), error);
   } finally {
     signal.removeEventListener('abort', giveUp);
   }
@@ -132,7 +135,7 @@ function dial({ at, named, proxy }: Target, startTls: StartTls, giveUp: AbortSig
       giveUp.removeEventListener('abort', late);
       if (error === undefined && socket !== undefined) return resolve(socket);
       tcp.destroy();
-      reject(error instanceof ConnectError ? error : connectError(stage, address, error ?? new Error('closed')));
+      reject(connectError(stage, address, error ?? new Error('closed')));
     };
     const late = (): void => settle(noAnswer(address, stage));
     const fail = (error: Error): void => settle(error);

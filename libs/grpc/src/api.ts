@@ -1,11 +1,10 @@
 import type { Server } from '@grpc/grpc-js';
 import type { TlsSource } from '@xylem/trust';
-import type { HttpProxy } from '@xylem/connection';
-import type { OpenLane } from './lanes.ts';
+import type { MutualTlsWay } from './tls.ts';
 
-/** Who is at the other end, from the verified certificate only. One object per connection. */
+/** The other end of a connection, from the verified certificate only. One object per connection. */
 export interface StreamPeer {
-  /** host:port as the socket saw it. */
+  /** host:port as the socket saw it, or as a balancer or a relaying root proxy told it. */
   readonly address: string;
   /** URI SANs of the verified client certificate; empty without one. Identity is exactly one of them (see @xylem/trust). */
   readonly uris: readonly string[];
@@ -41,12 +40,11 @@ export type StreamEnd =
   | { readonly kind: 'cancelled'; readonly detail: string };
 
 export interface ServerOptions {
-  /** undefined: plaintext, for tests only. */
-  readonly tls: TlsSource | undefined;
+  readonly tls: TlsSource;
   /** Made by handleStream, handleDuplex and handleUnary. */
   readonly services: readonly MethodBinding[];
-  /** Takes over each lane that a client opens on this port. Default: none are taken. Needs `tls`. */
-  readonly onLane?: (lane: OpenLane) => void;
+  /** Clients send payload by a method, and get a wide window for it. */
+  readonly takesPayload?: boolean;
   /** Greatest message. Default 128 KiB. */
   readonly maxMessageBytes?: number;
   /** Greatest answer of a unary method. Default: `maxMessageBytes`. */
@@ -101,21 +99,8 @@ export interface UnaryContext {
   metadata(key: string): string | undefined;
 }
 
-export interface ChannelOptions {
-  /** host:port, or a list of them tried in turn by `connect()`. */
-  readonly address: string | readonly string[];
-  readonly tls: TlsSource | undefined;
-  /** The name to send as SNI and to verify the certificate against. Default: the host of the address. */
-  readonly serverName?: string;
-  /**
-   * Every address of a host name, in the order in which they are to be tried; given up by the signal. Default: the system's
-   * resolver, which holds one of the process' few threads for as long as it takes.
-   */
-  readonly resolve?: (host: string, signal: AbortSignal) => Promise<readonly string[]>;
-  /** The way to the addresses, whose names only the proxy resolves then. */
-  readonly proxy?: HttpProxy | undefined;
-  /** Deadline for TCP + TLS + HTTP/2 settings. Default 5_000. */
-  readonly connectTimeoutMs?: number;
+/** `timeoutMs` covers the server's HTTP/2 settings, too. */
+export interface ChannelOptions extends Omit<MutualTlsWay, 'signal'> {
   /** As in ServerOptions. */
   readonly maxMessageBytes?: number;
 }

@@ -1,4 +1,5 @@
 import assert from 'node:assert/strict';
+import { once } from 'node:events';
 import { ConnectError } from '@xylem/connection';
 import { createConnection as createTcpConnection, createServer as createTcpServer } from 'node:net';
 import type { AddressInfo, Socket } from 'node:net';
@@ -107,7 +108,7 @@ test('asks the resolver it is given, and tries each address in turn', async (t) 
   const slow = new GrpcChannel({
     address: 'proxy.example:1',
     tls: world.clientTls,
-    connectTimeoutMs: 50,
+    timeoutMs: 50,
     resolve: (_host, signal) =>
       new Promise((_, reject) => signal.addEventListener('abort', () => reject(new Error('given up')))),
   });
@@ -150,15 +151,29 @@ test('says how far a connection came: TLS without HTTP/2', async (t) => {
   assert.equal(error.stage, 'http2');
 });
 
+test('gives up a server that sends no settings at the deadline', async (t) => {
+  const server = createTlsServer({ ...world.serverTls.current(), ALPNProtocols: ['h2'] }, (socket) => {
+    socket.on('error', () => undefined).resume();
+  }).listen(0, '127.0.0.1');
+  await once(server, 'listening');
+  t.after(() => server.close());
+  const error = await failureOf({ address: `127.0.0.1:${portOf(server.address())}`, timeoutMs: 1_000 });
+  assert.equal(error.stage, 'deadline');
+});
+
 test('gives up a silent peer at the deadline', async (t) => {
-  const error = await failureOf({ address: await tcpServer(t, () => undefined), connectTimeoutMs: 500 });
+  const error = await failureOf({ address: await tcpServer(t, () => undefined), timeoutMs: 500 });
   assert.equal(error.stage, 'deadline');
   assert.match(error.message, /no answer at stage tls/);
 });
 
-test('tries the addresses of a list in turn', async (t) => {
+test('tries the next address when one refuses, and beside one that is silent', async (t) => {
   const { address } = await startServer(t, { tls: world.serverTls, services: [echo] });
-  const channel = await connectTo(t, world, { address: ['127.0.0.1:1', address] });
+  const channel = await connectTo(t, world, {
+    address: ['127.0.0.1:1', await tcpServer(t, () => undefined), address],
+    silentMs: 50,
+    timeoutMs: 60_000,
+  });
   assert.equal(channel.peer?.address, address);
 });
 
@@ -213,7 +228,7 @@ test('close() ends open streams as failed, and the channel as closed', async (t)
   channel.close();
   assert.equal((await within(stream.closed, 'the end')).kind, 'failed');
   assert.equal((await channel.lost).kind, 'closed');
-  await assert.rejects(channel.connect(), ConnectError);
+  await assert.rejects(channel.unary(Echo.unary, Buffer.alloc(0), 100), { detail: 'the channel is closed' });
 });
 
 test('close() ends a connect() that is still at work', async (t) => {
@@ -228,10 +243,4 @@ test('close() ends a connect() that is still at work', async (t) => {
   const resolving = early.connect();
   early.close();
   await assert.rejects(within(resolving, 'the end of connect'), ConnectError);
-});
-
-test('refuses a malformed address with an example', () => {
-  for (const address of ['localhost', 'localhost:99999', 'http://x:1', '', '::1:5']) {
-    assert.throws(() => new GrpcChannel({ address, tls: undefined }), /is no address; write host:port/, address);
-  }
 });

@@ -1,129 +1,92 @@
 import { Metadata, status as Status } from '@grpc/grpc-js';
-import type { ClientDuplexStream, MethodDefinition, StatusObject } from '@grpc/grpc-js';
-import { ConnectError, formatHostPort, readHostPort, resolveHost } from '@xylem/connection';
-import type { HostPort } from '@xylem/connection';
-import { isIP } from 'node:net';
+import type { Client, ClientDuplexStream, MethodDefinition, StatusObject } from '@grpc/grpc-js';
+import type { ClientHttp2Session } from 'node:http2';
+import type { TLSSocket } from 'node:tls';
+import { messageOf, plainText } from '@xylem/base';
+import { connectError, ConnectError, noAnswer, SERVER_CLOSED } from '@xylem/connection';
 import type { ChannelOptions, ConnectionLoss, StreamEnd, StreamPeer } from './api.ts';
-import { abandon, establish, prepareAttempt } from './attempt.ts';
-import type { Attempt } from './attempt.ts';
+import { clientOver, startSession } from './client.ts';
 import { StatusError } from './errors.ts';
 import { MessageStream } from './message-stream.ts';
 import type { StreamCodec, StreamSide } from './message-stream.ts';
-import { DEFAULTS } from './options.ts';
-import { SessionPeer } from './session-peer.ts';
-import { callUnary } from './unary-call.ts';
-import { guardJsStreams } from './js-stream-guard.ts';
+import { channelGrpcOptions, DEFAULTS } from './options.ts';
+import { UNKNOWN_PEER } from './session-peer.ts';
+import { HTTP2_PROTOCOL, openMutualTls } from './tls.ts';
 
 const unchanged = (bytes: Buffer): Buffer => bytes;
 const CLOSED = 'the channel is closed';
+const MAX_REASON = 256;
 
-/** One connection of its own (never shared with another channel), made at the first call or `connect()`. */
+/** gRPC over one connection, which no other channel shares and which is never made again. */
 export class GrpcChannel {
   /** Resolves once, when a connection that was made goes, or on `close()`. */
   readonly lost: Promise<ConnectionLoss>;
   readonly #options: ChannelOptions;
-  readonly #addresses: readonly HostPort[];
-  readonly #timeoutMs: number;
   readonly #lost = Promise.withResolvers<ConnectionLoss>();
-  /** The newest attempt, made or not. */
-  #dialling: Attempt | undefined;
-  /** The attempt that calls use. */
-  #attempt: Attempt | undefined;
+  readonly #closing = new AbortController();
   #connecting: Promise<void> | undefined;
-  #closed = false;
+  #open: { readonly socket: TLSSocket; readonly client: Client } | undefined;
+  #peer: StreamPeer | undefined;
+  /** The first error of the socket. */
+  #failure: Error | undefined;
 
-  /** @throws Error when an address is malformed. */
   constructor(options: ChannelOptions) {
-    guardJsStreams();
-    const { address } = options;
     this.#options = options;
-    this.#addresses = (typeof address === 'string' ? address.split(',') : address).map(readHostPort);
-    if (this.#addresses.length === 0) throw new Error('a channel needs at least one address');
-    this.#timeoutMs = options.connectTimeoutMs ?? DEFAULTS.connectTimeoutMs;
     this.lost = this.#lost.promise;
   }
 
   /** The verified server; undefined until connected. */
   get peer(): StreamPeer | undefined {
-    return this.#attempt?.connection.peer;
+    return this.#peer;
   }
 
   /** Resolves when connected. Rejects with a ConnectError whose `stage` says how far it came; the channel is then closed. */
   connect(): Promise<void> {
-    if (this.#closed) return Promise.reject(new ConnectError('tcp', this.#name(), CLOSED));
-    this.#connecting ??= this.#connect();
+    this.#connecting ??= this.#connect().catch((error: unknown) => {
+      this.close();
+      throw error;
+    });
     return this.#connecting;
   }
 
-  /** Tries every address of every host in turn, so that there is never more than one connection. */
   async #connect(): Promise<void> {
-    const { proxy, resolve } = this.#options;
-    let failure: ConnectError | undefined;
-    for (const address of this.#addresses) {
-      // Through a proxy the connection is made to that, and it knows the way from there.
-      const first = proxy ?? address;
-      const hosts = await resolveHost(first, resolve, AbortSignal.timeout(this.#timeoutMs)).catch(failureOf);
-      if (hosts instanceof ConnectError) {
-        failure = hosts;
-        continue;
-      }
-      for (const host of hosts) {
-        if (this.#closed) break;
-        const attempt = this.#prepare(address, nameOf({ host, port: first.port }));
-        failure = await this.#establish(attempt);
-        if (failure === undefined) return;
-        abandon(attempt);
-      }
-    }
-    this.close();
-    throw failure ?? new ConnectError('tcp', this.#name(), CLOSED);
+    const { timeoutMs = DEFAULTS.connectTimeoutMs, serverName } = this.#options;
+    const { signal } = this.#closing;
+    const deadline = performance.now() + timeoutMs;
+    const { socket, peer } = await openMutualTls({ ...this.#options, timeoutMs, signal }, HTTP2_PROTOCOL);
+    const client = clientOver(socket, channelGrpcOptions(this.#options, serverName ?? peer.address));
+    this.#open = { socket, client };
+    socket.on('error', (error: Error) => (this.#failure ??= error));
+    if (signal.aborted) throw new ConnectError('http2', peer.address, CLOSED);
+    if (socket.alpnProtocol !== HTTP2_PROTOCOL)
+      throw new ConnectError('tls', peer.address, 'the server speaks no gRPC');
+    const late = setTimeout(() => socket.destroy(noAnswer(peer.address, 'http2')), deadline - performance.now());
+    const session = await startSession(client);
+    clearTimeout(late);
+    if (session === undefined) throw connectError('http2', peer.address, this.#failure ?? SERVER_CLOSED);
+    this.#peer = peer;
+    this.#watch(session, socket);
   }
 
-  #prepare(address: HostPort, target: string): Attempt {
-    const attempt: Attempt = prepareAttempt({
-      channel: this.#options,
-      address: formatHostPort(address),
-      target,
-      host: address.host,
-      onLost: (loss) => this.#lostConnection(attempt, loss),
-    });
-    this.#dialling = attempt;
-    return attempt;
-  }
-
-  #lostConnection(attempt: Attempt, loss: ConnectionLoss): void {
-    if (attempt !== this.#dialling) return;
-    this.#lost.resolve(loss);
-    // grpc-js keeps timers for a client that is not closed.
-    if (loss.kind === 'broken') this.close();
-  }
-
-  async #establish(attempt: Attempt): Promise<ConnectError | undefined> {
-    const failure = await establish(attempt, this.#timeoutMs).then(() => undefined, failureOf);
-    if (failure === undefined) this.#attempt = attempt;
-    return failure;
-  }
-
-  /** The attempt to make a call on; undefined once the channel is closed, or while `connect()` is still at work. */
-  #usable(): Attempt | undefined {
-    if (this.#attempt === undefined && this.#connecting === undefined) this.#connectLazily();
-    return this.#closed ? undefined : this.#attempt;
-  }
-
-  /** A call without `connect()`: grpc-js keeps it until the connection is made. */
-  #connectLazily(): void {
-    const [address] = this.#addresses;
-    if (address === undefined || this.#closed) return;
-    const attempt = this.#prepare(address, nameOf(this.#options.proxy ?? address));
-    this.#attempt = attempt;
-    this.#connecting = this.#establish(attempt).then((failure) => {
-      if (failure === undefined) return;
+  #watch(session: ClientHttp2Session, socket: TLSSocket): void {
+    const goaway = (reason = ''): void => {
+      const detail = reason === '' ? 'the server takes no new streams' : `the server ends the connection: ${reason}`;
+      this.#lost.resolve({ kind: 'goaway', detail });
+    };
+    session.once('goaway', (_code, _stream, reason?: Buffer) => goaway(plainText(String(reason ?? ''), MAX_REASON)));
+    // A GOAWAY that came together with the settings had no listener yet.
+    if (session.closed) goaway();
+    session.once('close', () => {
+      this.#lost.resolve({ kind: 'broken', detail: this.#failure?.message ?? 'the connection was closed by the peer' });
+      // grpc-js keeps timers for a client that is not closed.
       this.close();
-      throw failure;
     });
-    this.#connecting.catch(() => undefined);
+    // Node would keep every pushed stream and every origin. nghttp2 ends floods of the frames that it has to answer.
+    const unasked = (): void => void socket.destroy(new Error('the server sends HTTP/2 frames that gRPC does not use'));
+    session.on('stream', unasked).on('origin', unasked);
   }
 
+  /** Fails at once on a channel that is not connected. */
   stream<Out, In>(
     method: MethodDefinition<Out, In>,
     metadata?: Readonly<Record<string, string>>,
@@ -134,56 +97,50 @@ export class GrpcChannel {
       maxMessageBytes: this.#options.maxMessageBytes ?? DEFAULTS.maxMessageBytes,
       queueLimitBytes: DEFAULTS.queueLimitBytes,
     };
-    const attempt = this.#usable();
-    if (attempt === undefined) return new MessageStream(closedSide(this.#peer(), CLOSED), codec);
-    const call = open(attempt, method.path, metadata);
-    return new MessageStream(
-      clientSide(call, () => this.#peer()),
-      codec,
-    );
+    if (this.#open === undefined || this.#peer === undefined) return new MessageStream(CLOSED_SIDE, codec);
+    return new MessageStream(clientSide(open(this.#open.client, method.path, metadata), this.#peer), codec);
   }
 
-  /** One request, one answer. Rejects with a StatusError. */
-  unary<Request, Response>(
-    method: MethodDefinition<Request, Response>,
+  /**
+   * One request, one answer; connects first where that is still to do. Rejects with a StatusError. The deadline is a timer of our own:
+   * grpc-js takes an instant of the wall clock, which may be set in between.
+   */
+  async unary<Request, Response>(
+    { path, requestSerialize, responseDeserialize }: MethodDefinition<Request, Response>,
     request: Request,
     deadlineMs: number,
   ): Promise<Response> {
-    const attempt = this.#usable();
-    if (attempt === undefined) return Promise.reject(new StatusError(Status.UNAVAILABLE, CLOSED));
-    return callUnary(attempt.client, method, request, deadlineMs);
+    await this.connect().catch((cause: unknown) => {
+      throw new StatusError(Status.UNAVAILABLE, messageOf(cause), { cause });
+    });
+    const client = this.#open?.client;
+    if (client === undefined) throw new StatusError(Status.UNAVAILABLE, CLOSED);
+    return new Promise((resolve, reject) => {
+      const call = client.makeUnaryRequest(path, requestSerialize, responseDeserialize, request, (error, response) => {
+        clearTimeout(timer);
+        if (error !== null) reject(new StatusError(error.code, error.details, { cause: error }));
+        else if (response === undefined) reject(new StatusError(Status.INTERNAL, 'no response'));
+        else resolve(response);
+      });
+      const timer = setTimeout(() => {
+        reject(new StatusError(Status.DEADLINE_EXCEEDED, `no answer within ${deadlineMs} ms`));
+        call.cancel();
+      }, deadlineMs);
+    });
   }
 
   /** Closes at once; streams end as failed. Idempotent. */
   close(): void {
-    if (this.#closed) return;
-    this.#closed = true;
-    if (this.#dialling !== undefined) abandon(this.#dialling);
+    this.#closing.abort();
+    this.#open?.socket.destroy();
+    this.#open?.client.close();
+    this.#open = undefined;
     this.#lost.resolve({ kind: 'closed', detail: 'closed by us' });
   }
-
-  #peer(): StreamPeer {
-    return this.peer ?? new SessionPeer(undefined, this.#name());
-  }
-
-  #name(): string {
-    return this.#addresses.map(formatHostPort).join(', ');
-  }
-}
-
-function failureOf(error: unknown): ConnectError {
-  if (error instanceof ConnectError) return error;
-  throw error;
-}
-
-/** grpc-js' name of an address. */
-function nameOf(address: HostPort): string {
-  const scheme = { 0: 'dns', 4: 'ipv4', 6: 'ipv6' }[isIP(address.host)] ?? 'dns';
-  return `${scheme}:${formatHostPort(address)}`;
 }
 
 function open(
-  { client }: Attempt,
+  client: Client,
   path: string,
   headers: Readonly<Record<string, string>> = {},
 ): ClientDuplexStream<Buffer, Buffer> {
@@ -200,17 +157,10 @@ function open(
 }
 
 /** The client's side of a MessageStream. */
-function clientSide(call: ClientDuplexStream<Buffer, Buffer>, peer: () => StreamPeer): StreamSide {
-  let opening: Metadata | undefined;
-  call.once('metadata', (metadata: Metadata) => {
-    opening = metadata;
-  });
+function clientSide(call: ClientDuplexStream<Buffer, Buffer>, peer: StreamPeer): StreamSide {
   return {
     duplex: call,
-    get peer() {
-      return peer();
-    },
-    metadata: (key) => opening?.get(key)[0]?.toString(),
+    peer,
     write: (bytes, written) => void call.write(bytes, written),
     end: () => call.end(),
     cancel: () => call.cancel(),
@@ -222,17 +172,14 @@ function clientSide(call: ClientDuplexStream<Buffer, Buffer>, peer: () => Stream
 }
 
 /** A stream on a channel that is closed. */
-function closedSide(peer: StreamPeer, detail: string): StreamSide {
-  return {
-    duplex: { readableEnded: true, read: () => null, on: () => undefined, once: () => undefined },
-    peer,
-    metadata: () => undefined,
-    write: () => undefined,
-    end: () => undefined,
-    cancel: () => undefined,
-    onClosed: (listener) => process.nextTick(listener, { kind: 'failed', code: Status.UNAVAILABLE, detail }),
-  };
-}
+const CLOSED_SIDE: StreamSide = {
+  duplex: { readableEnded: true, read: () => null, on: () => undefined, once: () => undefined },
+  peer: UNKNOWN_PEER,
+  write: () => undefined,
+  end: () => undefined,
+  cancel: () => undefined,
+  onClosed: (listener) => process.nextTick(listener, { kind: 'failed', code: Status.UNAVAILABLE, detail: CLOSED }),
+};
 
 function endOfStatus(status: Pick<StatusObject, 'code' | 'details'>): StreamEnd {
   if (status.code === Status.OK) return { kind: 'ended' };

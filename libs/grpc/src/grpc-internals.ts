@@ -1,9 +1,10 @@
 import type { Client, Server } from '@grpc/grpc-js';
 import type { ClientHttp2Session, Http2Server, ServerHttp2Stream, ServerOptions as Http2Options } from 'node:http2';
+import type { Socket } from 'node:net';
 
 /**
  * The only place that reads private fields of @grpc/grpc-js, which is pinned to an exact version for this reason. Each
- * reader checks what it finds and says what moved; grpc-internals.test.ts fails when an upgrade changes one of them.
+ * reader checks what it finds and says what moved; every test of a channel or a server fails when an upgrade changes one of them.
  */
 
 function inner(owner: object, field: string): unknown {
@@ -21,8 +22,7 @@ function moved(what: string): Error {
 }
 
 /**
- * Adds options to every HTTP/2 server that `server` will create. grpc-js passes on only three of them, and
- * `grpc-node.flow_control_window` acts on clients only: a server would keep windows of 65,535 bytes.
+ * Adds options to every HTTP/2 server that `server` will create. grpc-js passes on only three of them.
  */
 export function addHttp2Options(server: Server, options: Http2Options): void {
   const common = inner(server, 'commonServerOptions');
@@ -55,20 +55,32 @@ function isServerStream(value: unknown): value is ServerHttp2Stream {
   return isObject(value) && 'rstCode' in value && 'pushStream' in value;
 }
 
+/** Has a client take this socket for its next dial. grpc-js has no option for it. */
+export function replaceDial(client: Client, socket: Socket): void {
+  const connector = inner(subchannelOf(client) ?? {}, 'connector');
+  if (!isObject(connector) || !('tcpConnect' in connector)) throw moved('Subchannel.connector.tcpConnect');
+  connector.tcpConnect = async () => socket;
+}
+
 /** The session of a connected client; undefined when its connection has gone in the meantime. */
 export function sessionOf(client: Client): ClientHttp2Session | undefined {
+  const subchannel = subchannelOf(client);
+  if (subchannel === undefined) return undefined;
+  const transport = inner(subchannel, 'transport');
+  if (transport === null) return undefined;
+  const session = isObject(transport) ? inner(transport, 'session') : undefined;
+  if (!isClientSession(session)) throw moved('Subchannel.transport.session');
+  return session;
+}
+
+/** A client with one address has one, while it connects and is connected. */
+function subchannelOf(client: Client): object | undefined {
   const internal = inner(client.getChannel(), 'internalChannel');
   const wrappers = isObject(internal) ? inner(internal, 'wrappedSubchannels') : undefined;
   if (!(wrappers instanceof Set)) throw moved('Channel.internalChannel.wrappedSubchannels');
-  for (const wrapper of wrappers) {
-    const subchannel = isObject(wrapper) ? inner(wrapper, 'child') : undefined;
-    if (!isObject(subchannel) || !('transport' in subchannel)) throw moved('Subchannel.transport');
-    if (subchannel.transport === null) continue;
-    const session = isObject(subchannel.transport) ? inner(subchannel.transport, 'session') : undefined;
-    if (!isClientSession(session)) throw moved('Http2Transport.session');
-    return session;
-  }
-  return undefined;
+  const [wrapper]: Iterable<unknown> = wrappers;
+  const subchannel = isObject(wrapper) ? inner(wrapper, 'child') : undefined;
+  return isObject(subchannel) ? subchannel : undefined;
 }
 
 function isClientSession(value: unknown): value is ClientHttp2Session {

@@ -47,8 +47,8 @@ async function flood(socket: TLSSocket, batch: () => Buffer): Promise<void> {
 
 const FLOODS: readonly (readonly [what: string, batch: () => Buffer])[] = [
   ['PING frames', () => many(1_000, () => frame(FRAME.ping, 0, 0, Buffer.alloc(8)))],
-  ['SETTINGS frames', () => many(20, () => frame(FRAME.settings, 0, 0))],
-  ['frames of no kind, as ORIGIN was', () => many(20, () => frame(0x0c, 0, 0, Buffer.alloc(64)))],
+  ['SETTINGS frames', () => many(1_500, () => frame(FRAME.settings, 0, 0))],
+  ['ORIGIN frames', () => many(20, () => frame(0x0c, 0, 0, Buffer.alloc(64)))],
   ['pushed streams', () => frame(FRAME.push, END_HEADERS, 1, Buffer.alloc(8))],
   ['headers without end', () => frame(FRAME.headers, 0, 1, Buffer.alloc(8))],
   ['CONTINUATION frames', () => many(50, () => frame(FRAME.continuation, 0, 1, Buffer.alloc(64)))],

@@ -7,14 +7,15 @@ import { createInterface } from 'node:readline';
 import { test } from 'node:test';
 import type { TestContext } from 'node:test';
 import { fileURLToPath } from 'node:url';
-import { GrpcChannel } from './channel.ts';
+import type { GrpcChannel } from './channel.ts';
 import { handleStream } from './handlers.ts';
 import type { MessageStream } from './message-stream.ts';
 import type { ServerOptions, StreamEnd } from './api.ts';
 import { within } from './testing/deadline.ts';
 import { Echo } from './testing/echo.ts';
-import { startServer } from './testing/pair.ts';
+import { connectTo, makeWorld, SERVER_NAME, startServer } from './testing/pair.ts';
 
+const world = await makeWorld();
 const KIB = 1024;
 const MIB = 1024 * KIB;
 const BLOCK = Buffer.alloc(32 * KIB);
@@ -22,20 +23,17 @@ const BLOCK = Buffer.alloc(32 * KIB);
 type Bytes = MessageStream<Buffer, Buffer>;
 
 /** A client and a server whose handler of Echo.stream is `handler`. */
-async function plainPair(
+async function pair(
   t: TestContext,
   handler: (stream: Bytes) => Promise<void>,
   options: Partial<ServerOptions> = {},
 ): Promise<GrpcChannel> {
   const { address } = await startServer(t, {
-    tls: undefined,
+    tls: world.serverTls,
     services: [handleStream(Echo.stream, handler)],
     ...options,
   });
-  const channel = new GrpcChannel({ address, tls: undefined });
-  t.after(() => channel.close());
-  await channel.connect();
-  return channel;
+  return connectTo(t, world, { address });
 }
 
 const echo = async (stream: Bytes): Promise<void> => {
@@ -61,7 +59,7 @@ async function fill(stream: Bytes): Promise<number> {
 
 test('a reader that stops stops the sender: nothing piles up', async (t) => {
   const filled = Promise.withResolvers<number>();
-  const channel = await plainPair(t, async (stream) => {
+  const channel = await pair(t, async (stream) => {
     filled.resolve(await fill(stream));
     await stream.closed;
   });
@@ -74,11 +72,13 @@ test('a reader that stops stops the sender: nothing piles up', async (t) => {
 });
 
 test('fifty stopped readers do not stop another stream on their connection', async (t) => {
-  const channel = await plainPair(t, async (stream) => {
-    if (stream.metadata('role') === 'stopped') await stream.closed;
+  let streams = 0;
+  const channel = await pair(t, async (stream) => {
+    streams += 1;
+    if (streams <= 50) await stream.closed;
     else await echo(stream);
   });
-  const stopped = Array.from({ length: 50 }, () => channel.stream(Echo.stream, { role: 'stopped' }));
+  const stopped = Array.from({ length: 50 }, () => channel.stream(Echo.stream));
   await Promise.all(stopped.map(fill));
   const stream = channel.stream(Echo.stream);
   const total = 16 * MIB;
@@ -99,15 +99,15 @@ test('fifty stopped readers do not stop another stream on their connection', asy
 test('a cancel ends every wait for the queue', async (t) => {
   const ends: StreamEnd[] = [];
   const cancelledByServer = Promise.withResolvers<void>();
-  const channel = await plainPair(t, async (stream) => {
+  const channel = await pair(t, async (stream) => {
     await fill(stream);
     const waiting = stream.drained();
-    if (stream.metadata('who') === 'server') stream.cancel('enough', 8);
+    if (ends.length === 0) stream.cancel('enough', 8);
     await within(waiting, 'the end of the wait at the server');
     ends.push(await within(stream.closed, 'the end at the server'));
     cancelledByServer.resolve();
   });
-  const byServer = channel.stream(Echo.stream, { who: 'server' });
+  const byServer = channel.stream(Echo.stream);
   const end = await within(byServer.closed, 'the end at the client', 10_000);
   assert.equal(end.kind, 'failed');
   await within(cancelledByServer.promise, 'the end of the handler');
@@ -124,7 +124,7 @@ test('a cancel ends every wait for the queue', async (t) => {
 
 test('a peer that never reads costs the queue limit, then the stream', async (t) => {
   const seen = Promise.withResolvers<StreamEnd>();
-  const channel = await plainPair(t, async (stream) => seen.resolve(await stream.closed));
+  const channel = await pair(t, async (stream) => seen.resolve(await stream.closed));
   const stream = channel.stream(Echo.stream);
   let sent = 0;
   for (let alive = true; alive && sent < 64 * MIB; sent += BLOCK.length) {
@@ -138,7 +138,7 @@ test('a peer that never reads costs the queue limit, then the stream', async (t)
 
 test('a stream that is cancelled in the turn it was opened ends at the server too', async (t) => {
   const seen = Promise.withResolvers<StreamEnd>();
-  const channel = await plainPair(t, async (stream) => seen.resolve(await stream.closed));
+  const channel = await pair(t, async (stream) => seen.resolve(await stream.closed));
   const stream = channel.stream(Echo.stream);
   stream.cancel('never mind');
   assert.equal((await within(stream.closed, 'the end')).kind, 'cancelled');
@@ -150,13 +150,13 @@ test('a stream that is cancelled in the turn it was opened ends at the server to
 });
 
 test('a cancel at the server gives the client its code and detail', async (t) => {
-  const channel = await plainPair(t, async (stream) => stream.cancel('policy forbids it', 7));
+  const channel = await pair(t, async (stream) => stream.cancel('policy forbids it', 7));
   const end = await within(channel.stream(Echo.stream).closed, 'the end');
   assert.deepEqual(end, { kind: 'failed', code: 7, detail: 'policy forbids it' });
 });
 
 test('the other direction stays open after one has ended', async (t) => {
-  const channel = await plainPair(t, async (stream) => {
+  const channel = await pair(t, async (stream) => {
     let bytes = 0;
     for await (const message of stream) bytes += message.length;
     for (let part = 0; part < 3; part += 1) stream.send(Buffer.from(`${bytes}/${part}`));
@@ -173,7 +173,7 @@ test('the other direction stays open after one has ended', async (t) => {
 
 test('everything sent before a clean end arrives, however late it is read', async (t) => {
   const ended = Promise.withResolvers<StreamEnd>();
-  const channel = await plainPair(t, async (stream) => {
+  const channel = await pair(t, async (stream) => {
     for (let part = 0; part < 200; part += 1) stream.send(Buffer.from(String(part)));
     void stream.closed.then(ended.resolve);
   });
@@ -188,7 +188,7 @@ test('everything sent before a clean end arrives, however late it is read', asyn
 
 test('a handler that returns ends the stream though the client has not ended', async (t) => {
   const ended = Promise.withResolvers<StreamEnd>();
-  const channel = await plainPair(t, async (stream) => void stream.closed.then(ended.resolve));
+  const channel = await pair(t, async (stream) => void stream.closed.then(ended.resolve));
   const stream = channel.stream(Echo.stream);
   assert.deepEqual(await within(stream.closed, 'the end'), { kind: 'ended' });
   assert.deepEqual(await within(ended.promise, 'the end at the server'), { kind: 'ended' });
@@ -206,7 +206,7 @@ test('a message that cannot be decoded fails the stream as INVALID_ARGUMENT', as
     for await (const _ of stream) assert.fail('a malformed message was delivered');
     ended.resolve(await stream.closed);
   });
-  const channel = await plainPair(t, echo, { services: [handler] });
+  const channel = await pair(t, echo, { services: [handler] });
   const stream = channel.stream(Echo.stream);
   stream.send(BLOCK);
   const end = await within(stream.closed, 'the end');
@@ -215,7 +215,7 @@ test('a message that cannot be decoded fails the stream as INVALID_ARGUMENT', as
 });
 
 test('a message over the limit fails its stream on either side, and no other', async (t) => {
-  const channel = await plainPair(t, echo, { maxMessageBytes: 1_000 });
+  const channel = await pair(t, echo, { maxMessageBytes: 1_000 });
   const good = channel.stream(Echo.stream);
   const bad = channel.stream(Echo.stream);
   bad.send(BLOCK);
@@ -234,18 +234,16 @@ test('a message over the limit fails its stream on either side, and no other', a
 /** A killed process must not outlive the test. */
 function child(t: TestContext, ...args: readonly string[]): { process: ChildProcess; firstLine: Promise<string> } {
   const path = fileURLToPath(new URL('./testing/child.ts', import.meta.url));
-  const started = spawn(process.execPath, [path, ...args], { stdio: ['ignore', 'pipe', 'inherit'] });
+  const started = spawn(process.execPath, [path, ...args], { stdio: ['pipe', 'pipe', 'inherit'] });
+  started.stdin.end(JSON.stringify((args[0] === 'serve' ? world.serverTls : world.clientTls).current()));
   t.after(() => started.kill('SIGKILL'));
-  assert.ok(started.stdout !== null);
   const lines = createInterface({ input: started.stdout });
   return { process: started, firstLine: once(lines, 'line').then(([line]) => String(line)) };
 }
 
 test('a server that is killed fails the stream, it does not end it', async (t) => {
   const { process: server, firstLine } = child(t, 'serve');
-  const channel = new GrpcChannel({ address: `127.0.0.1:${await firstLine}`, tls: undefined });
-  t.after(() => channel.close());
-  await channel.connect();
+  const channel = await connectTo(t, world, { address: `127.0.0.1:${await firstLine}` });
   const stream = channel.stream(Echo.stream);
   stream.send(Buffer.from('x'));
   await stream[Symbol.asyncIterator]().next();
@@ -261,7 +259,7 @@ test('a client that is killed fails the stream at the server, it does not end it
     for await (const message of stream) stream.send(message);
     // Returning ends the stream with OK, as a handler does that takes the end of its input for a clean one.
   });
-  const { port } = await startServer(t, { tls: undefined, services: [handler] });
+  const { port } = await startServer(t, { tls: world.serverTls, services: [handler] });
   const { process: client, firstLine } = child(t, 'dial', String(port));
   assert.equal(await firstLine, 'alive');
   client.kill('SIGKILL');
@@ -274,8 +272,8 @@ test('messages that a server sends in one turn leave together', async (t) => {
     for (const text of ['a', 'b', 'c']) stream.send(Buffer.from(text));
     await stream.closed;
   };
-  const { address } = await startServer(t, { tls: undefined, services: [handleStream(Echo.stream, handler)] });
-  const session = connect(`http://${address}`);
+  const { address } = await startServer(t, { tls: world.serverTls, services: [handleStream(Echo.stream, handler)] });
+  const session = connect(`https://${address}`, { ...world.clientTls.current(), servername: SERVER_NAME });
   t.after(() => session.destroy());
   const call = session.request({ ':method': 'POST', ':path': Echo.stream.path, 'content-type': 'application/grpc' });
   const [first] = await within(once(call, 'data'), 'the first frame');

@@ -17,7 +17,6 @@ export interface StreamSide {
   readonly peer: StreamPeer;
   /** `written` is called once the connection has taken the message. */
   write(bytes: Buffer, written: () => void): void;
-  metadata(key: string): string | undefined;
   /** Ends our direction after what was written. */
   end(): void;
   /** Gives the stream up, also when the peer reads nothing any more. */
@@ -70,11 +69,6 @@ export class MessageStream<Out, In> implements AsyncIterable<In> {
 
   get peer(): StreamPeer {
     return this.#side.peer;
-  }
-
-  /** First value of a metadata key sent by the other side's opening; undefined when absent. */
-  metadata(key: string): string | undefined {
-    return this.#side.metadata(key);
   }
 
   /**

@@ -8,7 +8,7 @@ const KIB = 1024;
 const MIB = 1024 * KIB;
 
 export const DEFAULTS = {
-  /** Carried frames hold 64 KiB; control messages are smaller. Twice that leaves room for large memberships. */
+  /** Frames of AccessService.Dial hold 64 KiB. Twice that leaves room for large memberships. */
   maxMessageBytes: 128 * KIB,
   /** Each begins within the read that brings it, and takes 0.1 ms of everybody's time. */
   maxConcurrentStreams: 100,
@@ -19,13 +19,10 @@ export const DEFAULTS = {
 } as const;
 
 /**
- * The window of a whole connection. At its maximum (RFC 9113 section 6.9.1), so that streams bound memory each by its
- * own window and one stopped reader never takes the connection's credit from the others.
+ * The window for answers, which may have megabytes, and for payload. What clients send otherwise has HTTP/2's own window of 64 KiB, which fits
+ * into the kernel's buffers. That matters: Node's HTTP/2 reads nothing while a write waits, so two ends with more would wait for each other.
  */
-export const CONNECTION_WINDOW_BYTES = 2 ** 31 - 1;
-
-/** What one stopped reader of control messages holds in memory. Payload travels on lanes. */
-const STREAM_WINDOW_BYTES = MIB;
+export const WIDE_WINDOW_BYTES = MIB;
 
 /**
  * Per session, in MB (Node counts in 10^6 bytes): headers, frame queues, and messages that are not read. Above it Node stops reading
@@ -59,14 +56,11 @@ export function channelGrpcOptions(options: ChannelOptions, authority: string): 
     'grpc.default_authority': authority,
     'grpc.max_receive_message_length': maxMessageBytes,
     'grpc.max_send_message_length': maxMessageBytes,
-    'grpc-node.flow_control_window': STREAM_WINDOW_BYTES,
-    // One TCP connection per channel: the global pool would give a second channel to the same balancer the first
-    // one's connection, and discovery would never meet another proxy.
+    'grpc-node.flow_control_window': WIDE_WINDOW_BYTES,
+    // Otherwise all channels would share the first one's connection.
     'grpc.use_local_subchannel_pool': 1,
-    // Proxies from the environment are for browsing, not for cluster traffic.
     'grpc.enable_http_proxy': 0,
-    // A dial that may have reached a node is never repeated, so nothing is kept for retries: back-pressure starts at
-    // 0.26 MB instead of 1 MB, and small messages cost a third less.
+    // Callers repeat calls themselves. Without a buffer for retries small messages cost a third less.
     'grpc.enable_retries': 0,
     'grpc.per_rpc_retry_buffer_size': 0,
     'grpc.service_config_disable_resolution': 1,
@@ -81,9 +75,9 @@ export function channelGrpcOptions(options: ChannelOptions, authority: string): 
  * What grpc-js does not pass on to Node's HTTP/2 server. The limits answer the known floods (rapid reset, MadeYouReset,
  * CONTINUATION, SETTINGS and PING floods); nghttp2 and Node close the session when one is passed.
  */
-export const SERVER_HTTP2_OPTIONS: Http2Options = {
+export const serverHttp2Options = ({ takesPayload = false }: ServerOptions): Http2Options => ({
   settings: {
-    initialWindowSize: STREAM_WINDOW_BYTES,
+    ...(takesPayload ? { initialWindowSize: WIDE_WINDOW_BYTES } : {}),
     maxConcurrentStreams: DEFAULTS.maxConcurrentStreams,
     maxHeaderListSize: 8 * KIB,
     enablePush: false,
@@ -97,4 +91,4 @@ export const SERVER_HTTP2_OPTIONS: Http2Options = {
   // Streams a peer may reset: a burst, then per second. An attack resets thousands.
   streamResetBurst: 200,
   streamResetRate: 50,
-};
+});

@@ -6,23 +6,21 @@ import type { StreamEnd, StreamPeer } from './api.ts';
 import { StatusError } from './errors.ts';
 import { http2StreamOf } from './grpc-internals.ts';
 import type { StreamSide } from './message-stream.ts';
-import { SessionPeer } from './session-peer.ts';
+import { UNKNOWN_PEER } from './session-peer.ts';
+import type { SessionPeer } from './session-peer.ts';
 
 /** How long a peer may leave our status unread, or its own direction open after it, before the stream is reset. */
 const CLOSE_GRACE_MS = 1_000;
 /** gRPC: one byte for compression, four for the length of the message. */
 const PREFIX_BYTES = 5;
 
-export const UNKNOWN_PEER = new SessionPeer(undefined, 'unknown');
-
 const peersBySession = new WeakMap<Http2Session, SessionPeer>();
 
-/** A certificate is read once per session: it costs 0.1 ms, and a tunnel opens thousands of streams. */
 export function setSessionPeer(session: Http2Session, peer: SessionPeer): void {
   peersBySession.set(session, peer);
 }
 
-/** Who opened a call. @throws StatusError when nobody of theirs is served. */
+/** The peer that opened a call. @throws StatusError when that peer was refused. */
 export function admittedPeerOf(call: object): StreamPeer {
   const peer = sessionPeerOf(call);
   if (peer.refusal !== undefined) throw new StatusError(Status.PERMISSION_DENIED, peer.refusal);
@@ -99,7 +97,6 @@ export function serverSide(call: ServerDuplexStream<Buffer, Buffer>): StreamSide
   return {
     duplex: call,
     peer: sessionPeerOf(call),
-    metadata: (key) => call.metadata.get(key)[0]?.toString(),
     write: (bytes, written) => writeMessage(call, bytes, written),
     end: () => call.end(),
     cancel: (code, detail) => failCall(call, code, detail),

@@ -1,9 +1,7 @@
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { existsSync, readFileSync } from 'node:fs';
-import { createConnection, createServer as createTcpServer } from 'node:net';
-import type { Socket } from 'node:net';
-import { Duplex } from 'node:stream';
+import { createConnection } from 'node:net';
 import { test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { connect as tlsConnect } from 'node:tls';
@@ -42,20 +40,15 @@ function timersOf(port: number): string[] {
     .map(([, , , , , timer = '']) => timer.slice(0, 2));
 }
 
-for (const [what, secure] of [
-  ['TLS', true],
-  ['plaintext', false],
-] as const) {
-  test(`a peer that vanished is noticed by the kernel on both sides of ${what}`, { skip: NO_PROC }, async (t) => {
-    const { port, address } = await startServer(t, { tls: secure ? world.serverTls : undefined, services: [echo] });
-    await connectTo(t, world, { address, ...(secure ? {} : { tls: undefined }) });
-    const keepalive = '02';
-    const deadline = performance.now() + 5_000;
-    // Another timer shows while something sent is not acknowledged yet.
-    while (timersOf(port).some((timer) => timer !== keepalive) && performance.now() < deadline) await sleep(20);
-    assert.deepEqual(timersOf(port), [keepalive, keepalive]);
-  });
-}
+test('a peer that vanished is noticed by the kernel on both sides', { skip: NO_PROC }, async (t) => {
+  const { port, address } = await startServer(t, { tls: world.serverTls, services: [echo] });
+  await connectTo(t, world, { address });
+  const keepalive = '02';
+  const deadline = performance.now() + 5_000;
+  // Another timer shows while something sent is not acknowledged yet.
+  while (timersOf(port).some((timer) => timer !== keepalive) && performance.now() < deadline) await sleep(20);
+  assert.deepEqual(timersOf(port), [keepalive, keepalive]);
+});
 
 test('refuses a client without a certificate in the handshake, and calls no handler', async (t) => {
   const seen: StreamPeer[] = [];
@@ -193,111 +186,14 @@ test('survives peers that vanish at any moment of the handshake, and blames none
 });
 
 test('says which address is taken and what to do', async (t) => {
-  const { port } = await startServer(t, { tls: undefined, services: [] });
-  const second = new GrpcServer({ tls: undefined, services: [] });
+  const { port } = await startServer(t, { tls: world.serverTls, services: [] });
+  const second = new GrpcServer({ tls: world.serverTls, services: [] });
   await assert.rejects(second.listen(`127.0.0.1:${port}`), {
-    message: `cannot listen on 127.0.0.1:${port}: the port is taken; stop the process that uses it or choose another port`,
+    message: `listen: 127.0.0.1:${port} is taken by another process; stop it or choose another port`,
   });
-  await assert.rejects(
-    second.listen('192.0.2.1:0'),
-    /cannot listen on 192\.0\.2\.1:0: this machine has no such address/,
-  );
-  await assert.rejects(second.listen('7200'), /"7200" is no address; write host:port/);
+  await assert.rejects(second.listen('192.0.2.1:0'), /192\.0\.2\.1:0 is not an address of this machine/);
+  await assert.rejects(second.listen('7200'), /"7200" is not host:port/);
   await second.close(0);
-});
-
-test('takes over a socket whose first bytes were read and put back', async (t) => {
-  const seen: StreamPeer[] = [];
-  const { server } = await startServer(t, { tls: world.serverTls, services: [whoami(seen)] });
-  const front = createTcpServer((socket) => {
-    socket.once('data', (chunk) => {
-      socket.pause();
-      socket.unshift(chunk);
-      server.inject(socket);
-    });
-  });
-  front.listen(0, '127.0.0.1');
-  await once(front, 'listening');
-  t.after(() => front.close());
-  const bound = front.address();
-  assert.ok(typeof bound === 'object' && bound !== null);
-  const channel = await connectTo(t, world, { address: `127.0.0.1:${bound.port}` });
-  await channel.unary(Echo.unary, Buffer.alloc(0), 1_000);
-  assert.deepEqual(seen[0]?.uris, [AGENT_URI]);
-  assert.match(seen[0]?.address ?? '', /^127\.0\.0\.1:\d+$/);
-});
-
-/** A connection without a socket, like the bytes of a relayed tunnel. */
-function overDuplex(socket: Socket): Duplex {
-  const duplex = new Duplex({
-    read: () => void socket.resume(),
-    write: (chunk: Buffer, _encoding, done) => void socket.write(chunk, done),
-    final: (done) => void socket.end(done),
-    destroy: (error, done) => {
-      socket.destroy();
-      done(error);
-    },
-  });
-  socket.on('data', (chunk) => {
-    if (!duplex.push(chunk)) socket.pause();
-  });
-  socket.on('end', () => duplex.push(null));
-  socket.on('error', (error) => duplex.destroy(error));
-  socket.on('close', () => duplex.destroy());
-  return duplex;
-}
-
-test('takes over a connection that is no socket, and reports the address it is given', async (t) => {
-  const seen: StreamPeer[] = [];
-  const { server } = await startServer(t, {
-    tls: world.serverTls,
-    services: [
-      whoami(seen),
-      handleStream(Echo.stream, async (stream) => {
-        for await (const message of stream) {
-          stream.send(message);
-          await stream.drained();
-        }
-      }),
-    ],
-  });
-  const raws: Socket[] = [];
-  const front = createTcpServer((socket) => {
-    raws.push(socket);
-    server.inject(overDuplex(socket), '192.0.2.7:4711');
-  });
-  front.listen(0, '127.0.0.1');
-  await once(front, 'listening');
-  t.after(() => front.close());
-  const bound = front.address();
-  assert.ok(typeof bound === 'object' && bound !== null);
-  const address = `127.0.0.1:${bound.port}`;
-  const channel = await connectTo(t, world, { address });
-  await channel.unary(Echo.unary, Buffer.alloc(0), 1_000);
-  assert.deepEqual(
-    seen.map(({ address: source, uris }) => ({ source, uris })),
-    [{ source: '192.0.2.7:4711', uris: [AGENT_URI] }],
-  );
-  const stream = channel.stream(Echo.stream);
-  const block = Buffer.alloc(60_000, 3);
-  const sender = (async (): Promise<void> => {
-    for (let sent = 0; sent < 50; sent += 1) {
-      stream.send(block);
-      await stream.drained();
-    }
-    stream.end();
-  })();
-  let received = 0;
-  for await (const message of stream) received += message.length;
-  await sender;
-  assert.equal(received, 50 * block.length);
-  // The relay is cut in the middle of a stream: it ends, the server goes on.
-  const cut = channel.stream(Echo.stream);
-  cut.send(block);
-  raws[0]?.resetAndDestroy();
-  assert.equal((await within(cut.closed, 'the end of the cut stream')).kind, 'failed');
-  const again = await connectTo(t, world, { address });
-  await again.unary(Echo.unary, Buffer.alloc(0), 1_000);
 });
 
 test('hides what a handler threw, and keeps a StatusError', async (t) => {
@@ -332,7 +228,7 @@ test('hides what a handler threw, and keeps a StatusError', async (t) => {
 
 test('refuses two handlers for one method', () => {
   assert.throws(
-    () => new GrpcServer({ tls: undefined, services: [echo, echo] }),
+    () => new GrpcServer({ tls: world.serverTls, services: [echo, echo] }),
     /two handlers for \/test\.Echo\/Unary/,
   );
 });

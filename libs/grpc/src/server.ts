@@ -1,15 +1,16 @@
 import { Server } from '@grpc/grpc-js';
+import { createServer } from 'node:net';
+import type { Server as NetServer, Socket } from 'node:net';
+import { bind, farAddressOf, TCP_KEEPALIVE } from '@xylem/connection';
 import { health } from '@xylem/wire';
-import type { Duplex } from 'node:stream';
 import type { HandlerContext, ServerFault, ServerOptions, StreamPeer } from './api.ts';
 import { addHttp2Options } from './grpc-internals.ts';
 import { handleUnary } from './handlers.ts';
-import { LaneServer } from './lanes.ts';
-import { Listener } from './listener.ts';
-import { DEFAULTS, serverGrpcOptions, SERVER_HTTP2_OPTIONS } from './options.ts';
+import { DEFAULTS, serverGrpcOptions, serverHttp2Options } from './options.ts';
 import { reflectionBinding } from './reflection-service.ts';
 import { Sessions } from './sessions.ts';
-import { guardJsStreams } from './js-stream-guard.ts';
+import { HTTP2_PROTOCOL, TlsServer } from './tls.ts';
+import type { Secured } from './tls.ts';
 
 /** Root proxies ask each other whether they answer at all. */
 const HEALTH = handleUnary(health.HealthService.check, async () => ({
@@ -18,35 +19,41 @@ const HEALTH = handleUnary(health.HealthService.check, async () => ({
 
 /** A gRPC server with health (grpc.health.v1) and reflection beside its services. */
 export class GrpcServer {
+  readonly #options: ServerOptions;
   readonly #server: Server;
   readonly #sessions: Sessions;
-  readonly #lanes: LaneServer | undefined;
-  readonly #listener: Listener;
+  #listening: { readonly port: NetServer; readonly tls: TlsServer } | undefined;
 
-  /** Nothing is accepted before `listen` or `inject`. */
+  /** Nothing is accepted before `listen` or `serve`. */
   constructor(options: ServerOptions) {
-    guardJsStreams();
-    const { tls, onLane, handshakeTimeoutMs = DEFAULTS.handshakeTimeoutMs } = options;
+    const { handshakeTimeoutMs: settingsTimeoutMs = DEFAULTS.handshakeTimeoutMs } = options;
     const onFault = (fault: ServerFault): void => options.onError?.(fault);
+    this.#options = options;
     this.#server = new Server(serverGrpcOptions(options));
-    addHttp2Options(this.#server, SERVER_HTTP2_OPTIONS);
+    addHttp2Options(this.#server, serverHttp2Options(options));
     bindServices(this.#server, options, onFault);
-    this.#sessions = new Sessions(this.#server, { ...options, settingsTimeoutMs: handshakeTimeoutMs, onFault });
-    this.#lanes = onLane && new LaneServer({ ...options, onLane });
-    this.#listener = new Listener({ tls, handshakeTimeoutMs, sessions: this.#sessions, lanes: this.#lanes, onFault });
+    this.#sessions = new Sessions(this.#server, { ...options, settingsTimeoutMs, onFault });
   }
 
-  /** Binds and listens; answers with the real port. Rejects with a message naming address and remedy (port taken, no permission). */
-  listen(address: string): Promise<number> {
-    return this.#listener.listen(address);
+  /** Opens a port for gRPC alone, and answers with its number. Rejects with one line that names the address and the remedy. */
+  async listen(address: string): Promise<number> {
+    const { tls: source, handshakeTimeoutMs = DEFAULTS.handshakeTimeoutMs, onError } = this.#options;
+    const tls = new TlsServer(source, [HTTP2_PROTOCOL], handshakeTimeoutMs);
+    const accept = (socket: Socket): void => {
+      const where = farAddressOf(socket);
+      tls.accept(socket, where).then(
+        (secured) => this.serve(secured),
+        (cause: unknown) => onError?.({ kind: 'handshake', where, cause }),
+      );
+    };
+    const port = createServer({ noDelay: true, ...TCP_KEEPALIVE }, accept);
+    this.#listening = { port, tls };
+    return bind(port, address, 'listen', (cause) => onError?.({ kind: 'session', where: address, cause }));
   }
 
-  /**
-   * Takes over a raw connection (not yet TLS), after bytes already read were unshifted. `source` is the peer's address
-   * to report in place of the connection's own: a relayed tunnel has none, and behind a balancer it is the balancer's.
-   */
-  inject(connection: Duplex, source?: string): void {
-    this.#listener.inject(connection, source);
+  /** Serves a connection of a port that is not for gRPC alone. */
+  serve(secured: Secured): void {
+    this.#sessions.accept(secured);
   }
 
   /** Sessions of these peers take no new streams (GOAWAY) and end with their last open one. */
@@ -59,14 +66,14 @@ export class GrpcServer {
    * cuts what is left after `lifetime.lastWordsMs`. `detail` is one line that the peer may see. Returns how many.
    */
   cut(matches: (peer: StreamPeer) => boolean, detail: string): number {
-    return this.#sessions.cut(matches, detail) + (this.#lanes?.cut(matches, detail) ?? 0);
+    return this.#sessions.cut(matches, detail);
   }
 
   /** Stops accepting; lets calls finish until the limit; then closes everything. A later call with a shorter limit holds. */
   async close(limitMs: number): Promise<void> {
-    this.#listener.stop();
-    await Promise.all([this.#sessions.finish(limitMs), this.#lanes?.finish(limitMs)]);
-    this.#listener.destroyConnections();
+    this.#listening?.port.close();
+    this.#listening?.tls.close();
+    await this.#sessions.finish(limitMs);
     this.#server.forceShutdown();
   }
 }

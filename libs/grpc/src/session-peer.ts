@@ -1,5 +1,4 @@
-import type { Duplex } from 'node:stream';
-import { TLSSocket } from 'node:tls';
+import type { TLSSocket } from 'node:tls';
 import type { StreamPeer } from './api.ts';
 import { urisOf } from '@xylem/trust';
 
@@ -18,10 +17,10 @@ export class SessionPeer implements StreamPeer {
   #certificate: Uint8Array | undefined;
   #ending: string | undefined;
 
-  /** @param connection TLS with its handshake done, or anything else, which has no identity. */
-  constructor(connection: Duplex | undefined, address: string) {
+  /** @param socket Its handshake is done. */
+  constructor(socket: TLSSocket | undefined, address: string) {
     this.address = address;
-    this.#socket = connection instanceof TLSSocket ? connection : undefined;
+    this.#socket = socket;
     const certificate = this.#socket?.authorized === true ? this.#socket.getPeerX509Certificate() : undefined;
     this.uris = certificate === undefined ? [] : urisOf(certificate);
     if (certificate === undefined) return;
@@ -57,3 +56,6 @@ export class SessionPeer implements StreamPeer {
     for (const listener of listeners) listener(ending);
   }
 }
+
+/** Of a connection that is gone. */
+export const UNKNOWN_PEER = new SessionPeer(undefined, 'unknown');

@@ -2,16 +2,20 @@ import { ServerCredentials } from '@grpc/grpc-js';
 import type { ConnectionInjector, Server } from '@grpc/grpc-js';
 import { constants } from 'node:http2';
 import type { ServerHttp2Session } from 'node:http2';
-import type { Duplex } from 'node:stream';
+import type { TLSSocket } from 'node:tls';
 import { http2ServerOf } from './grpc-internals.ts';
 import type { ServerFault, ServerOptions, StreamPeer } from './api.ts';
-import { CONNECTION_WINDOW_BYTES, DEFAULTS } from './options.ts';
-import { setSessionPeer, UNKNOWN_PEER } from './server-stream.ts';
+import { DEFAULTS, WIDE_WINDOW_BYTES } from './options.ts';
+import { setSessionPeer } from './server-stream.ts';
 import { SessionLife } from './session-life.ts';
 import type { EndingSession } from './session-life.ts';
 import type { SessionPeer } from './session-peer.ts';
+import type { Secured } from './tls.ts';
 
-export interface SessionOptions extends Pick<ServerOptions, 'lifetime' | 'endsWithCertificate' | 'admit'> {
+export interface SessionOptions extends Pick<
+  ServerOptions,
+  'takesPayload' | 'lifetime' | 'endsWithCertificate' | 'admit'
+> {
   /** Deadline for the peer's first settings. */
   readonly settingsTimeoutMs: number;
   readonly onFault: (fault: ServerFault) => void;
@@ -31,40 +35,40 @@ const FLOODER_MS = 10_000;
 
 /** The HTTP/2 sessions of one server, from their start to their end. */
 export class Sessions {
-  readonly #open = new Set<ServerHttp2Session>();
+  readonly #open = new Map<ServerHttp2Session, TLSSocket>();
   readonly #lives = new Map<SessionPeer, SessionLife>();
   readonly #options: SessionOptions;
   /** By the name in the certificate. */
   readonly #flooders = new Set<string>();
   readonly #injector: ConnectionInjector;
-  #starting = UNKNOWN_PEER;
+  #starting: Secured | undefined;
 
   constructor(server: Server, options: SessionOptions) {
     this.#options = options;
     // grpc-js gets connections that are verified already, hence its insecure credentials.
     this.#injector = server.createConnectionInjector(ServerCredentials.createInsecure());
-    http2ServerOf(server).on('session', (session) => this.#prepare(session, this.#starting));
+    http2ServerOf(server).on('session', (session) => this.#starting && this.#prepare(session, this.#starting));
   }
 
   /** Serves gRPC on a connection whose handshake is done. Node creates and emits its session within this call. */
-  accept(connection: Duplex, peer: SessionPeer): void {
-    this.#starting = peer;
-    this.#injector.injectConnection(connection);
-    this.#starting = UNKNOWN_PEER;
+  accept(secured: Secured): void {
+    this.#starting = secured;
+    this.#injector.injectConnection(secured.socket);
+    this.#starting = undefined;
   }
 
-  #prepare(session: ServerHttp2Session, peer: SessionPeer): void {
+  #prepare(session: ServerHttp2Session, { socket, peer }: Secured): void {
     const where = peer.address;
     const { settingsTimeoutMs, onFault, lifetime, endsWithCertificate = () => false } = this.#options;
     setSessionPeer(session, peer);
-    this.#open.add(session);
+    this.#open.set(session, socket);
     const life = new SessionLife(peer, ending(session), {
       ...lifetime,
       endsWithCertificate: endsWithCertificate(peer),
     });
     this.#lives.set(peer, life);
     // Settings give windows to streams only; the connection's own is raised by a WINDOW_UPDATE.
-    session.setLocalWindowSize(CONNECTION_WINDOW_BYTES);
+    if (this.#options.takesPayload === true) session.setLocalWindowSize(WIDE_WINDOW_BYTES);
     const fail = (detail: string): void => {
       onFault({ kind: 'session', where, cause: new Error(detail) });
       session.destroy();
@@ -121,19 +125,23 @@ export class Sessions {
    * reports the end at once, because Node's own close has marked the sessions closed before grpc-js looks at them.
    */
   async finish(limitMs: number): Promise<void> {
-    const closed = [...this.#open].map(
+    const closed = [...this.#open.keys()].map(
       (session) => new Promise<void>((resolve) => void session.once('close', () => resolve())),
     );
-    for (const session of this.#open) session.close();
+    for (const session of this.#open.keys()) session.close();
     const limit = Promise.withResolvers<void>();
     const timer = setTimeout(limit.resolve, limitMs);
     await Promise.race([Promise.all(closed), limit.promise]);
     clearTimeout(timer);
-    for (const session of this.#open) session.destroy();
+    for (const [session, socket] of this.#open) {
+      session.destroy();
+      // The session would wait until a peer that reads nothing has taken its last bytes.
+      socket.destroy();
+    }
   }
 }
 
-/** GOAWAY carries the reason to whoever looks: grpc-js does not, our channels do. */
+/** GOAWAY carries the reason to our channels; grpc-js does not look at it. */
 function ending(session: ServerHttp2Session): EndingSession {
   return {
     retire(detail) {

@@ -6,6 +6,7 @@ export type { HaproxyMode, HaproxyOptions, HaproxyProcess, HaproxyServer } from 
 export { retainedHeapBytes } from './heap.ts';
 export { HOSTILE_MESSAGES, mutated } from './hostile-messages.ts';
 export type { HostileMessage } from './hostile-messages.ts';
+export { LaneServer } from './lane-server.ts';
 export { browse, LocalProvider } from './openid.ts';
 export { guardChild, programPath } from './process.ts';
 export { startPebble } from './pebble.ts';

@@ -60,7 +60,13 @@ export { describeIdentity, identityUri, isUserName, parseIdentity } from './cert
 export type { Identity } from './certificates/identity.ts';
 export { CertificateIssuer } from './certificates/issuer.ts';
 export type { IssuedCertificate, SignedCertificate } from './certificates/issuer.ts';
-export { keyFingerprint, makePrivateKey, requestedKeyFingerprint, RequestError, requestFor } from './certificates/keys.ts';
+export {
+  keyFingerprint,
+  makePrivateKey,
+  requestedKeyFingerprint,
+  RequestError,
+  requestFor,
+} from './certificates/keys.ts';
 export { derOfPem, pemOfDer } from './certificates/pem.ts';
 export { makeRoot } from './certificates/root.ts';
 export type { RootKey } from './certificates/root.ts';

@@ -95,7 +95,7 @@ async function checkRoot(
     address,
     tls,
     serverName: config.domain,
-    connectTimeoutMs: config.timeoutMs,
+    timeoutMs: config.timeoutMs,
     maxMessageBytes: MAX_ANSWER_BYTES,
   });
   try {
@@ -137,7 +137,7 @@ async function checkBalancer(
   const reached = new Set<string>();
   const failures: string[] = [];
   const attempt = async (): Promise<void> => {
-    const channel = new GrpcChannel({ address, tls, serverName: domain, connectTimeoutMs: timeoutMs });
+    const channel = new GrpcChannel({ address, tls, serverName: domain, timeoutMs });
     try {
       await channel.connect();
       const identity = parseIdentity(channel.peer?.uris ?? [], domain);

@@ -1,10 +1,11 @@
+import { LaneServer } from '@xylem/testkit';
 import { mkdirSync } from 'node:fs';
 import { join } from 'node:path';
 import type { Socket } from 'node:net';
 import { connect } from 'node:net';
 import { setTimeout as delay } from 'node:timers/promises';
 import { Connection, LastingConnections, outcomeToWire, SocketSide } from '@xylem/connection';
-import { GrpcServer, handleUnary } from '@xylem/grpc';
+import { SessionLife, handleUnary } from '@xylem/grpc';
 import type { LifetimeOptions, StatusError } from '@xylem/grpc';
 import { CertificateIssuer, makeRoot, memoryTlsSource, writeCertificateFile, writeKeyFile } from '@xylem/trust';
 import type { Identity, TlsMaterial } from '@xylem/trust';
@@ -34,7 +35,8 @@ export class StandInRootProxy {
   address = '';
   readonly #authority: CertificateIssuer;
   readonly #lasting = new LastingConnections();
-  #server: GrpcServer | undefined;
+  readonly #lives = new Set<SessionLife>();
+  #server: LaneServer | undefined;
 
   private constructor(authority: CertificateIssuer) {
     this.#authority = authority;
@@ -44,20 +46,29 @@ export class StandInRootProxy {
     const authority = new CertificateIssuer({ domain: DOMAIN, root: await makeRoot(DOMAIN) });
     const proxy = new StandInRootProxy(authority);
     const own = await authority.issue({ kind: 'proxy', proxy: 'p1' }, TTL_MS);
-    const server = new GrpcServer({
-      lifetime,
-      endsWithCertificate: () => true,
-      tls: memoryTlsSource({ ca: own.ca, cert: own.cert, key: own.key.reveal() }),
-      onLane: ({ lane }) => void proxy.#dial(lane),
-      services: [
-        handleUnary(AccessService.listNodes, () => Promise.resolve(proxy.nodes)),
-        handleUnary(AccessService.getStatus, () => {
-          return proxy.refusal === undefined ? Promise.resolve(proxy.status) : Promise.reject(proxy.refusal);
-        }),
-      ],
-    });
+    const server = new LaneServer(
+      {
+        lifetime,
+        endsWithCertificate: () => true,
+        tls: memoryTlsSource({ ca: own.ca, cert: own.cert, key: own.key.reveal() }),
+        services: [
+          handleUnary(AccessService.listNodes, () => Promise.resolve(proxy.nodes)),
+          handleUnary(AccessService.getStatus, () => {
+            return proxy.refusal === undefined ? Promise.resolve(proxy.status) : Promise.reject(proxy.refusal);
+          }),
+        ],
+      },
+      (lane, peer) => {
+        const ending = {
+          retire: () => undefined,
+          destroy: (isExpired: boolean) => lane.fail(isExpired ? 'tunnel-lost' : 'denied', peer.ending ?? ''),
+        };
+        proxy.#lives.add(new SessionLife(peer, ending, { ...lifetime, endsWithCertificate: true }));
+        void proxy.#dial(lane);
+      },
+    );
     proxy.#server = server;
-    proxy.address = `127.0.0.1:${await server.listen('127.0.0.1:0')}`;
+    proxy.address = `127.0.0.1:${await server.listen()}`;
     return proxy;
   }
 
@@ -80,11 +91,11 @@ export class StandInRootProxy {
 
   /** Ends what every user has open, as after a revocation. */
   cut(detail: string): void {
-    this.#server?.cut(() => true, detail);
+    for (const life of this.#lives) life.cut(detail);
   }
 
   async close(): Promise<void> {
-    await this.#server?.close(0);
+    await this.#server?.close();
   }
 
   async #dial(lane: Lane): Promise<void> {

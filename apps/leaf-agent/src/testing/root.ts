@@ -1,6 +1,7 @@
+import { LaneServer } from '@xylem/testkit';
 import { Connection, LastingSide, SocketSide } from '@xylem/connection';
 import type { Lane } from '@xylem/connection';
-import { GrpcServer, handleStream } from '@xylem/grpc';
+import { handleStream } from '@xylem/grpc';
 import type { MessageStream } from '@xylem/grpc';
 import { CertificateIssuer, makeRoot, installIssued, memoryTlsSource } from '@xylem/trust';
 import { TunnelService } from '@xylem/wire';
@@ -100,20 +101,21 @@ export async function startScriptedRoot(
   const registry = SigningRegistry.of(authority);
   const attached = new Mailbox<ScriptedTunnel>();
   const lanes = new Mailbox<Lane>();
-  const server: GrpcServer = new GrpcServer({
-    tls: memoryTlsSource({ ca: issued.ca, cert: issued.cert, key: issued.key.reveal() }),
-    onLane: ({ lane }) => {
-      lane.onFree = () => lanes.put(lane);
-      lanes.put(lane);
+  const server: LaneServer = new LaneServer(
+    {
+      tls: memoryTlsSource({ ca: issued.ca, cert: issued.cert, key: issued.key.reveal() }),
+      services: [
+        handleStream(TunnelService.attach, (stream) => scripted(stream, proxy, registry, { attached, lanes })),
+      ],
     },
-    services: [handleStream(TunnelService.attach, (stream) => scripted(stream, proxy, registry, { attached, lanes }))],
-  });
-  const port = await server.listen('127.0.0.1:0');
+    (lane) => lanes.put(lane),
+  );
+  const port = await server.listen();
   return {
     port,
     registry,
     attached: () => attached.take('an agent to attach'),
-    close: () => server.close(0),
+    close: () => server.close(),
   };
 }
 
@@ -175,6 +177,7 @@ async function scripted(
         const message = await soon(lane.next(60_000), 'an answer of the agent');
         if (message?.$case !== 'outcome') throw new Error(`the agent answers by ${message?.$case}`);
         if (message.value.code !== Code.OUTCOME_CODE_CONNECTED) to.lanes.put(lane);
+        else void lane.done().then(() => lane.isOpen && to.lanes.put(lane));
         return { ...message.value, lane };
       },
       welcome,

@@ -71,7 +71,7 @@ export async function attach(options: AttachOptions): Promise<AttachResult> {
     // A name server that is silent must not take the threads that files and keys need.
     resolve: systemResolver,
     serverName: wantedProxy === '' ? options.domain : `${wantedProxy}.${options.domain}`,
-    connectTimeoutMs: Math.ceil(options.timeoutMs * CONNECT_SHARE),
+    timeoutMs: Math.ceil(options.timeoutMs * CONNECT_SHARE),
   });
   const overdue = Promise.withResolvers<AttachResult>();
   const timer = setTimeout(() => overdue.resolve(failed('timeout', 'no welcome in time')), options.timeoutMs);

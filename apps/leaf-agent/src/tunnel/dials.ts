@@ -221,10 +221,10 @@ export class TunnelDials {
   /** The lane counts as one of this tunnel's until it is free or closed. */
   #occupy(lane: Lane): void {
     this.#open.add(lane);
-    lane.onDone = () => {
+    void lane.done().then(() => {
       this.#open.delete(lane);
       this.#settle();
-    };
+    });
   }
 
   #answer(lane: Lane, outcome: DialOutcome, detail: string, receivedBytes?: number): void {

@@ -1,11 +1,11 @@
 import assert from 'node:assert/strict';
+import { LaneServer } from '@xylem/testkit';
 import { connect, createServer as createTcpServer } from 'node:net';
 import type { AddressInfo, Socket } from 'node:net';
 import { test } from 'node:test';
 import { setImmediate } from 'node:timers/promises';
 import type { TestContext } from 'node:test';
 import type { Lane } from '@xylem/connection';
-import { GrpcServer } from '@xylem/grpc';
 import { CertificateIssuer, makeRoot, memoryTlsSource } from '@xylem/trust';
 import type { Identity } from '@xylem/trust';
 import { DOMAIN, Mailbox, soon } from '../testing/root.ts';
@@ -35,10 +35,10 @@ async function startBalancer(t: TestContext): Promise<Balancer> {
   for (const proxy of ['p1', 'p2']) {
     const lanes = new Mailbox<Lane>();
     const tls = await tlsOf({ kind: 'proxy', proxy });
-    const server = new GrpcServer({ tls, services: [], onLane: ({ lane }) => lanes.put(lane) });
-    ports.set(proxy, await server.listen('127.0.0.1:0'));
+    const server = new LaneServer({ tls, services: [] }, (lane) => lanes.put(lane));
+    ports.set(proxy, await server.listen());
     arrived.set(proxy, lanes);
-    t.after(() => server.close(0));
+    t.after(() => server.close());
   }
   const next: string[] = [];
   const sockets = new Set<Socket>();

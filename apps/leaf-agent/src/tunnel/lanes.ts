@@ -1,5 +1,5 @@
 import { EventEmitter, once } from 'node:events';
-import { setTimeout as pause } from 'node:timers/promises';
+import { setImmediate as turnOver, setTimeout as pause } from 'node:timers/promises';
 import { outcomeToWire } from '@xylem/connection';
 import type { HttpProxy, Lane } from '@xylem/connection';
 import { openLane } from '@xylem/grpc';
@@ -55,9 +55,9 @@ export class Lanes {
     this.#options = options;
   }
 
-  tunnelOpened(proxy: string, tunnelId: string, connections: Dials): void {
+  tunnelOpened(proxy: string, tunnelId: string, dials: Dials): void {
     const reached = this.#reached.get(proxy) ?? { tunnels: new Map(), free: new Set(), opening: new Set(), wanted: 0 };
-    reached.tunnels.set(tunnelId, connections);
+    reached.tunnels.set(tunnelId, dials);
     this.#reached.set(proxy, reached);
     this.#opened.emit(tunnelId);
   }
@@ -135,9 +135,12 @@ export class Lanes {
       return undefined;
     }
     const { proxy } = identity;
-    lane.onFree = () => void this.#serveNext(proxy, lane);
-    void this.#serveNext(proxy, lane);
+    void this.#serve(proxy, lane);
     return proxy;
+  }
+
+  async #serve(proxy: string, lane: Lane): Promise<void> {
+    while (lane.isOpen) await this.#serveNext(proxy, lane);
   }
 
   async #serveNext(proxy: string, lane: Lane): Promise<void> {
@@ -154,14 +157,15 @@ export class Lanes {
     if (!reached.tunnels.has(tunnelId)) {
       await once(this.#opened, tunnelId, { signal: AbortSignal.timeout(WELCOME_MS) }).catch(() => undefined);
     }
-    const connections = reached.tunnels.get(tunnelId);
-    if (connections === undefined) {
+    const dials = reached.tunnels.get(tunnelId);
+    const done = lane.done();
+    if (dials === undefined) {
       const detail = 'the leaf agent has closed this tunnel';
       lane.send({ $case: 'outcome', value: { code: outcomeToWire('tunnel-lost'), detail, via: [] } });
-    } else if (await connections.dial(lane, message.value)) {
-      return;
+    } else if (await dials.dial(lane, message.value)) {
+      return done;
     }
     // A turn of the event loop for each: thousands of dials that are refused at once fit into one read.
-    setImmediate(() => void this.#serveNext(proxy, lane));
+    await turnOver();
   }
 }

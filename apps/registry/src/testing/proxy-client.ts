@@ -14,7 +14,7 @@ const MAX_MESSAGE_BYTES = 4 * 1024 * 1024;
 
 export interface ProxyOptions {
   readonly port: number;
-  readonly tls: TlsSource | undefined;
+  readonly tls: TlsSource;
   readonly proxy: string;
   readonly nonce: string;
   readonly hello?: Partial<registry.ProxyHello>;
@@ -32,14 +32,20 @@ export class ProxyClient {
   #sequence = 0n;
   #beat: NodeJS.Timeout | undefined;
 
-  constructor(options: ProxyOptions) {
-    const { port, tls, proxy, nonce, hello } = options;
-    this.#channel = new GrpcChannel({
-      address: `127.0.0.1:${port}`,
-      tls,
+  static async open(options: ProxyOptions): Promise<ProxyClient> {
+    const channel = new GrpcChannel({
+      address: `127.0.0.1:${options.port}`,
+      tls: options.tls,
       serverName: 'registry.xylem.internal',
       maxMessageBytes: MAX_MESSAGE_BYTES,
     });
+    // The session's stream fails then, and tells the test.
+    await channel.connect().catch(() => undefined);
+    return new ProxyClient(channel, options);
+  }
+
+  private constructor(channel: GrpcChannel, { proxy, nonce, hello }: ProxyOptions) {
+    this.#channel = channel;
     this.#stream = this.#channel.stream(RegistryService.session);
     this.closed = this.#stream.closed;
     void this.#read();

@@ -49,14 +49,25 @@ export class World {
     nonce: string,
     hello: Partial<Hello> = {},
   ): Promise<ProxyClient> {
-    const client = new ProxyClient({ port: registry.port, tls: await this.#proxyTls(proxy), proxy, nonce, hello });
+    const client = await ProxyClient.open({
+      port: registry.port,
+      tls: await this.#proxyTls(proxy),
+      proxy,
+      nonce,
+      hello,
+    });
     t.after(() => client.kill());
     return client;
   }
 
   /** A session opened with somebody else's certificate. */
   async client(t: TestContext, registry: { readonly port: number }, identity: Identity): Promise<ProxyClient> {
-    const client = new ProxyClient({ port: registry.port, tls: await this.tls(identity), proxy: 'p1', nonce: 'one' });
+    const client = await ProxyClient.open({
+      port: registry.port,
+      tls: await this.tls(identity),
+      proxy: 'p1',
+      nonce: 'one',
+    });
     t.after(() => client.kill());
     return client;
   }

@@ -6,7 +6,8 @@ import { promisify } from 'node:util';
 import { createServer } from 'node:net';
 import type { Server, Socket } from 'node:net';
 import { after, before, beforeEach, test } from 'node:test';
-import { addressOf, bind, hostOf } from '../sockets/listen.ts';
+import { bind, farAddressOf } from '@xylem/connection';
+import { hostOf } from '../sockets/listen.ts';
 import { peek } from '../sockets/peek.ts';
 import { Credentials } from '../testing/credentials.ts';
 import { RawClient } from '../testing/raw-client.ts';
@@ -59,7 +60,7 @@ async function serve(socket: Socket): Promise<void> {
   const look = (bytes: Buffer) => ({ kind: 'seen', value: bytes[0] === 0x16 ? 'tls' : 'plaintext' }) as const;
   const first = await peek(socket, { deadlineMs: 5_000, maxBytes: 1 }, look);
   if (first.kind === 'seen') {
-    server.accept({ socket, source: elsewhere ?? addressOf(socket), leave: () => undefined }, first.value);
+    server.accept({ socket, source: elsewhere ?? farAddressOf(socket), leave: () => undefined }, first.value);
   }
 }
 

@@ -8,7 +8,8 @@ import { Pacer, STARTS } from '@xylem/connection';
 import type { Authority } from '@xylem/connection';
 import type { TlsSource } from '@xylem/trust';
 import { Gate } from '@xylem/base';
-import { addressOf, groupOf, hostOf, isLoopback } from '../sockets/listen.ts';
+import { connectionKey, farAddressOf } from '@xylem/connection';
+import { groupOf, hostOf, isLoopback } from '../sockets/listen.ts';
 import { peek } from '../sockets/peek.ts';
 import type { PeekLimits } from '../sockets/peek.ts';
 import type { Arrival } from '../sockets/port.ts';
@@ -251,7 +252,7 @@ export class FrontDoorServer {
   }
 
   #handshakeFailed(error: Error, socket: TLSSocket): void {
-    const source = this.#waiting.get(connectionKey(socket))?.source ?? addressOf(socket);
+    const source = this.#waiting.get(connectionKey(socket))?.source ?? farAddressOf(socket);
     this.#options.onRefused(source, 'handshake', error.message);
     socket.destroy();
   }
@@ -308,9 +309,4 @@ class WaitingClient {
     this.#settled();
     return true;
   }
-}
-
-/** Names a live TCP connection through its four addresses, which a TLS socket passes on from the TCP socket below. */
-function connectionKey(socket: Socket): string {
-  return `${socket.remoteAddress} ${socket.remotePort} ${socket.localAddress} ${socket.localPort}`;
 }

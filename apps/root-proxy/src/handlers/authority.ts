@@ -23,7 +23,7 @@ export const ROLE_OF_METHOD = {
   '/xylem.access.v1.AccessService/SearchAudit': 'user',
 } as const satisfies Readonly<Record<string, Identity['kind']>>;
 
-/** Somebody who asked for what is not theirs. */
+/** A caller that asked for something outside its role. */
 export interface Denied {
   /** As in certificates, or `anonymous`. */
   readonly actor: string;
@@ -42,7 +42,7 @@ type Caller<Method extends GuardedMethod> = Extract<Identity, { readonly kind: (
 
 /**
  * The identity of the caller, from its verified certificate only. Throws PERMISSION_DENIED for every other role and for
- * certificates that name nobody.
+ * certificates without a name.
  */
 export function authorise<Method extends GuardedMethod>(
   method: Method,
@@ -55,9 +55,7 @@ export function authorise<Method extends GuardedMethod>(
     identity.kind === 'problem'
       ? identity.detail
       : `${describeIdentity(identity)} may not call ${method}: it takes certificates of kind ${ROLE_OF_METHOD[method]} only`;
-  const actor =
-    identity.kind === 'problem' ? 'anonymous' : identityUri(identity, domain).slice(`spiffe://${domain}/`.length);
-  denied({ actor, subject: method, source: peer.address, detail });
+  denied({ actor: actorOf(identity, domain), subject: method, source: peer.address, detail });
   throw new StatusError(status.PERMISSION_DENIED, detail);
 }
 
@@ -77,6 +75,10 @@ export function laneHolder(
   const identity = parseIdentity(peer.uris, domain);
   if (identity.kind === 'agent' || identity.kind === 'user' || identity.kind === 'proxy') return identity;
   const detail = identity.kind === 'problem' ? identity.detail : `${describeIdentity(identity)} may not open a lane`;
-  denied({ actor: 'anonymous', subject: 'lane', source: peer.address, detail });
+  denied({ actor: actorOf(identity, domain), subject: 'lane', source: peer.address, detail });
   return { kind: 'problem', detail };
+}
+
+function actorOf(identity: ReturnType<typeof parseIdentity>, domain: string): string {
+  return identity.kind === 'problem' ? 'anonymous' : identityUri(identity, domain).slice(`spiffe://${domain}/`.length);
 }

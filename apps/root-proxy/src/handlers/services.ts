@@ -4,18 +4,17 @@ import { handleDuplex, handleStream, handleUnary, StatusError } from '@xylem/grp
 import type { MethodBinding } from '@xylem/grpc';
 import { RateQuota } from '@xylem/base';
 import { RenewalService, TunnelService } from '@xylem/wire';
-import type { carry, enrolment, tunnel } from '@xylem/wire';
+import type { enrolment, tunnel } from '@xylem/wire';
 import { AccessService } from '@xylem/wire/access';
 import type { access } from '@xylem/wire/access';
 import { PeerService } from '@xylem/wire/peer';
 import type { AuditTrail } from '../audit-trail.ts';
 import { now } from '../clock.ts';
 import type { Dials } from '../dials/dials.ts';
-import type { TunnelConnection, TunnelConnections } from '../relay/connections.ts';
 import type { Overview } from '../overview.ts';
 import type { LiveConnections } from '../live-connections.ts';
-import { serveDial, signedDial } from '../lanes.ts';
-import type { Asker, Refusal } from '../lanes.ts';
+import { readOpen, serveDial, signedDial } from '../lanes.ts';
+import type { Asker, Open, Refusal } from '../lanes.ts';
 import type { TunnelPlane } from '../tunnels/plane.ts';
 import type { PolicyGate } from '../security/policy-gate.ts';
 import type { Sessions } from '../security/sessions.ts';
@@ -29,7 +28,6 @@ export interface ServicePorts {
   readonly guard: Guard;
   readonly dials: Dials;
   readonly plane: TunnelPlane;
-  readonly connections: TunnelConnections;
   readonly overview: Overview;
   readonly live: LiveConnections;
   readonly trail: AuditTrail;
@@ -48,7 +46,7 @@ export function publicServices(ports: ServicePorts): readonly MethodBinding[] {
   return [...tunnelServices(ports), ...accessServices(ports)];
 }
 
-function tunnelServices({ guard, plane, connections, renew }: ServicePorts): readonly MethodBinding[] {
+function tunnelServices({ guard, plane, renew }: ServicePorts): readonly MethodBinding[] {
   const renewals = new RateQuota(RENEWALS_OF_AN_AGENT, MAX_AGENTS);
   return [
     handleUnary(RenewalService.renew, async ({ body }, { peer }) => {
@@ -60,7 +58,7 @@ function tunnelServices({ guard, plane, connections, renew }: ServicePorts): rea
     }),
     handleStream(TunnelService.attach, async (stream) => {
       const identity = authorise('/xylem.tunnel.v1.TunnelService/Attach', stream.peer, guard);
-      await plane.attach(stream, identity, admit(connections, stream.peer.address));
+      await plane.attach(stream, identity);
     }),
   ];
 }
@@ -92,27 +90,17 @@ function accessServices(ports: ServicePorts): readonly MethodBinding[] {
   return [
     handleDuplex(AccessService.dial, async (call, peer) => {
       const { user } = authorise('/xylem.access.v1.AccessService/Dial', peer, guard);
-      // The certificate says who the user is, and a dial from a user has passed no root proxy.
-      const caller = { hops: 0, user, source: peer.address };
-      const token = /^Bearer (.+)$/i.exec(call.metadata.get('authorization')[0]?.toString() ?? '')?.[1];
-      const asker = async ({ userRequest, target }: carry.Open): Promise<Asker | Refusal> => {
-        if (userRequest !== undefined || token === undefined || target === undefined) {
-          return signedDial(userRequest, user, peer);
-        }
-        const entered = await sessions.enter(token);
-        if (entered.kind === 'refused') {
-          return { refused: entered.cause === 'token' ? 'denied' : 'overloaded', detail: entered.detail };
-        }
-        if (entered.user !== user) {
-          return { refused: 'denied', detail: `the access token is that of user ${entered.user}` };
-        }
-        const { login, ask, askAgain } = entered;
-        return { ...caller, login, userRequest: ask(target), askAgain };
-      };
+      const metadata = (key: string): string => call.metadata.get(key)[0]?.toString() ?? '';
       const requester = new FrameStream(call);
-      const open = await requester.next(OPEN_TIMEOUT_MS);
-      if (open?.$case === 'open') open.value.traceparent ||= call.metadata.get('traceparent')[0]?.toString() ?? '';
-      if (!(await serveDial(requester, open, dials, asker))) requester.close();
+      const open = readOpen(requester, await requester.next(OPEN_TIMEOUT_MS));
+      if (open === undefined) return requester.close();
+      open.traceparent ||= metadata('traceparent');
+      const token = open.userRequest === undefined ? /^Bearer (.+)$/i.exec(metadata('authorization'))?.[1] : undefined;
+      const asker =
+        token === undefined
+          ? signedDial(open, user, peer)
+          : await dialByToken(open, token, user, peer.address, sessions);
+      if (!(await serveDial(requester, open, asker, dials))) requester.close();
     }),
     handleUnary(AccessService.listNodes, async ({ leaf }, { peer }) => {
       const { user } = authorise('/xylem.access.v1.AccessService/ListNodes', peer, guard);
@@ -139,19 +127,20 @@ function accessServices(ports: ServicePorts): readonly MethodBinding[] {
   ];
 }
 
-function admit(connections: TunnelConnections, label: string): TunnelConnection {
-  const admission = connections.attach(label);
-  switch (admission.kind) {
-    case 'admitted':
-      return admission.connection;
-    case 'second':
-      throw new StatusError(
-        status.FAILED_PRECONDITION,
-        'this connection has had its Attach; a tunnel is one connection',
-      );
-    case 'unknown':
-      throw new StatusError(status.UNAVAILABLE, 'the connection is gone');
-  }
+/** A program that signs no dial shows the access token of the same user instead. */
+async function dialByToken(
+  open: Open,
+  token: string,
+  user: string,
+  source: string,
+  sessions: Sessions,
+): Promise<Asker | Refusal> {
+  const entered = await sessions.enter(token);
+  if (entered.kind === 'refused')
+    return { refused: entered.cause === 'token' ? 'denied' : 'overloaded', detail: entered.detail };
+  if (entered.user !== user) return { refused: 'denied', detail: `the access token is that of user ${entered.user}` };
+  const { login, ask, askAgain } = entered;
+  return { hops: 0, user, source, login, userRequest: ask(open.target), askAgain };
 }
 
 type Nodes = readonly tunnel.Node[];

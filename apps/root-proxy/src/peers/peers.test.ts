@@ -1,7 +1,8 @@
 import assert from 'node:assert/strict';
+import { LaneServer } from '@xylem/testkit';
 import { afterEach, beforeEach, test } from 'node:test';
 import type { Lane } from '@xylem/connection';
-import { GrpcServer, handleUnary } from '@xylem/grpc';
+import { handleUnary } from '@xylem/grpc';
 import { MAX_ANSWER_BYTES } from '@xylem/wire';
 import { access } from '@xylem/wire/access';
 import { PeerService } from '@xylem/wire/peer';
@@ -12,7 +13,7 @@ import { Peers } from './peers.ts';
 const WAIT_MS = 2_000;
 
 let credentials: Credentials;
-let server: GrpcServer;
+let server: LaneServer;
 let port: number;
 let peers: Peers;
 const told: string[] = [];
@@ -34,7 +35,7 @@ beforeEach(async () => {
 });
 afterEach(async () => {
   peers.close();
-  await server.close(0);
+  await server.close();
 });
 
 /** A peer that sends every message back, and has much to say of itself. */
@@ -46,13 +47,15 @@ async function startServer(at: number): Promise<void> {
   const describe = handleUnary(PeerService.describe, () =>
     Promise.resolve({ status: access.ProxyStatus.fromPartial({ answered: true, detail: 'x'.repeat(2 ** 20) }) }),
   );
-  server = new GrpcServer({
-    tls: await credentials.source({ kind: 'proxy', proxy: 'p2' }),
-    services: [describe],
-    onLane: ({ lane }) => void echo(lane),
-    maxMessageBytes: MAX_ANSWER_BYTES,
-  });
-  port = await server.listen(`127.0.0.1:${at}`);
+  server = new LaneServer(
+    {
+      tls: await credentials.source({ kind: 'proxy', proxy: 'p2' }),
+      services: [describe],
+      maxMessageBytes: MAX_ANSWER_BYTES,
+    },
+    (lane) => void echo(lane),
+  );
+  port = await server.listen(at);
 }
 
 async function echoes(lane: Lane): Promise<boolean> {
@@ -105,7 +108,7 @@ test('does not dial a peer whose certificate names another root proxy', async ()
 test('answers at once while a peer cannot be reached, and connects again when it is back', async () => {
   peers.replace([{ proxy: 'p2', address: `127.0.0.1:${port}` }]);
   await eventually('connected', () => told.includes('connected p2'));
-  await server.close(0);
+  await server.close();
   await eventually('lost', () => told.includes('lost p2'));
   const startedAt = performance.now();
   assert.equal(await peers.get('p2')?.takeLane(10_000), undefined);

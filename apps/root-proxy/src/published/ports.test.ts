@@ -42,7 +42,7 @@ async function published(t: TestContext, suffix: '' | '/udp', maxVisitors: numbe
     host: '127.0.0.1',
     balancers: [],
     maxVisitors,
-    dials: () => ({
+    dials: {
       cutAll: () => 0,
       dial: ({ source }: DialOrder) => {
         sources.push(source);
@@ -54,7 +54,7 @@ async function published(t: TestContext, suffix: '' | '/udp', maxVisitors: numbe
         } as OpenConnection;
         return { answer: Promise.resolve({ outcome: 'connected', via: [], connection }), abandon: () => undefined };
       },
-    }),
+    },
     sessions: {
       visit: ({ at: login, ...dial }) =>
         Promise.resolve({

@@ -15,7 +15,7 @@ export interface PublishedPortsParts {
   /** Address of this machine that the ports are opened at. */
   readonly host: string;
   readonly balancers: readonly string[];
-  readonly dials: () => Pick<Dials, 'dial' | 'cutAll'>;
+  readonly dials: Pick<Dials, 'dial' | 'cutAll'>;
   readonly sessions: Pick<Sessions, 'visit'>;
   readonly refused: PortOptions['refused'];
   /** Default 4_096. */
@@ -55,7 +55,7 @@ export class PublishedPorts {
       if (isDeepStrictEqual(published.get(at), one)) continue;
       close();
       this.#open.delete(at);
-      this.#parts.dials().cutAll('login', publishedLogin(at), 'it is not published any more');
+      this.#parts.dials.cutAll('login', publishedLogin(at), 'it is not published any more');
     }
     for (const [at, one] of published) {
       if (!this.#open.has(at)) this.#start(at, one, this.#parts.failed);
@@ -114,7 +114,7 @@ export class PublishedPorts {
     const { dials, sessions, refused } = this.#parts;
     try {
       const order = await sessions.visit(one);
-      const opened = await openConnection(dials(), { ...order, source, traceparent: '' });
+      const opened = await openConnection(dials, { ...order, source, traceparent: '' });
       opened.carry(visitor);
     } catch (error) {
       visitor.reset('denied', '');

@@ -34,7 +34,7 @@ export class RegistrySession implements ProxySession {
       address,
       tls,
       serverName: `registry.${domain}`,
-      connectTimeoutMs: CONNECT_TIMEOUT_MS,
+      timeoutMs: CONNECT_TIMEOUT_MS,
       maxMessageBytes: MAX_MESSAGE_BYTES,
     });
   }

@@ -2,7 +2,8 @@ import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { connect, createServer } from 'node:net';
 import { test } from 'node:test';
-import { bind, groupOf } from './listen.ts';
+import { bind } from '@xylem/connection';
+import { groupOf } from './listen.ts';
 
 test('a connection that cannot be accepted is told of, and the port goes on', async (t) => {
   const server = createServer((socket) => socket.end('hello'));

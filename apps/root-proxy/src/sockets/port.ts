@@ -2,7 +2,8 @@ import { BlockList, createServer, isIPv6 } from 'node:net';
 import type { Server, Socket } from 'node:net';
 import type { Gate } from '@xylem/base';
 import type { Duplex } from 'node:stream';
-import { addressOf, bindAll, groupOf, stopListening } from './listen.ts';
+import { farAddressOf } from '@xylem/connection';
+import { bindAll, groupOf, stopListening } from './listen.ts';
 import { peek } from './peek.ts';
 import { MAX_PROXY_HEADER_BYTES, readProxyHeader } from './proxy-header.ts';
 
@@ -69,7 +70,7 @@ export class Port {
     const { remoteAddress = '' } = socket;
     const behindBalancer =
       balancers.length > 0 && remoteAddress !== '' && this.#balancers.check(remoteAddress, familyOf(remoteAddress));
-    const source = behindBalancer ? await this.#clientOf(socket) : addressOf(socket);
+    const source = behindBalancer ? await this.#clientOf(socket) : farAddressOf(socket);
     if (source === undefined || socket.destroyed) return;
     const leave = gate.enter(groupOf(source), () => {
       refused(source, 'limit', 'too many connections that do not say who they are; this was the oldest of its network');
@@ -81,7 +82,7 @@ export class Port {
 
   /** Reads the PROXY header. undefined: there was none, and the connection is closed. */
   async #clientOf(socket: Socket): Promise<string | undefined> {
-    const balancer = addressOf(socket);
+    const balancer = farAddressOf(socket);
     const header = await peek(socket, HEADER_LIMITS, readProxyHeader);
     if (header.kind === 'seen') {
       socket.read(header.value.length);

@@ -1,7 +1,7 @@
 import { outcomeToWire } from '@xylem/connection';
 import type { DialOutcome, Lane } from '@xylem/connection';
 import { GrpcChannel, openLane } from '@xylem/grpc';
-import type { LaneOptions, MessageStream } from '@xylem/grpc';
+import type { MutualTlsWay, MessageStream } from '@xylem/grpc';
 import { TunnelService } from '@xylem/wire';
 import type { carry, tunnel } from '@xylem/wire';
 import { PassThrough } from 'node:stream';
@@ -24,13 +24,13 @@ export class ScriptedAgent {
   /** Whether it opens the lanes that the root proxy wants. */
   opensLanes = true;
   answersPings = true;
-  readonly #options: LaneOptions;
+  readonly #options: MutualTlsWay;
   readonly #heard = new PassThrough({ objectMode: true });
   readonly #answers: AsyncIterator<Answer> = this.#heard[Symbol.asyncIterator]();
   readonly #asked = new PassThrough({ objectMode: true });
   readonly #dials: AsyncIterator<AskedDial> = this.#asked[Symbol.asyncIterator]();
 
-  private constructor(channel: GrpcChannel, options: LaneOptions) {
+  private constructor(channel: GrpcChannel, options: MutualTlsWay) {
     this.channel = channel;
     this.#options = options;
     this.stream = channel.stream(TunnelService.attach);
@@ -40,20 +40,19 @@ export class ScriptedAgent {
   async #read(): Promise<void> {
     for await (const { kind } of this.stream) {
       if (kind?.$case === 'ping' && this.answersPings) this.say({ $case: 'pong', value: kind.value });
-      if (kind?.$case === 'laneWanted' && this.opensLanes) this.#serve(await this.lane());
+      if (kind?.$case === 'laneWanted' && this.opensLanes) void this.#serve(await this.lane());
       if (kind !== undefined) this.#heard.write(kind);
     }
     this.#heard.end();
     this.#asked.end();
   }
 
-  #serve(lane: Lane): void {
-    const next = async (): Promise<void> => {
-      const message = await lane.next(60_000);
-      if (message?.$case === 'open') this.#asked.write({ lane, open: message.value });
-    };
-    lane.onFree = () => void next();
-    void next();
+  async #serve(lane: Lane): Promise<void> {
+    for (let message = await lane.next(60_000); message?.$case === 'open'; message = await lane.next(60_000)) {
+      const done = lane.done();
+      this.#asked.write({ lane, open: message.value });
+      await done;
+    }
   }
 
   /** Connected to `proxy`, without a hello yet. */
@@ -111,7 +110,7 @@ export class ScriptedAgent {
   /** Answers a dial without a connection, and waits for the next one on its lane. */
   refuses({ lane }: AskedDial, outcome: DialOutcome, detail: string): void {
     answer(lane, outcome, detail);
-    this.#serve(lane);
+    void this.#serve(lane);
   }
 
   /** Answers a dial by a connection. */

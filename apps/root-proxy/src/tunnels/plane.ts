@@ -9,6 +9,8 @@ import type {
 } from '@xylem/control';
 import type { ProxyId } from '@xylem/base';
 import { StatusError } from '@xylem/grpc';
+import type { StreamPeer } from '@xylem/grpc';
+import { RegistryService } from '@xylem/wire/registry';
 import type { Identity } from '@xylem/trust';
 import { carry } from '@xylem/wire';
 import type { tunnel as wire } from '@xylem/wire';
@@ -16,19 +18,20 @@ import { unreachable } from '@xylem/base';
 import { now } from '../clock.ts';
 import type { Dials } from '../dials/dials.ts';
 import type { Journal } from '../journal.ts';
-import type { KeptStatements } from '../security/kept-statements.ts';
-import type { TunnelConnection } from '../relay/connections.ts';
+import type { Link } from '../registry/link.ts';
+import { KeptStatements } from '../security/kept-statements.ts';
 import type { AgentLanes } from './agent-lanes.ts';
 import { AttachQuotas } from './attach-quotas.ts';
 import { gossipToWire, Tunnel } from './tunnel.ts';
-import type { ControlStream, TunnelEnd } from './tunnel.ts';
+import type { ControlStream, TunnelConnection, TunnelEnd } from './tunnel.ts';
 import { checkHello } from './hello.ts';
 import type { AcceptedHello } from './hello.ts';
 import { Roster } from './roster.ts';
-import type { RosterParts } from './roster.ts';
 
 export interface PlaneOptions {
   readonly maxTunnels: number;
+  /** From the TLS handshake to Attach. */
+  readonly attachTimeoutMs: number;
   readonly proxy: ProxyId;
   readonly software: string;
   readonly liveness: LivenessConfig;
@@ -40,10 +43,8 @@ export interface PlaneParts {
   /** The tunnels of each leaf cluster: kept here, and read by dials. */
   readonly leaves: Map<string, Set<Tunnel>>;
   readonly runner: ProxyRunner;
-  /** Signed by a registry, for each leaf cluster with a tunnel here. */
-  readonly leafPolicies: KeptStatements;
   readonly journal: Journal;
-  readonly registry: RosterParts['registry'];
+  readonly link: Link;
 }
 
 const { Reason } = carry;
@@ -72,7 +73,11 @@ export class TunnelPlane implements TunnelHost {
   readonly #tunnels = new Map<string, Tunnel>();
   readonly #leaves: Map<string, Set<Tunnel>>;
   readonly #quotas = new AttachQuotas();
+  /** Connections of agents that have not attached yet. */
+  readonly #expected = new Map<StreamPeer, TunnelConnection>();
   readonly roster: Roster;
+  /** Signed by a registry, for each leaf cluster with a tunnel here. */
+  readonly leafPolicies: KeptStatements;
   #trustGeneration = 0n;
   readonly #drained = Promise.withResolvers<void>();
 
@@ -82,7 +87,12 @@ export class TunnelPlane implements TunnelHost {
     this.#leaves = parts.leaves;
     this.#runner = parts.runner;
     const isAttached = (leaf: string, agent: string): boolean => this.#quotas.isAttached(leaf, agent);
-    this.roster = new Roster({ registry: parts.registry, isAttached });
+    this.roster = new Roster({ link: parts.link, isAttached });
+    this.leafPolicies = new KeptStatements({
+      ask: (leaf, deadlineMs) => parts.link.unary(RegistryService.getLeafPolicy, { leaf }, deadlineMs),
+      renewed: (leaf, statement) => this.#leafPolicyChanged(leaf, statement),
+      onProblem: (leaf, detail) => parts.journal.leafPolicyFailed(leaf, detail),
+    });
   }
 
   status(): RootStatus {
@@ -97,7 +107,7 @@ export class TunnelPlane implements TunnelHost {
     return this.#tunnels.size;
   }
 
-  /** Tells every agent, those that attach later included, that a renewal is due; who knows this generation ignores it. */
+  /** Tells every agent, those that attach later included, that a renewal is due. An agent that knows this generation ignores it. */
   trustChanged(generation: bigint): void {
     if (generation <= this.#trustGeneration) return;
     this.#trustGeneration = generation;
@@ -110,7 +120,7 @@ export class TunnelPlane implements TunnelHost {
   }
 
   /** Passes the signed policy on to the agents of a leaf cluster. */
-  leafPolicyChanged(leaf: string, statement: string): void {
+  #leafPolicyChanged(leaf: string, statement: string): void {
     for (const tunnel of this.#leaves.get(leaf) ?? []) tunnel.send({ $case: 'leafPolicy', value: { statement } });
   }
 
@@ -123,22 +133,36 @@ export class TunnelPlane implements TunnelHost {
   /** Ends every tunnel with GOODBYE. */
   stop(): void {
     this.roster.close();
+    this.leafPolicies.close();
     for (const tunnel of [...this.#tunnels.values()])
       tunnel.goodbye(Reason.REASON_SHUTDOWN, 'shutdown', 'the root proxy stops');
     this.#drained.resolve();
   }
 
-  /** Serves one Attach stream on a connection that has no other, and ends the connection with it. */
-  async attach(
-    stream: ControlStream,
-    identity: Extract<Identity, { kind: 'agent' }>,
-    connection: TunnelConnection,
-  ): Promise<void> {
+  /** An agent has connected for gRPC. Its connection is closed unless it attaches in time. */
+  expect(peer: StreamPeer, connection: TunnelConnection): void {
+    this.#expected.set(peer, connection);
+    const late = (): void => {
+      if (!this.#expected.delete(peer) || connection.socket.destroyed) return;
+      this.#parts.journal.attachTimedOut(peer.address);
+      connection.socket.destroy();
+    };
+    setTimeout(late, this.#options.attachTimeoutMs).unref();
+  }
+
+  /** Serves the one Attach stream of a connection, and ends the connection with it. */
+  async attach(stream: ControlStream, identity: Extract<Identity, { kind: 'agent' }>): Promise<void> {
+    const connection = this.#expected.get(stream.peer);
+    if (connection === undefined)
+      throw new StatusError(
+        status.FAILED_PRECONDITION,
+        'this connection has had its Attach; a tunnel is one connection',
+      );
+    this.#expected.delete(stream.peer);
     try {
       await this.#serve(stream, identity, connection);
     } finally {
-      // Nobody else would: the time limit for attaching ended when Attach began.
-      setTimeout(() => connection.close(), LAST_MESSAGES_MS).unref();
+      setTimeout(() => connection.socket.destroy(), LAST_MESSAGES_MS).unref();
     }
   }
 
@@ -151,16 +175,9 @@ export class TunnelPlane implements TunnelHost {
     const hello = await this.#awaitHello(stream, messages);
     const check = checkHello(hello, identity, this.#options.proxy);
     if (!check.ok)
-      return this.#refuse(
-        stream,
-        connection,
-        identity,
-        check.refusal.reason,
-        check.refusal.detail,
-        RETRY_AFTER_MS.refused,
-      );
+      return this.#refuse(stream, identity, check.refusal.reason, check.refusal.detail, RETRY_AFTER_MS.refused);
     const unwelcome = this.#unwelcome(check.hello);
-    if (unwelcome !== undefined) return this.#refuse(stream, connection, identity, ...unwelcome);
+    if (unwelcome !== undefined) return this.#refuse(stream, identity, ...unwelcome);
     await this.#welcome(stream, check.hello, connection).run(messages);
   }
 
@@ -188,13 +205,17 @@ export class TunnelPlane implements TunnelHost {
 
   #refuse(
     stream: ControlStream,
-    connection: TunnelConnection,
     identity: Extract<Identity, { kind: 'agent' }>,
     reason: carry.Reason,
     detail: string,
     retryAfterMs: number,
   ): void {
-    this.#parts.journal.tunnelRefused(connection.source, `${identity.leaf}/${identity.agent}`, nameOf(reason), detail);
+    this.#parts.journal.tunnelRefused(
+      stream.peer.address,
+      `${identity.leaf}/${identity.agent}`,
+      nameOf(reason),
+      detail,
+    );
     stream.send({ kind: { $case: 'refused', value: { reason, detail, retryAfterMs } } });
   }
 
@@ -218,7 +239,7 @@ export class TunnelPlane implements TunnelHost {
     this.#runner.feed({ type: 'attachRequested', tunnel: tunnel.id, leaf, agent, nonce, replaces });
     this.#stopDialling(replaces);
     this.#adviseRenewal(tunnel);
-    const statement = this.#parts.leafPolicies.get(leaf);
+    const statement = this.leafPolicies.get(leaf);
     if (statement !== undefined) tunnel.send({ $case: 'leafPolicy', value: { statement } });
     // What the agent sees when it dials again says whether it may come back.
     stream.peer.onEnding((detail) => tunnel.goodbye(Reason.REASON_DENIED, 'cut', detail));
@@ -230,7 +251,7 @@ export class TunnelPlane implements TunnelHost {
     const own = this.#leaves.get(leaf);
     if (own !== undefined) return void own.add(tunnel);
     this.#leaves.set(leaf, new Set([tunnel]));
-    this.#parts.leafPolicies.keep(leaf, true);
+    this.leafPolicies.keep(leaf, true);
   }
 
   #leave(tunnel: Tunnel): void {
@@ -239,7 +260,7 @@ export class TunnelPlane implements TunnelHost {
     own?.delete(tunnel);
     if (own?.size !== 0) return;
     this.#leaves.delete(leaf);
-    this.#parts.leafPolicies.keep(leaf, false);
+    this.leafPolicies.keep(leaf, false);
   }
 
   /** A tunnel that was replaced finishes what it carries. */

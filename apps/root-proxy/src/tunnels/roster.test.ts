@@ -9,7 +9,7 @@ test('an agent that has just left is away since then, not since the registry hea
   const known: access.KnownAgent = { ...hello, absentMs: 3_600_000n, lastProxy: 'p1', detail: '' };
   const agents = [known, { ...known, agent: 'a2', detail: 'the connection broke' }];
   const registry = { unary: () => Promise.resolve({ agents } as never) };
-  const roster = new Roster({ registry: () => registry, isAttached: () => false });
+  const roster = new Roster({ link: registry, isAttached: () => false });
   for (const [cause, detail, why] of [['goodbye', 'leaving', 'the agent was stopped']] as const) {
     roster.went(hello, { cause, detail, graceful: true });
     const [left, other] = (await roster.describe(1_000)).agents;
@@ -25,7 +25,7 @@ test('an agent that was there when its root proxy stopped is not away since it c
   const registry = {
     unary: () => (isUp ? Promise.resolve({ agents: [known] } as never) : Promise.reject(new Error('away'))),
   };
-  const restarted = new Roster({ registry: () => registry, isAttached: () => false });
+  const restarted = new Roster({ link: registry, isAttached: () => false });
   for (isUp of [true, false]) {
     const [agent] = (await restarted.describe(1_000)).agents;
     assert.ok(agent !== undefined && agent.absentMs < 60_000n);

@@ -7,7 +7,7 @@ import type { AcceptedHello } from './hello.ts';
 import type { TunnelEnd } from './tunnel.ts';
 
 export interface RosterParts {
-  readonly registry: () => Pick<Link, 'unary'>;
+  readonly link: Pick<Link, 'unary'>;
   /** Whether an agent has a tunnel here. */
   readonly isAttached: (leaf: string, agent: string) => boolean;
 }
@@ -58,7 +58,7 @@ export class Roster {
     readonly agents: readonly access.KnownAgent[];
   }> {
     try {
-      const answer = await this.#parts.registry().unary(RegistryService.describe, {}, deadlineMs);
+      const answer = await this.#parts.link.unary(RegistryService.describe, {}, deadlineMs);
       this.#told = { at: now(), answer };
       return { answer, agents: answer.agents.map((each) => this.#newest(each)) };
     } catch {
@@ -85,7 +85,7 @@ export class Roster {
     const batch = [...this.#due].slice(0, MAX_REPORTED);
     const agents = batch.flatMap(([, due]) => this.#message(due) ?? []);
     try {
-      if (agents.length > 0) await this.#parts.registry().unary(RegistryService.reportAgents, { agents });
+      if (agents.length > 0) await this.#parts.link.unary(RegistryService.reportAgents, { agents });
       for (const [key, due] of batch) if (this.#due.get(key) === due) this.#due.delete(key);
     } catch {
       // There is no registry now, or its store is away: the next time.

@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict';
+import { Socket } from 'node:net';
 import { test } from 'node:test';
 import type { TunnelPlane } from './plane.ts';
 import type { AcceptedHello } from './hello.ts';
-import type { TunnelConnection } from '../relay/connections.ts';
 import { Tunnel } from './tunnel.ts';
 import type { AgentMessage, ControlStream } from './tunnel.ts';
 
@@ -17,7 +17,7 @@ test('answers to PINGs of the root proxy are read as they come, and whatever els
   const tunnel = new Tunnel(
     stream,
     {} as AcceptedHello,
-    { close: () => undefined } as TunnelConnection,
+    { socket: new Socket(), via: undefined },
     { intervalMs: 60_000, deadAfterMs: 60_000 },
     {
       leaving: () => undefined,

@@ -1,5 +1,7 @@
+import type { Socket } from 'node:net';
 import { setTimeout as pause } from 'node:timers/promises';
 import { plainText, isName } from '@xylem/base';
+import type { ProxyId } from '@xylem/base';
 import { Liveness, Pings } from '@xylem/control';
 import type { LivenessConfig, PingHost, ProxyRecord, Snapshot } from '@xylem/control';
 import type { MessageStream, StreamPeer } from '@xylem/grpc';
@@ -7,13 +9,19 @@ import { SYSTEM_CLOCK, SYSTEM_RANDOM } from '@xylem/service';
 import { tunnel as wire } from '@xylem/wire';
 import type { carry } from '@xylem/wire';
 import { now } from '../clock.ts';
-import type { TunnelConnection } from '../relay/connections.ts';
 import { readNodes } from './hello.ts';
 import type { AcceptedHello } from './hello.ts';
 import type { TunnelPlane } from './plane.ts';
 
 export type ControlStream = MessageStream<wire.AttachResponse, wire.AttachRequest>;
 export type AgentMessage = NonNullable<wire.AttachRequest['kind']>;
+
+/** The connection under a tunnel. */
+export interface TunnelConnection {
+  readonly socket: Socket;
+  /** The root proxy that relays it; undefined for a direct one. */
+  readonly via: ProxyId | undefined;
+}
 
 /** How a tunnel ended. */
 export interface TunnelEnd {
@@ -192,7 +200,7 @@ export class Tunnel implements PingHost {
       cause: 'silent',
       detail: `the agent has not answered for ${Math.round(silentMs)} ms`,
     });
-    this.connection.close();
+    this.connection.socket.destroy();
   }
 
   #end(end: TunnelEnd): void {
@@ -201,7 +209,7 @@ export class Tunnel implements PingHost {
     this.#pings.stop();
     this.#stream.end();
     // Whatever the agent does with its end: the descriptors on this side are given back.
-    const close = setTimeout(() => this.connection.close(), end.graceful ? GOODBYE_GRACE_MS : 0);
+    const close = setTimeout(() => this.connection.socket.destroy(), end.graceful ? GOODBYE_GRACE_MS : 0);
     close.unref();
     this.#plane.ended(this, end);
   }
@@ -224,7 +232,7 @@ const MAX_ENTRIES = 1_024;
 const MAX_WHY = 128;
 const STATES: ReadonlySet<string> = new Set(['seeking', 'claimed', 'backoff', 'standby', 'draining', 'gone']);
 
-/** What is kept of an agent's report on its pool: whoever asks for the matrix gets it, so nothing in it is as long as the agent likes. */
+/** What is kept of an agent's report on its pool: every user who asks for the matrix gets it, so nothing in it is as long as the agent likes. */
 function readPool({ entries, dialsTotal }: wire.PoolReport): wire.PoolReport {
   return {
     entries: entries

@@ -60,7 +60,7 @@ test('the end of a flow is clean at both ends of a lane, which is free again', a
   const [a, b] = duplexPair();
   const [lane, farLane] = [new Lane(a), new Lane(b)];
   const [near, far] = [side(), side()];
-  const free = new Promise<void>((resolve) => (lane.onFree = resolve));
+  const free = lane.done();
   const [user, node] = [
     new Connection(near.side, new LastingSide(lane)),
     new Connection(new LastingSide(farLane), far.side),

@@ -1,23 +1,29 @@
+import { json } from 'node:stream/consumers';
+import { memoryTlsSource } from '@xylem/trust';
+import type { TlsMaterial } from '@xylem/trust';
 import { GrpcChannel } from '../channel.ts';
 import { handleStream } from '../handlers.ts';
 import { GrpcServer } from '../server.ts';
 import { Echo } from './echo.ts';
+import { SERVER_NAME } from './pair.ts';
 
 /**
  * A process of its own, to be killed. `serve`: an echo server that prints its port. `dial <port>`: opens an echo stream,
- * sends one message and prints the answer.
+ * sends one message and prints the answer. Its certificate comes by standard input.
  */
 
 const [mode, port] = process.argv.slice(2);
+const tls = memoryTlsSource((await json(process.stdin)) as TlsMaterial);
 
 if (mode === 'serve') {
   const echo = handleStream(Echo.stream, async (stream) => {
     for await (const message of stream) stream.send(message);
   });
-  const server = new GrpcServer({ tls: undefined, services: [echo] });
+  const server = new GrpcServer({ tls, services: [echo] });
   console.log(await server.listen('127.0.0.1:0'));
 } else {
-  const channel = new GrpcChannel({ address: `127.0.0.1:${port}`, tls: undefined });
+  const channel = new GrpcChannel({ address: `127.0.0.1:${port}`, tls, serverName: SERVER_NAME });
+  await channel.connect();
   const stream = channel.stream(Echo.stream);
   stream.send(Buffer.from('alive'));
   for await (const message of stream) console.log(message.toString());

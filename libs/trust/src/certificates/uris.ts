@@ -39,4 +39,3 @@ function unquoted(value: string): string | undefined {
     return undefined;
   }
 }
-

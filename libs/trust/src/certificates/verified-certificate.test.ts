@@ -92,7 +92,13 @@ describe('a certificate shown outside a handshake', () => {
     assert.match(problemWith(await shown({ ca: true }), trust), /that of an authority/);
     assert.match(problemWith(derOf(root.certificate), trust), /that of an authority/);
     const keys = await generateKeyPair();
-    const leaf = await makeIdentityCertificate(AGENT, DOMAIN, KeyObject.from(keys.publicKey), validity(NOW, HOUR_MS), root);
+    const leaf = await makeIdentityCertificate(
+      AGENT,
+      DOMAIN,
+      KeyObject.from(keys.publicKey),
+      validity(NOW, HOUR_MS),
+      root,
+    );
     const { der } = await forge({ certificate: leaf, privateKey: keys.privateKey });
     assert.match(problemWith(der, trust), /is not signed by a root/);
     assert.match(problemWith(der, pemOfDer(derOf(leaf))), /is not signed by a root/);

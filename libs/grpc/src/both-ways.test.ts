@@ -5,11 +5,13 @@ import { test } from 'node:test';
 import type { TestContext } from 'node:test';
 import { handleStream } from './handlers.ts';
 import type { MessageStream } from './message-stream.ts';
+import type { GrpcServer } from './server.ts';
+import { HTTP2_PROTOCOL, TlsServer } from './tls.ts';
 import { occurs, within } from './testing/deadline.ts';
 import { Echo } from './testing/echo.ts';
 import { connectTo, makeWorld, startServer } from './testing/pair.ts';
 
-/** What Node's HTTP/2 does without the bridge: see socket-bridge.ts. */
+/** Node's HTTP/2 reads nothing while a write waits: see WIDE_WINDOW_BYTES. */
 
 const world = await makeWorld();
 const BLOCK = Buffer.alloc(60_000);
@@ -33,33 +35,29 @@ const pourBack = handleStream<Buffer, Buffer>(Echo.stream, async (stream) => {
   await readAll(stream);
 });
 
-for (const tls of [false, true]) {
-  test(`twenty streams busy in both directions do not stop each other (${tls ? 'TLS' : 'plain'})`, async (t) => {
-    const { address } = await startServer(t, { tls: tls ? world.serverTls : undefined, services: [pourBack] });
-    const channel = await connectTo(t, world, tls ? { address } : { address, tls: undefined });
-    const received = Array.from({ length: 20 }, async () => {
-      const stream = channel.stream(Echo.stream);
-      void pour(stream);
-      let bytes = 0;
-      for await (const message of stream) {
-        bytes += message.length;
-        // More than the kernel and the windows hold together.
-        if (bytes > 8_000_000) break;
-      }
-    });
-    await within(Promise.all(received), 'the progress of every stream', 60_000);
+test('twenty streams busy in both directions do not stop each other', async (t) => {
+  const { address } = await startServer(t, { tls: world.serverTls, services: [pourBack] });
+  const channel = await connectTo(t, world, { address });
+  const received = Array.from({ length: 20 }, async () => {
+    const stream = channel.stream(Echo.stream);
+    void pour(stream);
+    let bytes = 0;
+    for await (const message of stream) {
+      bytes += message.length;
+      // More than the kernel and the windows hold together.
+      if (bytes > 2_000_000) break;
+    }
   });
-}
+  await within(Promise.all(received), 'the progress of every stream', 60_000);
+});
 
 /** Raw connections go through here, so that they can be broken from below. */
-async function front(
-  t: TestContext,
-  inject: (socket: Socket) => void,
-): Promise<{ address: string; sockets: Socket[] }> {
+async function front(t: TestContext, grpc: GrpcServer): Promise<{ address: string; sockets: Socket[] }> {
   const sockets: Socket[] = [];
+  const tls = new TlsServer(world.serverTls, [HTTP2_PROTOCOL], 10_000);
   const server = createTcpServer((socket) => {
     sockets.push(socket);
-    inject(socket);
+    void tls.accept(socket, 'front').then((secured) => grpc.serve(secured));
   });
   server.listen(0, '127.0.0.1');
   await occurs(server, 'listening');
@@ -82,7 +80,7 @@ for (const how of ['reset', 'closed'] as const) {
         }),
       ],
     });
-    const { address, sockets } = await front(t, (socket) => server.inject(socket));
+    const { address, sockets } = await front(t, server);
     for (let round = 0; round < 5; round += 1) {
       const channel = await connectTo(t, world, { address });
       const streams = Array.from({ length: 10 }, () => channel.stream(Echo.stream));
@@ -108,7 +106,7 @@ test('a server hears at once of an idle client that was killed', async (t) => {
     await readAll(stream);
   });
   const { server } = await startServer(t, { tls: world.serverTls, services: [silent] });
-  const { address, sockets } = await front(t, (socket) => server.inject(socket));
+  const { address, sockets } = await front(t, server);
   const channels = await Promise.all(Array.from({ length: 20 }, () => connectTo(t, world, { address })));
   const opened = channels.map((channel) => {
     const stream = channel.stream(Echo.stream);

@@ -1,0 +1,41 @@
+import { createServer } from 'node:net';
+import type { Server } from 'node:net';
+import { bind, farAddressOf, Lane } from '@xylem/connection';
+import { GrpcServer, HTTP2_PROTOCOL, LANE_PROTOCOL, TlsServer } from '@xylem/grpc';
+import type { Secured, ServerOptions } from '@xylem/grpc';
+
+const HANDSHAKE_MS = 10_000;
+
+/** A port that takes gRPC and lanes as a root proxy's does, for stand-ins of one. */
+export class LaneServer {
+  readonly #grpc: GrpcServer;
+  readonly #tls: TlsServer;
+  readonly #port: Server;
+  readonly #lanes = new Set<Lane>();
+
+  constructor(options: ServerOptions, onLane: (lane: Lane, peer: Secured['peer']) => void) {
+    this.#grpc = new GrpcServer(options);
+    this.#tls = new TlsServer(options.tls, [HTTP2_PROTOCOL, LANE_PROTOCOL], HANDSHAKE_MS);
+    const serve = (secured: Secured): void => {
+      if (secured.socket.alpnProtocol !== LANE_PROTOCOL) return this.#grpc.serve(secured);
+      const lane = new Lane(secured.socket);
+      this.#lanes.add(lane);
+      onLane(lane, secured.peer);
+    };
+    this.#port = createServer({ noDelay: true }, (socket) => {
+      this.#tls.accept(socket, farAddressOf(socket)).then(serve, () => undefined);
+    });
+  }
+
+  /** Resolves with the port of 127.0.0.1. */
+  listen(port = 0): Promise<number> {
+    return bind(this.#port, `127.0.0.1:${port}`, 'listen', () => undefined);
+  }
+
+  async close(): Promise<void> {
+    this.#port.close();
+    this.#tls.close();
+    for (const lane of this.#lanes) lane.fail('shutdown', 'the server stops');
+    await this.#grpc.close(0);
+  }
+}
