@@ -1,6 +1,7 @@
 import { duplexPair } from 'node:stream';
 import type { Duplex } from 'node:stream';
 import { setTimeout as delay, setImmediate as turnOver } from 'node:timers/promises';
+import type { Target } from '@xylem/base';
 import { messageOf, addressOf, portName } from '@xylem/base';
 import {
   Connection,
@@ -13,7 +14,7 @@ import {
   SocketSide,
   UsersEnd,
 } from '@xylem/connection';
-import type { Authority, DialOutcome, Lane, Resume, Side } from '@xylem/connection';
+import type { DialOutcome, Lane, Resume, Side } from '@xylem/connection';
 import { openLane } from '@xylem/grpc';
 import { askForDial, parseIdentity, verifyHostKey } from '@xylem/trust';
 import type { FileTlsSource, WantedDial } from '@xylem/trust';
@@ -73,7 +74,7 @@ export class Dialler {
    *
    * @param takeHostKey Of an SSH server: told its host key before the server says anything.
    */
-  async dial(target: Authority, takeHostKey?: (key: Buffer) => void): Promise<Side> {
+  async dial(target: Target, takeHostKey?: (key: Buffer) => void): Promise<Side> {
     let giveUpAt = 0;
     for (;;) {
       try {
@@ -89,7 +90,7 @@ export class Dialler {
     }
   }
 
-  async #dialOnce(target: Authority, takeHostKey?: (key: Buffer) => void): Promise<Side> {
+  async #dialOnce(target: Target, takeHostKey?: (key: Buffer) => void): Promise<Side> {
     assertLoggedIn(this.#tls);
     const lane = this.#free.take() ?? (await waitFor('connecting to a root proxy', this.#open()));
     const userRequest = this.#sign(lane, target);
@@ -117,7 +118,7 @@ export class Dialler {
    * Rejects with a CommandError when no root proxy answers, or the root cluster knows no such node or port: then it offers the names or ports that were meant,
    * perhaps. The first dial takes the lane that this has opened.
    */
-  async check(target: Authority): Promise<void> {
+  async check(target: Target): Promise<void> {
     const name = nodeName(target);
     this.#free.put(this.#free.take() ?? (await waitFor('connecting to a root proxy', this.#open())));
     const { nodes, ports } = await learnNames(this.#config);
@@ -130,7 +131,7 @@ export class Dialler {
     throw new CommandError(STATUS.noHost, problem);
   }
 
-  async #hint(target: Authority, outcome: DialOutcome, isSsh: boolean): Promise<string> {
+  async #hint(target: Target, outcome: DialOutcome, isSsh: boolean): Promise<string> {
     const { nodes, ports } = await learnNames(this.#config).catch(() => knownNames(this.#config.identityDir));
     const name = nodeName(target);
     const [port, ...more] = ports.get(name) ?? [];
@@ -149,7 +150,7 @@ export class Dialler {
   }
 
   /** A connection to a node that ends in this process instead of at a socket. */
-  async open(target: Authority): Promise<Duplex> {
+  async open(target: Target): Promise<Duplex> {
     const node = await this.dial(target);
     const [near, far] = duplexPair();
     near.once('close', () => far.destroy());
@@ -205,7 +206,7 @@ export class Dialler {
   }
 
   /** Asks the agent, through any root proxy, to go on with a connection that has lost its lane. */
-  #resume(target: Authority, { signature }: carry.UserRequest, agent: string): Resume {
+  #resume(target: Target, { signature }: carry.UserRequest, agent: string): Resume {
     const connection = signature?.nonce ?? Buffer.alloc(0);
     return async ({ attempt, receivedBytes }) => {
       if (this.#isClosed) return { kind: 'over', reason: 'cancelled', detail: 'the command has ended' };
@@ -229,7 +230,7 @@ export class Dialler {
     };
   }
 
-  #headOf(lane: Side, target: Authority, { signature }: carry.UserRequest, take: (key: Buffer) => void): Side {
+  #headOf(lane: Side, target: Target, { signature }: carry.UserRequest, take: (key: Buffer) => void): Side {
     const vouched = { ...target, nonce: signature?.nonce ?? new Uint8Array() };
     return new HeadedSide(lane, (message) => {
       const key = verifyHostKey(message, this.#tls.current().ca, this.#config.domain, vouched);
@@ -240,7 +241,7 @@ export class Dialler {
   }
 
   /** The user's signature for this dial through this root proxy. */
-  #sign(lane: Lane, target: Authority, resumes?: WantedDial['resumes']): carry.UserRequest {
+  #sign(lane: Lane, target: Target, resumes?: WantedDial['resumes']): carry.UserRequest {
     const entry = this.#entries.get(lane) ?? '';
     const asked = askForDial(this.#tls.current(), this.#config.domain, entry, { ...target, resumes });
     if (typeof asked !== 'string') return asked;
@@ -264,7 +265,7 @@ function turnedAway({ reason, detail }: carry.Reset): CommandError {
   return new Failure(STATUS.unavailable, text);
 }
 
-function nodeName({ node, leaf }: Authority): string {
+function nodeName({ node, leaf }: Target): string {
   return `${node}.${leaf}`;
 }
 

@@ -1,5 +1,5 @@
 import type {
-  ClaimRecord,
+  RecordedClaim,
   Member,
   RegistryRefusal,
   View,
@@ -95,7 +95,7 @@ function kindOf(
 function acquired(
   request: number,
   code: registry.AcquireCode,
-  { token = 0n, holder }: { readonly token?: bigint; readonly holder?: ClaimRecord | undefined },
+  { token = 0n, holder }: { readonly token?: bigint; readonly holder?: RecordedClaim | undefined },
 ): NonNullable<registry.SessionResponse['kind']> {
   const claim = holder && { leaf: '', proxy: '', ...holder };
   return { $case: 'acquireResult', value: { request: BigInt(request), code, token, holder: claim } };

@@ -6,7 +6,7 @@ import { HTTP2_PROTOCOL, LANE_PROTOCOL, TlsServer } from '@xylem/grpc';
 import type { GrpcServer, Secured, StreamPeer } from '@xylem/grpc';
 import type { TlsSource } from '@xylem/trust';
 import type { FrontDoorServer } from './front-door/server.ts';
-import { isAgent } from './handlers/authority.ts';
+import { isAgent } from './handlers/roles.ts';
 import type { Journal } from './journal.ts';
 import type { Lanes, Relayed } from './lanes.ts';
 import type { Handshakes } from './relay/handshakes.ts';

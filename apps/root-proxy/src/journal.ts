@@ -11,7 +11,7 @@ import { now } from './clock.ts';
 import type { DialWay } from './dials/next-way.ts';
 import type { DialOrder } from './dials/types.ts';
 import type { FrontDoorRefusal, FrontDoorRequest } from './front-door/server.ts';
-import type { Denied } from './handlers/authority.ts';
+import type { Denied } from './handlers/roles.ts';
 import type { EnrolmentEnd } from './relay/enrolments.ts';
 import type { ArrivalRefusal } from './public-port.ts';
 import type { Tunnel, TunnelEnd } from './tunnels/tunnel.ts';

@@ -11,8 +11,8 @@ import type { Identity } from '@xylem/trust';
 import { carry } from '@xylem/wire';
 import type { Dials } from './dials/dials.ts';
 import type { Dial, DialAnswer, DialOrder } from './dials/types.ts';
-import { laneHolder } from './handlers/authority.ts';
-import type { Guard } from './handlers/authority.ts';
+import { laneHolder } from './handlers/roles.ts';
+import type { Guard } from './handlers/roles.ts';
 import type { Revoked } from './security/revoked.ts';
 import type { AgentLanes } from './tunnels/agent-lanes.ts';
 

@@ -24,7 +24,7 @@ import { Entrance } from './entrance.ts';
 import type { PortName } from './entrance.ts';
 import { FrontDoor } from './front-door/door.ts';
 import { FrontDoorServer } from './front-door/server.ts';
-import type { Denied } from './handlers/authority.ts';
+import type { Denied } from './handlers/roles.ts';
 import { peerServices, publicServices } from './handlers/services.ts';
 import type { ServicePorts } from './handlers/services.ts';
 import { Journal } from './journal.ts';

@@ -2,7 +2,7 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { ATTRIBUTE, EVENT, SPAN } from '@xylem/service';
 import type { Telemetry } from '@xylem/service';
 import type { ProxyConfig } from './config.ts';
-import { isAgent } from './handlers/authority.ts';
+import { isAgent } from './handlers/roles.ts';
 import type { Parts } from './parts.ts';
 
 /** How long the registry may take to remove our records, and the last messages to leave. */

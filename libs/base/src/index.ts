@@ -16,9 +16,11 @@ export {
   isTunnelId,
 } from './ids.ts';
 export type { AgentId, DialId, FencingToken, Incarnation, InstanceNonce, LeafId, ProxyId, TunnelId } from './ids.ts';
-export { addressOf, isPort, isUdp, numberOf, parsePort, portName, udpPort } from './port.ts';
+export { isPort, isUdp, numberOf, parsePort, portName, udpPort } from './port.ts';
 export { Queue } from './queue.ts';
 export { CountQuota, RateQuota } from './quotas.ts';
+export { addressOf, parseTarget } from './target.ts';
+export type { Target } from './target.ts';
 export { messageOf, plainText } from './text.ts';
 export { roundDown } from './time.ts';
 export type { Clock, Instant, Random } from './time.ts';

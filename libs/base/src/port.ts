@@ -35,9 +35,3 @@ export function parsePort(text: string): number | undefined {
 export function portName(port: number): number | string {
   return isUdp(port) ? `${numberOf(port)}/udp` : port;
 }
-
-/** `dns.berlin:53/udp`; without a port where it is 0, the node's only one. */
-export function addressOf(target: { readonly node: string; readonly leaf: string; readonly port: number }): string {
-  const { node, leaf, port } = target;
-  return port === 0 ? `${node}.${leaf}` : `${node}.${leaf}:${portName(port)}`;
-}

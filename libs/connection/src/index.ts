@@ -1,5 +1,3 @@
-export { parseAuthority } from './address.ts';
-export type { Authority } from './address.ts';
 export { connectError, ConnectError, noAnswer, SERVER_CLOSED } from './connect-error.ts';
 export type { ConnectStage } from './connect-error.ts';
 export { Connection } from './connection.ts';

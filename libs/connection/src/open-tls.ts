@@ -116,7 +116,7 @@ async function systemResolve(host: string): Promise<readonly string[]> {
   return (await lookup(host, { all: true })).map(({ address }) => address);
 }
 
-interface Target {
+interface Route {
   /** An address of the server, or of the proxy before it. */
   readonly at: HostPort;
   /** The server as configured. */
@@ -125,7 +125,7 @@ interface Target {
 }
 
 /** Rejects with a ConnectError. */
-function dial({ at, named, proxy }: Target, startTls: StartTls, giveUp: AbortSignal): Promise<TLSSocket> {
+function dial({ at, named, proxy }: Route, startTls: StartTls, giveUp: AbortSignal): Promise<TLSSocket> {
   const address = formatHostPort(proxy === undefined ? at : named);
   return new Promise((resolve, reject) => {
     const tcp = connect({ ...at, noDelay: true, ...TCP_KEEPALIVE });

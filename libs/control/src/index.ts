@@ -34,7 +34,7 @@ export type { Introduction, ProxySession, SessionHost, TunnelEffect, TunnelHost 
 export { defaultRootConfig } from './proxy/types.ts';
 export type {
   ClaimAnswer,
-  ClaimRecord,
+  RecordedClaim,
   RootCloseReason,
   RootConfig,
   RootEffect,

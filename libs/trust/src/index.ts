@@ -116,7 +116,7 @@ export { decide, decideSomePort, isAt, loginsFor, mayPublish, placesFor } from '
 export { isAdmin } from './policy/principals.ts';
 export { denialText, isOpenWay } from './policy/reason.ts';
 export { sliceFor, withMembers } from './policy/rule-index.ts';
-export type { App, Decision, DialQuestion, Place, Policy, Rule, Subject, TargetPattern } from './policy/types.ts';
+export type { Decision, DialQuestion, Place, Policy, Rule, Subject, TargetPattern } from './policy/types.ts';
 export { askForSshCertificate, SSH_PATH, sshGatewayKey, SshNodeAuthority } from './ssh/authority.ts';
 export type { SshLogin } from './ssh/authority.ts';
 export { signHostKey, verifyHostKey } from './ssh/host-key.ts';

@@ -1,9 +1,9 @@
 import { constants } from 'node:os';
 import type { Duplex } from 'node:stream';
-import { parseAuthority } from '@xylem/connection';
-import type { Authority, Connection } from '@xylem/connection';
+import type { Target } from '@xylem/base';
+import type { Connection } from '@xylem/connection';
 import { printable } from '@xylem/matrix';
-import { addressOf, isUdp } from '@xylem/base';
+import { addressOf, isUdp, parseTarget } from '@xylem/base';
 import { Dialler, SIGNALS } from '../dialler.ts';
 import type { ClientConfig } from '../config.ts';
 import { CommandError, STATUS } from '../exit.ts';
@@ -11,9 +11,9 @@ import { CommandError, STATUS } from '../exit.ts';
 const LAST_WORDS_MS = 1_000;
 
 /** Reads `<node>.<leaf>[:port]`. Throws a CommandError with the remedy. */
-export function readTarget(text: string): Authority {
-  const parsed = parseAuthority(text, 'optional');
-  if (parsed.ok) return parsed.authority;
+export function readTarget(text: string): Target {
+  const parsed = parseTarget(text, 'optional');
+  if (parsed.ok) return parsed.target;
   throw new CommandError(STATUS.usage, parsed.problem);
 }
 
@@ -25,7 +25,7 @@ export function readTarget(text: string): Authority {
  */
 export async function connectTo(
   config: ClientConfig,
-  target: Authority,
+  target: Target,
   socket: Duplex,
   note: (text: string) => void,
   takeHostKey?: (key: Buffer) => void,

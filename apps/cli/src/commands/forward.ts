@@ -1,9 +1,9 @@
 import { spawn } from 'node:child_process';
 import type { Socket } from 'node:net';
 import { constants } from 'node:os';
+import type { Target } from '@xylem/base';
 import { messageOf, addressOf, isUdp } from '@xylem/base';
 import { DatagramSide, resetSocket } from '@xylem/connection';
-import type { Authority } from '@xylem/connection';
 import { printable } from '@xylem/matrix';
 import { Dialler } from '../dialler.ts';
 import type { ClientConfig } from '../config.ts';
@@ -16,7 +16,7 @@ import { readTarget } from './connect.ts';
 export interface Forward {
   /** A port, 0 for a free one; or the path of a socket file. */
   readonly local: number | string;
-  readonly target: Authority;
+  readonly target: Target;
 }
 
 /** Reads `[local port or file:]<node>.<leaf>[:port]`. Throws a CommandError with the remedy. */
@@ -66,12 +66,7 @@ export async function forward(
   if (signal !== undefined) process.kill(process.pid, signal);
 }
 
-function openForward(
-  dialler: Dialler,
-  target: Authority,
-  local: Forward['local'],
-  terminal: Terminal,
-): Promise<LocalEnd> {
+function openForward(dialler: Dialler, target: Target, local: Forward['local'], terminal: Terminal): Promise<LocalEnd> {
   const note = (text: string): void => terminal.note(text);
   const serve = (socket: Socket | DatagramSide): void => {
     const carried = dialler.dial(target).then((lane) => dialler.carry(lane, socket).closed);

@@ -1,7 +1,6 @@
 import { readFileSync, writeFileSync } from 'node:fs';
-import { parseAuthority } from '@xylem/connection';
 import { printable, table } from '@xylem/matrix';
-import { portName } from '@xylem/base';
+import { portName, parseTarget } from '@xylem/base';
 import { AdminService } from '@xylem/wire/admin';
 import type { Registry } from '../admin-client.ts';
 import { CommandError, STATUS } from '../exit.ts';
@@ -87,10 +86,10 @@ export async function checkPolicy(
   { channel, deadlineMs }: Registry,
   options: CheckPolicyOptions,
 ): Promise<CheckedPolicy> {
-  const parsed = parseAuthority(options.target, 'optional');
+  const parsed = parseTarget(options.target, 'optional');
   if (!parsed.ok) throw new CommandError(STATUS.usage, parsed.problem);
-  const { node, leaf } = parsed.authority;
-  const port = parsed.authority.port === 0 ? DEFAULT_PORT : parsed.authority.port;
+  const { node, leaf } = parsed.target;
+  const port = parsed.target.port === 0 ? DEFAULT_PORT : parsed.target.port;
   const { user, groups, json } = options;
   const request = { user, leaf, node, port, groups: [...groups] };
   const answer = await channel.unary(AdminService.checkPolicy, request, deadlineMs);

@@ -1,7 +1,6 @@
-import { parseAuthority } from '@xylem/connection';
 import { parseHostName, placeText, denialText, isAt, mayPublish, placesFor } from '@xylem/trust';
 import type { PublishAnswer, PublishWish, DialQuestion, Place } from '@xylem/trust';
-import { addressOf, isUdp, parsePort, portName } from '@xylem/base';
+import { addressOf, isUdp, parsePort, portName, parseTarget } from '@xylem/base';
 import { AuthorityError } from '../authority/problem.ts';
 import type { PolicyInForce, PublishedBy } from './in-force.ts';
 import type { Users } from './users.ts';
@@ -44,11 +43,11 @@ export class Publications {
   }
 
   async #publish(user: string, wanted: string, to: string): Promise<string> {
-    const target = parseAuthority(to);
-    if (!target.ok) throw new AuthorityError('invalid', target.problem);
-    const { leaf, node, port } = target.authority;
+    const parsed = parseTarget(to);
+    if (!parsed.ok) throw new AuthorityError('invalid', parsed.problem);
+    const { leaf, node, port } = parsed.target;
     if (port === 0) throw new AuthorityError('invalid', `name the port, as in ${node}.${leaf}:80`);
-    const places = this.#placesFor(this.#questionOf(user, target.authority));
+    const places = this.#placesFor(this.#questionOf(user, parsed.target));
     const at = wanted === '' ? this.#free(places, port) : wanted;
     this.#check(user, at, places, port);
     const published = { at, leaf, node, port, sinceMs: Date.now() };

@@ -1,15 +1,13 @@
 import type { KeyObject } from 'node:crypto';
+import type { Target } from '@xylem/base';
 import type { AuditLog } from '@xylem/trust';
 import { CLOCK_TOLERANCE_MS, SshNodeAuthority, denialText } from '@xylem/trust';
 import type { PolicyInForce } from '../access/in-force.ts';
 import type { Keyring } from '../authority/keyring.ts';
 
 /** One user at one node, and the key that the user will log in with. */
-export interface SshQuestion {
+export interface SshQuestion extends Target {
   readonly user: string;
-  readonly leaf: string;
-  readonly node: string;
-  readonly port: number;
   readonly key: KeyObject;
 }
 

@@ -3,10 +3,10 @@ import type { ClientRequest, IncomingMessage } from 'node:http';
 import { TLSSocket } from 'node:tls';
 import type { Duplex } from 'node:stream';
 import { pipeline } from 'node:stream/promises';
+import type { Target } from '@xylem/base';
 import { failWhenCut, KeptConnections } from '@xylem/connection';
 import type { Way } from '@xylem/connection';
 import { parsePort } from '@xylem/base';
-import type { App } from '@xylem/trust';
 import type { Dials } from '../dials/dials.ts';
 import { NotConnectedError, openConnection, streamOf } from '../dials/within.ts';
 import { refusalOf } from '../front-door/answer.ts';
@@ -42,7 +42,7 @@ export interface OpenApp {
 /** One request for an app. */
 interface Visit {
   readonly request: IncomingMessage;
-  readonly app: App;
+  readonly app: Target;
   /** Everybody may come, without signing in. */
   readonly published: PublishedDial | undefined;
   readonly host: string;

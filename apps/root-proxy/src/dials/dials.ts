@@ -131,7 +131,7 @@ export class Dials {
     }
   }
 
-  /** A dial that was sent over it is never sent again. */
+  /** Ends the dials that wait for an answer over this tunnel. */
   tunnelClosed(tunnel: Tunnel): void {
     const detail = `the tunnel to leaf cluster ${tunnel.hello.leaf} was lost before the outcome was known`;
     for (const { way, end } of this.#dialling.values()) {
@@ -181,7 +181,7 @@ export class Dials {
     this.#open.get(id)?.cut('cancelled', detail);
   }
 
-  /** Asks for a connection. The dial is answered within its time, whatever happens. */
+  /** Asks for a connection. The answer comes within its time, unless the dial is abandoned or this root proxy stops. */
   dial(order: DialOrder): Dial {
     let current = this.#dialOnce(order);
     const { leaf, node, port, askAgain, resume } = order;
@@ -264,7 +264,7 @@ export class Dials {
     return result;
   }
 
-  /** Tries one way after the other. What may have reached an agent is never repeated. */
+  /** Tries one way after the other. The first agent that is asked is the last. */
   async #try(dialling: Dialling): Promise<Result> {
     const { order } = dialling;
     const { leaf, node, port, user } = order;
@@ -286,11 +286,11 @@ export class Dials {
   }
 
   async #askAgent(dialling: Dialling, tunnel: Tunnel, port: number): Promise<Result> {
-    const { leaf, node, user, isRecorded } = dialling.order;
+    const { leaf, node } = dialling.order;
     dialling.port = port;
     tunnel.use(1);
-    // Which port it is may only be known now.
-    const denial = this.#parts.gate.denial({ user, leaf, node, port, isRecorded });
+    // A dial that named no port has one now, and the policy has not judged that yet.
+    const denial = port === dialling.order.port ? undefined : this.#parts.gate.denial({ ...dialling.order, port });
     if (denial !== undefined) return { outcome: 'denied', detail: denial };
     const fence = this.#parts.runner.markOf(tunnel.id);
     const claim = { tunnelId: tunnel.ownName, connection: dialling.id, ...fence };

@@ -1,14 +1,11 @@
+import type { Target } from '@xylem/base';
 import type { DialOutcome } from '@xylem/connection';
 import type { carry } from '@xylem/wire';
 import type { OpenConnection } from './open.ts';
 import type { AskAgain } from '../security/sessions.ts';
 
-/** A connection that a user asks for. Identity and authority have been checked; names are DNS labels. */
-export interface DialOrder {
-  readonly leaf: string;
-  readonly node: string;
-  /** 0: the node's only port. */
-  readonly port: number;
+/** A connection that a user asks for. The user's identity has been checked; names are DNS labels. */
+export interface DialOrder extends Target {
   readonly user: string;
   /** The root proxy that the user came to records the shell that the connection is for. */
   readonly isRecorded?: boolean | undefined;

@@ -57,14 +57,14 @@ export class FrontDoor {
 
   /** undefined: the client went away first. */
   async #dial(
-    { authority, socket, source, traceparent }: FrontDoorRequest,
+    { target, socket, source, traceparent }: FrontDoorRequest,
     { user, login, ask, askAgain }: Entered,
   ): Promise<DialAnswer | undefined> {
     const order = {
-      ...authority,
+      ...target,
       user,
       login,
-      userRequest: ask(authority),
+      userRequest: ask(target),
       askAgain,
       source,
       hops: 0,

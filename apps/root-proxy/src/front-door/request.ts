@@ -1,5 +1,6 @@
-import { parseAuthority, resetSocket } from '@xylem/connection';
-import type { Authority } from '@xylem/connection';
+import { parseTarget } from '@xylem/base';
+import type { Target } from '@xylem/base';
+import { resetSocket } from '@xylem/connection';
 import type { Socket } from 'node:net';
 import type { Duplex } from 'node:stream';
 import type { PeekStep } from '../sockets/peek.ts';
@@ -27,7 +28,7 @@ export interface ConnectHead {
 }
 
 export type ConnectCheck =
-  | { readonly ok: true; readonly authority: Authority }
+  | { readonly ok: true; readonly target: Target }
   /** One line for the person at the other end; foreign text is quoted and escaped. */
   | { readonly ok: false; readonly problem: string };
 
@@ -38,7 +39,7 @@ export type ConnectCheck =
 export function checkConnect(head: ConnectHead): ConnectCheck {
   const problem = checkVersion(head.httpVersion) ?? checkHeaders(head);
   if (problem !== undefined) return { ok: false, problem };
-  return parseAuthority(head.target, 'required');
+  return parseTarget(head.target, 'required');
 }
 
 function checkVersion(version: string): string | undefined {

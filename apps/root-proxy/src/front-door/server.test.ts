@@ -166,7 +166,7 @@ test('takes a well-formed CONNECT and leaves what follows the head unread', asyn
   const client = await RawClient.connect(port);
   client.say(`${good}early bytes`);
   const request = await next;
-  assert.deepEqual(request.authority, { node: 'web', leaf: 'berlin', port: 80 });
+  assert.deepEqual(request.target, { node: 'web', leaf: 'berlin', port: 80 });
   request.socket.on('data', (chunk: Buffer) => request.socket.end(`echo ${chunk.toString()}`));
   assert.equal(await client.closes(), 'echo early bytes');
 });
@@ -176,8 +176,8 @@ test("serves Node's own fetch, which leaves the default port out of Host", async
   const program = "fetch('http://web.berlin/').then((page) => page.text()).then(console.log)";
   const env = { NODE_USE_ENV_PROXY: '1', HTTP_PROXY: `http://127.0.0.1:${port}` };
   const page = promisify(execFile)(process.execPath, ['-e', program], { env, timeout: 20_000 });
-  const { authority, socket } = await Promise.race([next, page.then(({ stderr }) => assert.fail(stderr))]);
-  assert.deepEqual(authority, { node: 'web', leaf: 'berlin', port: 80 });
+  const { target, socket } = await Promise.race([next, page.then(({ stderr }) => assert.fail(stderr))]);
+  assert.deepEqual(target, { node: 'web', leaf: 'berlin', port: 80 });
   socket.write('HTTP/1.1 200 Connection established\r\n\r\n');
   await once(socket, 'data', { signal: AbortSignal.timeout(5_000) });
   socket.end('HTTP/1.1 200 OK\r\nContent-Length: 5\r\nConnection: close\r\n\r\nhello');
@@ -188,7 +188,7 @@ test('takes HTTP/1.0 without Host, as nc sends it', async () => {
   const next = nextRequest();
   const client = await RawClient.connect(port);
   client.say('CONNECT web.berlin:22 HTTP/1.0\r\n\r\n');
-  assert.equal((await next).authority.port, 22);
+  assert.equal((await next).target.port, 22);
   client.socket.destroy();
 });
 
@@ -197,7 +197,7 @@ test('takes a request that arrives byte by byte', async () => {
   const client = await RawClient.connect(port);
   client.socket.setNoDelay(true);
   for (const character of good) client.say(character);
-  assert.equal((await next).authority.node, 'web');
+  assert.equal((await next).target.node, 'web');
 });
 
 test('A13: closes a client that does not finish its request in time', async () => {

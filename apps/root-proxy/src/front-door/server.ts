@@ -4,8 +4,8 @@ import type { Socket } from 'node:net';
 import type { Duplex } from 'node:stream';
 import { createServer as createTlsServer } from 'node:tls';
 import type { Server as TlsServer, TlsOptions, TLSSocket } from 'node:tls';
+import type { Target } from '@xylem/base';
 import { Pacer, STARTS } from '@xylem/connection';
-import type { Authority } from '@xylem/connection';
 import type { TlsSource } from '@xylem/trust';
 import { Gate } from '@xylem/base';
 import { connectionKey, farAddressOf } from '@xylem/connection';
@@ -23,7 +23,7 @@ import type { PageCertificate } from './page-certificate.ts';
 
 /** One CONNECT request that means exactly one thing. Nothing behind its head has been read. */
 export interface FrontDoorRequest {
-  readonly authority: Authority;
+  readonly target: Target;
   /** What the client speaks through: plain TCP, or TLS. Nothing flows until it is read. */
   readonly socket: Socket;
   /** The TCP socket itself, where a reset is made. */
@@ -202,7 +202,7 @@ export class FrontDoorServer {
     // Bytes that were sent behind the head wait in the socket until the node has answered.
     if (head.length > 0) socket.unshift(head);
     const traceparent = String(request.headers['traceparent'] ?? '');
-    this.#options.onConnect({ authority: check.authority, socket, rawSocket, source, traceparent, login, endAfter });
+    this.#options.onConnect({ target: check.target, socket, rawSocket, source, traceparent, login, endAfter });
   }
 
   /** A request for a path is for the page. One for a whole URL comes from a program that takes this for another kind of proxy. */

@@ -18,8 +18,8 @@ import type { Asker, Open, Refusal } from '../lanes.ts';
 import type { TunnelPlane } from '../tunnels/plane.ts';
 import type { PolicyGate } from '../security/policy-gate.ts';
 import type { Sessions } from '../security/sessions.ts';
-import { authorise } from './authority.ts';
-import type { Guard } from './authority.ts';
+import { authorise } from './roles.ts';
+import type { Guard } from './roles.ts';
 
 /** How long a client may take for its first message. */
 const OPEN_TIMEOUT_MS = 10_000;

@@ -3,7 +3,7 @@ import type { AgentId, FencingToken, Incarnation, InstanceNonce, LeafId, ProxyId
 import type {
   ClaimAnswer,
   ClaimKey,
-  ClaimRecord,
+  RecordedClaim,
   Member,
   MemberClaim,
   SessionReply,
@@ -69,7 +69,7 @@ function acquired({ request, code, token, holder }: wire.AcquireResult): ClaimAn
   }
 }
 
-function recordOf(claim: wire.Claim | undefined): ClaimRecord | undefined {
+function recordOf(claim: wire.Claim | undefined): RecordedClaim | undefined {
   if (claim === undefined) return undefined;
   const { agent, nonce, incarnation, token } = claim;
   return { agent: agent as AgentId, nonce, incarnation: incarnation as Incarnation, token: token as FencingToken };

@@ -1,17 +1,15 @@
+import type { Target } from '@xylem/base';
 import { readCanonicalPolicy, decide, decideSomePort, denialText, isAdmin, isOpenWay, mayPublish } from '@xylem/trust';
 import { parsePort } from '@xylem/base';
-import type { App, DialQuestion, Policy } from '@xylem/trust';
+import type { DialQuestion, Policy } from '@xylem/trust';
 import type { registry as wire } from '@xylem/wire/registry';
 
 /** Registries' own administrators: `admin@r1`. No policy lists them, and no other user may have such a name. */
 const OWN_ADMIN = 'admin@';
 
 /** A dial that a user asks for. `port` 0: the node's only port, not known yet. */
-export interface AskedDial {
+export interface AskedDial extends Target {
   readonly user: string;
-  readonly leaf: string;
-  readonly node: string;
-  readonly port: number;
   /** This root proxy, or the one it came to, records the shell that the dial is for. */
   readonly isRecorded?: boolean | undefined;
 }
@@ -25,7 +23,7 @@ export interface PublishedDial extends AskedDial {
 }
 
 const NOTHING: Policy = { groups: new Map(), admins: [], rules: [], cutOpenConnections: true };
-const NO_APPS: ReadonlyMap<string, App> = new Map();
+const NO_APPS: ReadonlyMap<string, Target> = new Map();
 const UNKNOWN =
   'this root proxy has not heard from a registry yet, so it allows nothing; try again soon or another one';
 const UNREADABLE = 'this root proxy cannot read the policy of the registry, so it allows nothing; update it';
@@ -95,7 +93,7 @@ export class PolicyGate {
   denial(dial: AskedDial): string | undefined {
     if (this.#problem !== undefined) return this.#problem;
     const question = this.#questionOf(dial);
-    // Which port it is only the root proxy with the tunnel knows, and decides again.
+    // Only the root proxy with the tunnel knows the node's port. It decides again then.
     const isLater = dial.port === 0;
     const decision = isLater ? decideSomePort(this.#policy, question) : decide(this.#policy, question);
     return isOpenWay(decision, isLater || dial.isRecorded === true) ? undefined : denialText(decision, question);
@@ -116,7 +114,7 @@ export class PolicyGate {
   }
 
   /** By host name. */
-  get apps(): ReadonlyMap<string, App> {
+  get apps(): ReadonlyMap<string, Target> {
     return this.#policy.apps ?? NO_APPS;
   }
 

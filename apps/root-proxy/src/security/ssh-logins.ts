@@ -1,9 +1,9 @@
 import { generateKeyPairSync } from 'node:crypto';
 import type { KeyObject } from 'node:crypto';
+import type { Target } from '@xylem/base';
 import { HeadedSide } from '@xylem/connection';
 import type { Side } from '@xylem/connection';
 import { verifyHostKey } from '@xylem/trust';
-import type { WantedDial } from '@xylem/trust';
 import type { carry } from '@xylem/wire';
 import type { registry as wire } from '@xylem/wire/registry';
 
@@ -26,8 +26,6 @@ export interface SshLogin {
   /** Why there are none; empty when there are. */
   readonly denial: string;
 }
-
-type Target = Omit<WantedDial, 'user'>;
 
 const ANSWER_MS = 5_000;
 

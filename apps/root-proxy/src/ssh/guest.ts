@@ -1,7 +1,8 @@
 import { addAbortListener } from 'node:events';
 import type { Duplex } from 'node:stream';
-import { parseAuthority, SocketSide } from '@xylem/connection';
-import type { Authority } from '@xylem/connection';
+import { parseTarget } from '@xylem/base';
+import type { Target } from '@xylem/base';
+import { SocketSide } from '@xylem/connection';
 import { RegistryService } from '@xylem/wire/registry';
 import type {
   AuthContext,
@@ -52,7 +53,7 @@ export class Guest {
   #sessions = 0;
   #token: string | undefined;
   /** The node that the user named in front of the address. */
-  #target: Authority | undefined;
+  #target: Target | undefined;
   /** Where the user is logged in; rejects with an error for the user. */
   #node: Promise<NodeLogin> = Promise.reject(new Error(NO_NODE));
   #timer: NodeJS.Timeout;
@@ -165,11 +166,10 @@ export class Guest {
   }
 }
 
-function targetOf(name: string): Authority | undefined {
-  const parsed = parseAuthority(name);
+function targetOf(name: string): Target | undefined {
+  const parsed = parseTarget(name);
   if (!parsed.ok) return undefined;
-  const { authority } = parsed;
-  return { ...authority, port: authority.port === 0 ? SSH_PORT : authority.port };
+  return { ...parsed.target, port: parsed.target.port || SSH_PORT };
 }
 
 async function answerTo(asked: KeyboardAuthContext, question: string, text: string): Promise<string> {

@@ -1,5 +1,5 @@
 import type { Duplex } from 'node:stream';
-import type { Authority } from '@xylem/connection';
+import type { Target } from '@xylem/base';
 import type { carry } from '@xylem/wire';
 import type { Client, NextAuthHandler, ParsedKey } from 'ssh2';
 import type { Dials } from '../dials/dials.ts';
@@ -83,7 +83,7 @@ export class NodeSsh {
    *
    * @param wanted Name on the node; empty for the one that the policy gives the user.
    */
-  async connect(target: Authority, visitor: Visitor, wanted: string, ask: Ask): Promise<NodeLogin> {
+  async connect(target: Target, visitor: Visitor, wanted: string, ask: Ask): Promise<NodeLogin> {
     const { logins: authority, gate, recordings } = this.#parts;
     const { user } = visitor;
     // Without a certificate the user's own password or key will do.
@@ -110,7 +110,7 @@ export class NodeSsh {
    * @param wish What the connection has beside its target.
    */
   async dial(
-    target: Authority,
+    target: Target,
     { user, login, ask, askAgain, source, traceparent }: Visitor,
     wish: { readonly userRequest?: carry.UserRequest; readonly isRecorded?: boolean } = {},
   ): Promise<OpenConnection> {
@@ -119,7 +119,7 @@ export class NodeSsh {
   }
 
   /** Ends in this process instead of at a socket. */
-  async #reach(target: Authority, visitor: Visitor, isRecorded: boolean): Promise<Server> {
+  async #reach(target: Target, visitor: Visitor, isRecorded: boolean): Promise<Server> {
     const userRequest = { ...visitor.ask(target), wantsHostKey: true };
     const connection = await this.dial(target, visitor, { userRequest, isRecorded });
     let hostKey: Buffer | undefined;

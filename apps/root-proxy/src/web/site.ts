@@ -6,9 +6,8 @@ import type { PageFile } from '@xylem/web';
 import { WebSocketServer } from 'ws';
 import type { WebSocket } from 'ws';
 import * as z from 'zod';
-import { parseAuthority } from '@xylem/connection';
 import { LOGINS_PATH, PASSKEYS_PATH } from '@xylem/trust';
-import { RateQuota } from '@xylem/base';
+import { RateQuota, parseTarget } from '@xylem/base';
 import type { Entered, Sessions } from '../security/sessions.ts';
 import { groupOf, hostOf } from '../sockets/listen.ts';
 import type { Apps } from '../apps/apps.ts';
@@ -154,9 +153,9 @@ export class Site {
     const { calls, terminals } = this.#parts;
     if (path.startsWith(`${LIVE}/`)) return (socket, enter) => calls.repeat(path.slice(LIVE.length), socket, enter);
     const [, verb, what = ''] = /^\/terminals\/(open|resume|watch)\/([^/]+)$/.exec(path) ?? [];
-    const target = parseAuthority(what, 'required');
-    if (verb === 'open' && target.ok) {
-      return async (socket, enter) => terminals.open(socket, target.authority, enter());
+    const parsed = parseTarget(what, 'required');
+    if (verb === 'open' && parsed.ok) {
+      return async (socket, enter) => terminals.open(socket, parsed.target, enter());
     }
     if (verb === 'watch') return (socket, enter) => terminals.watch(socket, what, enter);
     if (verb === 'resume') return async (socket, enter) => terminals.resume(socket, what, enter());

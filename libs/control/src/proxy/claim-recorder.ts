@@ -10,7 +10,7 @@
 import { assert, spreadMs } from '@xylem/base';
 import type { Deadlines, AgentId, FencingToken, Incarnation, LeafId, TunnelId, Instant, Random } from '@xylem/base';
 import type { ClaimKey, MemberClaim } from './registry-types.ts';
-import type { ClaimRecord, RootEffect } from './types.ts';
+import type { RecordedClaim, RootEffect } from './types.ts';
 import type { RootDeadline } from './tunnels.ts';
 
 /** Writes under way at once: enough to keep a registry busy, few enough that a thousand claims do not time out together. */
@@ -52,7 +52,7 @@ interface Entry {
 export type RecordOutcome =
   | { readonly kind: 'confirmed'; readonly tunnel: TunnelId; readonly token: FencingToken }
   /** A later incarnation has recorded the claim, or the registry did not tell whose. */
-  | { readonly kind: 'lost'; readonly tunnel: TunnelId; readonly holder: ClaimRecord | undefined };
+  | { readonly kind: 'lost'; readonly tunnel: TunnelId; readonly holder: RecordedClaim | undefined };
 
 export interface RecorderParts {
   readonly random: Random;
@@ -223,7 +223,7 @@ export class ClaimRecorder {
   refused(
     request: number,
     cause: 'held' | 'stale-incarnation',
-    holder: ClaimRecord | undefined,
+    holder: RecordedClaim | undefined,
     now: Instant,
   ): RecordOutcome | undefined {
     const entry = this.#entryOf(request, 'record');

@@ -5,7 +5,7 @@ import type { AgentId, FencingToken, Incarnation, InstanceNonce, LeafId, ProxyId
 import { seededRandom } from '../testing/random.ts';
 import { defaultRootConfig } from './types.ts';
 import { RootDiscovery } from './root-discovery.ts';
-import type { ClaimRecord, RootEffect, RootEvent } from './types.ts';
+import type { RecordedClaim, RootEffect, RootEvent } from './types.ts';
 
 interface Step {
   readonly kind: number;
@@ -28,7 +28,7 @@ type Request = Extract<RootEffect, { type: 'recordClaim' | 'releaseClaim' }>;
 
 /** etcd and a registry that may lose answers, apply late and forget sessions. */
 class StoreModel {
-  readonly claims = new Map<string, ClaimRecord>();
+  readonly claims = new Map<string, RecordedClaim>();
   revision = 100n;
   incarnation = 0n as Incarnation;
 

@@ -1,4 +1,5 @@
 import type { Snapshot } from '../shared/gossip.ts';
+import type { ClaimRecord } from '../registry/records.ts';
 import type { AgentId, FencingToken, Incarnation, InstanceNonce, LeafId, ProxyId, TunnelId } from '@xylem/base';
 import type { ClaimKey, MemberClaim } from './registry-types.ts';
 
@@ -30,7 +31,7 @@ export type RootEvent =
       readonly request: number;
       readonly cause: 'held' | 'stale-incarnation';
       /** With `held`: what the record says, where the registry told. */
-      readonly holder?: ClaimRecord | undefined;
+      readonly holder?: RecordedClaim | undefined;
     }
   /** Nobody knows whether it was written: asked again. */
   | { readonly type: 'claimUnknown'; readonly request: number }
@@ -60,10 +61,8 @@ export type ClaimAnswer = Extract<
   { readonly type: 'claimRecorded' | 'claimRefused' | 'claimUnknown' | 'claimReleased' | 'releaseUnknown' }
 >;
 
-/** A claim as etcd has it. */
-export interface ClaimRecord {
-  readonly agent: AgentId;
-  readonly nonce: string;
+/** A claim as the store has it, with the token that the store gave it. */
+export interface RecordedClaim extends ClaimRecord {
   readonly incarnation: Incarnation;
   readonly token: FencingToken;
 }

@@ -95,7 +95,7 @@ export class Sessions {
     return this.all().filter(({ hello }) => hello?.proxy === proxy);
   }
 
-  /** Whether nobody attends any more who is said to: a session of this process that is over, or one of an earlier process of our name. */
+  /** Whether the session that a record names has ended: it was one of this process, or of an earlier process of this registry. */
   isOver({ registry, boot, session }: Attendance): boolean {
     const { config } = this.#reactor;
     return registry === config.registry && (boot !== config.boot || !this.#sessions.has(session));

@@ -1,5 +1,6 @@
+import type { Target } from '@xylem/base';
 import { numberOf, parsePort, portName } from '@xylem/base';
-import type { App, Pattern, Place, Subject, TargetPattern } from '../policy/types.ts';
+import type { Pattern, Place, Subject, TargetPattern } from '../policy/types.ts';
 import { isUserName } from '../certificates/identity.ts';
 
 /** What a text means, or what is wrong with it: one line with the remedy. */
@@ -132,7 +133,7 @@ export function parseHostName(text: string): Parsed<string> {
 }
 
 /** `grafana.berlin:3000` */
-export function parseApp(text: string): Parsed<App> {
+export function parseApp(text: string): Parsed<Target> {
   const [, node = '', leaf = '', port = ''] = APP.exec(text) ?? [];
   return node !== '' && Number(port) <= 65_535
     ? good({ node, leaf, port: Number(port) })
@@ -140,7 +141,7 @@ export function parseApp(text: string): Parsed<App> {
 }
 
 /** The opposite of `parseApp`. */
-export function appText({ node, leaf, port }: App): string {
+export function appText({ node, leaf, port }: Target): string {
   return `${node}.${leaf}:${port}`;
 }
 

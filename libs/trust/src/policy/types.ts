@@ -1,3 +1,5 @@
+import type { Target } from '@xylem/base';
+
 /** Somebody a rule speaks of. */
 export type Subject =
   | { readonly kind: 'user'; readonly user: string }
@@ -34,13 +36,6 @@ export interface Rule {
   readonly publish?: readonly Place[];
 }
 
-/** A web application: what listens at a node's port. */
-export interface App {
-  readonly node: string;
-  readonly leaf: string;
-  readonly port: number;
-}
-
 /** Who may dial what. Whatever no rule allows is denied. */
 export interface Policy {
   /** Members by group; groups that a login brings along are added to these. */
@@ -48,19 +43,16 @@ export interface Policy {
   /** Who may call AdminService: users and groups only. */
   readonly admins: readonly Subject[];
   readonly rules: readonly Rule[];
-  /** By the host name that browsers use. Rules decide who gets there. */
-  readonly apps?: ReadonlyMap<string, App>;
+  /** Web applications, by the host name that browsers use. Rules decide who gets there. */
+  readonly apps?: ReadonlyMap<string, Target>;
   /** Whether open connections that a new policy would deny are cut. Default true. */
   readonly cutOpenConnections: boolean;
 }
 
-export interface DialQuestion {
+export interface DialQuestion extends Target {
   readonly user: string;
   /** Groups known from elsewhere than the policy: the registry's records, single sign-on. */
   readonly groups: readonly string[];
-  readonly leaf: string;
-  readonly node: string;
-  readonly port: number;
 }
 
 export interface Decision {

@@ -1,15 +1,12 @@
 import { createPrivateKey, sign, verify } from 'node:crypto';
+import type { Target } from '@xylem/base';
 import { carry } from '@xylem/wire';
 import { derOfPem } from '../certificates/pem.ts';
 import type { TlsMaterial } from '../credentials/tls-material.ts';
 import { verifyCertificate } from '../certificates/verified-certificate.ts';
 
 /** The dial that a host key is vouched for. */
-export interface VouchedDial {
-  readonly leaf: string;
-  readonly node: string;
-  /** As the user asked: 0 for the node's only one. */
-  readonly port: number;
+export interface VouchedDial extends Target {
   /** Of the user's signature, so that the agent's answer is good for this dial alone. */
   readonly nonce: Uint8Array;
 }

@@ -1,5 +1,6 @@
 import { createPrivateKey, randomBytes, sign, verify } from 'node:crypto';
 import type { KeyObject } from 'node:crypto';
+import type { Target } from '@xylem/base';
 import type { carry } from '@xylem/wire';
 import { parseIdentity } from '../certificates/identity.ts';
 import { derOfPem } from '../certificates/pem.ts';
@@ -10,12 +11,8 @@ import { readOwnUris } from '../certificates/verified-certificate.ts';
 type ResumedDial = Pick<carry.Resume, 'connection' | 'attempt'>;
 
 /** What a user asks for. */
-export interface WantedDial {
+export interface WantedDial extends Target {
   readonly user: string;
-  readonly leaf: string;
-  readonly node: string;
-  /** 0: the node's only port, whichever that is. */
-  readonly port: number;
   /** The connection is there already, and goes on. */
   readonly resumes?: ResumedDial | undefined;
 }

@@ -1,5 +1,5 @@
+import type { Target } from '@xylem/base';
 import { messageOf } from '@xylem/base';
-import type { Authority } from '@xylem/connection';
 import type { FilesLogin } from '@xylem/web';
 import { NoLoginError } from '../../ssh/node-ssh.ts';
 import type { NodeLogin, NodeSsh, Proof } from '../../ssh/node-ssh.ts';
@@ -37,7 +37,7 @@ export class FileLogins {
    * @param wanted Name on the node; empty for the one that the policy gives.
    * @param proof Where the node takes no certificate. It is kept nowhere.
    */
-  async logIn(visitor: Visitor, target: Authority, wanted = '', proof?: Proof): Promise<FilesLogin> {
+  async logIn(visitor: Visitor, target: Target, wanted = '', proof?: Proof): Promise<FilesLogin> {
     const key = keyOf(visitor, target);
     const known = this.#kept.get(key);
     if (known !== undefined && proof === undefined && (wanted === '' || wanted === known.login))
@@ -63,7 +63,7 @@ export class FileLogins {
   /** Does something with the files of a user who has logged in, or whom the node knows by certificate. Rejects with Refused. */
   async use(
     visitor: Visitor,
-    target: Authority,
+    target: Target,
     work: (open: Pick<Kept, 'files' | 'login' | 'isRecorded'>) => Promise<void>,
   ): Promise<void> {
     const key = keyOf(visitor, target);
@@ -106,6 +106,6 @@ export class FileLogins {
   }
 }
 
-function keyOf({ user }: Visitor, { node, leaf, port }: Authority): string {
+function keyOf({ user }: Visitor, { node, leaf, port }: Target): string {
   return `${user} ${node}.${leaf}:${port}`;
 }

@@ -1,8 +1,8 @@
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import { posix } from 'node:path';
 import { Readable } from 'node:stream';
-import { parseAuthority } from '@xylem/connection';
-import type { Authority } from '@xylem/connection';
+import { parseTarget } from '@xylem/base';
+import type { Target } from '@xylem/base';
 import * as z from 'zod';
 import { answerJson, answerStream, parseJson, readBody, Refused } from '../answers.ts';
 import type { Visitor } from '../site.ts';
@@ -87,16 +87,16 @@ export class FilesPage {
   async serve(what: string, request: IncomingMessage, response: ServerResponse, visitor: Visitor): Promise<void> {
     const [, address = '', verb = ''] = PATH.exec(what) ?? [];
     const action = `${request.method} ${verb}`;
-    const target = parseAuthority(address, 'required');
-    if (!target.ok) throw new Refused(404, 'There is no such node.');
-    if (action === 'POST log-in') return this.#logIn(target.authority, request, response, visitor);
+    const parsed = parseTarget(address, 'required');
+    if (!parsed.ok) throw new Refused(404, 'There is no such node.');
+    if (action === 'POST log-in') return this.#logIn(parsed.target, request, response, visitor);
     const act = Object.hasOwn(ACTIONS, action) ? ACTIONS[action] : undefined;
     if (act === undefined) throw new Refused(404, 'There is no such thing here.');
     const { url = '' } = request;
     const query = new URLSearchParams(url.slice(url.indexOf('?')));
     const path = query.get('path') ?? '';
     const { logins, onMove } = this.#parts;
-    await logins.use(visitor, target.authority, ({ files, login, isRecorded }) => {
+    await logins.use(visitor, parsed.target, ({ files, login, isRecorded }) => {
       const note: Order['note'] = (kind, moved, bytes) =>
         onMove(visitor, { kind, address, login, path: moved, bytes, isRecorded }).catch(() => {
           throw new Refused(503, 'What happens to files on this node has to be written down, and cannot be now.');
@@ -105,7 +105,7 @@ export class FilesPage {
     });
   }
 
-  async #logIn(target: Authority, request: IncomingMessage, response: ServerResponse, visitor: Visitor): Promise<void> {
+  async #logIn(target: Target, request: IncomingMessage, response: ServerResponse, visitor: Visitor): Promise<void> {
     const asked = logIn.safeParse(parseJson(await readBody(request)));
     if (!asked.success) throw new Refused(400, 'Say by which name and proof you log in.');
     answerJson(response, await this.#parts.logins.logIn(visitor, target, asked.data.login, asked.data.proof));

@@ -1,5 +1,5 @@
 import { randomBytes } from 'node:crypto';
-import type { Authority } from '@xylem/connection';
+import type { Target } from '@xylem/base';
 import type { KeptShell, Leg } from '@xylem/web';
 import type { ClientChannel, Client } from 'ssh2';
 import { now } from '../../clock.ts';
@@ -19,7 +19,7 @@ export interface ShellParts {
   readonly channel: ClientChannel;
   readonly proxy: string;
   readonly user: string;
-  readonly target: Authority;
+  readonly target: Target;
   /** Of the browser that opened it. */
   readonly size: Size;
   /** undefined where the policy demands none. */
@@ -75,7 +75,7 @@ export class Shell {
     });
   }
 
-  get target(): Authority {
+  get target(): Target {
     return this.#parts.target;
   }
 

@@ -1,5 +1,5 @@
+import type { Target } from '@xylem/base';
 import { messageOf } from '@xylem/base';
-import type { Authority } from '@xylem/connection';
 import type { KeptShell } from '@xylem/web';
 import type { Client, ClientChannel } from 'ssh2';
 import type { WebSocket } from 'ws';
@@ -42,7 +42,7 @@ export class Terminals {
   }
 
   /** Opens a shell on a node, in the name of the user. Rejects as `entering`; the browser hears of everything else. */
-  async open(socket: WebSocket, target: Authority, entering: Promise<Visitor>): Promise<void> {
+  async open(socket: WebSocket, target: Target, entering: Promise<Visitor>): Promise<void> {
     const viewer = new Viewer(socket);
     const [start, visitor] = await Promise.all([viewer.hears(['start'], START_MS), entering]);
     if (start === undefined) return socket.close();
@@ -101,7 +101,7 @@ export class Terminals {
     });
   }
 
-  async #connect(viewer: Viewer, target: Authority, visitor: Visitor, wanted: string, size: Size): Promise<Shell> {
+  async #connect(viewer: Viewer, target: Target, visitor: Visitor, wanted: string, size: Size): Promise<Shell> {
     const { user } = visitor;
     if (this.#isFull(user)) throw new Error(TOO_MANY);
     const node = await this.#ssh.connect(target, visitor, wanted, (name, problem) => {

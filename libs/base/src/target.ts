@@ -1,21 +1,21 @@
-import { parsePort } from '@xylem/base';
+import { isName } from './ids.ts';
+import { parsePort, portName } from './port.ts';
 
-/** Address of a node as people write it. */
-export interface Authority {
+/** The port of a node that a dial is for. */
+export interface Target {
   readonly node: string;
   readonly leaf: string;
-  /** As @xylem/base has them; 0 when the text names none, which stands for the node's only port. */
+  /** See port.ts. 0 stands for the node's only port. */
   readonly port: number;
 }
 
-export type AuthorityResult =
-  | { readonly ok: true; readonly authority: Authority }
+export type TargetResult =
+  | { readonly ok: true; readonly target: Target }
   /** One line that quotes the offending part with control characters escaped. */
   | { readonly ok: false; readonly problem: string };
 
 /** Two DNS labels and a port; anything longer cannot be valid. */
 const MAX_LENGTH = 63 + 1 + 63 + 1 + 5 + '/udp'.length;
-const LABEL = /^[a-z0-9](?:[a-z0-9-]{0,61}[a-z0-9])?$/;
 
 /**
  * Reads `<node>.<leaf>:<port>` or `<node>.<leaf>`, UDP ports as `53/udp`, and nothing else: no scheme, user, path, whitespace, control
@@ -23,9 +23,9 @@ const LABEL = /^[a-z0-9](?:[a-z0-9-]{0,61}[a-z0-9])?$/;
  *
  * @param port `required` where the text comes from HTTP CONNECT (RFC 9110, 9.3.6), which has no UDP; `optional` where a person types it.
  */
-export function parseAuthority(text: string, port: 'required' | 'optional' = 'optional'): AuthorityResult {
+export function parseTarget(text: string, port: 'required' | 'optional' = 'optional'): TargetResult {
   const form = port === 'required' ? '<node>.<leaf>:<port>' : '<node>.<leaf>, such as web.berlin';
-  const problem = (what: string): AuthorityResult => ({ ok: false, problem: `${what}; write ${form}` });
+  const problem = (what: string): TargetResult => ({ ok: false, problem: `${what}; write ${form}` });
   if (text.length === 0) return problem('the address is empty');
   if (text.length > MAX_LENGTH)
     return problem(`the address is ${text.length} characters long, at most ${MAX_LENGTH} can be valid`);
@@ -45,15 +45,20 @@ export function parseAuthority(text: string, port: 'required' | 'optional' = 'op
     ['node', node],
     ['leaf cluster', leaf],
   ] as const) {
-    if (!LABEL.test(label)) {
+    if (!isName(label)) {
       return problem(
         `${JSON.stringify(label)} cannot name a ${what}: 1 to 63 of a-z, 0-9 and "-", not starting or ending with "-"`,
       );
     }
   }
-  if (colon === -1) return { ok: true, authority: { node, leaf, port: 0 } };
+  if (colon === -1) return { ok: true, target: { node, leaf, port: 0 } };
   const named = text.slice(colon + 1);
   const read = parsePort(named);
   if (read === undefined) return problem(`${JSON.stringify(named)} is not a port: 1 to 65535 in plain digits`);
-  return { ok: true, authority: { node, leaf, port: read } };
+  return { ok: true, target: { node, leaf, port: read } };
+}
+
+/** `dns.berlin:53/udp`; without a port where it is 0. */
+export function addressOf({ node, leaf, port }: Target): string {
+  return port === 0 ? `${node}.${leaf}` : `${node}.${leaf}:${portName(port)}`;
 }

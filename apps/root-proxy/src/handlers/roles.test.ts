@@ -8,8 +8,8 @@ import { RenewalService, TunnelService } from '@xylem/wire';
 import { AccessService } from '@xylem/wire/access';
 import { PeerService } from '@xylem/wire/peer';
 import { DOMAIN } from '../testing/credentials.ts';
-import { authorise, ROLE_OF_METHOD } from './authority.ts';
-import type { Denied, GuardedMethod } from './authority.ts';
+import { authorise, ROLE_OF_METHOD } from './roles.ts';
+import type { Denied, GuardedMethod } from './roles.ts';
 
 const CALLERS: readonly Identity[] = [
   { kind: 'agent', leaf: 'berlin', agent: 'a1' },

@@ -1,21 +1,21 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
-import { parseAuthority } from './address.ts';
+import { parseTarget } from './target.ts';
 
 const label = fc.stringMatching(/^[a-z0-9]([a-z0-9-]{0,20}[a-z0-9])?$/);
 
 test('reads every node, leaf cluster and port back', () => {
   fc.assert(
     fc.property(label, label, fc.integer({ min: 1, max: 65_535 }), (node, leaf, port) => {
-      assert.deepEqual(parseAuthority(`${node}.${leaf}:${port}`), { ok: true, authority: { node, leaf, port } });
-      assert.deepEqual(parseAuthority(`${node}.${leaf}`), { ok: true, authority: { node, leaf, port: 0 } });
+      assert.deepEqual(parseTarget(`${node}.${leaf}:${port}`), { ok: true, target: { node, leaf, port } });
+      assert.deepEqual(parseTarget(`${node}.${leaf}`), { ok: true, target: { node, leaf, port: 0 } });
     }),
   );
 });
 
 test('folds upper case, as DNS does', () => {
-  assert.deepEqual(parseAuthority('Web.BERLIN:80'), { ok: true, authority: { node: 'web', leaf: 'berlin', port: 80 } });
+  assert.deepEqual(parseTarget('Web.BERLIN:80'), { ok: true, target: { node: 'web', leaf: 'berlin', port: 80 } });
 });
 
 for (const [text, problem] of [
@@ -52,7 +52,7 @@ for (const [text, problem] of [
   [`web.berlin:${'1'.repeat(200)}`, /characters long/],
 ] as const) {
   test(`refuses ${JSON.stringify(text.slice(0, 40))} and says why`, () => {
-    const result = parseAuthority(text);
+    const result = parseTarget(text);
     assert.equal(result.ok, false);
     assert.match(result.ok ? '' : result.problem, problem);
     assert.match(result.ok ? '' : result.problem, /^[\x20-\x7eé]*$/, 'one printable line');
@@ -60,16 +60,16 @@ for (const [text, problem] of [
 }
 
 test('demands a port where it must be named', () => {
-  const result = parseAuthority('web.berlin', 'required');
+  const result = parseTarget('web.berlin', 'required');
   assert.match(result.ok ? '' : result.problem, /names no port/);
 });
 
 test('never throws, and accepts only what it would print the same way', () => {
   fc.assert(
     fc.property(fc.string({ unit: 'binary', maxLength: 40 }), (text) => {
-      const result = parseAuthority(text);
+      const result = parseTarget(text);
       if (!result.ok) return;
-      const { node, leaf, port } = result.authority;
+      const { node, leaf, port } = result.target;
       assert.equal(text.toLowerCase(), port === 0 ? `${node}.${leaf}` : `${node}.${leaf}:${port}`);
     }),
   );
