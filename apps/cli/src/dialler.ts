@@ -2,7 +2,7 @@ import { duplexPair } from 'node:stream';
 import type { Duplex } from 'node:stream';
 import { setTimeout as delay, setImmediate as turnOver } from 'node:timers/promises';
 import type { Target } from '@xylem/base';
-import { messageOf, addressOf, portName } from '@xylem/base';
+import { messageOf, addressOf, portName, printable } from '@xylem/base';
 import {
   Connection,
   DatagramSide,
@@ -18,7 +18,6 @@ import type { DialOutcome, Lane, Resume, Side } from '@xylem/connection';
 import { openLane } from '@xylem/grpc';
 import { askForDial, parseIdentity, verifyHostKey } from '@xylem/trust';
 import type { FileTlsSource, WantedDial } from '@xylem/trust';
-import { printable } from '@xylem/matrix';
 import type { carry } from '@xylem/wire';
 import { assertLoggedIn, explained, learnNames, openIdentity, proxyTo, rootProxies, waitFor } from './client.ts';
 import type { ClientConfig } from './config.ts';

@@ -1,6 +1,6 @@
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { printable } from '@xylem/matrix';
+import { printable } from '@xylem/base';
 import type { access } from '@xylem/wire/access';
 
 /** One `<node>.<leaf>` a line; shells complete names from it (completion.ts). */

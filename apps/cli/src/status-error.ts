@@ -1,5 +1,5 @@
+import { printable } from '@xylem/base';
 import type { StatusError } from '@xylem/grpc';
-import { printable } from '@xylem/matrix';
 import { CommandError, STATUS } from './exit.ts';
 
 /** gRPC's codes, each with what it makes of the exit status; those that are not here mean `failed`. */

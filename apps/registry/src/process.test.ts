@@ -27,7 +27,7 @@ class Registry {
   constructor(t: TestContext, args: readonly string[]) {
     const child = spawn(process.execPath, [MAIN, ...args], {
       stdio: ['ignore', 'pipe', 'pipe'],
-      env: { PATH: process.env['PATH'] },
+      env: { PATH: process.env['PATH'], NODE_COMPILE_CACHE: process.env['NODE_COMPILE_CACHE'] },
     });
     this.#child = child;
     child.stdout.setEncoding('utf8').on('data', (text: string) => {

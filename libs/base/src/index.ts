@@ -21,6 +21,6 @@ export { Queue } from './queue.ts';
 export { CountQuota, RateQuota } from './quotas.ts';
 export { addressOf, parseTarget } from './target.ts';
 export type { Target } from './target.ts';
-export { messageOf, plainText } from './text.ts';
+export { messageOf, plainText, printable } from './text.ts';
 export { roundDown } from './time.ts';
 export type { Clock, Instant, Random } from './time.ts';

@@ -1,4 +1,5 @@
 import { styleText } from 'node:util';
+import { printable } from '@xylem/base';
 import type { Cell, CellState, LeafRows, Matrix, ProxyColumn } from './matrix.ts';
 
 export interface RenderOptions {
@@ -111,11 +112,6 @@ export function explainUnclaimed({ agents }: LeafRows, proxy: string): string {
     return `${printable(agent)} ${why === '' ? (state === 'unknown' ? 'has not heard of it' : `is ${state}`) : printable(why)}`;
   });
   return `${printable(proxy)}: ${reasons.join('; ')}`;
-}
-
-/** Text from outside made safe for a terminal and for one line: everything but printable characters is escaped. */
-export function printable(text: string): string {
-  return text.replace(/[\p{C}\p{Zl}\p{Zp}]/gu, (character) => `\\u{${(character.codePointAt(0) ?? 0).toString(16)}}`);
 }
 
 /** 12 ms, 3.4 s, 5 min, 7 h, 2 d */

@@ -1,8 +1,7 @@
 import { writeSync } from 'node:fs';
 import { constants } from 'node:os';
-import { messageOf } from '@xylem/base';
+import { messageOf, printable } from '@xylem/base';
 import type { ConfigOutcome } from './config/config.ts';
-import { printable } from './config/problem.ts';
 
 /** Exit statuses of every program of the product; 70 is EX_SOFTWARE of sysexits.h. */
 export const EXIT = { ok: 0, operating: 1, configuration: 2, internal: 70 } as const;

@@ -8,6 +8,7 @@ import type {
   LeafDiscovery,
   LeafEffect,
   LeafEvent,
+  RootCloseReason,
 } from '@xylem/control';
 import type { Host } from './host.ts';
 import type { ProxyMessage } from './messages.ts';
@@ -157,13 +158,13 @@ export class AgentProcess implements AgentHost {
     this.#handle({ type: 'dialFailed', dial, reason, retryAfterMs: reason === 'refused' ? BUSY_RETRY_MS : 0 });
   }
 
-  #closed(id: TunnelId, graceful: boolean, reason: string): void {
+  #closed(id: TunnelId, graceful: boolean, reason: string, said?: RootCloseReason): void {
     const tunnel = this.#tunnels.get(id);
     if (tunnel === undefined) return;
     this.#tunnels.delete(id);
     tunnel.pings.stop();
     this.host.note(`tunnel to ${tunnel.proxy} over: ${reason}`);
-    this.#handle({ type: 'tunnelClosed', tunnel: id, graceful, reason });
+    this.#handle({ type: 'tunnelClosed', tunnel: id, graceful, reason, said });
   }
 
   #received(dial: DialId, id: TunnelId, end: End, message: ProxyMessage): void {
@@ -194,7 +195,7 @@ export class AgentProcess implements AgentHost {
         return this.#handle({ ...message, type: 'drainAnnounced', tunnel: id });
       case 'goodbye':
         end.close();
-        return this.#closed(id, true, message.reason);
+        return this.#closed(id, true, message.reason, message.said);
       case 'dial':
         return this.#serve(tunnel, message);
     }

@@ -1,5 +1,5 @@
 import type { AgentId, FencingToken, Incarnation, InstanceNonce, LeafId, ProxyId, TunnelId } from '@xylem/base';
-import type { Snapshot } from '@xylem/control';
+import type { Snapshot, RootCloseReason } from '@xylem/control';
 
 /** What travels both ways on the control stream of a tunnel. */
 export type PingMessage =
@@ -34,7 +34,7 @@ export type ProxyMessage =
   | { readonly type: 'held'; readonly holder: AgentId }
   | { readonly type: 'gossip'; readonly snapshot: Snapshot }
   | { readonly type: 'drain'; readonly spreadMs: number; readonly deadlineMs: number }
-  | { readonly type: 'goodbye'; readonly reason: string }
+  | { readonly type: 'goodbye'; readonly reason: string; readonly said: RootCloseReason }
   | { readonly type: 'dial'; readonly dial: number; readonly incarnation: Incarnation; readonly token: FencingToken };
 
 /** Intervals that the welcome states in production; one value for every simulated tunnel. */

@@ -287,7 +287,7 @@ export class ProxyProcess implements TunnelHost, SessionHost {
       this.host.fail('S1', `gave the claim of ${id} away, whose process is well`);
     if (reason === 'claim-lost') this.host.fail('S3', `closed ${id} as lost, and nobody else can have had it`);
     tunnel.granted = false;
-    end.send({ type: 'goodbye', reason: `${reason}: ${detail}` });
+    end.send({ type: 'goodbye', reason: `${reason}: ${detail}`, said: reason });
     end.close();
     // A closed stream is told after this turn, as a real one would.
     this.host.after(0, () => this.#closed(id, reason));

@@ -4,7 +4,6 @@
 import { createServer } from 'node:http';
 import type { Server } from 'node:http';
 import { once } from 'node:events';
-import { Provider } from 'oidc-provider';
 
 /** A real OpenID provider on this machine, whose users are whatever name is typed in. */
 export class LocalProvider {
@@ -18,6 +17,8 @@ export class LocalProvider {
 
   /** @param groups Of everybody. */
   static async start(groups: readonly string[]): Promise<LocalProvider> {
+    // It takes half a second, and most tests that import this library need no provider.
+    const { Provider } = await import('oidc-provider');
     const server = createServer();
     server.listen(0, '127.0.0.1');
     await once(server, 'listening');

@@ -1,4 +1,5 @@
-import { NO_LEAVES, buildMatrix, duration, explainUnclaimed, printable } from '@xylem/matrix';
+import { printable } from '@xylem/base';
+import { NO_LEAVES, buildMatrix, duration, explainUnclaimed } from '@xylem/matrix';
 import type { Matrix } from '@xylem/matrix';
 import type { access } from '@xylem/wire/access';
 import type { Finding } from './doctor.ts';

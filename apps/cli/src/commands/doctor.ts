@@ -1,11 +1,12 @@
 import { X509Certificate } from 'node:crypto';
+import { printable } from '@xylem/base';
 import { MAX_ANSWER_BYTES } from '@xylem/wire';
 import { AccessService } from '@xylem/wire/access';
 import { ConnectError } from '@xylem/connection';
 import { StatusError, GrpcChannel } from '@xylem/grpc';
 import { KeyFileError, describeIdentity, fileTlsSource, parseIdentity, readOwnUris } from '@xylem/trust';
 import type { FileTlsSource } from '@xylem/trust';
-import { duration, printable } from '@xylem/matrix';
+import { duration } from '@xylem/matrix';
 import type { access } from '@xylem/wire/access';
 import { identityFiles, remedyOf } from '../client.ts';
 import type { ClientConfig } from '../config.ts';

@@ -1,4 +1,5 @@
-import { duration, printable, table } from '@xylem/matrix';
+import { printable } from '@xylem/base';
+import { duration, table } from '@xylem/matrix';
 import { AdminService } from '@xylem/wire/admin';
 import type { Registry } from '../admin-client.ts';
 import { CommandError, STATUS } from '../exit.ts';

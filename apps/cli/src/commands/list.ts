@@ -1,6 +1,6 @@
 import type { GrpcChannel } from '@xylem/grpc';
-import { duration, printable, table } from '@xylem/matrix';
-import { portName } from '@xylem/base';
+import { duration, table } from '@xylem/matrix';
+import { portName, printable } from '@xylem/base';
 import { AccessService } from '@xylem/wire/access';
 import type { tunnel } from '@xylem/wire';
 import type { access } from '@xylem/wire/access';

@@ -1,6 +1,6 @@
 import { readFileSync, writeFileSync } from 'node:fs';
-import { printable, table } from '@xylem/matrix';
-import { portName, parseTarget } from '@xylem/base';
+import { table } from '@xylem/matrix';
+import { portName, parseTarget, printable } from '@xylem/base';
 import { AdminService } from '@xylem/wire/admin';
 import type { Registry } from '../admin-client.ts';
 import { CommandError, STATUS } from '../exit.ts';

@@ -1,7 +1,7 @@
 import { askToPublish } from '@xylem/trust';
 import type { PublishAnswer, PublishWish } from '@xylem/trust';
-import { printable, table } from '@xylem/matrix';
-import { addressOf, isUdp, parsePort } from '@xylem/base';
+import { table } from '@xylem/matrix';
+import { addressOf, isUdp, parsePort, printable } from '@xylem/base';
 import { proxyTo } from '../client.ts';
 import type { ClientConfig } from '../config.ts';
 import { CommandError, STATUS } from '../exit.ts';

@@ -2,10 +2,9 @@ import { spawn } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
 import { createServer } from 'node:http';
 import type { Server } from 'node:http';
-import { messageOf } from '@xylem/base';
+import { messageOf, printable } from '@xylem/base';
 import { SignOn } from '@xylem/trust';
 import type { Secret, WaysIn } from '@xylem/trust';
-import { printable } from '@xylem/matrix';
 import { CommandError, STATUS } from '../exit.ts';
 
 export interface SignOnOptions {

@@ -2,6 +2,7 @@ import { spawn, spawnSync } from 'node:child_process';
 import { existsSync, readFileSync, renameSync, statSync, symlinkSync, writeFileSync } from 'node:fs';
 import { constants, homedir, userInfo } from 'node:os';
 import { join } from 'node:path';
+import { printable } from '@xylem/base';
 import {
   EnrolmentError,
   KeyFileError,
@@ -13,7 +14,6 @@ import {
   writeKeyFile,
 } from '@xylem/trust';
 import type { SshLogin } from '@xylem/trust';
-import { printable } from '@xylem/matrix';
 import * as z from 'zod';
 import { openIdentity, proxyTo } from '../client.ts';
 import type { ClientConfig } from '../config.ts';

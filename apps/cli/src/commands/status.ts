@@ -1,5 +1,6 @@
+import { printable } from '@xylem/base';
 import type { GrpcChannel } from '@xylem/grpc';
-import { buildMatrix, printable, renderMatrix } from '@xylem/matrix';
+import { buildMatrix, renderMatrix } from '@xylem/matrix';
 import type { Matrix } from '@xylem/matrix';
 import { AccessService } from '@xylem/wire/access';
 

@@ -1,5 +1,5 @@
-import { isName, isProxyName } from '@xylem/base';
-import { duration, printable, table } from '@xylem/matrix';
+import { isName, isProxyName, printable } from '@xylem/base';
+import { duration, table } from '@xylem/matrix';
 import { admin, AdminService } from '@xylem/wire/admin';
 import type { Registry } from '../admin-client.ts';
 import { CommandError, STATUS } from '../exit.ts';

@@ -1,7 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { GrpcChannel } from '@xylem/grpc';
-import { duration, printable, table } from '@xylem/matrix';
-import { addressOf, portName } from '@xylem/base';
+import { duration, table } from '@xylem/matrix';
+import { addressOf, portName, printable } from '@xylem/base';
 import { AccessService } from '@xylem/wire/access';
 import type { access } from '@xylem/wire/access';
 import { CommandError, STATUS } from '../exit.ts';

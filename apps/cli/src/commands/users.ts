@@ -1,6 +1,7 @@
+import { printable } from '@xylem/base';
 import { isUserName } from '@xylem/trust';
 import type { Secret } from '@xylem/trust';
-import { printable, table } from '@xylem/matrix';
+import { table } from '@xylem/matrix';
 import { AdminService } from '@xylem/wire/admin';
 import type { admin } from '@xylem/wire/admin';
 import type { Registry } from '../admin-client.ts';

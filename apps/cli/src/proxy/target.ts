@@ -1,6 +1,5 @@
-import { parseTarget } from '@xylem/base';
+import { parseTarget, printable } from '@xylem/base';
 import type { Target } from '@xylem/base';
-import { printable } from '@xylem/matrix';
 import { CommandError, STATUS } from '../exit.ts';
 import type { Leaves } from './leaves.ts';
 

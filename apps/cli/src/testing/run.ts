@@ -15,13 +15,13 @@ export interface Ended {
   readonly err: string;
 }
 
-/** Starts `xylem` as a process of its own, with nothing of this environment but `env`. */
+/** Starts `xylem` as a process of its own, with nothing of this environment but `env`. A whole test run has made the executable. */
 export function startXylem(
   args: readonly string[],
   env: NodeJS.ProcessEnv,
 ): ChildProcessByStdio<Writable, Readable, Readable> {
-  const { PATH, NODE_COMPILE_CACHE } = process.env;
-  return spawn(process.execPath, [BIN, ...args], {
+  const { PATH, NODE_COMPILE_CACHE, SHIPPED_XYLEM } = process.env;
+  return spawn(SHIPPED_XYLEM ?? process.execPath, SHIPPED_XYLEM === undefined ? [BIN, ...args] : args, {
     stdio: ['pipe', 'pipe', 'pipe'],
     env: { PATH, NODE_COMPILE_CACHE, ...env },
   });

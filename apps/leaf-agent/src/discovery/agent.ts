@@ -303,9 +303,9 @@ export class DiscoveryAgent implements AgentHost {
   }
 
   /** A tunnel's last call. */
-  ended(tunnel: AgentTunnel, { graceful, reason }: TunnelEnd): void {
+  ended(tunnel: AgentTunnel, end: TunnelEnd): void {
     this.#tunnels.delete(tunnel.id);
-    const event: LeafEvent = { type: 'tunnelClosed', tunnel: tunnel.id, graceful, reason };
+    const event: LeafEvent = { type: 'tunnelClosed', tunnel: tunnel.id, ...end };
     this.#journal.event(event);
     this.runner.feed(event);
     this.#settleLeaving();

@@ -1,5 +1,5 @@
 import { Liveness, Pings } from '@xylem/control';
-import type { FenceMark, LeafCloseReason, PingHost } from '@xylem/control';
+import type { FenceMark, LeafCloseReason, PingHost, RootCloseReason } from '@xylem/control';
 import type { Instant, TunnelId } from '@xylem/base';
 import { carry } from '@xylem/wire';
 import type { tunnel } from '@xylem/wire';
@@ -23,8 +23,10 @@ export type DiscoveryMessage = Extract<
 export interface TunnelEnd {
   /** A GOODBYE was said, by either side. */
   readonly graceful: boolean;
-  /** One line; after a GOODBYE of the proxy it starts with the proxy's own code where it gave one. */
+  /** One line for a person. */
   readonly reason: string;
+  /** Of the root proxy's GOODBYE. */
+  readonly said?: RootCloseReason | undefined;
 }
 
 const { Reason } = carry;
@@ -168,7 +170,7 @@ export class AgentTunnel implements PingHost {
         return this.#lanes.wanted(this.attached.proxy);
       case 'goodbye':
       case 'refused':
-        this.#goodbye ??= { graceful: true, reason: goodbyeText(kind.value, this.#claimed) };
+        this.#goodbye ??= readGoodbye(kind.value, this.#claimed);
         return this.attached.stream.end();
       case 'welcome':
         return this.#agent.rejected(this, 'a second welcome');
@@ -208,19 +210,17 @@ export class AgentTunnel implements PingHost {
   }
 }
 
-/** RootCloseReasons that a proxy's GOODBYE stands for; discovery looks at the start of the text. */
-const CODE_OF_REASON: ReadonlyMap<carry.Reason, string> = new Map([
+const CLOSE_OF_REASON: ReadonlyMap<carry.Reason, RootCloseReason> = new Map([
   [Reason.REASON_DUPLICATE_ID, 'duplicate-id'],
   [Reason.REASON_REPLACED, 'replaced'],
   [Reason.REASON_DRAIN_DEADLINE, 'drain-deadline'],
   [Reason.REASON_SHUTDOWN, 'draining'],
   [Reason.REASON_CLAIM_HELD, 'standby-unwanted'],
-  [Reason.REASON_STALE_INCARNATION, 'stale-incarnation'],
   [Reason.REASON_OVERLOADED, 'overloaded'],
 ]);
 
-function goodbyeText({ reason, detail }: Pick<tunnel.Goodbye, 'reason' | 'detail'>, claimed: boolean): string {
-  const lostClaim = claimed && reason === Reason.REASON_CLAIM_HELD;
-  const code = lostClaim ? 'claim-lost' : (CODE_OF_REASON.get(reason) ?? 'goodbye');
-  return detail === '' || detail.startsWith(code) ? detail || code : `${code}: ${detail}`;
+function readGoodbye({ reason, detail }: Pick<tunnel.Goodbye, 'reason' | 'detail'>, hadClaim: boolean): TunnelEnd {
+  const said = hadClaim && reason === Reason.REASON_CLAIM_HELD ? 'claim-lost' : CLOSE_OF_REASON.get(reason);
+  const word = said ?? 'goodbye';
+  return { graceful: true, said, reason: detail === '' ? word : `${word}: ${detail}` };
 }

@@ -1,6 +1,5 @@
 import { signal, useSignal } from '@preact/signals';
-import { messageOf } from '@xylem/base';
-import { printable } from '@xylem/matrix';
+import { messageOf, printable } from '@xylem/base';
 import { useEffect, useRef } from 'preact/hooks';
 import { size } from '../connections/rates.ts';
 import { atHome, ask, Refused, session } from '../session.ts';

@@ -91,18 +91,17 @@ export class Attachments {
     const { pool, knowledge } = this.#parts;
     const { phase } = entry;
     knowledge.shookHands(entry.proxy, tunnel.incarnation, now);
-    const gaveReason = (reason: string): boolean => event.graceful && event.reason.startsWith(reason);
-    if (gaveReason('draining') || gaveReason('drain-deadline')) entry.drained = tunnel.incarnation;
+    if (event.said === 'draining' || event.said === 'drain-deadline') entry.drained = tunnel.incarnation;
     const verdict = knowledge.verdict(entry.proxy, now);
     const retired = verdict.kind === 'draining' || (entry.drained === tunnel.incarnation && verdict.kind === 'ready');
     if (verdict.kind === 'gone' || verdict.kind === 'expired') {
       pool.move(entry, { kind: 'gone', until: now + EXPIRY_MS });
     } else if (retired || phase.kind === 'retiring') {
       pool.move(entry, { kind: 'retired' });
-    } else if (gaveReason('duplicate-id')) {
+    } else if (event.said === 'duplicate-id') {
       this.#planner.backOff(entry, 'duplicate-id', 0, now);
       this.reportDuplicate(now);
-    } else if (gaveReason('standby-unwanted') && phase.kind === 'standby') {
+    } else if (event.said === 'standby-unwanted' && phase.kind === 'standby') {
       this.#planner.backOff(
         entry,
         'refused',

@@ -27,7 +27,7 @@ const steps = fc.array(
 );
 
 const FAILURES: readonly DialFailure[] = ['unreachable', 'timeout', 'handshake', 'refused', 'lost'];
-const CLOSE_REASONS = ['', 'standby-unwanted', 'draining', 'replaced', 'drain-deadline'];
+const CLOSE_REASONS = [undefined, 'standby-unwanted', 'draining', 'replaced', 'drain-deadline'] as const;
 
 class WildShell {
   readonly core: LeafDiscovery;
@@ -131,8 +131,8 @@ class WildShell {
     else {
       this.tunnels.delete(tunnel);
       this.closing.delete(tunnel);
-      const reason = CLOSE_REASONS[value % CLOSE_REASONS.length] ?? '';
-      this.tell({ type: 'tunnelClosed', tunnel, graceful: reason !== '', reason });
+      const said = CLOSE_REASONS[value % CLOSE_REASONS.length];
+      this.tell({ type: 'tunnelClosed', tunnel, graceful: said !== undefined, reason: said ?? '', said });
     }
   }
 

@@ -1,4 +1,5 @@
 import type { Snapshot } from '../shared/gossip.ts';
+import type { RootCloseReason } from '../proxy/types.ts';
 import type { AgentId, DialId, FencingToken, Incarnation, LeafId, ProxyId, TunnelId, Instant } from '@xylem/base';
 
 /** Everything a leaf agent's discovery can be told. The host maps each transport fact to exactly one event. */
@@ -43,7 +44,15 @@ export type LeafEvent =
    * The control stream ended, for whatever reason; the last event of a tunnel. `graceful` after a GOODBYE; `reason` then
    * starts with the RootCloseReason that the proxy gave, where it gave one.
    */
-  | { readonly type: 'tunnelClosed'; readonly tunnel: TunnelId; readonly graceful: boolean; readonly reason: string }
+  | {
+      readonly type: 'tunnelClosed';
+      readonly tunnel: TunnelId;
+      readonly graceful: boolean;
+      /** One line for a person. */
+      readonly reason: string;
+      /** Of the root proxy's GOODBYE. */
+      readonly said?: RootCloseReason | undefined;
+    }
   /** This process is about to stop: dial no more, leave every proxy in order. */
   | { readonly type: 'leaveRequested'; readonly deadlineMs: number }
   | { readonly type: 'timeout' };

@@ -3,7 +3,7 @@ import { LeafDiscovery } from '../agent/leaf-discovery.ts';
 import type { DialFailure, LeafEffect, LeafEvent } from '../agent/types.ts';
 import { defaultRootConfig } from '../proxy/types.ts';
 import { RootDiscovery } from '../proxy/root-discovery.ts';
-import type { RootEffect, RootEvent } from '../proxy/types.ts';
+import type { RootCloseReason, RootEffect, RootEvent } from '../proxy/types.ts';
 import type { ProxyRecord, Snapshot } from '../shared/gossip.ts';
 import type { AgentId, DialId, FencingToken, Incarnation, InstanceNonce, LeafId, ProxyId, TunnelId } from '@xylem/base';
 import { fixedRandom } from './random.ts';
@@ -180,7 +180,13 @@ function parseLeafEvent(text: string): LeafEvent {
     case 'drain':
       return { type: 'drainAnnounced', tunnel, spreadMs: Number(second), deadlineMs: Number(third) };
     case 'closed':
-      return { type: 'tunnelClosed', tunnel, graceful: second !== '', reason: second };
+      return {
+        type: 'tunnelClosed',
+        tunnel,
+        graceful: second !== '',
+        reason: second,
+        said: second === '' ? undefined : (second as RootCloseReason),
+      };
     case 'leave':
       return { type: 'leaveRequested', deadlineMs: Number(first) };
     default:

@@ -1,3 +1,5 @@
+import { printable } from '@xylem/base';
+
 /** Something wrong with the configuration. All of them are reported together. */
 export interface ConfigProblem {
   /** Dotted key, e.g. `tunnel.listen`, or the unknown name as it was written. */
@@ -17,13 +19,6 @@ export function formatProblems(service: string, problems: readonly ConfigProblem
     return `  ${printable(key).padEnd(width)}  ${printable(detail)}${source === '' ? '' : ` (${printable(source)})`}`;
   });
   return [heading, ...lines, `Try: ${service} --help`, ''].join('\n');
-}
-
-/** Text from outside made safe for a terminal and for one line: everything but printable characters is escaped. */
-export function printable(text: string): string {
-  return text.replace(/[\p{C}\p{Zl}\p{Zp}]/gu, (character) => {
-    return `\\u{${(character.codePointAt(0) ?? 0).toString(16)}}`;
-  });
 }
 
 /** The candidate that a misspelt name most likely meant; undefined when none is near. */

@@ -1,8 +1,9 @@
 import { parseArgs } from 'node:util';
 import { LineCounter, isMap, isScalar, parse, parseDocument } from 'yaml';
 import type { YAMLMap } from 'yaml';
+import { printable } from '@xylem/base';
 import type { ConfigKey } from './key.ts';
-import { nearest, printable } from './problem.ts';
+import { nearest } from './problem.ts';
 import type { ConfigProblem } from './problem.ts';
 
 /** Values by key name, each with where it came from. */
