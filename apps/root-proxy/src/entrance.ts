@@ -67,7 +67,9 @@ export class Entrance {
     if (!isProxyId(via) || !(socket instanceof Socket)) return void socket.destroy();
     const turn = await (relay.lane ? laneHandshakes : handshakes).turn(socket, source);
     if (turn === 'busy') journal.arrivalRefused(source, 'busy', 'too many handshakes wait already');
-    if (turn === 'go') await this.enter({ socket, source, leave: () => undefined }, 'public', via);
+    // The address is that root proxy's word, so logs and audit lines name both.
+    if (turn === 'go')
+      await this.enter({ socket, source: `${source} via ${via}`, leave: () => undefined }, 'public', via);
   }
 
   /** Ends the gRPC connections and lanes of these peers. Returns how many there were. */

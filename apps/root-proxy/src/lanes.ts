@@ -101,7 +101,7 @@ export class Lanes {
       return undefined;
     }
     this.#keep(lane, peer, holder.kind);
-    if (holder.kind !== 'agent') return this.#serveDials(lane, peer, holder);
+    if (holder.kind !== 'agent') return this.#serveDials(lane, peer, holder, isRelayed);
     agentLanes.opened(holder.leaf, holder.agent, lane, isRelayed);
     return undefined;
   }
@@ -111,10 +111,12 @@ export class Lanes {
     lane: Lane,
     peer: StreamPeer,
     holder: Extract<Identity, { kind: 'user' | 'proxy' }>,
+    isRelayed: boolean,
   ): Promise<Relayed | undefined> {
     const name = peer.uris.join();
     for (let message = await this.#whileFree(lane, name); message; message = await this.#whileFree(lane, name)) {
-      if (holder.kind === 'proxy' && message.$case === 'relay')
+      // Relays within relays would stack TLS on TLS without end.
+      if (holder.kind === 'proxy' && message.$case === 'relay' && !isRelayed)
         return { stream: lane.release(), via: holder.proxy, relay: message.value };
       const done = lane.done();
       const open = readOpen(lane, message);

@@ -83,7 +83,11 @@ export class GrpcChannel {
     });
     // Node would keep every pushed stream and every origin. nghttp2 ends floods of the frames that it has to answer.
     const unasked = (): void => void socket.destroy(new Error('the server sends HTTP/2 frames that gRPC does not use'));
+    // A pushed stream gets the error of its socket, and would end the process without a listener.
+    session.on('stream', (pushed) => pushed.on('error', () => undefined));
     session.on('stream', unasked).on('origin', unasked);
+    // After GOAWAY and the last call Node ends its own direction, and would wait for the server's for ever.
+    socket.once('finish', () => socket.destroy());
   }
 
   /** Fails at once on a channel that is not connected. */

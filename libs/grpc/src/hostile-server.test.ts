@@ -5,18 +5,21 @@ import { test } from 'node:test';
 import type { TestContext } from 'node:test';
 import { createServer } from 'node:tls';
 import type { TLSSocket } from 'node:tls';
-import { GrpcChannel } from './channel.ts';
 import { occurs, within } from './testing/deadline.ts';
 import { Echo } from './testing/echo.ts';
-import { connectTo, makeWorld, SERVER_NAME, startServer } from './testing/pair.ts';
+import { connectTo, makeWorld, startServer } from './testing/pair.ts';
 import { END_HEADERS, FRAME, frame } from './testing/raw-http2.ts';
 
 /** A server with a certificate that is trusted, and bad manners: the channel is lost, the process and other channels are not. */
 
+const GOAWAY = 0x7;
 const world = await makeWorld();
 const many = (count: number, one: () => Buffer): Buffer => Buffer.concat(Array.from({ length: count }, one));
 
-/** A server that greets and then writes batch after batch until it is cut off. */
+/** The end of the frame header with which a client begins its first call. */
+const CALL_HEADERS = frame(FRAME.headers, END_HEADERS, 1).subarray(3);
+
+/** A server that greets, waits for a call, and then writes batch after batch until it is cut off. */
 async function hostileServer(t: TestContext, batch: () => Buffer): Promise<string> {
   const { ca, cert, key } = world.serverTls.current();
   const sockets = new Set<TLSSocket>();
@@ -25,7 +28,12 @@ async function hostileServer(t: TestContext, batch: () => Buffer): Promise<strin
     socket.on('error', () => undefined);
     socket.resume();
     socket.write(frame(FRAME.settings, 0, 0));
-    void flood(socket, batch);
+    // A push is taken only for a call that is open.
+    socket.on('data', function untilCall(bytes: Buffer) {
+      if (!bytes.includes(CALL_HEADERS)) return;
+      socket.off('data', untilCall);
+      void flood(socket, batch);
+    });
   });
   server.listen(0, '127.0.0.1');
   await once(server, 'listening');
@@ -45,11 +53,14 @@ async function flood(socket: TLSSocket, batch: () => Buffer): Promise<void> {
   }
 }
 
+/** Stream 2 is promised: GET https://a/ */
+const PROMISE = Buffer.from('00000002828784010161', 'hex');
+
 const FLOODS: readonly (readonly [what: string, batch: () => Buffer])[] = [
   ['PING frames', () => many(1_000, () => frame(FRAME.ping, 0, 0, Buffer.alloc(8)))],
   ['SETTINGS frames', () => many(1_500, () => frame(FRAME.settings, 0, 0))],
   ['ORIGIN frames', () => many(20, () => frame(0x0c, 0, 0, Buffer.alloc(64)))],
-  ['pushed streams', () => frame(FRAME.push, END_HEADERS, 1, Buffer.alloc(8))],
+  ['pushed streams', () => frame(FRAME.push, END_HEADERS, 1, PROMISE)],
   ['headers without end', () => frame(FRAME.headers, 0, 1, Buffer.alloc(8))],
   ['CONTINUATION frames', () => many(50, () => frame(FRAME.continuation, 0, 1, Buffer.alloc(64)))],
   ['random bytes', () => Buffer.alloc(4_096, 0xa5)],
@@ -59,17 +70,28 @@ for (const [what, batch] of FLOODS) {
     const honest = await startServer(t, { tls: world.serverTls, services: [] });
     const other = await connectTo(t, world, { address: honest.address });
     const address = await hostileServer(t, batch);
-    const channel = new GrpcChannel({ address, tls: world.clientTls, serverName: SERVER_NAME });
-    t.after(() => channel.close());
-    const connected = await channel.connect().then(
-      () => true,
-      () => false,
-    );
-    if (connected) {
-      channel.stream(Echo.stream);
-      assert.equal((await within(channel.lost, 'the loss')).kind, 'broken');
-    }
+    const channel = await connectTo(t, world, { address });
+    channel.stream(Echo.stream);
+    assert.equal((await within(channel.lost, 'the loss')).kind, 'broken');
     assert.notEqual(other.peer, undefined);
     assert.equal(await Promise.race([other.lost, Promise.resolve('kept')]), 'kept');
   });
 }
+
+test('A12: a server that says GOAWAY and never closes keeps no connection of ours', async (t) => {
+  const gone = Promise.withResolvers<void>();
+  const options = { ...world.serverTls.current(), ALPNProtocols: ['h2'], allowHalfOpen: true };
+  const server = createServer(options, (socket) => {
+    t.after(() => socket.destroy());
+    socket.write(frame(FRAME.settings, 0, 0));
+    socket.once('data', () => socket.write(frame(GOAWAY, 0, 0, Buffer.alloc(8))));
+    // Only a socket that is closed answers more bytes with a reset.
+    const ping = (): void =>
+      void socket.write(frame(FRAME.ping, 0, 0, Buffer.alloc(8)), (error) => error ?? setImmediate(ping));
+    socket.once('end', ping).on('error', () => gone.resolve());
+  }).listen(0, '127.0.0.1');
+  await once(server, 'listening');
+  t.after(() => server.close());
+  await connectTo(t, world, { address: `127.0.0.1:${(server.address() as AddressInfo).port}` });
+  await within(gone.promise, 'the end of the connection');
+});

@@ -3,6 +3,7 @@ import { X509Certificate } from 'node:crypto';
 import { test } from 'node:test';
 import type { TestContext } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
+import { connect } from 'node:tls';
 import { handleStream, handleUnary } from './handlers.ts';
 import { StatusError } from './errors.ts';
 import type { LifetimeOptions, StreamPeer } from './api.ts';
@@ -11,6 +12,7 @@ import { makeAuthority, sourceOf } from './testing/certificates.ts';
 import { within } from './testing/deadline.ts';
 import { Echo } from './testing/echo.ts';
 import { AGENT_URI, connectTo, SERVER_NAME, startServer } from './testing/pair.ts';
+import { FRAME, frame } from './testing/raw-http2.ts';
 import type { World } from './testing/pair.ts';
 
 /** Certificates of a few seconds: X.509 counts whole seconds, so ends are rounded up. */
@@ -168,4 +170,17 @@ test('a peer that is not admitted learns why, and reaches no handler', async (t)
   await (await connectTo(t, world, { address, tls: other })).unary(Echo.unary, Buffer.alloc(0), 1_000);
   assert.equal(calls, 1);
   assert.equal(asked.length, 2);
+});
+
+test('A21: a peer that is not admitted loses its connection, though it never closes its own direction', async (t) => {
+  const options = { tls: sourceOf(await server(DAY_MS)), services: [], lifetime: LIFETIME, admit: () => 'revoked' };
+  const { port } = await startServer(t, options);
+  const way = { port, host: '127.0.0.1', servername: SERVER_NAME, ALPNProtocols: ['h2'], allowHalfOpen: true };
+  const socket = connect({ ...(await client(DAY_MS)), ...way }).resume();
+  t.after(() => socket.destroy());
+  socket.write(Buffer.concat([Buffer.from('PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n'), frame(FRAME.settings, 0, 0)]));
+  // Only a socket that is closed answers more bytes with a reset.
+  const knocks = setInterval(() => socket.write(frame(FRAME.ping, 0, 0, Buffer.alloc(8))), 100);
+  t.after(() => clearInterval(knocks));
+  await within(new Promise((resolve) => socket.on('error', resolve)), 'the end of the connection');
 });

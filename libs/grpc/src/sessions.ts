@@ -33,6 +33,9 @@ const MAX_BEGUN = 3 * DEFAULTS.maxConcurrentStreams;
 /** A peer that floods a connection is turned away for so long, or it would do the same on the next one. */
 const FLOODER_MS = 10_000;
 
+/** For a client to read the last answers of a connection. */
+const LINGER_MS = 1_000;
+
 /** The HTTP/2 sessions of one server, from their start to their end. */
 export class Sessions {
   readonly #open = new Map<ServerHttp2Session, TLSSocket>();
@@ -62,11 +65,13 @@ export class Sessions {
     const { settingsTimeoutMs, onFault, lifetime, endsWithCertificate = () => false } = this.#options;
     setSessionPeer(session, peer);
     this.#open.set(session, socket);
-    const life = new SessionLife(peer, ending(session), {
+    const life = new SessionLife(peer, ending(session, socket), {
       ...lifetime,
       endsWithCertificate: endsWithCertificate(peer),
     });
     this.#lives.set(peer, life);
+    // After its last call Node ends its own direction, and would wait for the client's for ever.
+    socket.once('finish', () => setTimeout(() => socket.destroy(), LINGER_MS).unref());
     // Settings give windows to streams only; the connection's own is raised by a WINDOW_UPDATE.
     if (this.#options.takesPayload === true) session.setLocalWindowSize(WIDE_WINDOW_BYTES);
     const fail = (detail: string): void => {
@@ -142,13 +147,13 @@ export class Sessions {
 }
 
 /** GOAWAY carries the reason to our channels; grpc-js does not look at it. */
-function ending(session: ServerHttp2Session): EndingSession {
+function ending(session: ServerHttp2Session, socket: TLSSocket): EndingSession {
   return {
     retire(detail) {
       if (session.destroyed) return;
       session.goaway(constants.NGHTTP2_NO_ERROR, 0, Buffer.from(detail));
       session.close();
     },
-    destroy: () => session.destroy(),
+    destroy: () => socket.destroy(),
   };
 }
