@@ -119,7 +119,10 @@ function openAdmin(directory: string): FileTlsSource {
 
 function explained(error: unknown, directory: string): unknown {
   if (error instanceof ConnectError) {
-    const remedy = 'a registry serves administrators at port 7100; name it with --registry';
+    const remedy =
+      registryBeside(directory) === undefined
+        ? 'a registry serves administrators at port 7100 by default; name it with --registry'
+        : 'xylem server, or the registry of this machine, has to run for this';
     return new CommandError(STATUS.unavailable, `${error.message}; ${remedy}`, { cause: error });
   }
   if (!(error instanceof StatusError)) return error;

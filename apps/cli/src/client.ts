@@ -17,9 +17,6 @@ import { keepNames, knownNames } from './names.ts';
 import type { Names } from './names.ts';
 import { refusal } from './status-error.ts';
 
-/** For each address. A frozen root proxy must not cost the next one its turn. */
-const CONNECT_MS = 3_000;
-
 /** gRPC's codes. Whoever dials the port of another plane finds no method of ours there. */
 const PERMISSION_DENIED = 7;
 const UNIMPLEMENTED = 12;
@@ -92,7 +89,7 @@ export async function withRootProxy<T>(config: ClientConfig, run: (channel: Grpc
     proxy: proxyTo(config.root[0] ?? ''),
     tls,
     serverName: config.domain,
-    timeoutMs: Math.min(config.timeoutMs, CONNECT_MS),
+    timeoutMs: config.timeoutMs,
     maxMessageBytes: MAX_ANSWER_BYTES,
   });
   try {

@@ -141,7 +141,9 @@ function addPolicy(program: Command, terminal: Terminal): void {
       await show(terminal, self, (registry) => setPolicy(registry, { text, ...from, expected, checkOnly }));
     });
   withAdminOptions(policy.command('check <user> <node.leaf[:port]>'))
-    .description('say whether a dial is allowed and why; status 77 when it is denied')
+    .description(
+      'say whether the policy allows a dial and why, also of a node that is not there; status 77 when it is denied',
+    )
     .option('--group <name>', 'as if single sign-on had brought this group; may be given again', append)
     .option('--json', 'as JSON')
     .action(async (user: string, target: string, options: CheckFlags, self: Command) => {

@@ -134,6 +134,7 @@ describe('users, the policy and logins', LIMIT, () => {
     const json = await administer('policy', 'check', 'bob', 'db-1.berlin', '--json');
     assert.equal(json.status, 77);
     assert.deepEqual(JSON.parse(json.out).port, 22);
+    assert.match((await administer('policy', 'check', 'alcie', 'db-1.berlin')).out, /; there is no user alcie yet/);
   });
 
   it('a login with a password leaves what the other commands need', async () => {
@@ -200,6 +201,7 @@ describe('users, the policy and logins', LIMIT, () => {
     await administer('users', 'disable', 'dora@example.com');
     const disabled = await administer('policy', 'check', 'dora@example.com', 'db-1.berlin:5432');
     assert.equal(disabled.status, 77);
+    assert.match(disabled.out, /^denied: user dora@example\.com is disabled/);
   });
 
   it('a user is locked out, let in again and removed', async () => {

@@ -146,6 +146,7 @@ test('behind a company’s HTTP proxy an agent joins and carries, and a user log
   const shell = ['ssh', `${userInfo().username}@office.berlin`, 'echo "$((6 * 7))"'];
   assert.equal(await xylem(shell, through('bob:secret@')), '42\n');
   assert.match(proxy.text.slice(before_), /CONNECT 127\.0\.0\.1:\d+/, 'the lane goes through it, too');
+  assert.match(await xylem(['doctor'], through('bob:secrte@')), /refuses this user or password/);
   assert.match(await xylem(shell, through('bob:secrte@')), /^xylem: .*refuses this user or password/);
   assert.doesNotMatch(agent.text, /secret/);
   await agent.stop();

@@ -28,7 +28,10 @@ export function connectError(stage: ConnectStage, address: string, cause: unknow
 
 /** When the deadline has passed. Firewalls drop packets without a word. */
 export function noAnswer(address: string, stage: ConnectStage): ConnectError {
-  const detail = stage === 'tcp' ? 'no answer; is the port open in the firewall there?' : `no answer at stage ${stage}`;
+  const detail =
+    stage === 'tcp'
+      ? 'no answer; is the port open in the firewall there?'
+      : 'it takes the connection and says nothing; is the server process stopped or overloaded?';
   return new ConnectError('deadline', address, detail);
 }
 
@@ -50,7 +53,7 @@ const REMEDIES: readonly (readonly [RegExp, string])[] = [
   ],
 ];
 
-/** Node names everything that the certificate says; whoever reads it wants two names. */
+/** Node names everything that the certificate says; a person wants two names. */
 const OTHER_NAME = /does not match certificate's altnames: Host: (\S+?)\.? is not in the cert's altnames: (.*)/;
 /** `4091...:error:0A000438:SSL routines:ssl3_read_bytes:tlsv1 alert internal error:...:SSL alert number 80` */
 const OPENSSL = /\berror:[0-9A-F]{8}:[^:]*:[^:]*:([^:\n]+)/;

@@ -122,7 +122,7 @@ function checkLeaves({ leaves, absences, conflicts }: Matrix, found: Found): voi
   }
   for (const { leaf, agent, text, identities } of absences) {
     const what = agent === '' ? `leaf ${leaf}` : `agent ${leaf}/${agent}`;
-    const remedy = `if it is gone for good: ${identities.map((name) => `xylem identities revoke ${name}`).join('; ')}`;
+    const remedy = `start it, or look at its log; if it is gone for good: ${identities.map((name) => `xylem identities revoke ${name}`).join('; ')}`;
     found({ state: 'warn', what: printable(what), text: printable(`${text}; ${remedy}`) });
   }
   for (const { node, leaf, text } of conflicts) {

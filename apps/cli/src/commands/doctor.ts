@@ -8,7 +8,7 @@ import { KeyFileError, describeIdentity, fileTlsSource, parseIdentity, readOwnUr
 import type { FileTlsSource } from '@xylem/trust';
 import { duration } from '@xylem/matrix';
 import type { access } from '@xylem/wire/access';
-import { identityFiles, remedyOf } from '../client.ts';
+import { identityFiles, remedyOf, proxyTo } from '../client.ts';
 import type { ClientConfig } from '../config.ts';
 import { refusal } from '../status-error.ts';
 import { diagnoseMesh } from './doctor-mesh.ts';
@@ -94,6 +94,7 @@ async function checkRoot(
   const what = `root ${address}`;
   const channel = new GrpcChannel({
     address,
+    proxy: proxyTo(address),
     tls,
     serverName: config.domain,
     timeoutMs: config.timeoutMs,
@@ -138,7 +139,7 @@ async function checkBalancer(
   const reached = new Set<string>();
   const failures: string[] = [];
   const attempt = async (): Promise<void> => {
-    const channel = new GrpcChannel({ address, tls, serverName: domain, timeoutMs });
+    const channel = new GrpcChannel({ address, proxy: proxyTo(address), tls, serverName: domain, timeoutMs });
     try {
       await channel.connect();
       const identity = parseIdentity(channel.peer?.uris ?? [], domain);

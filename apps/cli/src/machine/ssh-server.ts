@@ -29,12 +29,10 @@ export async function offerSshLogins(
   const own = nodes
     .filter(({ ports }) => ports.some(({ port, address }) => port === SSH_PORT && OWN_MACHINE.test(address)))
     .map(({ name }) => `${name}.${leaf}`);
-  const isPossible = own.length > 0 && process.getuid?.() === 0 && existsSync('/etc/ssh/sshd_config.d');
-  if (!isPossible) {
+  const obstacle = obstacleTo(own);
+  if (obstacle !== undefined) {
     if (ssh === true)
-      note(
-        '--ssh changed nothing: it needs root, and a node at 127.0.0.1:22; for another SSH server: xylem ssh-authority NODE\n',
-      );
+      note(`--ssh changed nothing: ${obstacle}; to set an SSH server up by hand: xylem ssh-authority NODE\n`);
     return;
   }
   const question = `may users log in to ${own.join(' and ')} by SSH with their Xylem login?`;
@@ -54,6 +52,14 @@ export async function offerSshLogins(
     const reason = messageOf(error);
     note(`the SSH server was told nothing (${reason}); later: xylem ssh-authority ${own[0]}\n`);
   }
+}
+
+/** @param own Nodes that are this machine's SSH server. */
+function obstacleTo(own: readonly string[]): string | undefined {
+  if (own.length === 0)
+    return 'no node leads to port 22 of this machine (another port is offered as 22 by --node web:22=127.0.0.1:2222)';
+  if (process.getuid?.() !== 0) return 'it needs root';
+  return existsSync('/etc/ssh/sshd_config.d') ? undefined : 'this machine has no /etc/ssh/sshd_config.d';
 }
 
 /** Writes what sshd reads at its next start. Returns the file that says so. @param folder `/etc/ssh` */

@@ -91,6 +91,11 @@ export class PolicyInForce {
     return loginsFor(this.#rules.policy, { ...question, groups: [...this.groupsOf(question.user), ...extra] });
   }
 
+  /** undefined for a name that was never added, and has not come by single sign-on. */
+  user(name: string): UserRecord | undefined {
+    return this.#users.values().find((record) => record.name === name);
+  }
+
   /** Whose SSH key this is. @param key In base64, as on the wire of SSH. */
   userOfSshKey(key: string): string | undefined {
     return this.#sshKeys.get(key);

@@ -105,7 +105,7 @@ describe('configuration', () => {
       'id|"Bad_Name" is not a name; use 1 to 63 of a-z 0-9 -, with no - at the ends|--id',
       'log.level|must be one of debug, info, warn, error, not "loud"|XYLEM_LOG_LEVEL',
       'nodes[0].ports|is missing|test.yaml:6',
-      'nodes[0].port|is not known; remove it|test.yaml:6',
+      'nodes[0].port|is not known; check its spelling, or remove it|test.yaml:6',
       'registries|is missing; set registries in the file, XYLEM_REGISTRIES or --registries|',
       'stray|is not expected; every value belongs to a flag|command line',
       'tunnel.listen|"nowhere" is not an address; write host:port, for example 0.0.0.0:7200|XYLEM_TUNNEL_LISTEN',

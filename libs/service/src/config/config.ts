@@ -143,7 +143,11 @@ function fromIssue(issue: z.core.$ZodIssue, layer: Layer, keys: readonly ConfigK
   const name = pathName(issue.path);
   const source = key === undefined ? '' : (layer.get(key.name)?.source ?? '');
   if (issue.code === 'unrecognized_keys') {
-    return issue.keys.map((unknown) => ({ key: `${name}.${unknown}`, source, detail: 'is not known; remove it' }));
+    return issue.keys.map((unknown) => ({
+      key: `${name}.${unknown}`,
+      source,
+      detail: 'is not known; check its spelling, or remove it',
+    }));
   }
   const value = key === undefined ? undefined : valueAt(layer.get(key.name)?.value, issue.path.slice(key.path.length));
   if (value === undefined && issue.code !== 'custom') return [{ key: name, source, detail: missing(key, name, keys) }];

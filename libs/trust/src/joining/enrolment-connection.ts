@@ -106,7 +106,7 @@ async function connect(
 }
 
 function remedyOf(detail: string): string {
-  if (detail.endsWith('is the port right?')) return 'agents and users come to port 7200, others to 7101';
+  if (detail.endsWith('is the port right?')) return 'agents and users come to port 7200 by default';
   return detail === SERVER_CLOSED ? 'a root proxy does that while it reaches no registry' : '';
 }
 

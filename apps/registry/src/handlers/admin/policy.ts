@@ -39,17 +39,22 @@ export function policyMethods(guard: Guard, policies: Policies, inForce: PolicyI
   ];
 }
 
-/** What anybody's dial would be answered, by the policy that this replica decides with. Throws an AuthorityError. */
+/** The answer that a user's dial would get, by the policy that this replica decides with. Throws an AuthorityError. */
 function checkPolicy(inForce: PolicyInForce, request: admin.CheckPolicyRequest): admin.CheckPolicyResponse {
   if (!inForce.known) throw new StoreDownError('the policy has not been read yet; try again');
   const { user, leaf, node, port, groups } = request;
   if (!isUserName(user) || RESERVED_NAMES.has(user)) throw new AuthorityError('invalid', 'that is no user name');
   if (!isName(leaf) || !isName(node)) throw new AuthorityError('invalid', 'name a node and its leaf cluster');
   if (!isPort(port)) throw new AuthorityError('invalid', 'a port is a number from 1 to 65535');
+  const version = BigInt(inForce.rules.version);
+  const record = inForce.user(user);
+  if (record?.disabled === true)
+    return { allowed: false, rule: '', reason: `user ${user} is disabled`, version, logins: [] };
   const question = { user, leaf, node, port };
-  const { allowed, rule, reason } = inForce.decide(question, groups);
+  const { allowed, rule = '', reason } = inForce.decide(question, groups);
   const logins = [...inForce.loginsFor(question, groups)];
-  return { allowed, rule: rule ?? '', reason, version: BigInt(inForce.rules.version), logins };
+  const unknown = record === undefined ? `; there is no user ${user} yet` : '';
+  return { allowed, rule, reason: `${reason}${unknown}`, version, logins };
 }
 
 function outcomeToWire(outcome: SetOutcome): admin.SetPolicyResponse {
