@@ -24,7 +24,9 @@ Examples
   xylem forward 15432:db.berlin:5432 8080:web.berlin:80    takes these ports
   xylem forward 5353:dns.berlin:53/udp                     for UDP; dig -p 5353 @127.0.0.1 example.com
   xylem forward /tmp/docker.sock:docker.berlin             for docker -H unix:///tmp/docker.sock
-  xylem forward db.berlin:5432 -- psql -h {host} -p {port} runs a program with the port, and ends with it`;
+  xylem forward db.berlin:5432 -- psql -h {host} -p {port} runs a program with the port, and ends with it
+
+A port serves programs of your account. Linux cannot tell that of a program which writes and leaves at once: give it a socket file.`;
 
 const PUBLISH_EXAMPLES = `
 Examples

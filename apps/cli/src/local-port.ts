@@ -109,7 +109,7 @@ export async function listenForDatagrams(
 
 function turnedAway(owner: number | undefined, port: number | undefined): string {
   return owner === GONE
-    ? `xylem: a process had gone before its account was known, at port ${port}; nothing was sent for it\n`
+    ? `xylem: a process had gone before its account was known, at port ${port}; nothing was sent for it. Programs that write and leave at once need a socket file: xylem forward --help\n`
     : `xylem: a process of another account (uid ${owner}) tried port ${port}; it was turned away\n`;
 }
 

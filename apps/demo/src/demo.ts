@@ -65,15 +65,20 @@ async function show(deployment: Deployment, tools: HostTools): Promise<void> {
   await live(deployment, tools, process.cwd(), say);
 }
 
+/** A signal to the whole process group comes twice: by itself, and from the launcher. */
+const REPEAT_MS = 200;
+
 /** Resolves at the first signal; the second ends this process, and thereby all others. */
 function trapSignals(deployment: Deployment): Promise<'interrupted'> {
   const { promise, resolve: stop } = Promise.withResolvers<'interrupted'>();
-  let signals = 0;
+  let firstAt: number | undefined;
   for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP'] as const) {
     process.on(signal, () => {
-      signals += 1;
-      if (signals > 1) for (const service of deployment.services()) service.kill('SIGKILL');
-      if (signals > 1) process.exit(EXIT.operating);
+      firstAt ??= performance.now();
+      if (performance.now() - firstAt > REPEAT_MS) {
+        for (const service of deployment.services()) service.kill('SIGKILL');
+        process.exit(EXIT.operating);
+      }
       stop('interrupted');
     });
   }

@@ -9,6 +9,7 @@ import type { FrontDoorServer } from './front-door/server.ts';
 import { isAgent } from './handlers/roles.ts';
 import type { Journal } from './journal.ts';
 import type { Lanes, Relayed } from './lanes.ts';
+import type { Peers } from './peers/peers.ts';
 import type { Handshakes } from './relay/handshakes.ts';
 import type { Arrival } from './sockets/port.ts';
 import type { TunnelPlane } from './tunnels/plane.ts';
@@ -22,6 +23,7 @@ export interface EntranceParts {
   readonly servers: Readonly<Record<PortName, GrpcServer>>;
   readonly lanes: Lanes;
   readonly plane: TunnelPlane;
+  readonly peers: Peers;
   readonly frontDoor: FrontDoorServer;
   readonly handshakes: Handshakes;
   readonly laneHandshakes: Handshakes;
@@ -42,7 +44,7 @@ export class Entrance {
 
   /** Never rejects. @param via The root proxy that relays it. */
   async enter(arrival: Arrival, port: PortName, via?: ProxyId): Promise<void> {
-    const { domain, servers, lanes, plane, journal } = this.#parts;
+    const { domain, servers, lanes, plane, peers, journal } = this.#parts;
     let secured: Secured;
     try {
       secured = await this.#tls.accept(arrival.socket, arrival.source);
@@ -52,7 +54,9 @@ export class Entrance {
     const { socket, peer } = secured;
     arrival.leave();
     if (socket.alpnProtocol === LANE_PROTOCOL) {
-      const relayed = await lanes.serve(new Lane(socket), peer, via !== undefined);
+      const lane = new Lane(socket);
+      if (via !== undefined) peers.get(via)?.carries(lane);
+      const relayed = await lanes.serve(lane, peer, via !== undefined);
       return relayed && this.#enterRelayed(relayed);
     }
     if (isAgent(peer, domain)) plane.expect(peer, { socket, via });

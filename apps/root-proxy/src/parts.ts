@@ -168,7 +168,7 @@ export function assemble(
   const published = makePublished(context, dials, security);
 
   const lines = handshakeLines(config);
-  const serving = { servers, lanes, plane, frontDoor };
+  const serving = { servers, lanes, plane, peers, frontDoor };
   const entrance = new Entrance({ domain, tls, handshakeTimeoutMs: attachTimeoutMs, journal, ...serving, ...lines });
   const relays = new Relays(peers, journal);
   const enrolments = new Enrolments(journal);

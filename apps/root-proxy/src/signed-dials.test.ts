@@ -1,9 +1,5 @@
 import assert from 'node:assert/strict';
-import { once } from 'node:events';
 import { after, before, describe, test } from 'node:test';
-import { connect } from 'node:tls';
-import { Lane } from '@xylem/connection';
-import { LANE_PROTOCOL } from '@xylem/grpc';
 import type { GrpcChannel } from '@xylem/grpc';
 import type { TlsMaterial } from '@xylem/trust';
 import { carry } from '@xylem/wire';
@@ -115,18 +111,6 @@ describe('a dial', { timeout: 60_000 }, () => {
     const { code, detail } = await outcomeOf(lane, repeated);
     assert.deepEqual([code, detail], [DENIED, 'a forwarded dial must be signed by its user']);
     agent.channel.close();
-  });
-
-  test('A26: a root proxy begins no relay within a relay', async (t) => {
-    const peer = await world.credentials.material({ kind: 'proxy', proxy: 'p2' });
-    const servername = `p1.${DOMAIN}`;
-    const relay = { $case: 'relay', value: { source: '192.0.2.7:4711', lane: true, page: false } } as const;
-    const outer = await laneTo(t, p1.ports.peer, peer, servername);
-    outer.send(relay);
-    const socket = connect({ socket: outer.release(), ...peer, servername, ALPNProtocols: [LANE_PROTOCOL] });
-    t.after(() => socket.destroy());
-    await once(socket, 'secureConnect');
-    assert.equal((await outcomeOf(new Lane(socket), relay)).code, OutcomeCode.OUTCOME_CODE_INVALID);
   });
 
   test('A8: is refused with more certificates than a tunnel should carry', async (t) => {

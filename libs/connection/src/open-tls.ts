@@ -54,7 +54,7 @@ export async function openTls(way: TlsWay, startTls: StartTls): Promise<TLSSocke
 
 /**
  * Tries the ways in their order. The next one begins when the one before has failed, or beside it when that one is silent. Rejects with
- * the last failure.
+ * the failure of the first way, which is the one that a person has named.
  */
 function firstToAnswer<Way>(
   ways: readonly Way[],
@@ -71,11 +71,12 @@ function firstToAnswer<Way>(
     clearTimeout(silent);
     resolve(opened);
   };
-  const failed = (failure: unknown): void => {
+  let firstFailure: unknown;
+  const failed = (): void => {
     trying -= 1;
     if (answered) return;
     if (left.length > 0) next();
-    else if (trying === 0) reject(failure);
+    else if (trying === 0) reject(firstFailure);
   };
   const next = (): void => {
     clearTimeout(silent);
@@ -83,7 +84,11 @@ function firstToAnswer<Way>(
     if (way === undefined) return;
     trying += 1;
     if (left.length > 0) silent = setTimeout(next, silentMs);
-    open(way).then(won, failed);
+    const isFirst = left.length === ways.length - 1;
+    open(way).then(won, (failure: unknown) => {
+      if (isFirst) firstFailure = failure;
+      failed();
+    });
   };
   next();
   return promise;

@@ -93,7 +93,7 @@ export class PolicyInForce {
 
   /** undefined for a name that was never added, and has not come by single sign-on. */
   user(name: string): UserRecord | undefined {
-    return this.#users.values().find((record) => record.name === name);
+    return [...this.#users.values()].find((record) => record.name === name);
   }
 
   /** Whose SSH key this is. @param key In base64, as on the wire of SSH. */

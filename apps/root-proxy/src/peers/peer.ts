@@ -41,7 +41,7 @@ export class Peer {
   readonly at: PeerAddress;
   readonly #parts: PeerParts;
   readonly #idle = new IdleLanes();
-  /** Every lane that was opened and is not over. */
+  /** The open lanes that lead to it or through it. */
   readonly #lanes = new Set<Lane>();
   #channel: GrpcChannel | undefined;
   #check: NodeJS.Timeout | undefined;
@@ -73,9 +73,14 @@ export class Peer {
       lane.close();
       return undefined;
     }
+    this.carries(lane);
+    return lane;
+  }
+
+  /** The lane fails when this root proxy stops answering: a frozen process closes nothing. */
+  carries(lane: Lane): void {
     this.#lanes.add(lane);
     void lane.closed.then(() => this.#lanes.delete(lane));
-    return lane;
   }
 
   giveBackLane(lane: Lane): void {
@@ -101,13 +106,13 @@ export class Peer {
   }
 
   /**
-   * Connects no more. The lanes in use go on: a peer that is no member now may be alive, and only out of touch with the
+   * Connects no more. The lanes in use go on while it answers: a peer that is no member may only be out of touch with the
    * registries. Resolves when none is left.
    */
   async retire(): Promise<void> {
     this.#stop();
     await Promise.all([...this.#lanes].map(({ closed }) => closed));
-    this.#channel?.close();
+    this.close();
   }
 
   /** Ends the connection and all lanes, and tries again with the backoff of a failure. */
@@ -120,15 +125,16 @@ export class Peer {
 
   /** Ends the connection and all lanes. */
   close(): void {
+    const channel = this.#channel;
     this.#stop();
+    clearTimeout(this.#check);
     this.#lose('this root proxy stops');
-    this.#channel?.close();
+    channel?.close();
   }
 
   #stop(): void {
     this.#closed = true;
     clearTimeout(this.#retry);
-    clearTimeout(this.#check);
     this.#idle.close();
   }
 
@@ -178,11 +184,7 @@ export class Peer {
 
   async #watch(channel: GrpcChannel): Promise<void> {
     const loss = await channel.lost;
-    if (this.#channel !== channel) return;
-    // A peer that drains says goodbye on its channel and lets its lanes finish.
-    if (loss.kind === 'goaway') this.#channel = undefined;
-    else this.#lose(loss.detail);
-    this.#failed(loss.detail);
+    if (this.#channel === channel) this.cut(loss.detail);
   }
 
   #checkLater(channel: GrpcChannel, failures: number): void {

@@ -1,8 +1,11 @@
 import assert from 'node:assert/strict';
-import { LaneServer } from '@xylem/testkit';
+import { connect, createServer } from 'node:net';
+import type { Socket } from 'node:net';
 import { afterEach, beforeEach, test } from 'node:test';
+import { bind } from '@xylem/connection';
 import type { Lane } from '@xylem/connection';
 import { handleUnary } from '@xylem/grpc';
+import { LaneServer } from '@xylem/testkit';
 import { MAX_ANSWER_BYTES } from '@xylem/wire';
 import { access } from '@xylem/wire/access';
 import { PeerService } from '@xylem/wire/peer';
@@ -82,6 +85,24 @@ test('what runs over a lane goes on when its peer is no member any more, and not
   assert.equal(peers.get('p2'), undefined);
   assert.ok(await echoes(lane));
   lane.close();
+});
+
+test('the lanes of a peer that is frozen fail, also after it has left the membership', async (t) => {
+  const sockets: Socket[] = [];
+  const line = createServer((socket) => {
+    const onward = connect(port, '127.0.0.1');
+    sockets.push(socket, onward);
+    for (const each of [socket, onward]) each.on('error', () => undefined);
+    socket.pipe(onward).pipe(socket);
+  });
+  t.after(() => sockets.forEach((socket) => socket.destroy()));
+  t.after(() => line.close());
+  peers.replace([{ proxy: 'p2', address: `127.0.0.1:${await bind(line, '127.0.0.1:0', 'line', () => undefined)}` }]);
+  const lane = await peers.get('p2')?.takeLane(WAIT_MS);
+  assert.ok(lane !== undefined);
+  for (const socket of sockets) socket.unpipe().pause();
+  peers.replace([]);
+  assert.equal(await lane.closed, 'closed by this end');
 });
 
 test('a lane that is given back serves the next dial', async () => {
