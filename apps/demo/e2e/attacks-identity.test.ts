@@ -119,6 +119,7 @@ async function attach(
   leaf: string,
   metadata: Readonly<Record<string, string>> = {},
 ): Promise<unknown> {
+  await channel.connect();
   const stream = channel.stream(TunnelService.attach, metadata);
   const value = {
     minVersion: 1,

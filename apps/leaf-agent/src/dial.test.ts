@@ -189,8 +189,8 @@ describe('an agent asked to dial', { timeout: 60_000 }, () => {
     assert.equal((await soon(reset, 'the reset'))[0].code, 'ECONNRESET');
   });
 
-  test('accepts a proxy that says goodbye for a newer life of itself', async () => {
-    tunnel.send({ $case: 'goodbye', value: { reason: Reason.REASON_STALE_INCARNATION, detail: '' } });
-    await soon(agent.log.has({ event: 'tunnel.closed', graceful: true, reason: 'stale-incarnation' }), 'the goodbye');
+  test('logs why a root proxy says goodbye', async () => {
+    tunnel.send({ $case: 'goodbye', value: { reason: Reason.REASON_SHUTDOWN, detail: 'it stops' } });
+    await soon(agent.log.has({ event: 'tunnel.closed', graceful: true, reason: 'draining: it stops' }), 'the goodbye');
   });
 });

@@ -44,6 +44,7 @@ const hello: wire.ProxyHello = {
 
 async function session(address: string, tls: TlsSource, ...messages: readonly Buffer[]): Promise<void> {
   const channel = new GrpcChannel({ address, tls, serverName: 'registry.xylem.internal' });
+  await channel.connect();
   const stream = channel.stream(raw(RegistryService.session));
   for (const message of messages) stream.send(message);
   stream.end();

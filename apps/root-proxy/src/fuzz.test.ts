@@ -141,6 +141,7 @@ async function call(
     for (const message of messages) await channel.unary(method, message, ANSWER_MS).catch(() => undefined);
     return;
   }
+  await channel.connect();
   const stream = channel.stream(method);
   for (const message of messages) stream.send(message);
   stream.end();

@@ -2,7 +2,7 @@ import { Metadata, status as Status } from '@grpc/grpc-js';
 import type { Client, ClientDuplexStream, MethodDefinition, StatusObject } from '@grpc/grpc-js';
 import type { ClientHttp2Session } from 'node:http2';
 import type { TLSSocket } from 'node:tls';
-import { messageOf, plainText } from '@xylem/base';
+import { assert, messageOf, plainText } from '@xylem/base';
 import { connectError, ConnectError, noAnswer, SERVER_CLOSED } from '@xylem/connection';
 import type { ChannelOptions, ConnectionLoss, StreamEnd, StreamPeer } from './api.ts';
 import { clientOver, startSession } from './client.ts';
@@ -90,7 +90,7 @@ export class GrpcChannel {
     socket.once('finish', () => socket.destroy());
   }
 
-  /** Fails at once on a channel that is not connected. */
+  /** After `connect()` has answered. The stream fails at once on a channel that is closed. */
   stream<Out, In>(
     method: MethodDefinition<Out, In>,
     metadata?: Readonly<Record<string, string>>,
@@ -101,7 +101,11 @@ export class GrpcChannel {
       maxMessageBytes: this.#options.maxMessageBytes ?? DEFAULTS.maxMessageBytes,
       queueLimitBytes: DEFAULTS.queueLimitBytes,
     };
-    if (this.#open === undefined || this.#peer === undefined) return new MessageStream(CLOSED_SIDE, codec);
+    if (this.#closing.signal.aborted) return new MessageStream(CLOSED_SIDE, codec);
+    assert(
+      this.#open !== undefined && this.#peer !== undefined,
+      `${method.path} is opened before its channel is connected`,
+    );
     return new MessageStream(clientSide(open(this.#open.client, method.path, metadata), this.#peer), codec);
   }
 
