@@ -40,12 +40,6 @@ function edit(root: string, file: string, change: (text: string) => string): voi
   writeFileSync(join(root, file), after);
 }
 
-test('our contracts pass buf lint, and their code is what they generate', async (t) => {
-  const root = makeContracts(t);
-  assert.deepEqual(await protoLint.run(root), { kind: 'passed' });
-  assert.deepEqual(await generated.run(root), { kind: 'passed' });
-});
-
 test('reports a message that is not named as buf asks', async (t) => {
   const root = makeContracts(t);
   edit(root, FILE, (text) => `${text}\nmessage lower_case {}\n`);

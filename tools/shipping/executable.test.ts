@@ -1,25 +1,21 @@
 import assert from 'node:assert/strict';
 import { spawnSync } from 'node:child_process';
-import { mkdirSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
+import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, test } from 'node:test';
 
 import { REPOSITORY } from '../testing/fixture.ts';
-import { bundleProgram } from './bundle.ts';
-import { makeExecutable } from './executable.ts';
+import { temporaryExecutable } from './executable.ts';
 
-const scratch = mkdtempSync(join(tmpdir(), 'xylem-executable-'));
-after(() => rmSync(scratch, { recursive: true, force: true }));
+const empty = mkdtempSync(join(tmpdir(), 'xylem-executable-'));
+after(() => rmSync(empty, { recursive: true, force: true }));
 
 test(
   'one file is every command and every service, in an empty folder and with an empty PATH',
   { timeout: 180_000 },
   async () => {
-    const file = join(scratch, 'xylem');
-    const empty = join(scratch, 'empty');
-    mkdirSync(empty);
-    assert.equal(await makeExecutable(await bundleProgram(REPOSITORY), 'linux-x64', file), true);
+    const file = process.env['SHIPPED_XYLEM'] ?? (await temporaryExecutable(REPOSITORY));
     const xylem = (...args: readonly string[]): { readonly status: number | null; readonly text: string } => {
       const { status, stdout, stderr } = spawnSync(file, args, { cwd: empty, env: { PATH: '' }, encoding: 'utf8' });
       return { status, text: stdout + stderr };

@@ -76,7 +76,8 @@ export async function temporaryExecutable(root: string): Promise<string> {
   const folder = mkdtempSync(join(tmpdir(), 'xylem-shipped-'));
   process.once('exit', () => rmSync(folder, { recursive: true, force: true }));
   const file = join(folder, 'xylem');
-  await makeExecutable(await bundleProgram(root), platform, file);
+  const isCompiled = await makeExecutable(await bundleProgram(root), platform, file);
+  if (!isCompiled) throw new Error('the program fails at xylem --help, so its code cannot be compiled ahead');
   return file;
 }
 

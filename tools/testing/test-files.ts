@@ -19,8 +19,8 @@ const END_TO_END = ['apps/*/e2e/**/*.test.ts', 'libs/*/e2e/**/*.test.ts'];
  */
 export function planTests(root: string, patterns: readonly string[], cores: number): readonly TestPhase[] {
   return [
-    // Unit tests wait for a third of their time.
-    { name: 'unit', files: find(root, UNIT, patterns), concurrency: cores + 1, fileDeadlineMs: 300_000 },
+    // Unit tests wait for half of their time.
+    { name: 'unit', files: find(root, UNIT, patterns), concurrency: cores + 2, fileDeadlineMs: 300_000 },
     { name: 'end to end', files: find(root, END_TO_END, patterns), concurrency: cores + 1, fileDeadlineMs: 600_000 },
   ];
 }

@@ -51,6 +51,8 @@ class Sshd implements SshdProcess {
       'PasswordAuthentication no',
       'KbdInteractiveAuthentication no',
       'AcceptEnv LANG',
+      // A developer's own .bashrc may take a second for each command.
+      `SetEnv HOME=${folder}`,
       'StrictModes no',
       'PidFile none',
       'Subsystem sftp internal-sftp',

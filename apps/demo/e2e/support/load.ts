@@ -11,7 +11,7 @@ export interface LoadReport {
   readonly failures: readonly string[];
 }
 
-const PAUSE_MS = 40;
+const PAUSE_MS = 200;
 
 /** Connections to an echo node that are kept open and busy while things happen under them. */
 export class EchoLoad {
