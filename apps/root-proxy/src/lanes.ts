@@ -250,7 +250,7 @@ async function answerWhileOpen(requester: Requester, dial: Dial): Promise<DialAn
   return result;
 }
 
-/** Returns what is wrong with it as text. */
+/** Returns the fault of a malformed request as text. */
 function checked(open: carry.Open): Open | string {
   const { target, userRequest, resume } = open;
   if (target === undefined) return 'open names no target';

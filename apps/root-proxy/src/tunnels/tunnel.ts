@@ -232,7 +232,7 @@ const MAX_ENTRIES = 1_024;
 const MAX_WHY = 128;
 const STATES: ReadonlySet<string> = new Set(['seeking', 'claimed', 'backoff', 'standby', 'draining', 'gone']);
 
-/** What is kept of an agent's report on its pool: every user who asks for the matrix gets it, so nothing in it is as long as the agent likes. */
+/** Cuts an agent's report on its pool to size, because every user who asks for the matrix gets it. */
 function readPool({ entries, dialsTotal }: wire.PoolReport): wire.PoolReport {
   return {
     entries: entries
