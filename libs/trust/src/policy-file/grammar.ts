@@ -53,7 +53,6 @@ export function parseRuleName(text: string): Parsed<string> {
 /** `user:alice` or `alice`, `group:dba`, `everyone`. */
 export function parseSubject(text: string): Parsed<Subject> {
   if (text === 'everyone') return good({ kind: text });
-  if (text === 'anonymous') return bad('no dial is anonymous; remove it, or write everyone for every user who logs in');
   if (text.startsWith('group:')) {
     const group = parseGroupName(text.slice('group:'.length));
     return group.ok ? good({ kind: 'group', group: group.value }) : group;
@@ -64,8 +63,14 @@ export function parseSubject(text: string): Parsed<Subject> {
     : bad(`${quoted(text)} is nobody; write user:NAME, group:NAME or everyone`);
 }
 
+/** A subject of a rule. `anonymous`, which format 1 accepted, matches nobody and yields undefined. */
+export function parseRuleSubject(text: string): Parsed<Subject | undefined> {
+  return text === 'anonymous' ? good(undefined) : parseSubject(text);
+}
+
 /** As `parseSubject`, without `everyone`. */
 export function parseAdmin(text: string): Parsed<Subject> {
+  if (text === 'anonymous') return bad(`${text} cannot administer; list users and groups`);
   const subject = parseSubject(text);
   if (!subject.ok || subject.value.kind === 'user' || subject.value.kind === 'group') return subject;
   return bad(`${text} cannot administer; list users and groups`);

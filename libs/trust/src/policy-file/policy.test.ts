@@ -106,6 +106,40 @@ describe('a policy document', () => {
   });
 });
 
+describe('a format 1 policy', () => {
+  it('may name anonymous, which matches nobody and causes a warning', () => {
+    const outcome = readPolicy(`admins: [alice]
+rules:
+  - { name: public, allow: [anonymous], leaves: ['*'], nodes: [web] }
+  - { name: staff, allow: [alice], leaves: ['*'], nodes: ['*'] }
+  - { name: vault, deny: [everyone, anonymous], leaves: ['*'], nodes: [vault] }
+`);
+    assert.ok(outcome.ok);
+    const allowed = (user: string, node: string): boolean =>
+      decide(outcome.policy, { user, groups: [], leaf: 'berlin', node, port: 80 }).allowed;
+    assert.deepEqual(
+      [allowed('alice', 'web'), allowed('alice', 'vault'), allowed('bob', 'web'), allowed('anonymous', 'web')],
+      [true, false, false, false],
+    );
+    assert.deepEqual(
+      outcome.warnings.map((warning) => warning.split(',')[0]),
+      ['rule public: "anonymous" matches nobody', 'rule vault: "anonymous" matches nobody'],
+    );
+    // Format 2 refuses both the word and a rule without subjects.
+    assert.doesNotMatch(canonicalPolicy(outcome.policy), /anonymous|public/);
+  });
+
+  it('may have more than 2,000 rules and 256 KiB', () => {
+    const rule = (index: number): string =>
+      `  - { name: rule-${index}, allow: [alice], leaves: [berlin], nodes: [${'n'.repeat(60)}] }`;
+    const text = `rules:\n${Array.from({ length: 2_500 }, (_, index) => rule(index)).join('\n')}`;
+    assert.ok(text.length > 262_144);
+    const outcome = readPolicy(text);
+    assert.ok(outcome.ok);
+    assert.equal(readCanonicalPolicy(canonicalPolicy(outcome.policy))?.rules.length, 2_500);
+  });
+});
+
 describe('where a rule lets its subjects publish', () => {
   const outcome = readPolicy(`apps:
   wiki.apps.example: wiki.berlin:80
@@ -226,7 +260,7 @@ rules:
     );
     assert.match(problemsOf('cutOpenConnections: yes').join('; '), /must be true or false/);
     assert.match(problemsOf('admins: ["user:anonymous"]').join('; '), /"user:anonymous" is nobody/);
-    assert.match(problemsOf('admins: [anonymous]').join('; '), /no dial is anonymous; remove it/);
+    assert.match(problemsOf('admins: [anonymous]').join('; '), /anonymous cannot administer/);
     assert.match(problemsOf('groups: {a: [everyone]}').join('; '), /everyone is no user/);
     assert.match(problemsOf('rules: "\\e[2J\\u202e"\nadmins: ["\\e[2J"]').join('; '), /"\\u001b\[2J" is nobody/);
   });
@@ -239,7 +273,7 @@ rules:
     }
     assert.ok(problemsOf(laughs.join('\n')).length > 9);
     assert.match(problemsOf(`rules: ${'['.repeat(200_000)}`).join('; '), /nests/);
-    assert.match(problemsOf('x'.repeat(POLICY_LIMITS.bytes + 1))[0] ?? '', /more than 262144 bytes/);
+    assert.match(problemsOf('x'.repeat(POLICY_LIMITS.bytes + 1))[0] ?? '', /more than 1048576 bytes/);
     const started = performance.now();
     const keys = Array.from({ length: 10_000 }, (_, index) => `k${index}: []`).join('\n');
     assert.equal(problemsOf(keys).length <= 51, true);

@@ -13,6 +13,8 @@ export type PolicyOutcome =
       readonly policy: Policy;
       /** What is odd but allowed, one line each. */
       readonly warnings: readonly string[];
+      /** The warnings about text that no longer means what it did. Worth logging when a stored policy is loaded. */
+      readonly notices: readonly string[];
     }
   /** In the order of the text; at most `MAX_PROBLEMS`. */
   | { readonly ok: false; readonly problems: readonly PolicyProblem[] };
@@ -43,7 +45,8 @@ export function readPolicy(text: string, known?: KnownNames): PolicyOutcome {
   for (const issue of parsed.error?.issues ?? []) problems.push(problemOf(issue, document));
   problems.push(...duplicateNames(plain, document));
   if (problems.length > 0 || !parsed.success) return { ok: false, problems: ordered(problems) };
-  return { ok: true, policy: parsed.data, warnings: warningsOf(parsed.data, known) };
+  const notices = anonymousNotices(plain);
+  return { ok: true, policy: parsed.data, warnings: warningsOf(parsed.data, known, notices), notices };
 }
 
 /**
@@ -112,6 +115,20 @@ function duplicateNames(plain: Plain, document: PolicyDocument): readonly Policy
     }
   }
   return problems;
+}
+
+function anonymousNotices(plain: Plain): readonly string[] {
+  return listOf(plain, 'rules').flatMap((rule) => {
+    const name = fieldOf(rule, 'name');
+    const subjects = ['allow', 'deny', 'record'].flatMap((effect) => listOf(rule, effect));
+    if (typeof name !== 'string' || !subjects.includes('anonymous')) return [];
+    return `rule ${name}: "anonymous" matches nobody, because every dial now requires a login; remove it, or write "everyone" for all logged-in users`;
+  });
+}
+
+function listOf(plain: Plain, key: string): readonly Plain[] {
+  const value = fieldOf(plain, key);
+  return value !== undefined && isList(value) ? value : [];
 }
 
 function fieldOf(plain: Plain | undefined, key: string): Plain | undefined {

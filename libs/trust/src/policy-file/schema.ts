@@ -9,7 +9,7 @@ import {
   parsePattern,
   parsePlace,
   parseRuleName,
-  parseSubject,
+  parseRuleSubject,
   parseTarget,
   parseUserName,
   quoted,
@@ -18,8 +18,8 @@ import type { Parsed } from './grammar.ts';
 
 /** Bounds of a policy document; docs/LIMITS.md. */
 export const POLICY_LIMITS = {
-  bytes: 262_144,
-  rules: 2_000,
+  bytes: 1_048_576,
+  rules: 10_000,
   /** Names in one list of a rule. */
   names: 256,
   /** Members of one group, groups, administrators. */
@@ -48,9 +48,9 @@ const SSH_PORT = 22;
 const rule = z
   .strictObject({
     name: parsed(parseRuleName),
-    allow: names(parseSubject).optional(),
-    deny: names(parseSubject).optional(),
-    record: names(parseSubject).optional(),
+    allow: names(parseRuleSubject).optional(),
+    deny: names(parseRuleSubject).optional(),
+    record: names(parseRuleSubject).optional(),
     leaves: names(parsePattern),
     nodes: names(parseTarget),
     logins: names(parseLogin).optional(),
@@ -71,7 +71,7 @@ const rule = z
     return {
       name,
       effect: written,
-      subjects: rest[written] ?? [],
+      subjects: (rest[written] ?? []).filter((subject) => subject !== undefined),
       leaves,
       targets: written === 'record' ? nodes.map(({ node, ports = [SSH_PORT] }) => ({ node, ports })) : nodes,
       ...(logins === undefined ? {} : { logins }),
@@ -99,7 +99,8 @@ export const policySchema = z
   .transform(({ groups, admins, rules, apps, cutOpenConnections }): Policy => ({
     groups: new Map((groups ?? []).map(([group, members]) => [group, [...new Set(members)]])),
     admins: admins ?? [],
-    rules: rules ?? [],
+    // A rule that named only `anonymous` matches nobody. Leaving it out keeps the canonical form readable by format 2.
+    rules: (rules ?? []).filter(({ subjects }) => subjects.length > 0),
     ...(apps === undefined ? {} : { apps: new Map(apps) }),
     cutOpenConnections: cutOpenConnections ?? true,
   }));

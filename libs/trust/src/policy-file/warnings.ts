@@ -16,8 +16,13 @@ const MAX_WARNINGS = 50;
 const MAX_COMPARISONS = 200_000;
 
 /** What is odd in a valid policy; one line each, in the policy's order. */
-export function warningsOf(policy: Policy, known?: KnownNames): readonly string[] {
+export function warningsOf(
+  policy: Policy,
+  known: KnownNames | undefined,
+  notices: readonly string[],
+): readonly string[] {
   const warnings = [
+    ...notices,
     ...generalWarnings(policy),
     ...subjectWarnings(policy, known),
     ...(known === undefined ? [] : leafWarnings(policy.rules, known.leaves)),
