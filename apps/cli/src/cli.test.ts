@@ -312,16 +312,16 @@ describe('xylem', LIMIT, () => {
   it('names a file that cannot be read, without the words of the system', async () => {
     for (const [path, words] of [
       [join(directory, 'none'), 'none cannot be read: no such file'],
-      [directory, `${directory} cannot be read: it is a folder`],
+      [directory, `${directory} cannot be read: it is a directory`],
     ] as const) {
       const { status, err } = await runCommand(['policy', 'set', path]);
       assert.equal(status, 2);
       assert.ok(err.endsWith(`${words}\n`) && err.startsWith('xylem: '), err);
     }
-    writeFileSync(join(directory, 'latin1'), Buffer.from([0xff, 0xfe]));
+    writeFileSync(join(directory, 'latin1'), Buffer.from([0xe4, 0xf6]));
     assert.match(
       (await runCommand(['policy', 'set', join(directory, 'latin1')])).err,
-      /latin1 cannot be read: it is not UTF-8 text\n$/,
+      /latin1 cannot be read: it is not UTF-8 text; save it as UTF-8\n$/,
     );
   });
 

@@ -3,6 +3,8 @@ export { earliest, fullJitterMs, spreadMs } from './backoff.ts';
 export { BoundedMap } from './bounded-map.ts';
 export { Deadlines } from './deadlines.ts';
 export { Driver } from './driver.ts';
+export { parseDuration } from './duration.ts';
+export { decodeText, EncodingError } from './encoding.ts';
 export { Gate } from './gate.ts';
 export { Heap } from './heap.ts';
 export {
@@ -16,7 +18,8 @@ export {
   isTunnelId,
 } from './ids.ts';
 export type { AgentId, DialId, FencingToken, Incarnation, InstanceNonce, LeafId, ProxyId, TunnelId } from './ids.ts';
-export { isPort, isUdp, numberOf, parsePort, portName, udpPort } from './port.ts';
+export { formatPortRange, isPort, isUdp, numberOf, parsePort, parsePortRange, portName, udpPort } from './port.ts';
+export type { PortRange } from './port.ts';
 export { Queue } from './queue.ts';
 export { CountQuota, RateQuota } from './quotas.ts';
 export { addressOf, parseTarget } from './target.ts';

@@ -1,9 +1,16 @@
 /**
  * Ports, one number each, so that a list, a rule and a signature name TCP and UDP alike: TCP port 53 is 53, and UDP port 53 is 65,536 + 53.
- * People write 53 and 53/udp.
+ * People write 53, 53/tcp and 53/udp.
  */
 const UDP = 65_536;
-const PORT = /^([1-9][0-9]{0,4})(\/udp)?$/;
+const PORT = /^([1-9][0-9]{0,4})(?:\/tcp|(\/udp))?$/i;
+const RANGE = /^(\d+)(\/[a-z]+)?(?: *- *(\d+)(\/[a-z]+)?)?$/i;
+
+/** Consecutive ports of one protocol, both ends included. */
+export interface PortRange {
+  readonly from: number;
+  readonly to: number;
+}
 
 export function isPort(value: number): boolean {
   return Number.isInteger(value) && value > 0 && value < 2 * UDP && value !== UDP;
@@ -23,12 +30,29 @@ export function numberOf(port: number): number {
   return port % UDP;
 }
 
-/** undefined when the text is no port. */
+/** Parses `22`, `22/tcp` or `53/udp`; the protocol may be in any letter case. Returns undefined for anything else. */
 export function parsePort(text: string): number | undefined {
   const [, digits, udp] = PORT.exec(text) ?? [];
   const number = Number(digits);
   if (!(number < UDP)) return undefined;
   return udp === undefined ? number : udpPort(number);
+}
+
+/**
+ * Parses one port, or a range such as `8000-8100`, `8000-8100/udp` or `8000/udp-8100/udp`. Returns undefined for anything
+ * else, including a descending range and one that mixes protocols.
+ */
+export function parsePortRange(text: string): PortRange | undefined {
+  const [, first, firstProtocol, last = first, lastProtocol] = RANGE.exec(text) ?? [];
+  const from = parsePort(`${first}${firstProtocol ?? lastProtocol ?? ''}`);
+  const to = parsePort(`${last}${lastProtocol ?? firstProtocol ?? ''}`);
+  if (from === undefined || to === undefined || from > to || isUdp(from) !== isUdp(to)) return undefined;
+  return { from, to };
+}
+
+/** The canonical form of a range: `22`, `8000-8100` or `8000-8100/udp`. */
+export function formatPortRange({ from, to }: PortRange): string {
+  return from === to ? String(portName(to)) : `${numberOf(from)}-${portName(to)}`;
 }
 
 /** As people read it: 53 or `53/udp`. */

@@ -18,7 +18,7 @@ export type TargetResult =
 const MAX_LENGTH = 63 + 1 + 63 + 1 + 5 + '/udp'.length;
 
 /**
- * Reads `<node>.<leaf>:<port>` or `<node>.<leaf>`, UDP ports as `53/udp`, and nothing else: no scheme, user, path, whitespace, control
+ * Reads `<node>.<leaf>:<port>` or `<node>.<leaf>`, ports also as `22/tcp` or `53/udp`, and nothing else: no scheme, user, path, whitespace, control
  * character, address literal, trailing dot or leading zero. Upper case is folded, as in DNS.
  *
  * @param port `required` where the text comes from HTTP CONNECT (RFC 9110, 9.3.6), which has no UDP; `optional` where a person types it.
@@ -29,7 +29,7 @@ export function parseTarget(text: string, port: 'required' | 'optional' = 'optio
   if (text.length === 0) return problem('the address is empty');
   if (text.length > MAX_LENGTH)
     return problem(`the address is ${text.length} characters long, at most ${MAX_LENGTH} can be valid`);
-  const stray = /[^A-Za-z0-9.:-]/.exec(port === 'required' ? text : text.replace(/\/udp$/, ''));
+  const stray = /[^A-Za-z0-9.:-]/.exec(port === 'required' ? text : text.replace(/\/(?:tcp|udp)$/i, ''));
   if (stray !== null)
     return problem(`the address holds ${JSON.stringify(stray[0])}, which no node name or port contains`);
   const colon = text.indexOf(':');

@@ -93,6 +93,8 @@ export { Secret } from './credentials/secret.ts';
 export type { TlsFiles, TlsMaterial } from './credentials/tls-material.ts';
 export { fileTlsSource, memoryTlsSource } from './credentials/tls-source.ts';
 export type { FileTlsSource, TlsSource } from './credentials/tls-source.ts';
+export { expandHome } from './files/home.ts';
+export { readTextFile, TextFileError } from './files/read-text.ts';
 export { EnrolmentError } from './joining/enrolment-error.ts';
 export type { WaysIn } from './joining/enrolment-exchange.ts';
 export { joinByToken, RENEW_PATH, renewIdentity } from './joining/enrolment.ts';

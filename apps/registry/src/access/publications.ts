@@ -48,7 +48,7 @@ export class Publications {
     const { leaf, node, port } = parsed.target;
     if (port === 0) throw new AuthorityError('invalid', `name the port, as in ${node}.${leaf}:80`);
     const places = this.#placesFor(this.#questionOf(user, parsed.target));
-    const at = wanted === '' ? this.#free(places, port) : wanted;
+    const at = wanted === '' ? this.#free(places, port) : canonicalPlace(wanted);
     this.#check(user, at, places, port);
     const published = { at, leaf, node, port, sinceMs: Date.now() };
     await this.#parts.users.changePublished(user, `user/${user}`, at, (own) => [
@@ -59,7 +59,8 @@ export class Publications {
     return at;
   }
 
-  async #remove(user: string, at: string): Promise<void> {
+  async #remove(user: string, place: string): Promise<void> {
+    const at = canonicalPlace(place);
     const { users, inForce } = this.#parts;
     const one = inForce.rules.published.get(at);
     if (one === undefined || (one.user !== user && !inForce.isAdmin(user)))
@@ -113,4 +114,10 @@ export class Publications {
 
 function textOf(places: readonly Place[]): string {
   return places.map(placeText).join(', ');
+}
+
+/** Publications are keyed by this text, so `80` and `80/tcp` must not be two places. */
+function canonicalPlace(place: string): string {
+  const port = parsePort(place);
+  return port === undefined ? place.toLowerCase() : String(portName(port));
 }

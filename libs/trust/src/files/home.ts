@@ -1,0 +1,9 @@
+import { homedir } from 'node:os';
+import { join } from 'node:path';
+
+const HOME_PREFIX = process.platform === 'win32' ? /^~(?:[/\\]|$)/ : /^~(?:\/|$)/;
+
+/** Expands a leading `~`, which shells leave alone in configuration files, in quotes and in `--flag=~/path`. */
+export function expandHome(path: string): string {
+  return HOME_PREFIX.test(path) ? join(homedir(), path.slice(1)) : path;
+}
