@@ -1,13 +1,7 @@
-import { setTimeout as sleep } from 'node:timers/promises';
 import { TRUST_KEY, decodeTrust, encodeRecord, firstTrust, unchanged, makeRoot } from '@xylem/trust';
 import type { TrustRecord } from '@xylem/trust';
-import { OperatingError } from '@xylem/service';
-import { StoreDownError } from './store.ts';
+import { awaitStore } from './await-store.ts';
 import type { AuthorityStore } from './store.ts';
-
-/** How long a start waits for a store that says who the authority is. */
-const STORE_WAIT_MS = 60_000;
-const STORE_RETRY_MS = 500;
 
 /**
  * The trust of the domain, as soon as the store answers. Rejects with an OperatingError when it does not for a minute.
@@ -19,20 +13,7 @@ export async function awaitTrust(
   domain: string,
   onAwaited: (detail: string) => void,
 ): Promise<TrustRecord> {
-  const deadline = performance.now() + STORE_WAIT_MS;
-  for (let told = false; ; told = true) {
-    try {
-      return await settleTrust(store, domain);
-    } catch (error) {
-      if (!(error instanceof StoreDownError)) throw error;
-      if (performance.now() > deadline) {
-        const remedy = 'start the store or correct store.endpoints';
-        throw new OperatingError(`${error.message}; it has the key of the certificate authority; ${remedy}`);
-      }
-      if (!told) onAwaited(error.message);
-    }
-    await sleep(STORE_RETRY_MS);
-  }
+  return awaitStore(() => settleTrust(store, domain), onAwaited);
 }
 
 /** What the store says, or, in a store without any, a new root. Of registries that start at once, one makes it. */

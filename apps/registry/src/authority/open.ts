@@ -4,6 +4,8 @@ import { reachableHost, EVENT, METRIC } from '@xylem/service';
 import type { Counter, Log, Telemetry } from '@xylem/service';
 import { dataDirOf } from '../config.ts';
 import type { RegistrySettings } from '../config.ts';
+import { readStamp, writeStamp } from '../upgrade/stamp.ts';
+import { awaitStore } from './await-store.ts';
 import { adminDirectoryOf } from './own-identity.ts';
 import { AuthorityPlane } from './plane.ts';
 import type { PlaneNews, PlaneOptions } from './plane.ts';
@@ -20,6 +22,9 @@ export async function openPlane(
   telemetry: Telemetry,
 ): Promise<AuthorityPlane> {
   const rivals = telemetry.metrics.counter(METRIC.rivalIdentities);
+  const storeName = settings.store.kind === 'etcd' ? settings.store.endpoints.join(', ') : settings.store.dataDir;
+  const onAwaited = (detail: string): void => logNews(telemetry.log, rivals, { kind: 'store-awaited', detail });
+  await awaitStore(() => readStamp(store, storeName), onAwaited);
   const plane = await AuthorityPlane.open({
     domain: settings.domain,
     registry: settings.id,
@@ -32,6 +37,7 @@ export async function openPlane(
     addressFor: (role, enrolPort) => (role === 'agent' ? rootOf(settings) : enrolmentOf(settings, enrolPort)),
     onNews: (news) => logNews(telemetry.log, rivals, news),
   });
+  await awaitStore(() => writeStamp(store, storeName), onAwaited);
   telemetry.metrics.observe(METRIC.certificateExpirySeconds, () => (plane.notAfterMs - Date.now()) / MS_PER_SECOND);
   return plane;
 }

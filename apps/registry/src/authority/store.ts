@@ -16,7 +16,9 @@ export class StoreDownError extends Error {
 /** A record that cannot be read is never taken for an absent one. */
 export class RecordError extends Error {
   constructor(key: string) {
-    super(`${key} holds something that is no record of this version; correct or delete it`);
+    super(
+      `invalid record in the store at ${key}; restore the store from a backup, or run the Xylem release that wrote it`,
+    );
     this.name = 'RecordError';
   }
 }

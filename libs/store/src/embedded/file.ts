@@ -4,6 +4,7 @@ import { dirname, join, resolve } from 'node:path';
 import { DatabaseSync } from 'node:sqlite';
 import type { StatementSync } from 'node:sqlite';
 import type { KeyValue, StoreEvent } from '@xylem/control';
+import { checkStoreFormat, FORMAT_KEY, StoreFormatError } from '../format.ts';
 import type { LeaseGrant } from '../mvcc/leases.ts';
 import type { MvccChange, MvccState } from '../mvcc/store.ts';
 import {
@@ -67,7 +68,9 @@ export function openStoreFile(dataDir: string): OpenedStore {
     checkStoreFile(path);
     return load(path);
   } catch (error) {
-    throw explain(path, error);
+    throw error instanceof StoreFormatError
+      ? new StoreFileError(error.message, { cause: error })
+      : explain(path, error);
   }
 }
 
@@ -121,6 +124,7 @@ function load(path: string): OpenedStore {
     const clusterId = facts.get(CLUSTER_ID);
     if (revision === undefined || clusterId === undefined) throw damaged(path, 'a fact is missing');
     const state = { ...readKeys(path, database, revision), leases: readLeases(database) };
+    checkStoreFormat(state.keys.find(({ key }) => key === FORMAT_KEY)?.value, path);
     database.exec('CREATE INDEX IF NOT EXISTS writes_by_key ON writes (key)');
     database.exec('PRAGMA journal_mode = WAL; PRAGMA synchronous = FULL');
     return { file: new SqliteFile(path, database), state, clusterId };
