@@ -7,12 +7,12 @@ import {
   identityKeys,
   loadConfig,
   readableFile,
-  REMOVED_KEYS,
   serviceAddress,
 } from '@xylem/service';
 import type { ConfigInput, ConfigOutcome } from '@xylem/service';
 import { VERSION } from '@xylem/service/version';
 import * as z from 'zod';
+import { LEGACY_KEYS } from './legacy-keys.ts';
 
 function label(what: string) {
   return z.string().refine(isName, {
@@ -117,16 +117,16 @@ function isOwnHost(host: string, listens: string): boolean {
 
 export type AgentConfig = z.output<typeof schema>;
 
+/** The leaf agent's configuration keys, for `loadConfig` and `listConfigKeys`. */
+export const AGENT_CONFIG = {
+  service: 'xylem leaf-agent',
+  version: VERSION,
+  summary: 'Dials out to every root proxy, claims each, and carries connections to the nodes of its leaf cluster.',
+  schema: checked,
+  legacy: LEGACY_KEYS,
+};
+
 /** Reads file, environment and flags; every problem is listed with its key. */
 export function loadAgentConfig(input: ConfigInput): ConfigOutcome<AgentConfig> {
-  return loadConfig(
-    {
-      service: 'xylem leaf-agent',
-      version: VERSION,
-      summary: 'Dials out to every root proxy, claims each, and carries connections to the nodes of its leaf cluster.',
-      schema: checked,
-      removed: REMOVED_KEYS,
-    },
-    input,
-  );
+  return loadConfig(AGENT_CONFIG, input);
 }

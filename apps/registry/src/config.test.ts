@@ -32,13 +32,6 @@ test('keeps its administrator below /var/lib/xylem with etcd, or where it is tol
   assert.equal(dataDirOf(load(...ETCD, '--data-dir', '/d')), '/d');
 });
 
-test('has its certificates from the store, and takes no others', () => {
-  const env = {};
-  const readFile = (): string => 'tls: { ca: /ca.pem, cert: /cert.pem, key: /key.pem }';
-  const outcome = loadRegistryConfig({ argv: ['--id', 'r1', ...EMBEDDED, '--config', 'r1.yaml'], env, readFile });
-  assert.ok(outcome.kind === 'invalid' && /tls +is gone: a registry gives itself/.test(outcome.text));
-});
-
 test('certificates live for ten seconds at least', () => {
   const argv = ['--id', 'r1', ...EMBEDDED, '--authority-certificate-ttl-ms', '9999'];
   const outcome = loadRegistryConfig({ argv, env: {} });
@@ -55,6 +48,6 @@ test('A31: etcd without TLS or without a client certificate is refused, unless a
 test('the address at which the embedded store once listened is refused with the remedy', () => {
   assert.match(
     refusal(...EMBEDDED, '--store-listen', '127.0.0.1:2379'),
-    /--store-listen.* takes no connections any more; remove the key/,
+    /store\.listen .* no longer accepts connections; remove the key.*\(--store-listen\)/,
   );
 });

@@ -1,17 +1,9 @@
 import { parseHostPort } from '@xylem/connection';
-import {
-  address,
-  commonKeys,
-  durationMs,
-  listenAddress,
-  loadConfig,
-  name,
-  readableFile,
-  REMOVED_KEYS,
-} from '@xylem/service';
+import { address, commonKeys, durationMs, listenAddress, loadConfig, name, readableFile } from '@xylem/service';
 import type { ConfigInput, ConfigOutcome } from '@xylem/service';
 import { VERSION } from '@xylem/service/version';
 import * as z from 'zod';
+import { LEGACY_KEYS } from './legacy-keys.ts';
 import { isSafeUrl } from './login/oidc-provider.ts';
 
 const ENDPOINT_LIMIT = 16;
@@ -127,6 +119,7 @@ const keys = z.strictObject({
     .describe("folder of the administrator's credentials; default: store.dataDir, or /var/lib/xylem/<id> with etcd"),
   authority: z
     .strictObject({
+      dir: z.string().min(1).optional().describe('format 1 CA directory; default: authority in dataDir'),
       certificateTtlMs: durationMs({ min: 10_000, max: 30 * 24 * HOUR_MS })
         .default(HOUR_MS)
         .describe('life of the certificates of agents, root proxies and registries; renewed at half of it'),
@@ -183,26 +176,16 @@ export function dataDirOf({ dataDir, store, id }: RegistrySettings): string {
   return dataDir ?? (store.kind === 'embedded' ? store.dataDir : `/var/lib/xylem/${id}`);
 }
 
-const REMOVED = {
-  ...REMOVED_KEYS,
-  tls: 'is gone: a registry gives itself its certificates; remove it',
-  identity: 'is gone: a registry needs the store and nothing else; remove it',
-  'authority.dir': 'is gone: the key of the certificate authority is in the store; remove it',
-  grants: 'is gone with all its keys: leaf agents decide by themselves; remove it',
-  'store.listen':
-    'is gone: the embedded store takes no connections any more; remove the key, and use etcd where several registries share a store',
+/** The registry's configuration keys, for `loadConfig` and `listConfigKeys`. */
+export const REGISTRY_CONFIG = {
+  service: 'xylem registry',
+  version: VERSION,
+  summary: 'Keeps membership and claims in etcd, and streams every change to the root proxies.',
+  schema,
+  legacy: LEGACY_KEYS,
 };
 
 /** Reads file, environment and flags; every problem is listed with its key. */
 export function loadRegistryConfig(input: ConfigInput): ConfigOutcome<RegistrySettings> {
-  return loadConfig(
-    {
-      service: 'xylem registry',
-      version: VERSION,
-      summary: 'Keeps membership and claims in etcd, and streams every change to the root proxies.',
-      schema,
-      removed: REMOVED,
-    },
-    input,
-  );
+  return loadConfig(REGISTRY_CONFIG, input);
 }

@@ -28,6 +28,10 @@ export interface RunningProxy extends RunningService {
     readonly public: number;
     readonly peer: number;
     readonly ops: number;
+    /** Only with `access.listen`. */
+    readonly access?: number;
+    /** Only with `frontDoor.listen`. */
+    readonly frontDoor?: number;
   };
   status(): ProxyStatus;
   /** Ends at once, as a crash would: the registry is told nothing. */
@@ -71,7 +75,7 @@ export async function start(config: ProxyConfig, overrides: ProxyOverrides = {})
     throw error instanceof Error ? new OperatingError(error.message, { cause: error }) : error;
   });
   parts.runner.register(introduction(config, ports), parts.news);
-  telemetry.log.info(EVENT.serviceStarted, { proxy: id, ...ports });
+  telemetry.log.info(EVENT.serviceStarted, { proxy: id, ...ports, tunnel: ports.public });
   return {
     ports,
     status: () => statusOf(parts),
@@ -109,9 +113,12 @@ interface Opened {
 }
 
 async function open(parts: Parts, config: ProxyConfig, telemetry: Telemetry): Promise<Opened> {
+  const { access, frontDoor } = config;
   const ports = {
     peer: await parts.ports.peer.listen(config.peer.listen),
     public: await parts.ports.public.listen(config.listen),
+    ...(access && { access: await parts.ports.public.listen(access.listen, 'access.listen') }),
+    ...(frontDoor && { frontDoor: await parts.ports.public.listen(frontDoor.listen, 'frontDoor.listen') }),
   };
   const ops = await serveOps({
     listen: config.ops.listen,

@@ -7,11 +7,11 @@ test('lists every mistake with its key and a remedy', () => {
   const outcome = readConfig({ argv, env: { XYLEM_FRONT_DOOR_ANONYMOUS: 'loopback' } });
   assert.ok(outcome.kind === 'invalid');
   const keys = new Set(outcome.problems.map(({ key }) => key));
-  for (const key of ['id', 'peer.listen', 'XYLEM_FRONT_DOOR_ANONYMOUS', 'registries', 'identity.dir']) {
+  for (const key of ['id', 'peer.listen', 'frontDoor.anonymous', 'registries', 'identity.dir']) {
     assert.ok(keys.has(key), `${key} is missing in ${outcome.text}`);
   }
   assert.match(outcome.text, /did you mean --peer-listen/);
-  assert.match(outcome.text, /no dial is anonymous/);
+  assert.match(outcome.text, /anonymous dials, which were removed/);
 });
 
 function problemsOf(...argv: string[]): ReadonlyMap<string, string> {
@@ -24,12 +24,6 @@ test('wants an address for the other root proxies where the peer port listens on
   assert.ok(problemsOf('--peer-listen', '0.0.0.0:7201').has('peer.advertise'));
   assert.ok(!problemsOf('--peer-listen', '0.0.0.0:7201', '--peer-advertise', 'p1:7201').has('peer.advertise'));
   assert.ok(!problemsOf('--peer-listen', '127.0.0.1:7201').has('peer.advertise'));
-});
-
-test('names the one key that took the place of three', () => {
-  for (const flag of ['--tunnel-listen', '--access-listen', '--front-door-listen'])
-    assert.match(problemsOf(flag, '0.0.0.0:7200').get(flag) ?? '', /use listen$/);
-  assert.match(problemsOf('--tunnel-advertise', 'p1:7200').get('--tunnel-advertise') ?? '', /remove it$/);
 });
 
 test('takes networks of balancers, and nothing that only looks like one', () => {

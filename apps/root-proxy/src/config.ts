@@ -9,11 +9,11 @@ import {
   loadConfig,
   name,
   readableFile,
-  REMOVED_KEYS,
 } from '@xylem/service';
 import type { ConfigInput, ConfigOutcome } from '@xylem/service';
 import { VERSION } from '@xylem/service/version';
 import * as z from 'zod';
+import { LEGACY_KEYS, legacyDefaults } from './legacy-keys.ts';
 
 const WILDCARDS: ReadonlySet<string> = new Set(['0.0.0.0', '::']);
 const REGISTRY_LIMIT = 16;
@@ -72,6 +72,11 @@ const web = z
   })
   .describe('The page for browsers');
 
+/** A format 1 listener. It serves the same protocols as `listen`. */
+function extraListener(example: string) {
+  return z.strictObject({ listen: listenAddress(example).describe('additional public address') }).optional();
+}
+
 const schema = z.strictObject({
   ...commonKeys({ opsListen: '127.0.0.1:9101' }),
   identity: identityKeys(),
@@ -88,6 +93,8 @@ const schema = z.strictObject({
   listen: listenAddress('0.0.0.0:7200')
     .default('0.0.0.0:7200')
     .describe('public address, for agents, users and enrolment, straight or through the load balancer'),
+  access: extraListener('0.0.0.0:7202'),
+  frontDoor: extraListener('127.0.0.1:7280'),
   balancers: z
     .array(network)
     .max(BALANCERS_LIMIT)
@@ -137,30 +144,20 @@ const schema = z.strictObject({
     .prefault({}),
 });
 
-const USE_LISTEN = 'is gone: agents and users come to one port; use listen';
-const removed = {
-  ...REMOVED_KEYS,
-  'tunnel.advertise': 'is gone: other root proxies need peer.advertise alone; remove it',
-  'tunnel.listen': USE_LISTEN,
-  'access.listen': USE_LISTEN,
-  'frontDoor.listen': USE_LISTEN,
-  'frontDoor.anonymous': 'is gone: no dial is anonymous; remove it, and log in with xylem login',
-};
-
 export type ProxyConfig = z.output<typeof schema>;
 
+/** The root proxy's configuration keys, for `loadConfig` and `listConfigKeys`. */
+export const PROXY_CONFIG = {
+  service: 'xylem root-proxy',
+  version: VERSION,
+  summary: 'Serves tunnels to leaf agents and connections to users; one of a group of equals behind a load balancer.',
+  schema,
+  legacy: LEGACY_KEYS,
+  legacyDefaults,
+};
+
 export function readConfig(input: ConfigInput): ConfigOutcome<ProxyConfig> {
-  return loadConfig(
-    {
-      service: 'xylem root-proxy',
-      version: VERSION,
-      summary:
-        'Serves tunnels to leaf agents and connections to users; one of a group of equals behind a load balancer.',
-      schema,
-      removed,
-    },
-    input,
-  );
+  return loadConfig(PROXY_CONFIG, input);
 }
 
 /** Shown in hellos and in the health of the deployment. */

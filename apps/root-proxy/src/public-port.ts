@@ -77,29 +77,27 @@ type FirstBytes =
  */
 export class PublicPort {
   readonly #parts: PublicPortParts;
-  readonly #port: Port;
+  readonly #ports: Port[] = [];
   readonly #starts = new Pacer(STARTS);
 
   constructor(parts: PublicPortParts) {
     this.#parts = parts;
-    const { gate, balancers, refused } = parts;
-    this.#port = new Port({
-      key: 'listen',
-      gate,
-      balancers,
-      refused,
-      onArrival: (arrival) => void this.#sort(arrival),
-    });
   }
 
-  /** Answers with the real port. Rejects with an error that names the address and the remedy. */
-  listen(address: string): Promise<number> {
-    return this.#port.listen(address);
+  /**
+   * Opens one more listener and resolves to its port. Rejects with an error that names `key`, the address and the remedy.
+   * @param key The configuration key that holds the address.
+   */
+  listen(address: string, key = 'listen'): Promise<number> {
+    const { gate, balancers, refused } = this.#parts;
+    const port = new Port({ key, gate, balancers, refused, onArrival: (arrival) => void this.#sort(arrival) });
+    this.#ports.push(port);
+    return port.listen(address);
   }
 
   /** Stops accepting; connections that were accepted go on. */
   close(): void {
-    this.#port.close();
+    for (const port of this.#ports) port.close();
   }
 
   async #sort(arrival: Arrival): Promise<void> {

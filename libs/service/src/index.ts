@@ -1,7 +1,8 @@
 export { addressGroup, httpProxyFor, httpProxyUrlFor, plainAddress, reachableHost } from './addresses.ts';
-export { commonKeys, identityKeys, REMOVED_KEYS } from './config/common.ts';
-export { loadConfig } from './config/config.ts';
+export { commonKeys, identityKeys } from './config/common.ts';
+export { listConfigKeys, loadConfig } from './config/config.ts';
 export type { ConfigInput, ConfigOutcome } from './config/config.ts';
+export type { LegacyKeys } from './config/legacy.ts';
 export {
   address,
   domainName,

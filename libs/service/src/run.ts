@@ -49,6 +49,8 @@ export async function runService<Config>(options: ServiceOptions<Config>): Promi
   const outcome = options.load();
   if (outcome.kind === 'shown') return leave(EXIT.ok, 1, outcome.text);
   if (outcome.kind === 'invalid') return leave(EXIT.configuration, 2, outcome.text);
+  for (const warning of outcome.warnings ?? [])
+    process.stderr.write(`${options.name}: warning: ${printable(warning)}\n`);
   const stopWanted = trapStop(outcome.exitOnStdinEnd);
   let service: RunningService;
   try {

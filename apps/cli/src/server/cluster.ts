@@ -27,7 +27,13 @@ export function loadServer(files: ServerFiles): ConfigOutcome<ServerSettings> {
   if (registry.kind !== 'loaded') return registry;
   const proxy = readConfig({ argv: ['--config', files.proxy], env: {} });
   if (proxy.kind !== 'loaded') return proxy;
-  return { kind: 'loaded', config: { registry: registry.config, proxy: proxy.config }, exitOnStdinEnd: false };
+  const warnings = [...(registry.warnings ?? []), ...(proxy.warnings ?? [])];
+  return {
+    kind: 'loaded',
+    config: { registry: registry.config, proxy: proxy.config },
+    exitOnStdinEnd: false,
+    warnings,
+  };
 }
 
 /** Starts registry and root proxy in this process. Rejects with one clear line. */

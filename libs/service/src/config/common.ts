@@ -24,11 +24,6 @@ export function identityKeys() {
   });
 }
 
-/** Keys of earlier versions, for `removed`. */
-export const REMOVED_KEYS = {
-  tls: 'is gone: a service joins by token; set identity.dir, a folder of its own',
-} as const;
-
 /** Keys that every service has. Spread into its `z.strictObject`. */
 export function commonKeys(options: { readonly opsListen: string }) {
   return {

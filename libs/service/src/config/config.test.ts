@@ -113,20 +113,6 @@ describe('configuration', () => {
     ]);
   });
 
-  it('says of a key that is gone what to do instead, however it was written', () => {
-    const removed = { 'old.listen': 'is gone; use tunnel.listen', relay: 'is gone with all its keys; remove it' };
-    const readFile = (): string => `${GOOD}old: { listen: x }\nrelay: { host: y }\n`;
-    const env = { XYLEM_OLD_LISTEN: 'x' };
-    const argv = ['--config', 'test.yaml', '--old-listen=x'];
-    const found = problems(loadConfig({ ...spec, removed }, { argv, env, readFile }));
-    assert.deepEqual(found.toSorted(), [
-      '--old-listen|is gone; use tunnel.listen|command line',
-      'XYLEM_OLD_LISTEN|is gone; use tunnel.listen|environment',
-      'old|is gone; use tunnel.listen|test.yaml:4',
-      'relay|is gone with all its keys; remove it|test.yaml:5',
-    ]);
-  });
-
   it('names each missing key of a missing section', () => {
     const found = problems(load([])).map((line) => line.split('|', 1).join());
     assert.deepEqual(found.toSorted(), ['id', 'identity.dir', 'registries']);

@@ -1,8 +1,10 @@
 import { readFileSync } from 'node:fs';
 import type { z } from 'zod';
 import { helpText } from './help.ts';
-import { configKeys, flagOf, variableOf } from './key.ts';
+import { configKeys } from './key.ts';
 import type { ConfigKey } from './key.ts';
+import { acceptedKeys, resolveLayers } from './legacy.ts';
+import type { AcceptedKey, LegacyKeys } from './legacy.ts';
 import { formatProblems } from './problem.ts';
 import type { ConfigProblem } from './problem.ts';
 import { readEnvironment, readFlags, readYaml } from './source.ts';
@@ -17,8 +19,10 @@ export interface ConfigSpec<Schema extends z.ZodType> {
   readonly summary: string;
   /** Nested `z.strictObject`s; every leaf has a `.describe()`. Keys, flags, variables and --help come from it. */
   readonly schema: Schema;
-  /** Keys that there were once, such as `store.listen`, each with what to do instead: `takes no connections any more; remove it`. */
-  readonly removed?: Readonly<Record<string, string>>;
+  /** Keys of earlier releases. */
+  readonly legacy?: LegacyKeys;
+  /** Values for unset keys, by key name, given the legacy keys that are set: keeps the defaults of an earlier release. */
+  readonly legacyDefaults?: (used: ReadonlySet<string>) => Readonly<Record<string, unknown>>;
 }
 
 export interface ConfigInput {
@@ -36,6 +40,8 @@ export type ConfigOutcome<Config> =
       /** Where most of it came from, if there is one. */
       readonly file?: string | undefined;
       readonly exitOnStdinEnd: boolean;
+      /** One line for each deprecated key that was set. */
+      readonly warnings?: readonly string[];
     }
   /** --help or --version: print to stdout, exit 0. */
   | { readonly kind: 'shown'; readonly text: string }
@@ -54,21 +60,22 @@ export function loadConfig<Schema extends z.ZodType>(
   spec: ConfigSpec<Schema>,
   input: ConfigInput,
 ): ConfigOutcome<z.output<Schema>> {
-  const keys = configKeys(spec.schema);
+  const keys = listConfigKeys(spec);
   const flags = readFlags(input.argv, keys);
-  if (flags.help) return { kind: 'shown', text: helpText(spec, keys) };
+  const current = keys.filter(({ status }) => status === 'current');
+  if (flags.help) return { kind: 'shown', text: helpText(spec, current) };
   if (flags.version) return { kind: 'shown', text: `${spec.service} ${spec.version}\n` };
   const environment = readEnvironment(input.env, keys, [CONFIG_VARIABLE]);
   const path = flags.config ?? input.env[CONFIG_VARIABLE];
   const file = readFile(path, input.readFile ?? readText, keys);
 
-  const layer: Layer = new Map([...file.layer, ...environment.layer, ...flags.layer]);
+  const legacy = resolveLayers([file.layer, environment.layer, flags.layer], spec.legacy ?? {});
+  const { layer, warnings } = legacy;
+  for (const [name, value] of Object.entries(spec.legacyDefaults?.(legacy.used) ?? {})) {
+    if (!layer.has(name)) layer.set(name, { value, source: 'default' });
+  }
   const parsed = spec.schema.safeParse(nest(layer, keys));
-  const remedies = remediesOf(spec.removed ?? {});
-  const problems = [...file.problems, ...environment.problems, ...flags.problems].map((problem) => {
-    const detail = remedies.get(problem.key);
-    return detail === undefined ? problem : { ...problem, detail };
-  });
+  const problems = [...file.problems, ...environment.problems, ...flags.problems, ...legacy.problems];
   if (!parsed.success) {
     // All keys of a file that could not be read are missing: saying so would hide the one line that matters.
     const unread = problems.some(({ key }) => key === path || key === CONFIG_FLAG);
@@ -76,19 +83,15 @@ export function loadConfig<Schema extends z.ZodType>(
     problems.push(...found.filter(({ source }) => !unread || source !== ''));
   }
   if (parsed.success && problems.length === 0) {
-    return { kind: 'loaded', config: parsed.data, ...(path && { file: path }), exitOnStdinEnd: flags.exitOnStdinEnd };
+    const extras = { ...(path && { file: path }), ...(warnings.length > 0 && { warnings }) };
+    return { kind: 'loaded', config: parsed.data, ...extras, exitOnStdinEnd: flags.exitOnStdinEnd };
   }
   return { kind: 'invalid', text: formatProblems(spec.service, problems), problems };
 }
 
-/** By each way to write a key: in the file, as a variable, as a flag. A section that is gone is named as a whole. */
-function remediesOf(removed: Readonly<Record<string, string>>): ReadonlyMap<string, string> {
-  return new Map(
-    Object.entries(removed).flatMap(([name, remedy]) => {
-      const path = name.split('.');
-      return [path[0] ?? name, name, variableOf(path), `--${flagOf(path)}`].map((key) => [key, remedy] as const);
-    }),
-  );
+/** Every key that a configuration accepts, current and legacy, with its variable and flag. */
+export function listConfigKeys(spec: Pick<ConfigSpec<z.ZodType>, 'schema' | 'legacy'>): readonly AcceptedKey[] {
+  return acceptedKeys(configKeys(spec.schema), spec.legacy ?? {});
 }
 
 function readText(path: string): string {

@@ -1,0 +1,30 @@
+import type { LegacyKeys } from '@xylem/service';
+
+const NO_JOIN = 'registries no longer join, because they get their certificates from the shared store; remove it';
+
+/** Registry keys of format 1. Documented in docs/reference/compatibility.md. */
+export const LEGACY_KEYS: LegacyKeys = {
+  'tls.ca': { status: 'refused', remedy: 'is not supported; remove it' },
+  'tls.cert': { status: 'refused', remedy: 'is not supported; remove it' },
+  'tls.key': { status: 'refused', remedy: 'is not supported; remove it' },
+  'identity.dir': { status: 'ignored', reason: NO_JOIN },
+  'identity.tokenFile': { status: 'ignored', reason: NO_JOIN },
+  'identity.enrol': { status: 'ignored', type: 'list', reason: NO_JOIN },
+  'authority.dir': {
+    status: 'deprecated',
+    advice: 'it is only read to migrate the CA key into the store; remove it after the first successful start',
+  },
+  'grants.offlineMs': {
+    status: 'refused',
+    type: 'number',
+    harmless: [0],
+    remedy:
+      'configures standing grants, which were removed for security; remove the key: agents now authorize dials themselves for 15 minutes without a registry',
+  },
+  'grants.requireSigned': { status: 'refused', type: 'boolean', harmless: [false], remedy: 'is not supported' },
+  'store.listen': {
+    status: 'refused',
+    remedy:
+      'was removed for security: the embedded store no longer accepts connections; remove the key, and use etcd if several registries share a store',
+  },
+};

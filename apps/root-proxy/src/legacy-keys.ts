@@ -1,0 +1,41 @@
+import type { LegacyKeys } from '@xylem/service';
+
+const MOVE_CLIENTS = 'it still listens, but every client can use the port of listen; remove the key once they do';
+const KEEP_PORTS =
+  'when you remove the tunnel keys, set access.listen and frontDoor.listen if clients still use ports 7202 and 7280';
+
+/** Root proxy keys of format 1. Documented in docs/reference/compatibility.md. */
+export const LEGACY_KEYS: LegacyKeys = {
+  'tls.ca': { status: 'refused', remedy: 'is not supported; set identity.dir' },
+  'tls.cert': { status: 'refused', remedy: 'is not supported; set identity.dir' },
+  'tls.key': { status: 'refused', remedy: 'is not supported; set identity.dir' },
+  'tunnel.listen': { status: 'aliased', replacement: 'listen', advice: `use listen; ${KEEP_PORTS}` },
+  'tunnel.advertise': { status: 'ignored', reason: `root proxies connect to peer.advertise only; ${KEEP_PORTS}` },
+  'access.listen': { status: 'deprecated', advice: MOVE_CLIENTS },
+  'frontDoor.listen': { status: 'deprecated', advice: MOVE_CLIENTS },
+  'frontDoor.anonymous': {
+    status: 'refused',
+    harmless: ['never'],
+    remedy:
+      'allows anonymous dials, which were removed for security; remove the key, and give each client a user (xylem users add, xylem login)',
+  },
+  claimsPerProxy: {
+    status: 'ignored',
+    type: 'number',
+    reason: 'one agent of a leaf cluster holds the claim at each root proxy and the others are standbys; remove it',
+  },
+  generation: {
+    status: 'ignored',
+    type: 'number',
+    reason: 'agents connect to every root proxy; to replace one, start the new one and then stop the old one',
+  },
+};
+
+/**
+ * The listeners that format 1 opened by default. Every valid format 1 configuration sets `tunnel.listen` or
+ * `tunnel.advertise`, and no later format has these keys, so they identify the format.
+ */
+export function legacyDefaults(used: ReadonlySet<string>): Readonly<Record<string, unknown>> {
+  if (!used.has('tunnel.listen') && !used.has('tunnel.advertise')) return {};
+  return { 'access.listen': '0.0.0.0:7202', 'frontDoor.listen': '127.0.0.1:7280' };
+}

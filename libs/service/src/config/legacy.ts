@@ -1,0 +1,109 @@
+import { flagOf, variableOf } from './key.ts';
+import type { ConfigKey } from './key.ts';
+import type { ConfigProblem } from './problem.ts';
+import type { Layer } from './source.ts';
+
+/** How a configuration key of an earlier release is handled. None of these keys appears in --help. */
+export type LegacyKey =
+  /** Renamed: the value is used for `replacement`. */
+  | { readonly status: 'aliased'; readonly replacement: string; readonly advice?: string }
+  /** Still part of the schema and still in effect. Without `advice` there is no warning. */
+  | { readonly status: 'deprecated'; readonly advice?: string }
+  /** No longer needed: accepted with a warning. */
+  | { readonly status: 'ignored'; readonly reason: string; readonly type?: ConfigKey['type'] }
+  /** Removed for security: an error, unless the value is one of `harmless`. */
+  | {
+      readonly status: 'refused';
+      readonly remedy: string;
+      readonly harmless?: readonly (string | number | boolean)[];
+      readonly type?: ConfigKey['type'];
+    };
+
+/** Legacy keys by dotted name, such as `tunnel.listen`. */
+export type LegacyKeys = Readonly<Record<string, LegacyKey>>;
+
+/** The keys of a configuration: what `listConfigKeys` and `loadConfig` work from. */
+export interface AcceptedKey extends ConfigKey {
+  readonly status: 'current' | LegacyKey['status'];
+  /** The current name of an aliased key. */
+  readonly replacement?: string;
+}
+
+/** The schema's keys, followed by the legacy keys that are not part of it. */
+export function acceptedKeys(keys: readonly ConfigKey[], legacy: LegacyKeys): readonly AcceptedKey[] {
+  const inSchema = keys.map((key): AcceptedKey => ({ ...key, status: legacy[key.name]?.status ?? 'current' }));
+  const others = Object.entries(legacy).flatMap(([name, entry]): AcceptedKey[] => {
+    if (entry.status === 'deprecated') return [];
+    if (entry.status !== 'aliased') return [{ ...bareKey(name, entry.type ?? 'string'), status: entry.status }];
+    const { status, replacement } = entry;
+    const target = keys.find((key) => key.name === replacement);
+    if (target === undefined) throw new Error(`assertion failed: ${name} is an alias of unknown key ${replacement}`);
+    return [{ ...bareKey(name, target.type), status, replacement }];
+  });
+  return [...inSchema, ...others];
+}
+
+function bareKey(name: string, type: ConfigKey['type']): ConfigKey {
+  const path = name.split('.');
+  const names = { path, name, variable: variableOf(path), flag: flagOf(path) };
+  return { ...names, type, description: '', fallback: undefined, required: false, choices: [] };
+}
+
+export interface ResolvedLayers {
+  /** The merged values, under their current names. */
+  readonly layer: Layer;
+  /** Names of the legacy keys that were set. */
+  readonly used: ReadonlySet<string>;
+  readonly warnings: readonly string[];
+  readonly problems: readonly ConfigProblem[];
+}
+
+/** Merges layers, the later winning whichever name it uses, and applies the legacy table to the result. */
+export function resolveLayers(layers: readonly Layer[], legacy: LegacyKeys): ResolvedLayers {
+  const problems: ConfigProblem[] = [];
+  const warnings: string[] = [];
+  const given: Layer = new Map(layers.flatMap((layer) => [...layer]));
+  const used = new Set([...given.keys()].filter((name) => Object.hasOwn(legacy, name)));
+  for (const [name, { value, source }] of given) {
+    const entry = legacy[name];
+    if (entry === undefined) continue;
+    if (entry.status === 'refused' && entry.harmless?.some((harmless) => harmless === value) !== true) {
+      problems.push({ key: name, source, detail: entry.remedy });
+      continue;
+    }
+    const warning = warningOf(entry);
+    if (warning !== undefined) warnings.push(`${name} (${source}) ${warning}`);
+  }
+  const layer: Layer = new Map(layers.flatMap((each) => [...renamed(each, legacy, problems)]));
+  return { layer, used, warnings, problems };
+}
+
+/** One layer under current names. Two names with different values in the same layer are a problem. */
+function renamed(layer: Layer, legacy: LegacyKeys, problems: ConfigProblem[]): Layer {
+  const result: Layer = new Map();
+  for (const [name, setting] of layer) {
+    const entry = legacy[name];
+    if (entry === undefined || entry.status === 'deprecated') result.set(name, setting);
+    if (entry?.status !== 'aliased') continue;
+    const current = layer.get(entry.replacement);
+    if (current === undefined) result.set(entry.replacement, setting);
+    else if (JSON.stringify(current.value) !== JSON.stringify(setting.value)) {
+      const detail = `is the old name of ${entry.replacement}, which is set to a different value; remove ${name}`;
+      problems.push({ key: name, source: setting.source, detail });
+    }
+  }
+  return result;
+}
+
+function warningOf(entry: LegacyKey): string | undefined {
+  switch (entry.status) {
+    case 'aliased':
+      return `is deprecated; ${entry.advice ?? `use ${entry.replacement}`}`;
+    case 'deprecated':
+      return entry.advice === undefined ? undefined : `is deprecated; ${entry.advice}`;
+    case 'ignored':
+      return `is ignored: ${entry.reason}`;
+    case 'refused':
+      return 'is no longer needed; remove it';
+  }
+}
