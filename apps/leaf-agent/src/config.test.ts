@@ -38,7 +38,7 @@ surprise: 1
     'leaf',
     'agent',
     'root',
-    'tls',
+    'tls.ca',
     'identity.dir',
     'log.level',
     'maxConnectionsPerTunnel',
