@@ -110,7 +110,7 @@ const PORTS: readonly Port[] = [
     uri: `spiffe://${DOMAIN}/user/admin@r1`,
     address: () => registryAddress,
     serverName: `registry.${DOMAIN}`,
-    call: (channel) => channel.unary(AdminService.listTokens, {}, DEADLINE_MS),
+    call: (channel) => channel.unary(AdminService.listTokens, { pageSize: 0, pageToken: '' }, DEADLINE_MS),
   },
 ];
 

@@ -82,7 +82,7 @@ it('gives its administrator credentials that open AdminService', async (t) => {
   const admin = adminChannel(t, registry, dataDir);
   const wish = { role: 1, leaf: 'berlin', name: '', ttlSeconds: 60 } as const;
   const made = await admin.unary(AdminService.addToken, wish, DEADLINE_MS);
-  const { tokens } = await admin.unary(AdminService.listTokens, {}, DEADLINE_MS);
+  const { tokens } = await admin.unary(AdminService.listTokens, { pageSize: 0, pageToken: '' }, DEADLINE_MS);
   assert.deepEqual(
     tokens.map(({ fingerprint, leaf, createdBy }) => [fingerprint, leaf, createdBy]),
     [[made.fingerprint, 'berlin', 'user/admin@r1']],

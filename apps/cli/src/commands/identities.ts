@@ -2,14 +2,15 @@ import { printable } from '@xylem/base';
 import { duration, table } from '@xylem/matrix';
 import { AdminService } from '@xylem/wire/admin';
 import type { Registry } from '../admin-client.ts';
+import { fetchIdentities, fetchUsers } from '../admin-lists.ts';
 import { CommandError, STATUS } from '../exit.ts';
 import { offer } from '../names.ts';
 
 const IDENTITY = /^(?:leaf\/[a-z0-9-]{1,63}\/agent\/[a-z0-9-]{1,63}|proxy\/[a-z0-9-]{1,63}|user\/[a-z0-9._@-]{1,128})$/;
 
 /** The text of `xylem identities ls`: who has joined or logged in, and what became of it. */
-export async function listIdentities({ channel, deadlineMs }: Registry, json: boolean, now: number): Promise<string> {
-  const { identities } = await channel.unary(AdminService.listIdentities, {}, deadlineMs);
+export async function listIdentities(registry: Registry, json: boolean, now: number): Promise<string> {
+  const identities = await fetchIdentities(registry);
   if (json) {
     const shown = identities.map(({ identity, generation, issuedAtMs, notAfterMs, state, detail }) => ({
       identity,
@@ -46,11 +47,8 @@ export async function revokeIdentity(registry: Registry, identity: string, reaso
 }
 
 /** Services that joined, and users. */
-async function knownIdentities({ channel, deadlineMs }: Registry): Promise<readonly string[]> {
-  const [{ identities }, { users }] = await Promise.all([
-    channel.unary(AdminService.listIdentities, {}, deadlineMs),
-    channel.unary(AdminService.listUsers, {}, deadlineMs),
-  ]);
+async function knownIdentities(registry: Registry): Promise<readonly string[]> {
+  const [identities, users] = await Promise.all([fetchIdentities(registry), fetchUsers(registry)]);
   return [...identities.map(({ identity }) => identity), ...users.map(({ name }) => `user/${name}`)];
 }
 

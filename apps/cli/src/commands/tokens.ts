@@ -2,6 +2,7 @@ import { isName, isProxyName, printable } from '@xylem/base';
 import { duration, table } from '@xylem/matrix';
 import { admin, AdminService } from '@xylem/wire/admin';
 import type { Registry } from '../admin-client.ts';
+import { fetchTokens } from '../admin-lists.ts';
 import { CommandError, STATUS } from '../exit.ts';
 
 interface AddTokenOptions {
@@ -59,8 +60,8 @@ export async function addToken({ channel, deadlineMs }: Registry, request: admin
 }
 
 /** The text of `xylem tokens ls`: those that can still be used. */
-export async function listTokens({ channel, deadlineMs }: Registry, json: boolean, now: number): Promise<string> {
-  const { tokens } = await channel.unary(AdminService.listTokens, {}, deadlineMs);
+export async function listTokens(registry: Registry, json: boolean, now: number): Promise<string> {
+  const tokens = await fetchTokens(registry);
   if (json) {
     const shown = tokens.map((token) => ({ ...shownToken(token), expiresAt: endOf(token).toISOString() }));
     return `${JSON.stringify({ tokens: shown }, null, 2)}\n`;

@@ -5,6 +5,7 @@ import { table } from '@xylem/matrix';
 import { AdminService } from '@xylem/wire/admin';
 import type { admin } from '@xylem/wire/admin';
 import type { Registry } from '../admin-client.ts';
+import { fetchUser, fetchUsers } from '../admin-lists.ts';
 import { CommandError, STATUS } from '../exit.ts';
 
 export interface AddUserOptions {
@@ -25,9 +26,8 @@ export function readUserName(text: string): string {
 }
 
 /** Rejects with a CommandError where there is a user of that name. */
-export async function assertNew({ channel, deadlineMs }: Registry, name: string): Promise<void> {
-  const { users } = await channel.unary(AdminService.listUsers, {}, deadlineMs);
-  if (!users.some((user) => user.name === name)) return;
+export async function assertNew(registry: Registry, name: string): Promise<void> {
+  if ((await fetchUser(registry, name)) === undefined) return;
   throw new CommandError(STATUS.failed, `there is a user ${name} already; to change it: --replace`);
 }
 
@@ -54,8 +54,8 @@ export async function addUser({ channel, deadlineMs }: Registry, options: AddUse
 }
 
 /** The text of `xylem users ls`. */
-export async function listUsers({ channel, deadlineMs }: Registry, json: boolean): Promise<string> {
-  const { users } = await channel.unary(AdminService.listUsers, {}, deadlineMs);
+export async function listUsers(registry: Registry, json: boolean): Promise<string> {
+  const users = await fetchUsers(registry);
   if (json) return usersJson(users);
   if (users.length === 0) return 'there are no users; add one: xylem users add <name>\n';
   const rows = users.map((user) => {
@@ -84,9 +84,9 @@ export async function removeUser({ channel, deadlineMs }: Registry, name: string
 }
 
 /** The text of `xylem users disable` and `enable`. */
-export async function setDisabled({ channel, deadlineMs }: Registry, name: string, disabled: boolean): Promise<string> {
-  const { users } = await channel.unary(AdminService.listUsers, {}, deadlineMs);
-  if (!users.some((user) => user.name === name)) {
+export async function setDisabled(registry: Registry, name: string, disabled: boolean): Promise<string> {
+  const { channel, deadlineMs } = registry;
+  if ((await fetchUser(registry, name)) === undefined) {
     throw new CommandError(STATUS.noHost, `there is no user ${name}; see: xylem users ls`);
   }
   const request = { name, groups: [], keepGroups: true, password: '', disabled, replace: true };

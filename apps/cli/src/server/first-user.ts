@@ -3,6 +3,7 @@ import { join } from 'node:path';
 import { isUserName, readSecret, Secret, writeKeyFile } from '@xylem/trust';
 import { AdminService } from '@xylem/wire/admin';
 import type { Registry } from '../admin-client.ts';
+import { hasUsers } from '../admin-lists.ts';
 import { addUser, readUserName } from '../commands/users.ts';
 import { setPolicy } from '../commands/policy.ts';
 import { ownUserName } from '../config.ts';
@@ -24,8 +25,7 @@ const GROUP_LENGTH = 4;
 
 /** Makes the first user, whom the first policy lets reach everything. The lines that tell how to log in; undefined where there are users already. */
 export async function makeFirstUser(registry: Registry, wish: FirstUserWish): Promise<readonly string[] | undefined> {
-  const { users } = await registry.channel.unary(AdminService.listUsers, {}, registry.deadlineMs);
-  if (users.length > 0) return undefined;
+  if (await hasUsers(registry)) return undefined;
   const name = readUserName(wish.user ?? usableName(ownUserName()));
   const { versions } = await registry.channel.unary(AdminService.listPolicies, {}, registry.deadlineMs);
   if (versions.length === 0) {

@@ -35,6 +35,8 @@ export interface AuthorityStore {
   read<Record>(key: string, decode: Decode<Record>): Promise<Read<Record>>;
   /** Everything under a prefix that ends in `/`, in key order. Unreadable records are left out. */
   list<Record>(prefix: string, decode: Decode<Record>): Promise<readonly Read<Record>[]>;
+  /** Iterates over the keys under a prefix that sort after `prefix + after`, reading from the store on demand. */
+  scan(prefix: string, after: string): AsyncIterable<KeyValue>;
   /**
    * Whether the plan was carried out; false: something it compares with has changed, read again. Rejects with a
    * StoreDownError when that cannot be found out.
@@ -44,6 +46,11 @@ export interface AuthorityStore {
   readonly mirror: Mirror;
   /** No watch and no operation any more. Idempotent. */
   close(): void;
+}
+
+interface Range {
+  readonly kvs: readonly KeyValue[];
+  readonly revision: bigint;
 }
 
 const OPERATION_MS = 1_500;
@@ -89,6 +96,10 @@ class Store implements AuthorityStore {
       const record = decode(value);
       return record === undefined ? [] : [{ key, record, modRevision, lease }];
     });
+  }
+
+  async *scan(prefix: string, after: string): AsyncIterable<KeyValue> {
+    for await (const { kvs } of this.#pages(`${prefix}${after}\0`, endOfPrefix(prefix))) yield* kvs;
   }
 
   async commit(plan: Plan): Promise<boolean> {
@@ -149,20 +160,22 @@ class Store implements AuthorityStore {
     return result.type === 'txn' ? result.steps[0] : undefined;
   }
 
-  async #listRange(
-    start: string,
-    end: string,
-  ): Promise<{ readonly kvs: readonly KeyValue[]; readonly revision: bigint }> {
-    const kvs: KeyValue[] = [];
+  async #listRange(start: string, end: string): Promise<Range> {
+    const pages: Range[] = [];
+    for await (const page of this.#pages(start, end)) pages.push(page);
+    return { kvs: pages.flatMap(({ kvs }) => kvs), revision: pages[0]?.revision ?? 0n };
+  }
+
+  async *#pages(start: string, end: string): AsyncIterable<Range> {
     let revision = 0n;
     for (let key = start; ;) {
       const page = await this.#done({ type: 'range', key, end, revision, limit: PAGE_SIZE });
       if (page.result.type !== 'range') throw new StoreDownError('a list was answered with something else');
       // All pages as of the first one's revision.
       if (revision === 0n) revision = page.header.revision;
-      kvs.push(...page.result.kvs);
+      yield { kvs: page.result.kvs, revision };
       const last = page.result.kvs.at(-1);
-      if (!page.result.more || last === undefined) return { kvs, revision };
+      if (!page.result.more || last === undefined) return;
       key = `${last.key}\0`;
     }
   }

@@ -95,9 +95,7 @@ export class Tokens {
   async list(): Promise<readonly TokenRecord[]> {
     const now = this.#parts.now();
     const all = await this.#parts.store.list(TOKENS_PREFIX, decodeToken);
-    return all.flatMap(({ record }) =>
-      record === undefined || record.used !== undefined || record.expiresAtMs <= now ? [] : [record],
-    );
+    return all.flatMap(({ record }) => (record !== undefined && isUsable(record, now) ? [record] : []));
   }
 
   /** False when there is none with this fingerprint that could still be used. */
@@ -131,4 +129,9 @@ function checkWish({ role, leaf, name, ttlSeconds }: TokenWish): void {
     throw invalid('enrol, registry and join are no names for root proxies', 'choose another name');
   }
   if (ttlSeconds > MAX_TTL_S) throw invalid(`a token lives for at most ${MAX_TTL_S / 3600} h`, 'choose a shorter life');
+}
+
+/** Whether the token is unused and has not expired. */
+export function isUsable(record: TokenRecord, nowMs: number): boolean {
+  return record.used === undefined && record.expiresAtMs > nowMs;
 }

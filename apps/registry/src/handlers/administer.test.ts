@@ -44,7 +44,7 @@ async function administer(
     }),
     adminMethod(guard, AdminService.listTokens, async (_request, who) => {
       actor = who;
-      return Promise.resolve({ tokens: [] });
+      return Promise.resolve({ tokens: [], nextPageToken: '' });
     }),
   ];
   const issuedAtMs = Date.now() - ageMs;
@@ -55,7 +55,7 @@ async function administer(
   const asked = {
     accessToken: 'token',
     method: method.path,
-    request: Buffer.from(admin.AddTokenRequest.encode(request).finish()),
+    request: Buffer.from(method === AdminService.addToken ? admin.AddTokenRequest.encode(request).finish() : []),
   };
   const bytes = Buffer.from(RegistryService.administer.requestSerialize(asked));
   await call?.(bytes, { peer: PROXY, metadata: () => undefined });

@@ -286,7 +286,7 @@ describe('a login with an ID token', () => {
     assert.deepEqual(ways.oidc, { issuer: provider.issuer, clientId: 'xylem', scopes: ['openid', 'email'] });
     const login = await enter(t, bench, token());
     assert.equal(login.user, 'carol@example.com');
-    const { users } = await bench.admin.unary(AdminService.listUsers, {}, 5_000);
+    const { users } = await bench.admin.unary(AdminService.listUsers, { pageSize: 0, pageToken: '', name: '' }, 5_000);
     const carol = users.find(({ name }) => name === 'carol@example.com');
     assert.deepEqual(carol?.externalGroups, ['ops']);
     assert.equal(carol?.issuer, provider.issuer);

@@ -1,6 +1,6 @@
 import { signal } from '@preact/signals';
 import { duration } from '@xylem/matrix';
-import { AdminService, admin } from '@xylem/wire/admin';
+import { AdminService, admin, fetchAllPages } from '@xylem/wire/admin';
 import { call } from '../calls.ts';
 import { Search } from '../ui/search.tsx';
 import { State } from '../ui/state.tsx';
@@ -8,8 +8,14 @@ import { TwiceButton } from '../ui/twice.tsx';
 import { Answer, Shown } from './answer.tsx';
 import { Table } from '../ui/table.tsx';
 
-const identities = new Answer(async () => (await call(AdminService.listIdentities, {})).identities);
-const tokens = new Answer(async () => (await call(AdminService.listTokens, {})).tokens);
+const identities = new Answer(async () => {
+  const pages = await fetchAllPages((page) => call(AdminService.listIdentities, page));
+  return pages.flatMap((page) => page.identities);
+});
+const tokens = new Answer(async () => {
+  const pages = await fetchAllPages((page) => call(AdminService.listTokens, page));
+  return pages.flatMap((page) => page.tokens);
+});
 const wanted = signal('');
 
 /** A browser draws this many without a pause; the search finds the others. */

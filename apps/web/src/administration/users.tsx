@@ -1,5 +1,5 @@
 import { signal } from '@preact/signals';
-import { AdminService } from '@xylem/wire/admin';
+import { AdminService, fetchAllPages } from '@xylem/wire/admin';
 import type { admin } from '@xylem/wire/admin';
 import { call } from '../calls.ts';
 import { Icon } from '../ui/icon.tsx';
@@ -10,7 +10,10 @@ import { UserDialog } from './user-dialog.tsx';
 import type { Draft } from './user-dialog.tsx';
 import { Table } from '../ui/table.tsx';
 
-const users = new Answer(async () => (await call(AdminService.listUsers, {})).users);
+const users = new Answer(async () => {
+  const pages = await fetchAllPages((page) => call(AdminService.listUsers, { ...page, name: '' }));
+  return pages.flatMap((page) => page.users);
+});
 /** Outlives a new login in the middle. */
 const draft = signal<Draft | undefined>(undefined);
 

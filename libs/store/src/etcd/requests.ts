@@ -1,3 +1,4 @@
+import { messageOf } from '@xylem/base';
 import type { StoreOperation, StoreOutcome, StoreResult, StoreHeader } from '@xylem/control';
 import type { Etcd3, IOptions } from 'etcd3';
 import { CHANNEL_OPTIONS, EndpointRing, isSecure } from './endpoints.ts';
@@ -31,6 +32,10 @@ export class StoreRequests {
       const done = await execute(client, operation, { deadline: Date.now() + timeoutMs });
       return { status: 'done', ...done };
     } catch (error) {
+      // etcd limits a range by the number of keys only, so a page of large records can exceed the message limit.
+      if (operation.type === 'range' && operation.limit > 1 && messageOf(error).includes('message larger than max')) {
+        return this.run({ ...operation, limit: Math.ceil(operation.limit / 4) }, timeoutMs);
+      }
       const failure = failureOf(error, current.url);
       if (failure.status === 'unknown' || failure.cause === 'unavailable') this.#ring.failed(index);
       return failure;

@@ -1,6 +1,6 @@
-import type { AuditLog, IdentityRecord, JoinRole, Behind } from '@xylem/trust';
+import type { AuditLog, IdentityRecord, JoinRole, Behind, TokenRecord } from '@xylem/trust';
 import type { MethodBinding } from '@xylem/grpc';
-import { userPinOf } from '@xylem/trust';
+import { IDENTITIES_PREFIX, TOKENS_PREFIX, USERS_PREFIX, decodeIdentity, decodeToken, userPinOf } from '@xylem/trust';
 import { AdminService, admin } from '@xylem/wire/admin';
 import type { Access } from '../../access/open.ts';
 import type { Guard } from '../../authorise.ts';
@@ -10,9 +10,12 @@ import { Rotation } from '../../authority/rotation.ts';
 import { policyMethods } from './policy.ts';
 import type { Users } from '../../access/users.ts';
 import { adminMethod } from './method.ts';
-import { groupsOf } from '../../access/user-record.ts';
+import { readPage } from './paging.ts';
+import { decodeUser, groupsOf } from '../../access/user-record.ts';
 import type { UserRecord } from '../../access/user-record.ts';
 import { AuthorityError } from '../../authority/problem.ts';
+import type { AuthorityStore } from '../../authority/store.ts';
+import { isUsable } from '../../authority/tokens.ts';
 import type { Tokens } from '../../authority/tokens.ts';
 
 export interface AdminParts {
@@ -36,10 +39,10 @@ export function adminMethods(parts: AdminParts): readonly MethodBinding[] {
   const pin = (): string => userPinOf(keyring.rootPem);
   const rotation = new Rotation({ domain, store, identities, audit, now });
   return [
-    ...identityMethods(guard, identities, access.users),
-    ...userMethods(guard, access.users, root, pin),
+    ...identityMethods(guard, store, identities, access.users),
+    ...userMethods(guard, store, access.users, root, pin),
     ...policyMethods(guard, access.policies, access.inForce),
-    ...tokenMethods(guard, tokens),
+    ...tokenMethods(guard, store, tokens),
     ...authorityMethods(guard, domain, rotation),
   ];
 }
@@ -47,13 +50,18 @@ export function adminMethods(parts: AdminParts): readonly MethodBinding[] {
 /** ListIdentities, Revoke. */
 function identityMethods(
   guard: Guard,
+  store: AuthorityStore,
   identities: Identities,
   users: Pick<Users, 'withdraw'>,
 ): readonly MethodBinding[] {
   return [
-    adminMethod(guard, AdminService.listIdentities, async () => ({
-      identities: (await identities.list()).map(identityToWire),
-    })),
+    adminMethod(guard, AdminService.listIdentities, async (request) => {
+      const { records, nextPageToken } = await readPage(
+        { store, prefix: IDENTITIES_PREFIX, decode: decodeIdentity },
+        request,
+      );
+      return { identities: records.map(identityToWire), nextPageToken };
+    }),
     adminMethod(guard, AdminService.revoke, async ({ identity, reason }, actor) => {
       if (identity.startsWith('user/')) await users.withdraw(identity.slice('user/'.length), actor);
       await identities.revoke(identity, reason, actor);
@@ -80,7 +88,13 @@ function identityToWire(record: IdentityRecord): admin.IdentityRecord {
  * @param root Where users log in, host:port; empty: not configured.
  * @param pin Of the root certificate in force.
  */
-function userMethods(guard: Guard, users: Users, root: string, pin: () => string): readonly MethodBinding[] {
+function userMethods(
+  guard: Guard,
+  store: AuthorityStore,
+  users: Users,
+  root: string,
+  pin: () => string,
+): readonly MethodBinding[] {
   return [
     adminMethod(guard, AdminService.putUser, async (request, actor) => {
       const { name, groups, password, disabled, replace, keepGroups, sshKeys } = request;
@@ -88,9 +102,14 @@ function userMethods(guard: Guard, users: Users, root: string, pin: () => string
       await users.put({ ...wish, password: password === '' ? undefined : password }, actor);
       return { pin: pin(), root };
     }),
-    adminMethod(guard, AdminService.listUsers, async () => ({
-      users: (await users.list()).map((record) => userToWire(record, Date.now())),
-    })),
+    adminMethod(guard, AdminService.listUsers, async (request) => {
+      if (request.name !== '') {
+        const { record } = await users.find(request.name);
+        return { users: record === undefined ? [] : [userToWire(record, Date.now())], nextPageToken: '' };
+      }
+      const { records, nextPageToken } = await readPage({ store, prefix: USERS_PREFIX, decode: decodeUser }, request);
+      return { users: records.map((record) => userToWire(record, Date.now())), nextPageToken };
+    }),
     adminMethod(guard, AdminService.removeUser, async ({ name }, actor) => ({
       removed: await users.remove(name, actor),
     })),
@@ -112,7 +131,7 @@ function userToWire(record: UserRecord, nowMs: number): admin.User {
 }
 
 /** AddToken, ListTokens, RemoveToken. */
-function tokenMethods(guard: Guard, tokens: Tokens): readonly MethodBinding[] {
+function tokenMethods(guard: Guard, store: AuthorityStore, tokens: Tokens): readonly MethodBinding[] {
   return [
     adminMethod(guard, AdminService.addToken, async (request, actor) => {
       const { leaf, name, ttlSeconds } = request;
@@ -121,20 +140,29 @@ function tokenMethods(guard: Guard, tokens: Tokens): readonly MethodBinding[] {
       const { fingerprint, expiresAtMs } = made;
       return { token: made.text.reveal(), fingerprint, expiresAtMs: BigInt(expiresAtMs) };
     }),
-    adminMethod(guard, AdminService.listTokens, async () => ({
-      tokens: (await tokens.list()).map((record) => ({
-        fingerprint: record.hash.slice(0, 8),
-        role: ROLES[record.role],
-        leaf: record.leaf,
-        name: record.name,
-        expiresAtMs: BigInt(record.expiresAtMs),
-        createdBy: record.createdBy,
-      })),
-    })),
+    adminMethod(guard, AdminService.listTokens, async (request) => {
+      const filter = (record: TokenRecord): boolean => isUsable(record, Date.now());
+      const { records, nextPageToken } = await readPage(
+        { store, prefix: TOKENS_PREFIX, decode: decodeToken, filter },
+        request,
+      );
+      return { tokens: records.map(tokenToWire), nextPageToken };
+    }),
     adminMethod(guard, AdminService.removeToken, async ({ fingerprint }, actor) => ({
       removed: await tokens.remove(fingerprint, actor),
     })),
   ];
+}
+
+function tokenToWire(record: TokenRecord): admin.Token {
+  return {
+    fingerprint: record.hash.slice(0, 8),
+    role: ROLES[record.role],
+    leaf: record.leaf,
+    name: record.name,
+    expiresAtMs: BigInt(record.expiresAtMs),
+    createdBy: record.createdBy,
+  };
 }
 
 const ROLES: Readonly<Record<JoinRole, admin.Role>> = {

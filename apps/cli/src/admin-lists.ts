@@ -1,0 +1,29 @@
+import { AdminService, fetchAllPages } from '@xylem/wire/admin';
+import type { admin } from '@xylem/wire/admin';
+import type { Registry } from './admin-client.ts';
+
+export async function fetchUsers({ channel, deadlineMs }: Registry): Promise<readonly admin.User[]> {
+  const pages = await fetchAllPages((page) => channel.unary(AdminService.listUsers, { ...page, name: '' }, deadlineMs));
+  return pages.flatMap(({ users }) => users);
+}
+
+export async function fetchUser({ channel, deadlineMs }: Registry, name: string): Promise<admin.User | undefined> {
+  const { users } = await channel.unary(AdminService.listUsers, { pageSize: 1, pageToken: '', name }, deadlineMs);
+  // An older registry ignores the filter and returns all users.
+  return users.find((user) => user.name === name);
+}
+
+export async function hasUsers({ channel, deadlineMs }: Registry): Promise<boolean> {
+  const { users } = await channel.unary(AdminService.listUsers, { pageSize: 1, pageToken: '', name: '' }, deadlineMs);
+  return users.length > 0;
+}
+
+export async function fetchIdentities({ channel, deadlineMs }: Registry): Promise<readonly admin.IdentityRecord[]> {
+  const pages = await fetchAllPages((page) => channel.unary(AdminService.listIdentities, page, deadlineMs));
+  return pages.flatMap(({ identities }) => identities);
+}
+
+export async function fetchTokens({ channel, deadlineMs }: Registry): Promise<readonly admin.Token[]> {
+  const pages = await fetchAllPages((page) => channel.unary(AdminService.listTokens, page, deadlineMs));
+  return pages.flatMap(({ tokens }) => tokens);
+}
