@@ -1,13 +1,13 @@
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
-import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { promisify } from 'node:util';
 import { portProblem, writeConfig } from './folder.ts';
 import { listeningPorts, offerOf, readNodes, readPorts } from './nodes.ts';
-import { reloadServer, trustAuthorities } from './ssh-server.ts';
+import { reloadServer } from './ssh-server.ts';
 import { unitText } from './unit.ts';
 
 const run = promisify(execFile);
@@ -72,20 +72,6 @@ test('offers what listens on this machine, and ssh first', () => {
   assert.match(offerOf([]).text, /^no program .*\nwhich may users reach\? ports$/);
   assert.deepEqual(readPorts(' 22, 80 22'), [22, 80]);
   for (const wrong of ['', 'ssh', '70000']) assert.throws(() => readPorts(wrong), { message: /add --node/ });
-});
-
-test('an SSH server reads what it is told to trust', async (t) => {
-  const folder = mkdtempSync(join(tmpdir(), 'xylem-etc-ssh-'));
-  t.after(() => rmSync(folder, { recursive: true, force: true }));
-  mkdirSync(join(folder, 'sshd_config.d'));
-  await run('ssh-keygen', ['-q', '-t', 'ed25519', '-N', '', '-f', join(folder, 'host_key')]);
-  const config = join(folder, 'sshd_config');
-  writeFileSync(config, `Include ${folder}/sshd_config.d/*.conf\nHostKey ${folder}/host_key\n`);
-  trustAuthorities(folder, ['ssh-ed25519 AAAA xylem-web.berlin']);
-  // As root, sshd wants this folder, which only its service unit makes.
-  if (process.getuid?.() === 0) mkdirSync('/run/sshd', { recursive: true });
-  const { stdout } = await run('/usr/sbin/sshd', ['-T', '-f', config]);
-  assert.ok(stdout.includes(`\ntrustedusercakeys ${folder}/xylem_authority\n`), stdout);
 });
 
 test('an SSH server reads its configuration again without systemd, too', async (t) => {

@@ -1,13 +1,14 @@
 import { execFile } from 'node:child_process';
-import { existsSync, writeFileSync } from 'node:fs';
-import { join } from 'node:path';
+import { existsSync } from 'node:fs';
 import { promisify } from 'node:util';
 import { messageOf } from '@xylem/base';
 import { askForSshCertificate } from '@xylem/trust';
 import { askYes, canAsk } from '../prompt.ts';
 import type { NodeEntry } from './nodes.ts';
+import { trustAuthorities } from './sshd-trust.ts';
 
 const SSH_PORT = 22;
+const SSHD_CONFIG = '/etc/ssh/sshd_config';
 const OWN_MACHINE = /^(?:127\.\d+\.\d+\.\d+|localhost|\[::1\]):22$/;
 const COMMAND_TIMEOUT_MS = 10_000;
 const run = promisify(execFile);
@@ -40,17 +41,15 @@ export async function offerSshLogins(
   try {
     // Each node has an authority of its own.
     const answers = await Promise.all(own.map((node) => askForSshCertificate(folder, `${node}:${SSH_PORT}`)));
-    const file = trustAuthorities(
-      '/etc/ssh',
-      answers.flatMap(({ authorities }) => authorities),
-    );
-    const reloaded = await reloadServer();
+    const lines = answers.flatMap(({ authorities }) => authorities);
+    const { keysFile, needsReload, warnings } = await trustAuthorities(SSHD_CONFIG, { owner: folder, lines });
+    const isActive = !needsReload || (await reloadServer());
     note(
-      `users log in by SSH with their Xylem login (${file})${reloaded ? '' : ' once the SSH server is reloaded, for example: service ssh reload'}\n`,
+      `users log in by SSH with their Xylem login (CA keys added to ${keysFile})${isActive ? '' : ' once the SSH server is reloaded, for example: service ssh reload'}\n`,
     );
+    for (const warning of warnings) note(`warning: ${warning}\n`);
   } catch (error) {
-    const reason = messageOf(error);
-    note(`the SSH server was told nothing (${reason}); later: xylem ssh-authority ${own[0]}\n`);
+    note(`SSH logins were not set up: ${messageOf(error)}; to set them up by hand: xylem ssh-authority ${own[0]}\n`);
   }
 }
 
@@ -59,16 +58,7 @@ function obstacleTo(own: readonly string[]): string | undefined {
   if (own.length === 0)
     return 'no node leads to port 22 of this machine (another port is offered as 22 by --node web:22=127.0.0.1:2222)';
   if (process.getuid?.() !== 0) return 'it needs root';
-  return existsSync('/etc/ssh/sshd_config.d') ? undefined : 'this machine has no /etc/ssh/sshd_config.d';
-}
-
-/** Writes what sshd reads at its next start. Returns the file that says so. @param folder `/etc/ssh` */
-export function trustAuthorities(folder: string, lines: readonly string[]): string {
-  const keys = join(folder, 'xylem_authority');
-  const file = join(folder, 'sshd_config.d', 'xylem.conf');
-  writeFileSync(keys, lines.map((line) => `${line}\n`).join(''));
-  writeFileSync(file, `TrustedUserCAKeys ${keys}\n`);
-  return file;
+  return existsSync(SSHD_CONFIG) ? undefined : `this machine has no ${SSHD_CONFIG}`;
 }
 
 /** Its service has one name on Debian and another elsewhere, and not every machine runs systemd. */
