@@ -28,6 +28,8 @@ export const HOST_TOOLS: readonly HostTool[] = [
   { command: 'dig', debian: 'bind9-dnsutils', brew: 'bind' },
   { command: 'dnsmasq', debian: 'dnsmasq-base', brew: 'dnsmasq' },
   { command: 'rpmbuild', debian: 'rpm', brew: 'rpm' },
+  { command: 'zsh', debian: 'zsh', brew: 'zsh' },
+  { command: 'fish', debian: 'fish', brew: 'fish' },
   { command: 'pebble', debian: 'pebble', brew: 'pebble' },
 ];
 

@@ -1,6 +1,6 @@
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { printable } from '@xylem/base';
+import { isName, printable } from '@xylem/base';
 import type { access } from '@xylem/wire/access';
 
 /** One `<node>.<leaf>` a line; shells complete names from it (completion.ts). */
@@ -28,7 +28,10 @@ export function knownNames(directory: string): Names {
 export function keepNames(directory: string, { leaves, absent, rootProxies }: access.ListNodesResponse): Names {
   const ports = new Map(
     [...leaves, ...absent].flatMap(({ leaf, nodes: own }) =>
-      own.map((node) => [printable(`${node.name}.${leaf}`), node.ports] as const),
+      // These names end up in shells and in ssh_config.
+      own
+        .filter(({ name }) => isName(name) && isName(leaf))
+        .map((node) => [`${node.name}.${leaf}`, node.ports] as const),
     ),
   );
   const nodes = [...ports.keys()];

@@ -1,10 +1,12 @@
 import { accessSync, constants } from 'node:fs';
 import { join } from 'node:path';
+import { isName } from '@xylem/base';
 import type { Command } from 'commander';
 import { learnNames } from './client.ts';
 import { askForAuthorities, loginOption, prepareLogin, runScp, runSsh, sshOptions } from './commands/ssh.ts';
 import type { SshSetup } from './commands/ssh.ts';
 import { flagArguments, loadClientConfig, searchPath } from './config.ts';
+import { CommandError, STATUS } from './exit.ts';
 import { program as ownProgram } from './machine/unit.ts';
 import { flagsOf, withConnectionOptions } from './options.ts';
 import type { Terminal } from './options.ts';
@@ -55,9 +57,11 @@ export function addSshCommands(program: Command, terminal: Terminal): void {
   );
 }
 
-const AUTHORITY_HINT = `# On NODE: put this into /etc/ssh/xylem_authority, the line
+const AUTHORITY_HINT = `# On NODE, run: sshd -T | grep trustedusercakeys
+# If that names a file, append the output below to it: sshd uses only one such file.
+# If it says none, save the output as /etc/ssh/xylem_authority, add the line
 #   TrustedUserCAKeys /etc/ssh/xylem_authority
-# into /etc/ssh/sshd_config, and reload the SSH server.
+# at the top of /etc/ssh/sshd_config, and reload the SSH server.
 `;
 
 /** @param nodes `<node>.<leaf>` */
@@ -66,11 +70,24 @@ function leavesOf(nodes: readonly string[]): readonly string[] {
 }
 
 function sshConfiguration(setup: SshSetup, leaves: readonly string[]): string {
-  const hosts = leaves.map((leaf) => `*.${leaf}`);
+  // A Host or Match line without a valid pattern makes ssh reject the whole file.
+  if (leaves.length === 0) {
+    const remedy = 'check xylem ls, or name the leaf clusters: xylem ssh-config berlin';
+    throw new CommandError(STATUS.noHost, `no SSH configuration was printed: you have access to no nodes; ${remedy}`);
+  }
+  // ssh compares host names in lower case.
+  const invalid = leaves.find(
+    (leaf) => !leaf.split('.').every((label) => isName(label.toLowerCase().replaceAll(/[*?]/g, 'x'))),
+  );
+  if (invalid !== undefined) {
+    throw new CommandError(STATUS.usage, `invalid leaf cluster name ${JSON.stringify(invalid)}; use a-z, 0-9 and -`);
+  }
+  const hosts = leaves.map((leaf) => `*.${leaf.toLowerCase()}`);
   const lines = (options: readonly (readonly [string, string])[]): string =>
     options.map(([name, value]) => `  ${name} ${value}\n`).join('');
   return [
-    '# Of xylem ssh-config, for ~/.ssh/config. When there is a new leaf cluster, replace these lines.\n',
+    // The file that this is appended to may lack a final newline.
+    '\n# Of xylem ssh-config, for ~/.ssh/config. When there is a new leaf cluster, replace these lines.\n',
     `Match host ${hosts.join()} exec "${setup.xylem} ssh-login %r@%h:%p"\n`,
     lines([loginOption(setup)]),
     `Host ${hosts.join(' ')}\n`,

@@ -14,6 +14,8 @@ interface Entry {
 /** The file that every look at the nodes writes (names.ts), and how a shell has it written again in the background after ten minutes. */
 const NODES = '${XYLEM_IDENTITY_DIR:-${XDG_CONFIG_HOME:-$HOME/.config}/xylem}/nodes';
 const REFRESH = `[ -n "$(find "$nodes" -mmin -10 2>/dev/null)" ] || { touch "$nodes" 2>/dev/null; (xylem ls >/dev/null 2>&1 &); }`;
+/** Prints the cached lines that are valid names. The cache comes from a server, and bash inserts a completion unquoted. */
+const READ_NODES = 'LC_ALL=C grep -ax "[a-z0-9][a-z0-9-]*[.][a-z0-9][a-z0-9-]*" "$nodes" 2>/dev/null';
 
 /** A script that completes commands, options and names of nodes. It starts no program of ours, so it takes some milliseconds. */
 export function completionScript(shell: Shell, program: Command): string {
@@ -23,7 +25,12 @@ export function completionScript(shell: Shell, program: Command): string {
       return `_xylem() {
   local word="\${COMP_WORDS[COMP_CWORD]}"
   ${posixWords(entries, '${COMP_WORDS[1]}', '$COMP_CWORD -eq 1')}
-  COMPREPLY=($(compgen -W "$offered" -- "$word"))
+  local candidate candidates
+  IFS=$' \\n' read -r -d '' -a candidates <<< "$offered"
+  COMPREPLY=()
+  for candidate in "\${candidates[@]}"; do
+    if [[ $candidate == "$word"* ]]; then COMPREPLY+=("$candidate"); fi
+  done
 }
 complete -F _xylem xylem
 `;
@@ -50,7 +57,7 @@ function entryOf(command: Command): Entry {
 /** Lines that set `offered`, for bash and zsh. */
 function posixWords(entries: readonly Entry[], command: string, isFirst: string): string {
   const cases = entries.map(({ name, words, takesNodes }) => {
-    const names = takesNodes ? '$(cat "$nodes" 2>/dev/null) ' : '';
+    const names = takesNodes ? `$(${READ_NODES}) ` : '';
     return `    ${name}) offered="${names}${words.join(' ')}" ;;`;
   });
   return `local offered nodes="${NODES}"
@@ -62,7 +69,7 @@ ${cases.join('\n')}
 }
 
 function fishScript(entries: readonly Entry[]): string {
-  const nodes = `sh -c 'nodes="${NODES}"; ${REFRESH}; cat "$nodes" 2>/dev/null'`;
+  const nodes = `sh -c 'nodes="${NODES}"; ${REFRESH}; ${READ_NODES}'`;
   const lines = entries.map(({ name, words, takesNodes }) => {
     const names = takesNodes ? '(__xylem_nodes) ' : '';
     return `complete -c xylem -n '__fish_seen_subcommand_from ${name}' -a '${names}${words.join(' ')}'`;

@@ -1,0 +1,51 @@
+import assert from 'node:assert/strict';
+import { execFileSync } from 'node:child_process';
+import { mkdtempSync, readFileSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { test } from 'node:test';
+import { keepNames } from '../names.ts';
+import { createProgram } from '../program.ts';
+import { SHELLS, completionScript } from './completion.ts';
+
+const INVALID = ['$(touch ran).x', '`touch ran`.x', 'a.b;touch ran', '${HOME}.x', '*', '{a,b}.x', '-x.y', 'a.b\0c'];
+
+/** Arguments that load the script and print what is offered after `xylem ssh `, one word a line. */
+const DRIVERS = {
+  bash: [
+    '--norc',
+    '-c',
+    `. ./script; COMP_WORDS=(xylem ssh ''); COMP_CWORD=2; _xylem; printf '%s\\n' "\${COMPREPLY[@]}"`,
+  ],
+  zsh: [
+    '-fc',
+    `setopt glob_subst; compdef() {}; compadd() { shift; print -rl -- "$@" }; . ./script; words=(xylem ssh ''); CURRENT=3; _xylem`,
+  ],
+  fish: ['--no-config', '-c', `source ./script; complete -C 'xylem ssh '`],
+} as const;
+
+for (const shell of SHELLS) {
+  test(`${shell} neither evaluates nor offers cached lines that are not node names`, (t) => {
+    const home = mkdtempSync(join(tmpdir(), 'xylem-completion-'));
+    t.after(() => rmSync(home, { recursive: true }));
+    const program = createProgram({ out: () => {}, note: () => {}, color: false, rows: undefined });
+    writeFileSync(join(home, 'script'), completionScript(shell, program));
+    writeFileSync(join(home, 'nodes'), ['db-1.berlin', ...INVALID, 'web.tokyo', ''].join('\n'));
+    const env = { PATH: '/usr/bin:/bin', HOME: home, XYLEM_IDENTITY_DIR: home };
+    const offered = execFileSync(shell, DRIVERS[shell], { cwd: home, env, encoding: 'utf8' }).trim().split('\n');
+    assert.ok(!readdirSync(home).includes('ran'), 'a cached name was run as a command');
+    assert.deepEqual(
+      offered.filter((word) => !word.startsWith('--')),
+      ['db-1.berlin', 'web.tokyo'],
+    );
+  });
+}
+
+test('invalid names are not cached, because scripts installed by earlier releases evaluate the cache', (t) => {
+  const directory = mkdtempSync(join(tmpdir(), 'xylem-completion-'));
+  t.after(() => rmSync(directory, { recursive: true }));
+  const nodes = [...INVALID, 'web'].map((name) => ({ name, ports: [22], machine: '' }));
+  const leaves = ['berlin', '$(touch ran)'].map((leaf) => ({ leaf, nodes }));
+  keepNames(directory, { leaves, absent: [], rootProxies: [] });
+  assert.equal(readFileSync(join(directory, 'nodes'), 'utf8'), 'web.berlin\n');
+});
