@@ -27,9 +27,9 @@ test('a row is withstood when it has a case and every one of them passed', () =>
     ['wire/hostile-bytes', 2],
     ['demo/attacks', 1],
   ]);
-  const good = { passed, failures: [], probeMs: 12.4 };
+  const good = { passed, failures: [], skipped: [], probeMs: 12.4 };
   const fallen = { ...good, failures: ['demo/attacks: A7: what it was: why'] };
-  const none = { passed: new Map<string, number>(), failures: [], probeMs: undefined };
+  const none = { passed: new Map<string, number>(), failures: [], skipped: [], probeMs: undefined };
   assert.deepEqual([good, fallen, none].map(isWithstood), [true, false, false]);
   assert.match(
     resultLine(row, good),

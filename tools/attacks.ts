@@ -27,11 +27,13 @@ export interface RowResult {
   readonly passed: ReadonlyMap<string, number>;
   /** Name and first line of the error of each case that failed. */
   readonly failures: readonly string[];
+  /** Names of the cases that did not run. */
+  readonly skipped: readonly string[];
   /** The greatest delay that somebody else's probe saw, 99th percentile in milliseconds; undefined where none was measured. */
   readonly probeMs: number | undefined;
 }
 
-const NO_CASE: RowResult = { passed: new Map(), failures: [], probeMs: undefined };
+const NO_CASE: RowResult = { passed: new Map(), failures: [], skipped: [], probeMs: undefined };
 
 /** The rows of the table in docs/ATTACKS.md. */
 export function readRows(text: string): readonly Row[] {
@@ -94,7 +96,11 @@ function note(
   if (event.type !== 'test:pass' && event.type !== 'test:fail') return last;
   const id = rowOf(event.data.name);
   const result = id === undefined ? undefined : results.get(id);
-  if (id === undefined || result === undefined || event.data.skip !== undefined) return undefined;
+  if (id === undefined || result === undefined) return undefined;
+  if (event.data.skip !== undefined) {
+    results.set(id, { ...result, skipped: [...result.skipped, event.data.name] });
+    return undefined;
+  }
   const file = shortName((event.data.file ?? '').slice(root.length + 1));
   if (event.type === 'test:pass')
     results.set(id, { ...result, passed: new Map(result.passed).set(file, (result.passed.get(file) ?? 0) + 1) });
@@ -128,7 +134,13 @@ export function isWithstood(result: RowResult): boolean {
 /** The line of one row: id, outcome, cases, attack, evidence. */
 export function resultLine({ id, attack }: Pick<Row, 'id' | 'attack'>, result: RowResult): string {
   const cases = passedIn(result) + result.failures.length;
-  const outcome = isWithstood(result) ? 'withstood' : cases === 0 ? 'NO CASE' : `${result.failures.length} FELL`;
+  const outcome = isWithstood(result)
+    ? 'withstood'
+    : cases === 0
+      ? result.skipped.length > 0
+        ? 'skipped'
+        : 'NO CASE'
+      : `${result.failures.length} FELL`;
   const files = [...result.passed].toSorted(([a], [b]) => (a < b ? -1 : 1)).map(([file, count]) => `${file} ${count}`);
   const probe = result.probeMs === undefined ? [] : [`probe p99 ${Math.round(result.probeMs)} ms`];
   return line(id, outcome, String(cases), attack, [...probe, ...files].join(', '));
@@ -154,6 +166,7 @@ async function main(root: string, args: readonly string[]): Promise<number> {
     const result = results.get(row.id) ?? NO_CASE;
     process.stdout.write(`${resultLine(row, result)}\n`);
     for (const failure of result.failures) process.stdout.write(`     ${failure}\n`);
+    for (const name of result.skipped) process.stdout.write(`     skipped: ${name}\n`);
   }
   const withstood = rows.filter(({ id }) => isWithstood(results.get(id) ?? NO_CASE)).length;
   const cases = [...results.values()].reduce((total, result) => total + passedIn(result) + result.failures.length, 0);

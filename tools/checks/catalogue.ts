@@ -52,6 +52,8 @@ export const CHECKS: readonly Check[] = [
   generated,
   lockfile,
   typecheck,
-  newestNode,
   simulation,
 ];
+
+/** Checks whose result can change without a commit. They run on a schedule, or by name. */
+export const SCHEDULED_CHECKS: readonly Check[] = [newestNode];

@@ -9,6 +9,8 @@ export interface Problem {
 
 export type CheckOutcome =
   | { readonly kind: 'passed'; readonly note?: string }
+  /** The check could not run. */
+  | { readonly kind: 'skipped'; readonly reason: string }
   /** `output` is shown as it is. */
   | { readonly kind: 'failed'; readonly output: string };
 

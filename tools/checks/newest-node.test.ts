@@ -26,9 +26,9 @@ function registryWith(...versions: readonly string[]): string {
   return `console.log(${JSON.stringify(JSON.stringify(releases))})`;
 }
 
-test('says that the registry does not answer, and passes', async (t) => {
+test('is skipped when the npm registry does not answer', async (t) => {
   const outcome = await tryNewestNode(tmpdir(), machine(t, 'process.exit(1)', 1));
-  assert.deepEqual(outcome, { kind: 'passed', note: 'not tried: the npm registry does not answer' });
+  assert.deepEqual(outcome, { kind: 'skipped', reason: 'the npm registry does not answer' });
 });
 
 test('passes at once where the pinned Node is the newest', async (t) => {

@@ -25,10 +25,10 @@ export const newestNode: Check = {
 
 export async function tryNewestNode(root: string, host: Host = hostAtHand()): Promise<CheckOutcome> {
   const pinned = PINNED_NODE.get(host.platform);
-  if (pinned === undefined) return { kind: 'passed', note: `npm has no Node for ${host.platform}` };
+  if (pinned === undefined) return { kind: 'skipped', reason: `npm has no Node for ${host.platform}` };
   const query = ['view', `${pinned.name}@24`, 'version', 'dist.integrity', '--json', '--loglevel=silent', ...QUICKLY];
   const answer = await runCommand(root, host.npm.command, [...host.npm.prefix, ...query]);
-  if (!answer.ok) return { kind: 'passed', note: 'not tried: the npm registry does not answer' };
+  if (!answer.ok) return { kind: 'skipped', reason: 'the npm registry does not answer' };
   const { version, integrity } = newestOf(answer.output);
   if (version === pinned.version) return { kind: 'passed', note: `${version}, the pinned Node, is the newest` };
   // Apart from the pinned ones, so that the newest of those stays the one to put into PATH.
@@ -37,7 +37,7 @@ export async function tryNewestNode(root: string, host: Host = hostAtHand()): Pr
   try {
     ({ executable } = await fetchNode({ name: pinned.name, version, integrity }, apart, () => undefined));
   } catch (error) {
-    if (error instanceof CannotGoOn) return { kind: 'passed', note: `not tried: ${error.message}` };
+    if (error instanceof CannotGoOn) return { kind: 'skipped', reason: error.message };
     throw error;
   }
   const { ok, output } = await runCommand(root, executable, ['--test', ...TELLING_TESTS]);

@@ -3,20 +3,28 @@ import type { Check, CheckOutcome } from './check.ts';
 /** Two at a time: most checks are one process that uses more than one core itself. */
 const CONCURRENCY = 2;
 
-/** Runs `checks`, prints one line per check and what failed under it, and answers with the names of those that failed. */
-export async function runChecks(root: string, checks: readonly Check[]): Promise<readonly string[]> {
+/** Names of the checks that did not pass. */
+interface CheckResults {
+  readonly failed: readonly string[];
+  readonly skipped: readonly string[];
+}
+
+/** Runs `checks` and prints one line for each, followed by the output of a failure. */
+export async function runChecks(root: string, checks: readonly Check[]): Promise<CheckResults> {
   const waiting = [...checks];
-  const failed: string[] = [];
+  const outcomes = new Map<Check, CheckOutcome['kind']>();
   const worker = async (): Promise<void> => {
     for (let check = waiting.shift(); check !== undefined; check = waiting.shift()) {
       const startedAt = performance.now();
       const outcome = await outcomeOrError(check, root);
       print(check, outcome, performance.now() - startedAt);
-      if (outcome.kind === 'failed') failed.push(check.name);
+      outcomes.set(check, outcome.kind);
     }
   };
   await Promise.all(Array.from({ length: CONCURRENCY }, worker));
-  return checks.map((check) => check.name).filter((name) => failed.includes(name));
+  const named = (kind: CheckOutcome['kind']): readonly string[] =>
+    checks.filter((check) => outcomes.get(check) === kind).map(({ name }) => name);
+  return { failed: named('failed'), skipped: named('skipped') };
 }
 
 async function outcomeOrError(check: Check, root: string): Promise<CheckOutcome> {
@@ -31,6 +39,10 @@ function print({ name, purpose }: Check, outcome: CheckOutcome, durationMs: numb
   const seconds = `${(durationMs / 1000).toFixed(1)} s`;
   if (outcome.kind === 'passed') {
     console.log(`✔ ${name} (${outcome.note ?? purpose}; ${seconds})`);
+    return;
+  }
+  if (outcome.kind === 'skipped') {
+    console.log(`- ${name} (skipped: ${outcome.reason}; ${seconds})`);
     return;
   }
   console.log(`✖ ${name} (${purpose}; ${seconds})`);

@@ -27,12 +27,22 @@ export interface TestFailure {
   readonly reason: string;
 }
 
-/** What the tests of one file came to. */
+/** A test or a group of tests that did not run. */
+export interface SkippedTest {
+  /** Relative to the root. */
+  readonly file: string;
+  readonly name: string;
+  /** Empty if the test gave none. */
+  readonly reason: string;
+}
+
+/** The results of one test file. */
 export interface FileReport {
   readonly file: string;
   readonly durationMs: number;
   readonly counts: TestCounts;
   readonly failures: readonly TestFailure[];
+  readonly skips: readonly SkippedTest[];
 }
 
 export interface RunOptions {
@@ -137,7 +147,8 @@ async function listen(
 
 function reportOf(file: string, { events, counts }: Heard, durationMs: number): FileReport {
   const failures = events.flatMap((event) => failureOf(file, event));
-  if (counts !== undefined) return { file, durationMs, counts, failures };
+  const skips = events.flatMap((event) => skipOf(file, event));
+  if (counts !== undefined) return { file, durationMs, counts, failures, skips };
   // Its process could not even be killed, so it never summed up.
   const lost: TestFailure = { file, name: undefined, reason: 'Its process did not end when it was told to.' };
   const unfinished = [...failures, lost];
@@ -146,7 +157,15 @@ function reportOf(file: string, { events, counts }: Heard, durationMs: number): 
     durationMs,
     counts: { ...NO_TESTS, tests: unfinished.length, failed: unfinished.length },
     failures: unfinished,
+    skips,
   };
+}
+
+/** A test that is marked as still to do counts as skipped. */
+function skipOf(file: string, event: TestEvent): readonly SkippedTest[] {
+  if (event.type !== 'test:pass' && event.type !== 'test:fail') return [];
+  const reason = event.data.skip ?? event.data.todo ?? false;
+  return reason === false ? [] : [{ file, name: event.data.name, reason: reason === true ? '' : reason }];
 }
 
 /** A suite fails with its tests, which are named by themselves. */

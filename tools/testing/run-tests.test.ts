@@ -46,10 +46,15 @@ test('runs end-to-end tests after unit tests, and closes with one summary over b
     'apps/agent/e2e/whole.test.ts': "test('goes end to end', () => {});",
     'libs/pool/src/size.test.ts': "test('has a size', () => {});\ntest('has no size', () => {});",
     'libs/link/src/link.test.ts': "test('links', (t) => t.skip('no cable'));",
+    'libs/link/src/slow.extended.test.ts': "test('runs only in the extended suite', () => assert.fail());",
   });
   const { status, lines, output } = runIn(root);
   assert.equal(status, 0, output);
-  assert.equal(lines.at(-1), 'PASSED: 3 passed, 0 failed, 1 skipped');
+  assert.deepEqual(lines.slice(-3), [
+    'Skipped tests:',
+    '  libs/link/src/link.test.ts: links: no cable',
+    'PASSED: 3 passed, 0 failed, 1 skipped',
+  ]);
   assert.deepEqual(
     lines.filter((line) => line.includes('tests ')),
     ['ℹ tests 4'],

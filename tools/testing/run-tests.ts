@@ -5,7 +5,7 @@ import { spec } from 'node:test/reporters';
 import { ensureHostTools, searchPath } from './host-tools.ts';
 import { addCounts, closingEvents, NO_TESTS, runPhases, type FileReport } from './run-files.ts';
 import type { TestOutcome } from './summary.ts';
-import { planTests, type TestPhase } from './test-files.ts';
+import { planTests, type Suite, type TestPhase } from './test-files.ts';
 
 const TEST_TIMEOUT_MS = 60_000;
 
@@ -13,8 +13,12 @@ const TEST_TIMEOUT_MS = 60_000;
  * Runs the tests whose path contains one of `patterns` (all without one) and reports on stdout, closing with the runner's
  * summary. SIGINT and SIGTERM end the running files.
  */
-export async function runTests(root: string, patterns: readonly string[]): Promise<TestOutcome> {
-  const phases = planTests(root, patterns, availableParallelism());
+export async function runTests(
+  root: string,
+  patterns: readonly string[],
+  suite: Suite = 'standard',
+): Promise<TestOutcome> {
+  const phases = planTests(root, patterns, availableParallelism(), suite);
   if (phases.every((phase) => phase.files.length === 0)) {
     const named = patterns.map((pattern) => `"${pattern}"`).join(' or ');
     return { counts: NO_TESTS, files: [], problem: `No test file has ${named} in its path.` };

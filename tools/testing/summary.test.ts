@@ -2,13 +2,14 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 
 import { NO_TESTS, type FileReport } from './run-files.ts';
-import { isSuccess, summaryLines } from './summary.ts';
+import { failOnUnlistedSkips, isSuccess, summaryLines } from './summary.ts';
 
 const PASSED: FileReport = {
   file: 'libs/pool/src/size.test.ts',
   durationMs: 1_240,
   counts: { ...NO_TESTS, tests: 2, passed: 2 },
   failures: [],
+  skips: [],
 };
 
 function outcome(files: readonly FileReport[], problem?: string) {
@@ -43,4 +44,12 @@ test('a long run shows its slowest files first', () => {
   const lines = summaryLines(outcome(files));
   assert.deepEqual(lines.slice(0, 3), ['Slowest of 20 files:', '     1.9 s  19.test.ts', '     1.8 s  18.test.ts']);
   assert.equal(lines.length, 17);
+});
+
+test('a skipped test fails a CI run unless it is listed', () => {
+  const skipping = (name: string) => outcome([{ ...PASSED, skips: [{ file: PASSED.file, name, reason: '' }] }]);
+  assert.ok(isSuccess(failOnUnlistedSkips(skipping('systemd understands each unit'))));
+  const unlisted = failOnUnlistedSkips(skipping('has a size'));
+  assert.ok(!isSuccess(unlisted));
+  assert.match(unlisted.problem ?? '', /not listed in .*allowed-skips\.ts: "has a size"/);
 });

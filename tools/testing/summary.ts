@@ -1,3 +1,4 @@
+import { unlistedSkips } from './allowed-skips.ts';
 import type { FileReport, TestCounts } from './run-files.ts';
 
 /** What a run of tests came to. */
@@ -16,6 +17,13 @@ export function isSuccess({ counts, problem }: TestOutcome): boolean {
   return problem === undefined && counts.passed > 0 && counts.failed === 0 && counts.cancelled === 0;
 }
 
+/** Makes the outcome a failure if a test was skipped that allowed-skips.ts does not list. */
+export function failOnUnlistedSkips(outcome: TestOutcome): TestOutcome {
+  const names = unlistedSkips(outcome.files.flatMap((file) => file.skips)).map(({ name }) => `"${name}"`);
+  if (outcome.problem !== undefined || names.length === 0) return outcome;
+  return { ...outcome, problem: `Skipped, but not listed in tools/testing/allowed-skips.ts: ${names.join(', ')}` };
+}
+
 /**
  * The last words of a run, line by line: the slowest files of a long run, everything that failed by name once more, and a
  * last line that alone says how it ended: `PASSED: N passed, N failed, N skipped`, or the same with `FAILED:`.
@@ -26,6 +34,12 @@ export function summaryLines(outcome: TestOutcome, failedChecks?: readonly strin
   const inOrder = outcome.files.toSorted((a, b) => (a.file < b.file ? -1 : 1));
   const failures = inOrder.flatMap((file) => file.failures);
   const lines = slowestLines(outcome.files);
+  const skips = inOrder.flatMap((file) => file.skips);
+  if (skips.length > 0) {
+    lines.push('Skipped tests:');
+    for (const { file, name, reason } of skips)
+      lines.push(`  ${[file, name, reason].filter((part) => part !== '').join(': ')}`);
+  }
   if (failures.length > 0) {
     lines.push('Failed tests, shown in full above:');
     for (const { file, name, reason } of failures)

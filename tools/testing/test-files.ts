@@ -9,6 +9,9 @@ export interface TestPhase {
   readonly fileDeadlineMs: number;
 }
 
+/** Extended tests are too slow for every run. Their files are named `*.extended.test.ts`. */
+export type Suite = 'standard' | 'extended';
+
 const UNIT = ['libs/*/src/**/*.test.ts', 'apps/*/src/**/*.test.ts', 'tools/**/*.test.ts'];
 /** End-to-end tests start whole systems. */
 const END_TO_END = ['apps/*/e2e/**/*.test.ts', 'libs/*/e2e/**/*.test.ts'];
@@ -17,11 +20,23 @@ const END_TO_END = ['apps/*/e2e/**/*.test.ts', 'libs/*/e2e/**/*.test.ts'];
  * What is to be run: everything, or the files whose path contains one of `patterns`. A pattern that is a project's short
  * name (`store`) or path prefix (`libs/store`) works like any other part of a path.
  */
-export function planTests(root: string, patterns: readonly string[], cores: number): readonly TestPhase[] {
+export function planTests(
+  root: string,
+  patterns: readonly string[],
+  cores: number,
+  suite: Suite = 'standard',
+): readonly TestPhase[] {
+  const isExtended = (file: string): boolean => file.endsWith('.extended.test.ts');
+  const standard = (globs: readonly string[]): readonly string[] =>
+    find(root, globs, patterns).filter((file) => !isExtended(file));
+  if (suite === 'extended') {
+    const files = find(root, [...UNIT, ...END_TO_END], patterns).filter(isExtended);
+    return [{ name: 'extended', files, concurrency: 1, fileDeadlineMs: 1_800_000 }];
+  }
   return [
     // Unit tests wait for half of their time.
-    { name: 'unit', files: find(root, UNIT, patterns), concurrency: cores + 2, fileDeadlineMs: 300_000 },
-    { name: 'end to end', files: find(root, END_TO_END, patterns), concurrency: cores + 1, fileDeadlineMs: 600_000 },
+    { name: 'unit', files: standard(UNIT), concurrency: cores + 2, fileDeadlineMs: 300_000 },
+    { name: 'end to end', files: standard(END_TO_END), concurrency: cores + 1, fileDeadlineMs: 600_000 },
   ];
 }
 

@@ -7,7 +7,7 @@ import { Observer } from '../observer.ts';
 import { describeExit } from '../processes/service.ts';
 import type { Service } from '../processes/service.ts';
 import { FAULTS, TRAFFIC } from './steps.ts';
-import type { Step, Subject } from './steps.ts';
+import type { Step, StepResult, Subject } from './steps.ts';
 
 /** Of all steps. */
 const DEADLINE_MS = 60_000;
@@ -30,7 +30,8 @@ export async function runCheck(
   const expectEnd = (part: ProxyPart): void => void ended.add(part.service);
   const steps = [...TRAFFIC, ...FAULTS];
   const watch = (): Promise<never> => surprise(deployment, ended);
-  if (!(await runSteps(steps, { deployment, observer, tools, expectEnd }, say, watch))) {
+  const { failed, skipped } = await runSteps(steps, { deployment, observer, tools, expectEnd }, say, watch);
+  if (failed) {
     for (const text of troubled(deployment, ended)) say(text);
     return false;
   }
@@ -42,12 +43,15 @@ export async function runCheck(
   }
   say(line('ok', 'everything stopped', `in order, ${duration(performance.now() - stopping)}`));
   say('');
-  say(`All ${steps.length + 2} checks passed, ${duration(performance.now() - up)} after the processes were up.`);
+  const total = steps.length + 2;
+  const result =
+    skipped === 0 ? `All ${total} checks passed` : `${total - skipped} checks passed and ${skipped} skipped`;
+  say(`${result}, ${duration(performance.now() - up)} after the processes were up.`);
   return true;
 }
 
 /**
- * Says what each found. Resolves with false after the first that failed.
+ * Runs the steps in order and prints each result. Stops at the first failure.
  *
  * @param watch Rejects when a part ends that should not.
  */
@@ -56,18 +60,20 @@ export async function runSteps(
   subject: Subject,
   say: (line: string) => void,
   watch: () => Promise<never>,
-): Promise<boolean> {
+): Promise<{ readonly failed: boolean; readonly skipped: number }> {
   const deadline = performance.now() + DEADLINE_MS;
+  let skipped = 0;
   for (const { name, run } of steps) {
     try {
-      const figures = await within(Math.min(STEP_DEADLINE_MS, deadline - performance.now()), run(subject), watch);
-      say(line(figures.startsWith('skipped') ? 'skip' : 'ok', name, figures));
+      const result = await within(Math.min(STEP_DEADLINE_MS, deadline - performance.now()), run(subject), watch);
+      say(typeof result === 'string' ? line('ok', name, result) : line('skip', name, result.skipped));
+      if (typeof result !== 'string') skipped += 1;
     } catch (error) {
       say(line('FAIL', name, messageOf(error)));
-      return false;
+      return { failed: true, skipped };
     }
   }
-  return true;
+  return { failed: false, skipped };
 }
 
 const STATE_WIDTH = 4;
@@ -78,7 +84,7 @@ function line(state: 'ok' | 'skip' | 'FAIL', name: string, figures: string): str
 }
 
 /** The step's result, unless it takes too long or a process ends that should not. */
-async function within(deadlineMs: number, step: Promise<string>, watch: () => Promise<never>): Promise<string> {
+async function within(deadlineMs: number, step: Promise<StepResult>, watch: () => Promise<never>): Promise<StepResult> {
   const late = Promise.withResolvers<never>();
   const timer = setTimeout(() => late.reject(new Error(`took longer than ${duration(deadlineMs)}`)), deadlineMs);
   try {

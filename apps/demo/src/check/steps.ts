@@ -24,10 +24,13 @@ export interface Subject {
   readonly expectEnd: (part: ProxyPart) => void;
 }
 
-/** One thing that must work. Resolves with its figures; rejects with what was wrong. */
+/** The figures that a step measured, or the reason why it could not run. */
+export type StepResult = string | { readonly skipped: string };
+
+/** One thing that must work. Rejects with the cause if it does not. */
 export interface Step {
   readonly name: string;
-  readonly run: (subject: Subject) => Promise<string>;
+  readonly run: (subject: Subject) => Promise<StepResult>;
 }
 
 const TRANSFER_BYTES = 64 * 1_048_576;
@@ -104,10 +107,10 @@ async function transfer(running: Promise<Transfer>): Promise<string> {
   return `${duration(ms)}, ${(bytes / 1_000 / ms).toFixed(0)} MB/s`;
 }
 
-async function ssh({ deployment, tools }: Subject): Promise<string> {
+async function ssh({ deployment, tools }: Subject): Promise<StepResult> {
   const { sshConfig } = deployment;
   if (sshConfig === undefined || tools.ssh === undefined)
-    return 'skipped: OpenSSH client and server are not both installed';
+    return { skipped: 'the OpenSSH client and server are not both installed' };
   const started = performance.now();
   const answer = await command(tools.ssh, ['-F', sshConfig, 'web.berlin', 'echo xylem-$((6 * 7))']);
   if (answer.trim() !== 'xylem-42') throw new Error(`ssh answered ${JSON.stringify(answer)}`);

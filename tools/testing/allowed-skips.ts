@@ -1,0 +1,26 @@
+import type { SkippedTest } from './run-files.ts';
+
+/** A test that cannot run on every machine. */
+interface AllowedSkip {
+  /** Matches the test's name. */
+  readonly name: RegExp;
+  /** What the test needs. */
+  readonly needs: string;
+}
+
+/** `npm run verify` fails on any skipped test that is not listed here. */
+const ALLOWED_SKIPS: readonly AllowedSkip[] = [
+  { name: /^the four commands of the README/, needs: 'root, for network namespaces' },
+  { name: /^as services of systemd/, needs: 'root and systemd, to boot a container' },
+  { name: /^systemd understands each unit/, needs: 'systemd-analyze' },
+  { name: /^chart \S+ installs with every value/, needs: 'micromamba, which installs the Kubernetes API server' },
+  { name: /^pods have tokens until they have joined/, needs: 'micromamba, which installs the Kubernetes API server' },
+  { name: /^a port that only root may take/, needs: 'a kernel that reserves ports below 1024' },
+  { name: /^processes of other accounts/, needs: 'root, to switch accounts' },
+  { name: /^lie in no directory of another user/, needs: 'root, to change file owners' },
+];
+
+/** Returns the skipped tests that the list does not allow. */
+export function unlistedSkips(skips: readonly SkippedTest[]): readonly SkippedTest[] {
+  return skips.filter((skip) => !ALLOWED_SKIPS.some(({ name }) => name.test(skip.name)));
+}
