@@ -332,7 +332,7 @@ describe('xylem', LIMIT, () => {
       [['statsu'], /^xylem: unknown command 'statsu'\n\(Did you mean status\?\)\n+Try: xylem --help\n$/],
       [['scp', 'report.pdf', 'web.berlin'], /a colon ends the name of a node: xylem scp report\.pdf web\.berlin:/],
       [['status', '--josn'], /unknown option '--josn'/],
-      [['status', '--timeout-ms', 'soon'], /timeoutMs {2}must be a number, not "soon" \(--timeout-ms\)/],
+      [['status', '--timeout-ms', 'soon'], /timeoutMs {2}invalid duration "soon".* \(--timeout-ms\)/],
     ] as const;
     for (const [args, words] of cases) {
       const { status, out, err } = await runCommand([...settings(), ...args]);

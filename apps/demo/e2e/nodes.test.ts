@@ -6,6 +6,7 @@ import { join } from 'node:path';
 import { test } from 'node:test';
 import { text } from 'node:stream/consumers';
 import { EVENT } from '@xylem/service';
+import { parse } from 'yaml';
 import { Rig } from './support/rig.ts';
 
 const DEADLINE_MS = 20_000;
@@ -27,6 +28,15 @@ test('a node that is added to the configuration is there at once, and open conne
   const before = readFileSync(file, 'utf8');
   writeFileSync(file, 'nodes: [');
   await told(EVENT.configurationRefused);
+  // Root proxies would reject 65 ports at the next reconnect, which would take the whole site offline.
+  const ports = Array.from({ length: 65 }, (_, index) => ({ port: 30_000 + index, address: '127.0.0.1' }));
+  writeFileSync(file, JSON.stringify({ ...parse(before), nodes: [{ name: 'ftp', ports }] }));
+  const refusals = (): readonly unknown[] => rig.recorder.events(EVENT.configurationRefused, agent.name);
+  const namesLimit = (event: unknown): boolean => JSON.stringify(event).includes('node ftp has 65 ports');
+  await rig.recorder.until('the port limit', () => refusals().find(namesLimit), DEADLINE_MS);
+  const kept = rig.connect([p1], 'echo.berlin');
+  kept.stdin.end('still here');
+  assert.equal(await text(kept.stdout), 'still here');
   writeFileSync(file, before.replace(/name: "?echo"?/, 'name: parrot'));
   await told(EVENT.nodesOffered);
 

@@ -20,15 +20,15 @@ test('a complete file has no problems, and flags win over it', () => {
 
 test('every mistake is listed with its key', () => {
   const bad = `
-leaf: Berlin
+leaf: ber_lin
 agent: -a1
-root: root.example.com
+root: root.example.com:99999
 tls: { ca: /nowhere/ca.pem }
 log: { level: loud }
 maxConnectionsPerTunnel: 50000
 nodes:
   - name: web
-    ports: [{ port: 80, address: "10.0.0.5" }, { port: 80, address: "10.0.0.5:8080" }]
+    ports: [{ port: 80, address: "10.0.0.5:" }, { port: 80, address: "10.0.0.5:8080" }]
   - name: web
     ports: []
 surprise: 1
@@ -57,8 +57,8 @@ test('a node or port that is listed twice is named', () => {
   assert.deepEqual(
     configProblems([], twice).map(({ key, detail }) => [key, detail]),
     [
-      ['nodes[1].name', 'node web is listed twice; join its ports in one entry'],
       ['nodes[1].ports[1].port', 'port 81 of node web is listed twice'],
+      ['nodes[1].name', 'node web is listed twice; join its ports in one entry'],
     ],
   );
 });

@@ -1,69 +1,10 @@
-import { isName, isUdp, parsePort, portName } from '@xylem/base';
 import { parseHostPort } from '@xylem/connection';
-import {
-  address,
-  commonKeys,
-  durationMs,
-  identityKeys,
-  loadConfig,
-  readableFile,
-  serviceAddress,
-} from '@xylem/service';
+import { address, commonKeys, durationMs, identityKeys, loadConfig, readableFile } from '@xylem/service';
 import type { ConfigInput, ConfigOutcome } from '@xylem/service';
 import { VERSION } from '@xylem/service/version';
 import * as z from 'zod';
 import { LEGACY_KEYS } from './legacy-keys.ts';
-
-function label(what: string) {
-  return z.string().refine(isName, {
-    error: ({ input }) => `${JSON.stringify(input)} is not a ${what}; use 1 to 63 of a-z 0-9 -, with no - at the ends`,
-  });
-}
-
-const nodePort = z.strictObject({
-  port: z
-    .union([z.int(), z.string()])
-    .transform((value, context) => {
-      const port = parsePort(String(value));
-      if (port !== undefined) return port;
-      context.addIssue({ code: 'custom', message: `${JSON.stringify(value)} is not a port; write 80, or 53/udp` });
-      return z.NEVER;
-    })
-    .describe('the port that users dial; 53/udp for UDP'),
-  address: serviceAddress('10.0.0.5:8080').describe('where this agent connects to; unix:/path for a socket file'),
-});
-
-const node = z.strictObject({
-  name: label('node name').describe('the name that users dial'),
-  ports: z.array(nodePort).min(1),
-});
-
-const nodes = z
-  .array(node)
-  .min(1)
-  .superRefine((list, context) => {
-    for (const [index, { name: nodeName, ports }] of list.entries()) {
-      if (list.findIndex((other) => other.name === nodeName) < index) {
-        context.addIssue({
-          code: 'custom',
-          path: [index, 'name'],
-          message: `node ${nodeName} is listed twice; join its ports in one entry`,
-        });
-      }
-      for (const [at, { port, address: text }] of ports.entries()) {
-        if (isUdp(port) && text.startsWith('unix:')) {
-          const message = 'a socket file takes no UDP; write host:port, or the port without /udp';
-          context.addIssue({ code: 'custom', path: [index, 'ports', at, 'address'], message });
-        }
-        if (ports.findIndex((other) => other.port === port) === at) continue;
-        context.addIssue({
-          code: 'custom',
-          path: [index, 'ports', at, 'port'],
-          message: `port ${portName(port)} of node ${nodeName} is listed twice`,
-        });
-      }
-    }
-  });
+import { label, nodesSchema } from './nodes/schema.ts';
 
 const schema = z.strictObject({
   ...commonKeys({ opsListen: '127.0.0.1:9102' }),
@@ -76,7 +17,7 @@ const schema = z.strictObject({
     .describe(
       'file, mode 0600, with the URL of the HTTP proxy on the way to root; default: what HTTPS_PROXY and NO_PROXY say',
     ),
-  nodes: nodes.describe('what users may dial; nothing else can be dialled'),
+  nodes: nodesSchema.describe('what users may dial; nothing else can be dialled'),
   drain: z
     .strictObject({
       deadlineMs: durationMs({ min: 0, max: 3_600_000 })
@@ -95,13 +36,13 @@ const schema = z.strictObject({
 const checked = schema.superRefine((config, context) => {
   const own = parseHostPort(config.ops.listen);
   for (const [index, { ports }] of config.nodes.entries()) {
-    for (const [at, { address: text }] of ports.entries()) {
+    for (const { address: text } of ports) {
       const parsed = parseHostPort(text);
       if (parsed === undefined || own === undefined || parsed.port !== own.port) continue;
       if (!isOwnHost(parsed.host, own.host)) continue;
       context.addIssue({
         code: 'custom',
-        path: ['nodes', index, 'ports', at, 'address'],
+        path: ['nodes', index, 'ports'],
         message: `${text} is where this agent serves its own metrics (ops.listen); users must not reach that`,
       });
     }
@@ -129,4 +70,9 @@ export const AGENT_CONFIG = {
 /** Reads file, environment and flags; every problem is listed with its key. */
 export function loadAgentConfig(input: ConfigInput): ConfigOutcome<AgentConfig> {
   return loadConfig(AGENT_CONFIG, input);
+}
+
+/** Problems of a `nodes` list that is not in a file yet; empty if an agent would accept it. */
+export function checkNodes(nodes: unknown): readonly string[] {
+  return nodesSchema.safeParse(nodes).error?.issues.map(({ message }) => message) ?? [];
 }

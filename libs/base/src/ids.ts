@@ -23,6 +23,11 @@ export function isName(text: string): boolean {
   return NAME.test(text);
 }
 
+/** Lower-cases ASCII letters only, as DNS does (RFC 4343), so that no other character becomes part of a valid name. */
+export function foldCase(text: string): string {
+  return text.replace(/[A-Z]+/g, (letters) => letters.toLowerCase());
+}
+
 /** Server names below the domain that mean something else than a root proxy. */
 const RESERVED_PROXY_NAMES: ReadonlySet<string> = new Set(['enrol', 'join', 'registry']);
 

@@ -8,6 +8,7 @@ export { decodeText, EncodingError } from './encoding.ts';
 export { Gate } from './gate.ts';
 export { Heap } from './heap.ts';
 export {
+  foldCase,
   isAgentId,
   isFencingToken,
   isIncarnation,
@@ -18,6 +19,7 @@ export {
   isTunnelId,
 } from './ids.ts';
 export type { AgentId, DialId, FencingToken, Incarnation, InstanceNonce, LeafId, ProxyId, TunnelId } from './ids.ts';
+export { MAX_NODES_PER_AGENT, MAX_PORTS_PER_NODE } from './node-limits.ts';
 export { formatPortRange, isPort, isUdp, numberOf, parsePort, parsePortRange, portName, udpPort } from './port.ts';
 export type { PortRange } from './port.ts';
 export { Queue } from './queue.ts';

@@ -1,4 +1,5 @@
 import { isIPv4, isIPv6 } from 'node:net';
+import { domainToASCII } from 'node:url';
 
 const HOST_NAME = /^(?=.{1,253}$)[A-Za-z0-9_](?:[A-Za-z0-9_-]{0,62})?(?:\.[A-Za-z0-9_](?:[A-Za-z0-9_-]{0,62})?)*\.?$/;
 /** As URLs have it: what ends in a number is an address or nothing, so that 0x7f.1 and 0177.1 are no names for 127.0.0.1. */
@@ -25,6 +26,29 @@ export function parseHostPort(text: string): HostPort | undefined {
   return { host: hostName, port };
 }
 
+const URL_FORM = /^(https?|tcp|tls|grpcs?):\/\/([^/?#@]+)(?:[/?#].*)?$/i;
+const SCHEME_PORTS = new Map([
+  ['http', 80],
+  ['https', 443],
+]);
+
+/**
+ * Parses an address as a person writes it: `host:port`, a host alone, an IPv6 address with or without brackets, or a URL
+ * copied from a browser, whose path is ignored. Internationalized names become Punycode. Returns undefined for anything
+ * else, including a URL with credentials.
+ *
+ * @param defaultPort Used if neither the text nor its URL scheme gives a port.
+ */
+export function parseAddress(text: string, defaultPort?: number): HostPort | undefined {
+  const [, scheme = '', authority = text.trim()] = URL_FORM.exec(text.trim()) ?? [];
+  const bracketed = scheme === '' && isIPv6(authority) ? `[${authority}]` : authority;
+  const [, host = '', digits] = /^(\[[^\]]+\]|[^:/@\s]+)(?::(\d+))?\/?$/.exec(bracketed) ?? [];
+  const port = digits ?? SCHEME_PORTS.get(scheme.toLowerCase()) ?? defaultPort;
+  // An IPv6 zone is an interface name, whose case matters.
+  const folded = host.replace(/^[^%]*/, (name) => name.toLowerCase());
+  return parseHostPort(`${/\P{ASCII}/u.test(host) ? domainToASCII(host) : folded}:${port}`);
+}
+
 /** As `parseHostPort`. @throws Error naming the text and what it should look like. */
 export function readHostPort(text: string): HostPort {
   const read = parseHostPort(text);
@@ -34,4 +58,9 @@ export function readHostPort(text: string): HostPort {
 
 export function formatHostPort({ host, port }: HostPort): string {
   return host.includes(':') ? `[${host}]:${port}` : `${host}:${port}`;
+}
+
+/** Quotes an address for an error message, without the credentials that a URL may hold. */
+export function quoteAddress(text: string): string {
+  return JSON.stringify(text.replace(/(?<=\/\/).*@/s, '...@'));
 }

@@ -8,7 +8,7 @@ export { DatagramSide } from './datagrams/datagram-side.ts';
 export { Flows } from './datagrams/flows.ts';
 export { FrameStream } from './frame-stream.ts';
 export { HeadedSide } from './headed-side.ts';
-export { formatHostPort, parseHostPort, readHostPort } from './host-port.ts';
+export { formatHostPort, parseAddress, parseHostPort, quoteAddress, readHostPort } from './host-port.ts';
 export type { HostPort } from './host-port.ts';
 export { HttpProxy } from './http-proxy.ts';
 export { IdleLanes } from './idle-lanes.ts';

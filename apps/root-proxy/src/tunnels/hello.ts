@@ -1,4 +1,4 @@
-import { plainText, isName, isPort } from '@xylem/base';
+import { plainText, isName, isPort, MAX_NODES_PER_AGENT, MAX_PORTS_PER_NODE } from '@xylem/base';
 import type { AgentId, InstanceNonce, LeafId, TunnelId } from '@xylem/base';
 import type { Identity } from '@xylem/trust';
 import { carry } from '@xylem/wire';
@@ -10,8 +10,6 @@ const PROTOCOL = { lowest: 1, highest: 2 } as const;
 export const UNSIGNED_SINCE = 2;
 
 /** Bounds of what an agent may say about itself, each far above honest use. */
-const MAX_NODES = 4_096;
-const MAX_PORTS_PER_NODE = 64;
 const MAX_TEXT = 128;
 const MAX_TRACEPARENT = 64;
 const MAX_AHEAD_MS = 1e13;
@@ -93,7 +91,8 @@ export function readNodes(nodes: readonly wire.Node[]): readonly wire.Node[] | s
 }
 
 function malformedNodes(nodes: readonly wire.Node[]): string | undefined {
-  if (nodes.length > MAX_NODES) return `${nodes.length} nodes are offered, the limit is ${MAX_NODES}`;
+  if (nodes.length > MAX_NODES_PER_AGENT)
+    return `${nodes.length} nodes are offered, the limit is ${MAX_NODES_PER_AGENT}`;
   const names = new Set<string>();
   for (const { name, ports } of nodes) {
     if (!isName(name)) return `${quote(name)} cannot name a node: 1 to 63 of a-z, 0-9 and "-"`;

@@ -99,10 +99,10 @@ describe('configuration', () => {
     assert.deepEqual(found.toSorted(), [
       '--tunel-listen|is not known; did you mean --tunnel-listen?|command line',
       'XYLEM_REGISTRYS|is not known; did you mean XYLEM_REGISTRIES?|environment',
-      'drain.deadlineMs|must be a number, not "soon"|--drain-deadline-ms',
+      'drain.deadlineMs|invalid duration "soon"; write milliseconds, or a number with a unit, such as 30s, 15m or 12h|--drain-deadline-ms',
       'foo|is not known; remove it|test.yaml:5',
       'identity.dir|is missing; set identity.dir in the file, XYLEM_IDENTITY_DIR or --identity-dir|',
-      'id|"Bad_Name" is not a name; use 1 to 63 of a-z 0-9 -, with no - at the ends|--id',
+      'id|"bad_name" is not a name; use 1 to 63 of a-z 0-9 -, with no - at the ends|--id',
       'log.level|must be one of debug, info, warn, error, not "loud"|XYLEM_LOG_LEVEL',
       'nodes[0].ports|is missing|test.yaml:6',
       'nodes[0].port|is not known; check its spelling, or remove it|test.yaml:6',

@@ -1,4 +1,4 @@
-import { readFileSync } from 'node:fs';
+import { expandHome, readTextFile, TextFileError } from '@xylem/trust';
 import type { z } from 'zod';
 import { helpText } from './help.ts';
 import { configKeys } from './key.ts';
@@ -9,6 +9,7 @@ import { formatProblems } from './problem.ts';
 import type { ConfigProblem } from './problem.ts';
 import { readEnvironment, readFlags, readYaml } from './source.ts';
 import type { Layer, Reading } from './source.ts';
+import { durationAliases } from './values.ts';
 
 /** What a service can be told. */
 export interface ConfigSpec<Schema extends z.ZodType> {
@@ -29,7 +30,7 @@ export interface ConfigInput {
   /** Arguments without the interpreter and the script. */
   readonly argv: readonly string[];
   readonly env: Readonly<Record<string, string | undefined>>;
-  /** Default: reads UTF-8 from the file system. Throws when it cannot. */
+  /** Default: reads UTF-8 or UTF-16 from the file system. Throws when it cannot. */
   readonly readFile?: (path: string) => string;
 }
 
@@ -51,6 +52,8 @@ export type ConfigOutcome<Config> =
 const CONFIG_VARIABLE = 'XYLEM_CONFIG';
 const CONFIG_FLAG = '--config';
 const QUOTED_LENGTH_MAX = 80;
+/** Several times the longest node list that an agent can offer. */
+const MAX_FILE_BYTES = 16 * 1_048_576;
 
 /**
  * Reads the file named by `--config` (or XYLEM_CONFIG), then `XYLEM_*`, then flags; the later wins. All problems are found in
@@ -66,7 +69,8 @@ export function loadConfig<Schema extends z.ZodType>(
   if (flags.help) return { kind: 'shown', text: helpText(spec, current) };
   if (flags.version) return { kind: 'shown', text: `${spec.service} ${spec.version}\n` };
   const environment = readEnvironment(input.env, keys, [CONFIG_VARIABLE]);
-  const path = flags.config ?? input.env[CONFIG_VARIABLE];
+  const given = flags.config ?? input.env[CONFIG_VARIABLE] ?? '';
+  const path = given === '' ? undefined : expandHome(given);
   const file = readFile(path, input.readFile ?? readText, keys);
 
   const legacy = resolveLayers([file.layer, environment.layer, flags.layer], spec.legacy ?? {});
@@ -91,11 +95,12 @@ export function loadConfig<Schema extends z.ZodType>(
 
 /** Every key that a configuration accepts, current and legacy, with its variable and flag. */
 export function listConfigKeys(spec: Pick<ConfigSpec<z.ZodType>, 'schema' | 'legacy'>): readonly AcceptedKey[] {
-  return acceptedKeys(configKeys(spec.schema), spec.legacy ?? {});
+  const keys = acceptedKeys(configKeys(spec.schema), spec.legacy ?? {});
+  return [...keys, ...durationAliases(keys)];
 }
 
 function readText(path: string): string {
-  return readFileSync(path, 'utf8');
+  return readTextFile(path, MAX_FILE_BYTES);
 }
 
 function readFile(path: string | undefined, read: (path: string) => string, keys: readonly ConfigKey[]): Reading {
@@ -105,6 +110,10 @@ function readFile(path: string | undefined, read: (path: string) => string, keys
     text = read(path);
   } catch (error) {
     const code = error instanceof Error && 'code' in error ? error.code : undefined;
+    if (error instanceof TextFileError && code !== 'ENOENT' && code !== 'EACCES') {
+      const detail = `cannot be read: ${error.reason}`;
+      return { layer: new Map(), problems: [{ key: path, source: CONFIG_FLAG, detail }] };
+    }
     const why =
       code === 'ENOENT' ? 'does not exist' : code === 'EACCES' ? 'cannot be read by this user' : 'cannot be read';
     return { layer: new Map(), problems: [{ key: path, source: CONFIG_FLAG, detail: `${why}; check the path` }] };

@@ -1,4 +1,5 @@
 import type { ConfigKey } from './key.ts';
+import { isMilliseconds } from './values.ts';
 
 interface HelpSubject {
   readonly service: string;
@@ -38,6 +39,7 @@ export function helpText(subject: HelpSubject, keys: readonly ConfigKey[]): stri
       : [
           `In the file a key is ${first.name}, in the environment ${first.variable}, as flag --${first.flag}; the later wins.`,
         ]),
+    'Durations: milliseconds, or with a unit (30s, 15m, 12h, 7d); with a unit, the name may omit its Ms or -ms suffix.',
     'Lists: comma-separated, or the flag repeated. Secrets come from files only.',
     'Exit status: 0 stopped in order, 1 could not run, 2 configuration, 70 internal error.',
     '',
@@ -50,7 +52,7 @@ function placeholder(key: ConfigKey): string {
     case 'boolean':
       return '';
     case 'number':
-      return 'NUMBER';
+      return isMilliseconds(key) ? 'DURATION' : 'NUMBER';
     case 'list':
       return 'A,B,...';
     case 'structure':

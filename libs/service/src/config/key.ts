@@ -16,6 +16,8 @@ export interface ConfigKey {
   readonly required: boolean;
   /** Allowed values of an enumeration. */
   readonly choices: readonly string[];
+  /** For the alias `drain.deadline`, the key that it sets: `drain.deadlineMs`. */
+  readonly durationOf?: string;
 }
 
 /** The part of JSON Schema that zod makes of a configuration schema. */

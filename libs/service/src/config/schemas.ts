@@ -1,5 +1,6 @@
 import { accessSync, constants, statSync } from 'node:fs';
-import { parseHostPort } from '@xylem/connection';
+import { foldCase } from '@xylem/base';
+import { formatHostPort, parseAddress, parseHostPort, quoteAddress } from '@xylem/connection';
 import type { HostPort } from '@xylem/connection';
 import * as z from 'zod';
 
@@ -16,61 +17,64 @@ export function parseServiceAddress(text: string): ServiceAddress | undefined {
   return Buffer.byteLength(path) <= MAX_SOCKET_PATH_BYTES && !path.includes('\0') ? { path } : undefined;
 }
 
-/** What `parseServiceAddress` reads; kept as text. */
-export function serviceAddress(example: string) {
-  return z.string().superRefine((text, context) => {
-    const parsed = parseServiceAddress(text);
-    const remedy = `write host:port, for example ${example}, or unix:/run/docker.sock`;
-    if (parsed === undefined)
-      context.addIssue({ code: 'custom', message: `${JSON.stringify(text)} is not an address; ${remedy}` });
-    else if ('port' in parsed && parsed.port === 0)
-      context.addIssue({ code: 'custom', message: `port 0 cannot be reached; ${remedy}` });
-  });
+/**
+ * An address to dial, in any form that `parseAddress` accepts; the result is `host:port`.
+ *
+ * @param options.example Shown in errors. Its port is the default port.
+ */
+export function address(options: { readonly example: string }) {
+  const defaultPort = parseHostPort(options.example)?.port;
+  return hostPort(options.example, false, (text) => parseAddress(text, defaultPort));
 }
 
-/** `host:port` to listen on or to dial; kept as text. */
-export function address(options: { readonly example: string; readonly allowPortZero?: boolean }) {
-  return z.string().superRefine((text, context) => {
-    const parsed = parseHostPort(text);
-    const remedy = `write host:port, for example ${options.example}`;
-    if (parsed === undefined)
-      context.addIssue({ code: 'custom', message: `${JSON.stringify(text)} is not an address; ${remedy}` });
-    else if (parsed.port === 0 && options.allowPortZero !== true) {
-      context.addIssue({ code: 'custom', message: `port 0 cannot be reached; ${remedy}` });
-    }
-  });
-}
-
-/** An address to listen on; port 0 takes any free port. */
+/** An address to listen on. Port 0 takes any free port, and `:7200` is `0.0.0.0:7200`. */
 export function listenAddress(example: string) {
-  return address({ example, allowPortZero: true });
+  return hostPort(example, true, (text) => parseHostPort(text.trim().replace(/^:(?=\d+$)/, '0.0.0.0:')));
 }
 
-/** 1 to 63 of `[a-z0-9-]`, not starting or ending with `-`: leaf clusters, agents, proxies, registries, nodes. */
+function hostPort(example: string, allowPortZero: boolean, parse: (text: string) => HostPort | undefined) {
+  return z
+    .string()
+    .overwrite((text) => {
+      const parsed = parse(text);
+      return parsed === undefined ? text : formatHostPort(parsed);
+    })
+    .superRefine((text, context) => {
+      const parsed = parseHostPort(text);
+      const remedy = `write host:port, for example ${example}`;
+      if (parsed === undefined)
+        context.addIssue({ code: 'custom', message: `${quoteAddress(text)} is not an address; ${remedy}` });
+      else if (parsed.port === 0 && !allowPortZero)
+        context.addIssue({ code: 'custom', message: `port 0 cannot be reached; ${remedy}` });
+    });
+}
+
+/** 1 to 63 of `[a-z0-9-]`, not starting or ending with `-`: leaf clusters, agents, proxies, registries, nodes. Upper case is folded. */
 export function name() {
-  return z.string().superRefine((text, context) => {
-    if (!/^[a-z0-9](?:[a-z0-9-]{0,61}[a-z0-9])?$/.test(text)) {
-      const remedy = 'use 1 to 63 of a-z 0-9 -, with no - at the ends';
-      context.addIssue({ code: 'custom', message: `${JSON.stringify(text)} is not a name; ${remedy}` });
-    }
-  });
+  return z
+    .string()
+    .overwrite(foldCase)
+    .superRefine((text, context) => {
+      if (!/^[a-z0-9](?:[a-z0-9-]{0,61}[a-z0-9])?$/.test(text)) {
+        const remedy = 'use 1 to 63 of a-z 0-9 -, with no - at the ends';
+        context.addIssue({ code: 'custom', message: `${JSON.stringify(text)} is not a name; ${remedy}` });
+      }
+    });
 }
 
-/** A lower-case DNS name. */
+/** A DNS name; the result is in lower case, without a trailing dot. */
 export function domainName() {
-  return z.string().superRefine((text, context) => {
-    if (
-      text !== text.toLowerCase() ||
-      text.endsWith('.') ||
-      text.includes('_') ||
-      parseHostPort(`${text}:0`)?.host !== text
-    ) {
-      context.addIssue({
-        code: 'custom',
-        message: `${JSON.stringify(text)} is not a lower-case DNS name such as xylem.internal`,
-      });
-    }
-  });
+  return z
+    .string()
+    .overwrite((text) => foldCase(text).replace(/(?<=[^.])\.$/, ''))
+    .superRefine((text, context) => {
+      if (text.endsWith('.') || text.includes('_') || parseHostPort(`${text}:0`)?.host !== text) {
+        context.addIssue({
+          code: 'custom',
+          message: `${JSON.stringify(text)} is not a DNS name such as xylem.internal`,
+        });
+      }
+    });
 }
 
 /** Path of a file that exists and that this process may read. */
@@ -122,5 +126,17 @@ export function httpUrl(example: string) {
         message: 'a URL here holds no user or password: secrets come from files only',
       });
     }
+  });
+}
+
+/** What `parseServiceAddress` reads; kept as text. */
+export function serviceAddress(example: string) {
+  return z.string().superRefine((text, context) => {
+    const parsed = parseServiceAddress(text);
+    const remedy = `write host:port, for example ${example}, or unix:/run/docker.sock`;
+    if (parsed === undefined)
+      context.addIssue({ code: 'custom', message: `${JSON.stringify(text)} is not an address; ${remedy}` });
+    else if ('port' in parsed && parsed.port === 0)
+      context.addIssue({ code: 'custom', message: `port 0 cannot be reached; ${remedy}` });
   });
 }

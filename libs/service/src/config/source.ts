@@ -1,10 +1,11 @@
 import { parseArgs } from 'node:util';
-import { LineCounter, isMap, isScalar, parse, parseDocument } from 'yaml';
-import type { YAMLMap } from 'yaml';
 import { printable } from '@xylem/base';
 import type { ConfigKey } from './key.ts';
 import { nearest } from './problem.ts';
 import type { ConfigProblem } from './problem.ts';
+import { convertValue } from './values.ts';
+import { readYamlDocument } from './yaml.ts';
+import type { YamlDocument } from './yaml.ts';
 
 /** Values by key name, each with where it came from. */
 export type Layer = Map<string, { readonly value: unknown; readonly source: string }>;
@@ -20,24 +21,15 @@ const SERVICE_LINK = /^XYLEM(?:_\w+)?_(?:SERVICE_(?:HOST|PORT(?:_\w+)?)|PORT(?:_
 /** Reads nested YAML. Unknown keys and duplicate keys are problems, each with its line. */
 export function readYaml(text: string, file: string, keys: readonly ConfigKey[]): Reading {
   const reading: Reading = { layer: new Map(), problems: [] };
-  const lines = new LineCounter();
-  const document = parseDocument(text, { lineCounter: lines, prettyErrors: false, uniqueKeys: true });
-  for (const error of document.errors) {
-    const { line, col } = lines.linePos(error.pos[0]);
-    reading.problems.push({
-      key: file,
-      source: `${file}:${line}:${col}`,
-      detail: `is not valid YAML: ${error.message}`,
-    });
+  const document = readYamlDocument(text);
+  if (!document.ok) {
+    for (const { position, message } of document.errors)
+      reading.problems.push({ key: file, source: `${file}${position}`, detail: `is not valid YAML: ${message}` });
+  } else if (isMapping(document.value)) walk(document.value, [], { reading, keys, file, document });
+  else if (document.value !== null) {
+    const detail = 'must hold keys and values, such as `domain: xylem.internal`';
+    reading.problems.push({ key: file, source: `${file}:1`, detail });
   }
-  if (document.errors.length > 0 || document.contents === null) return reading;
-  if (isMap(document.contents)) walk(document.contents, [], { reading, keys, file, lines });
-  else
-    reading.problems.push({
-      key: file,
-      source: `${file}:1`,
-      detail: 'must hold keys and values, such as `domain: xylem.internal`',
-    });
   return reading;
 }
 
@@ -45,48 +37,51 @@ interface Walk {
   readonly reading: Reading;
   readonly keys: readonly ConfigKey[];
   readonly file: string;
-  readonly lines: LineCounter;
+  readonly document: Extract<YamlDocument, { ok: true }>;
 }
 
-function walk(map: YAMLMap, path: readonly string[], context: Walk): void {
-  for (const pair of map.items) {
-    const label = isScalar(pair.key) ? String(pair.key.value) : '?';
-    const offset = isScalar(pair.key) ? (pair.key.range?.[0] ?? 0) : 0;
-    const source = `${context.file}:${context.lines.linePos(offset).line}`;
-    const name = [...path, label].join('.');
-    if (context.keys.some((key) => key.name === name)) {
-      const value: unknown = isNode(pair.value) ? pair.value.toJSON() : pair.value;
-      if (value !== null && value !== undefined) context.reading.layer.set(name, { value, source });
-    } else if (context.keys.some((key) => key.name.startsWith(`${name}.`))) {
-      if (isMap(pair.value)) walk(pair.value, [...path, label], context);
-      else if (!isScalar(pair.value) || pair.value.value !== null) {
-        context.reading.problems.push({
-          key: name,
-          source,
-          detail: `holds keys, such as ${example(name, context.keys)}`,
-        });
-      }
+function walk(mapping: object, parent: readonly string[], context: Walk): void {
+  const { reading, keys, file, document } = context;
+  for (const [label, value] of Object.entries(mapping)) {
+    const path = [...parent, label];
+    const name = path.join('.');
+    // As in Docker Compose, top-level x- keys exist to hold anchors.
+    if (name.startsWith('x-')) continue;
+    const source = `${file}:${document.lineOf(path)}`;
+    const key = keys.find((candidate) => candidate.name === name);
+    if (key !== undefined) {
+      const written = key.type === 'string' ? document.numberTextOf(path) : undefined;
+      if (value !== null) setValue(reading, key, written ?? value, source);
+    } else if (keys.some((candidate) => candidate.name.startsWith(`${name}.`))) {
+      if (isMapping(value)) walk(value, path, context);
+      else if (value !== null)
+        reading.problems.push({ key: name, source, detail: `holds keys, such as ${example(name, keys)}` });
     } else {
-      context.reading.problems.push(
-        unknownName(
-          name,
-          source,
-          context.keys.map((key) => key.name),
-        ),
-      );
+      const names = keys.map((candidate) => candidate.name);
+      reading.problems.push(unknownName(name, source, names));
     }
   }
 }
 
-function isNode(value: unknown): value is { toJSON(): unknown } {
-  return typeof value === 'object' && value !== null && 'toJSON' in value && typeof value.toJSON === 'function';
+function isMapping(value: unknown): value is object {
+  return typeof value === 'object' && value !== null && !Array.isArray(value);
+}
+
+function setValue({ layer, problems }: Reading, key: ConfigKey, value: unknown, source: string): void {
+  const name = key.durationOf ?? key.name;
+  const converted = convertValue(key, value);
+  const earlier = layer.get(name);
+  if ('problem' in converted) problems.push({ key: key.name, source, detail: converted.problem });
+  else if (earlier !== undefined && JSON.stringify(earlier.value) !== JSON.stringify(converted.value))
+    problems.push({ key: key.name, source, detail: `conflicts with ${earlier.source}; set only one of them` });
+  else layer.set(name, { value: converted.value, source });
 }
 
 function example(prefix: string, keys: readonly ConfigKey[]): string {
   return keys.find((key) => key.name.startsWith(`${prefix}.`))?.name ?? prefix;
 }
 
-/** Reads `XYLEM_*`. `reserved` are variables of that prefix with another meaning. */
+/** Reads `XYLEM_*`; an empty variable counts as unset. `reserved` are variables of that prefix with another meaning. */
 export function readEnvironment(
   env: Readonly<Record<string, string | undefined>>,
   keys: readonly ConfigKey[],
@@ -94,11 +89,11 @@ export function readEnvironment(
 ): Reading {
   const reading: Reading = { layer: new Map(), problems: [] };
   for (const variable of Object.keys(env).toSorted()) {
-    const text = env[variable];
-    if (!variable.startsWith('XYLEM_') || text === undefined || reserved.includes(variable)) continue;
+    const text = env[variable] ?? '';
+    if (!variable.startsWith('XYLEM_') || text.trim() === '' || reserved.includes(variable)) continue;
     const key = keys.find((candidate) => candidate.variable === variable);
     if (key !== undefined) {
-      reading.layer.set(key.name, { value: fromText(key, [text]), source: variable });
+      setValue(reading, key, text, variable);
     } else if (!SERVICE_LINK.test(variable)) {
       reading.problems.push(
         unknownName(
@@ -174,7 +169,8 @@ export function readFlags(argv: readonly string[], keys: readonly ConfigKey[]): 
   }
   for (const key of keys) {
     const given = texts.get(key.flag);
-    if (given !== undefined) layer.set(key.name, { value: fromText(key, given), source: `--${key.flag}` });
+    if (given === undefined) continue;
+    setValue({ layer, problems }, key, key.type === 'list' ? given.join(',') : given.at(-1), `--${key.flag}`);
   }
   return {
     layer,
@@ -192,34 +188,6 @@ function short(flag: string): { short?: string } {
 
 function isBoolean(key: ConfigKey): boolean {
   return key.type === 'boolean';
-}
-
-/** Text becomes what the key's type wants; text that does not fit stays text, for the schema to complain about. */
-function fromText(key: ConfigKey, texts: readonly string[]): unknown {
-  const last = texts.at(-1) ?? '';
-  switch (key.type) {
-    case 'number':
-      return /^-?\d+(?:\.\d+)?$/.test(last.trim()) ? Number(last) : last;
-    case 'boolean':
-      return last === 'true' ? true : last === 'false' ? false : last;
-    case 'list':
-      return texts
-        .flatMap((text) => text.split(','))
-        .map((item) => item.trim())
-        .filter((item) => item !== '');
-    case 'structure':
-      return fromYamlText(last);
-    case 'string':
-      return last;
-  }
-}
-
-function fromYamlText(text: string): unknown {
-  try {
-    return parse(text);
-  } catch {
-    return text;
-  }
 }
 
 function unknownName(name: string, source: string, candidates: readonly string[]): ConfigProblem {

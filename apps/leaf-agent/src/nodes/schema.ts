@@ -1,0 +1,138 @@
+import {
+  foldCase,
+  formatPortRange,
+  isName,
+  isUdp,
+  MAX_NODES_PER_AGENT,
+  MAX_PORTS_PER_NODE,
+  numberOf,
+  parsePortRange,
+  portName,
+} from '@xylem/base';
+import type { PortRange } from '@xylem/base';
+import { formatHostPort, parseAddress, quoteAddress } from '@xylem/connection';
+import { parseServiceAddress } from '@xylem/service';
+import { expandHome } from '@xylem/trust';
+import { tunnel } from '@xylem/wire';
+import * as z from 'zod';
+import { NodeList } from './list.ts';
+import type { ListedNode } from './list.ts';
+import { machineFingerprint } from './machine.ts';
+
+/** Root proxies accept an agent's hello up to 128 KiB; its other fields take less than 512 bytes. */
+const MAX_NODE_LIST_BYTES = 128 * 1_024 - 512;
+
+type ListedPort = ListedNode['ports'][number];
+
+/** The name of a node, agent or leaf cluster. Upper case is folded. */
+export function label(what: string) {
+  return z
+    .string()
+    .overwrite(foldCase)
+    .refine(isName, {
+      error: ({ input }) =>
+        `${JSON.stringify(input)} is not a ${what}; use 1 to 63 of a-z 0-9 -, with no - at the ends`,
+    });
+}
+
+const portEntry = z
+  .strictObject({
+    port: z
+      .union([z.int(), z.string()])
+      .describe('the port that users dial, such as 80 or 53/udp, or a range such as 30000-30009'),
+    address: z
+      .string()
+      .describe('where this agent connects to: host:port, a host alone for the same port, or unix:/path'),
+  })
+  .transform(({ port, address }, context): readonly ListedPort[] => {
+    const reject = (key: string, message: string): readonly ListedPort[] => {
+      context.addIssue({ code: 'custom', path: [key], message, continue: true });
+      return [];
+    };
+    const range = parsePortRange(String(port));
+    if (range === undefined)
+      return reject('port', `${JSON.stringify(port)} is not a port; write 80, 80/tcp, 53/udp or 30000-30009`);
+    if (sizeOf(range) > MAX_PORTS_PER_NODE) return reject('port', tooManyPorts(formatPortRange(range), sizeOf(range)));
+    const ports = mapPorts(range, address);
+    return typeof ports === 'string' ? reject('address', ports) : ports;
+  });
+
+/** Pairs each port of the range with its address. Returns an error message if `text` does not fit the range. */
+function mapPorts(range: PortRange, text: string): readonly ListedPort[] | string {
+  const mismatch = `${quoteAddress(text)} does not match port ${formatPortRange(range)}; write the host alone, or with as many ports of the same protocol`;
+  const invalid = `${quoteAddress(text)} is not an address; write host:port, for example 10.0.0.5:8080, or unix:/run/docker.sock`;
+  if (/^unix:[/~]/.test(text)) {
+    const address = `unix:${expandHome(text.slice('unix:'.length))}`;
+    if (parseServiceAddress(address) === undefined) return invalid;
+    if (isUdp(range.from)) return 'a socket file takes no UDP; write host:port, or the port without /udp';
+    return sizeOf(range) === 1 ? [{ port: range.from, address }] : mismatch;
+  }
+  const [, start = '', last, protocol] = /^(.*?)(?:(?<=:\d+)-(\d+))?(?:(?<=:[\d-]+)\/(tcp|udp))?$/is.exec(text) ?? [];
+  const first = parseAddress(start, numberOf(range.from));
+  if (first === undefined) return invalid;
+  if (first.port === 0) return 'port 0 cannot be reached; write host:port, for example 10.0.0.5:8080';
+  const isHostAlone = parseAddress(start) === undefined;
+  const lastPort = isHostAlone ? numberOf(range.to) : Number(last ?? first.port);
+  if (lastPort > 65_535) return invalid;
+  if (lastPort - first.port + 1 !== sizeOf(range)) return mismatch;
+  if (protocol !== undefined && (foldCase(protocol) === 'udp') !== isUdp(range.from)) return mismatch;
+  return Array.from({ length: sizeOf(range) }, (_, offset) => ({
+    port: range.from + offset,
+    address: formatHostPort({ host: first.host, port: first.port + offset }),
+  }));
+}
+
+function sizeOf({ from, to }: PortRange): number {
+  return to - from + 1;
+}
+
+function tooManyPorts(what: string, count: number): string {
+  return `${what} has ${count} ports, but a node may have at most ${MAX_PORTS_PER_NODE}; split them over several nodes`;
+}
+
+const node = z
+  .strictObject({
+    name: label('node name').describe('the name that users dial'),
+    ports: z.array(portEntry).min(1),
+  })
+  .superRefine(({ name, ports: entries }, context) => {
+    const seen = new Set<number>();
+    for (const [index, entry] of entries.entries()) {
+      const repeated = entry.find(({ port }) => seen.has(port));
+      for (const { port } of entry) seen.add(port);
+      if (repeated === undefined) continue;
+      const message = `port ${portName(repeated.port)} of node ${name} is listed twice`;
+      context.addIssue({ code: 'custom', path: ['ports', index, 'port'], message });
+    }
+    if (seen.size > MAX_PORTS_PER_NODE)
+      context.addIssue({ code: 'custom', path: ['ports'], message: tooManyPorts(`node ${name}`, seen.size) });
+  });
+
+/** An agent's `nodes`, with port ranges expanded. Enforces every limit that root proxies apply to the list. */
+export const nodesSchema = z
+  .array(node)
+  .min(1)
+  .superRefine((list, context) => {
+    const seen = new Set<string>();
+    for (const [index, { name }] of list.entries()) {
+      const message = `node ${name} is listed twice; join its ports in one entry`;
+      if (seen.has(name)) context.addIssue({ code: 'custom', path: [index, 'name'], message });
+      seen.add(name);
+    }
+  })
+  .transform((list, context): readonly ListedNode[] => {
+    const nodes = list.map(({ name, ports }) => ({ name, ports: ports.flat() }));
+    const excess = excessOf(nodes);
+    if (excess !== undefined)
+      context.addIssue({ code: 'custom', message: `${excess}; split the nodes over several agents` });
+    return nodes;
+  });
+
+function excessOf(nodes: readonly ListedNode[]): string | undefined {
+  if (nodes.length > MAX_NODES_PER_AGENT)
+    return `lists ${nodes.length} nodes, but an agent may have at most ${MAX_NODES_PER_AGENT}`;
+  const { offered } = new NodeList(nodes, machineFingerprint());
+  const bytes = tunnel.Offer.encode({ nodes: offered }).finish().length;
+  if (bytes <= MAX_NODE_LIST_BYTES) return undefined;
+  return `names and ports take ${bytes} bytes, but root proxies accept at most ${MAX_NODE_LIST_BYTES}`;
+}

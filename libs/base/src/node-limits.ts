@@ -1,0 +1,3 @@
+// Root proxies reject an agent that exceeds these limits, so agents check them when they read their configuration.
+export const MAX_NODES_PER_AGENT = 4_096;
+export const MAX_PORTS_PER_NODE = 64;

@@ -1,0 +1,74 @@
+import { foldCase, parseDuration } from '@xylem/base';
+import { expandHome } from '@xylem/trust';
+import { flagOf, variableOf } from './key.ts';
+import type { ConfigKey } from './key.ts';
+import type { AcceptedKey } from './legacy.ts';
+import { readYamlDocument } from './yaml.ts';
+
+const MILLISECONDS = /[a-z]Ms$/;
+const PATH_KEY = /(?:dir|file|\.ca|\.cert|\.key)$/i;
+const BOOLEANS = new Map([
+  ...['true', 'yes', 'on', '1'].map((word) => [word, true] as const),
+  ...['false', 'no', 'off', '0'].map((word) => [word, false] as const),
+]);
+
+/** Whether a key holds a duration in milliseconds, as its name says. */
+export function isMilliseconds(key: ConfigKey): boolean {
+  return key.type === 'number' && MILLISECONDS.test(key.name);
+}
+
+/** For each key such as `drain.deadlineMs`, the alias `drain.deadline`, whose value needs a unit. */
+export function durationAliases(keys: readonly AcceptedKey[]): readonly AcceptedKey[] {
+  return keys
+    .filter((key) => key.status === 'current' && isMilliseconds(key))
+    .map((key): AcceptedKey => {
+      const name = key.name.slice(0, -'Ms'.length);
+      const path = name.split('.');
+      const names = { path, name, variable: variableOf(path), flag: flagOf(path) };
+      return { ...key, ...names, required: false, status: 'aliased', replacement: key.name, durationOf: key.name };
+    })
+    .filter((alias) => !keys.some(({ name }) => name === alias.name));
+}
+
+export type Converted = { readonly value: unknown } | { readonly problem: string };
+
+/**
+ * Converts a value from a file, variable or flag to the type of its key, so that all three accept the same forms. Most
+ * values that do not fit are returned unchanged, for the schema to report.
+ */
+export function convertValue(key: ConfigKey, value: unknown): Converted {
+  if (key.durationOf !== undefined || isMilliseconds(key)) return convertDuration(key, value);
+  if (key.type === 'boolean' && typeof value === 'number') return convertValue(key, String(value));
+  if (typeof value !== 'string') return { value };
+  switch (key.type) {
+    case 'number':
+      return { value: parseNumber(value) ?? value };
+    case 'boolean':
+      return { value: BOOLEANS.get(foldCase(value.trim())) ?? value };
+    case 'list':
+      return { value: value.split(',').flatMap((item) => item.trim() || []) };
+    case 'structure': {
+      const document = readYamlDocument(value);
+      return document.ok ? { value: document.value } : { problem: `is not valid YAML: ${document.errors[0]?.message}` };
+    }
+    case 'string':
+      return convertString(key, value);
+  }
+}
+
+function convertString(key: ConfigKey, text: string): Converted {
+  if (!PATH_KEY.test(key.name)) return { value: key.choices.find((choice) => choice === foldCase(text)) ?? text };
+  return { value: expandHome(text) };
+}
+
+function convertDuration(key: ConfigKey, value: unknown): Converted {
+  const text = typeof value === 'string' ? value : JSON.stringify(value);
+  const ms = parseDuration(text) ?? (key.durationOf === undefined ? parseNumber(text) : undefined);
+  if (ms !== undefined) return { value: ms };
+  const forms = key.durationOf === undefined ? 'milliseconds, or a number with a unit' : 'a number with a unit';
+  return { problem: `invalid duration ${JSON.stringify(text.slice(0, 40))}; write ${forms}, such as 30s, 15m or 12h` };
+}
+
+function parseNumber(text: string): number | undefined {
+  return /^-?\d+(?:_\d{3})*(?:\.\d+)?(?:e\+?\d+)?$/i.test(text.trim()) ? Number(text.replaceAll('_', '')) : undefined;
+}
