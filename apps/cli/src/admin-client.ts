@@ -5,9 +5,10 @@ import { StatusError, GrpcChannel } from '@xylem/grpc';
 import { KeyFileError, fileTlsSource, readIdentityFacts } from '@xylem/trust';
 import type { FileTlsSource } from '@xylem/trust';
 import { MAX_ANSWER_BYTES } from '@xylem/wire';
+import { AdminService } from '@xylem/wire/admin';
 import { parseDocument } from 'yaml';
 import { identityFiles, waitFor } from './client.ts';
-import { adminEnvironment, stateDirectory } from './config.ts';
+import { SYSTEM_STATE, adminEnvironment, stateDirectory } from './config.ts';
 import { CommandError, STATUS } from './exit.ts';
 import { refusal } from './status-error.ts';
 
@@ -57,6 +58,17 @@ export async function withRegistry<T>(flags: AdminFlags, run: (registry: Registr
   }
 }
 
+/** Whether the registry uses certificates from an external CA (`tls.*`), and so has no record of who holds one. */
+export async function hasExternalCa({ channel, deadlineMs }: Registry): Promise<boolean> {
+  try {
+    await channel.unary(AdminService.getAuthority, {}, deadlineMs);
+    return false;
+  } catch (error) {
+    if (error instanceof StatusError && error.code === UNIMPLEMENTED) return true;
+    throw error;
+  }
+}
+
 function timeoutOf({ timeoutMs }: AdminFlags): number {
   if (timeoutMs === undefined) return DEFAULT_TIMEOUT_MS;
   const parsed = Number(timeoutMs);
@@ -86,7 +98,9 @@ function registryBeside(directory: string): string | undefined {
 function adminDirectory({ adminDir }: AdminFlags): string {
   const said = adminDir ?? adminEnvironment().adminDir;
   if (said !== undefined) return said;
-  const folder = stateDirectory();
+  // A registry that runs as its own system user keeps its data below SYSTEM_STATE, not in that user's home.
+  const folder =
+    [stateDirectory(), SYSTEM_STATE].find((state) => localAdminDirectories(state).length > 0) ?? stateDirectory();
   const [found, ...others] = localAdminDirectories(folder);
   if (found !== undefined && others.length === 0) return found;
   const problem =
@@ -128,7 +142,11 @@ function explained(error: unknown, directory: string): unknown {
   if (!(error instanceof StatusError)) return error;
   switch (error.code) {
     case UNIMPLEMENTED:
-      return refusal('the registry', error, 'that is a root proxy, or an older version');
+      return refusal(
+        'the registry',
+        error,
+        'that is a root proxy, an older version, or a registry that uses an external CA (tls.*)',
+      );
     case PERMISSION_DENIED:
       return refusal('the registry', error, `the credentials are those of ${directory}`);
     default:

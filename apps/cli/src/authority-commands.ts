@@ -10,6 +10,7 @@ import { handOutTokens } from './commands/kubernetes-tokens.ts';
 import type { HandOut } from './commands/kubernetes-tokens.ts';
 import type { ServerFlags } from './commands/server.ts';
 import { addToken, listTokens, removeToken, tokenRequest } from './commands/tokens.ts';
+import { printRegistryToken } from './legacy/registry-token.ts';
 import { adminFlags, append, withAdminOptions } from './options.ts';
 import type { Terminal } from './options.ts';
 
@@ -93,6 +94,7 @@ function addTokenCommands(program: Command, terminal: Terminal): void {
     .option('--json', 'as JSON, the token included')
     .action(async (options: TokenFlags, self: Command) => {
       const { json, ...rest } = options;
+      if (options.role === 'registry') return printRegistryToken(terminal, json === true);
       const request = tokenRequest(rest);
       const added = await withRegistry(adminFlags(self), (registry) => addToken(registry, request));
       const { token, fingerprint, expiresAtMs, explanation } = added;

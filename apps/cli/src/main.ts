@@ -7,7 +7,8 @@ void run(process.argv.slice(2));
 /** Loads what the command needs: a service has no use for the other commands, nor `--version` for any. */
 async function run([command = '', ...rest]: readonly string[]): Promise<void> {
   if (command === '--version') return print(`${VERSION}\n`);
-  if (SERVICES.has(command)) return startService(command, rest);
+  // `xylem root-proxy join` and `xylem registry join` are CLI commands; all other arguments go to the service.
+  if (SERVICES.has(command) && (rest[0] !== 'join' || command === 'leaf-agent')) return startService(command, rest);
   const [{ createProgram, explain }, { canRedraw }] = await Promise.all([
     import('./program.ts'),
     import('./config.ts'),

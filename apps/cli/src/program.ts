@@ -1,5 +1,6 @@
 import { VERSION } from '@xylem/service/version';
 import { Argument, Command, CommanderError } from 'commander';
+import { withRegistry } from './admin-client.ts';
 import { addAuthorityCommands, addJoinCommand, addServerCommand } from './authority-commands.ts';
 import { withRootProxy } from './client.ts';
 import { SHELLS, completionScript } from './commands/completion.ts';
@@ -7,13 +8,15 @@ import type { Shell } from './commands/completion.ts';
 import { connectTo, readTarget } from './commands/connect.ts';
 import { diagnose } from './commands/doctor.ts';
 import type { Finding } from './commands/doctor.ts';
+import { diagnoseRegistry } from './commands/doctor-registry.ts';
 import { listNodes } from './commands/list.ts';
 import { keepHostKey } from './commands/ssh.ts';
 import { showStatus } from './commands/status.ts';
 import { loadClientConfig, opsEnvironment } from './config.ts';
 import { addConnectionCommands } from './connection-commands.ts';
 import { CommandError, STATUS } from './exit.ts';
-import { flagsOf, withConnectionOptions } from './options.ts';
+import { addLegacyCommands } from './legacy/commands.ts';
+import { adminFlags, flagsOf, withAdminOptions, withConnectionOptions } from './options.ts';
 import type { Terminal } from './options.ts';
 import { awaitReady } from './machine/connected.ts';
 import { SERVICES } from './services.ts';
@@ -76,6 +79,7 @@ export function createProgram(terminal: Terminal): Command {
   addAuthorityCommands(program, terminal);
   addUserCommands(program, terminal);
   addCompletion(program, terminal);
+  addLegacyCommands(program, terminal);
   pointToHelp(program, 'xylem');
   return inGroups(program);
 }
@@ -133,16 +137,22 @@ function addAccessCommands(program: Command, terminal: Terminal): void {
       const json = options.json === true;
       terminal.out(await withRootProxy(config, (root) => listNodes(root, config, { leaf: leaf ?? '', json })));
     });
-  command('doctor', 'check identity, root proxies and mesh, and say what to mend').action(
-    async (_: unknown, self: Command) => {
+  withAdminOptions(command('doctor', 'diagnose connectivity and configuration problems'))
+    .addHelpText(
+      'after',
+      '\nWith --admin-dir it checks the registry instead: revocations, overdue renewals, CA rotation.',
+    )
+    .action(async (_: unknown, self: Command) => {
       let failures = 0;
-      await diagnose(loadClientConfig(flagsOf(self)), Date.now(), (finding) => {
+      const found = (finding: Finding): void => {
         if (finding.state === 'fail') failures += 1;
         terminal.out(findingLine(finding));
-      });
+      };
+      const admin = adminFlags(self);
+      if (admin.adminDir === undefined) await diagnose(loadClientConfig(flagsOf(self)), Date.now(), found);
+      else await withRegistry(admin, (registry) => diagnoseRegistry(registry, Date.now(), found));
       if (failures > 0) throw new CommandError(STATUS.failed, `${failures} of the checks failed`);
-    },
-  );
+    });
 }
 
 function addReady(program: Command): void {

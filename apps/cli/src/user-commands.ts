@@ -1,3 +1,4 @@
+import { Option } from 'commander';
 import type { Command } from 'commander';
 import { hasIdentity } from '@xylem/trust';
 import type { Secret } from '@xylem/trust';
@@ -168,6 +169,7 @@ interface CheckFlags {
 
 interface LoginFlags {
   readonly root?: readonly string[];
+  readonly access?: readonly string[];
   readonly user?: string;
   readonly oidc?: boolean;
   readonly browser: boolean;
@@ -188,6 +190,7 @@ function addLogin(program: Command, terminal: Terminal): void {
       'load balancer in front of root proxies (port 7200); several are tried in turn',
       append,
     )
+    .addOption(new Option('--access <host:port>', 'address for later commands').argParser(append).hideHelp())
     .option('--user <name>', 'log in with a password')
     .option('--oidc', 'log in with single sign-on')
     .option('--no-browser', 'only print the address to log in at')
@@ -202,7 +205,7 @@ function addLogin(program: Command, terminal: Terminal): void {
       if (flags.printToken === true) return terminal.out(readAccessToken(directory));
       const { user, ...where } = asLastTime(flags, directory);
       const done = await loginUser(
-        { ...where, user, directory },
+        { ...where, user, directory, access: flags.access },
         {
           note,
           password: () => ownPassword(flags, user ?? '', note),

@@ -19,7 +19,7 @@ const READ_NODES = 'LC_ALL=C grep -ax "[a-z0-9][a-z0-9-]*[.][a-z0-9][a-z0-9-]*" 
 
 /** A script that completes commands, options and names of nodes. It starts no program of ours, so it takes some milliseconds. */
 export function completionScript(shell: Shell, program: Command): string {
-  const entries = program.commands.map(entryOf);
+  const entries = visibleCommands(program).map(entryOf);
   switch (shell) {
     case 'bash':
       return `_xylem() {
@@ -46,9 +46,13 @@ compdef _xylem xylem
   }
 }
 
+function visibleCommands(command: Command): readonly Command[] {
+  return command.createHelp().visibleCommands(command);
+}
+
 function entryOf(command: Command): Entry {
-  const own = command.commands.map((sub) => sub.name());
-  const options = command.options.flatMap(({ long }) => long ?? []);
+  const own = visibleCommands(command).map((sub) => sub.name());
+  const options = command.options.flatMap(({ long, hidden }) => (hidden ? [] : (long ?? [])));
   const operands = [command, ...command.commands].flatMap(({ registeredArguments }) => registeredArguments);
   const takesNodes = operands.some((argument) => argument.name().includes('node.leaf'));
   return { name: command.name(), words: [...own, ...options, '--help'], takesNodes };

@@ -1,6 +1,7 @@
 import { printable } from '@xylem/base';
 import { duration, table } from '@xylem/matrix';
 import { AdminService } from '@xylem/wire/admin';
+import { hasExternalCa } from '../admin-client.ts';
 import type { Registry } from '../admin-client.ts';
 import { fetchIdentities, fetchUsers } from '../admin-lists.ts';
 import { CommandError, STATUS } from '../exit.ts';
@@ -35,7 +36,7 @@ export async function listIdentities(registry: Registry, json: boolean, now: num
 export async function revokeIdentity(registry: Registry, identity: string, reason: string): Promise<string> {
   const { channel, deadlineMs } = registry;
   const known = await knownIdentities(registry);
-  if (!known.includes(identity) && !identity.startsWith('user/admin@')) {
+  if (!known.includes(identity) && !identity.startsWith('user/admin@') && !(await hasExternalCa(registry))) {
     const text = `nothing is revoked: there is no ${identity}${offer(identity, known, 'xylem identities ls')}`;
     throw new CommandError(STATUS.noHost, text);
   }

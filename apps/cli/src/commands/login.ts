@@ -24,6 +24,8 @@ import { CommandError, STATUS } from '../exit.ts';
 export interface LoginOptions {
   /** Load balancers in front of root proxies, or root proxies; tried in turn. Later commands talk to them, too. */
   readonly root: readonly string[];
+  /** `--access`: the addresses that later commands use instead of `root`. */
+  readonly access?: readonly string[] | undefined;
   /** undefined: single sign-on. */
   readonly user: string | undefined;
   readonly pin: string | undefined;
@@ -48,12 +50,14 @@ const MOST_SHOWN = 5;
 export async function loginUser(options: LoginOptions, ports: LoginPorts): Promise<string> {
   const directory = resolve(options.directory);
   const addresses = options.root.map(addressOf);
+  // Reject a mistyped --access before the password is sent.
+  for (const address of options.access ?? []) addressOf(address);
   const { domain } = options;
   try {
     const trust = await trustOf(options, addresses, directory, ports);
     const proof = await proofOf(options, addresses, trust, ports);
     const login = await waitFor('logging in', logIn({ directory, addresses, domain, trust, proof }));
-    const { root, user } = options;
+    const { user, access: root = options.root } = options;
     writeClientFile(directory, { root, domain, user, oidc: user === undefined, pin: userPinOf(trust) });
     const { notAfterMs } = login.facts;
     const config = { root, isRootGiven: true, domain, identityDir: directory, timeoutMs: LOOK_MS };

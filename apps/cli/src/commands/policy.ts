@@ -4,6 +4,7 @@ import { portName, parseTarget, printable } from '@xylem/base';
 import { AdminService } from '@xylem/wire/admin';
 import type { Registry } from '../admin-client.ts';
 import { CommandError, STATUS } from '../exit.ts';
+import { lineDiff } from '../line-diff.ts';
 
 /** A policy as `xylem policy get` prints it knows which version it replaces. */
 const HEADER = /^# xylem policy version ([0-9]{1,15})\b.*(?:\r?\n|$)/;
@@ -120,4 +121,12 @@ export async function policyHistory({ channel, deadlineMs }: Registry, json: boo
     [String(version), setAt, setBy, index === 0 ? 'in force' : ''].map(printable),
   );
   return `${table([['VERSION', 'SET AT', 'BY', ''], ...rows]).join('\n')}\n`;
+}
+
+/** The text of `xylem policy diff`; empty when the file matches the active policy. */
+export async function diffPolicy({ channel, deadlineMs }: Registry, text: string): Promise<string> {
+  const { version, yaml } = await channel.unary(AdminService.getPolicy, { version: 0n }, deadlineMs);
+  const lines = lineDiff(yaml, text.replace(HEADER, ''));
+  if (lines.length === 0) return '';
+  return `--- version ${version}, in force\n+++ file\n${lines.map((line) => `${printable(line)}\n`).join('')}`;
 }

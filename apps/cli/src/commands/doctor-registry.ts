@@ -1,0 +1,55 @@
+import { printable } from '@xylem/base';
+import { duration } from '@xylem/matrix';
+import { AdminService } from '@xylem/wire/admin';
+import type { admin } from '@xylem/wire/admin';
+import { hasExternalCa } from '../admin-client.ts';
+import type { Registry } from '../admin-client.ts';
+import { fetchIdentities } from '../admin-lists.ts';
+import type { Finding } from './doctor.ts';
+
+/** Services renew at half of a certificate's lifetime, so two thirds means that renewal is failing. */
+const OVERDUE_SHARE = 2 / 3;
+
+/** `doctor --admin-dir`: checks the CA rotation, and finds identities that are revoked, expired or overdue for renewal. */
+export async function diagnoseRegistry(
+  registry: Registry,
+  now: number,
+  found: (finding: Finding) => void,
+): Promise<void> {
+  if (await hasExternalCa(registry)) {
+    found({ state: 'ok', what: 'authority', text: 'certificates come from an external CA' });
+  } else {
+    found(rotationFinding(await registry.channel.unary(AdminService.getAuthority, {}, registry.deadlineMs)));
+  }
+  const identities = await fetchIdentities(registry);
+  const findings = identities.flatMap((record) => identityFinding(record, now) ?? []);
+  for (const finding of findings) found(finding);
+  const healthy = identities.length - findings.length;
+  if (healthy > 0) found({ state: 'ok', what: 'identities', text: `${healthy} of ${identities.length} are valid` });
+}
+
+function rotationFinding({ phase, behind }: admin.GetAuthorityResponse): Finding {
+  const what = 'authority';
+  if (behind.length > 0) {
+    const names = behind.map(printable).join(', ');
+    return { state: 'warn', what, text: `${printable(phase)}; not renewed yet: ${names}; see xylem ca status` };
+  }
+  if (phase === 'steady') return { state: 'ok', what, text: 'one root is trusted and signs' };
+  const text = `a rotation is in phase ${printable(phase)}; continue with xylem ca rotate, or undo it with xylem ca rollback`;
+  return { state: 'warn', what, text };
+}
+
+/** undefined for a healthy identity. */
+export function identityFinding(record: admin.IdentityRecord, now: number): Finding | undefined {
+  const { identity, state, detail, generation } = record;
+  const warn = (text: string): Finding => ({ state: 'warn', what: printable(identity), text });
+  if (state === 'revoked') return warn(detail === '' ? 'revoked' : `revoked: ${printable(detail)}`);
+  const [from, to] = [Number(record.issuedAtMs), Number(record.notAfterMs)];
+  const isUser = identity.startsWith('user/');
+  if (now > to) {
+    const remedy = isUser ? 'the user must log in again' : 'start the service, or revoke it if it is gone';
+    return warn(`its certificate expired ${duration(now - to)} ago; ${remedy}`);
+  }
+  if (isUser || now <= from + (to - from) * OVERDUE_SHARE) return undefined;
+  return warn(`generation ${generation} is overdue for renewal, ${duration(to - now)} left; see the service's log`);
+}
