@@ -22,6 +22,19 @@ export type { AgentId, DialId, FencingToken, Incarnation, InstanceNonce, LeafId,
 export { MAX_NODES_PER_AGENT, MAX_PORTS_PER_NODE } from './node-limits.ts';
 export { formatPortRange, isPort, isUdp, numberOf, parsePort, parsePortRange, portName, udpPort } from './port.ts';
 export type { PortRange } from './port.ts';
+export {
+  GROUP_NAME_RULE,
+  USER_NAME_RULE,
+  escapeUserName,
+  formatGroupList,
+  isBasicGroupName,
+  isGroupName,
+  isUserName,
+  normalizeGroupName,
+  normalizeUserName,
+  parseGroupList,
+  unescapeUserName,
+} from './principal-names.ts';
 export { Queue } from './queue.ts';
 export { CountQuota, RateQuota } from './quotas.ts';
 export { addressOf, parseTarget } from './target.ts';

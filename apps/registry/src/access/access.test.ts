@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { describe, it, test } from 'node:test';
 import type { TestContext } from 'node:test';
-import { REVOCATIONS_PREFIX, decodeRevocation } from '@xylem/trust';
+import { REVOCATIONS_PREFIX, decide, decodeRevocation, readCanonicalPolicy, userKey } from '@xylem/trust';
 import type { AuditEntry, AuditLog } from '@xylem/trust';
 import { openAuthorityStore } from '../authority/store.ts';
 import type { AuthorityStore } from '../authority/store.ts';
@@ -135,7 +135,8 @@ for (const kind of STORES) {
 
     it('of an OpenID provider keep their names to themselves', async (t) => {
       const { users, inForce, until: rules } = await openBench(t, kind);
-      const login = { user: 'carol', issuer: 'https://id.example', subject: 's1', groups: ['web', 'bad\nname'] };
+      const login = { user: 'carol', issuer: 'https://id.example', subject: 's1', groups: ['web'] };
+      await assert.rejects(users.recordExternal({ ...login, groups: ['a\nb'] }), isAccess('invalid', /group name/));
       await users.recordExternal(login);
       await rules(({ groups }) => groups.get('carol')?.join() === 'web');
       assert.deepEqual(inForce.groupsOf('carol'), ['web']);
@@ -290,6 +291,55 @@ describe('names and passwords', () => {
     const unknown = Math.min(await took(undefined), await took(undefined), await took(undefined));
     assert.ok(unknown > known / 2 && unknown < known * 2, `${known} and ${unknown} ms`);
   });
+});
+
+describe('a deny rule for an SSO group', () => {
+  const login = { user: 'ben', issuer: 'https://id.example', subject: 's1', groups: ['contractors'] };
+  const policy = (group: string): string => `rules:
+  - {name: db, allow: [everyone], leaves: ['*'], nodes: [db, web]}
+  - {name: wiki, allow: ['group:${group}'], leaves: ['*'], nodes: [wiki]}
+  - {name: no-db, deny: ['group:${group}'], leaves: ['*'], nodes: [db]}`;
+
+  /** Records an SSO login, changes the stored record, and returns the nodes that the user may then reach. */
+  async function reachable(t: TestContext, group: string, change: object): Promise<readonly string[]> {
+    const bench = await openBench(t, { name: 'embedded store', open: embedded });
+    const record = await bench.users.recordExternal(login);
+    const value = JSON.stringify({ ...record, external: { ...record.external, ...change } });
+    await bench.store.commit({ compares: [], steps: [{ type: 'put', key: userKey('ben'), value, lease: 0n }] });
+    await bench.policies.set(policy(group), 0, ADMIN);
+    await bench.until(({ version }) => version === 1);
+    // As a root proxy decides.
+    const { canonical, groups } = bench.inForce.rules;
+    const distributed = readCanonicalPolicy(canonical);
+    assert.ok(distributed);
+    const question = { user: 'ben', groups: groups.get('ben') ?? [], leaf: 'berlin', port: 22 };
+    return ['db', 'web', 'wiki'].filter((node) => decide(distributed, { ...question, node }).allowed);
+  }
+
+  it('outlasts the login that reported the group, unlike an allow rule', async (t) => {
+    assert.deepEqual(await reachable(t, 'contractors', {}), ['web', 'wiki']);
+    assert.deepEqual(await reachable(t, 'contractors', { untilMs: 1 }), ['web']);
+    assert.deepEqual(await reachable(t, 'interns', { untilMs: 1 }), ['db', 'web']);
+  });
+
+  it('applies to a login at a format 2 registry, if that would have dropped the group', async (t) => {
+    assert.deepEqual(await reachable(t, 'R&D', {}), ['db', 'web']);
+    assert.deepEqual(await reachable(t, 'R&D', { complete: undefined }), ['web']);
+    assert.deepEqual(await reachable(t, 'interns', { complete: undefined }), ['db', 'web']);
+  });
+});
+
+test('a user record with new kinds of names stays valid for a format 2 registry', async (t) => {
+  const { users, store } = await openBench(t, { name: 'embedded store', open: embedded });
+  const [name, groups] = ["o'brien@example.com", ['CN=Ops,OU=G', 'R&D', 'contractors', 'ü'.repeat(46)]];
+  await users.put({ ...ALICE, name, groups }, ADMIN);
+  const { record } = await users.find(name);
+  assert.deepEqual([record?.name, record?.groups], [name, groups]);
+  const stored = await store.read(userKey(name), (text) => JSON.parse(text) as { name: string; groups: string[] });
+  assert.match(stored.record?.name ?? '', /^[a-z0-9._@-]{1,128}$/);
+  for (const group of stored.record?.groups ?? ['']) assert.match(group, /^[A-Za-z0-9._@/+: -]{1,128}$/);
+  const long = users.put({ ...ALICE, groups: ['ü'.repeat(47)] }, ADMIN);
+  await assert.rejects(long, isAccess('invalid', /list the user under groups in the policy/));
 });
 
 test('A50: no user publishes anything at a host name of the page, or of an app', async (t) => {

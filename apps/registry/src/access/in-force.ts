@@ -3,6 +3,7 @@ import { POLICY_KEY, USERS_PREFIX, canonicalPolicy, readPolicy, decide, isAdmin,
 import type { Decision, DialQuestion, Policy } from '@xylem/trust';
 import type { Mirror } from '../authority/mirror.ts';
 import { decodePolicyRecord } from './policy-record.ts';
+import { UnconfirmedGroups, withUnconfirmedGroups } from './unconfirmed-groups.ts';
 import { decodeUser, groupsOf, sshKeyOf } from './user-record.ts';
 import type { Published, UserRecord } from './user-record.ts';
 
@@ -26,6 +27,8 @@ type PolicyRules = Omit<Rules, 'groups' | 'published'>;
 export interface InForceHooks {
   /** The store holds something that is no policy of this version: everything is denied until it is corrected. */
   readonly onUnreadable: (detail: string) => void;
+  /** The stored policy was loaded, but part of it needs an administrator's attention. */
+  readonly onNotice?: (detail: string) => void;
   /** Wall clock. */
   readonly now: () => number;
 }
@@ -39,6 +42,7 @@ const SETTLE_MS = 50;
 const SETTLED_MS = 2_000;
 /** Groups of single sign-on end by themselves. */
 const RECHECK_MS = 15_000;
+const MAX_NOTICES = 50;
 
 /**
  * The policy and the users as this replica's mirror of the store has them: at most a moment old. Decides everything that is
@@ -51,6 +55,7 @@ export class PolicyInForce {
   readonly #stop: () => void;
   #rules = NO_RULES;
   #policyText: string | undefined;
+  #unconfirmed = new UnconfirmedGroups(NOTHING);
   /** Records by their text, so that only changed ones are read. */
   #users: ReadonlyMap<string, UserRecord> = new Map();
   /** Users' names by their keys. */
@@ -165,8 +170,8 @@ export class PolicyInForce {
   }
 
   #refresh(): void {
-    const [groups, published] = [this.#groups(), publishedBy(this.#users.values())];
     const policy = this.#policy();
+    const [groups, published] = [this.#groups(), publishedBy(this.#users.values())];
     const isSame = sameGroups(groups, this.#rules.groups) && isDeepStrictEqual(published, this.#rules.published);
     if (policy === undefined && isSame) return;
     this.#rules = { ...(policy ?? this.#rules), groups, published };
@@ -182,7 +187,9 @@ export class PolicyInForce {
     const record = decodePolicyRecord(text);
     const outcome = record && readPolicy(record.yaml);
     if (record !== undefined && outcome?.ok === true) {
-      const { policy } = outcome;
+      for (const notice of outcome.notices.slice(0, MAX_NOTICES)) this.#hooks.onNotice?.(notice);
+      this.#unconfirmed = new UnconfirmedGroups(outcome.policy);
+      const policy = withUnconfirmedGroups(outcome.policy);
       return { version: record.version, policy, canonical: canonicalPolicy(policy) };
     }
     this.#hooks.onUnreadable(`${POLICY_KEY} holds no policy of this version; all is denied; set the policy again`);
@@ -202,7 +209,7 @@ export class PolicyInForce {
     const nowMs = this.#hooks.now();
     const groups = new Map<string, readonly string[]>();
     for (const record of users.values()) {
-      const own = groupsOf(record, nowMs);
+      const own = [...groupsOf(record, nowMs), ...this.#unconfirmed.of(record, nowMs)];
       if (own.length > 0) groups.set(record.name, own);
     }
     return groups;

@@ -1,14 +1,14 @@
-import { readFileSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { messageOf } from '@xylem/base';
 import type { AuditLog } from '@xylem/trust';
-import { problemText, readPolicy } from '@xylem/trust';
+import { TextFileError, problemText, readPolicy, readTextFile } from '@xylem/trust';
 import { OperatingError, EVENT } from '@xylem/service';
 import type { Telemetry } from '@xylem/service';
 import type { AuthorityStore } from '../authority/store.ts';
 import { pageNamesOf } from '../config.ts';
 import type { RegistrySettings } from '../config.ts';
 import { PolicyInForce } from './in-force.ts';
+import { creationWarnings, namesEverLoggedIn } from './name-reuse.ts';
 import { Passwords } from './passwords.ts';
 import type { PasswordCost } from './passwords.ts';
 import { Policies } from './policies.ts';
@@ -44,12 +44,19 @@ export function openAccess({ settings, records, audit, telemetry, passwordCost }
   const now = (): number => Date.now();
   const passwords = new Passwords(passwordCost);
   const policies = new Policies({ store: records, audit, now });
+  const warn = (detail: string): void => telemetry.log.warn(EVENT.policyChanged, { detail });
   const inForce = new PolicyInForce(records.mirror, {
     now,
+    onNotice: warn,
     onUnreadable: (detail) => telemetry.log.error(EVENT.policyUnreadable, { detail }),
   });
   const closed = new AbortController();
-  const users = new Users({ store: records, passwords, audit, now, userTtlMs: settings.authority.userTtlMs });
+  const onExternalUser = (name: string): void => {
+    const warnings = creationWarnings(inForce.rules.policy, name);
+    if (warnings.length > 0 && namesEverLoggedIn(records.mirror).includes(name)) warn(warnings.join('; '));
+  };
+  const { userTtlMs } = settings.authority;
+  const users = new Users({ store: records, passwords, audit, now, userTtlMs, onExternalUser });
   return {
     users,
     publications: new Publications({ users, inForce, hosts: pageNamesOf(settings) }),
@@ -67,7 +74,12 @@ export function openAccess({ settings, records, audit, telemetry, passwordCost }
 }
 
 function readFirstPolicy(file: string): string {
-  const yaml = readFileSync(file, 'utf8');
+  let yaml: string;
+  try {
+    yaml = readTextFile(file);
+  } catch (error) {
+    throw error instanceof TextFileError ? new OperatingError(`policy.file ${error.message}`) : error;
+  }
   const outcome = readPolicy(yaml);
   if (outcome.ok) return yaml;
   throw new OperatingError(`policy.file ${file}: ${outcome.problems.map(problemText).join('; ')}`);

@@ -7,11 +7,12 @@ import {
   decodeIdentity,
   unchanged,
   problemText,
-  readPolicy,
+  readNewPolicy,
   isAdmin,
 } from '@xylem/trust';
 import type { AuthorityStore } from '../authority/store.ts';
 import { AuthorityError } from '../authority/problem.ts';
+import { namesEverLoggedIn } from './name-reuse.ts';
 import { recorded } from './recorded.ts';
 import { MAX_HISTORY, decodePolicyRecord, encodePolicyRecord, policyTextKey } from './policy-record.ts';
 import type { PolicyRecord, PolicyVersion } from './policy-record.ts';
@@ -75,7 +76,9 @@ export class Policies {
    */
   async set(yaml: string, expected: number, actor: string, checkOnly = false): Promise<SetOutcome> {
     const users = await this.#users();
-    const outcome = readPolicy(yaml, { ...knownNames(users, this.#parts.now()), leaves: this.#leaves() });
+    const known = knownNames(users, this.#parts.now());
+    const removedUsers = new Set(namesEverLoggedIn(this.#parts.store.mirror).filter((name) => !known.users.has(name)));
+    const outcome = readNewPolicy(yaml, { ...known, removedUsers, leaves: this.#leaves() });
     if (!outcome.ok) return { kind: 'invalid', problems: outcome.problems.map(problemText) };
     const warnings = [...outcome.warnings, ...lockOuts(outcome.policy, users, actor, this.#parts.now())];
     if (checkOnly) return { kind: 'valid', warnings };

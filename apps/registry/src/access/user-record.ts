@@ -1,6 +1,17 @@
-import { isGroupName, isUserName } from '@xylem/trust';
-import { isName, isPort } from '@xylem/base';
+import {
+  escapeUserName,
+  isBasicGroupName,
+  isGroupName,
+  isName,
+  isPort,
+  isUserName,
+  unescapeUserName,
+} from '@xylem/base';
 import * as z from 'zod';
+
+const ENCODED_GROUP = 'b64:';
+/** What fits a format 2 group name once it is encoded. */
+export const MAX_ENCODED_GROUP_BYTES = 93;
 
 const text = z.string();
 const instant = z.int().nonnegative();
@@ -22,6 +33,8 @@ const external = z.object({
   /** Groups as of the last login, good until `untilMs`: the end of what was given out at it. */
   groups: z.array(text).max(256),
   untilMs: instant,
+  /** Absent if an earlier format recorded the login, which dropped the group names that it did not accept. */
+  complete: z.boolean().optional(),
 });
 
 const passkey = z.object({
@@ -46,8 +59,8 @@ const published = z.object({
 });
 
 const userRecord = z.object({
-  name: text.refine(isUserName),
-  groups: z.array(text.refine(isGroupName)).max(256),
+  name: text.transform(unescapeUserName).refine(isUserName),
+  groups: z.array(text.transform(decodeGroup).refine(isGroupName)).max(256),
   password: passwordHash.optional(),
   external: external.optional(),
   /** Lines as in `authorized_keys`, with which the user logs in by plain SSH. */
@@ -71,8 +84,21 @@ export type Published = z.output<typeof published>;
 /** What is kept of a user. Instants in milliseconds since 1970. */
 export type UserRecord = z.output<typeof userRecord>;
 
+/** Spells names so that a format 2 registry on the same store keeps the record, and the groups that deny rules match. */
 export function encodeUser(record: UserRecord): string {
-  return JSON.stringify(record);
+  return JSON.stringify({ ...record, name: escapeUserName(record.name), groups: record.groups.map(encodeGroup) });
+}
+
+function encodeGroup(group: string): string {
+  return isBasicGroupName(group)
+    ? group
+    : `${ENCODED_GROUP}${Buffer.from(group).toString('base64').replaceAll('=', '')}`;
+}
+
+function decodeGroup(stored: string): string {
+  if (!stored.startsWith(ENCODED_GROUP)) return stored;
+  const group = Buffer.from(stored.slice(ENCODED_GROUP.length), 'base64').toString();
+  return isGroupName(group) && encodeGroup(group) === stored ? group : stored;
 }
 
 /** Passes over what it does not know; undefined for a text that is no such record. */

@@ -1,12 +1,13 @@
+import { GROUP_NAME_RULE, USER_NAME_RULE, isBasicGroupName, isGroupName } from '@xylem/base';
 import type { AuditEntry, AuditLog, PlanStep, Read } from '@xylem/trust';
-import { USERS_PREFIX, encodeRecord, revocationKey, unchanged, userKey, isGroupName, isUserName } from '@xylem/trust';
+import { USERS_PREFIX, encodeRecord, revocationKey, unchanged, userKey, isUserName } from '@xylem/trust';
 import { ADMIN_PREFIX } from '../authority/own-identity.ts';
 import type { AuthorityStore } from '../authority/store.ts';
 import { AuthorityError } from '../authority/problem.ts';
 import type { Passwords } from './passwords.ts';
 import { recorded } from './recorded.ts';
 import { readSshKey } from './ssh-key.ts';
-import { decodeUser, encodeUser, sshKeyOf } from './user-record.ts';
+import { MAX_ENCODED_GROUP_BYTES, decodeUser, encodeUser, sshKeyOf } from './user-record.ts';
 import type { Passkey, Published, UserRecord } from './user-record.ts';
 
 export interface UsersParts {
@@ -17,6 +18,8 @@ export interface UsersParts {
   readonly userTtlMs: number;
   /** Wall clock. */
   readonly now: () => number;
+  /** Called when a single sign-on has created a user. */
+  readonly onExternalUser?: (name: string) => void;
 }
 
 /** What an administrator asks for. */
@@ -80,6 +83,7 @@ export class Users {
     const { passwords, now } = this.#parts;
     checkUserName(wish.name);
     checkGroups(wish.groups ?? []);
+    checkAssignable(wish.groups ?? []);
     const sshKeys = wish.sshKeys && (await this.#checkedSshKeys(wish.name, wish.sshKeys));
     const password = wish.password === undefined ? undefined : await passwords.hash(checkedPassword(wish.password));
     return this.#change(wish.name, ({ record }) => {
@@ -134,10 +138,13 @@ export class Users {
    * subject that came with it, and one with a password here to nobody from elsewhere: a provider at which people choose
    * their names must not be able to give them somebody else's.
    */
-  recordExternal(login: ExternalLogin): Promise<UserRecord> {
-    const { now, userTtlMs } = this.#parts;
+  async recordExternal(login: ExternalLogin): Promise<UserRecord> {
+    const { now, userTtlMs, onExternalUser } = this.#parts;
     checkUserName(login.user);
-    return this.#change(login.user, ({ record }) => {
+    checkGroups(login.groups);
+    let isNew = false;
+    const stored = await this.#change(login.user, ({ record }) => {
+      isNew = record === undefined;
       if (record?.disabled === true) throw new AuthorityError('denied', 'the user is disabled; ask an administrator');
       if (record?.password !== undefined) {
         throw new AuthorityError(
@@ -149,11 +156,11 @@ export class Users {
       if (issuer !== login.issuer || subject !== login.subject) {
         throw new AuthorityError('denied', `the name ${login.user} belongs to another subject; ask an administrator`);
       }
-      const groups = [...new Set(login.groups.filter(isGroupName))].sort().slice(0, MAX_GROUPS);
+      const groups = [...new Set(login.groups)].sort();
       const changed: UserRecord = {
         name: login.user,
         groups: record?.groups ?? [],
-        external: { issuer, subject, groups, untilMs: now() + userTtlMs },
+        external: { issuer, subject, groups, untilMs: now() + userTtlMs, complete: true },
         sshKeys: record?.sshKeys ?? [],
         passkeys: record?.passkeys ?? [],
         published: record?.published ?? [],
@@ -163,6 +170,8 @@ export class Users {
       };
       return { record: changed, steps: [], line: undefined };
     });
+    if (isNew) onExternalUser?.(login.user);
+    return stored;
   }
 
   /** @param change Throws an AuthorityError for what cannot be. */
@@ -238,7 +247,7 @@ export class Users {
 }
 
 function checkUserName(name: string): void {
-  if (!isUserName(name)) throw new AuthorityError('invalid', 'that is no user name; use 1 to 128 of a-z 0-9 . _ @ -');
+  if (!isUserName(name)) throw new AuthorityError('invalid', `invalid user name; ${USER_NAME_RULE}`);
   if (RESERVED_NAMES.has(name))
     throw new AuthorityError('invalid', `${name} has a meaning in policies; choose another name`);
   if (name.startsWith(ADMIN_PREFIX)) {
@@ -252,8 +261,17 @@ function checkUserName(name: string): void {
 function checkGroups(groups: readonly string[]): void {
   if (groups.length > MAX_GROUPS) throw new AuthorityError('invalid', `a user has at most ${MAX_GROUPS} groups`);
   if (!groups.every(isGroupName)) {
-    throw new AuthorityError('invalid', 'a group has 1 to 128 of A-Z a-z 0-9 . _ @ / + : - and spaces inside');
+    throw new AuthorityError('invalid', `invalid group name; ${GROUP_NAME_RULE}`);
   }
+}
+
+function checkAssignable(groups: readonly string[]): void {
+  const long = groups.find((group) => !isBasicGroupName(group) && Buffer.byteLength(group) > MAX_ENCODED_GROUP_BYTES);
+  if (long === undefined) return;
+  throw new AuthorityError(
+    'invalid',
+    `group name ${JSON.stringify(long)} is too long for a user record (${MAX_ENCODED_GROUP_BYTES} bytes); list the user under groups in the policy instead`,
+  );
 }
 
 function checkedPassword(password: string): string {

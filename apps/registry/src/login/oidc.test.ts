@@ -110,6 +110,42 @@ describe('an ID token', { timeout: 30_000 }, () => {
     }
   });
 
+  it('may name a user by any ordinary e-mail address', async (t) => {
+    const { verify } = await open(t, { groupsClaim: 'groups' });
+    for (const email of ["sean.o'brien@example.com", 'first+tag@example.com']) {
+      const verdict = await verify({ email });
+      assert.deepEqual(verdict.kind === 'identity' && [verdict.user, verdict.groups], [email, []]);
+    }
+  });
+
+  it('keeps every group, whatever the shape of the claim', async (t) => {
+    const names = ['R&D', 'Geschäftsführung', 'CN=Ops,OU=G,DC=corp', 'Team (EU)'];
+    for (const [groupsClaim, claims, expected] of [
+      ['groups', { groups: 'contractors' }, ['contractors']],
+      ['groups', { groups: names }, names],
+      ['groups', { groups: [42, 'Gescha\u0308ft'] }, ['42', 'Geschäft']],
+      ['realm_access.roles', { realm_access: { roles: ['ops'] } }, ['ops']],
+      ['https://a.example/groups', { 'https://a.example/groups': ['ops'] }, ['ops']],
+    ] as const) {
+      const verdict = await (await open(t, { groupsClaim })).verify(claims);
+      assert.deepEqual(verdict.kind === 'identity' && verdict.groups, expected);
+    }
+  });
+
+  it('is refused when the groups are unknown', async (t) => {
+    const { verify } = await open(t, { groupsClaim: 'groups', requireGroupsClaim: true });
+    for (const [claims, cause] of [
+      [{ _claim_names: { groups: 'src1' }, _claim_sources: { src1: { endpoint: 'https://a.example' } } }, /overage/],
+      [{ hasgroups: true }, /overage/],
+      [{ groups: [{ name: 'contractors' }] }, /must be a string or a list of strings/],
+      [{ groups: ['ops', 'a\nb'] }, /invalid group name/],
+      [{}, /is missing/],
+    ] as const) {
+      const verdict = await verify(claims);
+      assert.match(verdict.kind === 'refused' ? verdict.detail : verdict.kind, cause);
+    }
+  });
+
   it('is refused when it is signed with the public key as a secret, by another key, or by nobody', async (t) => {
     const { verify, verifier, key, claimsOf } = await open(t);
     const secret = new TextEncoder().encode(await exportSPKI(key.publicKey));

@@ -1,6 +1,8 @@
-import { RequestError, isUserName, loginNonce, requestedKeyFingerprint } from '@xylem/trust';
+import { USER_NAME_RULE, normalizeUserName } from '@xylem/base';
+import { RequestError, loginNonce, requestedKeyFingerprint } from '@xylem/trust';
 import { errors, jwtVerify } from 'jose';
 import type { JWTPayload } from 'jose';
+import { readGroupsClaim } from './groups-claim.ts';
 import { OidcProvider, ProviderError } from './oidc-provider.ts';
 
 /** `oidc` of the configuration. */
@@ -10,6 +12,8 @@ export interface OidcSettings {
   readonly userClaim: string;
   /** undefined: the provider says nothing about groups. */
   readonly groupsClaim: string | undefined;
+  /** Refuse a token without the groups claim, instead of reading that as no groups. */
+  readonly requireGroupsClaim?: boolean | undefined;
   readonly scopes: readonly string[];
 }
 
@@ -46,7 +50,6 @@ const ALGORITHMS = [
 const CLOCK_TOLERANCE_S = 60;
 /** A login takes as long as a person needs between the provider and here. */
 const MAX_AGE_S = 600;
-const MAX_GROUPS = 256;
 const MAX_CLAIM = 512;
 
 /** Verifies ID tokens of one OpenID provider (OpenID Connect Core 3.1.3.7). */
@@ -90,21 +93,21 @@ export class OidcVerifier {
   }
 
   #identityOf(payload: JWTPayload, issuer: string): OidcVerdict {
-    const { userClaim, groupsClaim } = this.settings;
+    const { userClaim, groupsClaim, requireGroupsClaim = false } = this.settings;
     const user = payload[userClaim];
     if (typeof user !== 'string')
       return refused(`the ID token has no ${userClaim}; see oidc.userClaim and oidc.scopes`);
     const unverified = verificationFlaw(payload, userClaim);
     if (unverified !== undefined) return refused(unverified);
-    // Lower case only once it is ASCII: there are other letters whose lower case is a `k`.
-    const name = /^[\x20-\x7e]*$/.test(user) ? user.toLowerCase() : '';
-    if (!isUserName(name)) return refused(`${userClaim} is no user name here; use a claim of a-z 0-9 . _ @ -`);
+    // Not trimmed: at the provider, " alice" may be somebody else than "alice".
+    const name = user === user.trim() ? normalizeUserName(user) : undefined;
+    if (name === undefined) return refused(`invalid user name in claim "${userClaim}"; ${USER_NAME_RULE}`);
     const subject = payload.sub ?? '';
     if (subject === '' || subject.length > MAX_CLAIM) return refused('the ID token has no subject that can be kept');
-    const claimed: unknown = groupsClaim === undefined ? [] : payload[groupsClaim];
-    const groups = Array.isArray(claimed) ? claimed.filter((group) => typeof group === 'string') : [];
-    if (groups.length > MAX_GROUPS) return refused(`more than ${MAX_GROUPS} groups; let the provider send fewer`);
-    return { kind: 'identity', user: name, issuer, subject, groups };
+    const claimed =
+      groupsClaim === undefined ? { groups: [] } : readGroupsClaim(payload, groupsClaim, requireGroupsClaim);
+    if ('problem' in claimed) return refused(claimed.problem);
+    return { kind: 'identity', user: name, issuer, subject, groups: claimed.groups };
   }
 }
 

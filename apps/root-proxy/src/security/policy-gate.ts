@@ -1,6 +1,6 @@
 import type { Target } from '@xylem/base';
 import { readCanonicalPolicy, decide, decideSomePort, denialText, isAdmin, isOpenWay, mayPublish } from '@xylem/trust';
-import { parsePort } from '@xylem/base';
+import { parsePort, unescapeUserName } from '@xylem/base';
 import type { DialQuestion, Policy } from '@xylem/trust';
 import type { registry as wire } from '@xylem/wire/registry';
 
@@ -73,7 +73,8 @@ export class PolicyGate {
     const groupsText = JSON.stringify([groups, published]);
     if (policy === this.#text && groupsText === this.#groupsText) return false;
     this.#groupsText = groupsText;
-    this.#groups = new Map(groups.map((entry) => [entry.user, entry.groups]));
+    // A format 2 registry passes names on as the store spells them.
+    this.#groups = new Map(groups.map((entry) => [unescapeUserName(entry.user), entry.groups]));
     if (policy !== this.#text) this.#read(policy);
     const dials = published.flatMap(({ at, user, target }) => (target === undefined ? [] : { ...target, at, user }));
     this.#published = new Map(dials.filter((one) => this.#mayPublish(one)).map((one) => [one.at, one]));

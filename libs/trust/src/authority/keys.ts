@@ -1,3 +1,5 @@
+import { escapeUserName } from '@xylem/base';
+
 /** Access tokens bear the name, in 128 characters. */
 const MAX_LOGIN_NAME = 100;
 
@@ -48,7 +50,7 @@ export function loginOf(identity: string, issuedAtMs: number): string {
 }
 
 export function userKey(user: string): string {
-  return `${USERS_PREFIX}${user}`;
+  return `${USERS_PREFIX}${escapeUserName(user)}`;
 }
 
 /** First key behind all that start with `prefix`, which ends in `/`. */

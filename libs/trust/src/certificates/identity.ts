@@ -1,4 +1,4 @@
-import { isName, isProxyName } from '@xylem/base';
+import { USER_NAME_RULE, isName, isProxyName, isUserName } from '@xylem/base';
 
 /** Who a certificate speaks for. Made from a verified certificate only, never from a message. */
 export type Identity =
@@ -13,15 +13,11 @@ export interface IdentityProblem {
   readonly detail: string;
 }
 
-const USER_NAME = /^[a-z0-9._@-]{1,128}$/;
 /** RFC 1035 labels in lower case; the greatest length of a DNS name is 253. */
 const DOMAIN = /^(?=.{1,253}$)[a-z0-9](?:[a-z0-9-]{0,61}[a-z0-9])?(?:\.[a-z0-9](?:[a-z0-9-]{0,61}[a-z0-9])?)*$/;
 const QUOTED_LENGTH_MAX = 120;
 
-/** `[a-z0-9._@-]{1,128}` without an empty path segment such as `.` or `..`. */
-export function isUserName(text: string): boolean {
-  return USER_NAME.test(text) && text !== '.' && text !== '..';
-}
+export { isUserName };
 
 /** A trust domain: lower-case DNS name. */
 export function isDomain(text: string): boolean {
@@ -69,7 +65,7 @@ export function identityUri(identity: Identity, domain: string): string {
       return `spiffe://${domain}/registry/${checked('registry', identity.registry)}`;
     case 'user':
       if (!isUserName(identity.user)) {
-        throw new RangeError(`user ${quote(identity.user)} is not a name: use 1 to 128 of a-z 0-9 . _ @ -`);
+        throw new RangeError(`user ${quote(identity.user)} is not a name: ${USER_NAME_RULE}`);
       }
       return `spiffe://${domain}/user/${identity.user}`;
   }

@@ -1,3 +1,4 @@
+import { escapeUserName } from '@xylem/base';
 import type { Policy } from '../policy/types.ts';
 import { appText, placeText, subjectText, targetText } from './grammar.ts';
 
@@ -13,7 +14,9 @@ export function canonicalPolicy(policy: Policy): string {
       ? {}
       : { apps: Object.fromEntries([...policy.apps].sort(byKey).map(([host, app]) => [host, appText(app)])) }),
     cutOpenConnections: policy.cutOpenConnections,
-    groups: Object.fromEntries([...policy.groups].sort(byKey).map(([group, members]) => [group, sorted(members)])),
+    groups: Object.fromEntries(
+      [...policy.groups].sort(byKey).map(([group, members]) => [group, sorted(members.map(escapeUserName))]),
+    ),
     rules: rules.map(({ name, effect, subjects, leaves, targets, logins, publish }) => ({
       name,
       [effect]: sorted(subjects.map(subjectText)),

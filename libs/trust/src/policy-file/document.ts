@@ -1,3 +1,4 @@
+import { printable } from '@xylem/base';
 import { isAlias, isMap, isScalar, isSeq, LineCounter, parseAllDocuments } from 'yaml';
 import type { Pair } from 'yaml';
 import { quoted } from './grammar.ts';
@@ -112,8 +113,13 @@ export class PolicyDocument {
 
   /** Anchors, aliases and tags make a short text mean a long one; a policy says what it means. */
   #refuseExtras(node: unknown): void {
-    if (isAlias(node)) this.#reportAt(node, `*${node.source} repeats something from elsewhere; write it out`);
-    else if ((isScalar(node) || isSeq(node) || isMap(node)) && node.anchor !== undefined) {
+    if (isAlias(node)) {
+      const text = printable(`*${node.source}`);
+      this.#reportAt(
+        node,
+        `an unquoted ${text} is a YAML alias, which a policy cannot use; for a pattern, quote it: '${text}'`,
+      );
+    } else if ((isScalar(node) || isSeq(node) || isMap(node)) && node.anchor !== undefined) {
       this.#reportAt(node, `&${node.anchor} names something for repeating; write it out instead`);
     } else if ((isScalar(node) || isSeq(node) || isMap(node)) && node.tag?.startsWith('!') === true) {
       this.#reportAt(node, 'tags (!) are not taken; leave it out');

@@ -1,47 +1,44 @@
 import type { Target } from '@xylem/base';
-import { numberOf, parsePort, portName } from '@xylem/base';
-import type { Pattern, Place, Subject, TargetPattern } from '../policy/types.ts';
-import { isUserName } from '../certificates/identity.ts';
+import {
+  GROUP_NAME_RULE,
+  USER_NAME_RULE,
+  escapeUserName,
+  formatPortRange,
+  normalizeGroupName,
+  normalizeUserName,
+  parsePortRange,
+  unescapeUserName,
+} from '@xylem/base';
+import { normalizePorts, portSpecText } from '../policy/ports.ts';
+import type { Pattern, Place, PortSpec, Subject, TargetPattern } from '../policy/types.ts';
 
 /** What a text means, or what is wrong with it: one line with the remedy. */
 export type Parsed<Value> = { readonly ok: true; readonly value: Value } | { readonly ok: false; readonly why: string };
 
 /** Ports that one target may list. */
 const MAX_PORTS = 256;
-const MAX_GROUP_LENGTH = 128;
 const MAX_PATTERN_LENGTH = 63;
-const GROUP_CHARACTERS = /^[A-Za-z0-9._@/+: -]+$/;
 const RULE_NAME = /^[A-Za-z0-9](?:[A-Za-z0-9._-]{0,61}[A-Za-z0-9])?$/;
-/** As of useradd, and names of directories with an @. */
-const LOGIN = /^[A-Za-z0-9_][A-Za-z0-9._@-]{0,127}$/;
+/** Local and directory accounts, such as `jürgen`, `CORP\bob`, `CORP+bob`, `Jane Doe` or `host$`. Never an option or a shell command. */
+const LOGIN = /^(?=.{1,128}$)[\p{L}\p{N}_.](?:[\p{L}\p{M}\p{N}._@+'#\\ -]*[\p{L}\p{M}\p{N}._@+-])?\$?$/u;
 /** With a dot at least: browsers keep cookies apart by it. */
 const HOST_NAME = /^(?=.{1,253}$)(?:[a-z0-9](?:[a-z0-9-]{0,61}[a-z0-9])?\.)+[a-z](?:[a-z0-9-]*[a-z0-9])$/;
 const APP = /^([a-z0-9](?:[a-z0-9-]{0,61}[a-z0-9])?)\.([a-z0-9](?:[a-z0-9-]{0,61}[a-z0-9])?):([1-9][0-9]{0,4})$/;
-const PORTS = /^(\d+)(?:-(\d+))?(\/udp)?$/;
 const SHOWN = 60;
 /** Words with a meaning of their own, or that had one. */
 const RESERVED: ReadonlySet<string> = new Set(['anonymous', 'everyone']);
 
-/** Names of groups come from directories as well: letters, digits and `. _ @ / + : - space` inside, up to 128. */
-export function isGroupName(text: string): boolean {
-  return (
-    text.length <= MAX_GROUP_LENGTH && GROUP_CHARACTERS.test(text) && text.trim() === text && !text.startsWith('__')
-  );
-}
-
 export function parseGroupName(text: string): Parsed<string> {
-  return isGroupName(text)
-    ? good(text)
-    : bad(`${quoted(text)} is no name of a group; use 1 to 128 of A-Z a-z 0-9 . _ @ / + : - and spaces inside`);
+  const group = normalizeGroupName(text);
+  return group === undefined ? bad(`invalid group name ${quoted(text)}; ${GROUP_NAME_RULE}`) : good(group);
 }
 
 export function parseUserName(text: string): Parsed<string> {
   if (text.startsWith('user:')) return bad(`write ${quoted(text.slice('user:'.length))}: members are users already`);
   if (text.startsWith('group:')) return bad('groups do not nest; list the users');
-  if (RESERVED.has(text)) return bad(`${text} is no user: it has a meaning of its own in rules`);
-  return isUserName(text)
-    ? good(text)
-    : bad(`${quoted(text)} is no name of a user; use 1 to 128 of a-z 0-9 . _ @ - in lower case`);
+  const user = normalizeUserName(unescapeUserName(text));
+  if (user === undefined) return bad(`invalid user name ${quoted(text)}; ${USER_NAME_RULE}`);
+  return RESERVED.has(user) ? bad(`${user} is no user: it has a meaning of its own in rules`) : good(user);
 }
 
 export function parseRuleName(text: string): Parsed<string> {
@@ -52,20 +49,21 @@ export function parseRuleName(text: string): Parsed<string> {
 
 /** `user:alice` or `alice`, `group:dba`, `everyone`. */
 export function parseSubject(text: string): Parsed<Subject> {
-  if (text === 'everyone') return good({ kind: text });
-  if (text.startsWith('group:')) {
+  const lower = lowerCase(text);
+  if (lower === 'everyone') return good({ kind: lower });
+  if (lower.startsWith('group:')) {
     const group = parseGroupName(text.slice('group:'.length));
     return group.ok ? good({ kind: 'group', group: group.value }) : group;
   }
-  const user = text.startsWith('user:') ? text.slice('user:'.length) : text;
-  return isUserName(user) && !RESERVED.has(user)
-    ? good({ kind: 'user', user })
-    : bad(`${quoted(text)} is nobody; write user:NAME, group:NAME or everyone`);
+  const user = parseUserName(lower.replace(/^user:/, ''));
+  if (user.ok) return good({ kind: 'user', user: user.value });
+  const hint = text.includes('=') ? ", and quote a name that contains commas: 'group:CN=Ops,OU=G'" : '';
+  return bad(`${quoted(text)} is nobody; write user:NAME, group:NAME or everyone${hint}`);
 }
 
 /** A subject of a rule. `anonymous`, which format 1 accepted, matches nobody and yields undefined. */
 export function parseRuleSubject(text: string): Parsed<Subject | undefined> {
-  return text === 'anonymous' ? good(undefined) : parseSubject(text);
+  return lowerCase(text) === 'anonymous' ? good(undefined) : parseSubject(text);
 }
 
 /** As `parseSubject`, without `everyone`. */
@@ -77,9 +75,10 @@ export function parseAdmin(text: string): Parsed<Subject> {
 }
 
 /** A name of a leaf cluster or node with `*` in it, or without. */
-export function parsePattern(text: string): Parsed<Pattern> {
+export function parsePattern(written: string): Parsed<Pattern> {
+  const text = lowerCase(written);
   if (text.length > MAX_PATTERN_LENGTH || !/^[a-z0-9*-]+$/.test(text)) {
-    return bad(`${quoted(text)} fits no name; use 1 to 63 of a-z 0-9 - and * for any run of characters`);
+    return bad(`${quoted(written)} fits no name; use 1 to 63 of a-z 0-9 - and * for any run of characters`);
   }
   if (text.startsWith('-') || text.endsWith('-')) {
     return bad(`${quoted(text)} fits no name: names neither begin nor end with -`);
@@ -87,24 +86,26 @@ export function parsePattern(text: string): Parsed<Pattern> {
   return good(text);
 }
 
-/** `db-*:5432`, `web:80,443`, `bastion` for every port. */
+/** `db-*:5432`, `web:80,443,8000-8100`, `bastion` for every port. */
 export function parseTarget(text: string): Parsed<TargetPattern> {
   const [node = '', list, ...more] = text.split(':');
   if (more.length > 0) return bad(`${quoted(text)} has more than one colon; write NODE or NODE:PORT,PORT`);
   if (node.includes('.')) return bad(`${quoted(text)} names a leaf cluster; those are listed under leaves`);
   const pattern = parsePattern(node);
   if (!pattern.ok) return pattern;
-  if (list === undefined) return good({ node, ports: undefined });
+  if (list === undefined) return good({ node: pattern.value, ports: undefined });
   const texts = list.split(',').map((port) => port.trim());
   if (texts.length > MAX_PORTS) return bad(`${quoted(text)} lists ${texts.length} ports; at most ${MAX_PORTS}`);
-  const ports = new Set<number>();
+  const ports: PortSpec[] = [];
   for (const port of texts) {
-    const read = parsePort(port);
+    const read = parsePortRange(port);
     if (read === undefined)
-      return bad(`${quoted(port)} is no port; write 80,443 or 53/udp, from 1 to 65535, or no colon for every port`);
-    ports.add(read);
+      return bad(
+        `${quoted(port)} is no port; write 80,443, 8000-8100 or 53/udp, from 1 to 65535, or no colon for every port`,
+      );
+    ports.push(read);
   }
-  return good({ node, ports: [...ports].sort((a, b) => a - b) });
+  return good({ node: pattern.value, ports: normalizePorts(ports) });
 }
 
 /** A name on the node, or `{user}`. */
@@ -116,30 +117,28 @@ export function parseLogin(text: string): Parsed<string> {
 
 /** Where something may be published: `25565`, `20000-20099`, `5353/udp`, `20000-20099/udp`, or host names such as `*.apps.example`. */
 export function parsePlace(text: string): Parsed<Place> {
-  const [, first = '', last = first, udp = ''] = PORTS.exec(text) ?? [];
-  const [from, to] = [parsePort(`${first}${udp}`), parsePort(`${last}${udp}`)];
-  if (from !== undefined && to !== undefined && from <= to) return good({ from, to });
-  if (HOST_NAME.test(text.replace(/^\*\./, 'any.'))) return good(text);
+  const range = parsePortRange(text);
+  if (range !== undefined) return good(range);
+  const host = lowerCase(text);
+  if (HOST_NAME.test(host.replace(/^\*\./, 'any.'))) return good(host);
   return bad(`${quoted(text)} is no place to publish at; write ports such as 20000-20099 or 53/udp, or *.apps.example`);
 }
 
 /** The opposite of `parsePlace`. */
 export function placeText(place: Place): string {
-  if (typeof place === 'string') return place;
-  const { from, to } = place;
-  return from === to ? String(portName(from)) : `${numberOf(from)}-${portName(to)}`;
+  return typeof place === 'string' ? place : formatPortRange(place);
 }
 
 /** The host name of an app, as browsers show it: `grafana-berlin.apps.example`. */
 export function parseHostName(text: string): Parsed<string> {
-  return HOST_NAME.test(text)
-    ? good(text)
-    : bad(`${quoted(text)} is no host name; write one in lower case without a port, such as grafana.apps.example`);
+  return HOST_NAME.test(lowerCase(text))
+    ? good(lowerCase(text))
+    : bad(`${quoted(text)} is no host name; write one without a port, such as grafana.apps.example`);
 }
 
 /** `grafana.berlin:3000` */
 export function parseApp(text: string): Parsed<Target> {
-  const [, node = '', leaf = '', port = ''] = APP.exec(text) ?? [];
+  const [, node = '', leaf = '', port = ''] = APP.exec(lowerCase(text).replace(/\/tcp$/, '')) ?? [];
   return node !== '' && Number(port) <= 65_535
     ? good({ node, leaf, port: Number(port) })
     : bad(`${quoted(text)} is no app; write NODE.LEAF:PORT, such as grafana.berlin:3000`);
@@ -150,11 +149,11 @@ export function appText({ node, leaf, port }: Target): string {
   return `${node}.${leaf}:${port}`;
 }
 
-/** The opposite of `parseSubject`. */
+/** The opposite of `parseSubject`, with user names spelled so that format 2 can read them. */
 export function subjectText(subject: Subject): string {
   switch (subject.kind) {
     case 'user':
-      return `user:${subject.user}`;
+      return `user:${escapeUserName(subject.user)}`;
     case 'group':
       return `group:${subject.group}`;
     case 'everyone':
@@ -164,7 +163,7 @@ export function subjectText(subject: Subject): string {
 
 /** The opposite of `parseTarget`. */
 export function targetText({ node, ports }: TargetPattern): string {
-  return ports === undefined ? node : `${node}:${ports.map(portName).join(',')}`;
+  return ports === undefined ? node : `${node}:${ports.map(portSpecText).join(',')}`;
 }
 
 /** Foreign text in messages: short, and only printable ASCII. */
@@ -174,6 +173,11 @@ export function quoted(text: string): string {
     /[^\x20-\x7e]/g,
     (character) => `\\u${character.charCodeAt(0).toString(16).padStart(4, '0')}`,
   );
+}
+
+/** Folds ASCII only, so that no other letter turns into a valid name. */
+function lowerCase(text: string): string {
+  return text.replaceAll(/[A-Z]/g, (letter) => letter.toLowerCase());
 }
 
 function good<Value>(value: Value): Parsed<Value> {

@@ -180,7 +180,7 @@ rules:
   });
 
   it('has to be a place', () => {
-    for (const place of ['20099-20000', '0', '70000', '*', 'localhost', '20000-20099/tcp', '*.*.example']) {
+    for (const place of ['20099-20000', '0', '70000', '*', 'localhost', '20000-20099/sctp', '*.*.example']) {
       const [problem] = problemsOf(
         `rules: [{name: a, allow: [b], leaves: [c], nodes: [d], publish: [${JSON.stringify(place)}]}]`,
       );
@@ -192,13 +192,13 @@ rules:
 describe('problems of a policy', () => {
   it('are all found at once, each with its place and remedy', () => {
     const text = `groups:
-  dba: [Alice, group:web]
+  dba: [Al/ce, group:web]
 admins: [everyone]
 rule: []
 rules:
   - name: one
     allow: [group:dba]
-    leaves: [Berlin]
+    leaves: [Ber_in]
     nodes: [db.berlin, 'web:0', 'a:b:c', '-x']
   - name: one
     leaves: []
@@ -210,13 +210,13 @@ rules:
     name: both
 `;
     assert.deepEqual(problemsOf(text), [
-      'line 2, column 9: groups: "Alice" is no name of a user; use 1 to 128 of a-z 0-9 . _ @ - in lower case',
+      `line 2, column 9: groups: invalid user name "Al/ce"; use 1 to 128 of a-z 0-9 . _ @ - ' + #`,
       'line 2, column 16: groups: groups do not nest; list the users',
       'line 3, column 10: admins[1]: everyone cannot administer; list users and groups',
       'line 4, column 1: "rule" is not known here; keys are groups, admins, rules, apps, cutOpenConnections',
-      'line 8, column 14: rules[1].leaves[1]: "Berlin" fits no name; use 1 to 63 of a-z 0-9 - and * for any run of characters',
+      'line 8, column 14: rules[1].leaves[1]: "Ber_in" fits no name; use 1 to 63 of a-z 0-9 - and * for any run of characters',
       'line 9, column 13: rules[1].nodes[1]: "db.berlin" names a leaf cluster; those are listed under leaves',
-      'line 9, column 24: rules[1].nodes[2]: "0" is no port; write 80,443 or 53/udp, from 1 to 65535, or no colon for every port',
+      'line 9, column 24: rules[1].nodes[2]: "0" is no port; write 80,443, 8000-8100 or 53/udp, from 1 to 65535, or no colon for every port',
       'line 9, column 33: rules[1].nodes[3]: "a:b:c" has more than one colon; write NODE or NODE:PORT,PORT',
       'line 9, column 42: rules[1].nodes[4]: "-x" fits no name: names neither begin nor end with -',
       'line 10, column 11: rules[2].name: the rule on line 6 has the same name; names are unique',
@@ -241,7 +241,7 @@ rules:
       problemsOf('admins: [alice]\nadmins: [bob]')[0] ?? '',
       /^line 2, column 1: "admins" stands here twice/,
     );
-    assert.match(problemsOf('groups: {a: &x [alice], b: *x}').join('; '), /&x names something.*\*x repeats something/);
+    assert.match(problemsOf('groups: {a: &x [alice], b: *x}').join('; '), /&x names something.*\*x is a YAML alias/);
     assert.match(problemsOf('groups: {a: [b]}\n<<: {rules: []}').join('; '), /line 2, column 1: merge keys/);
     assert.match(problemsOf('admins: !!set [alice]').join('; '), /tag/i);
     assert.match(problemsOf('admins: !x alice').join('; '), /tag/i);
@@ -252,7 +252,7 @@ rules:
     assert.ok(shifted.length > 0 && shifted.every((problem) => problem.includes('is not YAML')), shifted.join('; '));
     assert.match(problemsOf('- a\n- b').join('; '), /must be a mapping of keys/);
     assert.match(problemsOf('__proto__: {admins: [alice]}').join('; '), /"__proto__" is not known here/);
-    assert.match(problemsOf('groups: {__proto__: [alice]}').join('; '), /"__proto__" is no name of a group/);
+    assert.match(problemsOf('groups: {__proto__: [alice]}').join('; '), /invalid group name "__proto__"/);
     const ports = 'rules: [{name: a, allow: [everyone], leaves: [x], nodes: [web], ports: [22]}]';
     assert.match(
       problemsOf(ports).join('; '),

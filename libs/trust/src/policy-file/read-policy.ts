@@ -4,6 +4,7 @@ import { PolicyDocument, pairsOf } from './document.ts';
 import type { Plain, PolicyProblem } from './document.ts';
 import { canonicalPolicy } from './canonical.ts';
 import { POLICY_LIMITS, canonicalSchema, issueText, policySchema } from './schema.ts';
+import { findStrayPorts, withStrayPorts } from './stray-ports.ts';
 import { warningsOf } from './warnings.ts';
 import type { KnownNames } from './warnings.ts';
 
@@ -28,9 +29,20 @@ const MAPPINGS: ReadonlySet<string> = new Set(['groups', 'apps']);
  * Reads a policy document. All problems are found at once. A text is taken only when it means the same to every reader: no
  * anchors, merge keys, tags or duplicate keys, and every scalar is text.
  *
+ * Accepts everything that an earlier release stored. Where such a text is ambiguous, a deny rule covers both readings.
+ *
  * @param known Of the registry's records, for warnings.
  */
 export function readPolicy(text: string, known?: KnownNames): PolicyOutcome {
+  return read(text, known, false);
+}
+
+/** Like `readPolicy`, for a policy that is about to be stored: an ambiguous deny or record rule is a problem. */
+export function readNewPolicy(text: string, known?: KnownNames): PolicyOutcome {
+  return read(text, known, true);
+}
+
+function read(text: string, known: KnownNames | undefined, isNew: boolean): PolicyOutcome {
   if (Buffer.byteLength(text) > POLICY_LIMITS.bytes) {
     const message = `the policy has more than ${POLICY_LIMITS.bytes} bytes; use groups and patterns to make it shorter`;
     return { ok: false, problems: [{ line: 1, column: 1, message }] };
@@ -44,9 +56,12 @@ export function readPolicy(text: string, known?: KnownNames): PolicyOutcome {
   const parsed = policySchema.safeParse(withPairs(plain));
   for (const issue of parsed.error?.issues ?? []) problems.push(problemOf(issue, document));
   problems.push(...duplicateNames(plain, document));
+  if (isNew || !parsed.success) problems.push(...strayPortProblems(plain, document));
   if (problems.length > 0 || !parsed.success) return { ok: false, problems: ordered(problems) };
-  const notices = anonymousNotices(plain);
-  return { ok: true, policy: parsed.data, warnings: warningsOf(parsed.data, known, notices), notices };
+  const strays = coverStrayPorts(parsed.data, plain);
+  const { policy } = strays;
+  const notices = [...anonymousNotices(plain), ...strays.notices];
+  return { ok: true, policy, warnings: warningsOf(policy, known, notices), notices };
 }
 
 /**
@@ -117,11 +132,38 @@ function duplicateNames(plain: Plain, document: PolicyDocument): readonly Policy
   return problems;
 }
 
+/** In an allow rule a stray port opens nothing, so there it stays a warning. */
+function strayPortProblems(plain: Plain, document: PolicyDocument): readonly PolicyProblem[] {
+  return listOf(plain, 'rules').flatMap((rule, position) => {
+    if (fieldOf(rule, 'allow') !== undefined) return [];
+    return findStrayPorts(listOf(rule, 'nodes')).map(({ index, message }) => {
+      const path = ['rules', position, 'nodes', index];
+      return { ...document.placeOf(path), message: `${pathText(path)}${message}` };
+    });
+  });
+}
+
+function coverStrayPorts(policy: Policy, plain: Plain): { policy: Policy; notices: readonly string[] } {
+  const nodes = new Map(listOf(plain, 'rules').map((rule) => [fieldOf(rule, 'name'), listOf(rule, 'nodes')]));
+  const notices: string[] = [];
+  const rules = policy.rules.map((rule) => {
+    const strays = findStrayPorts(nodes.get(rule.name) ?? []);
+    const effect = rule.effect === 'allow' ? 'the port is not allowed' : 'the rule covers the port too';
+    for (const { message } of strays) notices.push(`rule ${rule.name}: ${message} (until then ${effect})`);
+    return strays.length === 0 || rule.effect === 'allow' ? rule : withStrayPorts(rule, strays);
+  });
+  return { policy: { ...policy, rules }, notices };
+}
+
 function anonymousNotices(plain: Plain): readonly string[] {
   return listOf(plain, 'rules').flatMap((rule) => {
     const name = fieldOf(rule, 'name');
     const subjects = ['allow', 'deny', 'record'].flatMap((effect) => listOf(rule, effect));
-    if (typeof name !== 'string' || !subjects.includes('anonymous')) return [];
+    if (
+      typeof name !== 'string' ||
+      !subjects.some((subject) => typeof subject === 'string' && /^anonymous$/i.test(subject))
+    )
+      return [];
     return `rule ${name}: "anonymous" matches nobody, because every dial now requires a login; remove it, or write "everyone" for all logged-in users`;
   });
 }

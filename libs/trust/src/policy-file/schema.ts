@@ -79,7 +79,18 @@ const rule = z
     };
   });
 
-const flag = z.enum(['true', 'false']).transform((text) => text === 'true');
+const flag = z
+  .string()
+  .toLowerCase()
+  .pipe(z.enum(['true', 'false']))
+  .transform((text) => text === 'true');
+
+/** Two spellings may name one group, such as its composed and decomposed Unicode forms. Neither loses its members. */
+function mergeGroups(entries: readonly (readonly [string, readonly string[]])[]): Policy['groups'] {
+  const groups = new Map<string, readonly string[]>();
+  for (const [group, members] of entries) groups.set(group, [...new Set([...(groups.get(group) ?? []), ...members])]);
+  return groups;
+}
 
 /** From the plain values of the document to a policy. `groups` and `apps` arrive as pairs. */
 export const policySchema = z
@@ -97,7 +108,7 @@ export const policySchema = z
     cutOpenConnections: flag.optional(),
   })
   .transform(({ groups, admins, rules, apps, cutOpenConnections }): Policy => ({
-    groups: new Map((groups ?? []).map(([group, members]) => [group, [...new Set(members)]])),
+    groups: mergeGroups(groups ?? []),
     admins: admins ?? [],
     // A rule that named only `anonymous` matches nobody. Leaving it out keeps the canonical form readable by format 2.
     rules: (rules ?? []).filter(({ subjects }) => subjects.length > 0),

@@ -1,4 +1,5 @@
 import { matchesPattern } from '../policy/pattern.ts';
+import { firstPortOutside } from '../policy/ports.ts';
 import type { Policy, Rule, Subject, TargetPattern } from '../policy/types.ts';
 import { subjectText } from './grammar.ts';
 
@@ -6,6 +7,8 @@ import { subjectText } from './grammar.ts';
 export interface KnownNames {
   readonly users: ReadonlySet<string>;
   readonly groups: ReadonlySet<string>;
+  /** Users who have logged in and have been removed since. */
+  readonly removedUsers?: ReadonlySet<string>;
   /** Leaf clusters of which an agent has joined. */
   readonly leaves: ReadonlySet<string>;
 }
@@ -24,12 +27,40 @@ export function warningsOf(
   const warnings = [
     ...notices,
     ...generalWarnings(policy),
+    ...removedUserWarnings(policy, known?.removedUsers ?? new Set()),
     ...subjectWarnings(policy, known),
     ...(known === undefined ? [] : leafWarnings(policy.rules, known.leaves)),
     ...shadowWarnings(policy.rules),
   ];
   const more = warnings.length - MAX_WARNINGS;
   return more <= 0 ? warnings : [...warnings.slice(0, MAX_WARNINGS), `and ${more} more warnings`];
+}
+
+/** Where the policy names each user, such as `admins`, `group dba` or `rule databases`. */
+export function mentionsOfUsers(policy: Policy): ReadonlyMap<string, readonly string[]> {
+  const mentions = new Map<string, string[]>();
+  const note = (users: readonly string[], where: string): void => {
+    for (const user of new Set(users)) {
+      const places = mentions.get(user) ?? [];
+      places.push(where);
+      mentions.set(user, places);
+    }
+  };
+  const usersIn = (subjects: readonly Subject[]): readonly string[] =>
+    subjects.flatMap((subject) => (subject.kind === 'user' ? [subject.user] : []));
+  note(usersIn(policy.admins), 'admins');
+  for (const [group, members] of policy.groups) note(members, `group ${group}`);
+  for (const rule of policy.rules) note(usersIn(rule.subjects), `rule ${rule.name}`);
+  return mentions;
+}
+
+function removedUserWarnings(policy: Policy, removed: ReadonlySet<string>): readonly string[] {
+  return [...mentionsOfUsers(policy)]
+    .filter(([user]) => removed.has(user))
+    .map(
+      ([user, places]) =>
+        `${places.join(', ')}: user ${user} was removed; delete the name, or a new user of that name inherits these rights`,
+    );
 }
 
 function generalWarnings(policy: Policy): readonly string[] {
@@ -54,7 +85,7 @@ function subjectWarnings(policy: Policy, known: KnownNames | undefined): readonl
   note(policy.admins, 'admins');
   for (const rule of policy.rules) note(rule.subjects, `rule ${rule.name}`);
   const users = new Set([...policy.groups.values()].flat());
-  for (const user of known?.users ?? []) users.add(user);
+  for (const user of [...(known?.users ?? []), ...(known?.removedUsers ?? [])]) users.add(user);
   return [...places.values()].flatMap(({ subject, where }) => oddSubject(subject, where, policy, users, known) ?? []);
 }
 
@@ -79,6 +110,11 @@ function oddSubject(
   }
   if (users.has(subject.group)) {
     return `${where}: there is no group ${subject.group}, but a user of that name; write user:${subject.group}`;
+  }
+  const lower = subject.group.toLowerCase();
+  const similar = [...policy.groups.keys(), ...(known?.groups ?? [])].find((group) => group.toLowerCase() === lower);
+  if (similar !== undefined) {
+    return `${where}: no user is in group ${subject.group}; group names are case-sensitive, did you mean group:${similar}?`;
   }
   return `${where}: no user is in group ${subject.group} yet`;
 }
@@ -122,5 +158,5 @@ function coversSubject(denied: Subject, subject: Subject): boolean {
 function coversTarget(denied: TargetPattern, target: TargetPattern): boolean {
   if (!matchesPattern(denied.node, target.node)) return false;
   const { ports } = denied;
-  return ports === undefined || (target.ports !== undefined && target.ports.every((port) => ports.includes(port)));
+  return ports === undefined || (target.ports !== undefined && firstPortOutside(target.ports, ports) === undefined);
 }

@@ -1,11 +1,12 @@
 import { matchesPattern } from './pattern.ts';
+import { firstPortOutside, includesPort } from './ports.ts';
 import { isSubject, principalsOf, subjectKeysOf } from './principals.ts';
 import type { Principals } from './principals.ts';
 import { allowedBy, deniedBy, nearestMiss, noneAllows } from './reason.ts';
 import { candidates } from './rule-index.ts';
-import type { Decision, DialQuestion, Policy, Rule, TargetPattern, Place } from './types.ts';
+import type { Decision, DialQuestion, Policy, PortSpec, Rule, TargetPattern, Place } from './types.ts';
 
-const PORTS = 65_535;
+const TCP_PORTS = [{ from: 1, to: 65_535 }];
 /** Among the logins of a rule: the name of the user who asks. */
 const OWN_NAME = '{user}';
 
@@ -44,9 +45,10 @@ export function decideSomePort(policy: Policy, question: Omit<DialQuestion, 'por
   );
   const denied = portsOf(rules, 'deny', question);
   const allowed = portsOf(rules, 'allow', question);
-  const port = denied === 'every' ? undefined : firstBeyond(denied, allowed);
+  const port = denied === 'every' ? undefined : firstPortOutside(allowed === 'every' ? TCP_PORTS : allowed, denied);
   // Where none is allowed, the rule that denies is named, if one does so for every port.
-  return decide(policy, { ...question, port: port ?? unlisted(denied, allowed) });
+  const listed = [denied, allowed].flatMap((ports) => (ports === 'every' ? [] : ports));
+  return decide(policy, { ...question, port: port ?? firstPortOutside(TCP_PORTS, listed) ?? 1 });
 }
 
 /** The names that a user may log in as on a node, the own one first: those of all rules that allow the dial; none where it is denied. */
@@ -117,7 +119,7 @@ function targetsOf({ targets }: Rule, { node }: Pick<DialQuestion, 'node'>): rea
 }
 
 function hasPort(port: number): (target: TargetPattern) => boolean {
-  return ({ ports }) => ports === undefined || ports.includes(port);
+  return (target) => includesPort(target, port);
 }
 
 /** The ports of a node that rules with this effect speak of. */
@@ -125,8 +127,8 @@ function portsOf(
   rules: readonly Rule[],
   effect: Rule['effect'],
   question: Pick<DialQuestion, 'node'>,
-): ReadonlySet<number> | 'every' {
-  const ports = new Set<number>();
+): readonly PortSpec[] | 'every' {
+  const ports = new Set<PortSpec>();
   for (const rule of rules) {
     if (rule.effect !== effect) continue;
     for (const target of targetsOf(rule, question)) {
@@ -134,21 +136,7 @@ function portsOf(
       for (const port of target.ports) ports.add(port);
     }
   }
-  return ports;
-}
-
-/** A port that is allowed and not denied. */
-function firstBeyond(denied: ReadonlySet<number>, allowed: ReadonlySet<number> | 'every'): number | undefined {
-  if (allowed === 'every') return denied.size < PORTS ? unlisted(denied, denied) : undefined;
-  for (const port of allowed) if (!denied.has(port)) return port;
-  return undefined;
-}
-
-/** The lowest port that none of the two lists. */
-function unlisted(a: ReadonlySet<number> | 'every', b: ReadonlySet<number> | 'every'): number {
-  let port = 1;
-  while (port < PORTS && ((a !== 'every' && a.has(port)) || (b !== 'every' && b.has(port)))) port += 1;
-  return port;
+  return [...ports];
 }
 
 function firstOf(found: Rule | undefined, rule: Rule): Rule {

@@ -1,5 +1,6 @@
 import { matchesPattern } from './pattern.ts';
 import { addressOf, portName } from '@xylem/base';
+import { includesPort, portSpecText } from './ports.ts';
 import { isSubject } from './principals.ts';
 import type { Principals } from './principals.ts';
 import { subjectKey } from './rule-index.ts';
@@ -76,7 +77,7 @@ function missOf(rule: Rule, principals: Principals, question: DialQuestion): Mis
   const leaf = rule.leaves.some((pattern) => matchesPattern(pattern, question.leaf));
   const targets = rule.targets.filter((target) => matchesPattern(target.node, question.node));
   const node = targets.length > 0;
-  const port = targets.some((target) => target.ports === undefined || target.ports.includes(question.port));
+  const port = targets.some((target) => includesPort(target, question.port));
   if ([who, leaf, port].filter(Boolean).length < 2) return undefined;
   // A rule that speaks of the person is of more use to them than one that speaks of the same node.
   return { rule, who, leaf, node, score: (who ? 4 : 0) + (leaf ? 2 : 0) + (node ? 1 : 0) + (port ? 1 : 0) };
@@ -113,16 +114,13 @@ function personText(principals: Principals): string {
 }
 
 function targetName(target: TargetPattern): string {
-  return target.ports === undefined ? target.node : `${target.node}:${listed(target.ports.map(textOf), ',')}`;
+  return target.ports === undefined ? target.node : `${target.node}:${listed(target.ports.map(portSpecText), ',')}`;
 }
 
 function portsName(target: TargetPattern): string {
-  const ports = (target.ports ?? []).map(textOf);
-  return `port${ports.length === 1 ? '' : 's'} ${listed(ports)} of ${target.node}`;
-}
-
-function textOf(port: number): string {
-  return String(portName(port));
+  const ports = (target.ports ?? []).map(portSpecText);
+  const isSingle = ports.length === 1 && typeof target.ports?.[0] === 'number';
+  return `port${isSingle ? '' : 's'} ${listed(ports)} of ${target.node}`;
 }
 
 function listed(items: readonly string[], separator = ', '): string {

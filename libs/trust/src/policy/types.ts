@@ -1,4 +1,4 @@
-import type { Target } from '@xylem/base';
+import type { PortRange, Target } from '@xylem/base';
 
 /** Somebody a rule speaks of. */
 export type Subject =
@@ -10,10 +10,12 @@ export type Subject =
 /** A name, or a name with `*` for any run of characters in it. */
 export type Pattern = string;
 
+export type PortSpec = number | PortRange;
+
 export interface TargetPattern {
   readonly node: Pattern;
   /** As port.ts has them; undefined: every port. */
-  readonly ports: readonly number[] | undefined;
+  readonly ports: readonly PortSpec[] | undefined;
 }
 
 /** Where people without a client reach something: ports of the root cluster, as port.ts has them, or a pattern of host names. */

@@ -87,7 +87,7 @@ export const SSH_PATH = '/v1/ssh';
 const LINE = /^[\x20-\x7e]{0,4000}$/;
 const answer = z.object({
   certificate: z.string().regex(LINE),
-  logins: z.array(z.string().regex(LINE)),
+  logins: z.array(z.string().regex(/^[^\p{C}\p{Zl}\p{Zp}]{0,4000}$/u)),
   notAfterMs: z.int(),
   authorities: z.array(z.string().regex(LINE)),
   denial: z.string().regex(LINE),

@@ -1,6 +1,5 @@
 import type { MethodBinding } from '@xylem/grpc';
-import { isName, isPort } from '@xylem/base';
-import { isUserName } from '@xylem/trust';
+import { isName, isPort, normalizeGroupName, normalizeUserName } from '@xylem/base';
 import { AdminService } from '@xylem/wire/admin';
 import type { admin } from '@xylem/wire/admin';
 import { AuthorityError } from '../../authority/problem.ts';
@@ -42,8 +41,10 @@ export function policyMethods(guard: Guard, policies: Policies, inForce: PolicyI
 /** The answer that a user's dial would get, by the policy that this replica decides with. Throws an AuthorityError. */
 function checkPolicy(inForce: PolicyInForce, request: admin.CheckPolicyRequest): admin.CheckPolicyResponse {
   if (!inForce.known) throw new StoreDownError('the policy has not been read yet; try again');
-  const { user, leaf, node, port, groups } = request;
-  if (!isUserName(user) || RESERVED_NAMES.has(user)) throw new AuthorityError('invalid', 'that is no user name');
+  const { leaf, node, port } = request;
+  const user = normalizeUserName(request.user);
+  const groups = request.groups.map((group) => normalizeGroupName(group) ?? group);
+  if (user === undefined || RESERVED_NAMES.has(user)) throw new AuthorityError('invalid', 'that is no user name');
   if (!isName(leaf) || !isName(node)) throw new AuthorityError('invalid', 'name a node and its leaf cluster');
   if (!isPort(port)) throw new AuthorityError('invalid', 'a port is a number from 1 to 65535');
   const version = BigInt(inForce.rules.version);

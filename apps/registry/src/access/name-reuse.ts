@@ -1,0 +1,38 @@
+import { IDENTITIES_PREFIX, decodeIdentity, mentionsOfUsers } from '@xylem/trust';
+import type { Policy } from '@xylem/trust';
+import type { Mirror } from '../authority/mirror.ts';
+
+/* The policy grants rights to names, so they outlive a user and pass to the next user of the same name. */
+
+const MAX_PLACES = 8;
+
+/** The warning for a user who has just been removed; none if the policy does not name them. */
+export function removalWarnings(policy: Policy, user: string): string[] {
+  const places = placesOf(policy, user);
+  if (places === undefined) return [];
+  return [
+    `the policy still names ${user} (${places}); delete the name there, or a new user of that name inherits these rights`,
+  ];
+}
+
+/** The warning for a user who has just been created; none if the policy does not name them. */
+export function creationWarnings(policy: Policy, user: string): string[] {
+  const places = placesOf(policy, user);
+  if (places === undefined) return [];
+  return [
+    `the policy already names ${user} (${places}), so the new user inherits these rights; if they were meant for an earlier user of that name, edit the policy`,
+  ];
+}
+
+/** Names of everyone who has ever logged in, whether or not the user still exists. */
+export function namesEverLoggedIn(mirror: Pick<Mirror, 'under'>): readonly string[] {
+  const records = mirror.under(`${IDENTITIES_PREFIX}user/`).flatMap((text) => decodeIdentity(text) ?? []);
+  return records.map(({ identity }) => identity.slice('user/'.length));
+}
+
+function placesOf(policy: Policy, user: string): string | undefined {
+  const places = mentionsOfUsers(policy).get(user);
+  if (places === undefined) return undefined;
+  const more = places.length > MAX_PLACES ? ` and ${places.length - MAX_PLACES} more` : '';
+  return `${places.slice(0, MAX_PLACES).join(', ')}${more}`;
+}

@@ -1,0 +1,55 @@
+import { isBasicGroupName } from '@xylem/base';
+import { POLICY_LIMITS } from '@xylem/trust';
+import type { Policy, Rule, Subject } from '@xylem/trust';
+import type { UserRecord } from './user-record.ts';
+
+/*
+ * A user's SSO groups expire with the login that reported them, but the user can still get in by passkey or SSH key, and
+ * published ports stay open. An expired membership must stop granting access without lifting a restriction.
+ *
+ * So every deny or record rule that names a group also names a group of its own, `unconfirmed:<rule>`, and the registry puts
+ * users with an unconfirmed membership in it. Root proxies and agents of every format enforce that like any other group.
+ */
+
+function unconfirmedGroup(rule: Rule): string {
+  return `unconfirmed:${rule.name}`;
+}
+
+function restrictedGroups({ effect, subjects }: Rule): readonly string[] {
+  return effect === 'allow' ? [] : subjects.flatMap((subject) => (subject.kind === 'group' ? [subject.group] : []));
+}
+
+/** Adds its `unconfirmed:` group to each deny or record rule that names a group. */
+export function withUnconfirmedGroups(policy: Policy): Policy {
+  const rules = policy.rules.flatMap((rule) => {
+    if (restrictedGroups(rule).length === 0) return [rule];
+    const subject: Subject = { kind: 'group', group: unconfirmedGroup(rule) };
+    return rule.subjects.length < POLICY_LIMITS.names
+      ? [{ ...rule, subjects: [...rule.subjects, subject] }]
+      : [rule, { ...rule, subjects: [subject] }];
+  });
+  return { ...policy, rules };
+}
+
+/** Finds the `unconfirmed:` groups that a user belongs to under one policy. */
+export class UnconfirmedGroups {
+  readonly #byGroup = new Map<string, string[]>();
+  /** For rules that name a group which a format 2 registry drops from a login. */
+  readonly #ifIncomplete: string[] = [];
+
+  constructor(policy: Policy) {
+    for (const rule of policy.rules) {
+      const groups = restrictedGroups(rule);
+      const own = unconfirmedGroup(rule);
+      for (const group of groups) this.#byGroup.set(group, [...(this.#byGroup.get(group) ?? []), own]);
+      if (!groups.every(isBasicGroupName)) this.#ifIncomplete.push(own);
+    }
+  }
+
+  of({ external }: UserRecord, nowMs: number): readonly string[] {
+    if (external === undefined) return [];
+    const expired = external.untilMs <= nowMs ? external.groups : [];
+    const found = expired.flatMap((group) => this.#byGroup.get(group) ?? []);
+    return [...new Set(external.complete === true ? found : [...found, ...this.#ifIncomplete])].sort();
+  }
+}

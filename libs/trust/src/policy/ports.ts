@@ -1,0 +1,44 @@
+import { formatPortRange } from '@xylem/base';
+import type { PortRange } from '@xylem/base';
+import type { PortSpec, TargetPattern } from './types.ts';
+
+export function rangeOf(spec: PortSpec): PortRange {
+  return typeof spec === 'number' ? { from: spec, to: spec } : spec;
+}
+
+export function includesPort({ ports }: TargetPattern, port: number): boolean {
+  return (
+    ports === undefined ||
+    ports.some((spec) => (typeof spec === 'number' ? spec === port : spec.from <= port && port <= spec.to))
+  );
+}
+
+export function portSpecText(spec: PortSpec): string {
+  return formatPortRange(rangeOf(spec));
+}
+
+/** Sorts, removes duplicates and turns ranges of one port into numbers. */
+export function normalizePorts(specs: readonly PortSpec[]): readonly PortSpec[] {
+  const unique = new Map(specs.map((spec) => [portSpecText(spec), rangeOf(spec)]));
+  return [...unique.values()].sort(byStart).map((range) => (range.from === range.to ? range.from : range));
+}
+
+/** The lowest port that is in `wanted` and not in `excluded`. */
+export function firstPortOutside(wanted: readonly PortSpec[], excluded: readonly PortSpec[]): number | undefined {
+  const gaps = excluded.map(rangeOf).sort(byStart);
+  let next = 0;
+  let port = 0;
+  for (const { from, to } of wanted.map(rangeOf).sort(byStart)) {
+    port = Math.max(port, from);
+    for (let gap = gaps[next]; gap !== undefined && gap.from <= port; gap = gaps[next]) {
+      port = Math.max(port, gap.to + 1);
+      next += 1;
+    }
+    if (port <= to) return port;
+  }
+  return undefined;
+}
+
+function byStart(a: PortRange, b: PortRange): number {
+  return a.from - b.from || a.to - b.to;
+}
