@@ -95,6 +95,9 @@ describe('a user at a browser', { timeout: 240_000 }, () => {
     await sshd.dispose();
   });
 
+  const confirm = (verb: string): Promise<void> =>
+    page.getByRole('dialog').last().getByRole('button', { name: verb, exact: true }).click();
+
   test('signs in by password, and is told when it is wrong', async () => {
     const asked: string[] = [];
     page.on('request', (request) => asked.push(new URL(request.url()).pathname));
@@ -228,7 +231,8 @@ describe('a user at a browser', { timeout: 240_000 }, () => {
     await page.getByRole('rowheader', { name: 'web.berlin:22' }).waitFor();
     await assertAccessible(page, 'connections');
     await page.getByRole('button', { name: 'End: web.berlin:22' }).click();
-    await page.getByRole('button', { name: 'End now: web.berlin:22' }).click();
+    await page.getByText('The connection of tester is reset.').waitFor();
+    await confirm('End');
     await page.getByRole('heading', { name: 'Nothing is open' }).waitFor();
     await page.getByRole('link', { name: 'Terminals' }).click();
     await page.getByText('The connection to the node was lost.').waitFor();
@@ -294,7 +298,7 @@ describe('a user at a browser', { timeout: 240_000 }, () => {
     await drop();
     await page.getByRole('heading', { name: 'Replace 50 files?' }).waitFor();
     await assertAccessible(page, 'a question');
-    await page.getByRole('button', { name: 'Keep' }).click();
+    await confirm('Cancel');
     await drop();
     await page.getByRole('button', { name: 'Replace', exact: true }).click();
     await page.getByText('50 of 50 files have arrived').waitFor();
@@ -405,6 +409,8 @@ describe('a user at a browser', { timeout: 240_000 }, () => {
     await page.getByText(/^line \d+/).waitFor();
     await policy.fill(POLICY.replace('apps: {', "apps: { notes.localhost: 'wiki.berlin:80',") + rule);
     await press('Put in force');
+    await page.getByText('Version 1 stays in the history').waitFor();
+    await confirm('Replace');
     await page.getByRole('option', { name: /^Version 2, tester/ }).waitFor({ state: 'attached' });
     await press('Ask the policy');
     await page.getByText(/rule not-carol denies/).waitFor();
@@ -417,12 +423,79 @@ describe('a user at a browser', { timeout: 240_000 }, () => {
     await page.getByRole('link', { name: 'Machines' }).click();
     await page.getByRole('rowheader', { name: 'proxy/p1' }).waitFor();
     await page.getByRole('button', { name: /^Take back: / }).click();
-    await page.getByRole('button', { name: /^Take back now: / }).click();
+    await confirm('Take back');
     await page.getByText('Join lines that nobody has used yet').waitFor({ state: 'detached' });
     await assertAccessible(page, 'machines');
     await page.getByRole('link', { name: 'Authority' }).click();
     await page.getByText('One root is trusted and signs.').waitFor();
     await assertAccessible(page, 'the authority');
+  });
+
+  test('a double click or a repeated Enter confirms nothing', async () => {
+    const revocations: string[] = [];
+    page.on('request', (request) => request.url().endsWith('/Revoke') && revocations.push(request.url()));
+    await page.getByRole('link', { name: 'Machines' }).click();
+    const revoke = page.getByRole('button', { name: 'Revoke: proxy/p1' });
+    const dialog = page.getByRole('dialog', { name: 'Revoke proxy/p1?' });
+    await revoke.dblclick({ delay: 50 });
+    await dialog.getByText('Agents and clients stop trusting p1').waitFor();
+    assert.equal(await dialog.getByText('only root proxy').count(), 0);
+    // The second click of a slow double click, with the confirming button under the pointer.
+    await dialog.locator('.danger[aria-disabled=false]').hover();
+    await page.mouse.down({ clickCount: 2 });
+    await page.mouse.up({ clickCount: 2 });
+    await assertAccessible(page, 'a confirmation');
+    await page.keyboard.press('Escape');
+    await dialog.waitFor({ state: 'detached' });
+    await page.keyboard.press('Enter');
+    await dialog.waitFor();
+    await page.keyboard.press('Enter');
+    await dialog.waitFor({ state: 'detached' });
+    assert.deepEqual(revocations, []);
+  });
+
+  test('locking out and removing a user are confirmed first', async () => {
+    await page.getByRole('link', { name: 'Users' }).click();
+    await page.getByRole('button', { name: 'Change carol' }).click();
+    await page.getByLabel('Locked out').check();
+    await page.getByRole('button', { name: 'Save' }).click();
+    await page.getByText('carol is locked out').waitFor();
+    await confirm('Change');
+    await page.getByRole('row', { name: /carol .* locked out/ }).waitFor();
+    await page.getByRole('button', { name: 'Change carol' }).click();
+    await page.getByRole('button', { name: 'Remove: carol' }).click();
+    await page.getByText('This cannot be undone.').waitFor();
+    await confirm('Remove');
+    await page.getByRole('rowheader', { name: 'carol' }).waitFor({ state: 'detached' });
+  });
+
+  test('the audit view words failed dials, app connections and refused SSH logins by their outcome', async () => {
+    const [host = '', port = ''] = proxies[0]?.addresses.public.split(':') ?? [];
+    const options = ['BatchMode=yes', 'IdentitiesOnly=yes', 'StrictHostKeyChecking=no', 'UserKnownHostsFile=/dev/null'];
+    const ssh = ['-F', 'none', ...options.flatMap((option) => ['-o', option]), '-i', join(sshd.folder, 'user_key')];
+    await assert.rejects(run('ssh', [...ssh, '-p', port, `web.berlin@${host}`, 'true']), /Permission denied/);
+    wiki.close().closeAllConnections();
+    const app = await page.context().newPage();
+    await app.goto(address.replace('localhost', APP));
+    await app.getByText(/refused/).waitFor();
+    await app.close();
+    const line = (text: string) => page.locator('summary').filter({ hasText: text });
+    const expected = [
+      'tester could not connect to wiki.berlin:80',
+      'tester disconnected from wiki.berlin:80',
+      'anonymous was refused an SSH login to web.berlin:22',
+    ];
+    // Lines reach the file a moment after the event, and the screen searches when it is opened.
+    for (const text of expected) {
+      const deadline = performance.now() + DEADLINE_MS;
+      while ((await line(text).count()) === 0) {
+        assert.ok(performance.now() < deadline, `no audit line says: ${text}`);
+        await page.getByRole('link', { name: 'Sites' }).click();
+        await page.getByRole('link', { name: 'Audit' }).click();
+        await line('').first().waitFor();
+      }
+    }
+    assert.equal(await line('lost the connection to wiki.berlin:80').count(), 0);
   });
 
   test('searches what was recorded everywhere, and takes it along', async () => {

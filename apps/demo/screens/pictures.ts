@@ -40,6 +40,7 @@ export class Pictures {
     await page.locator('.xterm-helper-textarea').pressSequentially('ls --color=always /usr; uptime\n');
     await page.locator('.xterm-rows').getByText('load average').waitFor();
     await this.take('terminal');
+    await this.#confirmation('Close vault.berlin', 'confirm-close-terminal');
     await this.#press('Share');
     await page.getByText('/watch/').waitFor();
     await this.take('share');
@@ -63,6 +64,7 @@ export class Pictures {
     await page.getByRole('link', { name: 'Connections' }).click();
     await page.getByRole('rowheader').first().waitFor();
     await this.take('connections');
+    await this.#confirmation('End: vault.berlin:22', 'confirm-end-connection');
     await page.getByRole('link', { name: 'Recordings' }).click();
     await page.getByLabel('Search names and output').fill('load average');
     await page.locator('.found').waitFor();
@@ -91,18 +93,33 @@ export class Pictures {
     await this.#press('Close');
     await page.getByRole('rowheader', { name: 'carol' }).waitFor();
     await this.take('users');
+    await this.#press('Change carol');
+    await this.#confirmation('Remove: carol', 'confirm-remove-user');
+    await this.#press('Close');
     await page.getByRole('link', { name: 'Policy' }).click();
     await page.getByLabel('User').fill('carol');
     await page.getByLabel('Node').fill('web.berlin');
     await this.#press('Ask the policy');
     await page.getByText(/^(Allowed|Denied)$/).waitFor();
     await this.take('policy');
+    const policy = page.getByRole('textbox', { name: 'Policy' });
+    await policy.fill(`${await policy.inputValue()}\n# edited\n`);
+    await this.#confirmation('Put in force', 'confirm-policy');
     await page.getByRole('link', { name: 'Machines' }).click();
     await page.getByRole('rowheader', { name: 'proxy/p1' }).waitFor();
     await this.take('machines');
+    await this.#confirmation('Revoke: proxy/p1', 'confirm-revoke');
     await page.getByRole('link', { name: 'Authority' }).click();
     await page.getByText('One root is trusted and signs.').waitFor();
     await this.take('authority');
+  }
+
+  /** Opens a confirmation dialog, takes its picture and cancels it. */
+  async #confirmation(button: string, name: string): Promise<void> {
+    await this.#press(button);
+    await this.#page.locator('dialog .danger[aria-disabled=false]').waitFor();
+    await this.take(name);
+    await this.#press('Cancel');
   }
 
   #press(name: string): Promise<void> {

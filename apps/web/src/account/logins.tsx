@@ -1,6 +1,6 @@
 import { Answer, Shown } from '../administration/answer.tsx';
 import { ask } from '../session.ts';
-import { TwiceButton } from '../ui/twice.tsx';
+import { ConfirmButton } from '../ui/confirm.tsx';
 
 interface Login {
   /** Names it. */
@@ -55,7 +55,17 @@ function LoginRow({ login, isCurrent }: { readonly login: Login; readonly isCurr
       {isCurrent ? (
         <span class="dim">This browser</span>
       ) : (
-        <TwiceButton verb="End" name={`${name} from ${address}`} act={end} />
+        <ConfirmButton
+          confirmation={{
+            title: `End the login of ${name}?`,
+            verb: 'End',
+            consequences: [
+              `The device that signed in from ${address} is signed out, and its open connections are closed.`,
+            ],
+          }}
+          name={`${name} from ${address}`}
+          act={end}
+        />
       )}
     </li>
   );

@@ -4,7 +4,7 @@ import { Answer, Shown } from '../administration/answer.tsx';
 import { deviceName } from '../device-name.ts';
 import { ask, session } from '../session.ts';
 import { Screen } from '../ui/screen.tsx';
-import { TwiceButton } from '../ui/twice.tsx';
+import { ConfirmButton } from '../ui/confirm.tsx';
 import { dateOf, LoginsCard } from './logins.tsx';
 
 interface Passkeys {
@@ -55,7 +55,17 @@ function PasskeysCard({ known }: { readonly known: Passkeys }) {
           <li key={id}>
             <b>{name}</b>
             <span class="ports">added {dateOf(addedAtMs)}</span>
-            <TwiceButton verb="Remove" name={name} act={() => passkeys.change(() => change({ remove: id }))} />
+            <ConfirmButton
+              confirmation={{
+                title: `Remove the passkey ${name}?`,
+                verb: 'Remove',
+                consequences: [
+                  'You can no longer sign in with this passkey. This cannot be undone, but you can add a new one.',
+                ],
+              }}
+              name={name}
+              act={() => passkeys.change(() => change({ remove: id }))}
+            />
           </li>
         ))}
       </ul>

@@ -2,10 +2,13 @@ import { signal } from '@preact/signals';
 import { duration } from '@xylem/matrix';
 import { AdminService, admin, fetchAllPages } from '@xylem/wire/admin';
 import { call } from '../calls.ts';
+import { proxyNames } from '../live.ts';
+import { session } from '../session.ts';
 import { Search } from '../ui/search.tsx';
 import { State } from '../ui/state.tsx';
-import { TwiceButton } from '../ui/twice.tsx';
+import { ConfirmButton } from '../ui/confirm.tsx';
 import { Answer, Shown } from './answer.tsx';
+import { revocationOf } from './consequences.ts';
 import { Table } from '../ui/table.tsx';
 
 const identities = new Answer(async () => {
@@ -57,12 +60,13 @@ function Identities({ found }: { readonly found: readonly admin.IdentityRecord[]
 function Identity({ record: { identity, state, detail, notAfterMs } }: { readonly record: admin.IdentityRecord }) {
   const leftMs = Number(notAfterMs) - Date.now();
   const revoke = (): Promise<void> => identities.change(() => call(AdminService.revoke, { identity, reason: '' }));
+  const confirmation = revocationOf(identity, proxyNames.value.split(' ').filter(Boolean), session.value?.user ?? '');
   return (
     <tr>
       <th scope="row">{identity}</th>
       <td>{state === 'active' ? <span class="dim">active</span> : <State mood="bad">{`${state} ${detail}`}</State>}</td>
       <td class="dim extra">{leftMs > 0 ? `ends in ${duration(leftMs)}` : `ended ${duration(-leftMs)} ago`}</td>
-      <td>{state === 'active' && <TwiceButton verb="Revoke" name={identity} act={revoke} />}</td>
+      <td>{state === 'active' && <ConfirmButton confirmation={confirmation} name={identity} act={revoke} />}</td>
     </tr>
   );
 }
@@ -86,8 +90,14 @@ function Tokens({ open }: { readonly open: readonly admin.Token[] }) {
               {`${ROLES[role] ?? ''} ${[leaf, name].filter((part) => part !== '').join('/')}, by ${createdBy.replace(/^user\//, '')}, `}
               {`ends in ${duration(Math.max(0, Number(expiresAtMs) - Date.now()))}`}
             </span>
-            <TwiceButton
-              verb="Take back"
+            <ConfirmButton
+              confirmation={{
+                title: `Take back join token ${fingerprint}?`,
+                verb: 'Take back',
+                consequences: [
+                  'No machine can join with this token any more. Machines that have already joined are not affected.',
+                ],
+              }}
               name={fingerprint}
               act={() => tokens.change(() => call(AdminService.removeToken, { fingerprint }))}
             />

@@ -5,9 +5,11 @@ import { AdminService } from '@xylem/wire/admin';
 import type { admin } from '@xylem/wire/admin';
 import { call } from '../calls.ts';
 import { restore } from '../session.ts';
+import { askToConfirm } from '../ui/confirm.tsx';
 import { Field } from '../ui/field.tsx';
 import { State } from '../ui/state.tsx';
 import { Answer, Shown } from './answer.tsx';
+import { policyChangeOf } from './consequences.ts';
 
 interface Known {
   readonly inForce: admin.GetPolicyResponse;
@@ -25,6 +27,15 @@ const known = new Answer(async (): Promise<Known> => {
 /** What is being typed; undefined: what is in force. It outlives a new login in the middle. */
 const draft = signal<string | undefined>(undefined);
 const remarks = signal<Pick<admin.SetPolicyResponse, 'problems' | 'warnings'>>({ problems: [], warnings: [] });
+
+/** The text of the version that was loaded last; it can be loaded again, so replacing it loses nothing. */
+let loadedText: string | undefined;
+
+async function mayDiscardDraft(): Promise<boolean> {
+  if (draft.value === undefined || draft.value === loadedText) return true;
+  const consequences = ['Your unsaved edits to the policy are lost. The active policy does not change.'];
+  return askToConfirm({ title: 'Discard your edits?', verb: 'Discard', consequences });
+}
 
 export function PolicyPart() {
   return (
@@ -50,10 +61,9 @@ function Editor({ known: { inForce, versions } }: { readonly known: Known }) {
   const save = (): Promise<void> =>
     known.change(async () => {
       const asked = { yaml: text, expectedVersion: inForce.version };
-      if (warnings.length === 0) {
-        remarks.value = await call(AdminService.setPolicy, { ...asked, checkOnly: true });
-        if (remarks.value.problems.length + remarks.value.warnings.length > 0) return;
-      }
+      remarks.value = await call(AdminService.setPolicy, { ...asked, checkOnly: true });
+      if (remarks.value.problems.length > 0) return;
+      if (!(await askToConfirm(policyChangeOf(inForce.version, remarks.value.warnings)))) return;
       remarks.value = await call(AdminService.setPolicy, { ...asked, checkOnly: false });
       if (remarks.value.problems.length > 0) return;
       draft.value = undefined;
@@ -62,7 +72,12 @@ function Editor({ known: { inForce, versions } }: { readonly known: Known }) {
       await restore();
     });
   const load = async (version: bigint): Promise<void> =>
-    known.tell(async () => type((await call(AdminService.getPolicy, { version })).yaml));
+    known.tell(async () => {
+      if (!(await mayDiscardDraft())) return;
+      loadedText = (await call(AdminService.getPolicy, { version })).yaml;
+      type(loadedText);
+    });
+  const undo = (): void => void mayDiscardDraft().then((may) => may && type(inForce.yaml));
   return (
     <form
       class="fields"
@@ -96,11 +111,11 @@ function Editor({ known: { inForce, versions } }: { readonly known: Known }) {
             </option>
           ))}
         </select>
-        <button type="button" class="quiet" disabled={draft.value === undefined} onClick={() => type(inForce.yaml)}>
+        <button type="button" class="quiet" disabled={draft.value === undefined} onClick={undo}>
           Undo
         </button>
         <button type="submit" class="main" disabled={draft.value === undefined}>
-          {warnings.length > 0 && problems.length === 0 ? 'Put in force all the same' : 'Put in force'}
+          Put in force
         </button>
       </footer>
     </form>

@@ -3,11 +3,13 @@ import type { Signal } from '@preact/signals';
 import { AdminService } from '@xylem/wire/admin';
 import type { admin } from '@xylem/wire/admin';
 import { call } from '../calls.ts';
+import { session } from '../session.ts';
 import { Copyable } from '../ui/copy.tsx';
 import { Dialog } from '../ui/dialog.tsx';
 import { Field } from '../ui/field.tsx';
-import { TwiceButton } from '../ui/twice.tsx';
+import { askToConfirm, ConfirmButton } from '../ui/confirm.tsx';
 import type { Answer } from './answer.tsx';
+import { userChangeOf, userRemovalOf } from './consequences.ts';
 
 /** What is being typed about a user. */
 export interface Draft {
@@ -33,8 +35,12 @@ export function UserDialog({ draft, users }: DialogProps) {
   const known = draft.value;
   if (known === undefined) return null;
   const { isNew, name } = known;
+  const self = session.value?.user ?? '';
   const save = async (): Promise<void> => {
     const request = requestOf(known, password.value);
+    const before = isNew ? undefined : users.value.value?.find((user) => user.name === name);
+    const confirmation = before && userChangeOf(before, request, self);
+    if (confirmation !== undefined && !(await askToConfirm(confirmation))) return;
     await users.change(async () => {
       const { root, pin } = await call(AdminService.putUser, request);
       const how = password.value === '' ? '--oidc' : `--user ${name}`;
@@ -61,7 +67,7 @@ export function UserDialog({ draft, users }: DialogProps) {
           {users.problem.value}
         </p>
         <footer>
-          {!isNew && <TwiceButton verb="Remove" name={name} act={remove} />}
+          {!isNew && <ConfirmButton confirmation={userRemovalOf(name, self)} name={name} act={remove} />}
           <button type="submit" class="main">
             {isNew ? 'Add' : 'Save'}
           </button>

@@ -6,8 +6,9 @@ import { useEffect } from 'preact/hooks';
 import { Empty, Screen, Waiting } from '../ui/screen.tsx';
 import { Search } from '../ui/search.tsx';
 import { State } from '../ui/state.tsx';
-import { hintOf, searchAudit, sentenceOf } from './lines.ts';
-import type { AuditLine } from './lines.ts';
+import { searchAudit } from './lines.ts';
+import { hintOf, sentenceOf } from './wording.ts';
+import type { AuditLine } from './wording.ts';
 
 /** What the lines have in common, in the words of their JSON. */
 const KINDS = {

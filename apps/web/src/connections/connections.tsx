@@ -1,4 +1,4 @@
-import { addressOf } from '@xylem/base';
+import { addressOf, messageOf } from '@xylem/base';
 import { signal, useSignal, useSignalEffect } from '@preact/signals';
 import { duration } from '@xylem/matrix';
 import { AccessService } from '@xylem/wire/access';
@@ -8,13 +8,15 @@ import { follow } from '../live.ts';
 import { session } from '../session.ts';
 import { Empty, Screen, Waiting } from '../ui/screen.tsx';
 import { Search } from '../ui/search.tsx';
-import { TwiceButton } from '../ui/twice.tsx';
+import { ConfirmButton } from '../ui/confirm.tsx';
 import { ratesOf, size } from './rates.ts';
 import type { LiveConnection, Rates } from './rates.ts';
 import { Table } from '../ui/table.tsx';
 
 const answer = signal<access.ListConnectionsResponse | undefined>(undefined);
 const wanted = signal('');
+/** Why the last attempt to end a connection failed. */
+const problem = signal('');
 
 export function ConnectionsScreen() {
   const rates = useSignal<Rates>(new Map());
@@ -28,6 +30,7 @@ export function ConnectionsScreen() {
     return () => {
       stop();
       stopRates();
+      problem.value = '';
     };
   });
   const all = answer.value?.connections;
@@ -35,6 +38,11 @@ export function ConnectionsScreen() {
   const note = answer.value && total(answer.value);
   return (
     <Screen title="Connections" note={note} tools={<Search label="Search users and nodes" text={wanted} />}>
+      {problem.value !== '' && (
+        <p class="remark bad" role="alert">
+          {problem.value}
+        </p>
+      )}
       {found === undefined && <Waiting what="connections" />}
       {found?.length === 0 &&
         (all?.length === 0 ? <None /> : <Empty title={`Nothing fits “${wanted.value}”`}> </Empty>)}
@@ -86,6 +94,16 @@ function List({ connections, rates }: { readonly connections: readonly LiveConne
 
 function Row({ connection, rate }: { readonly connection: LiveConnection; readonly rate: number }) {
   const { id, user, source, proxy, target, ageMs, upBytes, downBytes } = connection;
+  const confirmation = {
+    title: `End the connection to ${targetOf(target)}?`,
+    verb: 'End',
+    consequences: [
+      `The connection of ${user} is reset. A shell or transfer that uses it is interrupted. The user can connect again.`,
+    ],
+  };
+  const end = async (): Promise<void> => {
+    problem.value = await call(AccessService.endConnection, { id }).then(() => '', messageOf);
+  };
   return (
     <tr>
       <td>{user}</td>
@@ -98,7 +116,7 @@ function Row({ connection, rate }: { readonly connection: LiveConnection; readon
       <td class="extra">{size(Number(downBytes))}</td>
       <td>{rate < 1 ? <span class="dim">idle</span> : `${size(rate)}/s`}</td>
       <td>
-        <TwiceButton verb="End" name={targetOf(target)} act={() => call(AccessService.endConnection, { id })} />
+        <ConfirmButton confirmation={confirmation} name={targetOf(target)} act={end} />
       </td>
     </tr>
   );

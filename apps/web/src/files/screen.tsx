@@ -4,7 +4,7 @@ import { useEffect, useRef } from 'preact/hooks';
 import { size } from '../connections/rates.ts';
 import { atHome, ask, Refused, session } from '../session.ts';
 import { LoginForm } from '../terminals/login-form.tsx';
-import { Dialog } from '../ui/dialog.tsx';
+import { ConfirmDialog } from '../ui/confirm.tsx';
 import { Icon } from '../ui/icon.tsx';
 import { Empty, Waiting } from '../ui/screen.tsx';
 import type { Listing, RemoteEntry, FilesLogin } from './messages.ts';
@@ -158,28 +158,20 @@ function UploadButton({ onChosen }: { readonly onChosen: (chosen: readonly Chose
 }
 
 function Replace({ files, onReplace }: { readonly files: readonly Chosen[]; readonly onReplace: () => void }) {
-  const close = (): void => void (doubtful.value = []);
   const [first] = files;
-  return (
-    <Dialog title={files.length === 1 ? `Replace ${first?.name}?` : `Replace ${files.length} files?`} onClose={close}>
-      <p class="dim">The folder has {files.length === 1 ? 'a file of this name' : 'files of these names'} already.</p>
-      <footer class="choice">
-        <button type="button" onClick={close}>
-          Keep
-        </button>
-        <button
-          type="button"
-          class="main"
-          onClick={() => {
-            onReplace();
-            close();
-          }}
-        >
-          Replace
-        </button>
-      </footer>
-    </Dialog>
-  );
+  const isOne = files.length === 1;
+  const confirmation = {
+    title: isOne ? `Replace ${first?.name}?` : `Replace ${files.length} files?`,
+    verb: 'Replace',
+    consequences: [
+      `The folder already has ${isOne ? 'a file of this name' : 'files of these names'}. The upload overwrites ${isOne ? 'it' : 'them'}, which cannot be undone.`,
+    ],
+  };
+  const answered = (isConfirmed: boolean): void => {
+    if (isConfirmed) onReplace();
+    doubtful.value = [];
+  };
+  return <ConfirmDialog confirmation={confirmation} onAnswer={answered} />;
 }
 
 const KINDS = { folder: 0, file: 1, other: 1 } as const;

@@ -2,6 +2,7 @@ import { useSignalEffect, useSignal } from '@preact/signals';
 import { useEffect, useRef } from 'preact/hooks';
 import { sites } from '../live.ts';
 import { serviceAt } from '../sites/sites.ts';
+import { askToConfirm } from '../ui/confirm.tsx';
 import { Icon } from '../ui/icon.tsx';
 import { Empty, Waiting } from '../ui/screen.tsx';
 import { LoginForm } from './login-form.tsx';
@@ -54,11 +55,24 @@ function TabHead({ tab, isShown }: { readonly tab: Tab; readonly isShown: boolea
       <button type="button" aria-current={isShown} title={tab.title.value || host} onClick={() => select(tab)}>
         {tab.login === '' ? host : `${tab.login}@${host}`}
       </button>
-      <button type="button" class="quiet" aria-label={`Close ${host}`} onClick={() => closeTab(tab)}>
+      <button
+        type="button"
+        class="quiet"
+        aria-label={`Close ${host}`}
+        onClick={() => void closeAfterConfirming(tab, host)}
+      >
         <Icon name="close" />
       </button>
     </li>
   );
+}
+
+async function closeAfterConfirming(tab: Tab, host: string): Promise<void> {
+  const isRunning = ['open', 'lost'].includes(tab.phase.value.kind);
+  const consequences = ['The shell ends, and so do the programs that run in its foreground.'];
+  if (isRunning && !(await askToConfirm({ title: `Close the terminal on ${host}?`, verb: 'End shell', consequences })))
+    return;
+  closeTab(tab);
 }
 
 /** Whether the tab shows what a shell has printed, and no question. */

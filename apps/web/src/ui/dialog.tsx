@@ -13,7 +13,8 @@ export function Dialog({ title, onClose, children }: DialogProps) {
   const element = useRef<HTMLDialogElement>(null);
   useEffect(() => element.current?.showModal(), []);
   const outside = (event: MouseEvent): void => {
-    if (event.target === element.current) onClose();
+    // The second click of a double click on the opening button lands on the backdrop.
+    if (event.target === element.current && event.detail <= 1) onClose();
   };
   return (
     <dialog ref={element} aria-label={title} onClose={onClose} onMouseDown={outside}>

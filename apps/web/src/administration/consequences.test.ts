@@ -1,0 +1,24 @@
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { revocationOf, userChangeOf } from './consequences.ts';
+
+test('a revocation warns about the only running root proxy and about your own identity', () => {
+  assert.match(revocationOf('proxy/p1', ['p1'], 'ann').warning ?? '', /^This is the only root proxy/);
+  assert.equal(revocationOf('proxy/p1', ['p1', 'p2'], 'ann').warning, undefined);
+  assert.equal(revocationOf('proxy/stopped', ['p1'], 'ann').warning, undefined);
+  assert.match(revocationOf('user/ann', ['p1'], 'ann').warning ?? '', /your own identity/);
+  assert.equal(revocationOf('user/bob', ['p1'], 'ann').warning, undefined);
+  assert.match(revocationOf('leaf/berlin/agent/a1', [], 'ann').consequences.join(), /--leaf berlin --name a1$/);
+});
+
+test('only a user change that takes something away needs confirmation', () => {
+  const bob = { name: 'bob', disabled: false, groups: ['ops'], sshKeys: ['key'], hasPassword: true };
+  const same = { disabled: false, groups: ['ops'], sshKeys: { lines: ['key'] }, password: '' };
+  const textOf = (change: Partial<typeof same>) =>
+    userChangeOf(bob, { ...same, ...change }, 'ann')?.consequences.join();
+  assert.equal(textOf({ groups: ['ops', 'dba'], sshKeys: { lines: ['key', 'new'] } }), undefined);
+  assert.match(textOf({ disabled: true }) ?? '', /^bob is locked out/);
+  assert.match(textOf({ password: 'new' }) ?? '', /removes their passkeys.*connections end/);
+  assert.match(textOf({ sshKeys: { lines: [] } }) ?? '', /^An SSH key is removed/);
+  assert.match(textOf({ groups: [] }) ?? '', /rules for ops no longer apply/);
+});

@@ -1,0 +1,91 @@
+import type { admin } from '@xylem/wire/admin';
+import type { Confirmation } from '../ui/confirm.tsx';
+
+/**
+ * @param runningProxies Names of the root proxies that answer now.
+ * @param self The user who is signed in.
+ */
+export function revocationOf(identity: string, runningProxies: readonly string[], self: string): Confirmation {
+  const [kind, name = '', , agent = ''] = identity.split('/');
+  const base = { title: `Revoke ${identity}?`, verb: 'Revoke' };
+  if (kind === 'proxy') {
+    const isOnly = runningProxies.every((other) => other === name);
+    return {
+      ...base,
+      warning: isOnly
+        ? 'This is the only root proxy. Nobody can reach any node or this web UI until it has joined again.'
+        : undefined,
+      consequences: [
+        `Agents and clients stop trusting ${name}, and its connections are closed.`,
+        `The root proxy of xylem server joins again by itself, with a new key. Any other needs a new token: xylem tokens add --role proxy --name ${name}`,
+      ],
+    };
+  }
+  if (kind === 'leaf') {
+    return {
+      ...base,
+      consequences: [
+        `The agent is disconnected, and its connections are closed. Nodes of ${name} that no other agent offers become unreachable.`,
+        `To undo this, someone must run xylem join on that machine, without access through this agent. It needs a new token: xylem tokens add --leaf ${name} --name ${agent}`,
+      ],
+    };
+  }
+  return {
+    ...base,
+    warning: name === self ? 'This is your own identity. You will be signed out.' : undefined,
+    consequences: [
+      `All logins and open connections of ${name} end. Their passkeys and published ports are removed.`,
+      'They can sign in again. To prevent that, lock the user out under Users.',
+    ],
+  };
+}
+
+export function userRemovalOf(name: string, self: string): Confirmation {
+  return {
+    title: `Remove ${name}?`,
+    verb: 'Remove',
+    warning: name === self ? 'This is your own account. You will be signed out.' : undefined,
+    consequences: [
+      'Their logins and open connections end. Their password, groups, SSH keys, passkeys and published ports are deleted. This cannot be undone.',
+      'Policy rules that name the user remain, and apply to any new user of that name.',
+    ],
+  };
+}
+
+/** Returns undefined if the change ends no login and deletes nothing. */
+export function userChangeOf(
+  before: Pick<admin.User, 'name' | 'disabled' | 'groups' | 'sshKeys' | 'hasPassword'>,
+  after: Pick<admin.PutUserRequest, 'disabled' | 'groups' | 'sshKeys' | 'password'>,
+  self: string,
+): Confirmation | undefined {
+  const { name } = before;
+  const consequences: string[] = [];
+  const ended = 'Their logins and open connections end.';
+  if (after.disabled && !before.disabled) {
+    consequences.push(`${name} is locked out, and their published ports are removed. ${ended}`);
+  }
+  if (after.password !== '') {
+    const text = 'Setting a password removes their passkeys and published ports.';
+    consequences.push(before.hasPassword ? `${text} ${ended}` : text);
+  }
+  if (before.sshKeys.some((line) => after.sshKeys?.lines.includes(line) === false)) {
+    consequences.push(`An SSH key is removed. ${ended}`);
+  }
+  const left = before.groups.filter((group) => !after.groups.includes(group));
+  if (left.length > 0) consequences.push(`The policy rules for ${left.join(', ')} no longer apply to them.`);
+  if (consequences.length === 0) return undefined;
+  const warning = name === self ? 'This is your own account. You may lose access to this page.' : undefined;
+  return { title: `Change ${name}?`, verb: 'Change', warning, consequences };
+}
+
+export function policyChangeOf(activeVersion: bigint, warnings: readonly string[]): Confirmation {
+  return {
+    title: 'Replace the active policy?',
+    verb: 'Replace',
+    warning: warnings.length > 0 ? warnings.join('\n') : undefined,
+    consequences: [
+      'The new policy applies to all users immediately. Open connections that it denies may be closed.',
+      ...(activeVersion > 0n ? [`Version ${activeVersion} stays in the history, where you can restore it.`] : []),
+    ],
+  };
+}

@@ -1,0 +1,52 @@
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { hintOf, sentenceOf } from './wording.ts';
+import type { AuditLine } from './wording.ts';
+
+function line(kind: string, outcome: string, subject: string, details: AuditLine['details'] = {}): AuditLine {
+  return { time: '', service: 'root-proxy', instance: 'p1', kind, actor: 'user/ann', subject, outcome, details };
+}
+
+const textOf = (...parts: Parameters<typeof line>): string =>
+  sentenceOf(line(...parts))
+    .join(' ')
+    .trim();
+
+test('the wording follows the outcome', () => {
+  assert.equal(textOf('dial.allowed', 'done', 'db.berlin:5432'), 'ann connected to db.berlin:5432');
+  assert.equal(textOf('dial.allowed', 'failed', 'db.berlin:5432'), 'ann could not connect to db.berlin:5432');
+  assert.equal(textOf('dial.closed', 'failed', 'db.berlin:5432'), 'ann lost the connection to db.berlin:5432');
+  assert.equal(textOf('user.ssh-refused', 'denied', 'web.berlin'), 'ann was refused an SSH login to web.berlin');
+});
+
+test('every administrative change has its own wording for a failure', () => {
+  const users = ['put', 'passkeys', 'published', 'removed', 'logout'].map((name) => `user.${name}`);
+  for (const kind of [
+    ...users,
+    'token.added',
+    'token.removed',
+    'identity.revoked',
+    'policy.set',
+    'authority.rotated',
+  ]) {
+    assert.match(textOf(kind, 'failed', 'x'), /^ann failed to /, kind);
+    assert.doesNotMatch(textOf(kind, 'done', 'x'), /failed|\(/, kind);
+  }
+});
+
+test('an action on oneself is a complete sentence', () => {
+  assert.equal(textOf('identity.revoked', 'done', 'user/ann'), 'ann revoked ann');
+  assert.equal(textOf('user.login', 'done', 'user/ann'), 'ann signed in');
+  assert.equal(textOf('identity.refused', 'denied', 'user/ann'), 'ann was refused a certificate renewal');
+});
+
+test('an unknown kind or outcome is shown by name', () => {
+  assert.equal(textOf('user.login', 'failed', 'user/ann'), 'ann user.login (failed) ann');
+  assert.equal(textOf('future.kind', 'done', 'x'), 'ann future.kind (done) x');
+});
+
+test('a failure shows its cause, and a success the client address', () => {
+  const details = { outcome: 'refused', detail: '', source: '192.0.2.1:4000' };
+  assert.equal(hintOf(line('dial.allowed', 'failed', 'x', details)), 'refused');
+  assert.equal(hintOf(line('dial.allowed', 'done', 'x', details)), '192.0.2.1:4000');
+});

@@ -1,0 +1,85 @@
+/** A line of an audit file. */
+export interface AuditLine {
+  readonly time: string;
+  readonly service: string;
+  readonly instance: string;
+  readonly kind: string;
+  readonly actor: string;
+  readonly subject: string;
+  readonly outcome: string;
+  readonly details: Readonly<Record<string, string | number | boolean>>;
+}
+
+/** The words between actor and subject, by outcome. */
+type Wording = Readonly<Partial<Record<string, string>>>;
+
+const WORDING: Readonly<Partial<Record<string, Wording>>> = {
+  'token.added': { done: 'created join token', failed: 'failed to create join token' },
+  'token.removed': { done: 'removed join token', failed: 'failed to remove join token' },
+  'identity.joined': { done: 'joined as' },
+  'identity.refused': { denied: 'was not allowed to join with token' },
+  'identity.renewed': { done: 'renewed its certificate' },
+  'identity.rivals': { denied: 'tried to renew with an old key; two machines may hold this identity' },
+  'identity.revoked': { done: 'revoked', failed: 'failed to revoke' },
+  'identity.cut': { done: 'closed its connections with revoked' },
+  'user.put': { done: 'added or changed user', failed: 'failed to add or change user' },
+  'user.passkeys': { done: 'changed the passkeys of', failed: 'failed to change the passkeys of' },
+  'user.published': { done: 'changed what is published:', failed: 'failed to change what is published:' },
+  'user.removed': { done: 'removed user', failed: 'failed to remove user' },
+  'user.login': { done: 'signed in' },
+  'user.logout': { done: 'signed out', failed: 'failed to sign out' },
+  'user.login-refused': { denied: 'could not sign in' },
+  'user.ssh': { done: 'got an SSH certificate for' },
+  'user.ssh-refused': { denied: 'was refused an SSH login to' },
+  'policy.set': { done: 'set the', failed: 'failed to set the' },
+  'authority.rotated': { done: 'moved the CA rotation from', failed: 'failed to move the CA rotation from' },
+  'claim.granted': { done: 'started serving root proxy' },
+  'claim.released': { done: 'released its claim at root proxy' },
+  'dial.allowed': { done: 'connected to', failed: 'could not connect to' },
+  'dial.denied': { denied: 'was denied access to' },
+  'dial.closed': { done: 'disconnected from', failed: 'lost the connection to' },
+  'recording.opened': { done: 'opened recording' },
+  'recording.removed': { done: 'freed space by removing recording' },
+  // Both are recorded before the first byte is transferred.
+  'file.uploaded': { done: 'started uploading' },
+  'file.downloaded': { done: 'started downloading' },
+  'request.denied': { denied: 'was denied a request to' },
+  'dial.unproven': { denied: "requested, without a user's valid signature, a connection to" },
+  'gossip.refused': { denied: 'sent an unverifiable list of root proxies' },
+  'log.dropped': { failed: 'dropped audit lines of' },
+  'log.recovered': { done: 'resumed writing' },
+};
+
+/** Kinds whose wording is a complete sentence without the subject. */
+const WITHOUT_SUBJECT: ReadonlySet<string> = new Set([
+  'identity.renewed',
+  'identity.rivals',
+  'user.login',
+  'user.logout',
+  'user.login-refused',
+  'gossip.refused',
+]);
+
+/** `alice connected to web.berlin:80`. An unknown kind or outcome is shown by name, never in another outcome's words. */
+export function sentenceOf(line: AuditLine): readonly [actor: string, action: string, subject: string] {
+  const { kind, outcome, instance } = line;
+  const actor = shortened(line.actor);
+  if (kind === 'identity.refused' && line.subject === line.actor)
+    return [actor, 'was refused a certificate renewal', ''];
+  const action = WORDING[kind]?.[outcome];
+  if (action === undefined) return [actor, `${kind} (${outcome})`, shortened(line.subject)];
+  // The actor of a claim already names the leaf cluster.
+  const subject = kind.startsWith('claim.') ? instance : shortened(line.subject);
+  return [actor, action, WITHOUT_SUBJECT.has(kind) ? '' : subject];
+}
+
+/** The cause of a denial or failure; otherwise the client address. */
+export function hintOf({ outcome, details }: AuditLine): string {
+  const isBad = outcome === 'denied' || outcome === 'failed';
+  const names = isBad ? ['cause', 'detail', 'code', 'outcome', 'reason'] : ['source', 'address'];
+  return names.map((name) => String(details[name] ?? '')).find((hint) => hint !== '') ?? '';
+}
+
+function shortened(name: string): string {
+  return name.replace(/^(user|proxy|registry)\//, '').replace(/^leaf\/([^/]+)\/agent\//, '$1/');
+}

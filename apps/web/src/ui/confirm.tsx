@@ -1,0 +1,105 @@
+import { useSignal } from '@preact/signals';
+import { render } from 'preact';
+import { useEffect } from 'preact/hooks';
+import { Dialog } from './dialog.tsx';
+
+/** The text of a confirmation dialog. */
+export interface Confirmation {
+  /** A question that names the object, such as `Revoke proxy/p1?`. */
+  readonly title: string;
+  /** What will happen, one paragraph each. */
+  readonly consequences: readonly string[];
+  /** An unusually severe consequence; shown first and highlighted. */
+  readonly warning?: string | undefined;
+  /** Label of the confirming button. */
+  readonly verb: string;
+}
+
+/** Covers a double tap or double key press, which carry no click count. */
+const ARMING_MS = 600;
+
+/** Opens a modal dialog and resolves with true only if the user confirms. */
+export function askToConfirm(confirmation: Confirmation): Promise<boolean> {
+  if (document.querySelector('.confirmation') !== null) return Promise.resolve(false);
+  const host = document.body.appendChild(document.createElement('div'));
+  host.className = 'confirmation';
+  const { promise, resolve } = Promise.withResolvers<boolean>();
+  const cancel = (): void => resolve(false);
+  window.addEventListener('popstate', cancel);
+  render(<ConfirmDialog confirmation={confirmation} onAnswer={resolve} />, host);
+  return promise.finally(() => {
+    window.removeEventListener('popstate', cancel);
+    // Closing, unlike removing, returns the focus to the button that opened the dialog.
+    host.querySelector('dialog')?.close();
+    render(null, host);
+    host.remove();
+  });
+}
+
+interface ConfirmDialogProps {
+  readonly confirmation: Confirmation;
+  readonly onAnswer: (isConfirmed: boolean) => void;
+}
+
+/** The second click of a double click never confirms, even if the button has appeared under the pointer. */
+export function ConfirmDialog({ confirmation: { title, consequences, warning, verb }, onAnswer }: ConfirmDialogProps) {
+  const isArmed = useSignal(false);
+  useEffect(() => {
+    const timer = setTimeout(() => (isArmed.value = true), ARMING_MS);
+    return () => clearTimeout(timer);
+  }, []);
+  const confirm = ({ detail: clickCount }: MouseEvent): void => {
+    if (isArmed.value && clickCount <= 1) onAnswer(true);
+  };
+  return (
+    <Dialog title={title} onClose={() => onAnswer(false)}>
+      {warning !== undefined && (
+        <p class="severe" role="alert">
+          {warning}
+        </p>
+      )}
+      {consequences.map((text) => (
+        <p key={text}>{text}</p>
+      ))}
+      <footer class="choice">
+        <button type="button" autofocus onClick={() => onAnswer(false)}>
+          Cancel
+        </button>
+        <button type="button" class="danger" aria-disabled={!isArmed.value} onClick={confirm}>
+          {verb}
+        </button>
+      </footer>
+    </Dialog>
+  );
+}
+
+interface ConfirmButtonProps {
+  readonly confirmation: Confirmation;
+  /** The object of the action, for screen readers. */
+  readonly name: string;
+  /** Runs after confirmation. It reports its own failure. */
+  readonly act: () => Promise<unknown>;
+}
+
+/** A button for a destructive action. */
+export function ConfirmButton({ confirmation, name, act }: ConfirmButtonProps) {
+  const isBusy = useSignal(false);
+  const press = async (): Promise<void> => {
+    if (isBusy.value || !(await askToConfirm(confirmation))) return;
+    isBusy.value = true;
+    await act().catch(() => undefined);
+    isBusy.value = false;
+  };
+  const label = isBusy.value ? 'Wait…' : confirmation.verb;
+  return (
+    <button
+      type="button"
+      class="quiet"
+      aria-haspopup="dialog"
+      aria-label={`${label}: ${name}`}
+      onClick={() => void press()}
+    >
+      {label}
+    </button>
+  );
+}
