@@ -58,7 +58,7 @@ export async function runServer(flags: ServerFlags, isSeen: boolean, note: Note)
     name: 'xylem server',
     load: () => loadServer(files),
     async start(settings) {
-      const cluster = await startCluster(settings, files);
+      const cluster = await startCluster(settings, files, note);
       if (!quiet) note(await greeting(settings, files, flags, isSeen));
       return cluster;
     },

@@ -2,7 +2,6 @@ import { hasIdentity, joinByToken, parseJoinLine } from '@xylem/trust';
 import { start as startRegistry } from '@xylem/registry';
 import { loadRegistryConfig } from '@xylem/registry/config';
 import type { RegistrySettings } from '@xylem/registry/config';
-import { start as startProxy } from '@xylem/root-proxy';
 import { readConfig } from '@xylem/root-proxy/config';
 import type { ProxyConfig } from '@xylem/root-proxy/config';
 import { parseHostPort } from '@xylem/connection';
@@ -10,8 +9,10 @@ import type { ConfigOutcome, RunningService } from '@xylem/service';
 import { AdminService, admin } from '@xylem/wire/admin';
 import { withRegistry } from '../admin-client.ts';
 import type { AdminFlags } from '../admin-client.ts';
+import { fetchIdentities } from '../admin-lists.ts';
 import { CommandError, STATUS } from '../exit.ts';
 import type { ServerFiles } from './files.ts';
+import { runOwnProxy } from './own-proxy.ts';
 
 /** The two configurations of `xylem server`. */
 export interface ServerSettings {
@@ -37,12 +38,21 @@ export function loadServer(files: ServerFiles): ConfigOutcome<ServerSettings> {
 }
 
 /** Starts registry and root proxy in this process. Rejects with one clear line. */
-export async function startCluster(settings: ServerSettings, files: ServerFiles): Promise<RunningService> {
+export async function startCluster(
+  settings: ServerSettings,
+  files: ServerFiles,
+  note: (text: string) => void,
+): Promise<RunningService> {
   const registry = await startRegistry(settings.registry);
   try {
     await registry.ready();
     if (!hasIdentity(files.proxyIdentity)) await joinProxy(settings, files);
-    const proxy = await startProxy(settings.proxy);
+    const proxy = await runOwnProxy({
+      config: settings.proxy,
+      isRevoked: () => isProxyRevoked(settings, files),
+      enrol: () => joinProxy(settings, files),
+      note,
+    });
     return {
       async stop() {
         await proxy.stop();
@@ -59,6 +69,11 @@ export async function startCluster(settings: ServerSettings, files: ServerFiles)
 export function ownAdmin({ registry }: ServerSettings, files: ServerFiles): AdminFlags {
   const port = parseHostPort(registry.listen)?.port ?? 0;
   return { adminDir: files.admin, registry: [`127.0.0.1:${port}`], domain: registry.domain };
+}
+
+async function isProxyRevoked(settings: ServerSettings, files: ServerFiles): Promise<boolean> {
+  const identities = await withRegistry(ownAdmin(settings, files), fetchIdentities);
+  return identities.some(({ identity, state }) => identity === `proxy/${settings.proxy.id}` && state === 'revoked');
 }
 
 async function joinProxy(settings: ServerSettings, files: ServerFiles): Promise<void> {

@@ -1,0 +1,66 @@
+import { setTimeout as sleep } from 'node:timers/promises';
+import { messageOf } from '@xylem/base';
+import { start as startProxy } from '@xylem/root-proxy';
+import type { ProxyConfig } from '@xylem/root-proxy/config';
+import type { RunningService } from '@xylem/service';
+
+export interface OwnProxyDeps {
+  readonly config: ProxyConfig;
+  /** Asks the registry whether the root proxy's identity is revoked. */
+  readonly isRevoked: () => Promise<boolean>;
+  /** Enrols the root proxy with a new key. */
+  readonly enrol: () => Promise<void>;
+  readonly note: (text: string) => void;
+}
+
+const POLL_MS = 1_000;
+/** Pause after a registry query that did not lead to a recovery. */
+const RETRY_MS = 5_000;
+
+/**
+ * Runs the root proxy of `xylem server`, and enrols it again whenever its identity is revoked. The revoked key stays
+ * invalid. This process holds the CA key, so a new certificate grants it nothing that it did not have.
+ */
+export async function runOwnProxy({ config, isRevoked, enrol, note }: OwnProxyDeps): Promise<RunningService> {
+  const enrolIfRevoked = async (): Promise<boolean> => {
+    if (!(await isRevoked())) return false;
+    await enrol();
+    note(`root proxy ${config.id} was revoked and has joined again with a new key; the old key stays revoked\n`);
+    return true;
+  };
+  await enrolIfRevoked();
+  let proxy: Awaited<ReturnType<typeof startProxy>> | undefined = await startProxy(config);
+
+  const recover = async (): Promise<boolean> => {
+    if (proxy !== undefined) {
+      if (!(await enrolIfRevoked())) return false;
+      // A restart drops the user sessions that were issued to the revoked identity.
+      const revoked = proxy;
+      proxy = undefined;
+      await revoked.stop();
+    }
+    proxy = await startProxy(config);
+    return true;
+  };
+  const stopping = new AbortController();
+  const pause = (ms: number): Promise<boolean> => sleep(ms, true, { signal: stopping.signal }).catch(() => false);
+  const watch = async (): Promise<void> => {
+    while (await pause(POLL_MS)) {
+      // The registry closes the session of a revoked root proxy.
+      if (proxy?.status().registry.state === 'connected') continue;
+      const isRecovered = await recover().catch((error: unknown) => {
+        note(`root proxy ${config.id} is not registered and could not be restored: ${messageOf(error)}; retrying\n`);
+        return false;
+      });
+      if (!isRecovered) await pause(RETRY_MS);
+    }
+  };
+  const watching = watch();
+  return {
+    async stop() {
+      stopping.abort();
+      await watching;
+      await proxy?.stop();
+    },
+  };
+}
