@@ -2,12 +2,11 @@ import { printable } from '@xylem/base';
 import { NO_LEAVES, buildMatrix, duration, explainUnclaimed } from '@xylem/matrix';
 import type { Matrix } from '@xylem/matrix';
 import type { access } from '@xylem/wire/access';
+import { checkClocks } from './doctor-clocks.ts';
 import type { Finding } from './doctor.ts';
 
 type Found = (finding: Finding) => void;
 
-/** Agents take dials that were signed within a minute of their own time. */
-const CLOCK_TOLERANCE_MS = 10_000;
 /** Services renew at half life. */
 const RENEWAL_OVERDUE_MS = 2 * 60_000;
 
@@ -20,7 +19,7 @@ export function diagnoseMesh(status: access.GetStatusResponse, aheadMs: number, 
   const matrix = buildMatrix(status);
   const ends = certificatesOf(status);
   checkControl(status, ends, found);
-  checkClocks(status, aheadMs, found);
+  for (const finding of checkClocks(status, aheadMs)) found(finding);
   checkCertificates(ends, found);
   for (const { proxy, silence } of matrix.proxies) {
     if (silence !== '') found({ state: 'warn', what: `root proxy ${printable(proxy)}`, text: printable(silence) });
@@ -57,25 +56,6 @@ function checkControl(
   const remedy = isStore ? 'start etcd' : 'start the registry';
   const text = `${silent}${why === '' ? '' : ` (${why})`}; ${remedy}; ${meanwhile}`;
   found({ state: 'fail', what: isStore ? 'store' : 'registry', text });
-}
-
-function checkClocks(status: access.GetStatusResponse, aheadMs: number, found: Found): void {
-  const { answeredBy, proxies, control, clockMs } = status;
-  if (clockMs === 0n) return;
-  const clocks = new Map([['this machine', aheadMs]]);
-  if (control !== undefined && control.registry !== '') {
-    clocks.set(`registry ${control.registry}`, Number(control.clockAheadMs));
-  }
-  for (const { proxy, answered, clockMs: theirs, tunnels } of proxies) {
-    if (answered) clocks.set(`root proxy ${proxy?.id}`, Number(theirs - clockMs));
-    for (const { leaf, agent, clockAheadMs } of tunnels) clocks.set(`agent ${leaf}/${agent}`, Number(clockAheadMs));
-  }
-  const off = [...clocks].filter(([, ms]) => Math.abs(ms) > CLOCK_TOLERANCE_MS);
-  for (const [what, ms] of off) {
-    const text = `${printable(what)} is ${duration(Math.abs(ms))} ${ms > 0 ? 'ahead of' : 'behind'} ${printable(answeredBy)}; set it: beyond a minute agents refuse dials`;
-    found({ state: Math.abs(ms) > 60_000 ? 'fail' : 'warn', what: 'clock', text });
-  }
-  if (off.length === 0) found({ state: 'ok', what: 'clocks', text: `${clocks.size} agree within 10 s` });
 }
 
 type Ends = readonly { readonly what: string; readonly leftMs: number }[];

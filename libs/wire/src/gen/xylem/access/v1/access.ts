@@ -129,9 +129,11 @@ export interface TunnelStatus {
   pool?:
     | PoolReport
     | undefined;
-  /** The agent's clock against the root proxy's when the tunnel was opened, and the end of the agent's certificate (Unix time). */
+  /** The agent's clock against this root proxy's, and the end of the agent's certificate (Unix time). */
   clockAheadMs: bigint;
   notAfterMs: bigint;
+  /** Time since the agent's clock was read. If absent, it was read when the tunnel was opened. */
+  clockAgeMs?: bigint | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -1142,6 +1144,7 @@ function createBaseTunnelStatus(): TunnelStatus {
     pool: undefined,
     clockAheadMs: 0n,
     notAfterMs: 0n,
+    clockAgeMs: undefined,
     _unknownFields: {},
   };
 }
@@ -1192,6 +1195,12 @@ export const TunnelStatus: MessageFns<TunnelStatus> = {
         throw new globalThis.Error("value provided for field message.notAfterMs of type uint64 too large");
       }
       writer.uint32(96).uint64(message.notAfterMs);
+    }
+    if (message.clockAgeMs !== undefined) {
+      if (BigInt.asUintN(64, message.clockAgeMs) !== message.clockAgeMs) {
+        throw new globalThis.Error("value provided for field message.clockAgeMs of type uint64 too large");
+      }
+      writer.uint32(104).uint64(message.clockAgeMs);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -1305,6 +1314,14 @@ export const TunnelStatus: MessageFns<TunnelStatus> = {
             message.notAfterMs = reader.uint64() as bigint;
             continue;
           }
+          case 13: {
+            if (tag !== 104) {
+              break;
+            }
+
+            message.clockAgeMs = reader.uint64() as bigint;
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1347,6 +1364,9 @@ export const TunnelStatus: MessageFns<TunnelStatus> = {
     message.notAfterMs = (object.notAfterMs !== undefined && object.notAfterMs !== null)
       ? BigInt(object.notAfterMs)
       : 0n;
+    message.clockAgeMs = (object.clockAgeMs !== undefined && object.clockAgeMs !== null)
+      ? BigInt(object.clockAgeMs)
+      : undefined;
     return message;
   },
 };

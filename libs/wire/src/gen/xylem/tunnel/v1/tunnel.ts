@@ -177,11 +177,15 @@ export interface LaneWanted {
 
 export interface Ping {
   nonce: bigint;
+  /** Unix time at the agent, for xylem doctor. Root proxies and older agents omit it. */
+  clockMs?: bigint | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
 export interface Pong {
   nonce: bigint;
+  /** As in Ping. */
+  clockMs?: bigint | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -1833,7 +1837,7 @@ export const LaneWanted: MessageFns<LaneWanted> = {
 };
 
 function createBasePing(): Ping {
-  return { nonce: 0n, _unknownFields: {} };
+  return { nonce: 0n, clockMs: undefined, _unknownFields: {} };
 }
 
 export const Ping: MessageFns<Ping> = {
@@ -1843,6 +1847,12 @@ export const Ping: MessageFns<Ping> = {
         throw new globalThis.Error("value provided for field message.nonce of type uint64 too large");
       }
       writer.uint32(8).uint64(message.nonce);
+    }
+    if (message.clockMs !== undefined) {
+      if (BigInt.asUintN(64, message.clockMs) !== message.clockMs) {
+        throw new globalThis.Error("value provided for field message.clockMs of type uint64 too large");
+      }
+      writer.uint32(16).uint64(message.clockMs);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -1876,6 +1886,14 @@ export const Ping: MessageFns<Ping> = {
             message.nonce = reader.uint64() as bigint;
             continue;
           }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.clockMs = reader.uint64() as bigint;
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1902,12 +1920,13 @@ export const Ping: MessageFns<Ping> = {
   fromPartial<I extends Exact<DeepPartial<Ping>, I>>(object: I): Ping {
     const message = createBasePing();
     message.nonce = (object.nonce !== undefined && object.nonce !== null) ? BigInt(object.nonce) : 0n;
+    message.clockMs = (object.clockMs !== undefined && object.clockMs !== null) ? BigInt(object.clockMs) : undefined;
     return message;
   },
 };
 
 function createBasePong(): Pong {
-  return { nonce: 0n, _unknownFields: {} };
+  return { nonce: 0n, clockMs: undefined, _unknownFields: {} };
 }
 
 export const Pong: MessageFns<Pong> = {
@@ -1917,6 +1936,12 @@ export const Pong: MessageFns<Pong> = {
         throw new globalThis.Error("value provided for field message.nonce of type uint64 too large");
       }
       writer.uint32(8).uint64(message.nonce);
+    }
+    if (message.clockMs !== undefined) {
+      if (BigInt.asUintN(64, message.clockMs) !== message.clockMs) {
+        throw new globalThis.Error("value provided for field message.clockMs of type uint64 too large");
+      }
+      writer.uint32(16).uint64(message.clockMs);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -1950,6 +1975,14 @@ export const Pong: MessageFns<Pong> = {
             message.nonce = reader.uint64() as bigint;
             continue;
           }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.clockMs = reader.uint64() as bigint;
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1976,6 +2009,7 @@ export const Pong: MessageFns<Pong> = {
   fromPartial<I extends Exact<DeepPartial<Pong>, I>>(object: I): Pong {
     const message = createBasePong();
     message.nonce = (object.nonce !== undefined && object.nonce !== null) ? BigInt(object.nonce) : 0n;
+    message.clockMs = (object.clockMs !== undefined && object.clockMs !== null) ? BigInt(object.clockMs) : undefined;
     return message;
   },
 };
