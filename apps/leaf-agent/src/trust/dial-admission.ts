@@ -38,9 +38,10 @@ export type DialVerdict =
 
 /**
  * `unasked`: no user's request came with the dial. `invalid`: it does not verify, or is for another dial. `no-policy`: no registry's word that is still
- * good has reached this agent.
+ * good has reached this agent. `stale`: authentic, but too old or too new by this agent's clock; a paused agent or clock
+ * skew causes that behind an honest root proxy.
  */
-export type DialRefusal = (typeof DIAL_REFUSALS)[number];
+export type DialRefusal = (typeof DIAL_REFUSALS)[number] | 'stale';
 export const DIAL_REFUSALS = ['unasked', 'invalid', 'revoked', 'replay', 'full', 'no-policy', 'policy'] as const;
 
 /** A dial as it would be made. */
@@ -149,7 +150,8 @@ export class DialAdmission {
 
   #certificate([der]: readonly Uint8Array[]): Asker | Refused {
     const verified = this.#certificates.verify(der, this.#options.trust(), Date.now());
-    if (verified.kind === 'problem') return refused('invalid', `the user's certificate: ${verified.detail}`);
+    if (verified.kind === 'problem')
+      return refused(verified.isUntimely ? 'stale' : 'invalid', `the user's certificate: ${verified.detail}`);
     const { identity, publicKey: key, issuedAtMs } = verified;
     if (identity.kind !== 'user') {
       return refused('invalid', `the certificate is that of ${describeIdentity(identity)}; only users dial`);
@@ -163,7 +165,8 @@ export class DialAdmission {
     const known = this.#sessions.get(text);
     if (known !== undefined && performance.now() < known.until) return known.asker;
     const verdict = await this.#options.verifier.session(text);
-    if (verdict.kind === 'refused') return refused('invalid', `the user's session: ${verdict.detail}`);
+    if (verdict.kind === 'refused')
+      return refused(verdict.isUntimely ? 'stale' : 'invalid', `the user's session: ${verdict.detail}`);
     const { user, proxy, login, loginAtMs, key, only } = verdict.content;
     const publicKey = keyOf(key);
     if (publicKey === undefined) return refused('invalid', "the user's session: its key is none");
@@ -200,8 +203,9 @@ export class DialAdmission {
         return undefined;
       case 'stale':
         return refused(
-          'invalid',
-          "the dial was not signed just now; check the clocks of the user's machine and the agent's",
+          'stale',
+          "the dial's signature is too old or too new for the agent's clock: the agent was paused, or clocks differ; run: xylem doctor",
+          asker.user,
         );
       case 'replay':
         return refused('replay', 'this dial was made before');
@@ -262,10 +266,10 @@ export class SeenDials {
   take(nonce: string, signedAtMs: number): Freshness {
     const at = this.#clocks.now();
     this.#forget(at);
+    if (this.#seen.has(nonce)) return 'replay';
     const ageMs = this.#clocks.wallNow() - signedAtMs;
     const isCurrent = ageMs >= -CLOCK_TOLERANCE_MS && ageMs <= SIGNED_DIAL_MS + CLOCK_TOLERANCE_MS;
     if (!isCurrent || signedAtMs <= this.#floorMs) return 'stale';
-    if (this.#seen.has(nonce)) return 'replay';
     if (this.#seen.size >= this.#limit) return 'full';
     this.#seen.set(nonce, { at, signedAtMs });
     return 'new';

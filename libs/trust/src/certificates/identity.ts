@@ -11,6 +11,8 @@ export type Identity =
 export interface IdentityProblem {
   readonly kind: 'problem';
   readonly detail: string;
+  /** The certificate is authentic, but expired or not yet valid by this machine's clock. */
+  readonly isUntimely?: true;
 }
 
 /** RFC 1035 labels in lower case; the greatest length of a DNS name is 253. */

@@ -130,8 +130,8 @@ function verified(
   { domain, eku }: CertificatePurpose,
 ): VerifiedCertificate | IdentityProblem {
   const { x509, publicKey, notBeforeMs, notAfterMs, usages } = certificate;
-  if (nowMs < notBeforeMs) return problem('the certificate is not valid yet');
-  if (nowMs > notAfterMs) return problem('the certificate has expired');
+  if (nowMs < notBeforeMs) return { ...problem('the certificate is not valid yet'), isUntimely: true };
+  if (nowMs > notAfterMs) return { ...problem('the certificate has expired'), isUntimely: true };
   if (!isP256(publicKey)) return problem('the certificate has a key of another kind than ECDSA P-256');
   if (x509.ca) return problem(AUTHORITY_IS_NOBODY);
   if (!usages.includes(USAGES[eku])) return problem(`the certificate is not one for a ${eku}`);

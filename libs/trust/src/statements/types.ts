@@ -86,4 +86,6 @@ export interface VerifiedStatement<Content> {
 export interface RefusedStatement {
   readonly kind: 'refused';
   readonly detail: string;
+  /** It is authentic, but expired or not yet valid by this machine's clock. */
+  readonly isUntimely?: true;
 }

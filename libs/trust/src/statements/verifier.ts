@@ -126,7 +126,7 @@ export class StatementVerifier {
     if (typeof parsed === 'string') return refused(parsed);
     if (parsed !== known) kind.repeated?.set(text, { ...parsed, trust });
     const flaw = flawOf(parsed.frame, kind.maxLifetimeMs, (this.#options.now ?? Date.now)());
-    return flaw === undefined ? verified(parsed) : refused(flaw);
+    return flaw === undefined ? verified(parsed) : flaw;
   }
 }
 
@@ -159,12 +159,17 @@ function jsonOf(part: string): unknown {
   }
 }
 
-function flawOf({ iat, exp }: Frame, maxLifetimeMs: number, nowMs: number): string | undefined {
+function flawOf({ iat, exp }: Frame, maxLifetimeMs: number, nowMs: number): RefusedStatement | undefined {
+  const untimely = (detail: string): RefusedStatement => ({ ...refused(detail), isUntimely: true });
   const aheadMs = iat * MS_PER_SECOND - nowMs;
-  if (aheadMs > CLOCK_TOLERANCE_MS) return `it was issued ${seconds(aheadMs)} s in the future; check both clocks`;
-  if (exp <= iat || (exp - iat) * MS_PER_SECOND > maxLifetimeMs) return 'it claims a lifetime that none may have';
+  if (aheadMs > CLOCK_TOLERANCE_MS)
+    return untimely(`it was issued ${seconds(aheadMs)} s in the future; check both clocks`);
+  if (exp <= iat || (exp - iat) * MS_PER_SECOND > maxLifetimeMs)
+    return refused('it claims a lifetime that none may have');
   const lateMs = nowMs - exp * MS_PER_SECOND;
-  return lateMs > CLOCK_TOLERANCE_MS ? `it expired ${seconds(lateMs)} s ago; check the clocks if it is new` : undefined;
+  return lateMs > CLOCK_TOLERANCE_MS
+    ? untimely(`it expired ${seconds(lateMs)} s ago; check the clocks if it is new`)
+    : undefined;
 }
 
 function verified<Content>({ frame, content }: Parsed<Content>): VerifiedStatement<Content> {
