@@ -216,4 +216,44 @@ describe('users, the policy and logins', LIMIT, () => {
     assert.equal((await administer('users', 'rm', 'alice')).status, 68);
     assert.equal((await xylem([...login, join(folder, 'password')])).status, 77);
   });
+
+  it('a policy file may have a byte order mark, and keeps its encoding when its version is renewed', async () => {
+    const path = join(folder, 'encoded.yaml');
+    for (const encode of [
+      (text: string) => Buffer.from(`\ufeff${text}`),
+      (text: string) => Buffer.from(`\ufeff${text}`, 'utf16le'),
+    ]) {
+      writeFileSync(path, encode((await administer('policy', 'get')).out));
+      const set = await administer('policy', 'set', path);
+      assert.equal(set.status, 0, set.err);
+      assert.deepEqual(readFileSync(path), encode((await administer('policy', 'get')).out));
+    }
+  });
+
+  it('an e-mail address is a user name in any letter case, and reusing the name causes warnings', async () => {
+    const [typed, name] = ["Sean.O'Brien+x@example.com", "sean.o'brien+x@example.com"];
+    const policy = file(
+      'names.yaml',
+      `rules:
+  - { name: sean, allow: [${typed}], leaves: ['*'], nodes: ['*'] }
+  - { name: no-db, deny: ['group:CN=R&D,OU=Geschäft'], leaves: ['*'], nodes: [db] }`,
+    );
+    const password = ['--password-file', join(folder, 'password')];
+    const added = await administer('users', 'add', typed, '--group', 'CN=R&D,OU=Geschäft', ...password);
+    assert.ok(added.out.includes(`--user "${name}"`) && !added.out.includes('warning'), added.out + added.err);
+    assert.equal((await administer('policy', 'set', policy)).status, 0);
+    const login = await xylem(['login', '--root', enrol, '--user', typed, '--pin', pin, ...password]);
+    assert.ok(login.err.includes(`logged in as ${name} `), login.err);
+    assert.match(
+      (await administer('policy', 'check', typed, 'db.berlin')).out,
+      /^denied: rule no-db denies group:CN=R&D/,
+    );
+
+    const removed = await administer('users', 'rm', typed);
+    assert.ok(removed.out.includes(`warning: the policy still names ${name} (rule sean)`), removed.out);
+    assert.match((await administer('identities', 'ls')).out, /user\/sean\S+ +removed /);
+    assert.match((await administer('policy', 'set', '--check', policy)).out, /rule sean: user sean\S+ was removed/);
+    const again = await administer('users', 'add', name, '--no-password');
+    assert.match(again.out, /warning: the policy already names sean\S+ \(rule sean\), so the new user inherits/);
+  });
 });

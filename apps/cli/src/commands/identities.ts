@@ -1,4 +1,4 @@
-import { printable } from '@xylem/base';
+import { normalizeUserName, printable } from '@xylem/base';
 import { duration, table } from '@xylem/matrix';
 import { AdminService } from '@xylem/wire/admin';
 import { hasExternalCa } from '../admin-client.ts';
@@ -7,7 +7,7 @@ import { fetchIdentities, fetchUsers } from '../admin-lists.ts';
 import { CommandError, STATUS } from '../exit.ts';
 import { offer } from '../names.ts';
 
-const IDENTITY = /^(?:leaf\/[a-z0-9-]{1,63}\/agent\/[a-z0-9-]{1,63}|proxy\/[a-z0-9-]{1,63}|user\/[a-z0-9._@-]{1,128})$/;
+const IDENTITY = /^(?:leaf\/[a-z0-9-]{1,63}\/agent\/[a-z0-9-]{1,63}|proxy\/[a-z0-9-]{1,63})$/;
 
 /** The text of `xylem identities ls`: who has joined or logged in, and what became of it. */
 export async function listIdentities(registry: Registry, json: boolean, now: number): Promise<string> {
@@ -63,6 +63,8 @@ function tokenCommand(identity: string): string {
 /** As in certificates, without the domain. Throws a CommandError for anything else. */
 export function readIdentity(identity: string): string {
   if (IDENTITY.test(identity)) return identity;
+  const user = identity.startsWith('user/') ? normalizeUserName(identity.slice('user/'.length)) : undefined;
+  if (user !== undefined) return `user/${user}`;
   const remedy = 'write leaf/berlin/agent/a1, proxy/p1 or user/alice';
   throw new CommandError(STATUS.usage, `${JSON.stringify(identity)} is not an identity; ${remedy}`);
 }

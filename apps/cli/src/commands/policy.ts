@@ -1,6 +1,7 @@
-import { readFileSync, writeFileSync } from 'node:fs';
+import { readFileSync, statSync, writeFileSync } from 'node:fs';
 import { table } from '@xylem/matrix';
-import { portName, parseTarget, printable } from '@xylem/base';
+import { decodeText, portName, parseTarget, printable } from '@xylem/base';
+import { expandHome } from '@xylem/trust';
 import { AdminService } from '@xylem/wire/admin';
 import type { Registry } from '../admin-client.ts';
 import { CommandError, STATUS } from '../exit.ts';
@@ -15,7 +16,7 @@ const ACTING = /\r(?!\n)|[^\P{Cc}\r\n\t]|[\u2028\u2029\u202a-\u202e\u2066-\u2069
 /** The text of `xylem policy get`. */
 export async function getPolicy({ channel, deadlineMs }: Registry, version: number): Promise<string> {
   const policy = await channel.unary(AdminService.getPolicy, { version: BigInt(version) }, deadlineMs);
-  if (policy.version === 0n) return '# no policy was set yet: every dial is denied; see docs/OPERATIONS.md, "Policy"\n';
+  if (policy.version === 0n) return '# no policy was set yet: every dial is denied; see docs/operate/policy.md\n';
   const yaml = policy.yaml.replaceAll(ACTING, printable);
   const end = yaml.endsWith('\n') ? '' : '\n';
   return `# xylem policy version ${policy.version}: \`xylem policy set\` refuses this file when another one is in force\n${yaml}${end}`;
@@ -54,13 +55,25 @@ export async function setPolicy({ channel, deadlineMs }: Registry, options: SetP
 /** Changes nothing else: an editor may have saved the file meanwhile. */
 function renewHeader(file: string, version: bigint): string {
   try {
-    const text = readFileSync(file, 'utf8');
+    const path = expandHome(file);
+    // Reading a pipe a second time would block.
+    if (!statSync(path).isFile()) return '';
+    const bytes = readFileSync(path);
+    const text = decodeText(bytes);
     if (!HEADER.test(text)) return '';
-    writeFileSync(file, text.replace(/[0-9]+/, String(version)));
+    writeFileSync(path, encodeLike(bytes, text.replace(/[0-9]+/, String(version))));
     return `, and the first line of ${file} says so`;
   } catch {
     return `; to change ${file} and set it again, write ${version} for the version in its first line`;
   }
+}
+
+/** Encodes text with the encoding and byte order mark of `original`. */
+function encodeLike(original: Buffer, text: string): Buffer {
+  const marked = `\ufeff${text}`;
+  if (original[0] === 0xff) return Buffer.from(marked, 'utf16le');
+  if (original[0] === 0xfe) return Buffer.from(marked, 'utf16le').swap16();
+  return Buffer.from(original[0] === 0xef ? marked : text);
 }
 
 async function versionInForce({ channel, deadlineMs }: Registry): Promise<bigint> {

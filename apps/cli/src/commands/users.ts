@@ -1,5 +1,4 @@
-import { printable } from '@xylem/base';
-import { isUserName } from '@xylem/trust';
+import { USER_NAME_RULE, formatGroupList, normalizeUserName, printable } from '@xylem/base';
 import type { Secret } from '@xylem/trust';
 import { table } from '@xylem/matrix';
 import { AdminService } from '@xylem/wire/admin';
@@ -21,8 +20,13 @@ export interface AddUserOptions {
 
 /** Throws a CommandError with the remedy. */
 export function readUserName(text: string): string {
-  if (isUserName(text)) return text;
-  throw new CommandError(STATUS.usage, `${JSON.stringify(text)} is not a user name; use 1 to 128 of a-z 0-9 . _ @ -`);
+  const name = normalizeUserName(text);
+  if (name !== undefined) return name;
+  throw new CommandError(STATUS.usage, `${JSON.stringify(text)} is not a user name; ${USER_NAME_RULE}`);
+}
+
+function warningLines(warnings: readonly string[]): string {
+  return warnings.map((warning) => `warning: ${printable(warning)}\n`).join('');
 }
 
 /** Rejects with a CommandError where there is a user of that name. */
@@ -43,14 +47,15 @@ export async function addUser({ channel, deadlineMs }: Registry, options: AddUse
     replace,
     sshKeys: sshKeys && { lines: [...sshKeys] },
   };
-  const { pin, root } = await channel.unary(AdminService.putUser, request, deadlineMs);
-  const how = password === undefined && !replace ? '--oidc' : `--user ${name}`;
+  const { pin, root, warnings } = await channel.unary(AdminService.putUser, request, deadlineMs);
+  const word = name.includes("'") ? `"${name}"` : name;
+  const how = password === undefined && !replace ? '--oidc' : `--user ${word}`;
   const pinned = pin === '' ? '' : ` --pin ${printable(pin)}`;
   const reach =
     replace || request.groups.length > 0
       ? ''
       : `what ${name} may reach, the policy says; to change it: xylem policy --help\n`;
-  return `user ${name} is ${replace ? 'changed; to log in' : 'added; for the first login'}:\n  xylem login --root ${root === '' ? '<load balancer>:7200' : printable(root)} ${how}${pinned}\n${reach}`;
+  return `user ${name} is ${replace ? 'changed; to log in' : 'added; for the first login'}:\n  xylem login --root ${root === '' ? '<load balancer>:7200' : printable(root)} ${how}${pinned}\n${reach}${warningLines(warnings)}`;
 }
 
 /** The text of `xylem users ls`. */
@@ -59,7 +64,11 @@ export async function listUsers(registry: Registry, json: boolean): Promise<stri
   if (json) return usersJson(users);
   if (users.length === 0) return 'there are no users; add one: xylem users add <name>\n';
   const rows = users.map((user) => {
-    const groups = [...user.groups, ...user.externalGroups.map((group) => `${group} (single sign-on)`)];
+    const quoted = (group: string): string => formatGroupList([group]);
+    const groups = [
+      ...user.groups.map(quoted),
+      ...user.externalGroups.map((group) => `${quoted(group)} (single sign-on)`),
+    ];
     const key = user.sshKeys.length > 0 ? 'SSH key' : '';
     const ways = [user.hasPassword ? 'password' : '', user.issuer, key].filter((way) => way !== '');
     return [user.name, user.disabled ? 'disabled' : 'active', groups.join(', ') || '-', ways.join(', ') || '-'].map(
@@ -78,9 +87,9 @@ function usersJson(users: readonly admin.User[]): string {
 
 /** The text of `xylem users rm`. */
 export async function removeUser({ channel, deadlineMs }: Registry, name: string): Promise<string> {
-  const { removed } = await channel.unary(AdminService.removeUser, { name }, deadlineMs);
+  const { removed, warnings } = await channel.unary(AdminService.removeUser, { name }, deadlineMs);
   if (!removed) throw new CommandError(STATUS.noHost, `there is no user ${name}; see: xylem users ls`);
-  return `user ${name} is removed: connections are cut, certificate and access token count no longer\n`;
+  return `user ${name} is removed: connections are cut, certificate and access token count no longer\n${warningLines(warnings)}`;
 }
 
 /** The text of `xylem users disable` and `enable`. */

@@ -1,3 +1,4 @@
+import { normalizeGroupName, normalizeUserName } from '@xylem/base';
 import type { AuditLog, IdentityRecord, JoinRole, Behind, TokenRecord } from '@xylem/trust';
 import type { MethodBinding } from '@xylem/grpc';
 import { IDENTITIES_PREFIX, TOKENS_PREFIX, USERS_PREFIX, decodeIdentity, decodeToken, userPinOf } from '@xylem/trust';
@@ -10,6 +11,8 @@ import { Rotation } from '../../authority/rotation.ts';
 import { policyMethods } from './policy.ts';
 import type { Users } from '../../access/users.ts';
 import { adminMethod } from './method.ts';
+import { userState } from './user-state.ts';
+import { creationWarnings, removalWarnings } from '../../access/name-reuse.ts';
 import { readPage } from './paging.ts';
 import { decodeUser, groupsOf } from '../../access/user-record.ts';
 import type { UserRecord } from '../../access/user-record.ts';
@@ -40,7 +43,7 @@ export function adminMethods(parts: AdminParts): readonly MethodBinding[] {
   const rotation = new Rotation({ domain, store, identities, audit, now });
   return [
     ...identityMethods(guard, store, identities, access.users),
-    ...userMethods(guard, store, access.users, root, pin),
+    ...userMethods(guard, store, access, root, pin),
     ...policyMethods(guard, access.policies, access.inForce),
     ...tokenMethods(guard, store, tokens),
     ...authorityMethods(guard, domain, rotation),
@@ -60,7 +63,8 @@ function identityMethods(
         { store, prefix: IDENTITIES_PREFIX, decode: decodeIdentity },
         request,
       );
-      return { identities: records.map(identityToWire), nextPageToken };
+      const listed = records.map(identityToWire).map((record) => ({ ...record, ...userState(store.mirror, record) }));
+      return { identities: listed, nextPageToken };
     }),
     adminMethod(guard, AdminService.revoke, async ({ identity, reason }, actor) => {
       if (identity.startsWith('user/')) await users.withdraw(identity.slice('user/'.length), actor);
@@ -91,28 +95,34 @@ function identityToWire(record: IdentityRecord): admin.IdentityRecord {
 function userMethods(
   guard: Guard,
   store: AuthorityStore,
-  users: Users,
+  { users, inForce }: Access,
   root: string,
   pin: () => string,
 ): readonly MethodBinding[] {
   return [
     adminMethod(guard, AdminService.putUser, async (request, actor) => {
-      const { name, groups, password, disabled, replace, keepGroups, sshKeys } = request;
+      const { password, disabled, replace, keepGroups, sshKeys } = request;
+      // What cannot be normalized is refused by `put`.
+      const name = normalizeUserName(request.name) ?? request.name;
+      const groups = request.groups.map((group) => normalizeGroupName(group) ?? group);
+      const isNew = !replace || (await users.find(name)).record === undefined;
       const wish = { name, groups: keepGroups ? undefined : groups, sshKeys: sshKeys?.lines, disabled, replace };
       await users.put({ ...wish, password: password === '' ? undefined : password }, actor);
-      return { pin: pin(), root };
+      return { pin: pin(), root, warnings: isNew ? creationWarnings(inForce.rules.policy, name) : [] };
     }),
     adminMethod(guard, AdminService.listUsers, async (request) => {
       if (request.name !== '') {
-        const { record } = await users.find(request.name);
+        const { record } = await users.find(normalizeUserName(request.name) ?? request.name);
         return { users: record === undefined ? [] : [userToWire(record, Date.now())], nextPageToken: '' };
       }
       const { records, nextPageToken } = await readPage({ store, prefix: USERS_PREFIX, decode: decodeUser }, request);
       return { users: records.map((record) => userToWire(record, Date.now())), nextPageToken };
     }),
-    adminMethod(guard, AdminService.removeUser, async ({ name }, actor) => ({
-      removed: await users.remove(name, actor),
-    })),
+    adminMethod(guard, AdminService.removeUser, async (request, actor) => {
+      const name = normalizeUserName(request.name) ?? request.name;
+      const removed = await users.remove(name, actor);
+      return { removed, warnings: removed ? removalWarnings(inForce.rules.policy, name) : [] };
+    }),
   ];
 }
 

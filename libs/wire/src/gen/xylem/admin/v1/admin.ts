@@ -134,6 +134,8 @@ export interface PutUserResponse {
   pin: string;
   /** host:port where users log in; empty when the registry was not told. */
   root: string;
+  /** For the administrator, one line each: for example, that the policy already names a new user. */
+  warnings: string[];
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -175,6 +177,8 @@ export interface RemoveUserRequest {
 
 export interface RemoveUserResponse {
   removed: boolean;
+  /** For the administrator, one line each: for example, that the policy still names the user. */
+  warnings: string[];
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -267,7 +271,7 @@ export interface IdentityRecord {
   generation: bigint;
   issuedAtMs: bigint;
   notAfterMs: bigint;
-  /** active, revoked */
+  /** active, revoked; for users also disabled, removed */
   state: string;
   detail: string;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
@@ -1206,7 +1210,7 @@ export const SshKeys: MessageFns<SshKeys> = {
 };
 
 function createBasePutUserResponse(): PutUserResponse {
-  return { pin: "", root: "", _unknownFields: {} };
+  return { pin: "", root: "", warnings: [], _unknownFields: {} };
 }
 
 export const PutUserResponse: MessageFns<PutUserResponse> = {
@@ -1216,6 +1220,9 @@ export const PutUserResponse: MessageFns<PutUserResponse> = {
     }
     if (message.root !== "") {
       writer.uint32(18).string(message.root);
+    }
+    for (const v of message.warnings) {
+      writer.uint32(26).string(v!);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -1257,6 +1264,14 @@ export const PutUserResponse: MessageFns<PutUserResponse> = {
             message.root = reader.string();
             continue;
           }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.warnings.push(reader.string());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1284,6 +1299,7 @@ export const PutUserResponse: MessageFns<PutUserResponse> = {
     const message = createBasePutUserResponse();
     message.pin = object.pin ?? "";
     message.root = object.root ?? "";
+    message.warnings = object.warnings?.map((e) => e) || [];
     return message;
   },
 };
@@ -1690,13 +1706,16 @@ export const RemoveUserRequest: MessageFns<RemoveUserRequest> = {
 };
 
 function createBaseRemoveUserResponse(): RemoveUserResponse {
-  return { removed: false, _unknownFields: {} };
+  return { removed: false, warnings: [], _unknownFields: {} };
 }
 
 export const RemoveUserResponse: MessageFns<RemoveUserResponse> = {
   encode(message: RemoveUserResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
     if (message.removed !== false) {
       writer.uint32(8).bool(message.removed);
+    }
+    for (const v of message.warnings) {
+      writer.uint32(18).string(v!);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -1730,6 +1749,14 @@ export const RemoveUserResponse: MessageFns<RemoveUserResponse> = {
             message.removed = reader.bool();
             continue;
           }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.warnings.push(reader.string());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1756,6 +1783,7 @@ export const RemoveUserResponse: MessageFns<RemoveUserResponse> = {
   fromPartial<I extends Exact<DeepPartial<RemoveUserResponse>, I>>(object: I): RemoveUserResponse {
     const message = createBaseRemoveUserResponse();
     message.removed = object.removed ?? false;
+    message.warnings = object.warnings?.map((e) => e) || [];
     return message;
   },
 };
