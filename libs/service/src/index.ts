@@ -20,7 +20,14 @@ export type { RunningService } from './run.ts';
 export { SYSTEM_CLOCK, SYSTEM_RANDOM } from './system.ts';
 export { auditHooks, credentialHooks } from './telemetry/credentials.ts';
 export type { Log, LogFields } from './telemetry/log.ts';
-export type { Counter, CounterBy, Metrics } from './telemetry/metrics.ts';
+export type {
+  Counter,
+  CounterBy,
+  Histogram,
+  LabelledCounter,
+  LabelledHistogram,
+  Metrics,
+} from './telemetry/metrics.ts';
 export { ATTRIBUTE, EVENT, METRIC, SPAN } from './telemetry/names.ts';
 export { serveOps } from './telemetry/ops.ts';
 export type { OpsServer } from './telemetry/ops.ts';

@@ -7,12 +7,16 @@ import type { Telemetry } from './telemetry.ts';
 export interface CredentialReport {
   readonly kind: keyof typeof LINES;
   readonly detail?: string;
+  readonly remainingMs?: number;
   readonly facts?: { readonly identity: string; readonly generation: number; readonly notAfterMs: number };
 }
 
 /** What there is to measure of credentials in use. */
 export interface ObservedCredentials {
   notAfterMs(): number;
+  facts(): { readonly generation: number };
+  /** Whether the renewal is overdue or was refused. */
+  isAlarmed(): boolean;
 }
 
 const MS_PER_SECOND = 1_000;
@@ -25,28 +29,42 @@ const LINES = {
   replaced: ['info', EVENT.identityReplaced],
   'renewal-failed': ['warn', EVENT.identityRenewalFailed],
   'renewal-refused': ['error', EVENT.identityRenewalRefused],
+  'alarm-raised': ['error', EVENT.identityAlarmRaised],
+  'alarm-cleared': ['info', EVENT.identityAlarmCleared],
   expired: ['error', EVENT.identityExpired],
   'folder-broken': ['error', EVENT.identityFolderBroken],
 } as const satisfies Record<string, readonly [LogLevel, EventName]>;
+
+const RENEWAL_RESULTS: Partial<Record<CredentialReport['kind'], string>> = {
+  renewed: 'renewed',
+  'renewal-failed': 'failed',
+  'renewal-refused': 'refused',
+};
 
 /** How a service shows what happens to its credentials: `onNews` while they are opened and used, `observe` once they are open. */
 export function credentialHooks({ log, metrics }: Pick<Telemetry, 'log' | 'metrics'>): {
   readonly onNews: (report: CredentialReport) => void;
   readonly observe: (credentials: ObservedCredentials) => void;
 } {
+  const renewals = metrics.counterBy(METRIC.identityRenewals, Object.values(RENEWAL_RESULTS));
   return {
     onNews(report) {
       const [level, event] = LINES[report.kind];
-      const { facts, detail } = report;
+      const { facts, detail, remainingMs } = report;
       log[level](event, {
         detail,
         identity: facts?.identity,
         generation: facts?.generation,
         notAfter: facts && new Date(facts.notAfterMs).toISOString(),
+        remainingMs,
       });
+      const result = RENEWAL_RESULTS[report.kind];
+      if (result !== undefined) renewals.add(result);
     },
     observe(credentials) {
       metrics.observe(METRIC.certificateExpirySeconds, () => (credentials.notAfterMs() - Date.now()) / MS_PER_SECOND);
+      metrics.observe(METRIC.identityGeneration, () => credentials.facts().generation);
+      metrics.observe(METRIC.identityAlarm, () => (credentials.isAlarmed() ? 1 : 0));
     },
   };
 }

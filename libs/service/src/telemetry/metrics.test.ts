@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { SERIES_LIMIT, createMetrics } from './metrics.ts';
+import { DYNAMIC_SERIES_LIMIT, SERIES_LIMIT, createMetrics } from './metrics.ts';
 import type { Metrics } from './metrics.ts';
 import { ATTRIBUTE, EVENT, METRIC, SPAN } from './names.ts';
 
@@ -30,7 +30,7 @@ describe('metrics', () => {
     const text = metrics.render();
     for (const line of [
       '# TYPE xylem_dials_total counter',
-      '# HELP xylem_dials_total Dials at the root proxy where their users came in.',
+      `# HELP xylem_dials_total ${METRIC.dials.help}`,
       'xylem_dials_total{outcome="connected"} 3',
       'xylem_dials_total{outcome="refused"} 0',
       'xylem_root_proxies_lost_total 1',
@@ -46,12 +46,35 @@ describe('metrics', () => {
 
   it('renders histograms in seconds', () => {
     const metrics = made();
-    metrics.histogram(METRIC.dialSeconds).record(0.03);
+    metrics.histogram(METRIC.pingSeconds).record(0.03);
     assert.deepEqual(
-      lines(metrics, 'xylem_dial_seconds_bucket').filter((line) => /"(0.025|0.05|30|\+Inf)"/.test(line)),
-      ['0.025"} 0', '0.05"} 1', '30"} 1', '+Inf"} 1'].map((end) => `xylem_dial_seconds_bucket{le="${end}`),
+      lines(metrics, 'xylem_ping_seconds_bucket').filter((line) => /"(0.025|0.05|30|\+Inf)"/.test(line)),
+      ['0.025"} 0', '0.05"} 1', '30"} 1', '+Inf"} 1'].map((end) => `xylem_ping_seconds_bucket{le="${end}`),
     );
-    assert.deepEqual(lines(metrics, 'xylem_dial_seconds_count'), ['xylem_dial_seconds_count 1']);
+    assert.deepEqual(lines(metrics, 'xylem_ping_seconds_count'), ['xylem_ping_seconds_count 1']);
+  });
+
+  it('keeps one histogram per label value', () => {
+    const metrics = made();
+    const seconds = metrics.labelledHistogram(METRIC.dialSeconds, [{ outcome: 'connected' }]);
+    seconds.record({ outcome: 'refused' }, 0.25);
+    seconds.record({ outcome: 'refused' }, 2);
+    assert.deepEqual(lines(metrics, 'xylem_dial_seconds_sum'), [
+      'xylem_dial_seconds_sum{outcome="connected"} 0',
+      'xylem_dial_seconds_sum{outcome="refused"} 2.25',
+    ]);
+    assert.equal(lines(metrics, 'xylem_dial_seconds_bucket{outcome="refused",le="1"} 1').length, 1);
+  });
+
+  it('bounds the series of a labelled counter and keeps counting the existing ones', () => {
+    const metrics = made();
+    const hits = metrics.labelledCounter(METRIC.balancerHits);
+    for (let i = 0; i < DYNAMIC_SERIES_LIMIT + 5; i += 1) hits.add({ proxy: `p${i}` });
+    hits.add({ proxy: 'p0' });
+    const shown = lines(metrics, 'xylem_discovery_balancer_hits_total');
+    assert.equal(shown.length, DYNAMIC_SERIES_LIMIT + 1);
+    assert.equal(shown[0], 'xylem_discovery_balancer_hits_total{proxy="p0"} 2');
+    assert.equal(shown.at(-1), 'xylem_discovery_balancer_hits_total{proxy="other"} 5');
   });
 
   it('A28: counts series past the bound together under other', () => {

@@ -16,8 +16,19 @@ export interface Histogram {
   record(value: number): void;
 }
 
+/** A counter whose series are created on first use, up to DYNAMIC_SERIES_LIMIT. */
+export interface LabelledCounter<Label extends string> {
+  add(labels: Labels<Label>, amount?: number): void;
+}
+
+/** A histogram whose series are created on first use, up to DYNAMIC_SERIES_LIMIT. */
+export interface LabelledHistogram<Label extends string> {
+  record(labels: Labels<Label>, value: number): void;
+}
+
 export interface Sample<Label extends string> {
-  readonly labels: Labels<Label>;
+  /** A service may omit a label that does not apply to it. */
+  readonly labels: Partial<Labels<Label>>;
   readonly value: number;
 }
 
@@ -29,7 +40,17 @@ export interface Metrics {
     definition: MetricDefinition<Label>,
     values: readonly Value[],
   ): CounterBy<Value>;
+  /** @param initial Series that are reported as 0 before their first use. */
+  labelledCounter<Label extends string>(
+    definition: MetricDefinition<Label>,
+    initial?: readonly Labels<Label>[],
+  ): LabelledCounter<Label>;
   histogram(definition: MetricDefinition<never>): Histogram;
+  /** @param initial Series that are reported as empty before their first use. */
+  labelledHistogram<Label extends string>(
+    definition: MetricDefinition<Label>,
+    initial?: readonly Labels<Label>[],
+  ): LabelledHistogram<Label>;
   /** Reads a value that lives elsewhere at each scrape: one number, or samples when the metric has labels. */
   observe<Label extends string>(
     definition: MetricDefinition<Label>,
@@ -41,6 +62,8 @@ export interface Metrics {
 
 /** Series of one metric, a line of 60 bytes each. The rest is counted together under `other`. */
 export const SERIES_LIMIT = 10_000;
+/** Series of one labelled counter or histogram. They are never removed; further label values count as `other`. */
+export const DYNAMIC_SERIES_LIMIT = 200;
 const OVERFLOW = 'other';
 /** Seconds: 1 ms to 30 s, where dials and probes lie. */
 const SECONDS_BUCKETS = [0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10, 30];
@@ -75,19 +98,28 @@ class PlainMetrics implements Metrics {
     return { add: (value, amount = 1) => void totals.set(value, (totals.get(value) ?? 0) + amount) };
   }
 
+  labelledCounter<Label extends string>(
+    definition: MetricDefinition<Label>,
+    initial: readonly Labels<Label>[] = [],
+  ): LabelledCounter<Label> {
+    const series = new SeriesSet(definition.labels, initial, () => ({ total: 0 }));
+    this.#add(definition, (name) => series.all().map(({ labels, state }) => line(name, labels, state.total)));
+    return { add: (labels, amount = 1) => void (series.get(labels).total += amount) };
+  }
+
   histogram(definition: MetricDefinition<never>): Histogram {
-    /** How many values each bucket took, without those of smaller buckets; the last one has no bound. */
-    const counts = [...SECONDS_BUCKETS, Infinity].map(() => 0);
-    let sum = 0;
-    this.#add(definition, (name) => bucketLines(name, counts, sum));
-    return {
-      record(value) {
-        const bucket = SECONDS_BUCKETS.findIndex((bound) => value <= bound);
-        const index = bucket === -1 ? SECONDS_BUCKETS.length : bucket;
-        counts[index] = (counts[index] ?? 0) + 1;
-        sum += value;
-      },
-    };
+    const buckets = new Buckets();
+    this.#add(definition, (name) => buckets.lines(name, {}));
+    return buckets;
+  }
+
+  labelledHistogram<Label extends string>(
+    definition: MetricDefinition<Label>,
+    initial: readonly Labels<Label>[] = [],
+  ): LabelledHistogram<Label> {
+    const series = new SeriesSet(definition.labels, initial, () => new Buckets());
+    this.#add(definition, (name) => series.all().flatMap(({ labels, state }) => state.lines(name, labels)));
+    return { record: (labels, value) => series.get(labels).record(value) };
   }
 
   observe<Label extends string>(
@@ -120,14 +152,65 @@ class PlainMetrics implements Metrics {
   }
 }
 
-/** Buckets are cumulative: each counts what is at most its bound. */
-function bucketLines(name: string, counts: readonly number[], sum: number): readonly string[] {
-  let count = 0;
-  const buckets = counts.map((own, index) => {
-    count += own;
-    return line(`${name}_bucket`, { le: `${SECONDS_BUCKETS[index] ?? '+Inf'}` }, count);
-  });
-  return [...buckets, line(`${name}_sum`, {}, sum), line(`${name}_count`, {}, count)];
+/** One series of a histogram. */
+class Buckets implements Histogram {
+  /** Values per bucket, not cumulative; the last bucket has no upper bound. */
+  readonly #counts = [...SECONDS_BUCKETS, Infinity].map(() => 0);
+  #sum = 0;
+
+  record(value: number): void {
+    const bucket = SECONDS_BUCKETS.findIndex((bound) => value <= bound);
+    const index = bucket === -1 ? SECONDS_BUCKETS.length : bucket;
+    this.#counts[index] = (this.#counts[index] ?? 0) + 1;
+    this.#sum += value;
+  }
+
+  lines(name: string, labels: Labels<string>): readonly string[] {
+    let count = 0;
+    const buckets = this.#counts.map((own, index) => {
+      count += own;
+      return line(`${name}_bucket`, { ...labels, le: `${SECONDS_BUCKETS[index] ?? '+Inf'}` }, count);
+    });
+    return [...buckets, line(`${name}_sum`, labels, this.#sum), line(`${name}_count`, labels, count)];
+  }
+}
+
+interface Series<State> {
+  readonly labels: Labels<string>;
+  readonly state: State;
+}
+
+/** The series of one metric, keyed by their label values. */
+class SeriesSet<Label extends string, State> {
+  readonly #names: readonly Label[];
+  readonly #create: () => State;
+  readonly #series = new Map<string, Series<State>>();
+
+  constructor(names: readonly Label[], initial: readonly Labels<Label>[], create: () => State) {
+    this.#names = names;
+    this.#create = create;
+    for (const labels of initial) this.get(labels);
+  }
+
+  get(labels: Labels<Label>): State {
+    const values = this.#names.map((name) => labels[name]);
+    const hasRoom = this.#series.size < DYNAMIC_SERIES_LIMIT || this.#series.has(values.join('\0'));
+    return this.#stateOf(hasRoom ? values : values.map(() => OVERFLOW));
+  }
+
+  all(): readonly Series<State>[] {
+    return [...this.#series.values()];
+  }
+
+  #stateOf(values: readonly string[]): State {
+    const key = values.join('\0');
+    const known = this.#series.get(key);
+    if (known !== undefined) return known.state;
+    const labels = Object.fromEntries(this.#names.map((name, index) => [name, values[index] ?? '']));
+    const state = this.#create();
+    this.#series.set(key, { labels, state });
+    return state;
+  }
 }
 
 function bounded(samples: readonly Sample<string>[]): readonly Sample<string>[] {
@@ -143,7 +226,7 @@ function sampleLine(name: string, { labels, value }: Sample<string>): string {
 }
 
 /** Ten thousand of them at each scrape must not hold a root proxy up. */
-function line(name: string, labels: Readonly<Record<string, string>>, value: number): string {
+function line(name: string, labels: Partial<Labels<string>>, value: number): string {
   let pairs = '';
   for (const label in labels) pairs += `${pairs === '' ? '' : ','}${label}="${escaped(labels[label] ?? '')}"`;
   return pairs === '' ? `${name} ${value}` : `${name}{${pairs}} ${value}`;

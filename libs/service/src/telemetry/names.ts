@@ -63,45 +63,258 @@ function metric<const Label extends string = never>(
   return { name, kind, help, labels };
 }
 
-/** Each one is for an alert, a panel of the dashboard, a row of docs/OPERATIONS.md, or a command that reads it. */
+/** Dashboards and alerts depend on these names, types and labels: add to them, never rename or remove. */
 export const METRIC = {
   // Root proxy and leaf agent.
-  openConnections: metric('gauge', 'xylem.connections', 'Carried connections open now.'),
-  carriedBytes: metric('counter', 'xylem.carried_bytes', 'Payload bytes by direction, seen from the user.', [
-    'direction',
-  ]),
+  openConnections: metric('gauge', 'xylem.connections', 'Open user connections.'),
+  carriedBytes: metric(
+    'counter',
+    'xylem.carried_bytes',
+    'Payload bytes forwarded: up is from user to node, down is from node to user.',
+    ['direction'],
+  ),
+  dials: metric(
+    'counter',
+    'xylem.dials',
+    'User dials by outcome, counted at the root proxy that the user connected to and at the agent.',
+    ['outcome'],
+  ),
+  dialSeconds: metric(
+    'histogram',
+    'xylem.dial_seconds',
+    'Dial latency. Root proxies record only connected dials; agents record every outcome.',
+    ['outcome'],
+  ),
+  connectionEnds: metric(
+    'counter',
+    'xylem.connections_ended',
+    'Closed user connections by reason, counted at the root proxy that the user connected to and at the agent.',
+    ['reason'],
+  ),
+  tunnels: metric(
+    'gauge',
+    'xylem.tunnels',
+    'Open tunnels between agents and root proxies by state. Only root proxies set the leaf label.',
+    ['leaf', 'state'],
+  ),
+  relayedTunnels: metric(
+    'gauge',
+    'xylem.tunnels_relayed',
+    'Open tunnels that pass through a second root proxy. The agent and both root proxies count them.',
+  ),
+  tunnelsOpened: metric('counter', 'xylem.tunnels_opened', 'Tunnels established.'),
+  tunnelsClosed: metric('counter', 'xylem.tunnels_closed', 'Tunnels closed, by reason.', ['reason']),
+  pingSeconds: metric('histogram', 'xylem.ping_seconds', 'Round-trip time of tunnel keepalive pings.'),
+  livenessLosses: metric(
+    'counter',
+    'xylem.liveness_losses',
+    'Tunnels closed because the other end stopped answering pings.',
+  ),
+  gossipMessages: metric(
+    'counter',
+    'xylem.gossip.messages',
+    'Membership updates sent by a root proxy or accepted by an agent. The kind is always snapshot.',
+    ['kind'],
+  ),
+  gossipAgeSeconds: metric(
+    'gauge',
+    'xylem.gossip.age_seconds',
+    'Time since an agent last accepted a membership update, or since a root proxy last heard from a registry.',
+  ),
+  identityAlarm: metric(
+    'gauge',
+    'xylem.identity.alarm',
+    '1 if the service certificate is past two thirds of its lifetime or its renewal was refused, otherwise 0.',
+  ),
+  identityGeneration: metric(
+    'gauge',
+    'xylem.identity.generation',
+    'Generation of the service certificate; increases with each renewal.',
+  ),
+  identityRenewals: metric(
+    'counter',
+    'xylem.identity.renewals',
+    'Certificate renewal attempts by result: renewed, failed (will be retried) or refused (final).',
+    ['result'],
+  ),
   // Root proxy.
-  tunnels: metric('gauge', 'xylem.tunnels', 'Tunnels that leaf agents have to this root proxy.', ['leaf', 'state']),
-  handshakesRefused: metric('counter', 'xylem.handshakes_refused', 'Connections that ended before they were anybody.', [
-    'cause',
+  handshakesRefused: metric(
+    'counter',
+    'xylem.handshakes_refused',
+    'Connections rejected or lost before authentication, by cause. The plane is tunnel for the public port and peer for the peer port.',
+    ['plane', 'cause'],
+  ),
+  pendingDials: metric('gauge', 'xylem.dials_pending', 'Dials that are waiting for an outcome.'),
+  peerForwards: metric('counter', 'xylem.peer.forwards', 'Dials forwarded to another root proxy, by outcome.', [
+    'outcome',
   ]),
-  dials: metric('counter', 'xylem.dials', 'Dials at the root proxy where their users came in.', ['outcome']),
-  dialSeconds: metric('histogram', 'xylem.dial_seconds', 'Time from a dial until its node was connected.'),
-  connectionEnds: metric('counter', 'xylem.connections_ended', 'Carried connections that ended, where users came in.', [
-    'reason',
-  ]),
-  registryConnected: metric('gauge', 'xylem.registry.connected', '1 while this root proxy has a registry.'),
+  frontDoorAnswers: metric(
+    'counter',
+    'xylem.front_door.answers',
+    'HTTP CONNECT proxy responses by status code, or by cause for requests rejected before authentication.',
+    ['status'],
+  ),
+  heldBackSeconds: metric(
+    'counter',
+    'xylem.held_back_seconds',
+    'Time that reads were paused, summed over connections: by the user or leaf byte-rate limit, or for a turn of the event loop.',
+    ['by'],
+  ),
+  relays: metric(
+    'counter',
+    'xylem.relays',
+    'Incoming connections addressed to another root proxy, by result: relayed, unreachable or relay-limit.',
+    ['result'],
+  ),
+  enrolmentsRelayed: metric(
+    'counter',
+    'xylem.enrolments_relayed',
+    'Join and login connections relayed to a registry, by result.',
+    ['result'],
+  ),
+  claimDecisions: metric(
+    'counter',
+    'xylem.claim.decisions',
+    'Answers to attaching agents: granted, held (by another agent) or refused-<cause>.',
+    ['result'],
+  ),
+  claimsUnrecorded: metric('gauge', 'xylem.claims_unrecorded', 'Claims whose record in the store is not up to date.'),
+  claimRecordSeconds: metric(
+    'histogram',
+    'xylem.claim.record_seconds',
+    'Time that the registry took to record a claim.',
+  ),
+  registryConnected: metric(
+    'gauge',
+    'xylem.registry.connected',
+    '1 if this root proxy has a session with a registry, otherwise 0.',
+  ),
+  // Root proxy and registry.
+  claims: metric(
+    'gauge',
+    'xylem.claims',
+    'Claims per leaf cluster. A registry reports the total over all root proxies; a root proxy reports its own, with the state claimed or provisional.',
+    ['leaf', 'state'],
+  ),
+  members: metric('gauge', 'xylem.members', 'Root proxies in the latest membership view.'),
+  viewRevision: metric('gauge', 'xylem.view_revision', 'Store revision of the latest membership view.'),
   // Leaf agent.
-  poolEntries: metric('gauge', 'xylem.pool.entries', 'Root proxies that this agent knows.', ['state']),
-  dialsUnproven: metric('counter', 'xylem.dials.unproven', 'Dials that no user is shown to want.', ['cause']),
+  poolEntries: metric('gauge', 'xylem.pool.entries', 'Root proxies known to this agent, by state.', ['state']),
+  wantedProxies: metric(
+    'gauge',
+    'xylem.discovery.wanted',
+    'Root proxies that this agent is still trying to connect to.',
+  ),
+  claimedProxies: metric('gauge', 'xylem.discovery.claimed', 'Root proxies at which this agent holds the claim.'),
+  discoveryDials: metric(
+    'counter',
+    'xylem.discovery.dials',
+    'Attempts to open a tunnel, by result: attached or the cause of the failure.',
+    ['result'],
+  ),
+  wastedDials: metric(
+    'counter',
+    'xylem.discovery.wasted_dials',
+    'Tunnel attempts that reached an already connected root proxy or were for one that had left.',
+  ),
+  balancerHits: metric(
+    'counter',
+    'xylem.discovery.balancer_hits',
+    'Tunnels established, by the root proxy that the load balancer chose.',
+    ['proxy'],
+  ),
+  fullMeshSeconds: metric(
+    'gauge',
+    'xylem.discovery.full_mesh_seconds',
+    'Time that the agent last took to become connected to every root proxy.',
+  ),
+  gossipRefused: metric(
+    'counter',
+    'xylem.gossip.refused',
+    'Membership updates discarded: refused (invalid) or ignored (during the backoff after an invalid one).',
+    ['cause'],
+  ),
+  dialsUnproven: metric(
+    'counter',
+    'xylem.dials.unproven',
+    'Dials refused because they carried no valid proof that a user requested them, by cause.',
+    ['cause'],
+  ),
+  grantsRefused: metric(
+    'counter',
+    'xylem.grants.refused',
+    'Dials that a root proxy forwarded and the agent refused to authorize, by cause. Includes policy denials.',
+    ['cause'],
+  ),
   // Registry.
-  claims: metric('gauge', 'xylem.claims', 'Root proxies at which an agent of the leaf cluster serves.', ['leaf']),
-  rootProxies: metric('gauge', 'xylem.root_proxies', 'Root proxies that are there.'),
-  rootProxiesLost: metric('counter', 'xylem.root_proxies_lost', 'Root proxies that went without a word.'),
-  rivalIdentities: metric('counter', 'xylem.identities.rivals', 'Times that two machines had keys of one identity.'),
-  storeReachable: metric('gauge', 'xylem.store.reachable', '1 while the store answers.'),
+  rootProxies: metric('gauge', 'xylem.root_proxies', 'Registered root proxies.'),
+  rootProxiesLost: metric(
+    'counter',
+    'xylem.root_proxies_lost',
+    'Root proxies whose lease expired without a graceful shutdown.',
+  ),
+  sessions: metric('gauge', 'xylem.registry.sessions', 'Root proxies that have a session with this registry.'),
+  sessionEnds: metric('counter', 'xylem.registry.sessions_ended', 'Root proxy sessions closed, by reason.', ['reason']),
+  enrolments: metric('counter', 'xylem.enrolments', 'Join, renewal and login requests by path and result code.', [
+    'path',
+    'code',
+  ]),
+  rivalIdentities: metric(
+    'counter',
+    'xylem.identities.rivals',
+    'Times that two machines were found to use the same identity.',
+  ),
+  clonedIdentities: metric(
+    'counter',
+    'xylem.identities.cloned',
+    'Alias of xylem_identities_rivals_total. The identity is not locked automatically.',
+  ),
+  storeReachable: metric('gauge', 'xylem.store.reachable', '1 if the store answers, otherwise 0.'),
+  storeOperations: metric(
+    'counter',
+    'xylem.store.operations',
+    'Store operations for membership and claims, by result: done, failed or unknown.',
+    ['operation', 'result'],
+  ),
+  storeSeconds: metric(
+    'histogram',
+    'xylem.store.operation_seconds',
+    'Latency of store operations for membership and claims.',
+    ['operation'],
+  ),
+  watchRestarts: metric(
+    'counter',
+    'xylem.watch.restarts',
+    'Restarts of the membership watch on the store: lost (resumed) or relisted (read again in full).',
+    ['cause'],
+  ),
   // Every service.
-  certificateExpirySeconds: metric('gauge', 'xylem.certificate.expiry_seconds', 'Time until the own certificate ends.'),
-  auditWritable: metric('gauge', 'xylem.audit.writable', '1 while audit lines can be written.'),
-  startTime: metric('gauge', 'process.start_time_seconds', 'When the process started, in seconds since 1970.'),
-  cpuSeconds: metric('counter', 'process.cpu_seconds', 'Processor time used.'),
+  certificateExpirySeconds: metric(
+    'gauge',
+    'xylem.certificate.expiry_seconds',
+    'Time until the service certificate expires.',
+  ),
+  auditWritable: metric('gauge', 'xylem.audit.writable', '1 if the audit log can be written, otherwise 0.'),
+  startTime: metric(
+    'gauge',
+    'process.start_time_seconds',
+    'Start time of the process, in seconds since the Unix epoch.',
+  ),
+  cpuSeconds: metric('counter', 'process.cpu_seconds', 'User and system CPU time.'),
   residentBytes: metric('gauge', 'process.resident_memory_bytes', 'Resident memory.'),
+  heapBytes: metric('gauge', 'process.heap_used_bytes', 'JavaScript heap in use.'),
   openDescriptors: metric('gauge', 'process.open_fds', 'Open file descriptors.'),
-  mostDescriptors: metric('gauge', 'process.max_fds', 'File descriptors that the process may have open.'),
+  mostDescriptors: metric('gauge', 'process.max_fds', 'Limit on open file descriptors.'),
   loopBusyRatio: metric(
     'gauge',
     'process.event_loop_busy_ratio',
-    'Share of time the event loop was busy since the last scrape.',
+    'Fraction of time that the event loop was busy since the previous scrape.',
+  ),
+  loopDelaySeconds: metric(
+    'gauge',
+    'process.event_loop_delay_seconds',
+    'Event loop delay since the previous scrape: 99th percentile and maximum.',
+    ['quantile'],
   ),
 } as const;
 
@@ -120,6 +333,8 @@ export const EVENT = {
   identityReplaced: 'identity.replaced',
   identityRenewalFailed: 'identity.renewal_failed',
   identityRenewalRefused: 'identity.renewal_refused',
+  identityAlarmRaised: 'identity.alarm_raised',
+  identityAlarmCleared: 'identity.alarm_cleared',
   identityExpired: 'identity.expired',
   identityFolderBroken: 'identity.folder_broken',
   audit: 'audit',
@@ -139,6 +354,8 @@ export const EVENT = {
   gossipSent: 'gossip.sent',
   gossipRejected: 'gossip.rejected',
   dialUnproven: 'dial.unproven',
+  /** The agent refused to authorize a dial. `dial.unproven` is logged too when no user was authenticated. */
+  grantRefused: 'grant.refused',
   policyChanged: 'policy.changed',
   leafPolicyFailed: 'leaf_policy.failed',
   // Tunnels and claims.
@@ -152,6 +369,7 @@ export const EVENT = {
   claimHeld: 'claim.held',
   claimReleased: 'claim.released',
   claimLost: 'claim.lost',
+  standbyKept: 'standby.kept',
   standbyPromoted: 'standby.promoted',
   drainStarted: 'drain.started',
   drainFinished: 'drain.finished',
@@ -171,12 +389,13 @@ export const EVENT = {
   // Registry and store.
   enrolmentRefused: 'enrolment.refused',
   identityRivals: 'identity.rivals',
+  /** Alias of `identity.rivals`, logged with `locked: false`. */
+  identityLocked: 'identity.locked',
   authorityRenewed: 'authority.renewed',
   authorityTrustChanged: 'authority.trust_changed',
   authorityFailed: 'authority.failed',
   pageCertificateRenewed: 'page_certificate.renewed',
   pageCertificateFailed: 'page_certificate.failed',
-  /** The store was restored from an older backup; a record that must not go back was put back. */
   policySet: 'policy.set',
   policyDelayed: 'policy.delayed',
   policyUnreadable: 'policy.unreadable',

@@ -1,4 +1,5 @@
 import { existsSync, readFileSync, readdirSync } from 'node:fs';
+import { monitorEventLoopDelay } from 'node:perf_hooks';
 import type { DestinationStream } from 'pino';
 import type { Log, LogLevel } from './log.ts';
 import { createMetrics } from './metrics.ts';
@@ -37,6 +38,8 @@ const SHUTDOWN_MS = 2_000;
 const EXPORT_REPORT_INTERVAL_MS = 60_000;
 const MS_PER_SECOND = 1_000;
 const MICROSECONDS_PER_SECOND = 1_000_000;
+const NANOSECONDS_PER_MS = 1_000_000;
+const LOOP_SAMPLE_MS = 50;
 /** proc(5). Systems without it show no file descriptors. */
 const DESCRIPTORS = '/proc/self/fd';
 
@@ -87,10 +90,29 @@ function reportExport(log: Log, problem: ExportProblem): void {
   log.warn(EVENT.spansDropped, { ...problem, remedy: 'check telemetry.otlpEndpoint and the collector' });
 }
 
+/** Sampling wakes the process 20 times a second, so it starts with the first scrape, which reports 0. */
+function observeLoopDelay(metrics: Metrics): void {
+  let intervals: ReturnType<typeof monitorEventLoopDelay> | undefined;
+  const delayOf = (intervalNs: number): number =>
+    Math.max(0, intervalNs / NANOSECONDS_PER_MS - LOOP_SAMPLE_MS) / MS_PER_SECOND;
+  metrics.observe(METRIC.loopDelaySeconds, () => {
+    intervals ??= monitorEventLoopDelay({ resolution: LOOP_SAMPLE_MS });
+    intervals.enable();
+    const samples = [
+      { labels: { quantile: '0.99' }, value: delayOf(intervals.percentile(99)) },
+      { labels: { quantile: '1' }, value: delayOf(intervals.max) },
+    ];
+    intervals.reset();
+    return samples;
+  });
+}
+
 function observeProcess(metrics: Metrics): void {
   let last = performance.eventLoopUtilization();
   metrics.observe(METRIC.startTime, () => performance.timeOrigin / MS_PER_SECOND);
   metrics.observe(METRIC.residentBytes, () => process.memoryUsage.rss());
+  metrics.observe(METRIC.heapBytes, () => process.memoryUsage().heapUsed);
+  observeLoopDelay(metrics);
   metrics.observe(METRIC.cpuSeconds, () => {
     const { user, system } = process.cpuUsage();
     return (user + system) / MICROSECONDS_PER_SECOND;

@@ -164,7 +164,23 @@ describe('credentials of a service', { timeout: 60_000 }, () => {
     registry.reply = () => ({ status: 409, json: { code: 'replaced', error: 'a newer one', remedy: 'join' } });
     const refused = await hear('renewal-refused');
     assert.ok(refused.kind === 'renewal-refused' && refused.detail === 'a newer one; join');
+    assert.equal(news.at(-1)?.kind, 'alarm-raised', 'a refusal raises the alarm immediately');
     await hear('expired');
+  });
+
+  it('raise the alarm at two thirds of the lifetime, and clear it with the renewal', async () => {
+    registry.ttlMs = 6_000;
+    const directory = await joined();
+    registry.reply = () => ({ status: 503, json: { code: 'unavailable', error: 'no store', remedy: '' } });
+    const credentials = await open(directory);
+    assert.equal(credentials.isAlarmed(), false);
+    const raised = await hear('alarm-raised');
+    assert.ok(raised.kind === 'alarm-raised' && raised.remainingMs <= 2_400, JSON.stringify(raised));
+    assert.equal(credentials.isAlarmed(), true);
+    registry.reply = undefined;
+    await hear('alarm-cleared');
+    assert.equal(credentials.isAlarmed(), false);
+    assert.equal(news.filter(({ kind }) => kind === 'alarm-raised').length, 1);
   });
 
   it('renew at once when the wall clock was set on, and put nothing off when it was set back', async (t) => {

@@ -15,6 +15,9 @@ export type IdentityNews =
   | { readonly kind: 'renewal-failed'; readonly detail: string }
   /** Revoked or replaced: it ends with its certificate. */
   | { readonly kind: 'renewal-refused'; readonly detail: string }
+  /** The renewal is overdue or was refused. Reported once per certificate. */
+  | { readonly kind: 'alarm-raised'; readonly detail: string; readonly remainingMs: number }
+  | { readonly kind: 'alarm-cleared' }
   | { readonly kind: 'expired' }
   /** What is in the folder now cannot be used; the version before goes on. */
   | { readonly kind: 'folder-broken'; readonly detail: string };
@@ -34,10 +37,17 @@ interface Life {
   /** Comes earlier when the wall clock is set on, and no later when it is set back: for all others the certificate ends when it would have. */
   endsAt: number;
   isOver: boolean;
+  isAlarmed: boolean;
+  /** Why the last renewal attempt failed. */
+  failure: string | undefined;
 }
 
 /** Renewals come at half life, within this share of the life. */
 const JITTER = 0.1;
+/** The alarm is raised when this share of the lifetime is left. */
+const ALARM_SHARE = 1 / 3;
+/** A service that starts with an old certificate has this long to renew it before the alarm. */
+const ALARM_GRACE_MS = 10_000;
 /** After a failure; doubles from the first to the last. */
 const RETRY_MS = { first: 500, last: 30_000 } as const;
 /** From one renewal to the next that news of a registry or root proxy brings, and the time over which those are spread: a liar cannot keep us busy. */
@@ -90,6 +100,11 @@ export class IdentityKeeper implements TlsSource {
     return this.#stored.facts;
   }
 
+  /** Whether the certificate is past two thirds of its lifetime, or its renewal was refused. */
+  isAlarmed(): boolean {
+    return this.#life.isAlarmed;
+  }
+
   /** Renewals go this way first from now on. */
   renewThrough(standing: StandingWay): void {
     this.#standing = standing;
@@ -118,12 +133,14 @@ export class IdentityKeeper implements TlsSource {
     const share = 0.5 + JITTER * (Math.random() - 0.5);
     this.#renewAt = endsAt - lifetimeMs * share;
     this.#failures = 0;
-    return { lifetimeMs, takenAt, endsAt, isOver: false };
+    return { lifetimeMs, takenAt, endsAt, isOver: false, isAlarmed: false, failure: undefined };
   }
 
   #taken(kind: 'renewed' | 'replaced'): void {
+    const { isAlarmed } = this.#life;
     this.#life = this.#begin();
     this.#options.onNews({ kind, facts: this.#stored.facts });
+    if (isAlarmed) this.#options.onNews({ kind: 'alarm-cleared' });
     for (const listener of [...this.#listeners]) listener(this.#stored.material);
   }
 
@@ -134,15 +151,26 @@ export class IdentityKeeper implements TlsSource {
     this.#followClock();
     const life = this.#life;
     const now = performance.now();
+    const alarmAt = Math.max(life.endsAt - life.lifetimeMs * ALARM_SHARE, life.takenAt + this.#pause(ALARM_GRACE_MS));
+    if (now >= alarmAt) this.#raiseAlarm();
     if (now >= life.endsAt && !life.isOver) {
       life.isOver = true;
       this.#options.onNews({ kind: 'expired' });
     }
     if (this.#renewAt !== undefined && now >= this.#renewAt) void this.#renew();
-    const due = [this.#renewAt ?? Infinity, life.endsAt].filter((at) => at > now);
+    const due = [this.#renewAt ?? Infinity, alarmAt, life.endsAt].filter((at) => at > now);
     clearTimeout(this.#timer);
     this.#timer = setTimeout(this.#look, Math.ceil(Math.min(LOOK_INTERVAL_MS, ...due.map((at) => at - now)))).unref();
   };
+
+  #raiseAlarm(): void {
+    const life = this.#life;
+    if (life.isAlarmed) return;
+    life.isAlarmed = true;
+    const remainingMs = Math.max(0, Math.round(life.endsAt - performance.now()));
+    const detail = life.failure ?? 'the renewal request has not been answered';
+    this.#options.onNews({ kind: 'alarm-raised', detail, remainingMs });
+  }
 
   #followClock(): void {
     const life = this.#life;
@@ -191,8 +219,10 @@ export class IdentityKeeper implements TlsSource {
     const { onNews } = this.#options;
     const text = messageOf(error);
     const detail = error instanceof EnrolmentError && error.remedy !== '' ? `${text}; ${error.remedy}` : text;
+    this.#life.failure = detail;
     if (error instanceof EnrolmentError && error.final) {
       onNews({ kind: 'renewal-refused', detail });
+      this.#raiseAlarm();
     } else {
       onNews({ kind: 'renewal-failed', detail });
       const ceilingMs = Math.min(this.#pause(RETRY_MS.last), RETRY_MS.first * 2 ** this.#failures);

@@ -1,0 +1,17 @@
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { startTelemetry } from './telemetry.ts';
+
+test('the event loop delay reports how long the loop was blocked since the previous scrape', async () => {
+  const { metrics } = await startTelemetry({ service: 'test', instance: 't1', version: '1', logLevel: 'error' });
+  const longest = (): number =>
+    Number(/^process_event_loop_delay_seconds\{quantile="1"\} (.+)$/m.exec(metrics.render())?.[1]);
+  assert.equal(longest(), 0);
+  await sleep(120);
+  await sleep(120);
+  Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 400);
+  await sleep(120);
+  assert.ok(longest() >= 0.3);
+  assert.equal(longest(), 0);
+});
