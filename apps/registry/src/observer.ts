@@ -1,24 +1,30 @@
 import type { RegistryReport, RegistryRunner } from '@xylem/control';
 import { EVENT, METRIC } from '@xylem/service';
-import type { Counter, Telemetry } from '@xylem/service';
+import type { Metrics, Telemetry } from '@xylem/service';
 import type { Roster } from './roster.ts';
 
 /** Turns what the replica tells into log lines and metrics. */
 export class Observer {
   readonly #telemetry: Telemetry;
-  readonly #lostProxies: Counter;
+  readonly #counters: ReturnType<typeof createCounters>;
   readonly #whenReady = Promise.withResolvers<void>();
 
   constructor(telemetry: Telemetry) {
     this.#telemetry = telemetry;
-    this.#lostProxies = telemetry.metrics.counter(METRIC.rootProxiesLost);
+    this.#counters = createCounters(telemetry.metrics);
   }
 
   becameReady(): void {
     this.#whenReady.resolve();
   }
 
+  storeOperationEnded(operation: string, result: string, tookMs: number): void {
+    this.#counters.storeOperations.add({ operation, result });
+    this.#counters.storeSeconds.record({ operation }, tookMs / 1_000);
+  }
+
   watchLost(detail: string): void {
+    this.#counters.watchRestarts.add('lost');
     this.#telemetry.log.info(EVENT.watchRestarted, { detail });
   }
 
@@ -29,6 +35,9 @@ export class Observer {
         return { labels: { leaf }, value: replica.claimsOf(leaf) };
       }),
     );
+    metrics.observe(METRIC.sessions, () => replica.status().sessions.filter(({ isMember }) => isMember).length);
+    metrics.observe(METRIC.viewRevision, () => Number(replica.status().revision ?? 0n));
+    metrics.observe(METRIC.members, () => replica.status().members);
     metrics.observe(METRIC.rootProxies, () => replica.status().members);
     metrics.observe(METRIC.storeReachable, () => (replica.status().ready ? 1 : 0));
   }
@@ -43,6 +52,7 @@ export class Observer {
       case 'registered':
         return log.info(EVENT.memberRegistered, { ...report });
       case 'sessionEnded':
+        this.#counters.sessionEnds.add(report.reason);
         return log.info(EVENT.sessionClosed, { ...report });
       case 'refused':
         return log[report.code === 'shutdown' ? 'info' : 'warn'](EVENT.sessionRefused, { ...report });
@@ -51,7 +61,7 @@ export class Observer {
       case 'left':
         return log.info(EVENT.memberLeft, { ...report });
       case 'lost':
-        this.#lostProxies.add();
+        this.#counters.lostProxies.add();
         return log.warn(EVENT.memberLost, { proxy: report.proxy });
       case 'drained':
         return log.info(EVENT.memberDraining, { ...report });
@@ -66,6 +76,7 @@ export class Observer {
       case 'storeWentBack':
         return log.error(EVENT.storeWentBack, { detail: report.detail });
       case 'relisted':
+        this.#counters.watchRestarts.add('relisted');
         return log.info(EVENT.watchRestarted, { detail: report.why });
       case 'malformedRecord':
         return log.error(EVENT.internalError, {
@@ -79,4 +90,15 @@ export class Observer {
     const remedy = 'start the store or correct store.endpoints; this registry keeps trying';
     this.#telemetry.log.error(EVENT.storeUnreachable, { detail, remedy });
   }
+}
+
+function createCounters(metrics: Metrics) {
+  const sessionEnds = ['answered', 'superseded', 'silent', 'store-unavailable', 'closed'] as const;
+  return {
+    lostProxies: metrics.counter(METRIC.rootProxiesLost),
+    sessionEnds: metrics.counterBy(METRIC.sessionEnds, sessionEnds),
+    watchRestarts: metrics.counterBy(METRIC.watchRestarts, ['lost', 'relisted']),
+    storeOperations: metrics.labelledCounter(METRIC.storeOperations),
+    storeSeconds: metrics.labelledHistogram(METRIC.storeSeconds),
+  };
 }

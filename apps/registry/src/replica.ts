@@ -24,7 +24,13 @@ export function startReplica(
   const core = new RegistryCore({ ...config, boot: randomUUID() }, SYSTEM_CLOCK.now());
   const runner = new RegistryRunner(core, SYSTEM_CLOCK, {
     store: client,
-    request: (operation, timeoutMs, reply) => void client.run(operation, timeoutMs).then(reply),
+    request: (operation, timeoutMs, reply) => {
+      const startedAt = SYSTEM_CLOCK.now();
+      void client.run(operation, timeoutMs).then((outcome) => {
+        observer.storeOperationEnded(operation.type, outcome.status, SYSTEM_CLOCK.now() - startedAt);
+        reply(outcome);
+      });
+    },
     attest: (revision, members) => attestor.attest(revision, members),
     report: (report) => observer.report(report),
     ready: () => observer.becameReady(),

@@ -2,20 +2,19 @@ import { randomBytes } from 'node:crypto';
 import { messageOf, isProxyId } from '@xylem/base';
 import { openAudit, openCredentials } from '@xylem/trust';
 import type { AuditLog, IdentityKeeper } from '@xylem/trust';
-import type { Introduction, RegistryLinkStatus, RootStatus, RootTunnelStatus } from '@xylem/control';
+import type { Introduction, RegistryLinkStatus, RootStatus } from '@xylem/control';
 import { parseHostPort, formatHostPort } from '@xylem/connection';
-import { OperatingError, auditHooks, EVENT, serveOps, startTelemetry, credentialHooks, METRIC } from '@xylem/service';
-import type { RunningService, OpsServer, Telemetry, Metrics } from '@xylem/service';
+import { OperatingError, auditHooks, EVENT, serveOps, startTelemetry, credentialHooks } from '@xylem/service';
+import type { RunningService, OpsServer, Telemetry } from '@xylem/service';
 import { VERSION } from '@xylem/service/version';
 import { SOFTWARE } from './config.ts';
 import type { ProxyConfig } from './config.ts';
+import { observeState } from './gauges.ts';
 import { assemble } from './parts.ts';
 import type { Parts, Tuning } from './parts.ts';
 import { EnrolmentAddresses } from './registry/enrolment-addresses.ts';
-import type { Link } from './registry/link.ts';
 import { drainAndStop } from './stop.ts';
 import type { Dials } from './dials/dials.ts';
-import type { TunnelPlane } from './tunnels/plane.ts';
 
 /** What tests replace. */
 export interface ProxyOverrides extends Tuning {
@@ -205,38 +204,4 @@ async function openOwnCredentials(
   });
   hooks.observe(credentials);
   return credentials;
-}
-
-interface GaugePorts {
-  readonly plane: TunnelPlane;
-  readonly dials: Dials;
-  readonly link: Link;
-}
-
-/** Metrics that are read where the state is, at each scrape. */
-function observeState(metrics: Metrics, { plane, dials, link }: GaugePorts): void {
-  metrics.observe(METRIC.tunnels, () => countTunnels(plane.status().tunnels));
-  metrics.observe(METRIC.openConnections, () => dials.openConnections);
-  metrics.observe(METRIC.carriedBytes, () => {
-    const { upBytes, downBytes } = dials.carriedTotals();
-    return [
-      { labels: { direction: 'up' }, value: upBytes },
-      { labels: { direction: 'down' }, value: downBytes },
-    ];
-  });
-  metrics.observe(METRIC.registryConnected, () => (link.status().state === 'connected' ? 1 : 0));
-}
-
-function countTunnels(tunnels: readonly Pick<RootTunnelStatus, 'leaf' | 'state'>[]) {
-  const counts = new Map<
-    string,
-    { readonly labels: { readonly leaf: string; readonly state: string }; value: number }
-  >();
-  for (const { leaf, state } of tunnels) {
-    const key = `${leaf} ${state}`;
-    const count = counts.get(key) ?? { labels: { leaf, state }, value: 0 };
-    count.value += 1;
-    counts.set(key, count);
-  }
-  return [...counts.values()];
 }

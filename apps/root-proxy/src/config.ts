@@ -42,6 +42,9 @@ const peerPort = z
 const PER_USER = { dialsPerSecond: 100, dialBurst: 1_000, connections: 2_000 } as const;
 const PER_LEAF = { dialsPerSecond: 500, dialBurst: 2_000, connections: 10_000 } as const;
 
+/** At lower rates a single read would pause a connection for many seconds. */
+const MIN_BYTES_PER_SECOND = 65_536;
+
 const RECORDINGS_BYTES = 1_073_741_824;
 const MIN_RECORDINGS_BYTES = 1_048_576;
 
@@ -56,6 +59,13 @@ function share(defaults: {
       dialsPerSecond: count(100_000).default(defaults.dialsPerSecond).describe('dials, over time'),
       dialBurst: count(100_000).default(defaults.dialBurst).describe('dials at once, after a rest'),
       connections: count(20_000).default(defaults.connections).describe('open connections and dials under way'),
+      bytesPerSecond: z
+        .number()
+        .int()
+        .min(MIN_BYTES_PER_SECOND)
+        .max(Number.MAX_SAFE_INTEGER)
+        .optional()
+        .describe('bandwidth limit, both directions together (default: unlimited)'),
     })
     .prefault({});
 }

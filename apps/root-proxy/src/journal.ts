@@ -2,12 +2,13 @@ import { messageOf, addressOf, portName } from '@xylem/base';
 import type { ClaimAnswer, RecordRequest, ReleaseRequest } from '@xylem/control';
 import type { AuditLog } from '@xylem/trust';
 import type { ServerFault } from '@xylem/grpc';
-import { ATTRIBUTE, EVENT, METRIC, SPAN } from '@xylem/service';
+import { ATTRIBUTE, EVENT, SPAN } from '@xylem/service';
 import type { SpanHandle, Telemetry, Tracing } from '@xylem/service';
-import { DIAL_OUTCOMES, RESET_REASONS } from '@xylem/connection';
 import type { ConnectionEnd, DialOutcome } from '@xylem/connection';
 import type { KeptRecording } from '@xylem/web';
 import { now } from './clock.ts';
+import { createCounters, PLANE_OF_PORT } from './counters.ts';
+import type { Counters } from './counters.ts';
 import type { DialWay } from './dials/next-way.ts';
 import type { DialOrder } from './dials/types.ts';
 import type { FrontDoorRefusal, FrontDoorRequest } from './front-door/server.ts';
@@ -22,19 +23,6 @@ import type { Visitor } from './web/site.ts';
 /** Marks audit lines of an agent that named another agent in its hello, or answered another agent's dial. */
 const CROSS_TENANT = 'cross_tenant';
 
-/** Why a connection became no tunnel, lane or user's request. */
-const HANDSHAKE_CAUSES = [
-  'limit',
-  'malformed',
-  'too-long',
-  'deadline',
-  'gone',
-  'busy',
-  'no-attach',
-  'handshake',
-  'session',
-] as const;
-
 const MAX_FAILURES = 100;
 
 /**
@@ -48,13 +36,13 @@ export class Journal {
   readonly #telemetry: Telemetry;
   readonly #audit: AuditLog;
   readonly #tracing: Tracing;
-  readonly #counted: ReturnType<typeof countersOf>;
+  readonly #counted: Counters;
   /** By tunnel: from its hello until its claim is recorded, or another agent has it. */
   readonly #attachSpans = new Map<string, SpanHandle>();
   /** Those that have the claim of a leaf cluster, which is being recorded. */
   readonly #claiming = new Map<string, SpanHandle>();
-  /** The leaf cluster of each request to the registry. */
-  readonly #orders = new Map<number, string>();
+  /** Unanswered claim requests to the registry. */
+  readonly #orders = new Map<number, { readonly leaf: string; readonly sentAt: number }>();
   /** Registries and why there is no session with them, since the last one began. */
   readonly #failedSessions = new Set<string>();
 
@@ -62,13 +50,14 @@ export class Journal {
     this.#telemetry = telemetry;
     this.#audit = audit;
     this.#tracing = telemetry.tracing;
-    this.#counted = countersOf(telemetry);
+    this.#counted = createCounters(telemetry.metrics);
   }
 
   // ---- tunnels and claims ------------------------------------------------------------------------------------------
 
   tunnelRefused(source: string, identity: string, cause: string, detail: string): void {
     this.#telemetry.log.warn(EVENT.tunnelRefused, { source, agent: identity, cause, detail });
+    this.#counted.claimDecisions.add({ result: `refused-${cause}` });
     if (cause !== 'denied') return;
     const [leaf = '', agent = ''] = identity.split('/');
     const details = { source, detail, rule: CROSS_TENANT };
@@ -92,16 +81,19 @@ export class Journal {
     };
     this.#attachSpans.set(tunnel.id, this.#tracing.startSpan(SPAN.attach, { kind: 'server', traceparent, attributes }));
     this.#telemetry.log.info(EVENT.tunnelAttached, { ...nameOf(tunnel), source, via, software });
+    this.#counted.tunnelsOpened.add();
   }
 
   granted(tunnel: Tunnel): void {
     this.#telemetry.log.info(EVENT.claimGranted, nameOf(tunnel));
+    this.#counted.claimDecisions.add({ result: 'granted' });
     const span = this.#attachSpans.get(tunnel.id);
     if (span !== undefined) this.#claiming.set(tunnel.hello.leaf, span);
   }
 
   held(tunnel: Tunnel, holder: string): void {
     this.#telemetry.log.info(EVENT.claimHeld, { ...nameOf(tunnel), holder });
+    this.#counted.claimDecisions.add({ result: 'held' });
     this.#endAttach(tunnel, 'held');
   }
 
@@ -115,7 +107,12 @@ export class Journal {
   }
 
   gossipSent(tunnel: Tunnel): void {
-    this.#telemetry.log.debug(EVENT.gossipSent, { ...nameOf(tunnel) });
+    this.#telemetry.log.debug(EVENT.gossipSent, { ...nameOf(tunnel), kind: 'snapshot' });
+    this.#counted.gossipMessages.add('snapshot');
+  }
+
+  pinged(roundTripMs: number): void {
+    this.#counted.pingSeconds.record(roundTripMs / 1_000);
   }
 
   rejected(tunnel: Tunnel, detail: string): void {
@@ -129,23 +126,28 @@ export class Journal {
       ...end,
       ageMs: Math.round(now() - tunnel.openedAt),
     });
+    this.#counted.tunnelsClosed.add({ reason: end.cause });
+    if (end.cause === 'silent') this.#counted.livenessLosses.add();
     this.#endAttach(tunnel, end.cause);
   }
 
   /** Answers with the trace context to hand on; empty when no attach waits for this. */
   claimOrdered({ type, leaf, request }: RecordRequest | ReleaseRequest): string {
-    this.#orders.set(request, leaf);
+    this.#orders.set(request, { leaf, sentAt: now() });
     return type === 'recordClaim' ? (this.#claiming.get(leaf)?.traceparent ?? '') : '';
   }
 
   claimAnswered(answer: ClaimAnswer): void {
-    const leaf = this.#orders.get(answer.request);
-    if (leaf === undefined) return;
+    const order = this.#orders.get(answer.request);
+    if (order === undefined) return;
+    const { leaf, sentAt } = order;
     this.#orders.delete(answer.request);
     if (answer.type === 'claimReleased') {
       this.#telemetry.log.info(EVENT.claimReleased, { leaf });
       this.#audit.record({ kind: 'claim.released', actor: `leaf/${leaf}`, subject: leaf, outcome: 'done' });
-    } else if (answer.type !== 'claimRecorded') {
+    } else if (answer.type === 'claimRecorded') {
+      this.#counted.claimRecordSeconds.record((now() - sentAt) / 1_000);
+    } else {
       const cause = answer.type === 'claimRefused' ? answer.cause : 'unknown-outcome';
       this.#telemetry.log.warn(EVENT.claimLost, { leaf, cause });
     }
@@ -162,7 +164,8 @@ export class Journal {
     durationMs: number,
   ): void {
     if (order.hops === 0) this.#counted.dials.add(outcome);
-    if (order.hops === 0 && outcome === 'connected') this.#counted.dialSeconds.record(durationMs / 1_000);
+    if (order.hops === 0 && outcome === 'connected') this.#counted.dialSeconds.record({ outcome }, durationMs / 1_000);
+    if (way.kind === 'peer') this.#counted.peerForwards.add(outcome);
     const fields = { ...targetOf(order), connection, outcome, way: wayText(way), durationMs: Math.round(durationMs) };
     // Thousands a second when a program loops: the metric tells of those. In the audit log they would push out all others.
     if (outcome === 'overloaded') return this.#telemetry.log.debug(EVENT.connectionRefused, { ...fields, detail });
@@ -237,17 +240,20 @@ export class Journal {
   }
 
   answeredHttp({ source }: FrontDoorRequest, user: string, status: number, reason: string): void {
+    this.#counted.httpAnswers.add({ status: String(status) });
     if (status === 403 || status === 407)
       this.#telemetry.log.warn(EVENT.requestRejected, { source, user, status, detail: reason });
   }
 
   turnedAway(source: string, cause: FrontDoorRefusal, detail: string): void {
+    this.#counted.httpAnswers.add({ status: cause });
     this.#telemetry.log.debug(EVENT.requestRejected, { source, cause, detail });
   }
 
   // ---- relays and peers --------------------------------------------------------------------------------------------
 
   relayStarted(proxy: string, source: string): void {
+    this.#counted.relays.add('relayed');
     this.#telemetry.log.info(EVENT.tunnelRelayed, { source, proxy });
   }
 
@@ -267,18 +273,21 @@ export class Journal {
   enrolmentRelayed(source: string, registry: string, end: EnrolmentEnd): void {
     // Clients close the connection without a word when they have read the answer.
     const level = end.kind === 'clean' || end.lostSide === 'user' ? 'info' : 'warn';
-    this.#telemetry.log[level](EVENT.enrolmentRelayed, { source, registry, detail: end.detail });
+    const cause = enrolmentResult(registry, end);
+    this.#counted.enrolmentsRelayed.add(cause);
+    this.#telemetry.log[level](EVENT.enrolmentRelayed, { source, registry, cause, detail: end.detail });
   }
 
-  arrivalRefused(source: string, cause: ArrivalRefusal, detail: string): void {
-    if (cause !== 'unreachable' && cause !== 'relay-limit') this.#counted.handshakesRefused.add(cause);
+  arrivalRefused(source: string, cause: ArrivalRefusal, detail: string, port: 'public' | 'peer' = 'public'): void {
+    if (cause === 'unreachable' || cause === 'relay-limit') this.#counted.relays.add(cause);
+    else this.#counted.handshakesRefused.add({ plane: PLANE_OF_PORT[port], cause });
     // Thousands a second when a herd comes: the metric tells of those.
     const log = cause === 'gone' || cause === 'busy' || cause === 'limit' ? 'debug' : 'warn';
     this.#telemetry.log[log](EVENT.handshakeFailed, { source, cause, detail });
   }
 
   attachTimedOut(source: string): void {
-    this.#counted.handshakesRefused.add('no-attach');
+    this.#counted.handshakesRefused.add({ plane: PLANE_OF_PORT.public, cause: 'no-attach' });
     const detail = 'the connection did not attach in time';
     this.#telemetry.log.warn(EVENT.handshakeFailed, { source, cause: 'no-attach', detail });
   }
@@ -330,7 +339,7 @@ export class Journal {
       this.#telemetry.log.error(EVENT.internalError, { plane, where, error: cause });
       return;
     }
-    this.#counted.handshakesRefused.add(kind);
+    this.#counted.handshakesRefused.add({ plane: PLANE_OF_PORT[plane], cause: kind });
     this.#telemetry.log.warn(EVENT.handshakeFailed, { plane, source: where, cause: kind, detail });
   }
 
@@ -345,13 +354,13 @@ export class Journal {
   }
 }
 
-function countersOf({ metrics }: Telemetry) {
-  return {
-    handshakesRefused: metrics.counterBy(METRIC.handshakesRefused, HANDSHAKE_CAUSES),
-    dials: metrics.counterBy(METRIC.dials, DIAL_OUTCOMES),
-    dialSeconds: metrics.histogram(METRIC.dialSeconds),
-    ends: metrics.counterBy(METRIC.connectionEnds, ['clean', 'user-left', ...RESET_REASONS]),
-  };
+function enrolmentResult(
+  registry: string,
+  { kind, lostSide }: EnrolmentEnd,
+): 'done' | 'left' | 'unreachable' | 'reset' {
+  if (registry === '') return 'unreachable';
+  if (kind === 'clean') return 'done';
+  return lostSide === 'user' ? 'left' : 'reset';
 }
 
 function nameOf(tunnel: Tunnel): { readonly leaf: string; readonly agent: string; readonly tunnel: string } {

@@ -268,7 +268,7 @@ function makePorts(
     gate,
     balancers: [],
     onArrival: (arrival) => void entrance.enter(arrival, 'peer'),
-    refused,
+    refused: (source, cause, detail) => journal.arrivalRefused(source, cause, detail, 'peer'),
   });
   return { public: publicPort, peer };
 }

@@ -51,6 +51,8 @@ export class Connection {
     this.#node = new End(this, node, user, gate);
     user.start(listenerOf(this.#user, this.#node));
     if (!this.#over) node.start(listenerOf(this.#node, this.#user));
+    this.#user.started();
+    this.#node.started();
   }
 
   get upBytes(): number {
@@ -135,6 +137,13 @@ class End {
       this.#held = false;
       this.#readOn();
     });
+  }
+
+  /** Pauses a side whose gate is closed from the start. */
+  started(): void {
+    if (this.#closed || this.ended || this.#gate?.opens?.() !== false) return;
+    this.#held = true;
+    this.side.pause();
   }
 
   read(piece: Buffer): void {

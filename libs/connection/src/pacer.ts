@@ -14,6 +14,8 @@ export const STARTS: TurnLimits = { quantum: 1, perTurn: 4 };
  * those who want most decide how long everybody else waits.
  */
 export class Pacer {
+  /** Total time that gates waited for their turn. */
+  heldBackMs = 0;
   readonly #turns: FairTurns;
   /** Set while the next turn is to be begun. */
   #turn: NodeJS.Immediate | undefined;
@@ -24,11 +26,18 @@ export class Pacer {
 
   /** Makes the gate of one direction of a connection. A closed gate stops the reads of its socket, so that back-pressure reaches the sender. */
   gate(group: string, go: () => void): Gate {
-    const flow = this.#turns.open(group, go);
+    let heldAt: number | undefined;
+    const flow = this.#turns.open(group, () => {
+      if (heldAt !== undefined) this.heldBackMs += performance.now() - heldAt;
+      heldAt = undefined;
+      go();
+    });
     return {
       passed: (amount) => {
         this.#wake();
-        return this.#turns.spend(flow, amount);
+        if (this.#turns.spend(flow, amount)) return true;
+        heldAt ??= performance.now();
+        return false;
       },
       close: () => this.#turns.close(flow),
     };

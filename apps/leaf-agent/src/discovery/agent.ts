@@ -232,7 +232,7 @@ export class DiscoveryAgent implements AgentHost {
     const { statements } = this.#ports;
     const { id } = tunnel;
     const suspicion = tunnel.suspicions.gossip;
-    if (suspicion.ignores(performance.now())) return;
+    if (suspicion.ignores(performance.now())) return this.#journal.metrics.gossipRefused.add('ignored');
     const reading = await admitGossip(statements, request);
     // The tunnel may have ended meanwhile.
     if (!this.#tunnels.has(id)) return;
@@ -294,7 +294,12 @@ export class DiscoveryAgent implements AgentHost {
     }
   }
 
+  pinged(roundTripMs: number): void {
+    this.#journal.metrics.pinged(roundTripMs);
+  }
+
   silent(tunnel: AgentTunnel, silentMs: number): void {
+    this.#journal.metrics.livenessLosses.add();
     this.#ports.telemetry.log.warn(EVENT.peerSilent, {
       tunnel: tunnel.id,
       proxy: tunnel.attached.proxy,

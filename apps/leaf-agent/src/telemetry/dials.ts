@@ -1,7 +1,7 @@
 import type { AuditLog } from '@xylem/trust';
 import { ATTRIBUTE, EVENT, METRIC, SPAN } from '@xylem/service';
-import type { CounterBy, SpanHandle, Telemetry, LogFields } from '@xylem/service';
-import { USERS_MISTAKES } from '@xylem/connection';
+import type { CounterBy, Metrics, SpanHandle, Telemetry, LogFields } from '@xylem/service';
+import { DIAL_OUTCOMES, RESET_REASONS, USERS_MISTAKES } from '@xylem/connection';
 import type { Connection, ConnectionEnd, DialOutcome } from '@xylem/connection';
 import { addressOf, numberOf, portName } from '@xylem/base';
 import type { carry } from '@xylem/wire';
@@ -25,6 +25,7 @@ export class DialTelemetry {
   readonly #telemetry: Telemetry;
   readonly #audit: Pick<AuditLog, 'record'>;
   readonly #unprovenDials: CounterBy<DialRefusal>;
+  readonly #counters: ReturnType<typeof createCounters>;
   readonly #open = new Set<Connection>();
   #endedUpBytes = 0;
   #endedDownBytes = 0;
@@ -33,11 +34,13 @@ export class DialTelemetry {
     this.#telemetry = telemetry;
     this.#audit = audit;
     this.#unprovenDials = telemetry.metrics.counterBy(METRIC.dialsUnproven, DIAL_REFUSALS);
+    this.#counters = createCounters(telemetry.metrics);
     telemetry.metrics.observe(METRIC.openConnections, () => this.#open.size);
     telemetry.metrics.observe(METRIC.carriedBytes, () => this.#bytes());
   }
 
   start(request: carry.Open, proxy: string): DialRecord {
+    const startedAt = performance.now();
     const { target } = request;
     const connection = connectionOf(request);
     const node = target?.node ?? '';
@@ -64,6 +67,7 @@ export class DialTelemetry {
     return {
       judged: (verdict) => {
         const { user } = verdict;
+        if (verdict.kind === 'refused') this.#refused(connection, proxy, verdict);
         if (verdict.kind === 'refused' && user === undefined) this.#unproven(request, proxy, verdict);
         if (user === undefined) return;
         actor = `user/${user}`;
@@ -75,6 +79,8 @@ export class DialTelemetry {
         if (outcome === 'cancelled' || USERS_MISTAKES.has(outcome)) span.setAttribute(ATTRIBUTE.errorType, outcome);
         else if (outcome !== 'connected') span.fail(outcome, detail);
         span.end();
+        this.#counters.dials.add(outcome);
+        this.#counters.dialSeconds.record({ outcome }, (performance.now() - startedAt) / 1_000);
         if (outcome !== 'connected') log.debug(EVENT.connectionRefused, { outcome, detail });
         this.#auditDial(request, proxy, actor, { outcome, detail, by });
       },
@@ -84,6 +90,7 @@ export class DialTelemetry {
       },
       closed: (carried, end) => {
         this.#open.delete(carried);
+        this.#counters.ends.add(end.reason ?? 'clean');
         this.#endedUpBytes += end.upBytes;
         this.#endedDownBytes += end.downBytes;
         log.debug(EVENT.connectionClosed, {
@@ -94,6 +101,12 @@ export class DialTelemetry {
         });
       },
     };
+  }
+
+  #refused(connection: string, proxy: string, refusal: { readonly cause: DialRefusal; readonly detail: string }): void {
+    const cause = refusal.cause === 'unasked' ? 'missing' : refusal.cause;
+    this.#counters.grantsRefused.add(cause);
+    this.#telemetry.log.warn(EVENT.grantRefused, { connection, proxy, cause, detail: refusal.detail });
   }
 
   #auditDial(
@@ -144,6 +157,16 @@ export class DialTelemetry {
       { labels: { direction: 'down' }, value: down },
     ];
   }
+}
+
+function createCounters(metrics: Metrics) {
+  const causes = DIAL_REFUSALS.map((cause) => (cause === 'unasked' ? 'missing' : cause));
+  return {
+    dials: metrics.counterBy(METRIC.dials, [...DIAL_OUTCOMES, 'cancelled']),
+    dialSeconds: metrics.labelledHistogram(METRIC.dialSeconds),
+    ends: metrics.counterBy(METRIC.connectionEnds, ['clean', ...RESET_REASONS]),
+    grantsRefused: metrics.counterBy(METRIC.grantsRefused, causes),
+  };
 }
 
 function targetText({ target }: carry.Open): string {

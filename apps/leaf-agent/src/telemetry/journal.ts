@@ -17,6 +17,7 @@
  *   claim.recorded                 info   tunnel, proxy, token, incarnation
  *   claim.held                     info   tunnel, proxy, holder (another agent of the leaf cluster)
  *   claim.lost                     info   tunnel, proxy, reason (a tunnel with a claim closed)
+ *   standby.kept                   info   tunnel, proxy (the tunnel stays open as a standby)
  *   standby.promoted               info   tunnel, proxy (a standby got the claim)
  *   gossip.received                info   proxy (the sender), kind, revision, changed (debug when nothing changed)
  *   gossip.rejected                warn   proxy (the sender), detail
@@ -28,9 +29,10 @@
 import type { LeafEffect, LeafEvent, LeafStatus, PoolEntryStatus, DialFailure } from '@xylem/control';
 import type { ProxyId, TunnelId } from '@xylem/base';
 import type { AuditLog } from '@xylem/trust';
-import { EVENT, METRIC } from '@xylem/service';
+import { EVENT } from '@xylem/service';
 import type { LogFields, Telemetry, Log } from '@xylem/service';
 import { traceFields } from './dials.ts';
+import { DiscoveryMetrics } from './discovery-metrics.ts';
 
 type EventOf<Type extends LeafEvent['type']> = Extract<LeafEvent, { type: Type }>;
 
@@ -43,12 +45,14 @@ export interface DialFacts {
 
 interface KnownTunnel {
   readonly proxy: ProxyId;
+  readonly via: ProxyId | undefined;
   claimed: boolean;
   standby: boolean;
 }
 
 /** Writes what discovery was told and did, and what changed by it. */
 export class Journal {
+  readonly metrics: DiscoveryMetrics;
   readonly #telemetry: Telemetry;
   readonly #audit: Pick<AuditLog, 'record'>;
   readonly #tunnels = new Map<TunnelId, KnownTunnel>();
@@ -63,10 +67,11 @@ export class Journal {
     this.#audit = audit;
     this.#status = status;
     this.#wantingSince = performance.now();
-    const { metrics } = telemetry;
-    metrics.observe(METRIC.poolEntries, () => {
-      return countBy(this.#status.entries).map(([state, value]) => ({ labels: { state }, value }));
-    });
+    this.metrics = new DiscoveryMetrics(
+      telemetry.metrics,
+      () => this.#status,
+      () => [...this.#tunnels.values()],
+    );
   }
 
   /** What discovery asked for. */
@@ -76,6 +81,7 @@ export class Journal {
   }
 
   dialFailed({ dial, reason, retryAfterMs }: EventOf<'dialFailed'>, facts: DialFacts, detail: string): void {
+    this.metrics.dialFailed(reason);
     if (this.#tunnels.size === 0) this.#outage.dialFailed(reason, detail);
     this.#dial(EVENT.dialFailed, { dial, ...shown(facts), reason, detail, retryAfterMs });
   }
@@ -88,7 +94,8 @@ export class Journal {
 
   established({ dial, tunnel, proxy, incarnation, via }: EventOf<'tunnelEstablished'>, facts: DialFacts): void {
     this.#outage.over();
-    this.#tunnels.set(tunnel, { proxy, claimed: false, standby: false });
+    this.#tunnels.set(tunnel, { proxy, via, claimed: false, standby: false });
+    this.metrics.tunnelOpened(via ?? proxy);
     this.#telemetry.log.info(EVENT.dialSucceeded, { dial, tunnel, proxy, incarnation, via, ...shown(facts) });
   }
 
@@ -123,7 +130,8 @@ export class Journal {
   /** Gossip, before discovery has it. */
   gossip({ tunnel, snapshot: { revision } }: EventOf<'gossipReceived'>): void {
     const changed = this.#status.revision === undefined || revision > this.#status.revision;
-    const fields = { proxy: this.#tunnels.get(tunnel)?.proxy, revision: Number(revision), changed };
+    const fields = { proxy: this.#tunnels.get(tunnel)?.proxy, kind: 'snapshot', revision: Number(revision), changed };
+    this.metrics.gossipAccepted();
     if (changed) this.#telemetry.log.info(EVENT.gossipReceived, fields);
     else this.#telemetry.log.debug(EVENT.gossipReceived, fields);
   }
@@ -131,6 +139,7 @@ export class Journal {
   /** Gossip that is not believed. */
   gossipRefused(tunnel: TunnelId, detail: string): void {
     const { proxy } = this.#named(tunnel);
+    this.metrics.gossipRefused.add('refused');
     this.#telemetry.log.warn(EVENT.gossipRejected, { proxy, detail });
     this.#audit.record({
       kind: 'gossip.refused',
@@ -186,6 +195,7 @@ export class Journal {
     if (this.#wantingSince === undefined) return;
     const tookMs = Math.round(performance.now() - this.#wantingSince);
     this.#wantingSince = undefined;
+    this.metrics.meshCompleted(tookMs);
     const standbys = status.entries.filter(({ state }) => state === 'standby').length;
     this.#telemetry.log.info(EVENT.meshCompleted, {
       claimed: status.claimed,
@@ -208,10 +218,12 @@ export class Journal {
     const known = this.#tunnels.get(tunnel);
     if (known !== undefined) known.standby = true;
     this.#telemetry.log.info(EVENT.claimHeld, { ...this.#named(tunnel), holder });
+    this.#telemetry.log.info(EVENT.standbyKept, this.#named(tunnel));
   }
 
   #closed({ tunnel, graceful, reason }: EventOf<'tunnelClosed'>): void {
     const named = this.#named(tunnel);
+    this.metrics.tunnelsClosed.add(graceful ? 'goodbye' : 'lost');
     this.#telemetry.log.info(EVENT.tunnelClosed, { ...named, graceful, reason });
     if (this.#tunnels.get(tunnel)?.claimed === true) this.#telemetry.log.info(EVENT.claimLost, { ...named, reason });
     this.#tunnels.delete(tunnel);
@@ -224,12 +236,6 @@ export class Journal {
 
 function shown({ target, tookMs, traceparent }: DialFacts): LogFields {
   return { target, tookMs, ...traceFields(traceparent) };
-}
-
-function countBy(entries: readonly { readonly state: string }[]): [state: string, count: number][] {
-  const counts = new Map<string, number>();
-  for (const { state } of entries) counts.set(state, (counts.get(state) ?? 0) + 1);
-  return [...counts];
 }
 
 /** Said again with the 10th failure, the 100th, ... */

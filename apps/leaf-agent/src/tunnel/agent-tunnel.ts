@@ -63,6 +63,8 @@ export class AgentTunnel implements PingHost {
   #barrier: { readonly nonce: bigint; readonly passed: () => void } | undefined;
   /** Resolves with the tunnel's end, so that nothing waits longer than it lives. */
   readonly #over = Promise.withResolvers<void>();
+  /** The last keepalive PING, until it is answered. */
+  #ping: { readonly nonce: bigint; readonly sentAt: number } | undefined;
   #claimed = false;
   #closing = false;
   #ended = false;
@@ -161,6 +163,7 @@ export class AgentTunnel implements PingHost {
   /** Nothing more is read until this has resolved: gossip keeps its order. */
   #receive({ kind }: tunnel.AttachResponse): void | Promise<void> {
     if (kind?.$case === 'pong' && kind.value.nonce === this.#barrier?.nonce) return this.#barrier.passed();
+    if (kind?.$case === 'pong') this.#measure(kind.value.nonce);
     if (kind?.$case === 'ping' || kind?.$case === 'pong') return this.pings.received(kind.$case, kind.value.nonce);
     this.pings.receivedOther();
     // A kind of message that a later version knows.
@@ -184,7 +187,14 @@ export class AgentTunnel implements PingHost {
     }
   }
 
+  #measure(nonce: bigint): void {
+    if (this.#ping?.nonce !== nonce) return;
+    this.#agent.pinged(performance.now() - this.#ping.sentAt);
+    this.#ping = undefined;
+  }
+
   sendPing($case: 'ping' | 'pong', nonce: bigint): void {
+    if ($case === 'ping') this.#ping = { nonce, sentAt: performance.now() };
     this.#send({ $case, value: { nonce } });
   }
 

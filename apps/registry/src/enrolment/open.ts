@@ -1,4 +1,4 @@
-import { EVENT, plainAddress } from '@xylem/service';
+import { EVENT, METRIC, plainAddress } from '@xylem/service';
 import type { Telemetry } from '@xylem/service';
 import { parseHostPort } from '@xylem/connection';
 import type { AuthorityPlane } from '../authority/plane.ts';
@@ -40,10 +40,12 @@ export function openEnrolment({
 }: EnrolmentOptions): Enrolment {
   const onError = (where: string, cause: unknown): void =>
     telemetry.log.error(EVENT.internalError, { where, error: cause });
+  const requests = telemetry.metrics.labelledCounter(METRIC.enrolments);
   const desk = new Desk({
     routes: [...enrolmentRoutes({ domain, plane, port }), ...routes],
     onError,
     onAnswer: (path, code, address) => {
+      requests.add({ path, code });
       if (code !== 'ok') telemetry.log.info(EVENT.enrolmentRefused, { path, code, address });
     },
   });

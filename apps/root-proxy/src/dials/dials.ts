@@ -15,10 +15,12 @@ import type { PolicyGate } from '../security/policy-gate.ts';
 import type { Sessions } from '../security/sessions.ts';
 import type { AgentLanes } from '../tunnels/agent-lanes.ts';
 import type { Tunnel } from '../tunnels/tunnel.ts';
+import type { OpenGate } from './byte-rates.ts';
 import { nextWay, none } from './next-way.ts';
 import type { DialWay, LaneWay, Tried } from './next-way.ts';
 import { OpenConnection } from './open.ts';
 import type { Cut } from './open.ts';
+import { userKeyOf } from './quotas.ts';
 import type { DialQuotas, QuotaAdmission } from './quotas.ts';
 import { endSpan, startSpan } from './span.ts';
 import type { Dial, DialAnswer, DialOrder, LiveConnection } from './types.ts';
@@ -99,7 +101,7 @@ export class Dials {
   readonly #bounds: DialBounds;
   readonly #journal: Journal;
   /** Gives the connections of each leaf cluster their turns. */
-  readonly reads = new Pacer(READS);
+  readonly #reads = new Pacer(READS);
   readonly #starts = new Pacer(STARTS);
   readonly #dialling = new Map<string, Dialling>();
   /** Leaf clusters that were there once, in the order of last mention. */
@@ -169,6 +171,20 @@ export class Dials {
 
   get openConnections(): number {
     return this.#open.size;
+  }
+
+  get pendingDials(): number {
+    return this.#dialling.size;
+  }
+
+  /** Total time that reads were paused, by cause. */
+  heldBackMs(): Readonly<Record<'user' | 'leaf' | 'turn', number>> {
+    return { ...this.#bounds.quotas.bytes.heldBackMs(), turn: this.#reads.heldBackMs };
+  }
+
+  /** Paces the reads of one connection: fair turns of the event loop, and the byte-rate limits. */
+  gateFor(order: DialOrder): OpenGate {
+    return this.#bounds.quotas.bytes.limit(userKeyOf(order), order.leaf, (go) => this.#reads.gate(order.leaf, go));
   }
 
   /** The newest first. */

@@ -60,7 +60,7 @@ export class OpenConnection {
   /** Carries bytes between the two sides until both have ended. */
   carry(user: Side, node: Side = this.usersEnd()): Connection {
     const { order } = this.dial;
-    const carried = new Connection(user, node, (go) => this.#dials.reads.gate(order.leaf, go));
+    const carried = new Connection(user, node, this.#dials.gateFor(order));
     carried.owner = order.user;
     this.#carried = carried;
     const early = this.#cut ?? this.#dials.aborted;

@@ -1,9 +1,11 @@
 import { publishedLogin } from '@xylem/trust';
 import { CountQuota, RateQuota } from '@xylem/base';
+import { ByteRates } from './byte-rates.ts';
+import type { ByteLimit } from './byte-rates.ts';
 import type { DialOrder } from './types.ts';
 
 /** What one user, or one leaf cluster, may take of this root proxy. */
-export interface DialLimits {
+export interface DialLimits extends ByteLimit {
   readonly dialsPerSecond: number;
   readonly dialBurst: number;
   /** Open connections and dials under way. */
@@ -25,20 +27,21 @@ const MAX_WAIT_MS = 2_000;
  * clusters count wherever their dials pass, so that one leaf cluster's users leave room for the others'.
  */
 export class DialQuotas {
+  readonly bytes: ByteRates;
   readonly #users: Share;
   readonly #leaves: Share;
 
   constructor(limits: { readonly perUser: DialLimits; readonly perLeaf: DialLimits }) {
+    this.bytes = new ByteRates(limits);
     this.#users = new Share(limits.perUser);
     this.#leaves = new Share(limits.perLeaf);
   }
 
   enter(order: DialOrder, now: number): QuotaAdmission {
-    const { leaf, hops } = order;
+    const { leaf } = order;
     const places: Place[] = [{ share: this.#leaves, key: `leaf cluster ${leaf}` }];
-    // Whoever comes to what a user has published takes nothing from the user.
-    const isVisitor = order.login?.startsWith(publishedLogin('')) === true;
-    if (hops === 0) places.unshift({ share: this.#users, key: isVisitor ? `${order.login}` : `user ${order.user}` });
+    const user = userKeyOf(order);
+    if (user !== undefined) places.unshift({ share: this.#users, key: user });
     const entered: Place[] = [];
     let waitMs = 0;
     for (const place of places) {
@@ -52,6 +55,15 @@ export class DialQuotas {
     }
     return { kind: 'granted', waitMs, leave: () => leaveAll(entered) };
   }
+}
+
+/**
+ * The key under which the per-user limits count a dial; undefined for a dial forwarded by another root proxy, which counts it.
+ * Clients of a published port share limits of their own and do not use up those of the publishing user.
+ */
+export function userKeyOf({ hops, login, user }: DialOrder): string | undefined {
+  if (hops > 0) return undefined;
+  return login?.startsWith(publishedLogin('')) === true ? login : `user ${user}`;
 }
 
 interface Place {

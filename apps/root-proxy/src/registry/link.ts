@@ -15,6 +15,7 @@ export class Link {
   readonly #runner: ProxyRunner;
   /** Set while there is no session. */
   #silent: { readonly since: number; readonly why: string } | undefined = { since: now(), why: '' };
+  #heardAt = now();
 
   constructor(runner: ProxyRunner) {
     this.#runner = runner;
@@ -44,6 +45,15 @@ export class Link {
     if (this.session?.isOpen === true && this.status().state === 'connected')
       return this.session.unary(method, request, deadlineMs);
     throw new StatusError(Status.UNAVAILABLE, 'there is no session with a registry');
+  }
+
+  /** Time since the last message from a registry, which bounds how stale the membership view can be. */
+  viewAgeMs(): number {
+    return now() - this.#heardAt;
+  }
+
+  messageReceived(): void {
+    this.#heardAt = now();
   }
 
   answers(): void {

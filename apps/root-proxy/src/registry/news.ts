@@ -88,6 +88,7 @@ export class RegistryNews implements SessionHost {
     if (kind?.$case === 'welcome') enrolment.welcomed(registry, kind.value.enrolPort);
     const reply = readReply(kind);
     if (reply === undefined) return;
+    if (reply.type !== 'refused') this.#parts.link.messageReceived();
     if (isClaimAnswer(reply)) journal.claimAnswered(reply);
     runner.received(session, reply);
     if (reply.type === 'refused') this.#failed(registry, `${reply.code}: ${reply.detail}`);

@@ -16,6 +16,7 @@ export class Relays {
   #whenIdle: (() => void)[] = [];
   /** Those that wait for a lane included. */
   #taken = 0;
+  #tunnels = 0;
 
   constructor(peers: Peers, journal: Journal) {
     this.#peers = peers;
@@ -24,6 +25,11 @@ export class Relays {
 
   get size(): number {
     return this.#open.size;
+  }
+
+  /** Open relays other than lanes. */
+  get tunnels(): number {
+    return this.#tunnels;
   }
 
   /**
@@ -53,7 +59,9 @@ export class Relays {
     lane.send({ $case: 'relay', value: { source, lane: isLane, page: false } });
     const carried = new Connection(new SocketSide(socket), new SocketSide(lane.release()));
     this.#open.add(carried);
+    if (!isLane) this.#tunnels += 1;
     const end = await carried.closed;
+    if (!isLane) this.#tunnels -= 1;
     this.#open.delete(carried);
     if (this.#open.size === 0) for (const resolve of this.#whenIdle.splice(0)) resolve();
     this.#journal.relayEnded(proxy, source, end);

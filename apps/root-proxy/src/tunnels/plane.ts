@@ -107,6 +107,11 @@ export class TunnelPlane implements TunnelHost {
     return this.#tunnels.size;
   }
 
+  /** Tunnels that reach this root proxy through another one. */
+  get relayedTunnels(): number {
+    return [...this.#tunnels.values()].filter(({ connection }) => connection.via !== undefined).length;
+  }
+
   /** Tells every agent, those that attach later included, that a renewal is due. An agent that knows this generation ignores it. */
   trustChanged(generation: bigint): void {
     if (generation <= this.#trustGeneration) return;
@@ -279,6 +284,10 @@ export class TunnelPlane implements TunnelHost {
   /** Counts a message that this end has not asked for. Returns how long to wait before the next one is read. */
   restMs({ hello }: Tunnel): number {
     return this.#quotas.restMs(hello.leaf, hello.agent, now());
+  }
+
+  pinged(roundTripMs: number): void {
+    this.#parts.journal.pinged(roundTripMs);
   }
 
   alive(tunnel: Tunnel): void {

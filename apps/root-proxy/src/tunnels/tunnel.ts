@@ -155,8 +155,10 @@ export class Tunnel implements PingHost {
   }
 
   #receive(message: wire.AttachRequest['kind']): void {
-    if (message?.$case === 'pong' && message.value.nonce === this.#ping.nonce)
+    if (message?.$case === 'pong' && message.value.nonce === this.#ping.nonce && this.#unansweredPings > 0) {
       this.#roundTripMs = now() - this.#ping.sentAt;
+      this.#plane.pinged(this.#roundTripMs);
+    }
     if (message?.$case === 'ping' || message?.$case === 'pong')
       return this.#pings.received(message.$case, message.value.nonce);
     this.#pings.receivedOther();

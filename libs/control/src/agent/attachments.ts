@@ -46,6 +46,7 @@ export class Attachments {
     knowledge.shookHands(tunnel.proxy, tunnel.incarnation, now);
     const entry = pool.get(tunnel.proxy) ?? pool.add(tunnel.proxy, { kind: 'seeking' });
     const useful = this.#place(entry, tunnel, dial, now);
+    if (!useful) this.#parts.account.wastedDials += 1;
     if (dial?.purpose === 'probe') this.#planner.probeLanded();
     if (useful && !wasConnected) this.#planner.connectivityReturned();
   }

@@ -45,7 +45,7 @@ export class LeafDiscovery {
       pool: new Pool(deadlines),
       deadlines,
       emit: (effect) => this.#effects.push(effect),
-      account: { problem: undefined },
+      account: { problem: undefined, wastedDials: 0 },
     };
     this.#now = now;
     this.#planner = new DialPlanner(this.#parts, now);
@@ -82,6 +82,7 @@ export class LeafDiscovery {
       claimed: entries.filter((entry) => entry.state === 'claimed').length,
       dialsInFlight: this.#planner.dials.inFlight,
       dialsTotal: this.#planner.dials.total,
+      wastedDialsTotal: account.wastedDials,
       nextDialAt: this.#leaving ? undefined : this.#planner.nextDialAt(),
       problem: account.problem,
     };

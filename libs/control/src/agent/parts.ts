@@ -12,7 +12,7 @@ export interface LeafParts {
   readonly deadlines: Deadlines<LeafDeadline>;
   readonly emit: (effect: LeafEffect) => void;
   /** What an operator is shown besides the pool. */
-  readonly account: { problem: string | undefined };
+  readonly account: { problem: string | undefined; wastedDials: number };
 }
 
 /** Tells a tunnel to go. From now on it serves nobody; only its end is awaited. */

@@ -83,7 +83,7 @@ export class Reconciler {
 
   #giveUp(entry: Entry, kind: 'gone' | 'expired', now: Instant): void {
     const { pool } = this.#parts;
-    this.#planner.abandon(entry);
+    if (this.#planner.abandon(entry)) this.#parts.account.wastedDials += 1;
     if (kind === 'expired') return pool.remove(entry);
     if (entry.phase.kind !== 'gone') pool.move(entry, { kind: 'gone', until: now + EXPIRY_MS });
   }

@@ -154,6 +154,8 @@ export interface LeafStatus {
   readonly claimed: number;
   readonly dialsInFlight: number;
   readonly dialsTotal: number;
+  /** Dials that reached an already connected root proxy, or were for one that had left. */
+  readonly wastedDialsTotal: number;
   readonly nextDialAt: Instant | undefined;
   /** What a person has to mend before this agent can work, e.g. a second instance with its id; undefined when nothing. */
   readonly problem: string | undefined;

@@ -1,0 +1,149 @@
+import type { Pacer } from '@xylem/connection';
+import { now } from '../clock.ts';
+
+type Gate = ReturnType<Pacer['gate']>;
+export type OpenGate = (go: () => void) => Gate;
+
+const MS_PER_SECOND = 1_000;
+/** An idle user or leaf cluster may send this much time's worth of bytes in a burst. */
+const BURST_MS = 1_000;
+/** One direction is paused at most once per this many bytes, so that keystrokes do not queue behind a bulk transfer. */
+const ALLOWANCE_BYTES = 16_384;
+const MIN_SWEEP_KEYS = 1_024;
+
+/** Bytes per second, both directions together. undefined: unlimited. */
+export interface ByteLimit {
+  readonly bytesPerSecond?: number | undefined;
+}
+
+/**
+ * A token bucket per key, in the form of the generic cell rate algorithm: the state is the time at which all bytes read so far are paid
+ * for. Bytes are charged after they were read, so a bucket can be in debt. The debt outlives connections: reconnecting does not clear it.
+ */
+class ByteRate {
+  /** Total time that reads were paused by this limit. */
+  heldBackMs = 0;
+  readonly #msPerByte: number;
+  readonly #paidAt = new Map<string, number>();
+  #sweepAtKeys = MIN_SWEEP_KEYS;
+
+  constructor(bytesPerSecond: number) {
+    this.#msPerByte = MS_PER_SECOND / bytesPerSecond;
+  }
+
+  /** Returns the time at which the key is out of debt. */
+  charge(key: string, bytes: number, at: number): number {
+    const paidAt = Math.max(this.#paidAt.get(key) ?? -Infinity, at - BURST_MS) + bytes * this.#msPerByte;
+    this.#paidAt.set(key, paidAt);
+    if (this.#paidAt.size >= this.#sweepAtKeys) this.#sweep(at);
+    return paidAt;
+  }
+
+  /** A full bucket is the same as a missing one. */
+  #sweep(at: number): void {
+    for (const [key, paidAt] of this.#paidAt) if (paidAt <= at - BURST_MS) this.#paidAt.delete(key);
+    this.#sweepAtKeys = Math.max(MIN_SWEEP_KEYS, 2 * this.#paidAt.size);
+  }
+}
+
+interface Bucket {
+  readonly rate: ByteRate;
+  readonly key: string;
+}
+
+/** Limits the byte rate of users and leaf clusters by pausing reads, which pushes back on the sender. Nothing is dropped. */
+export class ByteRates {
+  readonly #users: ByteRate | undefined;
+  readonly #leaves: ByteRate | undefined;
+  readonly #now: () => number;
+
+  constructor({ perUser, perLeaf }: { readonly perUser: ByteLimit; readonly perLeaf: ByteLimit }, clock = now) {
+    this.#users = perUser.bytesPerSecond === undefined ? undefined : new ByteRate(perUser.bytesPerSecond);
+    this.#leaves = perLeaf.bytesPerSecond === undefined ? undefined : new ByteRate(perLeaf.bytesPerSecond);
+    this.#now = clock;
+  }
+
+  heldBackMs(): { readonly user: number; readonly leaf: number } {
+    return { user: this.#users?.heldBackMs ?? 0, leaf: this.#leaves?.heldBackMs ?? 0 };
+  }
+
+  /**
+   * Adds the limits to the gates of one connection. Returns `inner` itself when no limit applies.
+   *
+   * @param user undefined when another root proxy counts the user.
+   */
+  limit(user: string | undefined, leaf: string, inner: OpenGate): OpenGate {
+    const buckets: Bucket[] = [];
+    if (this.#users !== undefined && user !== undefined) buckets.push({ rate: this.#users, key: user });
+    if (this.#leaves !== undefined) buckets.push({ rate: this.#leaves, key: leaf });
+    return buckets.length === 0 ? inner : (go) => new LimitedGate(buckets, inner, go, this.#now);
+  }
+}
+
+/** One direction of one connection. It reads while neither a bucket nor the inner gate holds it. */
+class LimitedGate implements Gate {
+  readonly #buckets: readonly Bucket[];
+  readonly #inner: Gate;
+  readonly #go: () => void;
+  readonly #now: () => number;
+  /** Starts at 0, or a stream of short connections would never wait. */
+  #allowance = 0;
+  #pause: { readonly since: number; readonly by: ByteRate; readonly timer: NodeJS.Timeout } | undefined;
+  #isInnerHeld = false;
+
+  constructor(buckets: readonly Bucket[], inner: OpenGate, go: () => void, clock: () => number) {
+    this.#buckets = buckets;
+    this.#go = go;
+    this.#now = clock;
+    this.#inner = inner(() => {
+      this.#isInnerHeld = false;
+      if (this.#pause === undefined) go();
+    });
+  }
+
+  opens(): boolean {
+    this.#charge(0);
+    return this.#pause === undefined;
+  }
+
+  passed(bytes: number): boolean {
+    this.#charge(bytes);
+    if (!this.#inner.passed(bytes)) this.#isInnerHeld = true;
+    return this.#pause === undefined && !this.#isInnerHeld;
+  }
+
+  close(): void {
+    this.#endPause();
+    this.#inner.close();
+  }
+
+  #charge(bytes: number): void {
+    const at = this.#now();
+    let until = at;
+    let by: ByteRate | undefined;
+    for (const { rate, key } of this.#buckets) {
+      const paidAt = rate.charge(key, bytes, at);
+      if (paidAt > until) [until, by] = [paidAt, rate];
+    }
+    this.#allowance -= bytes;
+    if (this.#allowance > 0) return;
+    this.#allowance = ALLOWANCE_BYTES;
+    if (by === undefined) return;
+    this.#endPause();
+    const timer = setTimeout(() => this.#resume(), Math.ceil(until - at));
+    this.#pause = { since: at, by, timer };
+  }
+
+  #resume(): void {
+    this.#endPause();
+    if (!this.#isInnerHeld) this.#go();
+  }
+
+  #endPause(): void {
+    if (this.#pause === undefined) return;
+    const { since, by, timer } = this.#pause;
+    clearTimeout(timer);
+    by.heldBackMs += this.#now() - since;
+    this.#pause = undefined;
+  }
+}

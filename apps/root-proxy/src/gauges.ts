@@ -1,0 +1,64 @@
+import type { RootTunnelStatus } from '@xylem/control';
+import { METRIC } from '@xylem/service';
+import type { Metrics } from '@xylem/service';
+import type { Parts } from './parts.ts';
+
+const MS_PER_SECOND = 1_000;
+const TUNNEL_STATES: readonly RootTunnelStatus['state'][] = [
+  'claimed',
+  'provisional',
+  'standby',
+  'waiting',
+  'draining',
+];
+
+interface TunnelCount {
+  readonly labels: { readonly leaf?: string; readonly state: string };
+  value: number;
+}
+
+/** Registers the metrics that are read from the root proxy's state at each scrape. */
+export function observeState(metrics: Metrics, parts: Pick<Parts, 'plane' | 'dials' | 'link' | 'relays'>): void {
+  const { plane, dials, link, relays } = parts;
+  metrics.observe(METRIC.tunnels, () => withEmptyStates(countTunnels(plane.status().tunnels)));
+  // No series without a leaf label and none at 0: `max by (leaf) (xylem_claims) == 0` means that a site has no agent.
+  metrics.observe(METRIC.claims, () =>
+    countTunnels(plane.status().tunnels.filter(({ state }) => state === 'claimed' || state === 'provisional')),
+  );
+  metrics.observe(METRIC.claimsUnrecorded, () => plane.status().unrecorded);
+  metrics.observe(METRIC.relayedTunnels, () => plane.relayedTunnels + relays.tunnels);
+  metrics.observe(METRIC.openConnections, () => dials.openConnections);
+  metrics.observe(METRIC.pendingDials, () => dials.pendingDials);
+  metrics.observe(METRIC.carriedBytes, () => {
+    const { upBytes, downBytes } = dials.carriedTotals();
+    return [
+      { labels: { direction: 'up' }, value: upBytes },
+      { labels: { direction: 'down' }, value: downBytes },
+    ];
+  });
+  metrics.observe(METRIC.heldBackSeconds, () =>
+    Object.entries(dials.heldBackMs()).map(([by, ms]) => ({ labels: { by }, value: ms / MS_PER_SECOND })),
+  );
+  metrics.observe(METRIC.registryConnected, () => (link.status().state === 'connected' ? 1 : 0));
+  metrics.observe(METRIC.members, () => link.view()?.members().length ?? 0);
+  metrics.observe(METRIC.viewRevision, () => Number(link.status().revision ?? 0n));
+  metrics.observe(METRIC.gossipAgeSeconds, () => link.viewAgeMs() / MS_PER_SECOND);
+}
+
+function countTunnels(tunnels: readonly Pick<RootTunnelStatus, 'leaf' | 'state'>[]): TunnelCount[] {
+  const counts = new Map<string, TunnelCount>();
+  for (const { leaf, state } of tunnels) {
+    const key = `${leaf} ${state}`;
+    const count = counts.get(key) ?? { labels: { leaf, state }, value: 0 };
+    count.value += 1;
+    counts.set(key, count);
+  }
+  return [...counts.values()];
+}
+
+/** A state without tunnels is reported as 0, so that `xylem_tunnels{state="claimed"} == 0` can fire. */
+function withEmptyStates(counts: readonly TunnelCount[]): TunnelCount[] {
+  const present = new Set(counts.map(({ labels }) => labels.state));
+  const empty = TUNNEL_STATES.filter((state) => !present.has(state));
+  return [...empty.map((state) => ({ labels: { state }, value: 0 })), ...counts];
+}
