@@ -45,14 +45,43 @@ test('an interrupted or empty secret is none, and the terminal is left as it was
   }
 });
 
-test('only yes is yes', async () => {
+test('y and yes agree; n, no and no answer decline', async () => {
   for (const [typed, expected] of [
     ['yes\n', true],
     ['YES \n', true],
-    ['y\n', false],
+    ['y\n', true],
+    ['N\n', false],
+    ['', false],
     ['\n', false],
   ] as const) {
     const answer = (): Promise<string> => Promise.resolve(typed);
     assert.equal(await askYes('sure?', () => undefined, answer), expected, typed);
   }
+});
+
+test('an answer that is neither yes nor no is asked for again', async () => {
+  const answers = ['ja\n', 'Y\n'];
+  assert.equal(
+    await askYes(
+      'sure?',
+      () => undefined,
+      () => Promise.resolve(answers.shift() ?? ''),
+    ),
+    true,
+  );
+  await assert.rejects(
+    askYes(
+      'sure?',
+      () => undefined,
+      () => Promise.resolve('ja\n'),
+    ),
+    /neither yes nor no/,
+  );
+});
+
+test('a password from a terminal that does not send UTF-8 is refused', async () => {
+  const keyboard = new Typist();
+  const asked = askSecret('password', () => undefined, keyboard);
+  keyboard.write(Buffer.from('hörse\r', 'latin1'));
+  await assert.rejects(asked, /password is not UTF-8 text/);
 });

@@ -5,6 +5,7 @@ import { KeyFileError, Secret, readSecret } from '@xylem/trust';
 import { CommandError, STATUS } from './exit.ts';
 
 const MAX_CHARACTERS = 4_096;
+const MAX_ATTEMPTS = 3;
 const ENTER = new Set(['\r', '\n', '\u0004']);
 const BACKSPACE = new Set(['\u007f', '\b']);
 const INTERRUPT = '\u0003';
@@ -56,6 +57,9 @@ export async function askSecret(
   try {
     const typed = await readKeys(keyboard);
     if (typed === '') throw new CommandError(STATUS.usage, `${question} is empty`);
+    // Each byte that is not UTF-8 became U+FFFD, which would make different passwords equal.
+    if (typed.includes('\uFFFD'))
+      throw new CommandError(STATUS.usage, `${question} is not UTF-8 text; set the terminal's encoding to UTF-8`);
     return new Secret(typed);
   } finally {
     keyboard.setRawMode?.(false);
@@ -69,9 +73,15 @@ export async function askLine(question: string, note: Note): Promise<string> {
   return (await askTerminal(`${question}: `, note)).trim();
 }
 
-/** Asks a question that only `yes` answers in the affirmative. */
+/** Asks a yes/no question, and repeats it if the answer is neither. An empty answer or the end of input means no. */
 export async function askYes(question: string, note: Note, ask = askTerminal): Promise<boolean> {
-  return (await ask(`${question} (yes/no) `, note)).trim().toLowerCase() === 'yes';
+  for (let attempt = 0; attempt < MAX_ATTEMPTS; attempt += 1) {
+    const answer = (await ask(`${question} (yes/no) `, note)).trim();
+    if (/^y(?:es)?$/i.test(answer)) return true;
+    if (/^(?:no?)?$/i.test(answer)) return false;
+    note('please answer yes or no\n');
+  }
+  throw new CommandError(STATUS.usage, 'the answer was neither yes nor no; run the command again');
 }
 
 /** A secret in a file, or on standard input (`-`). Rejects with a CommandError that names it. */

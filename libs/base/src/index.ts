@@ -37,6 +37,7 @@ export {
 } from './principal-names.ts';
 export { Queue } from './queue.ts';
 export { CountQuota, RateQuota } from './quotas.ts';
+export { formatSshPublicKey, parseSshPublicKeys } from './ssh-public-keys.ts';
 export { addressOf, parseTarget } from './target.ts';
 export type { Target } from './target.ts';
 export { messageOf, plainText, printable } from './text.ts';

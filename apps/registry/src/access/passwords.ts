@@ -30,8 +30,11 @@ export class Passwords {
     this.#nobody = { ...cost, salt: random(SALT_BYTES), hash: random(HASH_BYTES) };
   }
 
-  /** Rejects with an AuthorityError when too many wait. */
+  /** Rejects with an AuthorityError when too many wait, or when the password was decoded with the wrong encoding. */
   async hash(password: string): Promise<PasswordHash> {
+    // Older clients replace each byte that is not UTF-8 with U+FFFD, so different passwords would get the same hash.
+    if (password.includes('\uFFFD'))
+      throw new AuthorityError('invalid', 'invalid password: it is not UTF-8 text; save the password file as UTF-8');
     const salt = randomBytes(SALT_BYTES);
     const hash = await this.#derive(password, salt, this.#cost);
     return { ...this.#cost, salt: salt.toString('base64'), hash: hash.toString('base64') };

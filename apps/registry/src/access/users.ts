@@ -6,7 +6,7 @@ import type { AuthorityStore } from '../authority/store.ts';
 import { AuthorityError } from '../authority/problem.ts';
 import type { Passwords } from './passwords.ts';
 import { recorded } from './recorded.ts';
-import { readSshKey } from './ssh-key.ts';
+import { readSshKeys } from './ssh-key.ts';
 import { MAX_ENCODED_GROUP_BYTES, decodeUser, encodeUser, sshKeyOf } from './user-record.ts';
 import type { Passkey, Published, UserRecord } from './user-record.ts';
 
@@ -216,8 +216,7 @@ export class Users {
 
   /** A key says who its user is, so it belongs to one. */
   async #checkedSshKeys(name: string, lines: readonly string[]): Promise<string[]> {
-    if (lines.length > MAX_SSH_KEYS) throw new AuthorityError('invalid', `a user has at most ${MAX_SSH_KEYS} SSH keys`);
-    const keys = await Promise.all(lines.map(readSshKey));
+    const keys = await readSshKeys(lines, MAX_SSH_KEYS);
     const own = new Set(keys.map(sshKeyOf));
     const others = (await this.list()).filter((other) => other.name !== name);
     const holder = others.find((other) => other.sshKeys.some((line) => own.has(sshKeyOf(line))));

@@ -16,8 +16,8 @@ export interface IdentitiesParts {
 
 const MAX_ROUNDS = 8;
 const MAX_REASON = 200;
-/** What ends up in logs, messages and terminals. */
-const REASON = /^[\x20-\x7e]*$/;
+/** A reason may be in any script, but it is one line of logs and lists. */
+const REASON = /^[^\p{Cc}\p{Zl}\p{Zp}]*$/u;
 
 /** Who has joined, and what an administrator does about it. Rejects with an AuthorityError, a StoreDownError or an AuditError. */
 export class Identities {
@@ -37,7 +37,7 @@ export class Identities {
   async revoke(identity: string, reason: string, actor: string): Promise<void> {
     this.#check(identity);
     if (reason.length > MAX_REASON || !REASON.test(reason)) {
-      throw new AuthorityError('invalid', `a reason is one line of at most ${MAX_REASON} ASCII characters`, '');
+      throw new AuthorityError('invalid', `a reason is one line of at most ${MAX_REASON} characters`, '');
     }
     const { store, audit, now, longestTtlMs } = this.#parts;
     const line = { kind: 'identity.revoked', actor, subject: identity, details: { reason } } as const;

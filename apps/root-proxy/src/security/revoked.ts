@@ -1,4 +1,4 @@
-import { plainText } from '@xylem/base';
+import { plainText, printable } from '@xylem/base';
 import type { AuditLog, RevocationRecord } from '@xylem/trust';
 import { Revocations, BACKDATE_MS } from '@xylem/trust';
 import type { StreamPeer } from '@xylem/grpc';
@@ -24,7 +24,7 @@ export class Revoked {
     const records = revocations.map(({ identity, beforeMs, reason }) => ({
       identity,
       beforeMs: Number(beforeMs),
-      reason: plainText(reason, MAX_REASON),
+      reason: printable(reason.slice(0, MAX_REASON)),
     }));
     return this.#revocations.replace(revision, records);
   }
@@ -65,7 +65,8 @@ export class Revoked {
 }
 
 export function revocationText({ identity, reason }: RevocationRecord): string {
-  return reason === '' ? `${identity} was revoked` : `${identity} was revoked: ${reason}`;
+  // The text is also sent in HTTP headers, which take ASCII only.
+  return reason === '' ? `${identity} was revoked` : `${identity} was revoked: ${plainText(reason)}`;
 }
 
 const MAX_REASON = 128;

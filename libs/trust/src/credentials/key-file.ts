@@ -1,19 +1,22 @@
 import {
   chmodSync,
   closeSync,
-  fstatSync,
   fsyncSync,
   linkSync,
   mkdirSync,
   openSync,
-  readFileSync,
   renameSync,
   rmSync,
   statSync,
   writeFileSync,
 } from 'node:fs';
+import type { Stats } from 'node:fs';
 import { dirname } from 'node:path';
 import { randomUUID } from 'node:crypto';
+import { decodeText, messageOf } from '@xylem/base';
+import { expandHome } from '../files/home.ts';
+import { readTextFileWithStats, TextFileError } from '../files/read-text.ts';
+import { isMountedSecret } from './mounted-secret.ts';
 import { Secret } from './secret.ts';
 
 const DIRECTORY_MODE = 0o700;
@@ -21,6 +24,7 @@ const KEY_MODE = 0o600;
 const CERTIFICATE_MODE = 0o644;
 const GROUP_OR_WORLD = 0o077;
 const GROUP_READ = 0o040;
+const GROUP_OR_WORLD_WRITE = 0o022;
 
 /** A key or certificate file cannot be used. The message names the file and the remedy and holds no secret. */
 export class KeyFileError extends Error {
@@ -35,21 +39,25 @@ export class KeyFileError extends Error {
 
 /** Reads a PEM file that holds no secret. */
 export function readCertificateFile(path: string): string {
-  return read(path);
+  return read(path).text;
 }
 
 /**
  * Reads a private key and refuses one that others can read. As PostgreSQL does, a key owned by root may be readable by
- * the group when this process is not root: that is how orchestrators mount secrets.
+ * the group when this process is not root: that is how orchestrators mount secrets. A secret that Docker,
+ * Kubernetes or systemd has mounted may be readable by all.
  */
 export function readKeyFile(path: string): string {
   return readSecretText(path, 'private key');
 }
 
 /** As `readKeyFile`, for any text that only this user may read. `what` is for the message. */
-function readSecretText(path: string, what: string): string {
-  const { text, mode, uid } = readWithOwner(path);
-  if (process.platform === 'win32') return text;
+function readSecretText(path: string, what: string, maxBytes?: number): string {
+  const { text, stats } = read(path, maxBytes);
+  const { mode, uid } = stats;
+  // A pipe or terminal stores nothing that others could read later.
+  if (process.platform === 'win32' || !stats.isFile()) return text;
+  if ((mode & GROUP_OR_WORLD_WRITE) === 0 && isMountedSecret(expandHome(path))) return text;
   const ownUid = process.getuid?.() ?? 0;
   const allowed = uid === 0 && ownUid !== 0 ? GROUP_READ : 0;
   if ((mode & GROUP_OR_WORLD & ~allowed) !== 0) {
@@ -98,25 +106,12 @@ export function writeCertificateFile(path: string, pem: string): void {
   write(path, pem, CERTIFICATE_MODE);
 }
 
-function read(path: string): string {
+function read(path: string, maxBytes?: number): { readonly text: string; readonly stats: Stats } {
   try {
-    return readFileSync(path, 'utf8');
+    return readTextFileWithStats(path, maxBytes);
   } catch (error) {
-    throw new KeyFileError(path, `cannot be read: ${reasonOf(error)}`, { cause: error });
-  }
-}
-
-/** Of one and the same file, also when another process replaces or removes it meanwhile. */
-function readWithOwner(path: string): { readonly text: string; readonly mode: number; readonly uid: number } {
-  let descriptor: number | undefined;
-  try {
-    descriptor = openSync(path, 'r');
-    const { mode, uid } = fstatSync(descriptor);
-    return { text: readFileSync(descriptor, 'utf8'), mode, uid };
-  } catch (error) {
-    throw new KeyFileError(path, `cannot be read: ${reasonOf(error)}`, { cause: error });
-  } finally {
-    if (descriptor !== undefined) closeSync(descriptor);
+    const cause = error instanceof TextFileError ? error.cause : error;
+    throw new KeyFileError(path, `cannot be read: ${reasonOf(cause)}`, { cause });
   }
 }
 
@@ -209,11 +204,13 @@ function reasonOf(error: unknown): string {
 
 /** Tokens and passwords are short: whatever is longer is the wrong file. */
 const MAX_BYTES = 4_096;
+/** Leaves room for UTF-16 and surrounding white space. */
+const MAX_FILE_BYTES = 4 * MAX_BYTES;
 
 /**
  * Reads a token or password from a file, or from standard input when `source` is `-`: never from an argument or the
  * environment, which other users of the machine can see. White space at the ends is dropped. Rejects with a KeyFileError when the file is
- * missing, empty, too long, or readable by other users.
+ * missing, empty, too long, neither UTF-8 nor UTF-16, or readable by other users.
  *
  * @param what For messages: `join token`, `password`.
  */
@@ -223,7 +220,7 @@ export async function readSecret(
   input: AsyncIterable<unknown> = process.stdin,
 ): Promise<Secret<string>> {
   const name = source === '-' ? 'standard input' : source;
-  const text = source === '-' ? await readAll(input, what) : readSecretText(source, what);
+  const text = source === '-' ? await readAll(input, what) : readSecretText(source, what, MAX_FILE_BYTES);
   const secret = text.trim();
   if (secret === '') throw new KeyFileError(name, `is empty; a ${what} is expected`);
   if (Buffer.byteLength(secret) > MAX_BYTES) throw new KeyFileError(name, `is too long for a ${what}`);
@@ -236,8 +233,12 @@ async function readAll(input: AsyncIterable<unknown>, what: string): Promise<str
   for await (const chunk of input) {
     const piece = Buffer.isBuffer(chunk) ? chunk : Buffer.from(String(chunk));
     bytes += piece.length;
-    if (bytes > 2 * MAX_BYTES) throw new KeyFileError('standard input', `is too long for a ${what}`);
+    if (bytes > MAX_FILE_BYTES) throw new KeyFileError('standard input', `is too long for a ${what}`);
     chunks.push(piece);
   }
-  return Buffer.concat(chunks).toString('utf8');
+  try {
+    return decodeText(Buffer.concat(chunks));
+  } catch (error) {
+    throw new KeyFileError('standard input', `cannot be read: ${messageOf(error)}`, { cause: error });
+  }
 }

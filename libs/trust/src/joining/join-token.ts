@@ -28,9 +28,9 @@ export function joinTokenText({ secret, pins }: JoinToken): Secret<string> {
   return new Secret(`${PREFIX}.${secret.reveal()}.${pins.join(',')}`);
 }
 
-/** Reads a token, or that of a join line; white space around it is ignored. undefined when it is none. */
+/** Reads a token, or that of a join line; white space and quotes around it are ignored. undefined when it is none. */
 export function parseJoinToken(text: string): JoinToken | undefined {
-  const match = TOKEN.exec(text.trim().split('/', 1)[0] ?? '');
+  const match = TOKEN.exec(withoutQuotes(text).trim().split('/', 1)[0] ?? '');
   if (match === null) return undefined;
   const [, secret = '', pins = ''] = match;
   return { secret: new Secret(secret), pins: pins.split(',') };
@@ -65,14 +65,20 @@ export function joinLineText({ token, role, address, domain }: JoinLine): Secret
   return new Secret(`${joinTokenText(token).reveal()}/${role}${at}${within}`);
 }
 
-/** Reads a line; white space within it, from a terminal that wrapped it, is ignored. undefined when it is none, or a part of one. */
+/** Reads a line; quotes, and white space from a terminal that wrapped it, are ignored. undefined when it is none, or a part of one. */
 export function parseJoinLine(text: string): JoinLine | undefined {
-  const [, secret = '', role, host, digits, domain = DEFAULT_DOMAIN] = LINE.exec(text.replace(/\s+/g, '')) ?? [];
+  const [, secret = '', role, host, digits, domain = DEFAULT_DOMAIN] =
+    LINE.exec(withoutQuotes(text).replace(/\s+/g, '')) ?? [];
   const token = parseJoinToken(secret);
   if (token === undefined || !isRole(role) || !isDomain(domain)) return undefined;
   if (host === undefined) return { token, role, address: undefined, domain };
   const port = Number(digits);
   return port > 0 && port <= 65_535 ? { token, role, address: { host, port }, domain } : undefined;
+}
+
+/** cmd.exe echoes quotes, and chat programs make them typographic. No token contains one. */
+function withoutQuotes(text: string): string {
+  return text.replace(/["'`‘’‚“”„«»]/g, '');
 }
 
 function isRole(text: string | undefined): text is JoinLine['role'] {

@@ -59,7 +59,8 @@ export const PASSKEYS_PATH = '/v1/passkeys';
 /** Lists the logins of a user, and ends one. */
 export const LOGINS_PATH = '/v1/logins';
 
-const PIN = /^sha256:([0-9a-f]{64})$/;
+/** Also matches what OpenSSL and browsers show: upper case, with colons or spaces between the bytes. */
+const PIN = /^\s*(?:sha-?256:)?((?:[0-9a-f]{2}[: ]?){31}[0-9a-f]{2})\s*$/i;
 
 /** The pin of a root certificate as people are told it: `sha256:` and the fingerprint in hex. */
 export function userPinOf(rootPem: string): string {
@@ -79,7 +80,7 @@ export function isUserPin(text: string): boolean {
  */
 export function trustByPin(addresses: readonly EnrolmentAddress[], domain: string, pin: string): Promise<string> {
   const [, hex = ''] = PIN.exec(pin) ?? [];
-  const pins = [Buffer.from(hex, 'hex').toString('base64url')];
+  const pins = [Buffer.from(hex.replace(/[: ]/g, ''), 'hex').toString('base64url')];
   return inTurn(addresses, (address) => fetchRoot(address, domain, { pins, by: 'person' }));
 }
 
