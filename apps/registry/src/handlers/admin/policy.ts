@@ -44,10 +44,14 @@ function checkPolicy(inForce: PolicyInForce, request: admin.CheckPolicyRequest):
   const { leaf, node, port } = request;
   const user = normalizeUserName(request.user);
   const groups = request.groups.map((group) => normalizeGroupName(group) ?? group);
-  if (user === undefined || RESERVED_NAMES.has(user)) throw new AuthorityError('invalid', 'that is no user name');
+  if (user === undefined || (RESERVED_NAMES.has(user) && user !== 'anonymous'))
+    throw new AuthorityError('invalid', 'that is no user name');
   if (!isName(leaf) || !isName(node)) throw new AuthorityError('invalid', 'name a node and its leaf cluster');
   if (!isPort(port)) throw new AuthorityError('invalid', 'a port is a number from 1 to 65535');
   const version = BigInt(inForce.rules.version);
+  if (user === 'anonymous') {
+    return { allowed: false, rule: '', reason: 'every dial requires a login', version, logins: [] };
+  }
   const record = inForce.user(user);
   if (record?.disabled === true)
     return { allowed: false, rule: '', reason: `user ${user} is disabled`, version, logins: [] };
