@@ -192,7 +192,8 @@ export class Journal {
       kind: 'dial.closed',
       actor: actorOf(order),
       subject: addressOf(order),
-      outcome: kind === 'clean' ? 'done' : 'failed',
+      // Browsers and the connection pool of web apps close with a reset; that is not a failure.
+      outcome: kind === 'clean' || (summary.lostSide === 'user' && reason === 'peer-reset') ? 'done' : 'failed',
       details: { connection, reason: reason ?? kind, upBytes, downBytes },
     });
   }
