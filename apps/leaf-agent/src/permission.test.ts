@@ -211,7 +211,28 @@ describe('an agent with a malicious root proxy', { timeout: 60_000 }, () => {
       assert.match(detail, /expired|in the future/);
     }
     assert.equal(node.connections, 0);
+    assert.equal((await auditLines()).filter(({ kind }) => kind === 'dial.unproven').length, 0);
   });
+
+  for (const [what, pausedMs, actor] of [
+    ['signature', 2 * MINUTE_MS, 'user/ada'],
+    ['certificate', 120 * MINUTE_MS, 'proxy/p1'],
+  ] as const) {
+    test(`does not blame the root proxy for a ${what} that expired while the agent was paused`, async (t) => {
+      const asked = await signedBy('ada');
+      const realNow = Date.now;
+      const clock = t.mock.method(Date, 'now', () => realNow() + pausedMs);
+      assert.equal((await outcomeFor(wanted(), asked)).code, DENIED);
+      clock.mock.restore();
+      await soon(agent.log.has({ event: 'connection.refused', cause: 'stale' }), 'the warning');
+      assert.equal(node.connections, 0);
+      const dials = (await auditLines()).filter(({ kind }) => String(kind).startsWith('dial.'));
+      assert.deepEqual(
+        dials.map((line) => [line['kind'], line['actor']]),
+        [['dial.denied', actor]],
+      );
+    });
+  }
 
   const REVOCATIONS: readonly (readonly [identity: string, changes: Partial<Session>])[] = [
     ['user/alice', {}],

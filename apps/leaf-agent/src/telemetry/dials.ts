@@ -68,7 +68,9 @@ export class DialTelemetry {
       judged: (verdict) => {
         const { user } = verdict;
         if (verdict.kind === 'refused') this.#refused(connection, proxy, verdict);
-        if (verdict.kind === 'refused' && user === undefined) this.#unproven(request, proxy, verdict);
+        if (verdict.kind === 'refused' && verdict.cause === 'stale') {
+          log.warn(EVENT.connectionRefused, { outcome: 'denied', cause: verdict.cause, detail: verdict.detail });
+        } else if (verdict.kind === 'refused' && user === undefined) this.#unproven(request, proxy, verdict);
         if (user === undefined) return;
         actor = `user/${user}`;
         if (verdict.kind === 'granted') by = verdict.by;
@@ -126,7 +128,7 @@ export class DialTelemetry {
     });
   }
 
-  /** The root proxy is to blame, or its clock or ours. */
+  /** Records a dial that an honest root proxy would not have requested. */
   #unproven(
     request: carry.Open,
     proxy: string,
