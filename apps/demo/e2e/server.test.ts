@@ -1,6 +1,6 @@
 /** `xylem server` and `xylem join` as people meet them: what goes wrong, a company's HTTP proxy, and the way to separate services. */
 import assert from 'node:assert/strict';
-import { spawn } from 'node:child_process';
+import { execFileSync, spawn } from 'node:child_process';
 import type { ChildProcessWithoutNullStreams } from 'node:child_process';
 import { EventEmitter, once } from 'node:events';
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
@@ -9,6 +9,7 @@ import type { AddressInfo } from 'node:net';
 import { tmpdir, userInfo } from 'node:os';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { freeAddress, startEtcd, startSshd } from '@xylem/testkit';
 import { parseDocument } from 'yaml';
 import { childEnvironment, xylemCommand } from '../src/config.ts';
@@ -78,10 +79,18 @@ const joining = (name: string): readonly string[] => {
   const node = `${name}=127.0.0.1:${(echo.address() as AddressInfo).port}`;
   return ['join', '--node', node, '--name', name, '--dir', join(folder, name)];
 };
-const greets = async (name: string): Promise<void> => {
-  const port = (echo.address() as AddressInfo).port;
-  assert.equal(await xylem(['connect', `${name}.berlin:${port}`]), 'hello');
-};
+const dial = (name: string, options?: CommandOptions): Promise<string> =>
+  xylem(['connect', `${name}.berlin:${(echo.address() as AddressInfo).port}`], options);
+const greets = async (name: string): Promise<void> => assert.equal(await dial(name), 'hello');
+
+/** Repeats a command until it prints the expected text. */
+async function printsSoon(command: () => Promise<string>, expected: RegExp): Promise<void> {
+  const deadline = performance.now() + 90_000;
+  for (let text = await command(); !expected.test(text); text = await command()) {
+    if (performance.now() > deadline) assert.match(text, expected);
+    await sleep(1_000);
+  }
+}
 
 let server: Command;
 let port = '';
@@ -159,6 +168,41 @@ test('another root proxy joins with a line, and says when it is ready', LIMIT, a
   const proxy = new Command(['join', '--name', 'p2', '--dir', dir], { input: await invite('--role', 'proxy'), env });
   await proxy.until(/the root proxy is ready/);
   await proxy.stop();
+});
+
+test('a server enrols its own root proxy again when that is revoked, and dials resume', LIMIT, async () => {
+  const agent = new Command(joining('survivor'), { input: await invite('--leaf', 'berlin') });
+  await agent.until(/the agent is ready/);
+  const key = (): string => readFileSync(join(state, 'p1', 'key.pem'), 'utf8');
+  const revokedKey = key();
+  await xylem(['identities', 'revoke', 'proxy/p1', '--admin-dir', join(state, 'admin')]);
+  await server.until(/root proxy p1 was revoked and has joined again/);
+  assert.notEqual(key(), revokedKey);
+  await printsSoon(() => dial('survivor'), /^hello$/);
+  await agent.stop();
+});
+
+test('doctor fails when the clock of the client, or of a connected agent, makes dials fail', LIMIT, async () => {
+  const offset = join(folder, 'agent-clock');
+  writeFileSync(offset, '+0\n');
+  // The faketime command would stay between this test and the agent, and it fixes the offset.
+  const LD_PRELOAD = execFileSync('faketime', ['-f', '+0', 'printenv', 'LD_PRELOAD'], { encoding: 'utf8' }).trim();
+  const faked = { LD_PRELOAD, FAKETIME_DONT_FAKE_MONOTONIC: '1' };
+  const env = { ...faked, FAKETIME_TIMESTAMP_FILE: offset, FAKETIME_CACHE_DURATION: '1' };
+  const agent = new Command(joining('drifts'), { input: await invite('--leaf', 'berlin'), env });
+  await agent.until(/the agent is ready/);
+  assert.match(await xylem(['doctor']), /^ok +clocks: 4 agree within 10 s/m);
+  const client = (FAKETIME: string): CommandOptions => ({ env: { ...faked, FAKETIME } });
+  assert.equal(await dial('drifts', client('-70')), 'hello');
+  assert.match(await xylem(['doctor'], client('-70')), /^warn +clock: this machine is .* behind root proxy p1/m);
+
+  writeFileSync(offset, '-40\n');
+  const failure = /^fail +clock: this machine is .* ahead of agent berlin\/drifts/m;
+  await printsSoon(() => xylem(['doctor'], client('+40')), failure);
+  assert.match(await dial('drifts', client('+40')), /too old or too new for the agent's clock/);
+  await agent.until(/stale/);
+  assert.doesNotMatch(agent.text, /dial\.unproven/);
+  await agent.stop();
 });
 
 test('started again, a server says how users log in and how the next machine joins', LIMIT, async () => {

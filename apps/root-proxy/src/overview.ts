@@ -184,7 +184,7 @@ export class Overview {
         openConnections: live.uses,
         nodes: [...live.hello.nodes],
         pool: live.pool,
-        clockAheadMs: BigInt(live.hello.clockAheadMs),
+        ...live.clock.status(),
         notAfterMs: BigInt(live.peer.notAfterMs ?? 0),
       },
     ];

@@ -195,7 +195,7 @@ export class AgentTunnel implements PingHost {
 
   sendPing($case: 'ping' | 'pong', nonce: bigint): void {
     if ($case === 'ping') this.#ping = { nonce, sentAt: performance.now() };
-    this.#send({ $case, value: { nonce } });
+    this.#send({ $case, value: { nonce, clockMs: BigInt(Date.now()) } });
   }
 
   fellSilent(silentMs: number): void {

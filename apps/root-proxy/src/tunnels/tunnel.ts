@@ -9,6 +9,7 @@ import { SYSTEM_CLOCK, SYSTEM_RANDOM } from '@xylem/service';
 import { tunnel as wire } from '@xylem/wire';
 import type { carry } from '@xylem/wire';
 import { now } from '../clock.ts';
+import { AgentClock } from './agent-clock.ts';
 import { readNodes } from './hello.ts';
 import type { AcceptedHello } from './hello.ts';
 import type { TunnelPlane } from './plane.ts';
@@ -43,6 +44,7 @@ export class Tunnel implements PingHost {
   #hello: AcceptedHello;
   readonly connection: TunnelConnection;
   readonly openedAt = now();
+  readonly clock: AgentClock;
   readonly #stream: ControlStream;
   readonly #plane: TunnelPlane;
   readonly #pings: Pings;
@@ -70,6 +72,7 @@ export class Tunnel implements PingHost {
     this.#stream = stream;
     this.#hello = hello;
     this.connection = connection;
+    this.clock = new AgentClock(hello.clockAheadMs);
     this.#plane = plane;
     this.#pings = new Pings(new Liveness(liveness, SYSTEM_RANDOM, now()), SYSTEM_CLOCK, this);
   }
@@ -159,8 +162,10 @@ export class Tunnel implements PingHost {
       this.#roundTripMs = now() - this.#ping.sentAt;
       this.#plane.pinged(this.#roundTripMs);
     }
-    if (message?.$case === 'ping' || message?.$case === 'pong')
+    if (message?.$case === 'ping' || message?.$case === 'pong') {
+      this.clock.update(message.value.clockMs);
       return this.#pings.received(message.$case, message.value.nonce);
+    }
     this.#pings.receivedOther();
     switch (message?.$case) {
       case 'poolReport':
