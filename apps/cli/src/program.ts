@@ -3,6 +3,7 @@ import { Argument, Command, CommanderError } from 'commander';
 import { withRegistry } from './admin-client.ts';
 import { addAuthorityCommands, addJoinCommand, addServerCommand } from './authority-commands.ts';
 import { withRootProxy } from './client.ts';
+import { addAuditCommands } from './commands/audit.ts';
 import { SHELLS, completionScript } from './commands/completion.ts';
 import type { Shell } from './commands/completion.ts';
 import { connectTo, readTarget } from './commands/connect.ts';
@@ -43,7 +44,7 @@ const GROUPS = new Map([
   ['Setting up:', ['server', 'join', 'login', 'logout', 'completion']],
   ['Reaching nodes:', ['ls', 'ssh', 'scp', 'forward', 'proxy', 'connect', 'publish', 'ssh-config', 'ssh-authority']],
   ['Seeing how it is:', ['doctor', 'status', 'ready', 'top', 'kill']],
-  ['Administering, where xylem server or a registry runs:', ['tokens', 'users', 'policy', 'identities', 'ca']],
+  ['Administering, where xylem server or a registry runs:', ['tokens', 'users', 'policy', 'identities', 'ca', 'audit']],
   ['Services:', ['registry', 'root-proxy', 'leaf-agent']],
 ]);
 
@@ -78,6 +79,7 @@ export function createProgram(terminal: Terminal): Command {
   addJoinCommand(program, terminal);
   addAuthorityCommands(program, terminal);
   addUserCommands(program, terminal);
+  addAuditCommands(program, terminal);
   addCompletion(program, terminal);
   addLegacyCommands(program, terminal);
   pointToHelp(program, 'xylem');

@@ -1,5 +1,7 @@
 export { openAudit } from './audit/log.ts';
 export { mergeAnswers, searchAudit } from './audit/search.ts';
+export { verifyAudit } from './audit/verify.ts';
+export type { AuditReport } from './audit/verify.ts';
 export { AuditError } from './audit/types.ts';
 export type { AuditEntry, AuditLog } from './audit/types.ts';
 export { decideJoin, identityToJoin, joinPlan } from './authority/join.ts';
@@ -56,6 +58,7 @@ export type {
   TrustRoot,
 } from './authority/types.ts';
 export { derivedKey, derivedSecret } from './certificates/derived-key.ts';
+export { isFormat1Certificate, trustedIntermediate } from './certificates/format-1.ts';
 export { describeIdentity, identityUri, isUserName, parseIdentity } from './certificates/identity.ts';
 export type { Identity } from './certificates/identity.ts';
 export { CertificateIssuer } from './certificates/issuer.ts';
@@ -86,6 +89,7 @@ export {
   KeyFileError,
   makePrivateDirectory,
   readSecret,
+  syncDirectory,
   writeCertificateFile,
   writeKeyFile,
 } from './credentials/key-file.ts';

@@ -72,11 +72,13 @@ export function credentialHooks({ log, metrics }: Pick<Telemetry, 'log' | 'metri
 /** How a service shows what its audit log has to say: entries without a file of their own, and whether lines can be written. */
 export function auditHooks({ log, metrics }: Pick<Telemetry, 'log' | 'metrics'>): {
   readonly onEntry: (entry: object) => void;
+  readonly onHead: (head: { readonly sequence: number; readonly chain: string }) => void;
   readonly onAlarm: (problem: Error | undefined) => void;
 } {
   let writable = true;
   metrics.observe(METRIC.auditWritable, () => (writable ? 1 : 0));
   return {
+    onHead: ({ sequence, chain }) => log.info(EVENT.auditHead, { sequence, chain }),
     onEntry: (entry) => log.info(EVENT.audit, { ...entry }),
     onAlarm: (problem) => {
       writable = problem === undefined;

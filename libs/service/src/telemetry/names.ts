@@ -338,6 +338,7 @@ export const EVENT = {
   identityExpired: 'identity.expired',
   identityFolderBroken: 'identity.folder_broken',
   audit: 'audit',
+  auditHead: 'audit.head',
   auditFailed: 'audit.failed',
   auditRecovered: 'audit.recovered',
   // Discovery, leaf agent.
@@ -408,6 +409,10 @@ export const EVENT = {
   memberExpired: 'member.expired',
   registryConnected: 'registry.connected',
   registryLost: 'registry.lost',
+  storeBackedUp: 'store.backed_up',
+  storeMigrated: 'store.migrated',
+  storeMigrationWarning: 'store.migration_warning',
+  upgradeRequired: 'peer.upgrade_required',
   storeUnreachable: 'store.unreachable',
   storeRecovered: 'store.recovered',
   watchRestarted: 'watch.restarted',

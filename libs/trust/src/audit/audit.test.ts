@@ -75,6 +75,8 @@ test('is gone on with after a restart, and only its user can read it', async () 
     'subject',
     'outcome',
     'details',
+    'sequence',
+    'chain',
   ]);
 });
 
@@ -82,9 +84,10 @@ test('a line torn by a crash stands alone', async () => {
   await written(3);
   truncateSync(path, statSync(path).size - 20);
   await written(1);
-  assert.equal(lines().length, 4);
+  assert.equal(lines().length, 5);
   assert.throws(() => JSON.parse(lines()[2] ?? ''), SyntaxError);
-  assert.equal(JSON.parse(lines()[3] ?? '').subject, 'web-0.berlin:80');
+  assert.equal(JSON.parse(lines()[3] ?? '').kind, 'log.recovered');
+  assert.equal(JSON.parse(lines()[4] ?? '').subject, 'web-0.berlin:80');
 });
 
 test('goes on in a new file when one is full, and of those moved aside the newest stay', async () => {

@@ -3,11 +3,15 @@ import { open, readdir, rename, rm, stat } from 'node:fs/promises';
 import type { FileHandle } from 'node:fs/promises';
 import { basename, dirname, join } from 'node:path';
 import { messageOf } from '@xylem/base';
+import { chainLine, FIRST_HEAD, readChainTail, UnchainedRun } from './chain.ts';
+import type { ChainHead, ChainTail } from './chain.ts';
 import { AuditError } from './types.ts';
 
 const MODE = 0o600;
 /** Milliseconds since 1970. */
 const ASIDE = /^\d{13}$/;
+/** Format 1 named rotated files by their last sequence number, and never deleted them. */
+const FORMAT_1_ASIDE = /^\d{12}$/;
 /** Of 64 MiB each. On a full disk no line could be written, and no machine join. */
 const MOST_ASIDES = 64;
 
@@ -16,13 +20,18 @@ export class AuditFile {
   readonly path: string;
   #handle: FileHandle;
   #size: number;
+  #head: ChainHead;
+  /** Lines without a hash that the log ended with when it was opened. */
+  readonly unchained: UnchainedRun;
   /** What a failed append may have written a part of; empty while nothing has failed. */
   #attempted = '';
 
-  private constructor(path: string, handle: FileHandle, size: number) {
+  private constructor(path: string, handle: FileHandle, size: number, tail: ChainTail) {
     this.path = path;
     this.#handle = handle;
     this.#size = size;
+    this.#head = tail.head;
+    this.unchained = tail.unchained;
   }
 
   /** Opens or creates, and ends a torn line so that the next stands alone; rejects with an AuditError that names the remedy. */
@@ -31,9 +40,9 @@ export class AuditFile {
     try {
       handle = await openForAppending(path);
       const { size } = await handle.stat();
-      const file = new AuditFile(path, handle, size);
+      const file = new AuditFile(path, handle, size, await tailOf(path, size));
       const { buffer } = await handle.read(Buffer.alloc(1), 0, 1, Math.max(0, size - 1));
-      if (size > 0 && buffer.toString() !== '\n') await file.append('\n');
+      if (size > 0 && buffer.toString() !== '\n') await file.#write('\n');
       return file;
     } catch (error) {
       await handle?.close();
@@ -48,8 +57,23 @@ export class AuditFile {
     return this.#size;
   }
 
-  /** Appends whole lines and waits for the disk. All or nothing, as far as the next `repair` can make it so. */
-  async append(text: string): Promise<void> {
+  get head(): ChainHead {
+    return this.#head;
+  }
+
+  /** Chains and appends JSON lines, and waits for the disk. All or nothing, as far as the next `repair` can make it so. */
+  async append(lines: readonly string[]): Promise<void> {
+    let [head, text] = [this.#head, ''];
+    for (const json of lines) {
+      const line = chainLine(head, json);
+      text += `${line.text}\n`;
+      head = line.head;
+    }
+    await this.#write(text);
+    this.#head = head;
+  }
+
+  async #write(text: string): Promise<void> {
     await this.#assertSoleWriter();
     this.#attempted = text;
     await this.#handle.appendFile(text);
@@ -84,7 +108,7 @@ export class AuditFile {
     await this.#handle.close();
     this.#handle = next;
     this.#size = 0;
-    const tooMany = (await asidesOf(this.path)).slice(0, -MOST_ASIDES);
+    const tooMany = (await filesNamed(this.path, ASIDE)).slice(0, -MOST_ASIDES);
     await Promise.all(tooMany.map((old) => rm(old, { force: true })));
   }
 
@@ -113,10 +137,22 @@ function openForAppending(path: string): Promise<FileHandle> {
   return open(path, constants.O_RDWR | constants.O_APPEND | constants.O_CREAT | constants.O_NOFOLLOW, MODE);
 }
 
+/** An empty file continues the chain of the last rotated one. */
+async function tailOf(path: string, size: number): Promise<ChainTail> {
+  if (size > 0) return readChainTail(path, size);
+  const aside = (await asidesOf(path)).at(-1);
+  if (aside === undefined) return { head: FIRST_HEAD, unchained: new UnchainedRun() };
+  return readChainTail(aside, (await stat(aside)).size);
+}
+
 /** Paths of the files that were moved aside, the oldest first. */
 export async function asidesOf(path: string): Promise<readonly string[]> {
+  return [...(await filesNamed(path, FORMAT_1_ASIDE)), ...(await filesNamed(path, ASIDE))];
+}
+
+async function filesNamed(path: string, suffix: RegExp): Promise<readonly string[]> {
   const prefix = `${basename(path)}.`;
   const names = await readdir(dirname(path));
-  const asides = names.filter((name) => name.startsWith(prefix) && ASIDE.test(name.slice(prefix.length)));
+  const asides = names.filter((name) => name.startsWith(prefix) && suffix.test(name.slice(prefix.length)));
   return asides.toSorted().map((name) => join(dirname(path), name));
 }

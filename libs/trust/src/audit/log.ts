@@ -1,4 +1,6 @@
 import { messageOf, RateQuota } from '@xylem/base';
+import { withFormat1Kinds } from './aliases.ts';
+import type { ChainHead } from './chain.ts';
 import { AuditFile } from './file.ts';
 import { auditLine } from './line.ts';
 import { AuditError } from './types.ts';
@@ -17,6 +19,8 @@ export interface AuditLogOptions {
   readonly ringLines?: number;
   /** How long until a failed write is tried again. Default 1,000 ms. */
   readonly retryMs?: number;
+  /** Reports the chain's head on open, on close, and every 15 minutes if it changed. Stored elsewhere, it reveals truncation. */
+  readonly onHead?: (head: ChainHead) => void;
   /** An alarm: lines cannot be written or a full file not be moved aside, or (undefined) can be again. Called on change only. */
   readonly onAlarm: (problem: AuditError | undefined) => void;
 }
@@ -24,6 +28,7 @@ export interface AuditLogOptions {
 const MAX_FILE_BYTES = 64 * 1024 * 1024;
 const RING_LINES = 10_000;
 const RETRY_MS = 1_000;
+const HEAD_INTERVAL_MS = 15 * 60_000;
 /** Entries in line for one write. Above what enrolment and administration take on at once. */
 const MAX_COMMITS = 20_000;
 /** Lines on the denials of one actor: without a bound they would push out the deeds of others. */
@@ -42,7 +47,9 @@ interface Queued {
 
 /** Opens or creates an audit file. Rejects with an AuditError when that cannot be done. */
 export async function openAuditLog(options: AuditLogOptions): Promise<AuditLog> {
-  return new FileAuditLog(await AuditFile.open(options.path), options);
+  const log = new FileAuditLog(await AuditFile.open(options.path), options);
+  await log.closeGap();
+  return log;
 }
 
 /** One write at a time; lines that come meanwhile share the next one and its wait for the disk. */
@@ -63,11 +70,26 @@ class FileAuditLog implements AuditLog {
   /** Monotonic; 0 while the last time went well. */
   #rotateAgainAt = 0;
   #closed = false;
+  readonly #headTimer: NodeJS.Timeout;
+  #reportedSequence = -1;
+  /** Accounts for the lines without a hash that the file ended with. Written before any other line. */
+  #gapLine: Queued | undefined;
 
   constructor(file: AuditFile, options: AuditLogOptions) {
     this.#file = file;
     this.#options = options;
     this.#now = options.now ?? Date.now;
+    this.#reportHead();
+    this.#headTimer = setInterval(() => this.#reportHead(), HEAD_INTERVAL_MS).unref();
+  }
+
+  /** Resumes the chain after a torn line or after lines of format 2. A failure raises the alarm and is retried. */
+  async closeGap(): Promise<void> {
+    const { lines, tornBytes, sha256 } = this.#file.unchained;
+    if (lines === 0) return;
+    this.#gapLine =
+      tornBytes === undefined ? this.#own('log.chained', { lines, sha256 }) : this.#own('log.recovered', { tornBytes });
+    await this.#append([]).catch((error: unknown) => this.#failed(error));
   }
 
   get healthy(): boolean {
@@ -105,10 +127,19 @@ class FileAuditLog implements AuditLog {
     this.#closed = true;
     clearTimeout(this.#soon);
     clearTimeout(this.#retry);
+    clearInterval(this.#headTimer);
     await this.#writing;
     if (this.#problem === undefined) await this.#drain();
     this.#rejectCommits(new AuditError(`the audit file ${this.#file.path} was closed`));
+    this.#reportHead();
     await this.#file.close();
+  }
+
+  #reportHead(): void {
+    const { head } = this.#file;
+    if (head.sequence === this.#reportedSequence) return;
+    this.#reportedSequence = head.sequence;
+    this.#options.onHead?.(head);
   }
 
   #startSoon(): void {
@@ -149,8 +180,10 @@ class FileAuditLog implements AuditLog {
     }
   }
 
-  #append(lines: readonly Queued[]): Promise<void> {
-    return this.#file.append(lines.map(({ atMs, entry }) => `${auditLine(atMs, this.#options, entry)}\n`).join(''));
+  async #append(lines: readonly Queued[]): Promise<void> {
+    const all = this.#gapLine === undefined ? lines : [this.#gapLine, ...lines];
+    await this.#file.append(all.map(({ atMs, entry }) => auditLine(atMs, this.#options, entry)));
+    this.#gapLine = undefined;
   }
 
   /** What was written stays written: while the file cannot be moved aside it grows on, and that is an alarm. */
@@ -169,7 +202,7 @@ class FileAuditLog implements AuditLog {
   }
 
   /** A line that the log itself has to say. */
-  #own(kind: 'log.dropped' | 'log.recovered', details: Readonly<Record<string, number>>): Queued {
+  #own(kind: Extract<AuditKind, `log.${string}`>, details: Readonly<Record<string, number | string>>): Queued {
     const outcome = kind === 'log.dropped' ? 'failed' : 'done';
     const { service } = this.#options;
     return { atMs: this.#now(), entry: { kind, actor: service, subject: this.#file.path, outcome, details } };
@@ -228,6 +261,7 @@ export interface AuditSettings {
   readonly service: string;
   readonly instance: string;
   readonly onEntry: (entry: AuditEntry) => void;
+  readonly onHead?: (head: ChainHead) => void;
   readonly onAlarm: (problem: AuditError | undefined) => void;
 }
 
@@ -242,14 +276,14 @@ const TOLD_ELSEWHERE: ReadonlySet<AuditKind> = new Set([
 
 /** The audit log that a service's configuration asks for. Rejects with an AuditError when its file cannot be opened. */
 export async function openAudit({ file, onEntry, ...settings }: AuditSettings): Promise<AuditLog> {
-  if (file !== undefined) return openAuditLog({ path: file, ...settings });
+  if (file !== undefined) return withFormat1Kinds(await openAuditLog({ path: file, ...settings }));
   const write = (entry: AuditEntry): void => {
     if (!TOLD_ELSEWHERE.has(entry.kind)) onEntry(entry);
   };
-  return {
+  return withFormat1Kinds({
     healthy: true,
     record: write,
     commit: async (entry) => Promise.resolve(write(entry)),
     close: async () => Promise.resolve(),
-  };
+  });
 }

@@ -11,7 +11,8 @@ const ENOUGH_CHARACTERS = 1_000_000;
 /** Takes about half a second. */
 const MOST_LOOKED_AT_BYTES = 64 * 1024 * 1024;
 const CHUNK_BYTES = 512 * 1024;
-const TIME = /^\{"time":"([^"]{24})"/;
+/** Lines of format 1 start with their sequence number. */
+const TIME = /^\{(?:"sequence":\d+,)?"time":"([^"]{24})"/;
 
 /**
  * Looks through a service's audit file and those that were moved aside, from the newest line back. Rejects with the system's error.

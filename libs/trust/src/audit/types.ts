@@ -7,6 +7,8 @@ export type AuditKind =
   | 'identity.renewed'
   /** Two machines hold keys of one identity. */
   | 'identity.rivals'
+  /** Format 1 name of `identity.rivals`. */
+  | 'identity.locked'
   | 'identity.revoked'
   /** A root proxy ended what a revoked identity had open there. */
   | 'identity.cut'
@@ -23,7 +25,6 @@ export type AuditKind =
   | 'authority.rotated'
   | 'claim.granted'
   | 'claim.released'
-  /** An agent held a claim and did not serve it. */
   | 'recording.opened'
   | 'recording.removed'
   | 'file.uploaded'
@@ -34,8 +35,11 @@ export type AuditKind =
   | 'request.denied'
   /** A root proxy asked an agent for a dial that no user is shown to want. */
   | 'dial.unproven'
+  /** Format 1 name of `dial.unproven`. */
+  | 'grant.refused'
   | 'gossip.refused'
   /** Made by the log itself: lines that could not be kept, and the first one that could be again. */
+  | 'log.chained'
   | 'log.dropped'
   | 'log.recovered';
 

@@ -1,0 +1,40 @@
+import { printable } from '@xylem/base';
+import { AuditError, verifyAudit } from '@xylem/trust';
+import type { AuditReport } from '@xylem/trust';
+import type { Command } from 'commander';
+import { CommandError, STATUS } from '../exit.ts';
+import type { Terminal } from '../options.ts';
+
+export function addAuditCommands(program: Command, terminal: Terminal): void {
+  program
+    .command('audit')
+    .description('check the audit files of registries, root proxies and leaf agents')
+    .helpCommand(false)
+    .command('verify <file...>')
+    .description('verify the hash chain through the files of one service, oldest first')
+    .option('--expect <chain>', 'hash of an earlier head that must occur in the files')
+    .option('--json', 'as JSON')
+    .action(async (files: readonly string[], options: { json?: boolean; expect?: string }) => {
+      const report = await verifyAudit(files, options.expect?.trim().toLowerCase()).catch((error: unknown) => {
+        throw error instanceof AuditError ? new CommandError(STATUS.usage, error.message, { cause: error }) : error;
+      });
+      const sound = report.faults.length === 0;
+      terminal.out(options.json === true ? `${JSON.stringify({ sound, ...report }, null, 2)}\n` : reportText(report));
+      if (!sound) throw new CommandError(STATUS.failed, 'audit verification failed');
+    });
+}
+
+function reportText({ lines, head, firstSequence, lost, unchained, restarts, faults }: AuditReport): string {
+  const text = faults.map(({ path, line, what }) => `${printable(path)}:${line}: ${what}`);
+  if (lines === 0) return [...text, unchained === 0 ? 'no audit lines' : 'no chained audit lines', ''].join('\n');
+  text.push(
+    `${lines} lines, ${firstSequence} to ${head.sequence}; the chain is ${faults.length === 0 ? 'whole' : 'broken'}`,
+  );
+  if (firstSequence > 1) text.push(`lines before ${firstSequence} are in files that were not given`);
+  if (lost > 0) text.push(`the log reports ${lost} lines lost while it could not be written`);
+  if (unchained > 0)
+    text.push(`${unchained} more lines have no hash; changes made before the chain resumed are undetectable`);
+  if (restarts > 0)
+    text.push(`the chain restarts ${restarts} times; the head covers only the lines since the last restart`);
+  return [...text, `head ${head.chain}`, ''].join('\n');
+}

@@ -1,0 +1,128 @@
+import { createHash } from 'node:crypto';
+import type { Hash } from 'node:crypto';
+import { constants } from 'node:fs';
+import { open } from 'node:fs/promises';
+import * as z from 'zod';
+
+/** The last line of a hash chain. */
+export interface ChainHead {
+  /** 0 before the first line. */
+  readonly sequence: number;
+  /** SHA-256, lower-case hex. */
+  readonly chain: string;
+}
+
+export const FIRST_HEAD: ChainHead = { sequence: 0, chain: '0'.repeat(64) };
+
+/** Upper bound of a line: 29 texts of 256 characters, each escaped as six, plus keys. */
+export const MAX_LINE_CHARACTERS = 65_536;
+
+const CHAINED = /^(\{.*),"chain":"([0-9a-f]{64})"\}$/;
+
+const chainedFields = z.object({
+  sequence: z.int().positive(),
+  kind: z.string(),
+  details: z.record(z.string(), z.unknown()).default({}),
+});
+
+export interface ChainedLine extends ChainHead, z.output<typeof chainedFields> {
+  /** The line without its `chain` field. */
+  readonly body: string;
+}
+
+/** The hash of a line: SHA-256 over the previous hash, a line feed, and the line without its `chain` field. */
+export function chainOf(previous: string, body: string): string {
+  return createHash('sha256').update(`${previous}\n${body}`, 'latin1').digest('hex');
+}
+
+/** Appends `sequence` and `chain` to a JSON object. `time` stays first, where the search of format 2 expects it. */
+export function chainLine(previous: ChainHead, json: string): { readonly text: string; readonly head: ChainHead } {
+  const sequence = previous.sequence + 1;
+  const unclosed = `${json.slice(0, -1)},"sequence":${sequence}`;
+  const chain = chainOf(previous.chain, `${unclosed}}`);
+  return { text: `${unclosed},"chain":"${chain}"}`, head: { sequence, chain } };
+}
+
+/** Returns undefined for a line without a hash: one of format 2, or a damaged one. */
+export function parseChainedLine(text: string): ChainedLine | undefined {
+  const [, unclosed, chain] = (text.length <= MAX_LINE_CHARACTERS ? CHAINED.exec(text) : null) ?? [];
+  if (unclosed === undefined || chain === undefined) return undefined;
+  const body = `${unclosed}}`;
+  const fields = chainedFields.safeParse(parseJson(body)).data;
+  return fields && { ...fields, chain, body };
+}
+
+/** Consecutive lines without a hash in one file. The writer accounts for them in the next chained line. */
+export class UnchainedRun {
+  readonly #hash: Hash = createHash('sha256');
+  #lines = 0;
+  #first = '';
+
+  add(text: string): void {
+    if (this.#lines === 0) this.#first = text;
+    this.#lines += 1;
+    this.#hash.update(`${text}\n`, 'latin1');
+  }
+
+  get lines(): number {
+    return this.#lines;
+  }
+
+  get sha256(): string {
+    return this.#hash.copy().digest('hex');
+  }
+
+  /** The length of the line if the run is a single incomplete line, as a crash leaves it. */
+  get tornBytes(): number | undefined {
+    return this.#lines === 1 && parseJson(this.#first) === undefined ? this.#first.length : undefined;
+  }
+}
+
+/** Where a writer continues: after the last chained line, and the lines without a hash that follow it. */
+export interface ChainTail {
+  readonly head: ChainHead;
+  readonly unchained: UnchainedRun;
+}
+
+/** Reads the end of an audit file; the whole file only when its last line has no hash. */
+export async function readChainTail(path: string, size: number): Promise<ChainTail> {
+  const start = Math.max(0, size - 2 * MAX_LINE_CHARACTERS);
+  const tail = await scan(path, start);
+  return start === 0 || tail.unchained.lines === 0 ? tail : scan(path, 0);
+}
+
+async function scan(path: string, start: number): Promise<ChainTail> {
+  let [head, unchained] = [FIRST_HEAD, new UnchainedRun()];
+  for await (const text of readLines(path, start, constants.O_RDONLY | constants.O_NOFOLLOW)) {
+    const line = parseChainedLine(text);
+    if (line === undefined) {
+      unchained.add(text);
+      continue;
+    }
+    head = { sequence: line.sequence, chain: line.chain };
+    if (unchained.lines > 0) unchained = new UnchainedRun();
+  }
+  return { head, unchained };
+}
+
+/** Yields the lines of a file. An overlong line is truncated to one character more than any audit line has. */
+export async function* readLines(path: string, start = 0, flags: number = constants.O_RDONLY): AsyncGenerator<string> {
+  const cut = (text: string): string => text.slice(0, MAX_LINE_CHARACTERS + 1);
+  const file = await open(path, flags);
+  let rest = '';
+  // A position would fail on a pipe.
+  for await (const chunk of file.createReadStream({ encoding: 'latin1', ...(start > 0 && { start }) })) {
+    const lines = `${rest}${String(chunk)}`.split('\n');
+    rest = cut(lines.pop() ?? '');
+    yield* lines.map(cut);
+  }
+  if (rest !== '') yield rest;
+}
+
+function parseJson(text: string): unknown {
+  try {
+    return JSON.parse(text);
+  } catch {
+    return undefined;
+  }
+}

@@ -1,0 +1,148 @@
+import { messageOf } from '@xylem/base';
+import { chainOf, FIRST_HEAD, parseChainedLine, readLines, UnchainedRun } from './chain.ts';
+import type { ChainedLine, ChainHead } from './chain.ts';
+import { AuditError } from './types.ts';
+
+interface Position {
+  readonly path: string;
+  /** From 1. */
+  readonly line: number;
+}
+
+export interface AuditFault extends Position {
+  readonly what: string;
+}
+
+export interface AuditReport {
+  /** Number of chained lines. */
+  readonly lines: number;
+  /** Store it elsewhere: only an earlier head reveals truncation or a rewritten chain. */
+  readonly head: ChainHead;
+  /** Sequence number of the first chained line, or 0. Above 1, earlier files were not given. */
+  readonly firstSequence: number;
+  /** Lines that the log itself reports as dropped or torn. */
+  readonly lost: number;
+  /** Lines without a hash. Nothing proves that they were not changed before the chain resumed. */
+  readonly unchained: number;
+  /** How often the chain starts over after unchained lines. A head vouches only for lines since the last restart. */
+  readonly restarts: number;
+  readonly faults: readonly AuditFault[];
+}
+
+const MAX_FAULTS = 100;
+const CHANGED = 'does not continue the chain: it, or the line before it, was changed';
+
+/**
+ * Checks the hash chain through the audit files of one service, oldest first. Rejects with an AuditError when a file is unreadable.
+ *
+ * @param expected The hash of an earlier head, which must occur in the files.
+ */
+export async function verifyAudit(paths: readonly string[], expected?: string): Promise<AuditReport> {
+  const verifier = new ChainVerifier(expected);
+  let last: Position = { path: paths.at(-1) ?? '', line: 0 };
+  for (const path of paths) {
+    try {
+      let line = 0;
+      for await (const text of readLines(path)) {
+        line += 1;
+        last = { path, line };
+        verifier.check(last, text);
+      }
+    } catch (error) {
+      throw new AuditError(`cannot read ${path}: ${messageOf(error)}`, { cause: error });
+    }
+  }
+  return verifier.report(last);
+}
+
+/** Lines without a hash since the last chained line. `run` is the part in the most recent file. */
+interface Gap {
+  readonly start: Position;
+  lines: number;
+  run: UnchainedRun;
+}
+
+class ChainVerifier {
+  readonly #faults: AuditFault[] = [];
+  #expected: string | undefined;
+  #head = FIRST_HEAD;
+  #gap: Gap | undefined;
+  readonly #counts = { lines: 0, firstSequence: 0, lost: 0, unchained: 0, restarts: 0 };
+
+  constructor(expected: string | undefined) {
+    this.#expected = expected;
+  }
+
+  check(at: Position, text: string): void {
+    const line = parseChainedLine(text);
+    if (line === undefined) {
+      this.#gap ??= { start: at, lines: 0, run: new UnchainedRun() };
+      if (at.line === 1) this.#gap.run = new UnchainedRun();
+      this.#gap.run.add(text);
+      this.#gap.lines += 1;
+      return;
+    }
+    const isAfterGap = this.#closeGap(at, line);
+    this.#checkLink(at, line, isAfterGap);
+    if (line.kind === 'log.dropped') this.#counts.lost += Number(line.details['lines'] ?? 0);
+    if (line.chain === this.#expected) this.#expected = undefined;
+    this.#head = { sequence: line.sequence, chain: line.chain };
+    this.#counts.lines += 1;
+  }
+
+  report(last: Position): AuditReport {
+    if (this.#gap !== undefined) {
+      const { start, lines } = this.#gap;
+      this.#counts.unchained += lines;
+      this.#fault(
+        start,
+        `the last ${lines} lines have no hash and cannot be verified: they are of format 2, torn or changed`,
+      );
+    }
+    if (this.#expected !== undefined) {
+      this.#fault(last, 'the expected hash was not found: lines were cut off or rewritten');
+    }
+    return { ...this.#counts, head: this.#head, faults: this.#faults };
+  }
+
+  /** Lines without a hash are a fault unless `line` accounts for them. Returns whether there were any. */
+  #closeGap(at: Position, { kind, details }: ChainedLine): boolean {
+    const gap = this.#gap;
+    this.#gap = undefined;
+    const { tornBytes, sha256 } = details;
+    if (gap === undefined) {
+      if (kind === 'log.chained' && this.#counts.lines > 0)
+        this.#fault(at, 'the unchained lines before it are missing');
+      return false;
+    }
+    if (kind === 'log.recovered' && tornBytes !== undefined && tornBytes === gap.run.tornBytes && gap.lines === 1) {
+      this.#counts.lost += 1;
+      return true;
+    }
+    this.#counts.unchained += gap.lines;
+    if (kind !== 'log.chained') this.#fault(gap.start, 'has no hash: it was inserted or changed');
+    else if (sha256 !== gap.run.sha256)
+      this.#fault(at, 'the unchained lines before it were changed after it was written');
+    return true;
+  }
+
+  #checkLink(at: Position, { sequence, chain, body, kind }: ChainedLine, isAfterGap: boolean): void {
+    const isFirst = this.#counts.lines === 0;
+    if (isFirst) this.#counts.firstSequence = sequence;
+    // The predecessor is in a file that was not given.
+    if (isFirst && sequence > 1) return;
+    if (!isFirst && sequence === 1 && isAfterGap && kind === 'log.chained') {
+      this.#counts.restarts += 1;
+      this.#head = FIRST_HEAD;
+    }
+    if (sequence !== this.#head.sequence + 1) {
+      this.#fault(at, `line ${sequence} follows line ${this.#head.sequence}: lines are missing, repeated or moved`);
+    } else if (chain !== chainOf(this.#head.chain, body)) {
+      this.#fault(at, CHANGED);
+    }
+  }
+
+  #fault(at: Position, what: string): void {
+    if (this.#faults.length < MAX_FAULTS) this.#faults.push({ ...at, what });
+  }
+}
