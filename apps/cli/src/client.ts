@@ -4,7 +4,7 @@ import { messageOf } from '@xylem/base';
 import type { HttpProxy } from '@xylem/connection';
 import { ConnectError } from '@xylem/connection';
 import { StatusError, GrpcChannel } from '@xylem/grpc';
-import { KeyFileError, fileTlsSource } from '@xylem/trust';
+import { KeyFileError, fileTlsSource, isFormat1Certificate } from '@xylem/trust';
 import type { FileTlsSource, TlsFiles } from '@xylem/trust';
 import { duration } from '@xylem/matrix';
 import { httpProxyFor } from '@xylem/service';
@@ -56,6 +56,9 @@ function readLogin(directory: string): FileTlsSource {
 /** Throws a CommandError when the login has ended. */
 export function assertLoggedIn(tls: FileTlsSource): void {
   const overMs = Date.now() - tls.notAfterMs();
+  if (isFormat1Certificate(tls.current().cert)) {
+    throw new CommandError(STATUS.denied, 'your login predates the upgrade from format 1; run: xylem login');
+  }
   if (overMs < 0) return;
   throw new CommandError(STATUS.denied, `your login ended ${duration(overMs)} ago; run: xylem login`);
 }

@@ -85,7 +85,7 @@ export async function assemble(opened: Opened): Promise<Parts> {
   const onLost = (detail: string): void => telemetry.log.info(EVENT.watchRestarted, { detail });
   const records = openAuthorityStore(store, onLost);
   closers.unshift(() => records.close());
-  const plane = await openPlane(settings, records, audit, telemetry);
+  const plane = await openPlane(settings, store, records, audit, telemetry);
   closers.unshift(() => plane.close());
   const { tls, keyring } = plane;
   const signer = new StatementSigner({ issuer: () => keyring.issuer });

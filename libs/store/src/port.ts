@@ -27,6 +27,8 @@ export interface RecordStore {
   /** For people: URLs of etcd, or the file. */
   readonly name: string;
   connect(options: StoreClientOptions): StoreClient;
+  /** Embedded store only: writes a consistent copy of its file to a new path, and syncs it. */
+  copyFile?(path: string): void;
   /** Ends the store where it is part of this process. Idempotent. */
   close(): void;
 }

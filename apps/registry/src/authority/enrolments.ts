@@ -113,7 +113,12 @@ export class Enrolments {
   }
 
   /** Rejects as `join`. An old key raises the alarm before this rejects. */
-  async renew(shown: ShownCertificate, generation: number, request: string, address: string): Promise<Enrolled> {
+  async renew(
+    shown: ShownCertificate & { readonly isFormat1?: boolean },
+    generation: number,
+    request: string,
+    address: string,
+  ): Promise<Enrolled> {
     const { store, domain, absenceMs, now } = this.#parts;
     if (shown.identity.kind === 'user') {
       throw new AuthorityError('invalid', 'users do not renew', 'log in again: xylem login');
@@ -123,7 +128,7 @@ export class Enrolments {
     return this.#rounds(async () => {
       const identity = await store.read(identityKey(name), decodeIdentity);
       const revocation = await store.read(revocationKey(name), decodeRevocation);
-      const ask = { identity: name, shown, key, generation };
+      const ask = { identity: name, shown, key, generation, isFormat1: shown.isFormat1 ?? false };
       const decision = decideRenewal(ask, identity, revocation.record, now(), absenceMs);
       if (decision.kind === 'refused') {
         if (decision.code === 'replaced') this.#alarm(identity.record, address);

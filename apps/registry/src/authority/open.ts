@@ -1,10 +1,13 @@
+import { join } from 'node:path';
 import type { AuditLog, EnrolmentAddress } from '@xylem/trust';
 import { parseHostPort } from '@xylem/connection';
 import { reachableHost, EVENT, METRIC } from '@xylem/service';
 import type { Counter, Log, Telemetry } from '@xylem/service';
+import type { RecordStore } from '@xylem/store';
 import { dataDirOf } from '../config.ts';
 import type { RegistrySettings } from '../config.ts';
-import { readStamp, writeStamp } from '../upgrade/stamp.ts';
+import { migrateStore } from '../upgrade/migrate.ts';
+import { writeStamp } from '../upgrade/stamp.ts';
 import { awaitStore } from './await-store.ts';
 import { adminDirectoryOf } from './own-identity.ts';
 import { AuthorityPlane } from './plane.ts';
@@ -17,18 +20,21 @@ const RIVALS_REMEDY =
 /** The certificate authority that the configuration asks for; see AuthorityPlane.open. */
 export async function openPlane(
   settings: RegistrySettings,
+  recordStore: RecordStore,
   store: PlaneOptions['store'],
   audit: AuditLog,
   telemetry: Telemetry,
 ): Promise<AuthorityPlane> {
   const rivals = telemetry.metrics.counter(METRIC.rivalIdentities);
-  const storeName = settings.store.kind === 'etcd' ? settings.store.endpoints.join(', ') : settings.store.dataDir;
   const onAwaited = (detail: string): void => logNews(telemetry.log, rivals, { kind: 'store-awaited', detail });
-  await awaitStore(() => readStamp(store, storeName), onAwaited);
+  const dataDir = dataDirOf(settings);
+  const authorityDir = settings.authority.dir ?? join(dataDir, 'authority');
+  const migration = { store: recordStore, records: store, dataDir, authorityDir, log: telemetry.log };
+  await awaitStore(() => migrateStore(migration), onAwaited);
   const plane = await AuthorityPlane.open({
     domain: settings.domain,
     registry: settings.id,
-    adminDirectory: adminDirectoryOf(dataDirOf(settings)),
+    adminDirectory: adminDirectoryOf(dataDir),
     certificateTtlMs: settings.authority.certificateTtlMs,
     userTtlMs: settings.authority.userTtlMs,
     absenceMs: settings.authority.absenceMs,
@@ -37,7 +43,7 @@ export async function openPlane(
     addressFor: (role, enrolPort) => (role === 'agent' ? rootOf(settings) : enrolmentOf(settings, enrolPort)),
     onNews: (news) => logNews(telemetry.log, rivals, news),
   });
-  await awaitStore(() => writeStamp(store, storeName), onAwaited);
+  await awaitStore(() => writeStamp(store, recordStore.name), onAwaited);
   telemetry.metrics.observe(METRIC.certificateExpirySeconds, () => (plane.notAfterMs - Date.now()) / MS_PER_SECOND);
   return plane;
 }

@@ -1,5 +1,5 @@
 import * as z from 'zod';
-import { RENEW_PATH, verifySignedRequest } from '@xylem/trust';
+import { RENEW_PATH, trustedIntermediate, verifySignedRequest } from '@xylem/trust';
 import { isName } from '@xylem/base';
 import type { Enrolled } from '../authority/enrolments.ts';
 import type { AuthorityPlane } from '../authority/plane.ts';
@@ -72,10 +72,12 @@ export function enrolmentRoutes({ domain, plane, port }: RouteParts): readonly E
       path: RENEW_PATH,
       handle: async ({ body, address }) => {
         const asked = parseBody(renewBody, body, RENEW_SHAPE);
-        const shown = verifySignedRequest(RENEW_PATH, asked, keyring.issuer.ca, domain);
+        const intermediate = trustedIntermediate(asked.certificate, keyring.issuer.ca);
+        const shown = verifySignedRequest(RENEW_PATH, asked, intermediate ?? keyring.issuer.ca, domain);
         if (shown.kind === 'problem')
           throw new EnrolmentProblem(401, 'certificate-refused', shown.detail, 'join again with a new token');
-        return answerOf(await enrolments.renew(shown, asked.generation, asked.request, address), domain);
+        const certificate = { ...shown, isFormat1: intermediate !== undefined };
+        return answerOf(await enrolments.renew(certificate, asked.generation, asked.request, address), domain);
       },
     },
   ];

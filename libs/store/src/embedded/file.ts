@@ -171,6 +171,17 @@ class SqliteFile {
     }
   }
 
+  /** Copies through the open connection, because closing a second descriptor of the file would release its lock. */
+  copyTo(path: string): void {
+    const descriptor = openSync(path, 'wx', 0o600);
+    try {
+      this.#database.prepare('VACUUM INTO ?').run(path);
+      fsyncSync(descriptor);
+    } finally {
+      closeSync(descriptor);
+    }
+  }
+
   close(): void {
     this.#database.close();
     openPaths.delete(this.#path);

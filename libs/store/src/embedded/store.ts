@@ -34,6 +34,7 @@ export function openEmbeddedStore(options: EmbeddedOptions): RecordStore {
   return {
     name: join(dataDir, 'store.db'),
     connect: (client) => new EmbeddedClient(engine, client),
+    copyFile: (path) => opened.file.copyTo(path),
     close: () => engine.close(),
   };
 }

@@ -17,7 +17,10 @@ import { loginOf } from './keys.ts';
  */
 
 export function encodeRecord(record: TokenRecord | IdentityRecord | RevocationRecord | TrustRecord): string {
-  return JSON.stringify(record);
+  if (!('hash' in record) || record.sources === undefined) return JSON.stringify(record);
+  // A registry that cannot enforce source ranges must not accept the token, so it reads as expired there.
+  const { sources, expiresAtMs, ...rest } = record;
+  return JSON.stringify({ ...rest, expiresAtMs: 0, restricted: { ...sources, expiresAtMs } });
 }
 
 export function decodeToken(text: string): TokenRecord | undefined {
@@ -27,11 +30,16 @@ export function decodeToken(text: string): TokenRecord | undefined {
   const leaf = textOf(fields?.['leaf']);
   const name = textOf(fields?.['name']);
   const createdBy = textOf(fields?.['createdBy']);
-  const expiresAtMs = numberOf(fields?.['expiresAtMs']);
+  const restricted = objectOf(fields?.['restricted']);
+  const expiresAtMs = numberOf((restricted ?? fields)?.['expiresAtMs']);
+  const ranges = listOf(restricted === undefined ? (fields?.['sources'] ?? []) : restricted['ranges'], textOf);
   const used = useOf(fields?.['used']);
   if (hash === undefined || role === undefined || leaf === undefined || name === undefined) return undefined;
   if (createdBy === undefined || expiresAtMs === undefined || used === 'malformed') return undefined;
-  return { hash, role, leaf, name, createdBy, expiresAtMs, used };
+  if (ranges === undefined) return undefined;
+  const token = { hash, role, leaf, name, createdBy, expiresAtMs, used };
+  const matchesRelay = restricted === undefined || restricted['matchesRelay'] === true;
+  return ranges.length === 0 ? token : { ...token, sources: { ranges, matchesRelay } };
 }
 
 export function decodeIdentity(text: string): IdentityRecord | undefined {
@@ -45,7 +53,8 @@ export function decodeIdentity(text: string): IdentityRecord | undefined {
   const notAfterMs = numberOf(fields?.['notAfterMs']);
   const trust = numberOf(fields?.['trust']);
   const address = textOf(fields?.['address']) ?? '';
-  const revoked = revokedOf(fields?.['revoked']);
+  // `lock` is the name in format 1, whose registries may still write to the same etcd during an upgrade.
+  const revoked = revokedOf(fields?.['revoked'] ?? fields?.['lock']);
   if (identity === undefined || key === undefined || previousKey === undefined || root === undefined) return undefined;
   if (generation === undefined || issuedAtMs === undefined || notAfterMs === undefined) return undefined;
   if (trust === undefined || revoked === 'malformed') return undefined;

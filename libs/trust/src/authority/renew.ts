@@ -10,6 +10,8 @@ export interface RenewAsk {
   readonly identity: string;
   /** The certificate that was shown, genuine and perhaps over: fingerprint of its key, its issue and its end. */
   readonly shown: { readonly key: string; readonly issuedAtMs: number; readonly notAfterMs: number };
+  /** The certificate was signed by a format 1 intermediate CA, which is trusted only for the key on record. */
+  readonly isFormat1?: boolean;
   /** Fingerprint of the key that the new certificate is to be for. */
   readonly key: string;
   /** What the client says that the shown one has; only used to go on after a restore. */
@@ -43,6 +45,9 @@ export function decideRenewal(
   }
   if (record !== undefined && shown.key === record.previousKey && ask.key === record.key) {
     return granted(ask, record.generation, true);
+  }
+  if (ask.isFormat1 === true && shown.key !== record?.key) {
+    return refused('replaced', 'the format 1 certificate is not the latest one issued to this identity', REJOIN);
   }
   const isNewest = record === undefined || shown.key === record.key || shown.issuedAtMs > record.issuedAtMs;
   if (!isNewest) {

@@ -13,8 +13,17 @@ export interface TokenRecord {
   /** Milliseconds since 1970. */
   readonly expiresAtMs: number;
   readonly createdBy: string;
+  /** Absent: the token works from any address. */
+  readonly sources?: TokenSources;
   /** Kept until the token would have expired, so that the one who used it may ask again for an answer that was lost. */
   readonly used: TokenUse | undefined;
+}
+
+export interface TokenSources {
+  /** CIDR; at least one. */
+  readonly ranges: readonly string[];
+  /** The address of a relaying root proxy matches too. Set for format 1 tokens, whose registries saw no other address. */
+  readonly matchesRelay: boolean;
 }
 
 export interface TokenUse {

@@ -4,6 +4,7 @@ import type { JoinAs } from '../joining/enrolment.ts';
 import { EnrolmentError } from '../joining/enrolment-error.ts';
 import { hasIdentity, readIdentityFolder } from './identity-folder.ts';
 import type { EnrolmentAddress, StoredIdentity } from './identity-folder.ts';
+import { isFormat1Certificate } from '../certificates/format-1.ts';
 import { describeIdentity, parseIdentity } from '../certificates/identity.ts';
 import type { Identity } from '../certificates/identity.ts';
 import { IdentityKeeper } from './identity-keeper.ts';
@@ -93,7 +94,7 @@ async function joinIfNeeded(options: CredentialOptions): Promise<void> {
   const what =
     ended === 'none'
       ? `identity.dir: ${directory} holds no identity`
-      : `identity.dir: the identity in ${directory} ended at ${ended}`;
+      : `identity.dir: the identity in ${directory} ${ended}`;
   const remedy = `make a token at a registry (${tokenCommand(options.identity)}) and run: ${joinCommand}`;
   if (tokenFile === undefined) throw new CredentialError(`${what}; ${remedy}`);
   if (tokenFile !== '-' && !existsSync(tokenFile)) {
@@ -133,11 +134,13 @@ async function cameBack({ onNews, folder }: CredentialOptions): Promise<boolean>
   }
 }
 
-/** When the identity in the folder ended, or that there is none; undefined while it is good. */
+/** Why the identity in the directory is unusable without a renewal, or 'none' without an identity; undefined when it is usable. */
 function endOf(directory: string): string | undefined {
   if (!hasIdentity(directory)) return 'none';
-  const { notAfterMs } = readIdentityFolder(directory).facts;
-  return Date.now() < notAfterMs ? undefined : new Date(notAfterMs).toISOString();
+  const { facts, material } = readIdentityFolder(directory);
+  if (Date.now() >= facts.notAfterMs) return `ended at ${new Date(facts.notAfterMs).toISOString()}`;
+  // Peers verify signed statements against the root alone, without the intermediate CA of format 1.
+  return isFormat1Certificate(material.cert) ? 'is from format 1 and the registry refused to renew it' : undefined;
 }
 
 /** The text of a failure after which trying again may help; otherwise it is thrown. */

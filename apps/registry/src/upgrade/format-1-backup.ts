@@ -1,0 +1,39 @@
+import { mkdirSync, mkdtempSync, renameSync, rmSync } from 'node:fs';
+import { basename, join, resolve } from 'node:path';
+import { messageOf } from '@xylem/base';
+import { OperatingError } from '@xylem/service';
+import type { RecordStore } from '@xylem/store';
+import { syncDirectory, writeKeyFile } from '@xylem/trust';
+import type { StoredRecord } from './format-1-records.ts';
+
+const PARTIAL = '.partial-';
+
+/**
+ * Saves what the migration changes into a new private directory under `dataDir`, and returns its path. The directory gets its final
+ * name only when it is complete. `records.jsonl` has one record per line; the embedded store adds a copy of `store.db`.
+ */
+export function backUpFormat1(dataDir: string, store: RecordStore, records: readonly StoredRecord[]): string {
+  let draft: string | undefined;
+  try {
+    mkdirSync(dataDir, { recursive: true, mode: 0o700 });
+    draft = mkdtempSync(join(dataDir, PARTIAL));
+    const lines = records.map(
+      ({ key, value, lease }) => `${JSON.stringify({ key, value, lease: lease.toString(16) })}\n`,
+    );
+    writeKeyFile(join(draft, 'records.jsonl'), lines.join(''));
+    store.copyFile?.(join(draft, 'store.db'));
+    syncDirectory(draft);
+    const time = new Date().toISOString().replace(/[-:]|\.\d+/g, '');
+    const path = resolve(dataDir, `format-1-backup-${time}-${basename(draft).slice(PARTIAL.length)}`);
+    renameSync(draft, path);
+    syncDirectory(dataDir);
+    return path;
+  } catch (error) {
+    if (draft !== undefined) rmSync(draft, { recursive: true, force: true });
+    throw new OperatingError(
+      `cannot migrate the store from format 1: writing a backup to ${dataDir} failed (${messageOf(error)}); ` +
+        'the store was not changed; free disk space or correct the permissions',
+      { cause: error },
+    );
+  }
+}
