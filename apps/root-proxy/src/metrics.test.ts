@@ -94,7 +94,7 @@ test('a forwarded dial counts once at the root proxies and once at the agent', a
     'xylem_dial_seconds_count{outcome="connected"}': 1,
     'xylem_peer_forwards_total{outcome="connected"}': 1,
     'xylem_front_door_answers_total{status="200"}': 1,
-    'xylem_front_door_answers_total{status="403"}': 1,
+    'xylem_front_door_answers_total{status="malformed"}': 1,
     'xylem_claim_decisions_total{result="refused-overloaded"}': 'positive',
   });
   await expectMetrics(p1.ports.ops, { 'xylem_dials_total{outcome="connected"}': 0 });
