@@ -1,0 +1,29 @@
+import { openEmbeddedStore, openEtcdStore } from '@xylem/store';
+
+/** etcd's limit of 128 operations and 1.5 MiB per transaction holds for the embedded store, too. */
+const BATCH = 20;
+
+/** Writes records straight into a store, which is much faster than adding thousands of them through a registry. */
+export async function putRecords(
+  place: { readonly dataDir: string } | { readonly endpoints: readonly string[] },
+  records: readonly { readonly key: string; readonly value: string }[],
+): Promise<void> {
+  const store = 'dataDir' in place ? openEmbeddedStore(place) : openEtcdStore(place);
+  const client = store.connect({
+    watched: { start: '/', end: '0' },
+    now: () => performance.now(),
+    onNews: () => undefined,
+  });
+  try {
+    for (let start = 0; start < records.length; start += BATCH) {
+      const success = records
+        .slice(start, start + BATCH)
+        .map((record) => ({ ...record, type: 'put', lease: 0n }) as const);
+      const outcome = await client.run({ type: 'txn', compares: [], success, failure: [] }, 30_000);
+      if (outcome.status !== 'done') throw new Error(`cannot write records: ${outcome.detail}`);
+    }
+  } finally {
+    client.close();
+    store.close();
+  }
+}

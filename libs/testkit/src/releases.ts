@@ -1,0 +1,60 @@
+/** Builds released versions of Xylem from git history, for the compatibility suite. */
+import { execFile } from 'node:child_process';
+import { existsSync, mkdirSync, mkdtempSync, readFileSync, renameSync, rmSync } from 'node:fs';
+import { homedir } from 'node:os';
+import { join } from 'node:path';
+import { promisify } from 'node:util';
+
+export interface Release {
+  readonly name: string;
+  /** A commit or a tag. */
+  readonly ref: string;
+  /** Format of its stored data. Services of format 2 and later work with each other. */
+  readonly format: number;
+}
+
+const REPOSITORY = join(import.meta.dirname, '..', '..', '..');
+const BUILD_TIMEOUT_MS = 240_000;
+
+export const RELEASES_FILE = 'tools/compatibility/releases.json';
+
+/** Returns every release, oldest first. */
+export function readReleases(root: string = REPOSITORY): readonly Release[] {
+  return JSON.parse(readFileSync(join(root, RELEASES_FILE), 'utf8')) as readonly Release[];
+}
+
+/** Returns the command that runs a release's `xylem`. The release is built once and then cached. */
+export async function releaseCommand(release: Release): Promise<readonly [string, string]> {
+  const commit = await run('git', ['rev-parse', '--verify', `${release.ref}^{commit}`], REPOSITORY).catch(
+    (error: unknown) => {
+      const remedy = 'fetch the full history with: git fetch --unshallow --tags';
+      throw new Error(`cannot build ${release.name}: ${release.ref} is not in this clone; ${remedy}`, { cause: error });
+    },
+  );
+  const cache = join(process.env['XDG_CACHE_HOME'] || join(homedir(), '.cache'), 'xylem', 'releases');
+  const checkout = join(cache, commit);
+  if (!existsSync(checkout)) await build(commit, cache, checkout);
+  return [process.execPath, join(checkout, 'apps', 'cli', 'bin', 'xylem.js')];
+}
+
+async function build(commit: string, cache: string, checkout: string): Promise<void> {
+  mkdirSync(cache, { recursive: true });
+  const scratch = mkdtempSync(join(cache, 'building-'));
+  try {
+    await run('git', ['archive', '--output', join(scratch, 'source.tar'), commit], REPOSITORY);
+    await run('tar', ['-xf', 'source.tar'], scratch);
+    rmSync(join(scratch, 'source.tar'));
+    await run('npm', ['ci', '--omit=dev', '--ignore-scripts', '--no-audit', '--no-fund'], scratch);
+    renameSync(scratch, checkout);
+  } catch (error) {
+    // Another test file may have finished the same build first.
+    if (!existsSync(checkout)) throw error;
+  } finally {
+    rmSync(scratch, { recursive: true, force: true });
+  }
+}
+
+async function run(command: string, args: readonly string[], cwd: string): Promise<string> {
+  const { stdout } = await promisify(execFile)(command, args, { cwd, timeout: BUILD_TIMEOUT_MS });
+  return stdout.trim();
+}
