@@ -20,4 +20,4 @@ lint:
     PACKAGE_VERSION_SUFFIX: [etcd]
     SERVICE_SUFFIX: [etcd]
 breaking:
-  use: [WIRE]
+  use: [FILE]

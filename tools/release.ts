@@ -5,8 +5,10 @@
 import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 
+import { STORE_FORMAT } from '@xylem/store';
+import { readReleases, RELEASES_FILE } from '@xylem/testkit';
+
 import { runChild } from './launcher/child.mjs';
-import { lastRelease } from './shipping/last-release.ts';
 import { run } from './shipping/run.ts';
 
 const root = dirname(import.meta.dirname);
@@ -25,8 +27,9 @@ async function release(version: string): Promise<void> {
     writeChangelog(version);
     nameVersion(version);
     for (const step of ['package', 'versions'])
-      if ((await runChild(process.execPath, [join(root, 'tools', `${step}.ts`)], process.env)) !== 0)
+      if ((await runChild('npm', ['--prefix', root, 'run', step], process.env)) !== 0)
         throw new Error(`Nothing is released: npm run ${step} failed.`);
+    addToReleases(version);
   } catch (error) {
     git('add', '--all');
     git('reset', '--hard', '--quiet');
@@ -44,7 +47,7 @@ function git(...args: readonly string[]): string {
 
 /** The subjects of all commits since the last release that its users notice; the newest release comes first. */
 function writeChangelog(version: string): void {
-  const last = lastRelease(root);
+  const last = readReleases(root).at(-1)?.ref;
   const subjects = last === undefined ? ['the first release'] : git('log', '--format=%s', `${last}..`).split('\n');
   const news = subjects.filter((subject) => !INSIDE.test(subject)).map((subject) => `- ${subject}\n`);
   const [title = '# Changes\n', ...older] = existsSync(CHANGELOG)
@@ -55,6 +58,13 @@ function writeChangelog(version: string): void {
     CHANGELOG,
     `${title.trim()}\n\n## ${version}, ${day}\n\n${news.join('')}\n${older.join('')}`.replace(/\n+$/, '\n'),
   );
+}
+
+/** From now on the compatibility suite tests every commit against this release. */
+function addToReleases(version: string): void {
+  const releases = [...readReleases(root), { name: version, ref: `v${version}`, format: STORE_FORMAT }];
+  writeFileSync(join(root, RELEASES_FILE), `${JSON.stringify(releases, null, 2)}\n`);
+  run([join(root, 'node_modules', '.bin', 'oxfmt'), RELEASES_FILE], 'npm', root);
 }
 
 function nameVersion(version: string): void {

@@ -1,9 +1,11 @@
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
-import { cpSync, mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
+import { cpSync, mkdirSync, mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
-import { join } from 'node:path';
+import { dirname, join } from 'node:path';
 import { test, type TestContext } from 'node:test';
+
+import { RELEASES_FILE } from '@xylem/testkit';
 
 import { REPOSITORY } from '../testing/fixture.ts';
 import { generated, protoBreaking, protoLint } from './proto.ts';
@@ -16,6 +18,8 @@ function makeContracts(t: TestContext): string {
   t.after(() => rmSync(root, { recursive: true, force: true }));
   for (const folder of ['proto', 'libs/wire'])
     cpSync(join(REPOSITORY, folder), join(root, folder), { recursive: true });
+  mkdirSync(dirname(join(root, RELEASES_FILE)), { recursive: true });
+  writeFileSync(join(root, RELEASES_FILE), JSON.stringify([{ name: '1.0.0', ref: 'v1.0.0', format: 2 }]));
   symlinkSync(join(REPOSITORY, 'node_modules'), join(root, 'node_modules'));
   return root;
 }
@@ -67,10 +71,19 @@ test('reports a field whose number changed since the release', async (t) => {
   assert.match(outcome.output, /carry\.proto:\d+:\d+:/);
 });
 
-test('on main and before the first release there is nothing to compare with', async (t) => {
+test('reports a field that was renamed since the release, although its encoding is the same', async (t) => {
+  const root = makeContracts(t);
+  commit(root, 'v1.0.0');
+  edit(root, FILE, (text) => text.replace(/(^ +bytes )\w+( = \d+;)/m, '$1renamed$2'));
+  const outcome = await protoBreaking.run(root);
+  assert.equal(outcome.kind, 'failed');
+  assert.match(outcome.output, /changed name from "\w+" to "renamed"/);
+});
+
+test('fails when the last release is not in the clone', async (t) => {
   const root = makeContracts(t);
   commit(root);
   const outcome = await protoBreaking.run(root);
-  assert.equal(outcome.kind, 'passed');
-  assert.match(outcome.note ?? '', /nothing to compare with/);
+  assert.equal(outcome.kind, 'failed');
+  assert.match(outcome.output, /git fetch --unshallow/);
 });

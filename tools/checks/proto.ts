@@ -3,6 +3,8 @@ import { globSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 
+import { readReleases, RELEASES_FILE } from '@xylem/testkit';
+
 import { outcomeOf, type Check, type CheckOutcome, type Problem } from './check.ts';
 import { commandOutcome, runCommand } from './command.ts';
 
@@ -19,7 +21,7 @@ export const protoLint: Check = {
 /** Released services and those of this commit understand each other. */
 export const protoBreaking: Check = {
   name: 'proto-breaking',
-  purpose: 'no message changed in a way that an older service would misread',
+  purpose: 'the protocol is compatible with the last release',
   run: checkBreaking,
 };
 
@@ -32,31 +34,20 @@ export const generated: Check = {
 };
 
 async function checkBreaking(root: string): Promise<CheckOutcome> {
-  const base = baseCommit(root);
-  if (base === undefined) return { kind: 'passed', note: 'nothing to compare with: no release tag, and main is here' };
-  const outcome = await commandOutcome(root, 'buf', [
-    'breaking',
-    FOLDER,
-    '--against',
-    `.git#ref=${base},subdir=${FOLDER}`,
-  ]);
-  return outcome.kind === 'passed' ? { ...outcome, note: `compared with ${base.slice(0, 12)}` } : outcome;
-}
-
-/** The newest release, else where this branch left main; undefined on main before the first release. */
-function baseCommit(root: string): string | undefined {
-  const head = git(root, ['rev-parse', 'HEAD']);
-  const release = git(root, ['describe', '--tags', '--abbrev=0', '--match', 'v*']);
-  if (release !== undefined) return git(root, ['rev-list', '-n', '1', release]);
-  for (const main of ['origin/main', 'main']) {
-    const base = git(root, ['merge-base', 'HEAD', main]);
-    if (base !== undefined && base !== head && hasProtos(root, base)) return base;
+  const release = readReleases(root).at(-1);
+  if (release === undefined) return { kind: 'failed', output: `${RELEASES_FILE} lists no release to compare with` };
+  const scratch = mkdtempSync(join(tmpdir(), 'xylem-released-proto-'));
+  try {
+    const archive = join(scratch, 'proto.tar');
+    if (git(root, ['archive', '--output', archive, release.ref, FOLDER]) === undefined) {
+      const remedy = 'fetch the full history with: git fetch --unshallow --tags';
+      return { kind: 'failed', output: `${release.name} (${release.ref}) is not in this clone; ${remedy}` };
+    }
+    const outcome = await commandOutcome(root, 'buf', ['breaking', FOLDER, '--against', `${archive}#subdir=${FOLDER}`]);
+    return outcome.kind === 'passed' ? { ...outcome, note: `compared with ${release.name}` } : outcome;
+  } finally {
+    rmSync(scratch, { recursive: true, force: true });
   }
-  return undefined;
-}
-
-function hasProtos(root: string, commit: string): boolean {
-  return git(root, ['cat-file', '-e', `${commit}:${FOLDER}/buf.yaml`]) !== undefined;
 }
 
 function git(root: string, args: readonly string[]): string | undefined {

@@ -40,6 +40,9 @@ const schema = z.strictObject({
   pin: z.string().optional().describe('of the root cluster, as an administrator told it'),
 });
 
+/** The keys of client.yaml. */
+export const CLIENT_CONFIG = { service: 'xylem', version: VERSION, summary: 'client', schema };
+
 /** How to reach the root cluster, and as whom. */
 export interface ClientConfig {
   readonly root: readonly string[];
@@ -78,10 +81,7 @@ export function loadClientConfig(flags: ConnectionFlags): ClientConfig {
   const file = flags.config ?? process.env['XYLEM_CONFIG'] ?? (existsSync(standard) ? standard : undefined);
   // Where administrators type, the environment says how to reach a registry as well.
   const env = { ...process.env, XYLEM_ADMIN_DIR: undefined, XYLEM_REGISTRY: undefined };
-  const outcome = loadConfig(
-    { service: 'xylem', version: VERSION, summary: 'client', schema },
-    { argv: toArguments(flags, file), env },
-  );
+  const outcome = loadConfig(CLIENT_CONFIG, { argv: toArguments(flags, file), env });
   switch (outcome.kind) {
     case 'loaded':
       return {

@@ -60,11 +60,6 @@ export function xylemCommand(): Command {
     : [executable];
 }
 
-/** The executable of the last release, where `npm run versions` has made it. */
-export function releasedXylem(): string | undefined {
-  return process.env['RELEASED_XYLEM'];
-}
-
 /** A service that ends with the process that starts it. */
 export function serviceCommand(service: string, configFile: string, xylem = xylemCommand()): Command {
   return [...xylem, service, '--config', configFile, '--exit-on-stdin-end'];
