@@ -1,6 +1,12 @@
+export { diskProblem } from './disk.ts';
+export { restoreEmbeddedStore } from './embedded/restore.ts';
 export { openEmbeddedStore } from './embedded/store.ts';
 export type { EtcdTls } from './etcd/endpoints.ts';
+export { restoreEtcdStore } from './etcd/restore.ts';
 export { openEtcdStore, openToStrangers } from './etcd/store.ts';
 export { checkStoreFormat, FORMAT_KEY, STORE_FORMAT, StoreFormatError } from './format.ts';
-export type { RecordStore, StoreClient, StoreNews } from './port.ts';
+export type { RecordStore, StoreClient, StoreCondition, StoreMaintenance, StoreNews } from './port.ts';
+export { RestoreRefusedError, revisionAfterRestore } from './restore.ts';
+export { readSnapshot } from './snapshot.ts';
+export type { Snapshot, SnapshotRecord } from './snapshot.ts';
 export { takeOverEmbeddedStore } from './take-over.ts';

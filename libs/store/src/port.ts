@@ -27,6 +27,7 @@ export interface RecordStore {
   /** For people: URLs of etcd, or the file. */
   readonly name: string;
   connect(options: StoreClientOptions): StoreClient;
+  maintain(): StoreMaintenance;
   /** Embedded store only: writes a consistent copy of its file to a new path, and syncs it. */
   copyFile?(path: string): void;
   /** Ends the store where it is part of this process. Idempotent. */
@@ -43,5 +44,28 @@ export interface StoreClient {
   /** No news of this watch any more. */
   closeWatch(watch: number): void;
   /** No news of any kind any more. Idempotent. */
+  close(): void;
+}
+
+/** Whether a store accepts writes. `detail` and `remedy` are one line each. */
+export type StoreCondition =
+  | { readonly kind: 'writable' | 'unreachable' }
+  | {
+      readonly kind: 'unwritable';
+      readonly cause: 'quota' | 'disk' | 'corrupt' | 'refused' | 'replaced';
+      readonly detail: string;
+      readonly remedy: string;
+    };
+
+/** Health checks and housekeeping. Every call has a deadline; all but `check` reject with a one-line Error. */
+export interface StoreMaintenance {
+  /** Changes no record and no revision. */
+  check(): Promise<StoreCondition>;
+  /** Discards old history if that is due, and resolves with the revision it compacted to. Call it every few seconds. */
+  compact(): Promise<bigint | undefined>;
+  /** Size on disk. */
+  sizeBytes(): Promise<number>;
+  /** 0 for a lease that has expired. */
+  leaseRemainingMs(lease: LeaseId): Promise<number>;
   close(): void;
 }

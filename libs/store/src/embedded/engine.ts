@@ -1,4 +1,5 @@
 import { randomBytes } from 'node:crypto';
+import { messageOf } from '@xylem/base';
 import type { LeaseId, StoreOperation, StoreOutcome } from '@xylem/control';
 import { MvccStore } from '../mvcc/store.ts';
 import type { MvccChange, MvccConfig } from '../mvcc/store.ts';
@@ -40,6 +41,7 @@ export class Engine {
   #timerAt = Infinity;
   #kept: bigint;
   #failing = false;
+  #lastError = '';
   #closed = false;
 
   constructor(options: EngineOptions) {
@@ -56,6 +58,16 @@ export class Engine {
     return this.#kept;
   }
 
+  /** Why the last commit failed; undefined when it succeeded. */
+  get failure(): string | undefined {
+    return this.#failing ? this.#lastError : undefined;
+  }
+
+  /** 0 for a lease that has expired. */
+  leaseRemainingMs(lease: LeaseId): number {
+    return Math.max(0, Math.ceil((this.store.leaseExpiry(lease) ?? -Infinity) - this.#options.clock.now()));
+  }
+
   /** Goes on from this revision, or from the next one where the store is further on. */
   goOnFrom(revision: bigint): void {
     this.store.jump(revision > this.store.revision ? revision : this.store.revision + 1n);
@@ -65,12 +77,12 @@ export class Engine {
   run(operation: StoreOperation): Promise<StoreOutcome> {
     const failed = { status: 'failed', cause: 'unavailable' } as const;
     if (this.#closed) return Promise.resolve({ ...failed, detail: 'the store is closed' });
-    if (this.#failing) return Promise.resolve({ ...failed, detail: NOT_WRITTEN });
+    if (this.#failing) return Promise.resolve({ ...failed, detail: `${NOT_WRITTEN}: ${this.#lastError}` });
     const result = this.store.execute(operation, this.#options.clock.now());
     const { revision } = this.store;
     return new Promise((resolve) => {
       this.#whenKept((kept) => {
-        if (!kept) return resolve({ status: 'unknown', detail: NOT_WRITTEN });
+        if (!kept) return resolve({ status: 'unknown', detail: `${NOT_WRITTEN}: ${this.#lastError}` });
         if (result.type === 'refusal') return resolve({ status: 'failed', cause: result.cause, detail: result.detail });
         return resolve({
           status: 'done',
@@ -131,8 +143,9 @@ export class Engine {
       if (this.#changes.length > 0) this.#options.opened.file.commit(this.#changes);
       this.#changes.length = 0;
       this.#kept = this.store.revision;
-    } catch {
+    } catch (error) {
       this.#failing = true;
+      this.#lastError = messageOf(error);
       this.#retry = setTimeout(() => this.#schedule(), RETRY_MS);
     }
   }

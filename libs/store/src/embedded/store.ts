@@ -4,6 +4,7 @@ import type { RecordStore, StoreClient, StoreClientOptions } from '../port.ts';
 import { PauseAwareClock } from './clock.ts';
 import { Engine } from './engine.ts';
 import { openStoreFile } from './file.ts';
+import { embeddedMaintenance } from './maintenance.ts';
 
 export interface EmbeddedOptions {
   /** Folder of the file; made when missing. */
@@ -35,6 +36,7 @@ export function openEmbeddedStore(options: EmbeddedOptions): RecordStore {
     name: join(dataDir, 'store.db'),
     connect: (client) => new EmbeddedClient(engine, client),
     copyFile: (path) => opened.file.copyTo(path),
+    maintain: () => embeddedMaintenance(engine, dataDir),
     close: () => engine.close(),
   };
 }

@@ -8,6 +8,8 @@ import type { StoreRequests } from './requests.ts';
 export const BASE_KEY = '/xylem/revisions-after';
 /** In place of the base while records are being copied. */
 export const COPYING = 'copying';
+/** In place of the base while a backup is being restored; the future base follows it. */
+export const RESTORING = 'restoring:';
 
 /** 0n for an etcd that took over nothing; else why it cannot be told. */
 export async function readBase(requests: StoreRequests, timeoutMs: number): Promise<bigint | StoreOutcome> {
@@ -15,6 +17,10 @@ export async function readBase(requests: StoreRequests, timeoutMs: number): Prom
   const outcome = await requests.run(get, timeoutMs);
   if (outcome.status !== 'done' || outcome.result.type !== 'txn') return outcome;
   const value = outcome.result.steps[0]?.value;
+  if (value?.startsWith(RESTORING) === true) {
+    const detail = 'a restore is running or was interrupted; wait for it, or run xylem restore again';
+    return { status: 'failed', cause: 'unavailable', detail };
+  }
   if (value !== COPYING) return BigInt(value ?? 0);
   const detail = 'the records of an embedded store are being copied; start the registry that has its file';
   return { status: 'failed', cause: 'unavailable', detail };

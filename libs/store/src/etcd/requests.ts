@@ -13,11 +13,13 @@ import { header, keyValue, txnRequest, txnResult } from './translate.ts';
  * registry with an embedded store never needs.
  */
 export class StoreRequests {
+  readonly endpointCount: number;
   readonly #clients: Promise<readonly Etcd3[]>;
   readonly #ring: EndpointRing;
   #closed = false;
 
   constructor(endpoints: readonly Endpoint[], tls: EtcdTls | undefined) {
+    this.endpointCount = endpoints.length;
     this.#ring = new EndpointRing(endpoints);
     this.#clients = connect(endpoints, tls);
   }
@@ -39,6 +41,26 @@ export class StoreRequests {
       const failure = failureOf(error, current.url);
       if (failure.status === 'unknown' || failure.cause === 'unavailable') this.#ring.failed(index);
       return failure;
+    }
+  }
+
+  /** Any other call of etcd's API. Rejects with a one-line Error. */
+  async call<T>(
+    send: (client: Etcd3, call: { readonly deadline: number }) => Promise<T>,
+    timeoutMs: number,
+  ): Promise<T> {
+    for (let attempt = 1; ; attempt += 1) {
+      const { index, current } = this.#ring;
+      const client = (await this.#clients)[index];
+      if (client === undefined || this.#closed) throw new Error('the store client is closed');
+      try {
+        return await send(client, { deadline: Date.now() + timeoutMs });
+      } catch (error) {
+        const failure = failureOf(error, current.url);
+        const wasNotSent = failure.status === 'failed' && failure.cause === 'unavailable';
+        if (wasNotSent || failure.status === 'unknown') this.#ring.failed(index);
+        if (!wasNotSent || attempt >= this.endpointCount) throw new Error(failure.detail, { cause: error });
+      }
     }
   }
 

@@ -5,6 +5,7 @@ import { eventFromEtcd, outcomeFromEtcd, readBase, revisionToEtcd, toEtcd } from
 import { channelCredentials, EndpointRing, parseEndpoints } from './endpoints.ts';
 import type { Endpoint, EtcdTls } from './endpoints.ts';
 import { Keepalives } from './keepalives.ts';
+import { EtcdMaintenance } from './maintenance.ts';
 import { StoreRequests } from './requests.ts';
 import { StoreWatch } from './watch.ts';
 
@@ -21,6 +22,7 @@ export function openEtcdStore({ endpoints: urls, tls }: EtcdOptions): RecordStor
   return {
     name: urls.join(', '),
     connect: (options) => new EtcdClient(endpoints, tls, options),
+    maintain: () => new EtcdMaintenance(new StoreRequests(endpoints, tls)),
     close: () => undefined,
   };
 }

@@ -76,7 +76,8 @@ export class StoreWatch {
     if (response.events.length === 0) return;
     this.#parts.push(...response.events);
     if (response.fragment) return;
-    const events = this.#parts.flatMap((event) => storeEvent(event) ?? []);
+    const wanted = this.#parts.filter(({ kv }) => kv !== undefined && kv.modRevision >= this.#options.fromRevision);
+    const events = wanted.flatMap((event) => storeEvent(event) ?? []);
     this.#parts = [];
     const last = events.at(-1);
     if (last !== undefined)
@@ -105,7 +106,8 @@ function createRequest({ keys, fromRevision }: WatchOptions): etcd.WatchRequest 
       value: {
         key: Buffer.from(keys.start),
         rangeEnd: Buffer.from(keys.end),
-        startRevision: fromRevision,
+        // One revision early: a watch that starts exactly at the compacted revision would silently miss its deletions.
+        startRevision: fromRevision > 1n ? fromRevision - 1n : fromRevision,
         progressNotify: true,
         filters: [],
         prevKv: false,

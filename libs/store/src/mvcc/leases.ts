@@ -39,6 +39,10 @@ export class Leases {
     return this.#leases.has(id);
   }
 
+  expiry(id: LeaseId): Instant | undefined {
+    return this.#leases.get(id)?.expiresAt;
+  }
+
   grant(ttlSeconds: number, random: Random, now: Instant): LeaseGrant {
     for (;;) {
       const high = BigInt(Math.floor(random.next('lease.id.high') * ID_HIGH));

@@ -101,7 +101,7 @@ export class MvccStore {
       case 'range':
         return this.#range(operation);
       case 'leaseGrant': {
-        if (this.#isFull()) return noSpace();
+        if (this.isFull) return noSpace();
         const seconds = Math.max(MIN_LEASE_SECONDS, Math.ceil(operation.ttlMs / 1_000));
         const lease = this.#leases.grant(seconds, this.#random, now);
         this.#config.onChange?.({ type: 'leaseGranted', lease });
@@ -123,6 +123,11 @@ export class MvccStore {
     return [...this.#keys.values()]
       .filter(({ key }) => key >= from && key < to)
       .sort((a, b) => (a.key < b.key ? -1 : 1));
+  }
+
+  /** When a lease expires; undefined when there is no such lease. */
+  leaseExpiry(lease: LeaseId): Instant | undefined {
+    return this.#leases.expiry(lease);
   }
 
   /** Those that end first before the others. */
@@ -180,7 +185,7 @@ export class MvccStore {
     const { compares, success, failure } = operation;
     const refused = checkTxn(operation);
     if (refused !== undefined) return refused;
-    if (this.#isFull() && [...success, ...failure].some(({ type }) => type === 'put')) return noSpace();
+    if (this.isFull && [...success, ...failure].some(({ type }) => type === 'put')) return noSpace();
     const succeeded = compares.every((compare) => this.#holds(compare));
     const steps = succeeded ? success : failure;
     if (steps.some((step) => step.type === 'put' && step.lease !== 0n && !this.#leases.has(step.lease)))
@@ -247,7 +252,8 @@ export class MvccStore {
     return true;
   }
 
-  #isFull(): boolean {
+  /** Whether the quota is used up, so that writes are refused. */
+  get isFull(): boolean {
     return this.#keyBytes >= (this.#config.quotaBytes ?? Infinity);
   }
 }

@@ -1,0 +1,30 @@
+import { randomUUID } from 'node:crypto';
+import { accessSync, constants, rmSync, statfsSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+
+/** Below this much free space a test write decides, because root may still use the reserved blocks. */
+const LOW_BYTES = 16 * 1024 * 1024;
+const TEST_WRITE_BYTES = 64 * 1024;
+
+/** Why the file system of a directory accepts no writes, such as `is full`; undefined when it does, or when that is unknown. */
+export function diskProblem(directory: string): string | undefined {
+  try {
+    accessSync(directory, constants.W_OK);
+    const { bavail, bsize } = statfsSync(directory);
+    if (bavail * bsize < LOW_BYTES) testWrite(directory);
+    return undefined;
+  } catch (error) {
+    const code = error instanceof Error && 'code' in error ? error.code : undefined;
+    if (code === 'ENOSPC' || code === 'EDQUOT') return 'is full';
+    return code === 'EROFS' ? 'is read-only' : undefined;
+  }
+}
+
+function testWrite(directory: string): void {
+  const path = join(directory, `.write-test-${randomUUID()}`);
+  try {
+    writeFileSync(path, Buffer.alloc(TEST_WRITE_BYTES, 1), { flag: 'wx', mode: 0o600 });
+  } finally {
+    rmSync(path, { force: true });
+  }
+}

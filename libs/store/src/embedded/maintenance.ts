@@ -1,0 +1,38 @@
+import { statSync } from 'node:fs';
+import { join } from 'node:path';
+import { diskProblem } from '../disk.ts';
+import type { StoreCondition, StoreMaintenance } from '../port.ts';
+import type { Engine } from './engine.ts';
+import { FILE_NAME } from './file.ts';
+
+const DISK_REMEDY = 'free space on that disk or repair it; the registry recovers by itself';
+
+/** Checks the embedded store without writing to it: a failed commit would block its reads too. */
+export function embeddedMaintenance(engine: Engine, dataDir: string): StoreMaintenance {
+  const file = join(dataDir, FILE_NAME);
+  const sizeOf = (path: string): number => statSync(path, { throwIfNoEntry: false })?.size ?? 0;
+  return {
+    check: () => Promise.resolve(conditionOf(engine, dataDir, file)),
+    // The file holds only the newest value of each key.
+    compact: () => Promise.resolve(undefined),
+    sizeBytes: () => Promise.resolve(sizeOf(file) + sizeOf(`${file}-wal`)),
+    leaseRemainingMs: (lease) => Promise.resolve(engine.leaseRemainingMs(lease)),
+    close: () => undefined,
+  };
+}
+
+function conditionOf({ failure, store }: Engine, dataDir: string, file: string): StoreCondition {
+  const disk = diskProblem(dataDir);
+  if (disk !== undefined || failure !== undefined) {
+    const detail = disk === undefined ? `cannot write ${file}: ${failure}` : `the disk that holds ${file} ${disk}`;
+    return { kind: 'unwritable', cause: 'disk', detail, remedy: DISK_REMEDY };
+  }
+  if (!store.isFull) return { kind: 'writable' };
+  const remedy = 'move to etcd, or remove users that are no longer needed';
+  return {
+    kind: 'unwritable',
+    cause: 'quota',
+    detail: `the embedded store ${file} has reached its size limit`,
+    remedy,
+  };
+}

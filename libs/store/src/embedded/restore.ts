@@ -1,0 +1,75 @@
+import { existsSync, mkdirSync, mkdtempSync, renameSync, rmSync } from 'node:fs';
+import { join } from 'node:path';
+import type { StoreEvent } from '@xylem/control';
+import type { MvccChange } from '../mvcc/store.ts';
+import { holdsDeployment, largest, leaseSeconds, RestoreRefusedError } from '../restore.ts';
+import type { RestoreRequest } from '../restore.ts';
+import { isDurable } from '../snapshot.ts';
+import { StoreFileError } from './file-check.ts';
+import { FILE_NAME, openStoreFile, syncFolder } from './file.ts';
+
+/**
+ * Replaces the embedded store in `dataDir` with a new file, which is complete before it gets its name. Returns the new name of the
+ * previous file, if that held anything. Throws a RestoreRefusedError for a store that is in use, or not empty and not forced.
+ */
+export function restoreEmbeddedStore(dataDir: string, request: RestoreRequest): string | undefined {
+  const file = join(dataDir, FILE_NAME);
+  mkdirSync(dataDir, { recursive: true, mode: 0o700 });
+  const before = inspect(dataDir, request.force);
+  const draft = mkdtempSync(join(dataDir, '.restore-'));
+  try {
+    write(draft, request.records, largest(request.minRevision, before.revision) + 1n);
+    // Again, because a registry may have started while the draft was written.
+    const { isEmpty } = inspect(dataDir, request.force);
+    const aside = `${file}.before-restore-${Date.now()}`;
+    // A log left by the previous file would be replayed into the new one.
+    for (const suffix of ['', '-wal', '-shm'].filter((each) => existsSync(file + each))) {
+      if (isEmpty) rmSync(file + suffix);
+      else renameSync(file + suffix, aside + suffix);
+    }
+    renameSync(join(draft, FILE_NAME), file);
+    syncFolder(dataDir);
+    return isEmpty ? undefined : aside;
+  } finally {
+    rmSync(draft, { recursive: true, force: true });
+  }
+}
+
+function inspect(dataDir: string, force: boolean): { readonly isEmpty: boolean; readonly revision: bigint } {
+  const file = join(dataDir, FILE_NAME);
+  if (!existsSync(file)) return { isEmpty: true, revision: 0n };
+  const remedy = 'add --force to replace it; the file is kept under another name';
+  try {
+    const { file: opened, state } = openStoreFile(dataDir);
+    opened.close();
+    const isEmpty = !holdsDeployment(state.keys.filter(({ key }) => isDurable(key)));
+    if (!isEmpty && !force) throw new RestoreRefusedError(`${file} already holds a deployment; ${remedy}`);
+    return { isEmpty, revision: state.revision };
+  } catch (error) {
+    if (!(error instanceof StoreFileError)) throw error;
+    if (error.message.includes(' is in use by ')) {
+      throw new RestoreRefusedError(`${file} is in use; stop xylem server or the registry first`, { cause: error });
+    }
+    if (force) return { isEmpty: false, revision: 0n };
+    throw new RestoreRefusedError(`${error.message.split(';', 1)[0]}; ${remedy}`, { cause: error });
+  }
+}
+
+function write(directory: string, records: RestoreRequest['records'], revision: bigint): void {
+  const changes: MvccChange[] = [];
+  const events = records.map(({ key, value, ttlMs }, index): StoreEvent => {
+    const lease = ttlMs === undefined ? 0n : BigInt(index + 1);
+    if (ttlMs !== undefined)
+      changes.push({ type: 'leaseGranted', lease: { id: lease, ttlSeconds: leaseSeconds(ttlMs) } });
+    return { type: 'put', kv: { key, value, createRevision: revision, modRevision: revision, lease } };
+  });
+  const { file } = openStoreFile(directory);
+  try {
+    file.commit([...changes, { type: 'committed', revision, events }]);
+  } finally {
+    file.close();
+  }
+  // Closing merges the log into the file, unless the disk is full.
+  if (existsSync(join(directory, `${FILE_NAME}-wal`)))
+    throw new Error(`cannot write in ${directory}; is its disk full?`);
+}

@@ -1,0 +1,38 @@
+import type { Instant } from '@xylem/base';
+
+/** History stays for this long, so that an interrupted watch or a paged read can continue. */
+const KEEP_MS = 5 * 60_000;
+/** Under a high write rate less stays: about 4 MiB of identity records. */
+const KEEP_REVISIONS = 5_000n;
+/** A compaction reads the whole database, so it waits for this many revisions, or for `KEEP_MS`. */
+const STEP_REVISIONS = 1_000n;
+
+/** Decides when to compact etcd, and up to which revision. Performs no I/O. */
+export class CompactionPlanner {
+  /** The revision at the start of the current period of `KEEP_MS`. */
+  #sample: { readonly revision: bigint; readonly at: Instant } | undefined;
+  /** The newest revision that is older than `KEEP_MS`. */
+  #aged = 0n;
+  #compacted = 1n;
+
+  /**
+   * The revision to compact to, or undefined when nothing is due.
+   *
+   * @param isFull etcd is out of space: all history goes, so that a defragmentation frees as much as possible.
+   */
+  due(revision: bigint, now: Instant, isFull: boolean): bigint | undefined {
+    if (this.#sample === undefined || now - this.#sample.at >= KEEP_MS) {
+      this.#aged = this.#sample?.revision ?? 0n;
+      this.#sample = { revision, at: now };
+    }
+    if (isFull) return revision > this.#compacted ? revision : undefined;
+    const byCount = revision - KEEP_REVISIONS;
+    if (byCount >= this.#compacted + STEP_REVISIONS && byCount > this.#aged) return byCount;
+    return this.#aged > this.#compacted ? this.#aged : undefined;
+  }
+
+  /** etcd is compacted up to this revision, by this registry or by another. */
+  compacted(revision: bigint): void {
+    this.#compacted = revision;
+  }
+}

@@ -1,0 +1,46 @@
+import { FORMAT_KEY } from './format.ts';
+import type { Snapshot } from './snapshot.ts';
+
+/** What to write into a store, and what to do if it is not empty. */
+export interface RestoreRequest {
+  readonly records: Snapshot['records'];
+  /** The restored store continues above this revision, and above its own. */
+  readonly minRevision: bigint;
+  /** Replace existing records. */
+  readonly force: boolean;
+}
+
+/** A restore was refused and nothing was changed. The message is one line and names the remedy. */
+export class RestoreRefusedError extends Error {
+  constructor(message: string, options?: ErrorOptions) {
+    super(message, options);
+    this.name = 'RestoreRefusedError';
+  }
+}
+
+/** What etcd's manual recommends for `--bump-revision`. */
+const BUMP = 1_000_000_000n;
+
+/**
+ * A revision above any that the source of a snapshot can have reached since, so that revisions and fencing tokens never go back. Stores
+ * average far less than one write per millisecond, and an embedded store jumps to the current time in milliseconds at each start.
+ */
+export function revisionAfterRestore(revision: bigint, takenAtMs: number, nowMs: number): bigint {
+  // A clock behind the snapshot says nothing about the time that has passed.
+  const since = nowMs > takenAtMs ? BigInt(nowMs - takenAtMs) : BUMP;
+  return largest(revision + since, BigInt(nowMs), BigInt(takenAtMs) + since);
+}
+
+export function largest(first: bigint, ...others: readonly bigint[]): bigint {
+  return others.reduce((a, b) => (a > b ? a : b), first);
+}
+
+/** Whether these durable keys amount to a deployment. */
+export function holdsDeployment(keys: readonly { readonly key: string }[]): boolean {
+  return keys.some(({ key }) => key !== FORMAT_KEY);
+}
+
+/** The lifetime of a restored record's lease. Leases shorter than two seconds do not exist. */
+export function leaseSeconds(ttlMs: number): number {
+  return Math.max(2, Math.ceil(ttlMs / 1_000));
+}
