@@ -8,7 +8,7 @@ test('a revocation warns about the only running root proxy and about your own id
   assert.equal(revocationOf('proxy/stopped', ['p1'], 'ann').warning, undefined);
   assert.match(revocationOf('user/ann', ['p1'], 'ann').warning ?? '', /your own identity/);
   assert.equal(revocationOf('user/bob', ['p1'], 'ann').warning, undefined);
-  assert.match(revocationOf('leaf/berlin/agent/a1', [], 'ann').consequences.join(), /--leaf berlin --name a1$/);
+  assert.match(revocationOf('leaf/berlin/agent/a1', [], 'ann').command ?? '', /--leaf berlin --name a1$/);
 });
 
 test('only a user change that takes something away needs confirmation', () => {

@@ -17,8 +17,9 @@ export function revocationOf(identity: string, runningProxies: readonly string[]
         : undefined,
       consequences: [
         `Agents and clients stop trusting ${name}, and its connections are closed.`,
-        `The root proxy of xylem server joins again by itself, with a new key. Any other needs a new token: xylem tokens add --role proxy --name ${name}`,
+        'The root proxy of xylem server joins again by itself, with a new key. Any other needs a new token:',
       ],
+      command: `xylem tokens add --role proxy --name ${name}`,
     };
   }
   if (kind === 'leaf') {
@@ -26,8 +27,9 @@ export function revocationOf(identity: string, runningProxies: readonly string[]
       ...base,
       consequences: [
         `The agent is disconnected, and its connections are closed. Nodes of ${name} that no other agent offers become unreachable.`,
-        `To undo this, someone must run xylem join on that machine, without access through this agent. It needs a new token: xylem tokens add --leaf ${name} --name ${agent}`,
+        'To undo this, someone must run xylem join on that machine, without access through this agent. It needs a new token:',
       ],
+      command: `xylem tokens add --leaf ${name} --name ${agent}`,
     };
   }
   return {

@@ -20,6 +20,7 @@ const WORDING: Readonly<Partial<Record<string, Wording>>> = {
   'identity.refused': { denied: 'was not allowed to join with token' },
   'identity.renewed': { done: 'renewed its certificate' },
   'identity.rivals': { denied: 'tried to renew with an old key; two machines may hold this identity' },
+  'identity.locked': { denied: 'locked, because two machines hold its keys:', done: 'locked' },
   'identity.revoked': { done: 'revoked', failed: 'failed to revoke' },
   'identity.cut': { done: 'closed its connections with revoked' },
   'user.put': { done: 'added or changed user', failed: 'failed to add or change user' },
@@ -45,7 +46,9 @@ const WORDING: Readonly<Partial<Record<string, Wording>>> = {
   'file.downloaded': { done: 'started downloading' },
   'request.denied': { denied: 'was denied a request to' },
   'dial.unproven': { denied: "requested, without a user's valid signature, a connection to" },
+  'grant.refused': { denied: 'requested, without a valid grant, a connection to' },
   'gossip.refused': { denied: 'sent an unverifiable list of root proxies' },
+  'log.chained': { done: 'started the hash chain of' },
   'log.dropped': { failed: 'dropped audit lines of' },
   'log.recovered': { done: 'resumed writing' },
 };

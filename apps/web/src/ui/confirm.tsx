@@ -1,6 +1,7 @@
 import { useSignal } from '@preact/signals';
 import { render } from 'preact';
 import { useEffect } from 'preact/hooks';
+import { Copyable } from './copy.tsx';
 import { Dialog } from './dialog.tsx';
 
 /** The text of a confirmation dialog. */
@@ -11,6 +12,8 @@ export interface Confirmation {
   readonly consequences: readonly string[];
   /** An unusually severe consequence; shown first and highlighted. */
   readonly warning?: string | undefined;
+  /** A command that the last paragraph introduces. */
+  readonly command?: string;
   /** Label of the confirming button. */
   readonly verb: string;
 }
@@ -42,7 +45,8 @@ interface ConfirmDialogProps {
 }
 
 /** The second click of a double click never confirms, even if the button has appeared under the pointer. */
-export function ConfirmDialog({ confirmation: { title, consequences, warning, verb }, onAnswer }: ConfirmDialogProps) {
+export function ConfirmDialog({ confirmation, onAnswer }: ConfirmDialogProps) {
+  const { title, consequences, warning, command, verb } = confirmation;
   const isArmed = useSignal(false);
   useEffect(() => {
     const timer = setTimeout(() => (isArmed.value = true), ARMING_MS);
@@ -61,6 +65,7 @@ export function ConfirmDialog({ confirmation: { title, consequences, warning, ve
       {consequences.map((text) => (
         <p key={text}>{text}</p>
       ))}
+      {command !== undefined && <Copyable label="the command" text={command} />}
       <footer class="choice">
         <button type="button" autofocus onClick={() => onAnswer(false)}>
           Cancel
