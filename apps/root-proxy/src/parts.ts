@@ -313,7 +313,7 @@ function makeRecordings({ proxy, config, telemetry, journal }: Context): Recordi
 
 /** For browsers and for plain SSH clients: both have this root proxy log in at nodes. */
 function makeDoors(
-  { proxy, config, journal }: Context,
+  { proxy, config, journal, audit }: Context,
   services: ServicePorts,
   parts: Pick<Parts, 'link' | 'peers' | 'recordings' | 'security'>,
 ): { readonly ssh: SshGateway; readonly site: Site } {
@@ -321,7 +321,7 @@ function makeDoors(
   const { link, peers, recordings } = parts;
   const { ssh: logins, browsers } = parts.security;
   const signIn = new SignIn({ proxy, logIn: (request) => link.unary(RegistryService.logIn, request) });
-  const nodes = new NodeSsh({ dials, logins, gate, recordings });
+  const nodes = new NodeSsh({ dials, logins, gate, recordings, audit });
   const refused: PublicPortParts['refused'] = (...why) => journal.arrivalRefused(...why);
   const ssh = new SshGateway({ proxy, link, sessions, signIn, nodes, refused });
   const onFault = (where: string, cause: unknown): void => journal.fault('public', { kind: 'handler', where, cause });

@@ -106,7 +106,7 @@ export class DialTelemetry {
   }
 
   #refused(connection: string, proxy: string, refusal: { readonly cause: DialRefusal; readonly detail: string }): void {
-    const cause = refusal.cause === 'unasked' ? 'missing' : refusal.cause;
+    const cause = refusal.cause === 'unasked' ? 'missing' : refusal.cause === 'stale' ? 'invalid' : refusal.cause;
     this.#counters.grantsRefused.add(cause);
     this.#telemetry.log.warn(EVENT.grantRefused, { connection, proxy, cause, detail: refusal.detail });
   }

@@ -52,6 +52,14 @@ export class SshCertificates {
     const logins = policy.loginsFor(question);
     if (authority === undefined || logins.length === 0) {
       const denial = denialText(policy.decide(question), question);
+      const subject = `${node}.${leaf}:${port}`;
+      audit.record({
+        kind: 'user.ssh-refused',
+        actor: `user/${user}`,
+        subject,
+        outcome: 'denied',
+        details: { cause: denial },
+      });
       return { certificate: '', logins, notAfterMs: 0, authorities, denial };
     }
     const nowMs = Date.now();

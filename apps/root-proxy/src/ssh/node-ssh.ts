@@ -1,5 +1,7 @@
 import type { Duplex } from 'node:stream';
+import { messageOf } from '@xylem/base';
 import type { Target } from '@xylem/base';
+import type { AuditLog } from '@xylem/trust';
 import type { carry } from '@xylem/wire';
 import type { Client, NextAuthHandler, ParsedKey } from 'ssh2';
 import type { Dials } from '../dials/dials.ts';
@@ -68,6 +70,7 @@ export interface NodeSshParts {
   readonly logins: SshLogins;
   readonly gate: Pick<PolicyGate, 'mustRecord'>;
   readonly recordings: Pick<Recordings, 'start'>;
+  readonly audit: Pick<AuditLog, 'record'>;
 }
 
 /** Logs users in to the SSH servers of nodes: by certificate where the server takes it, else as the person says. */
@@ -96,7 +99,7 @@ export class NodeSsh {
     const address = `${target.node}.${target.leaf}:${target.port}`;
     const record = async (size: Size): Promise<Recording | undefined> =>
       isRecorded ? recordings.start({ user, login, address }, size) : undefined;
-    const client = await logIn(server, login, own, ask);
+    const client = await this.#logIn(server, login, own, ask, visitor, address);
     const end = (): void => {
       const late = setTimeout(() => server.stream.destroy(), END_MS);
       client.once('close', () => clearTimeout(late)).end();
@@ -116,6 +119,38 @@ export class NodeSsh {
   ): Promise<OpenConnection> {
     const order = { ...target, user, login, userRequest: ask(target), askAgain, source, traceparent };
     return openConnection(this.#parts.dials, { ...order, ...wish });
+  }
+
+  /** Logs in, and audits each password or key that the node refuses, or else a login that fails as a whole. */
+  async #logIn(
+    server: Server,
+    login: string,
+    own: SshLogin | undefined,
+    ask: Ask,
+    { user, source }: Visitor,
+    subject: string,
+  ): Promise<Client> {
+    let isAudited = false;
+    const audit = (cause: string): void => {
+      isAudited = true;
+      const details = { cause, login, source };
+      this.#parts.audit.record({
+        kind: 'user.ssh-refused',
+        actor: `user/${user}`,
+        subject,
+        outcome: 'denied',
+        details,
+      });
+    };
+    try {
+      return await logIn(server, login, own, (name, problem) => {
+        if (problem !== '') audit(`the node refused the password or key for ${login}`);
+        return ask(name, problem);
+      });
+    } catch (error) {
+      if (!isAudited) audit(messageOf(error));
+      throw error;
+    }
   }
 
   /** Ends in this process instead of at a socket. */

@@ -21,6 +21,8 @@ export type AuditKind =
   | 'user.login-refused'
   /** A user got a certificate for an SSH server. */
   | 'user.ssh'
+  /** The policy, the SSH gateway or the node refused an SSH login. */
+  | 'user.ssh-refused'
   | 'policy.set'
   | 'authority.rotated'
   | 'claim.granted'
