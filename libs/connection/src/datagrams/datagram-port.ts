@@ -18,6 +18,8 @@ export function udpSocket(host: string): Socket {
 /** A UDP port of this machine. Each far address that sends to it has a flow of its own, and gets the answers of that flow alone. */
 export class DatagramPort {
   readonly port: number;
+  /** Datagrams received so far. */
+  received = 0;
   readonly #socket: Socket;
   readonly #flows = new Flows();
 
@@ -25,6 +27,7 @@ export class DatagramPort {
     this.#socket = socket;
     this.port = socket.address().port;
     socket.on('message', (datagram, from) => {
+      this.received += 1;
       // No answer can go there, and Node throws at the attempt.
       if (from.port === 0) return;
       const answer = (sent: Buffer): void => socket.send(sent, from.port, from.address, () => undefined);
@@ -52,6 +55,11 @@ export class DatagramPort {
       throw error;
     }
     return new DatagramPort(socket, open, sourceOf);
+  }
+
+  /** Ends every flow after the datagrams that it has queued. */
+  finish(): void {
+    this.#flows.finish();
   }
 
   close(): void {

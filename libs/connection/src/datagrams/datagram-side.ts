@@ -13,10 +13,12 @@ const LENGTH_BYTES = 2;
 const MOST_BYTES = 65_507;
 const ASK = 0xffff;
 const ANSWER = 0xfffe;
-/** Datagrams that wait for the answer to the dial, or for the flow's turn. */
-const MOST_KEPT_BYTES = 65_536;
 /** Each takes so much memory beside its bytes. */
 const KEPT_EXTRA_BYTES = 100;
+/** Queue for datagrams that wait for the dial, the flow's turn or the pacing window. It holds two of the largest. */
+const MOST_KEPT_BYTES = 2 * (MOST_BYTES + KEPT_EXTRA_BYTES);
+/** Queueing for longer than this would only add delay to every datagram. */
+const BURST_MS = 1_000;
 
 export interface DatagramPeer {
   /** Sends a datagram to the program that the flow is for. */
@@ -29,7 +31,7 @@ export class DatagramSide implements Side {
   readonly #peer: DatagramPeer;
   readonly #pace = new Pace();
   #listener: SideListener | undefined;
-  /** Came before `start`, or during a pause. */
+  /** Came before `start`, during a pause, or beyond the pacing window. */
   #kept: Buffer[] = [];
   #keptBytes = 0;
   /** From the connection, until a whole datagram is there. */
@@ -37,6 +39,9 @@ export class DatagramSide implements Side {
   #partBytes = 0;
   #neededBytes = LENGTH_BYTES;
   #isPaused = false;
+  #isSending = false;
+  #excessSince = 0;
+  #lastExcessAt = -Infinity;
   /** The far end has one mark under way at a time, so one answer serves all that have come. */
   #owesAnswer = false;
   #over = false;
@@ -45,23 +50,21 @@ export class DatagramSide implements Side {
     this.#peer = peer;
   }
 
-  /** Takes a datagram from the program. Drops it when the way is slow. */
+  /** Takes a datagram from the program. A burst is queued; under sustained overload the excess is dropped. */
   receive(datagram: Buffer): void {
     if (this.#over) return;
-    const listener = this.#listener;
-    if (listener === undefined || this.#isPaused) return this.#keep(datagram);
-    const pace = this.#pace.next(LENGTH_BYTES + datagram.length, performance.now());
-    if (pace === 'drop') return;
-    if (pace === 'ask') listener.read(lengthOf(ASK));
-    listener.read(lengthOf(datagram.length));
-    if (datagram.length > 0) listener.read(datagram);
+    if (this.#listener === undefined || this.#isPaused) return this.#keep(datagram);
+    if (this.#kept.length === 0 && this.#send(datagram)) return;
+    if (this.#isBurst(performance.now())) this.#keep(datagram);
   }
 
-  /** The program has nothing more to say. */
+  /** Ends the flow after its queued datagrams, also when it has not started yet. */
   finish(): void {
     if (this.#over) return;
+    const queued = this.#kept;
     this.#close();
-    this.#listener?.ended();
+    this.#kept = queued;
+    if (this.#listener !== undefined) this.#endAfterKept(this.#listener);
   }
 
   /** The program cannot be reached any more. */
@@ -73,7 +76,7 @@ export class DatagramSide implements Side {
 
   start(listener: SideListener): void {
     this.#listener = listener;
-    if (this.#over) return queueMicrotask(() => listener.ended());
+    if (this.#over) return queueMicrotask(() => this.#endAfterKept(listener));
     this.#sendKept();
   }
 
@@ -85,6 +88,7 @@ export class DatagramSide implements Side {
       if (this.#partBytes >= this.#neededBytes) this.#take();
     }
     this.#answer();
+    this.#sendKept();
     return true;
   }
 
@@ -120,9 +124,38 @@ export class DatagramSide implements Side {
     while (this.#keptBytes > MOST_KEPT_BYTES) this.#keptBytes -= KEPT_EXTRA_BYTES + (this.#kept.shift()?.length ?? 0);
   }
 
+  /** Records that a datagram exceeded the pacing window. False once that has gone on for longer than a burst. */
+  #isBurst(now: number): boolean {
+    if (now - this.#lastExcessAt > BURST_MS) this.#excessSince = now;
+    this.#lastExcessAt = now;
+    return now - this.#excessSince <= BURST_MS;
+  }
+
+  /** False: the datagram has to wait. */
+  #send(datagram: Buffer): boolean {
+    const listener = this.#listener;
+    if (listener === undefined || this.#isPaused) return false;
+    const pace = this.#pace.next(LENGTH_BYTES + datagram.length, performance.now());
+    if (pace === 'drop') return false;
+    if (pace === 'ask') listener.read(lengthOf(ASK));
+    frame(datagram, listener);
+    return true;
+  }
+
   #sendKept(): void {
-    this.#keptBytes = 0;
-    for (const datagram of this.#kept.splice(0)) this.receive(datagram);
+    // Sending can call back into this method.
+    if (this.#isSending || this.#over) return;
+    this.#isSending = true;
+    for (let next = this.#kept[0]; next !== undefined && this.#send(next); next = this.#kept[0]) {
+      this.#kept.shift();
+      this.#keptBytes -= KEPT_EXTRA_BYTES + next.length;
+    }
+    this.#isSending = false;
+  }
+
+  #endAfterKept(listener: SideListener): void {
+    for (const datagram of this.#kept.splice(0)) frame(datagram, listener);
+    listener.ended();
   }
 
   /** Hands on every datagram that is complete. */
@@ -154,6 +187,11 @@ export class DatagramSide implements Side {
     this.#parts = [];
     this.#peer.closed();
   }
+}
+
+function frame(datagram: Buffer, listener: SideListener): void {
+  listener.read(lengthOf(datagram.length));
+  if (datagram.length > 0) listener.read(datagram);
 }
 
 function lengthOf(length: number): Buffer {

@@ -50,6 +50,35 @@ test('datagrams arrive whole, however the connection cuts them, the empty one an
   }
 });
 
+test('the largest datagram survives the wait for the dial', () => {
+  const [near, far] = [side(), side()];
+  near.side.receive(Buffer.alloc(65_507));
+  joined(near.side, far.side, 65_536);
+  assert.deepEqual(far.sent, [Buffer.alloc(65_507)]);
+});
+
+test('a burst beyond the pacing window is queued, and sustained overload is dropped', (t) => {
+  let now = 0;
+  t.mock.method(performance, 'now', () => now);
+  const [near, far] = [side(), side()];
+  joined(near.side, far.side, 65_536);
+  const burst = Array.from({ length: 200 }, (_, index) => String(index).padEnd(200));
+  for (const line of burst) near.side.receive(Buffer.from(line));
+  assert.ok(far.sent.length < burst.length, 'the window is full until the far end answers');
+  for (now = 500; now <= 1_500; now += 500) near.side.receive(Buffer.from(`at ${now}`));
+  for (let roundTrip = 0; roundTrip < 2; roundTrip += 1) near.side.write([Buffer.from('fffe', 'hex')]);
+  assert.deepEqual(far.sent.map(String), [...burst, 'at 500', 'at 1000']);
+});
+
+test('a flow that is finished before its dial succeeds still delivers its datagrams', async () => {
+  const [near, far] = [side(), side()];
+  near.side.receive(Buffer.from('last'));
+  near.side.finish();
+  joined(near.side, far.side, 65_536);
+  await far.closed;
+  assert.deepEqual(far.sent.map(String), ['last']);
+});
+
 test('a length that no datagram has ends the flow', async () => {
   const { side: flow, closed } = side();
   flow.write([Buffer.from([0xff, 0xf0])]);
@@ -78,12 +107,12 @@ test('datagrams that come during a pause are handed on after it, the latest ones
   const [near, far] = [side(), side()];
   joined(near.side, far.side, 65_536);
   near.side.pause();
-  for (let sent = 0; sent < 1_000; sent += 1) near.side.receive(Buffer.from(sent === 0 ? 'first' : ''));
+  for (let sent = 0; sent < 2_000; sent += 1) near.side.receive(Buffer.from(sent === 0 ? 'first' : ''));
   near.side.receive(Buffer.from('last'));
   assert.equal(far.sent.length, 0);
   near.side.resume();
   assert.equal(String(far.sent.at(-1)), 'last');
-  assert.ok(far.sent.length > 100 && far.sent.length < 1_000, `${far.sent.length}`);
+  assert.ok(far.sent.length > 100 && far.sent.length < 2_000, `${far.sent.length}`);
   near.side.reset('cancelled', '');
   far.side.reset('cancelled', '');
 });

@@ -38,6 +38,10 @@ export class Flows {
     if (known === undefined) open(flow.side);
   }
 
+  finish(): void {
+    for (const { side } of this.#flows.values()) side.finish();
+  }
+
   close(): void {
     for (const { side } of this.#flows.values()) side.fail('the port was closed');
   }
