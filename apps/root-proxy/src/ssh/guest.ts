@@ -15,7 +15,7 @@ import { hostOf } from '../sockets/listen.ts';
 import type { Visitor } from '../web/site.ts';
 import type { SshGatewayParts } from './gateway.ts';
 import type { Ask, NodeLogin } from './node-ssh.ts';
-import { paced } from './limits.ts';
+import { halfOpen, paced } from './limits.ts';
 import { relaySession } from './relay.ts';
 
 export interface GuestParts extends Pick<SshGatewayParts, 'link' | 'sessions' | 'signIn' | 'nodes'> {
@@ -40,6 +40,8 @@ const MAX_TRIES = 20;
 const LOGIN_MS = 300_000;
 /** As every other connection that was made with an access token. */
 const GRACE_MS = 30_000;
+/** For the client to read the rest of its sessions after the node has disconnected. */
+const FLUSH_MS = 60_000;
 const LONGEST_TIMER_MS = 2 ** 31 - 1;
 const NOTHING = Buffer.alloc(0);
 const NO_NODE = 'name a node in front of the address: ssh <login>@<node>.<site>@<address>';
@@ -57,6 +59,8 @@ export class Guest {
   /** Where the user is logged in; rejects with an error for the user. */
   #node: Promise<NodeLogin> = Promise.reject(new Error(NO_NODE));
   #timer: NodeJS.Timeout;
+  /** Set once the node has disconnected. */
+  #flushTimer: NodeJS.Timeout | undefined;
 
   constructor(connection: SshConnection, parts: GuestParts) {
     this.#parts = parts;
@@ -69,19 +73,31 @@ export class Guest {
     connection.on('session', (accept, reject) => {
       if (this.#sessions >= MAX_SESSIONS) return reject();
       this.#sessions += 1;
-      relaySession(accept(), parts.socket, this.#node, this.#gone.signal, () => (this.#sessions -= 1));
+      relaySession(accept(), parts.socket, this.#node, this.#gone.signal, () => this.#sessionClosed());
     });
     connection.on('tcpip', (accept, reject, { destIP, destPort }) => {
       this.#forward(accept, destIP, destPort).catch(reject);
     });
     connection.once('close', () => {
       clearTimeout(this.#timer);
+      clearTimeout(this.#flushTimer);
       this.#gone.abort();
     });
   }
 
   end(): void {
     this.#parts.end();
+  }
+
+  /** A slow client may not have received the output that the node sent before it disconnected. */
+  #nodeClosed(): void {
+    if (this.#sessions === 0 || this.#gone.signal.aborted) return this.end();
+    this.#flushTimer = setTimeout(() => this.end(), FLUSH_MS);
+  }
+
+  #sessionClosed(): void {
+    this.#sessions -= 1;
+    if (this.#sessions === 0 && this.#flushTimer !== undefined) this.end();
   }
 
   async #authenticate(asked: AuthContext): Promise<void> {
@@ -137,7 +153,7 @@ export class Guest {
       const node = await this.#node.catch(ignore);
       // Any other problem is told to the first session; forwarding needs no login there.
       if (node === undefined && wasAsked) return asked.reject(['keyboard-interactive'], asked.method === 'publickey');
-      node?.client.once('close', () => this.end());
+      node?.client.once('close', () => this.#nodeClosed());
     }
     if (this.#gone.signal.aborted) return;
     clearTimeout(this.#timer);
@@ -151,7 +167,7 @@ export class Guest {
     const named = OWN_NAMES.has(host) ? this.#target : targetOf(host);
     if (named === undefined) throw new Error(NO_NODE);
     const connection = await this.#parts.nodes.dial({ ...named, port }, await this.#visitor());
-    const carried = connection.carry(new SocketSide(paced(accept(), this.#parts.socket)));
+    const carried = connection.carry(new SocketSide(paced(halfOpen(accept()), this.#parts.socket)));
     const end = addAbortListener(this.#gone.signal, () => carried.abort('peer-reset', 'the SSH client is gone'));
     void carried.closed.then(() => end[Symbol.dispose]());
   }

@@ -57,14 +57,43 @@ function isOverrun(channel: Channel | undefined): boolean {
   return Math.max(readableLength, stderr?.readableLength ?? 0) > MOST_UNREAD_BYTES;
 }
 
-/** Lets a channel wait for its client's socket. ssh2 waits only for the client's window, which may be gigabytes. */
+/** ssh2's record of a write that waits for the client's window. */
+const NO_BLOCKED_WRITE = { _chunk: undefined, _chunkcb: undefined, _chunkErr: undefined, _chunkcbErr: undefined };
+
+/**
+ * Makes a channel wait for its client's socket; ssh2 waits only for the client's window, which may be gigabytes.
+ *
+ * Also lets only one of stdout and stderr write at a time. When the window reopens, ssh2 resumes just one blocked write, and
+ * prefers the last blocked stdout chunk even if that was sent long ago: stdout would repeat, and stderr would hang.
+ */
 export function paced(channel: ServerChannel, socket: Duplex): ServerChannel {
-  const write = channel._write.bind(channel);
-  // One listener for each channel.
+  /** The first is in progress. Each stream has at most one entry. */
+  const writes: (() => void)[] = [];
+  // Two listeners for each channel.
   socket.setMaxListeners(0);
-  channel._write = (...piece) => {
-    if (socket.writableLength > MIB) socket.once('drain', () => write(...piece));
-    else write(...piece);
-  };
+  for (const stream of [channel, channel.stderr]) {
+    const write = stream._write.bind(stream);
+    stream._write = (piece: Buffer, encoding: BufferEncoding | null, done) => {
+      const send = (sent: typeof done): void => {
+        Object.assign(channel, NO_BLOCKED_WRITE);
+        if (socket.writableLength > MIB) socket.once('drain', () => write(piece, 'binary', sent));
+        else write(piece, 'binary', sent);
+      };
+      // ssh2 passes no encoding when it resumes a blocked write.
+      if (encoding === null) return send(done);
+      const next = (error?: Error | null): void => {
+        writes.shift();
+        writes[0]?.();
+        done(error);
+      };
+      if (writes.push(() => send(next)) === 1) send(next);
+    };
+  }
   return channel;
+}
+
+/** Makes `end` send only EOF. ssh2's server also closes the channel, which cuts off what the client is still sending. */
+export function halfOpen(channel: ServerChannel): ServerChannel {
+  channel.removeAllListeners('prefinish').removeAllListeners('finish');
+  return channel.once('finish', () => channel.eof());
 }

@@ -1,5 +1,5 @@
-import { addAbortListener } from 'node:events';
-import type { Duplex } from 'node:stream';
+import { addAbortListener, once } from 'node:events';
+import type { Duplex, Writable } from 'node:stream';
 import type { ClientChannel, PseudoTtyInfo, ServerChannel, Session } from 'ssh2';
 import { messageOf } from '@xylem/base';
 import type { Recording } from '../recordings/recording.ts';
@@ -9,7 +9,12 @@ import { endStalled } from './stalled.ts';
 
 type Client = NodeLogin['client'];
 type Open = (client: Client, done: (error: Error | undefined, channel: ClientChannel) => void) => void;
+/** No code: the node sent no exit status. null: a signal ended the command. */
+type Exit = readonly [code?: number | null, signal?: string, isCoreDumped?: boolean, detail?: string];
 
+const NOTHING = Buffer.alloc(0);
+/** For the node to read the remaining input of a session that the client has closed. */
+const INPUT_TIMEOUT_MS = 60_000;
 /** Names and values of one session. */
 const MAX_ENVIRONMENT = 16_384;
 /** As ssh itself says that it has failed. */
@@ -37,15 +42,25 @@ export function relaySession(
   const end = (): void => {
     isOver = true;
     void recording?.end();
-    inner?.close();
+    if (inner !== undefined) discardOutput(inner).close();
+  };
+  /** Without an exit status, so that the client does not take the truncated output for complete. */
+  const abort = (outer: ServerChannel): void => {
+    end();
+    outer.unpipe().resume().close();
   };
   /** @param command Empty for a shell. */
   const open = async (outer: ServerChannel, command: string, how: Open): Promise<void> => {
     // A channel whose reader has stopped says nothing of its end.
     const listener = addAbortListener(gone, end);
-    outer.once('close', () => listener[Symbol.dispose]());
-    outer.once('close', end).once('close', closed);
-    // The node may still print errors when the client has closed the session. A channel closes only when everything was read.
+    outer.once('close', () => {
+      void inputDelivered(inner, gone).then(() => {
+        listener[Symbol.dispose]();
+        end();
+        closed();
+      });
+    });
+    // The node may still print errors when the client has closed the session.
     outer.stderr.on('error', () => inner?.stderr.resume());
     try {
       const { user, client, isRecorded, record } = await node;
@@ -54,11 +69,14 @@ export function relaySession(
       }
       recording = await record({ columns: pty?.cols ?? 0, rows: pty?.rows ?? 0 });
       if (command !== '') recording?.output(Buffer.from(`$ ${command}\r\n`));
-      void recording?.failed.then((detail) => fail(outer, detail));
+      void recording?.failed.then((detail) => {
+        end();
+        fail(outer, detail);
+      });
       inner = await opened(client, how);
       inner.on('data', (piece: Buffer) => recording?.output(piece));
-      join(outer, inner);
-      endStalled(inner, user, end);
+      void join(outer, inner).then((exit) => (isOver ? undefined : finish(outer, exit)));
+      for (const stream of [inner, inner.stderr]) endStalled(stream, user, () => abort(outer));
     } catch (error) {
       fail(outer, messageOf(error));
       // The client may never close its end.
@@ -117,20 +135,56 @@ function opened(client: Client, how: Open): Promise<ClientChannel> {
 }
 
 function fail(outer: ServerChannel, detail: string): void {
-  outer.stderr.write(`xylem: ${detail}\r\n`);
-  outer.exit(FAILED);
-  outer.end();
-  // Its end is seen behind what the client has sent.
-  outer.resume();
+  if (outer.stderr.writable) outer.stderr.write(`xylem: ${detail}\r\n`);
+  void finish(outer, [FAILED]);
 }
 
-function join(outer: ServerChannel, inner: ClientChannel): void {
+/** Resolves when the node has closed the session and both of its output streams have been read to the end. */
+async function join(outer: ServerChannel, inner: ClientChannel): Promise<Exit> {
   outer.pipe(inner);
   inner.pipe(outer, { end: false });
   inner.stderr.pipe(outer.stderr, { end: false });
-  inner.on('exit', (code: number | null, signal?: string, isCoreDumped?: boolean, detail?: string) => {
-    if (code !== null) outer.exit(code);
-    else outer.exit((signal ?? 'KILL').replace(/^SIG/, ''), isCoreDumped === true, detail ?? '');
-  });
-  inner.once('close', () => outer.end());
+  // `close` repeats the arguments of `exit`, which can fire before a listener is attached.
+  const closed = new Promise<Exit>((resolve) => inner.once('close', (...exit: Exit) => resolve(exit)));
+  await new Promise((resolve) => inner.stderr.once('end', resolve));
+  return closed;
+}
+
+/** Sends the exit status and closes the session, after the client has been sent all of stdout and stderr. */
+async function finish(outer: ServerChannel, [code, signal, isCoreDumped, detail]: Exit): Promise<void> {
+  // The client's close is seen only after its input has been read.
+  outer.unpipe().resume();
+  await Promise.all([flushed(outer), flushed(outer.stderr)]);
+  if (typeof code === 'number') outer.exit(code);
+  else if (code === null) exitBySignal(outer, signal ?? 'KILL', isCoreDumped === true, detail ?? '');
+  outer.end();
+}
+
+function exitBySignal(outer: ServerChannel, signal: string, isCoreDumped: boolean, detail: string): void {
+  try {
+    outer.exit(signal.replace(/^SIG/, ''), isCoreDumped, detail);
+  } catch {
+    // ssh2 refuses names that RFC 4254 does not list, such as OpenSSH's SIG@openssh.com.
+    outer.exit(FAILED);
+  }
+}
+
+/** An empty write sends nothing, and completes after the writes before it. */
+function flushed(stream: Writable): Promise<unknown> {
+  return new Promise((resolve) => (stream.writable ? stream.write(NOTHING, resolve) : resolve(undefined)));
+}
+
+/** A client may close a session right after its last input, which can still be waiting for the node's window. */
+async function inputDelivered(inner: ClientChannel | undefined, gone: AbortSignal): Promise<void> {
+  if (inner === undefined || inner.writableLength === 0) return;
+  const signal = AbortSignal.any([gone, AbortSignal.timeout(INPUT_TIMEOUT_MS)]);
+  discardOutput(inner);
+  if ((inner.incoming as { readonly state: string }).state === 'closed') return;
+  await Promise.any([once(inner, 'finish', { signal }), once(inner, 'close', { signal })]).catch(() => undefined);
+}
+
+/** A channel closes only when its output has been read. */
+function discardOutput(inner: ClientChannel): ClientChannel {
+  inner.stderr.unpipe().resume();
+  return inner.unpipe().resume();
 }
