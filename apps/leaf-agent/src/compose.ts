@@ -3,7 +3,7 @@ import { openAudit, StatementVerifier, openCredentials, CredentialError, readSec
 import type { AuditLog, EnrolmentAddress, IdentityKeeper } from '@xylem/trust';
 import { defaultLeafConfig } from '@xylem/control';
 import type { LeafConfig, LeafStatus } from '@xylem/control';
-import { LastingConnections, HttpProxy, parseHostPort } from '@xylem/connection';
+import { LastingConnections, HttpProxy, parseHostPort, socketsDelivered } from '@xylem/connection';
 import {
   OperatingError,
   httpProxyFor,
@@ -74,7 +74,9 @@ export async function start(config: AgentConfig, overrides: AgentOverrides = {})
   });
   const leave = async (): Promise<void> => {
     telemetry.log.info(EVENT.serviceStopping);
+    const deadline = performance.now() + config.drain.deadlineMs;
     await agent.leave(config.drain.deadlineMs);
+    await socketsDelivered(deadline - performance.now());
     tls.close();
     await audit.close();
     await ops.close();

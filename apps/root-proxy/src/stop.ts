@@ -1,4 +1,5 @@
 import { setTimeout as delay } from 'node:timers/promises';
+import { socketsDelivered } from '@xylem/connection';
 import { ATTRIBUTE, EVENT, SPAN } from '@xylem/service';
 import type { Telemetry } from '@xylem/service';
 import type { ProxyConfig } from './config.ts';
@@ -34,10 +35,12 @@ export async function drainAndStop(
   frontDoor.close();
   servers.public.retire((peer) => !isAgent(peer, domain), 'the root proxy is leaving; dial another one');
   lanes.leave();
+  const deadline = performance.now() + drain.deadlineMs;
   const stopped = new AbortController();
   const left = Promise.race([plane.drain(drain.spreadMs, drain.deadlineMs), noneIsLeft(id, link, stopped.signal)]);
   const relayed = withDeadline(relays.idle(), Math.min(RELAYS_MS, drain.deadlineMs)).then(() => relays.abortAll());
-  await withDeadline(Promise.all([left, dials.idle(), relayed]), drain.deadlineMs);
+  const delivered = dials.idle().then(() => socketsDelivered(deadline - performance.now()));
+  await withDeadline(Promise.all([left, delivered, relayed]), drain.deadlineMs);
   stopped.abort();
   const cut = dials.openConnections;
   dials.abortAll('drain-deadline', 'the root proxy stops and the time to finish is over');

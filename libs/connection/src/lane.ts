@@ -45,6 +45,9 @@ export interface Requester extends Side {
   close(): void;
 }
 
+/** The peer has stopped responding for longer than its connection may wait, so the connection is reset and not resumed. */
+export class PeerTimeoutError extends Error {}
+
 export class Lane implements Requester {
   onClosed: (() => void) | undefined;
   /** Resolves with one line that says why, when it is gone. */
@@ -87,6 +90,7 @@ export class Lane implements Requester {
   #hasSaid = false;
   #hasHeard = false;
   #silentLooks = 0;
+  #peerSendsHeartbeats = false;
 
   /** @param stream Connected, its handshake done, and not read from yet. */
   constructor(stream: Duplex) {
@@ -100,7 +104,10 @@ export class Lane implements Requester {
       this.#listener?.drained();
       if (this.#awaiting !== undefined) this.#readNext();
     });
-    stream.on('error', (error) => this.#lose(error.message));
+    stream.on('error', (error) => {
+      if (error instanceof PeerTimeoutError) this.#tellLost('timeout', error.message);
+      this.#lose(error.message);
+    });
     stream.on('end', () => this.#lose('the other end closed the lane'));
     stream.on('close', () => this.#lose('the lane was closed'));
     if (stream.destroyed) queueMicrotask(() => this.#lose('the lane was closed'));
@@ -115,13 +122,18 @@ export class Lane implements Requester {
     return this.#over ? Promise.resolve() : (this.#done ??= Promise.withResolvers()).promise;
   }
 
-  /** For a root proxy, to call at an interval: says that it is alive, if it has said nothing else since. */
+  /** Whether silence means that the peer is gone. Format 2 clients send no heartbeats. */
+  get peerSendsHeartbeats(): boolean {
+    return this.#peerSendsHeartbeats;
+  }
+
+  /** Call at an interval: sends a heartbeat unless something else was sent since the last call. */
   beat(): void {
     if (!this.#hasSaid) this.send({ $case: 'alive', value: {} });
     this.#hasSaid = false;
   }
 
-  /** For a user, to call at an interval. Returns how many times in a row nothing was heard, though this end listened. */
+  /** Call at an interval. Returns how many times in a row nothing was heard, though this end listened. */
   countSilence(): number {
     this.#silentLooks = this.#hasHeard || this.#stream.isPaused() ? 0 : this.#silentLooks + 1;
     this.#hasHeard = false;
@@ -336,7 +348,10 @@ export class Lane implements Requester {
   }
 
   #receive(message: LaneMessage): void {
-    if (message.$case === 'alive') return;
+    if (message.$case === 'alive') {
+      this.#peerSendsHeartbeats ||= message !== FROM_OTHER_VERSION;
+      return;
+    }
     if (this.#listener !== undefined) return this.#receiveInConnection(message);
     this.#held = true;
     if (this.#awaiting === undefined) this.#message = message;

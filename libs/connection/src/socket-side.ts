@@ -2,6 +2,7 @@ import { Socket } from 'node:net';
 import type { Duplex } from 'node:stream';
 import { TLSSocket } from 'node:tls';
 import type { ResetReason } from './outcome.ts';
+import { resetOnExit } from './reset-on-exit.ts';
 import { MOST_WAITING_BYTES } from './side.ts';
 import type { Side, SideListener } from './side.ts';
 
@@ -31,6 +32,7 @@ export class SocketSide implements Side {
     const socket = this.#socket;
     if (socket instanceof Socket) socket.setNoDelay(true);
     if (this.#tcp === socket) this.#keepReadingAfterFailedWrites(this.#tcp);
+    if (this.#tcp !== undefined) resetOnExit(this.#tcp, socket);
     socket.on('data', (piece: Buffer) => this.#listener?.read(piece));
     socket.on('end', () => this.#ended());
     socket.on('drain', () => this.#listener?.drained());

@@ -1,0 +1,67 @@
+import type { Socket } from 'node:net';
+import type { Duplex } from 'node:stream';
+import { setTimeout as delay } from 'node:timers/promises';
+import { setZeroLinger } from './zero-linger.ts';
+import type { TcpHandle } from './zero-linger.ts';
+
+/** For the peer to acknowledge the last bytes. After that it gets a reset. */
+const CLOSE_TIMEOUT_MS = 300_000;
+/** Each holds a descriptor. Beyond this the oldest is reset. */
+const MAX_CLOSING = 4_096;
+const LONGEST_POLL_MS = 250;
+
+/** Sockets that have ended in both directions and whose last bytes are still in the kernel, oldest first. */
+const closing = new Map<TcpHandle, () => void>();
+
+/**
+ * Makes the peer see a reset unless both directions end in order, even if this process is killed. Linux only.
+ *
+ * With SO_LINGER at zero, close(2) also discards what the kernel has not delivered. So after an orderly end the descriptor
+ * stays open, and keeps the process alive, until the peer has acknowledged everything. `close` is emitted without delay.
+ *
+ * @param stream `tcp` itself, or TLS on top of it.
+ */
+export function resetOnExit(tcp: Socket, stream: Duplex): void {
+  // A Unix socket has no reset, and no such address.
+  if (tcp.localAddress === undefined) return;
+  setZeroLinger(tcp, (handle) => {
+    const close = handle.close.bind(handle);
+    handle.close = (closed) => {
+      if (!stream.writableFinished || !stream.readableEnded || isDelivered(handle)) return close(closed);
+      handle.readStop();
+      closeWhenDelivered(handle, close);
+      if (closed !== undefined) setImmediate(closed);
+    };
+  });
+}
+
+/** Resolves when exiting would discard nothing of a completed connection, or after `timeoutMs`. */
+export async function socketsDelivered(timeoutMs: number): Promise<void> {
+  const deadline = performance.now() + timeoutMs;
+  // A connection reports its end just before its socket is closed.
+  await delay(0);
+  while (closing.size > 0 && performance.now() < deadline) await delay(LONGEST_POLL_MS / 10);
+}
+
+/** getpeername(2) fails once TCP has reached CLOSED or TIME_WAIT: our FIN, and so all data, was acknowledged, or the peer reset. */
+function isDelivered(handle: TcpHandle): boolean {
+  return handle.getpeername({}) !== 0;
+}
+
+function closeWhenDelivered(handle: TcpHandle, close: () => void): void {
+  if (closing.has(handle)) return;
+  const deadline = performance.now() + CLOSE_TIMEOUT_MS;
+  const finish = (): void => {
+    clearTimeout(timer);
+    closing.delete(handle);
+    close();
+  };
+  const poll = (waitedMs: number): void => {
+    if (isDelivered(handle) || performance.now() > deadline) return finish();
+    const nextMs = Math.min(2 * waitedMs, LONGEST_POLL_MS);
+    timer = setTimeout(poll, nextMs, nextMs);
+  };
+  let timer = setTimeout(poll, 1, 1);
+  closing.set(handle, finish);
+  if (closing.size > MAX_CLOSING) closing.values().next().value?.();
+}

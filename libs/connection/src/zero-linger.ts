@@ -1,0 +1,145 @@
+/**
+ * Sets SO_LINGER to zero on an open TCP socket, so that the kernel sends RST instead of FIN when the process dies.
+ *
+ * Node sets this option only in `resetAndDestroy`, which also closes the descriptor. The option belongs to the socket and
+ * not to the descriptor, so we duplicate the descriptor and reset the duplicate. Node has no dup(2) either, but a descriptor
+ * that a process sends to itself over a Unix socket (SCM_RIGHTS) arrives as a duplicate. This uses the handles behind
+ * `child_process` IPC, which are not public API; where they are missing, sockets keep the default.
+ */
+import { randomBytes } from 'node:crypto';
+import { readSync, writeSync } from 'node:fs';
+import { createServer, Socket } from 'node:net';
+
+/** The used part of Node's TCPWrap. */
+export interface TcpHandle {
+  readonly fd: number;
+  close(closed?: () => void): void;
+  reset(closed: () => void): number;
+  readStop(): number;
+  getpeername(address: object): number;
+}
+
+interface IpcPipe {
+  readonly writeQueueSize: number;
+  pendingHandle?: TcpHandle | undefined;
+  onread: () => void;
+  open(fd: number): number;
+  readStart(): number;
+  unref(): void;
+  writeUtf8String(request: object, text: string, handle: TcpHandle): number;
+}
+
+interface Bindings {
+  readonly Pipe: new (type: number) => IpcPipe;
+  readonly constants: { readonly IPC: number };
+  readonly WriteWrap: new () => { oncomplete: (status: number) => void };
+}
+
+/** Far fewer than the Unix socket buffers: libuv must never queue a write whose handle could be closed meanwhile. */
+const MAX_IN_FLIGHT = 16;
+const TOKEN_BYTES = 16;
+
+/** Sockets that wait for their turn, each with its callback. */
+const waiting = new Map<Socket, (handle: TcpHandle) => void>();
+/** The sockets own the descriptors that the pipes use, so they stay referenced. */
+let channel: { readonly sender: IpcPipe; readonly bindings: Bindings; readonly owners: readonly object[] } | undefined;
+let state: 'new' | 'started' | 'unavailable' = process.platform === 'linux' ? 'new' : 'unavailable';
+let inFlight = 0;
+
+/** @param committed Called once the option is on its way; it takes effect in the next turn of the event loop and cannot be undone. */
+export function setZeroLinger(socket: Socket, committed: (handle: TcpHandle) => void): void {
+  if (state === 'new') openChannel();
+  if (state === 'unavailable') return;
+  waiting.set(socket, committed);
+  sendWaiting();
+}
+
+function sendWaiting(): void {
+  for (const [socket, committed] of waiting) {
+    if (channel === undefined || inFlight >= MAX_IN_FLIGHT || channel.sender.writeQueueSize > 0) return;
+    waiting.delete(socket);
+    const handle = handleOf(socket);
+    if (socket.destroyed || handle === undefined || handle.fd < 0) continue;
+    const request = new channel.bindings.WriteWrap();
+    request.oncomplete = (status) => (status === 0 ? undefined : landed());
+    if (channel.sender.writeUtf8String(request, '.', handle) !== 0) continue;
+    inFlight += 1;
+    committed(handle);
+  }
+}
+
+function landed(): void {
+  inFlight -= 1;
+  sendWaiting();
+}
+
+/** Connects this process to itself. Descriptors are only ever sent into the client end, which leads to our own listener. */
+function openChannel(): void {
+  state = 'started';
+  const [path, token] = [`\0xylem-${randomBytes(TOKEN_BYTES).toString('hex')}`, randomBytes(TOKEN_BYTES)];
+  const client = new Socket().pause().unref();
+  const giveUp = (): void => {
+    state = 'unavailable';
+    waiting.clear();
+    server.close();
+  };
+  const join = (accepted: Socket): void => {
+    try {
+      channel = joinPipes(client, accepted.unref());
+      sendWaiting();
+    } catch {
+      giveUp();
+    }
+  };
+  const server = createServer({ pauseOnConnect: true }, (accepted) => {
+    if (!presents(accepted, token)) return void accepted.destroy();
+    server.close();
+    // libuv opens no descriptor that it is still polling.
+    if (client.connecting) client.once('connect', () => join(accepted));
+    else join(accepted);
+  });
+  client.on('error', giveUp);
+  try {
+    server.on('error', giveUp).listen({ path, exclusive: true }).unref();
+    if (!server.listening) return giveUp();
+    writeSync(handleOf(client.connect(path))?.fd ?? -1, token);
+  } catch {
+    giveUp();
+  }
+}
+
+/** Any local process can connect to an abstract socket. */
+function presents(socket: Socket, token: Buffer): boolean {
+  const shown = Buffer.alloc(token.length);
+  try {
+    return readSync(handleOf(socket)?.fd ?? -1, shown) === token.length && shown.equals(token);
+  } catch {
+    return false;
+  }
+}
+
+function joinPipes(client: Socket, accepted: Socket): NonNullable<typeof channel> {
+  const binding = Reflect.get(process, 'binding') as (name: string) => Bindings;
+  const { Pipe, constants } = binding('pipe_wrap');
+  const bindings = { Pipe, constants, WriteWrap: binding('stream_wrap').WriteWrap };
+  const pipeOn = (socket: Socket): IpcPipe => {
+    const pipe = new Pipe(constants.IPC);
+    pipe.unref();
+    if (pipe.open(handleOf(socket)?.fd ?? -1) !== 0) throw new Error('cannot open the Unix socket for IPC');
+    return pipe;
+  };
+  const [sender, receiver] = [pipeOn(client), pipeOn(accepted)];
+  receiver.onread = () => {
+    const duplicate = receiver.pendingHandle;
+    receiver.pendingHandle = undefined;
+    // There is none when the process is out of descriptors.
+    duplicate?.reset(() => undefined);
+    landed();
+  };
+  receiver.readStart();
+  return { sender, bindings, owners: [client, accepted, receiver] };
+}
+
+function handleOf(socket: Socket): TcpHandle | undefined {
+  return (Reflect.get(socket, '_handle') as TcpHandle | null) ?? undefined;
+}
