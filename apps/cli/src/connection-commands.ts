@@ -5,6 +5,7 @@ import { listPublished, publish, unpublish } from './commands/publish.ts';
 import { serveProxy } from './commands/proxy.ts';
 import { endConnection, showConnections } from './commands/top.ts';
 import { loadClientConfig } from './config.ts';
+import { LocalUsers, readLocalUsers } from './local-users.ts';
 import { append, flagsOf, withConnectionOptions } from './options.ts';
 import type { Terminal } from './options.ts';
 import { secretFrom } from './prompt.ts';
@@ -12,11 +13,21 @@ import { secretFrom } from './prompt.ts';
 /** Beside 7200, where root proxies listen. */
 const PROXY_PORT = 7280;
 
-interface ProxyFlags {
+interface LocalPortFlags {
+  readonly localUsers: string;
+}
+
+interface ProxyFlags extends LocalPortFlags {
   readonly port: string;
   readonly passwordFile?: string;
   readonly allowOrigin?: readonly string[];
 }
+
+const LOCAL_USERS = ['--local-users <me|any>', 'local accounts that may use the port', 'auto'] as const;
+const LOCAL_USERS_HELP = `Local users
+  me     only your account and root (Linux); rejects a program that closes its socket right after writing
+  any    every account on this machine, in your name
+  auto   me while another regular account runs a process on this Linux machine, otherwise any`;
 
 const FORWARD_EXAMPLES = `
 Examples
@@ -26,7 +37,8 @@ Examples
   xylem forward /tmp/docker.sock:docker.berlin             for docker -H unix:///tmp/docker.sock
   xylem forward db.berlin:5432 -- psql -h {host} -p {port} runs a program with the port, and ends with it
 
-A port serves programs of your account. Linux cannot tell that of a program which writes and leaves at once: give it a socket file.`;
+${LOCAL_USERS_HELP}
+A socket file accepts only your account, in every mode.`;
 
 const PUBLISH_EXAMPLES = `
 Examples
@@ -67,22 +79,27 @@ export function addConnectionCommands(program: Command, terminal: Terminal): voi
     return withConnectionOptions(program.command(name)).description(description);
   };
   command('forward <[port|file:]node.leaf[:port]...>', 'open ports or socket files of this machine that lead to nodes')
+    .option(...LOCAL_USERS)
     .addHelpText('after', FORWARD_EXAMPLES)
-    .action(async (operands: readonly string[], _: unknown, self: Command) => {
+    .action(async (operands: readonly string[], options: LocalPortFlags, self: Command) => {
+      const users = new LocalUsers(readLocalUsers(options.localUsers));
       // Commander hands over what follows -- as further operands.
       const dashes = process.argv.indexOf('--');
       const started = dashes === -1 ? [] : process.argv.slice(dashes + 1);
       const forwards = operands.slice(0, operands.length - started.length).map(readForward);
-      await forward(loadClientConfig(flagsOf(self)), forwards, started, terminal);
+      await forward(loadClientConfig(flagsOf(self)), forwards, users, started, terminal);
     });
   command('proxy', 'be a SOCKS 5 and HTTP proxy on loopback: browsers, curl, git and others reach nodes by name')
     .option('--port <number>', 'of 127.0.0.1; 0 for a free one', String(PROXY_PORT))
     .option('--password-file <file>', 'ask programs for this password; mode 0600, - for standard input')
     .option('--allow-origin <origin>', 'pages of https://... may send requests to nodes; may be given again', append)
+    .option(...LOCAL_USERS)
+    .addHelpText('after', `\n${LOCAL_USERS_HELP}`)
     .action(async (options: ProxyFlags, self: Command) => {
+      const users = new LocalUsers(readLocalUsers(options.localUsers));
       const { port, passwordFile, allowOrigin: origins = [] } = options;
       const password = passwordFile === undefined ? undefined : await secretFrom(passwordFile);
-      await serveProxy(loadClientConfig(flagsOf(self)), readPort(port), { password, origins }, terminal);
+      await serveProxy(loadClientConfig(flagsOf(self)), readPort(port), { users, password, origins }, terminal);
     });
   addPublish(program, terminal);
   command('top', 'show your open connections; administrators see those of all users')

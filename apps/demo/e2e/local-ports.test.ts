@@ -53,7 +53,7 @@ describe('through xylem proxy', { timeout: 180_000 }, () => {
   };
 
   before(async () => {
-    const { said } = await xylem('proxy', '--port', '0');
+    const { said } = await xylem('proxy', '--port', '0', '--local-users', 'me');
     proxy = /127\.0\.0\.1:\d+/.exec(said)?.[0] ?? '';
     const folder = join(demo.directory, 'site');
     writeSite(folder, SITE, `${SECURE}/script.js`);

@@ -9,7 +9,9 @@ import type { ClientConfig } from '../config.ts';
 import { CommandError, STATUS } from '../exit.ts';
 import { LOOPBACK, listenAtFile, listenForDatagrams, listenLocally } from '../local-port.ts';
 import type { LocalEnd } from '../local-port.ts';
+import type { LocalUsers } from '../local-users.ts';
 import type { Terminal } from '../options.ts';
+import { Pending } from '../pending.ts';
 import { readTarget } from './connect.ts';
 
 export interface Forward {
@@ -43,21 +45,35 @@ export function readPort(text: string): number {
 export async function forward(
   config: ClientConfig,
   forwards: readonly Forward[],
+  users: LocalUsers,
   program: readonly string[],
   terminal: Terminal,
 ): Promise<void> {
-  const dialler = new Dialler(config, (text) => terminal.note(text));
+  const note = (text: string): void => terminal.note(text);
+  const dialler = new Dialler(config, note);
+  const dials = new Pending();
   const ends: LocalEnd[] = [];
   let signal: NodeJS.Signals | undefined;
   try {
     for (const { local, target } of forwards) {
       await dialler.check(target);
-      const end = await openForward(dialler, target, local, terminal);
+      const serve = (socket: Socket | DatagramSide): void => dials.add(connect(dialler, target, socket, note));
+      const end = await (isUdp(target.port)
+        ? listenForDatagrams(Number(local), users, serve, note)
+        : typeof local === 'string'
+          ? listenAtFile(local, serve)
+          : listenLocally(local, users, serve, note));
       ends.push(end);
       if (program.length === 0) terminal.out(`${addressOf(target)} is at ${end.name}\n`);
     }
-    if (program.length === 0) signal = await dialler.interruption();
-    else process.exitCode = await run(program.map((argument) => filledIn(argument, ends)));
+    if (program.length === 0) {
+      signal = await dialler.interruption();
+    } else {
+      process.exitCode = await run(program.map((argument) => filledIn(argument, ends)));
+      // The program may have written and exited before its connections were accepted or dialled.
+      await Promise.all(ends.map((end) => end.drain()));
+      await dials.settled();
+    }
   } finally {
     for (const end of ends) end.close();
     dialler.close();
@@ -65,24 +81,23 @@ export async function forward(
   if (signal !== undefined) process.kill(process.pid, signal);
 }
 
-function openForward(dialler: Dialler, target: Target, local: Forward['local'], terminal: Terminal): Promise<LocalEnd> {
-  const note = (text: string): void => terminal.note(text);
-  const serve = (socket: Socket | DatagramSide): void => {
-    const carried = dialler.dial(target).then((lane) => dialler.carry(lane, socket).closed);
-    carried.then(
-      (end) => {
-        if (end.lostSide !== undefined && end.reason !== 'peer-reset')
-          note(`xylem: a connection to ${addressOf(target)} was reset: ${printable(end.detail)}\n`);
-      },
-      (error: unknown) => {
-        if (socket instanceof DatagramSide) socket.fail('the dial failed');
-        else resetSocket(socket, socket);
-        note(`xylem: ${messageOf(error)}\n`);
-      },
-    );
-  };
-  if (isUdp(target.port)) return listenForDatagrams(Number(local), serve, note);
-  return typeof local === 'string' ? listenAtFile(local, serve) : listenLocally(local, serve, note);
+/** Resolves when the dial has succeeded or failed. The connection then keeps the process alive by itself. */
+async function connect(
+  dialler: Dialler,
+  target: Target,
+  socket: Socket | DatagramSide,
+  note: (text: string) => void,
+): Promise<void> {
+  try {
+    void dialler.carry(await dialler.dial(target), socket).closed.then((end) => {
+      if (end.lostSide !== undefined && end.reason !== 'peer-reset')
+        note(`xylem: a connection to ${addressOf(target)} was reset: ${printable(end.detail)}\n`);
+    });
+  } catch (error) {
+    if (socket instanceof DatagramSide) socket.fail('the dial failed');
+    else resetSocket(socket, socket);
+    note(`xylem: ${messageOf(error)}\n`);
+  }
 }
 
 function filledIn(argument: string, ports: readonly LocalEnd[]): string {

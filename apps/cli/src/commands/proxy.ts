@@ -42,7 +42,7 @@ export async function serveProxy(
       if (!hasHungUp) failed(error);
     });
   };
-  const { port: bound } = await listenLocally(port, take, note);
+  const { port: bound } = await listenLocally(port, access.users, take, note);
   const address = `${LOOPBACK}:${bound}`;
   const reached = [...(await leaves.all())];
   terminal.out(`SOCKS 5 and HTTP proxy to ${reached.length === 0 ? 'no node now: see xylem ls' : reached.map((leaf) => `*.${leaf}`).join(', ')} at ${address}

@@ -1,9 +1,11 @@
 import { createHash, timingSafeEqual } from 'node:crypto';
 import type { IncomingMessage } from 'node:http';
 import type { Secret } from '@xylem/trust';
+import type { LocalUsers } from '../local-users.ts';
 
-/** Who may use the proxy, beside processes of the user's own account. */
+/** Who may use the proxy. */
 export interface ProxyAccess {
+  readonly users: LocalUsers;
   /** undefined: none is asked for. */
   readonly password: Secret<string> | undefined;
   /** Origins of pages that may send requests to nodes, beside pages of nodes. */

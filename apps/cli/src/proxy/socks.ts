@@ -5,7 +5,7 @@ import type { RemoteInfo, Socket as UdpSocket } from 'node:dgram';
 import { Flows, udpSocket } from '@xylem/connection';
 import type { DatagramSide } from '@xylem/connection';
 import { CommandError, STATUS } from '../exit.ts';
-import { LOOPBACK, isOwnSender } from '../local-port.ts';
+import { LOOPBACK } from '../local-port.ts';
 import { isPassword } from './access.ts';
 import type { ProxyAccess } from './access.ts';
 import { carryForPrograms } from './pages.ts';
@@ -146,7 +146,8 @@ function receive(udp: UdpSocket, flows: Flows, datagram: Buffer, from: RemoteInf
   const answer = (sent: Buffer): void => udp.send([head, sent], from.port, from.address, () => undefined);
   const open = async (flow: DatagramSide): Promise<void> => {
     try {
-      if (!(await isOwnSender(from.port))) return flow.fail('it belongs to another account');
+      const rejection = await parts.access.users.checkSender(from.address, from.port);
+      if (rejection !== undefined) throw new Error(`dropped a datagram: ${rejection}`);
       const { node, leaf, port } = await nodeAt(address, parts.leaves);
       parts.dialler.carry(await parts.dialler.dial({ node, leaf, port: udpPort(port) }), flow);
     } catch (error) {
