@@ -8,6 +8,7 @@ import type { Registry } from './admin-client.ts';
 import { logOutUser, loginUser, readAccessToken } from './commands/login.ts';
 import type { LoginOptions } from './commands/login.ts';
 import { checkPolicy, getPolicy, policyHistory, setPolicy } from './commands/policy.ts';
+import { addPasskeyCommands } from './commands/passkeys.ts';
 import { fetchIdToken } from './commands/single-sign-on.ts';
 import { addUser, assertNew, listUsers, readUserName, removeUser, setDisabled } from './commands/users.ts';
 import { configDirectory } from './config.ts';
@@ -22,6 +23,7 @@ export function addUserCommands(program: Command, terminal: Terminal): void {
   addUsers(program, terminal);
   addPolicy(program, terminal);
   addLogin(program, terminal);
+  addPasskeyCommands(program, terminal);
 }
 
 const POLICY_EXAMPLE = `

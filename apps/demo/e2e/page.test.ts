@@ -543,6 +543,11 @@ describe('a user at a browser', { timeout: 240_000 }, () => {
     await other.keyboard.press('Enter');
     await other.getByRole('link', { name: 'tester at' }).click();
     await other.getByRole('button', { name: 'Add a passkey' }).click();
+    const command = await other.getByText(/^xylem passkeys approve /).innerText();
+    await assertAccessible(other, 'a pending passkey');
+    const approved = await deployment.xylem([...command.split(' ').slice(1), '--identity-dir', deployment.userDir]);
+    assert.match(approved.out, /^passkey "Chrome on .*" can now sign in as tester/, approved.err);
+    await other.getByRole('button', { name: 'I have approved it' }).click();
     await other.getByRole('button', { name: /^Remove: Chrome on/ }).waitFor();
     await assertAccessible(other, 'the account');
     // The first test's browser.

@@ -74,8 +74,20 @@ const oidc = z
   .strictObject({
     issuer: issuerUrl().describe('issuer of ID tokens, letter by letter as the provider names itself'),
     clientId: z.string().min(1).max(256).describe('public client of the provider that uses PKCE and no secret'),
+    webClientId: z
+      .string()
+      .min(1)
+      .max(256)
+      .optional()
+      .describe(
+        'separate public client for the web UI, so that a root proxy cannot pass its ID tokens off as CLI logins; default: clientId',
+      ),
     userClaim: z.string().min(1).max(64).default('email').describe('claim of the ID token that names the user'),
     groupsClaim: z.string().min(1).max(64).optional().describe('claim that lists groups; default: none are taken'),
+    requireGroupsClaim: z
+      .boolean()
+      .optional()
+      .describe('refuse ID tokens without groupsClaim; by default such a user has no groups'),
     scopes: z
       .array(z.string().regex(/^[A-Za-z0-9._:/-]{1,128}$/))
       .max(16)

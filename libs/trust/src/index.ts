@@ -162,6 +162,7 @@ export {
   waysToLogIn,
 } from './users/login.ts';
 export type { LoginProof, StoredLogin } from './users/login.ts';
+export { APPROVE_PASSKEY_PATH, approvePasskey } from './users/passkeys.ts';
 export { askToPublish, PUBLISH_PATH, publishedLogin, publishWish } from './users/publish.ts';
 export type { PublishAnswer, PublishWish } from './users/publish.ts';
 export { Seal } from './users/seal.ts';

@@ -37,7 +37,7 @@ const external = z.object({
   complete: z.boolean().optional(),
 });
 
-const passkey = z.object({
+export const passkey = z.object({
   /** As the browser names it; base64url. */
   id: text.min(1).max(2_048),
   /** COSE, in base64. */

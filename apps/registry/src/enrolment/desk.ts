@@ -19,9 +19,14 @@ export interface DeskRequest {
   readonly path: string;
   /** Where the client is, as far as that is known; without the port. */
   readonly address: string;
+  /** A root proxy composed the request, or saw it in the clear. */
+  readonly isRelayed?: boolean;
   /** Parsed JSON; asked for when there is such a path. */
   readonly body: () => Promise<unknown>;
 }
+
+/** What a route's handler receives. */
+export type RouteRequest = Pick<DeskRequest, 'address' | 'isRelayed'> & { readonly body: unknown };
 
 export interface DeskAnswer {
   /** As of HTTP. */
@@ -58,13 +63,14 @@ export class Desk {
     }
   }
 
-  async #handle({ method, path, address, body }: DeskRequest): Promise<object> {
+  async #handle({ method, path, address, body, isRelayed = false }: DeskRequest): Promise<object> {
     const at = this.#options.routes.filter((route) => route.path === path);
     if (at.length === 0) throw new EnrolmentProblem(404, 'unknown', 'there is no such path here', '');
     const route = at.find((each) => each.method === method);
     if (route === undefined) throw new EnrolmentProblem(405, 'unknown', 'the path is not for this method', '');
     const asked = method === 'POST' ? await body() : undefined;
-    return inTime(route.handle({ address, body: asked }));
+    const request: RouteRequest = { address, body: asked, isRelayed };
+    return inTime(route.handle(request));
   }
 
   #hidden(where: string, cause: unknown): EnrolmentProblem {

@@ -104,6 +104,7 @@ export function enrolmentMethods(desk: Desk, guard: Guard): readonly MethodBindi
         method,
         path,
         address,
+        isRelayed: true,
         body: () => Promise.resolve(parse(body)),
       });
       return { status, body: text };

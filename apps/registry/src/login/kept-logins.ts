@@ -15,6 +15,8 @@ const keptLogin = z.object({
   /** Fingerprint of the root that signed, and generation of the trust that came with it: a rotation waits for those that are behind. */
   root: z.string(),
   trust: z.int(),
+  /** Fingerprint of the login's key, if the login may approve passkeys: no root proxy took part in it. */
+  approverKey: z.string().optional(),
 });
 
 /** A login that counts, for the eyes of its user. */

@@ -10,6 +10,11 @@ import {
   decodeRevocation,
   loginOf,
   EnrolmentError,
+  APPROVE_PASSKEY_PATH,
+  PASSKEYS_PATH,
+  approvePasskey,
+  memoryTlsSource,
+  signRequest,
   LOGINS_PATH,
   LOGIN_PATH,
   Seal,
@@ -29,6 +34,7 @@ import {
 import { GrpcChannel } from '@xylem/grpc';
 import type { LoginProof, StoredLogin } from '@xylem/trust';
 import { AdminService } from '@xylem/wire/admin';
+import { RegistryService } from '@xylem/wire/registry';
 import { SignJWT, exportJWK, generateKeyPair } from 'jose';
 import type { JWTPayload } from 'jose';
 import type { RegistrySettings } from '../config.ts';
@@ -305,7 +311,7 @@ describe('a login with an ID token', () => {
       [{ iat: nowS + 600 }, /'s iat cannot be taken/],
       [{ sub: undefined }, /'s sub cannot be taken/],
       [{ email: undefined }, /has no email/],
-      [{ email: 'a b' }, /is no user name/],
+      [{ email: 'a b' }, /invalid user name in claim "email"/],
       [{ email_verified: false }, /has not verified email/],
     ];
     for (const [change, expected] of cases) {
@@ -375,6 +381,87 @@ describe('a certificate for an SSH server', () => {
   });
 });
 
+describe('adding a passkey', () => {
+  const ROOT = 'root.example';
+
+  /** What anybody can compute: a WebAuthn registration without attestation. */
+  function registration(challenge: string): object {
+    const { x = '', y = '' } = generateKeyPairSync('ec', { namedCurve: 'P-256' }).publicKey.export({ format: 'jwk' });
+    const hex = (text: string): Buffer => Buffer.from(text, 'hex');
+    const key = [hex('a5010203262001215820'), Buffer.from(x, 'base64url'), hex('225820'), Buffer.from(y, 'base64url')];
+    const id = Buffer.from('phone');
+    const rpIdHash = createHash('sha256').update(ROOT).digest();
+    const data = Buffer.concat([rpIdHash, hex('4500000000'), Buffer.alloc(16), hex('0005'), id, ...key]);
+    // CBOR: {fmt: "none", attStmt: {}, authData: <bytes>}
+    const head = hex('a363666d74646e6f6e656761747453746d74a068617574684461746158');
+    const clientData = { type: 'webauthn.create', challenge, origin: `https://${ROOT}` };
+    const response = {
+      clientDataJSON: Buffer.from(JSON.stringify(clientData)).toString('base64url'),
+      attestationObject: Buffer.concat([head, Buffer.of(data.length), data]).toString('base64url'),
+    };
+    const name = id.toString('base64url');
+    return { id: name, rawId: name, type: 'public-key', clientExtensionResults: {}, response };
+  }
+
+  /** Calls the login routes as a root proxy does. */
+  async function openRelay(t: TestContext, { registry }: Bench) {
+    const token = await makeToken(registry, { role: 'proxy', leaf: '' });
+    const { stored } = await enrol(t, registry, token, { role: 'proxy', name: 'p1' });
+    const tls = memoryTlsSource(stored.material);
+    const channel = new GrpcChannel({ address: `127.0.0.1:${registry.port}`, tls, serverName: `registry.${DOMAIN}` });
+    t.after(() => channel.close());
+    return async (path: string, body?: object) => {
+      const request = { path, body: body === undefined ? '' : JSON.stringify(body), address: '127.0.0.1' };
+      return JSON.parse((await channel.unary(RegistryService.logIn, request, 10_000)).body);
+    };
+  }
+
+  it('A39: takes the approval of the user, which a root proxy cannot give with a login that it relayed', async (t) => {
+    const bench = await openBench(t, { root: `${ROOT}:443` });
+    const relay = await openRelay(t, bench);
+    const key = makePrivateKey();
+    const { request } = requestFor(key);
+    const { accessToken, certificate } = await relay(LOGIN_PATH, { user: 'Alice', password: ALICE.password, request });
+    const { question } = await relay(PASSKEYS_PATH, { accessToken });
+    const add = { name: 'phone', response: registration(question.challenge) };
+    assert.equal((await relay(PASSKEYS_PATH, { accessToken, add })).code, 'approval-required');
+    const { passkeys, pendingCode } = await relay(PASSKEYS_PATH, { accessToken });
+    assert.deepEqual(passkeys, []);
+
+    const own = await enter(t, bench, password(ALICE.password));
+    const signed = signRequest(
+      APPROVE_PASSKEY_PATH,
+      { ...own.material, cert: certificate, key: key.reveal() },
+      pendingCode,
+    );
+    const forged = await sendRaw(bench.registry, post(APPROVE_PASSKEY_PATH, JSON.stringify(signed)));
+    assert.match(forged.body, /only a new command line login can approve/);
+    await assert.rejects(approvePasskey(own.directory, '0'.repeat(20)), isRefused('invalid', /no pending passkey/));
+    assert.deepEqual((await relay(PASSKEYS_PATH, { accessToken })).passkeys, []);
+
+    assert.deepEqual(await approvePasskey(own.directory, pendingCode), { user: 'alice', name: 'phone' });
+    const after = await relay(PASSKEYS_PATH, { accessToken });
+    assert.deepEqual([after.passkeys.length, after.pendingCode], [1, undefined]);
+  });
+
+  it('cannot be approved with an ID token that was issued to the web UI', async (t) => {
+    const provider = await openProvider(t);
+    const oidc = { issuer: provider.issuer, clientId: 'cli', webClientId: 'web', userClaim: 'sub', scopes: ['openid'] };
+    const bench = await openBench(t, { oidc });
+    assert.equal((await (await openRelay(t, bench))(LOGIN_PATH)).oidc.clientId, 'web');
+    const iat = Math.floor(Date.now() / 1_000);
+    for (const [aud, refusal] of [
+      ['web', isRefused('denied', /only a new command line login/)],
+      ['cli', isRefused('invalid', /no pending passkey/)],
+    ] as const) {
+      const claims = { iss: provider.issuer, aud, sub: 'carol', iat, exp: iat + 300 };
+      const fetch = async (nonce: string) => new Secret(await provider.sign({ ...claims, nonce }));
+      const { directory } = await enter(t, bench, { kind: 'idToken', fetch });
+      await assert.rejects(approvePasskey(directory, '0'.repeat(20)), refusal);
+    }
+  });
+});
+
 describe('a login with a passkey', () => {
   it('A39: answers a question of now, and none that a root proxy has dated ahead to use the answer later', async () => {
     const { publicKey, privateKey } = generateKeyPairSync('ec', { namedCurve: 'P-256' });
@@ -394,7 +481,7 @@ describe('a login with a passkey', () => {
       changedAtMs: 0,
     };
     const seal = new Seal(Buffer.alloc(32, 'k'));
-    const passkeys = new Passkeys({ users: {} as PasskeysParts['users'], keys: { seal }, page: 'root.example' });
+    const passkeys = new Passkeys({ ...({} as PasskeysParts), keys: { seal }, page: 'root.example' });
     const isProven = async (challenge: string): Promise<boolean> => {
       const said = { type: 'webauthn.get', challenge, origin: 'https://root.example', crossOrigin: false };
       const clientData = Buffer.from(JSON.stringify(said));

@@ -18,6 +18,7 @@ import { KeptLogins } from './kept-logins.ts';
 import { OidcVerifier } from './oidc.ts';
 import type { ExternalIdentity } from './oidc.ts';
 import { Passkeys } from './passkeys.ts';
+import { PendingPasskeys } from './pending-passkeys.ts';
 import type { Access } from '../access/open.ts';
 import type { AuthorityPlane } from '../authority/plane.ts';
 import type { RegistrySettings } from '../config.ts';
@@ -49,6 +50,8 @@ export interface LoggedIn {
   readonly user: string;
   readonly enrolled: Enrolled;
   readonly accessToken: IssuedToken;
+  /** The proof was one that only the web UI collects, so a root proxy may hold this login's key. */
+  readonly isFromWeb?: boolean;
 }
 
 const MS_PER_SECOND = 1_000;
@@ -128,7 +131,7 @@ export class Logins {
     }
     const read = await users.find(identity.user);
     if (read.record === undefined) throw this.#refused(identity.user, address, 'removed meanwhile', gone());
-    return this.#enter(read, read.record, request, address);
+    return { ...(await this.#enter(read, read.record, request, address)), isFromWeb: identity.isFromWeb };
   }
 
   async withPasskey(response: AuthenticationResponseJSON, request: string, address: string): Promise<LoggedIn> {
@@ -137,7 +140,7 @@ export class Logins {
     if (user !== undefined) this.#takePermit(user, address);
     const read = user === undefined ? undefined : await users.find(user);
     if (read?.record !== undefined && (await passkeys.isProven(read.record, response))) {
-      return this.#enter(read, read.record, request, address);
+      return { ...(await this.#enter(read, read.record, request, address)), isFromWeb: true };
     }
     const problem = new EnrolmentProblem(401, 'login-refused', 'this passkey lets no user in', 'sign in another way');
     throw this.#refused(user, address, 'wrong passkey', problem);
@@ -287,7 +290,7 @@ export function openLogins({ settings, plane, access, audit, browserKeys, signer
   const { users, passwords } = access;
   const { store, enrolments } = plane;
   const verifier = oidc === undefined ? undefined : new OidcVerifier({ ...oidc, groupsClaim: oidc.groupsClaim });
-  const passkeys = new Passkeys({ users, keys: browserKeys, page });
+  const passkeys = new Passkeys({ users, pending: new PendingPasskeys(store), keys: browserKeys, page });
   const kept = new KeptLogins(store);
   const { userTtlMs } = authority;
   const parts = {

@@ -9,6 +9,8 @@ import { OidcProvider, ProviderError } from './oidc-provider.ts';
 export interface OidcSettings {
   readonly issuer: string;
   readonly clientId: string;
+  /** The client that root proxies use for the web UI. undefined: `clientId`. */
+  readonly webClientId?: string | undefined;
   readonly userClaim: string;
   /** undefined: the provider says nothing about groups. */
   readonly groupsClaim: string | undefined;
@@ -24,6 +26,8 @@ export interface ExternalIdentity {
   readonly issuer: string;
   readonly subject: string;
   readonly groups: readonly string[];
+  /** The token was issued to `webClientId`, and so to a root proxy. */
+  readonly isFromWeb: boolean;
 }
 
 /** `detail` is one line and holds nothing that the client sent. */
@@ -56,20 +60,21 @@ const MAX_CLAIM = 512;
 export class OidcVerifier {
   readonly settings: OidcSettings;
   readonly #provider: OidcProvider;
+  readonly #clients: string[];
 
   constructor(settings: OidcSettings, provider = new OidcProvider(settings.issuer)) {
     this.settings = settings;
     this.#provider = provider;
+    this.#clients = [settings.clientId, settings.webClientId ?? settings.clientId];
   }
 
   /** @param request PKCS #10 in PEM: the key that the login is for. */
   async verify(idToken: string, salt: string, request: string): Promise<OidcVerdict> {
-    const { clientId } = this.settings;
     try {
       const { issuer, keys } = await this.#provider.metadata();
       const { payload } = await jwtVerify(idToken, keys, {
         issuer,
-        audience: clientId,
+        audience: this.#clients,
         algorithms: ALGORITHMS,
         clockTolerance: CLOCK_TOLERANCE_S,
         maxTokenAge: MAX_AGE_S,
@@ -83,12 +88,12 @@ export class OidcVerifier {
   }
 
   #flawOf(payload: JWTPayload, nonce: string): string | undefined {
-    const { clientId } = this.settings;
     if (payload['nonce'] !== nonce) return 'the ID token was made for another login; log in again';
     // With several audiences the token has to say whom it was given to.
     const audiences = Array.isArray(payload.aud) ? payload.aud.length : 1;
     const { azp } = payload;
-    if ((audiences > 1 || azp !== undefined) && azp !== clientId) return 'the ID token was given to another client';
+    if ((audiences > 1 || azp !== undefined) && !this.#clients.some((client) => client === azp))
+      return 'the ID token was given to another client';
     return undefined;
   }
 
@@ -107,7 +112,8 @@ export class OidcVerifier {
     const claimed =
       groupsClaim === undefined ? { groups: [] } : readGroupsClaim(payload, groupsClaim, requireGroupsClaim);
     if ('problem' in claimed) return refused(claimed.problem);
-    return { kind: 'identity', user: name, issuer, subject, groups: claimed.groups };
+    const isFromWeb = (payload['azp'] ?? [payload.aud].flat()[0]) !== this.settings.clientId;
+    return { kind: 'identity', user: name, issuer, subject, groups: claimed.groups, isFromWeb };
   }
 }
 

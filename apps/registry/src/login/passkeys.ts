@@ -4,9 +4,12 @@ import { AuthorityError } from '../authority/problem.ts';
 import type { Passkey, UserRecord } from '../access/user-record.ts';
 import type { Users } from '../access/users.ts';
 import type { BrowserKeys } from '../browsers/browser-keys.ts';
+import { approvalCode } from './pending-passkeys.ts';
+import type { PendingPasskeys } from './pending-passkeys.ts';
 
 export interface PasskeysParts {
   readonly users: Users;
+  readonly pending: PendingPasskeys;
   readonly keys: Pick<BrowserKeys, 'seal'>;
   /** host:port of the page. */
   readonly page: string;
@@ -67,8 +70,13 @@ export class Passkeys {
     return verdict?.verified === true;
   }
 
-  /** Rejects with an AuthorityError when the answer proves nothing. @param name For the user, to tell it from others. */
-  async add(user: string, name: string, response: RegistrationResponseJSON): Promise<void> {
+  /**
+   * Stores a passkey as pending and returns its approval code. A root proxy serves the web UI and could have made the passkey
+   * itself, so it counts only after `approve`. Rejects with an AuthorityError if the response is invalid.
+   *
+   * @param name For the user, to tell it from others.
+   */
+  async propose(user: string, name: string, response: RegistrationResponseJSON): Promise<string> {
     if (Buffer.byteLength(user) > MAX_NAME_BYTES) {
       throw new AuthorityError('invalid', `a user name of more than ${MAX_NAME_BYTES} characters has no passkeys`);
     }
@@ -83,11 +91,30 @@ export class Passkeys {
       name,
       addedAtMs: Date.now(),
     };
+    await this.#parts.pending.put(user, added);
+    return approvalCode(added);
+  }
+
+  /** The approval code of the user's pending passkey, if there is one. */
+  async pendingCode(user: string): Promise<string | undefined> {
+    const pending = await this.#parts.pending.get(user);
+    return pending && approvalCode(pending);
+  }
+
+  /** Activates the pending passkey and returns its name. The caller has verified that the user asks, not a root proxy. */
+  async approve(user: string, code: string): Promise<string> {
+    const added = await this.#parts.pending.get(user);
+    if (added === undefined || approvalCode(added).replaceAll('-', '') !== code.toLowerCase().replaceAll('-', '')) {
+      const remedy = 'add it again in the web UI, signed in as the same user, and approve it within 10 minutes';
+      throw new AuthorityError('invalid', `user ${user} has no pending passkey with this code`, remedy);
+    }
     await this.#parts.users.changePasskeys(user, (passkeys) => {
       if (passkeys.length >= MAX_PASSKEYS)
         throw new AuthorityError('invalid', `a user has at most ${MAX_PASSKEYS} passkeys`);
-      return [...passkeys.filter((each) => each.id !== id), added];
+      return [...passkeys.filter((each) => each.id !== added.id), added];
     });
+    await this.#parts.pending.delete(user);
+    return added.name;
   }
 
   async remove(user: string, id: string): Promise<void> {

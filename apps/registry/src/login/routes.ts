@@ -1,5 +1,7 @@
 import type { AuthenticationResponseJSON, RegistrationResponseJSON } from '@simplewebauthn/server';
+import { normalizeUserName } from '@xylem/base';
 import {
+  APPROVE_PASSKEY_PATH,
   LOGIN_PATH,
   LOGINS_PATH,
   LOGOUT_PATH,
@@ -14,6 +16,7 @@ import {
 import type { AccessToken, ShownCertificate, SignedRequest, StatementVerifier, VerifiedStatement } from '@xylem/trust';
 import * as z from 'zod';
 import type { Publications } from '../access/publications.ts';
+import type { RouteRequest } from '../enrolment/desk.ts';
 import { EnrolmentProblem } from '../enrolment/problem.ts';
 import { answerOf, parseBody } from '../enrolment/routes.ts';
 import type { EnrolmentRoute } from '../enrolment/routes.ts';
@@ -31,7 +34,10 @@ const certificateRequest = z.string().min(1).max(MAX_REQUEST_TEXT);
 /** What the program says of itself, for its user to know it by. */
 const clientName = z.string().max(64).default('');
 const passwordBody = z.strictObject({
-  user: z.string().refine(isUserName),
+  user: z
+    .string()
+    .transform((text) => normalizeUserName(text) ?? '')
+    .refine(isUserName),
   password: z.string().min(1).max(1_024),
   request: certificateRequest,
   client: clientName,
@@ -81,6 +87,9 @@ const sshBody = signedBody.extend({ request: z.string().regex(SSH_TARGET) });
 /** JSON is checked by who reads it. */
 const publishBody = signedBody.extend({ request: z.string().max(1_000).refine(isJson) });
 
+const approveBody = signedBody.extend({ request: z.string().max(64) });
+
+const APPROVE_SHAPE = 'send {"certificate", "request": "<code>", "signature"} and nothing else';
 const PUBLISH_SHAPE =
   'send {"certificate", "request", "signature"}, the request being JSON: {"at", "to"}, {"remove"} or {}';
 const SSH_SHAPE = 'send {"certificate", "request": "<node>.<leaf>:<port>", "signature"} and nothing else';
@@ -115,27 +124,28 @@ export function loginRoutes(parts: LoginRouteParts): readonly EnrolmentRoute[] {
     {
       method: 'GET',
       path: '/v1/login',
-      handle: () => Promise.resolve({ password: true, ...oidcOf(logins), passkey: logins.passkeys.question() }),
+      handle: ({ isRelayed = false }: RouteRequest) =>
+        Promise.resolve({ password: true, ...oidcOf(logins, isRelayed), passkey: logins.passkeys.question() }),
     },
     {
       method: 'POST',
       path: LOGIN_PATH,
-      handle: async ({ body, address }) => {
+      handle: async ({ body, address, isRelayed = false }: RouteRequest) => {
         const { user, password, request, client, device } = parseBody(passwordBody, body, PASSWORD_SHAPE);
         const shown = device && verifySignedRequest(LOGIN_PATH, { ...device, request }, trust(), domain);
         const isTheirs = shown?.kind === 'verified' && shown.identity.kind === 'user' && shown.identity.user === user;
         const key = isTheirs ? shown.key : undefined;
         const loggedIn = await logins.withPassword(user, password, request, address, key);
-        return answerLogin(parts, loggedIn, { by: 'password', address, client });
+        return answerLogin(parts, loggedIn, { by: 'password', address, client }, isRelayed);
       },
     },
     {
       method: 'POST',
       path: '/v1/login/oidc',
-      handle: async ({ body, address }) => {
+      handle: async ({ body, address, isRelayed = false }: RouteRequest) => {
         const { idToken, salt, request, client } = parseBody(oidcBody, body, OIDC_SHAPE);
         const loggedIn = await logins.withIdToken(idToken, salt, request, address);
-        return answerLogin(parts, loggedIn, { by: 'single sign-on', address, client });
+        return answerLogin(parts, loggedIn, { by: 'single sign-on', address, client }, isRelayed);
       },
     },
     {
@@ -162,13 +172,14 @@ export function loginRoutes(parts: LoginRouteParts): readonly EnrolmentRoute[] {
     {
       method: 'POST',
       path: PASSKEY_PATH,
-      handle: async ({ body, address }) => {
+      handle: async ({ body, address, isRelayed = false }: RouteRequest) => {
         const { response, request, client } = parseBody(passkeyBody, body, PASSKEY_SHAPE);
         const loggedIn = await logins.withPasskey(response, request, address);
-        return answerLogin(parts, loggedIn, { by: 'passkey', address, client });
+        return answerLogin(parts, loggedIn, { by: 'passkey', address, client }, isRelayed);
       },
     },
     passkeysRoute(parts),
+    approvePasskeyRoute(parts),
     loginsRoute(parts),
   ];
 }
@@ -200,9 +211,32 @@ function passkeysRoute(parts: LoginRouteParts): EnrolmentRoute {
       if ((add ?? remove) !== undefined && !isFresh) {
         throw new EnrolmentProblem(403, 'login-too-old', 'Sign in again to change your passkeys.', '');
       }
-      if (add !== undefined) await passkeys.add(user, add.name, add.response);
       if (remove !== undefined) await passkeys.remove(user, remove);
-      return { user, passkeys: await passkeys.of(user), question: passkeys.question() };
+      if (add !== undefined) {
+        // Not a 200: the web UI of a format 2 root proxy shows only error messages.
+        const message = `To finish adding the passkey, run: xylem passkeys approve ${await passkeys.propose(user, add.name, add.response)}`;
+        throw new EnrolmentProblem(428, 'approval-required', message, '');
+      }
+      const pendingCode = await passkeys.pendingCode(user);
+      return { user, passkeys: await passkeys.of(user), pendingCode, question: passkeys.question() };
+    },
+  };
+}
+
+/** A root proxy holds the key of each login that it relayed, so a valid signature is not enough: the login must be direct. */
+function approvePasskeyRoute(parts: LoginRouteParts): EnrolmentRoute {
+  const { passkeys, kept } = parts.logins;
+  return {
+    method: 'POST',
+    path: APPROVE_PASSKEY_PATH,
+    handle: async ({ body }) => {
+      const asked = parseBody(approveBody, body, APPROVE_SHAPE);
+      const shown = shownBy(parts, APPROVE_PASSKEY_PATH, asked);
+      const user = userOf(parts, shown);
+      if (!(await kept.of(user)).some(({ approverKey }) => approverKey === shown.key)) {
+        throw new EnrolmentProblem(403, 'denied', 'only a new command line login can approve a passkey', LOG_IN);
+      }
+      return { user, name: await passkeys.approve(user, asked.request) };
     },
   };
 }
@@ -273,22 +307,24 @@ function userOf({ refusal }: LoginRouteParts, shown: ShownCertificate): string {
   return user;
 }
 
-function oidcOf({ oidc }: Logins): object {
+function oidcOf({ oidc }: Logins, isRelayed: boolean): object {
   if (oidc === undefined) return {};
-  const { issuer, clientId, scopes } = oidc.settings;
-  return { oidc: { issuer, clientId, scopes } };
+  const { issuer, clientId, webClientId = clientId, scopes } = oidc.settings;
+  return { oidc: { issuer, clientId: isRelayed ? webClientId : clientId, scopes } };
 }
 
 async function answerLogin(
   { logins, domain }: LoginRouteParts,
-  { user, enrolled, accessToken }: LoggedIn,
+  { user, enrolled, accessToken, isFromWeb = false }: LoggedIn,
   from: Pick<KeptLogin, 'by' | 'address' | 'client'>,
+  isRelayed: boolean,
 ): Promise<object> {
   const { notAfterMs } = accessToken;
   // As the access token has it, which tells its own login from the others.
   const issuedAtMs = Math.floor(enrolled.certificate.issuedAtMs / MS_PER_SECOND) * MS_PER_SECOND;
   const { certificate, trustGeneration: trust } = enrolled;
-  await logins.kept.add(user, { ...from, notAfterMs, issuedAtMs, root: certificate.root, trust });
+  const approver = isRelayed || isFromWeb ? {} : { approverKey: certificate.keyFingerprint };
+  await logins.kept.add(user, { ...from, ...approver, notAfterMs, issuedAtMs, root: certificate.root, trust });
   return {
     ...answerOf(enrolled, domain),
     accessToken: accessToken.token.reveal(),

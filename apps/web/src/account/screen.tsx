@@ -2,7 +2,8 @@ import { startRegistration } from '@simplewebauthn/browser';
 import { useSignal } from '@preact/signals';
 import { Answer, Shown } from '../administration/answer.tsx';
 import { deviceName } from '../device-name.ts';
-import { ask, session } from '../session.ts';
+import { ask, Refused, session } from '../session.ts';
+import { Copyable } from '../ui/copy.tsx';
 import { Screen } from '../ui/screen.tsx';
 import { ConfirmButton } from '../ui/confirm.tsx';
 import { dateOf, LoginsCard } from './logins.tsx';
@@ -10,12 +11,16 @@ import { dateOf, LoginsCard } from './logins.tsx';
 interface Passkeys {
   readonly user: string;
   readonly passkeys: readonly { readonly id: string; readonly name: string; readonly addedAtMs: number }[];
+  /** Identifies a passkey that awaits approval on the command line. */
+  readonly pendingCode?: string;
   /** undefined where the page has no host name, which passkeys are for. */
   readonly question?: { readonly challenge: string; readonly rpId: string };
 }
 
 /** Ed25519, P-256 and RSA, as COSE numbers them. */
 const ALGORITHMS = [-8, -7, -257].map((alg) => ({ type: 'public-key' as const, alg }));
+
+const APPROVAL_REQUIRED = 428;
 
 const passkeys = new Answer(() => change({}));
 
@@ -50,6 +55,7 @@ function PasskeysCard({ known }: { readonly known: Passkeys }) {
           page and nowhere else.
         </p>
       )}
+      {known.pendingCode !== undefined && <Approval code={known.pendingCode} />}
       <ul class="rows">
         {known.passkeys.map(({ id, name, addedAtMs }) => (
           <li key={id}>
@@ -70,6 +76,23 @@ function PasskeysCard({ known }: { readonly known: Passkeys }) {
         ))}
       </ul>
     </section>
+  );
+}
+
+function Approval({ code }: { readonly code: string }) {
+  return (
+    <div class="within fields" role="status">
+      <p>
+        Your new passkey does not work yet. To prove that you added it, run this within 10 minutes on a machine where
+        you are logged in with <code>xylem login</code>:
+      </p>
+      <Copyable label="the approval command" text={`xylem passkeys approve ${code}`} />
+      <footer>
+        <button type="button" onClick={() => void passkeys.refresh()}>
+          I have approved it
+        </button>
+      </footer>
+    </div>
   );
 }
 
@@ -109,5 +132,7 @@ async function add({ user, passkeys: earlier }: Passkeys): Promise<void> {
       excludeCredentials: earlier.map((each) => ({ id: each.id, type: 'public-key' })),
     },
   });
-  await change({ add: { name: deviceName(), response } });
+  await change({ add: { name: deviceName(), response } }).catch((error: unknown) => {
+    if (!(error instanceof Refused && error.status === APPROVAL_REQUIRED)) throw error;
+  });
 }

@@ -1,5 +1,5 @@
 import { signal, useSignal } from '@preact/signals';
-import { messageOf, parsePort } from '@xylem/base';
+import { messageOf, normalizeUserName, parseTarget } from '@xylem/base';
 import { duration } from '@xylem/matrix';
 import { AdminService } from '@xylem/wire/admin';
 import type { admin } from '@xylem/wire/admin';
@@ -123,7 +123,6 @@ function Editor({ known: { inForce, versions } }: { readonly known: Known }) {
 }
 
 const SSH_PORT = 22;
-const TARGET = /^([a-z0-9-]+)\.([a-z0-9-]+)(?::(\d+(?:\/udp)?))?$/;
 
 /** What the policy in force says about one connection, and why. */
 function Trial() {
@@ -131,12 +130,14 @@ function Trial() {
   const target = useSignal('');
   const verdict = useSignal<admin.CheckPolicyResponse | string | undefined>(undefined);
   const check = async (): Promise<void> => {
-    const [, node, leaf, port = String(SSH_PORT)] = TARGET.exec(target.value.trim()) ?? [];
-    if (node === undefined || leaf === undefined) {
-      verdict.value = 'Write the node as web.berlin:22.';
+    const parsed = parseTarget(target.value.trim());
+    if (!parsed.ok) {
+      verdict.value = parsed.problem;
       return;
     }
-    const question = { user: user.value.trim(), node, leaf, port: parsePort(port) ?? 0, groups: [] };
+    const { node, leaf, port } = parsed.target;
+    const name = normalizeUserName(user.value) ?? user.value;
+    const question = { user: name, node, leaf, port: port === 0 ? SSH_PORT : port, groups: [] };
     verdict.value = await call(AdminService.checkPolicy, question).catch((error: unknown) => messageOf(error));
   };
   return (

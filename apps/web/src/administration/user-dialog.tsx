@@ -1,11 +1,13 @@
 import { useSignal } from '@preact/signals';
 import type { Signal } from '@preact/signals';
+import { messageOf, normalizeUserName, parseGroupList } from '@xylem/base';
 import { AdminService } from '@xylem/wire/admin';
 import type { admin } from '@xylem/wire/admin';
 import { call } from '../calls.ts';
 import { session } from '../session.ts';
 import { Copyable } from '../ui/copy.tsx';
 import { Dialog } from '../ui/dialog.tsx';
+import { State } from '../ui/state.tsx';
 import { Field } from '../ui/field.tsx';
 import { askToConfirm, ConfirmButton } from '../ui/confirm.tsx';
 import type { Answer } from './answer.tsx';
@@ -15,7 +17,7 @@ import { userChangeOf, userRemovalOf } from './consequences.ts';
 export interface Draft {
   readonly isNew: boolean;
   readonly name: string;
-  /** With commas between. */
+  /** As `parseGroupList` reads it. */
   readonly groups: string;
   /** One a line. */
   readonly sshKeys: string;
@@ -25,9 +27,10 @@ export interface Draft {
 interface DialogProps {
   readonly draft: Signal<Draft | undefined>;
   readonly users: Answer<readonly admin.User[]>;
+  readonly warnings: Signal<readonly string[]>;
 }
 
-export function UserDialog({ draft, users }: DialogProps) {
+export function UserDialog({ draft, users, warnings }: DialogProps) {
   const password = useSignal('');
   /** Of a user who was added. */
   const command = useSignal('');
@@ -42,24 +45,27 @@ export function UserDialog({ draft, users }: DialogProps) {
     const confirmation = before && userChangeOf(before, request, self);
     if (confirmation !== undefined && !(await askToConfirm(confirmation))) return;
     await users.change(async () => {
-      const { root, pin } = await call(AdminService.putUser, request);
-      const how = password.value === '' ? '--oidc' : `--user ${name}`;
+      const { root, pin, warnings: found } = await call(AdminService.putUser, request);
+      warnings.value = found;
+      const word = request.name.includes("'") ? `"${request.name}"` : request.name;
+      const how = password.value === '' ? '--oidc' : `--user ${word}`;
       command.value = `xylem login --root ${root || location.host} ${how}${pin && ` --pin ${pin}`}`;
     });
     if (!isNew) close();
   };
   const remove = async (): Promise<void> => {
-    await users.change(() => call(AdminService.removeUser, { name }));
+    await users.change(async () => (warnings.value = (await call(AdminService.removeUser, { name })).warnings));
     close();
   };
-  if (isNew && command.value !== '') return <Added name={name} command={command.value} onClose={close} />;
+  if (isNew && command.value !== '')
+    return <Added name={name} command={command.value} warnings={warnings.value} onClose={close} />;
   return (
     <Dialog title={isNew ? 'Add a user' : name} onClose={close}>
       <form
         class="fields"
         onSubmit={(event) => {
           event.preventDefault();
-          save().catch(() => undefined);
+          save().catch((error: unknown) => (users.problem.value = messageOf(error)));
         }}
       >
         <Fields known={known} password={password} set={(change) => (draft.value = { ...known, ...change })} />
@@ -87,7 +93,12 @@ function Fields({ known: { isNew, name, groups, sshKeys, isDisabled }, password,
   return (
     <>
       {isNew && <Field label="Name" value={name} onType={(typed) => set({ name: typed.trim() })} required autofocus />}
-      <Field label="Groups" value={groups} onType={(typed) => set({ groups: typed })} placeholder="ops, dba" />
+      <Field
+        label="Groups"
+        value={groups}
+        onType={(typed) => set({ groups: typed })}
+        placeholder='ops, Domain Users, "CN=Ops,OU=G"'
+      />
       <Field
         label={isNew ? 'Password' : 'New password'}
         type="password"
@@ -122,8 +133,8 @@ function Fields({ known: { isNew, name, groups, sshKeys, isDisabled }, password,
 
 function requestOf({ isNew, name, groups, sshKeys, isDisabled }: Draft, password: string): admin.PutUserRequest {
   return {
-    name,
-    groups: partsOf(groups, /[\s,]+/),
+    name: normalizeUserName(name) ?? name,
+    groups: parseGroupList(groups),
     password,
     disabled: isDisabled,
     replace: !isNew,
@@ -135,14 +146,20 @@ function requestOf({ isNew, name, groups, sshKeys, isDisabled }: Draft, password
 interface AddedProps {
   readonly name: string;
   readonly command: string;
+  readonly warnings: readonly string[];
   readonly onClose: () => void;
 }
 
-function Added({ name, command, onClose }: AddedProps) {
+function Added({ name, command, warnings, onClose }: AddedProps) {
   return (
     <Dialog title={`${name} is added`} onClose={onClose}>
       <p class="dim">The user can sign in at this page now. For the command line, send this:</p>
       <Copyable label="the command" text={command} />
+      {warnings.map((warning) => (
+        <State key={warning} mood="partly">
+          {warning}
+        </State>
+      ))}
     </Dialog>
   );
 }

@@ -1,4 +1,5 @@
 import { signal } from '@preact/signals';
+import { formatGroupList } from '@xylem/base';
 import { AdminService, fetchAllPages } from '@xylem/wire/admin';
 import type { admin } from '@xylem/wire/admin';
 import { call } from '../calls.ts';
@@ -16,6 +17,8 @@ const users = new Answer(async () => {
 });
 /** Outlives a new login in the middle. */
 const draft = signal<Draft | undefined>(undefined);
+/** The registry's warnings about the last change. */
+const warnings = signal<readonly string[]>([]);
 
 const NOBODY: Draft = { isNew: true, name: '', groups: '', sshKeys: '', isDisabled: false };
 
@@ -29,10 +32,15 @@ export function UsersPart() {
           Add a user
         </button>
       </p>
+      {warnings.value.map((warning) => (
+        <p key={warning} class="remark" role="alert">
+          <State mood="partly">{warning}</State>
+        </p>
+      ))}
       <Shown answer={users} what="users">
         {(all) => (all.length === 0 ? <Empty title="There are no users yet"> </Empty> : <List all={all} />)}
       </Shown>
-      {draft.value !== undefined && <UserDialog draft={draft} users={users} />}
+      {draft.value !== undefined && <UserDialog draft={draft} users={users} warnings={warnings} />}
     </>
   );
 }
@@ -51,12 +59,18 @@ function Row({ user }: { readonly user: admin.User }) {
   const { name, groups, externalGroups, hasPassword, issuer, sshKeys, disabled } = user;
   const ways = [hasPassword ? 'password' : '', issuer, sshKeys.length > 0 ? 'SSH key' : ''].filter((way) => way !== '');
   const edit = (): void => {
-    draft.value = { isNew: false, name, groups: groups.join(', '), sshKeys: sshKeys.join('\n'), isDisabled: disabled };
+    draft.value = {
+      isNew: false,
+      name,
+      groups: formatGroupList(groups),
+      sshKeys: sshKeys.join('\n'),
+      isDisabled: disabled,
+    };
   };
   return (
     <tr>
       <th scope="row">{name}</th>
-      <td>{[...groups, ...externalGroups].join(', ')}</td>
+      <td>{formatGroupList([...groups, ...externalGroups])}</td>
       <td class="dim extra">{ways.join(', ') || 'single sign-on'}</td>
       <td>{disabled ? <State mood="bad">locked out</State> : <span class="dim">active</span>}</td>
       <td>

@@ -1,0 +1,28 @@
+import type { Command } from 'commander';
+import { printable } from '@xylem/base';
+import { approvePasskey } from '@xylem/trust';
+import { proxyTo } from '../client.ts';
+import { configDirectory } from '../config.ts';
+import { CommandError, STATUS } from '../exit.ts';
+import type { Terminal } from '../options.ts';
+import { explained } from './ssh.ts';
+
+export function addPasskeyCommands(program: Command, terminal: Terminal): void {
+  program
+    .command('passkeys')
+    .description('passkeys for the web UI')
+    .helpCommand(false)
+    .command('approve <code>')
+    .description('activate the passkey that you have just added in the web UI')
+    .option('--identity-dir <folder>', 'where your login is (default ~/.config/xylem)')
+    .action(async (code: string, _: unknown, self: Command) => {
+      if (!/^[0-9a-f-]{20,24}$/i.test(code)) {
+        throw new CommandError(STATUS.usage, `invalid code ${JSON.stringify(code)}; copy it from the web UI`);
+      }
+      const directory = self.optsWithGlobals<{ identityDir?: string }>().identityDir ?? configDirectory();
+      const { user, name } = await approvePasskey(directory, code, proxyTo).catch((error: unknown) => {
+        throw explained(error);
+      });
+      terminal.out(`passkey "${printable(name)}" can now sign in as ${printable(user)}\n`);
+    });
+}

@@ -1,0 +1,40 @@
+import { createHash } from 'node:crypto';
+import { AUTHORITY_PREFIX } from '@xylem/trust';
+import * as z from 'zod';
+import { passkey } from '../access/user-record.ts';
+import type { Passkey } from '../access/user-record.ts';
+import type { AuthorityStore } from '../authority/store.ts';
+
+const PREFIX = `${AUTHORITY_PREFIX}pending-passkeys/`;
+const LIFETIME_MS = 10 * 60_000;
+const stored = z.object({ passkey });
+
+/** Passkeys that await their user's approval: at most one per user, for ten minutes. They cannot sign in. */
+export class PendingPasskeys {
+  readonly #store: AuthorityStore;
+
+  constructor(store: AuthorityStore) {
+    this.#store = store;
+  }
+
+  async put(user: string, pending: Passkey): Promise<void> {
+    const value = JSON.stringify({ passkey: pending });
+    const put = { type: 'putFor' as const, key: `${PREFIX}${user}`, value, ttlMs: LIFETIME_MS };
+    await this.#store.commit({ compares: [], steps: [put] });
+  }
+
+  async get(user: string): Promise<Passkey | undefined> {
+    const { record } = await this.#store.read(`${PREFIX}${user}`, (text) => stored.safeParse(JSON.parse(text)).data);
+    return record?.passkey;
+  }
+
+  async delete(user: string): Promise<void> {
+    await this.#store.commit({ compares: [], steps: [{ type: 'delete', key: `${PREFIX}${user}` }] });
+  }
+}
+
+/** An 80-bit fingerprint such as `3f2a-91bc-07de-55a1-c4e8`. It is not secret; it ties an approval to one key. */
+export function approvalCode({ id, publicKey }: Passkey): string {
+  const digits = createHash('sha256').update(`${id} ${publicKey}`).digest('hex').slice(0, 20);
+  return digits.replaceAll(/(.{4})(?=.)/g, '$1-');
+}
