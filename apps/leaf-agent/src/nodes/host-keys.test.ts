@@ -52,3 +52,15 @@ test('a server without SSH, or none at all, is named as such', { timeout: 10_000
   assert.ok(other.kind === 'failed');
   assert.match(other.detail, /^the SSH host key of web cannot be read: no SSH server/);
 });
+
+test('a host key that cannot be saved is pinned in memory', async (t) => {
+  const sshd = await startSshd();
+  t.after(() => sshd.dispose());
+  const address = parseHostPort(sshd.address) ?? assert.fail();
+  const keys = new HostKeys({ folder: join(sshd.folder, 'missing'), resolve: undefined });
+  assert.equal((await keys.of('web', 22, address)).kind, 'known');
+  await sshd.setUpAnew();
+  const now = performance.now.bind(performance);
+  t.mock.method(performance, 'now', () => now() + 60_000);
+  assert.partialDeepStrictEqual(await keys.of('web', 22, address), { kind: 'failed', outcome: 'denied' });
+});

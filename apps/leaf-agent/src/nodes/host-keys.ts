@@ -1,8 +1,8 @@
-import { existsSync, readFileSync, writeFileSync } from 'node:fs';
+import { existsSync, readFileSync } from 'node:fs';
 import type { Socket } from 'node:net';
 import { join } from 'node:path';
 import { messageOf } from '@xylem/base';
-import { sshKeyLine } from '@xylem/trust';
+import { writeCertificateFile, sshKeyLine } from '@xylem/trust';
 import type { ServiceAddress } from '@xylem/service';
 import type { ServerHostKeyAlgorithm } from 'ssh2';
 import { connectNode, refused } from './connect.ts';
@@ -34,6 +34,9 @@ export class HostKeys {
   /** By name and port of the node. */
   readonly #reads = new Map<string, { readonly atMs: number; readonly key: Promise<HostKey> }>();
 
+  /** Lines that could not be written to their files, by file. An operator must still get in when the disk is full. */
+  readonly #unsaved = new Map<string, string>();
+
   constructor(options: HostKeysOptions) {
     this.#options = options;
   }
@@ -60,13 +63,23 @@ export class HostKeys {
     const connected = await connectNode({ address, timeoutMs: READ_MS, signal, ...(resolve && { resolve }) });
     if (connected.kind === 'failed') return connected;
     const file = join(folder, `host-key-${name}.pub`);
-    const line = existsSync(file) ? readFileSync(file, 'utf8') : undefined;
+    const saved = existsSync(file) ? readFileSync(file, 'utf8') : undefined;
+    const line = saved ?? this.#unsaved.get(file);
     const [type, known] = line?.split(' ') ?? [];
     const key = await readHostKey(connected.socket, type);
-    if (known === key.toString('base64')) return { kind: 'known', key };
-    if (known !== undefined) return refused('denied', changed(file));
-    writeFileSync(file, `${sshKeyLine(key, `seen-${new Date().toISOString()}`)}\n`);
+    if (known !== undefined && known !== key.toString('base64')) return refused('denied', changed(file));
+    if (saved === undefined || known === undefined)
+      this.#remember(file, `${sshKeyLine(key, `seen-${new Date().toISOString()}`)}\n`);
     return { kind: 'known', key };
+  }
+
+  #remember(file: string, line: string): void {
+    try {
+      writeCertificateFile(file, line);
+      this.#unsaved.delete(file);
+    } catch {
+      this.#unsaved.set(file, line);
+    }
   }
 }
 

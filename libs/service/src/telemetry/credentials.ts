@@ -32,6 +32,8 @@ const LINES = {
   'alarm-raised': ['error', EVENT.identityAlarmRaised],
   'alarm-cleared': ['info', EVENT.identityAlarmCleared],
   expired: ['error', EVENT.identityExpired],
+  unsaved: ['error', EVENT.identityUnsaved],
+  saved: ['info', EVENT.identitySaved],
   'folder-broken': ['error', EVENT.identityFolderBroken],
 } as const satisfies Record<string, readonly [LogLevel, EventName]>;
 

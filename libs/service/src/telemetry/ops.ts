@@ -6,6 +6,8 @@ export interface OpsOptions {
   readonly listen: string;
   /** What is not ready yet, one short text each; an empty list means ready. */
   readonly ready: () => readonly string[];
+  /** Why the service cannot write, although it can serve reads. Fails `/readyz`, but not `/readyz?exclude=writes`. */
+  readonly writeProblems?: () => readonly string[];
   /** Prometheus text. */
   readonly metrics: () => string;
 }
@@ -58,7 +60,7 @@ export async function serveOps(options: OpsOptions): Promise<OpsServer> {
 }
 
 async function answer(request: IncomingMessage, options: OpsOptions): Promise<Answer> {
-  const path = request.url?.split('?', 1)[0];
+  const [path, query] = request.url?.split('?', 2) ?? [];
   if (request.method !== 'GET' && request.method !== 'HEAD')
     return { status: 405, type: TEXT, body: 'GET or HEAD only\n' };
   switch (path) {
@@ -67,7 +69,8 @@ async function answer(request: IncomingMessage, options: OpsOptions): Promise<An
     case '/healthz':
       return { status: 200, type: TEXT, body: 'ok\n' };
     case '/readyz': {
-      const missing = options.ready();
+      const excludesWrites = new URLSearchParams(query).getAll('exclude').includes('writes');
+      const missing = [...(excludesWrites ? [] : (options.writeProblems?.() ?? [])), ...options.ready()];
       return missing.length === 0
         ? { status: 200, type: TEXT, body: 'ok\n' }
         : { status: 503, type: TEXT, body: `${missing.join('\n')}\n` };

@@ -1,5 +1,5 @@
 import { existsSync } from 'node:fs';
-import { joinByToken, renewIdentity } from '../joining/enrolment.ts';
+import { joinByToken } from '../joining/enrolment.ts';
 import type { JoinAs } from '../joining/enrolment.ts';
 import { EnrolmentError } from '../joining/enrolment-error.ts';
 import { hasIdentity, readIdentityFolder } from './identity-folder.ts';
@@ -11,6 +11,7 @@ import { IdentityKeeper } from './identity-keeper.ts';
 import type { IdentityNews } from './identity-keeper.ts';
 import { parseJoinToken } from '../joining/join-token.ts';
 import { KeyFileError, readSecret } from './key-file.ts';
+import { Renewer } from './renewer.ts';
 import { readOwnUris } from '../certificates/verified-certificate.ts';
 
 /** What a service's credentials tell, beside what an identity that joined does. */
@@ -62,8 +63,10 @@ const RETRY = { minMs: 500, growth: 1.5, maxMs: 10_000 } as const;
  */
 export async function openCredentials(options: CredentialOptions): Promise<IdentityKeeper> {
   const { folder } = options;
-  await joinIfNeeded(options);
+  const renewer = new Renewer(folder.directory);
+  await joinIfNeeded(options, renewer);
   const keeper = new IdentityKeeper({
+    renewer,
     directory: folder.directory,
     addresses: folder.addresses,
     onNews: options.onNews,
@@ -86,11 +89,11 @@ function mismatch(cert: string, { domain, identity: wanted }: CredentialOptions,
   return `${subject} the certificate of ${is}, the configuration says ${should}; correct the names there or use the right files`;
 }
 
-async function joinIfNeeded(options: CredentialOptions): Promise<void> {
+async function joinIfNeeded(options: CredentialOptions, renewer: Renewer): Promise<void> {
   const { folder } = options;
   const { directory, tokenFile, joinCommand } = folder;
   const ended = endOf(directory);
-  if (ended === undefined || (ended !== 'none' && (await cameBack(options)))) return;
+  if (ended === undefined || (ended !== 'none' && (await cameBack(options, renewer)))) return;
   const what =
     ended === 'none'
       ? `identity.dir: ${directory} holds no identity`
@@ -118,10 +121,10 @@ async function joinIfNeeded(options: CredentialOptions): Promise<void> {
 }
 
 /** Renews an identity that ended while its service was off, as soon as a registry answers. False when that is refused for good. */
-async function cameBack({ onNews, folder }: CredentialOptions): Promise<boolean> {
+async function cameBack({ onNews, folder }: CredentialOptions, renewer: Renewer): Promise<boolean> {
   for (let failures = 0; ; failures += 1) {
     try {
-      const { facts } = await renewIdentity(folder.directory, folder.addresses());
+      const { facts } = await renewer.renew(folder.addresses());
       onNews({ kind: 'renewed', facts });
       return true;
     } catch (error) {

@@ -124,13 +124,19 @@ export function installIdentity(directory: string, { facts: known, material }: S
   prepareIdentityFolder(directory);
   const name = `v${known.generation}-${randomBytes(4).toString('hex')}`;
   const version = join(directory, name);
-  makePrivateDirectory(version);
-  writeKeyFile(join(version, 'key.pem'), material.key);
-  writeCertificateFile(join(version, 'cert.pem'), material.cert);
-  writeCertificateFile(join(version, 'ca.pem'), material.ca);
-  writeCertificateFile(join(version, FACTS), `${JSON.stringify(known, null, 2)}\n`);
-  syncDirectory(version);
-  link(directory, name, CURRENT);
+  try {
+    makePrivateDirectory(version);
+    writeKeyFile(join(version, 'key.pem'), material.key);
+    writeCertificateFile(join(version, 'cert.pem'), material.cert);
+    writeCertificateFile(join(version, 'ca.pem'), material.ca);
+    writeCertificateFile(join(version, FACTS), `${JSON.stringify(known, null, 2)}\n`);
+    syncDirectory(version);
+    link(directory, name, CURRENT);
+  } catch (error) {
+    // On a full disk every attempt would leave another partial version.
+    rmSync(version, { recursive: true, force: true });
+    throw error;
+  }
   for (const file of FILES) if (!isLink(join(directory, file))) link(directory, join(CURRENT, file), file);
   syncDirectory(directory);
   forgetNextKey(directory, material.key);

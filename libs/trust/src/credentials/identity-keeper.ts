@@ -1,9 +1,10 @@
 import { messageOf } from '@xylem/base';
-import { assertSame, renewIdentity } from '../joining/enrolment.ts';
+import { assertSame } from '../joining/enrolment.ts';
 import type { StandingWay } from '../joining/enrolment.ts';
 import { EnrolmentError } from '../joining/enrolment-error.ts';
 import { readIdentityFacts, readIdentityFolder } from './identity-folder.ts';
 import type { EnrolmentAddress, IdentityFacts, StoredIdentity } from './identity-folder.ts';
+import { Renewer } from './renewer.ts';
 import type { TlsMaterial } from './tls-material.ts';
 import type { TlsSource } from './tls-source.ts';
 
@@ -19,6 +20,9 @@ export type IdentityNews =
   | { readonly kind: 'alarm-raised'; readonly detail: string; readonly remainingMs: number }
   | { readonly kind: 'alarm-cleared' }
   | { readonly kind: 'expired' }
+  /** The renewed certificate is in use but could not be written to the folder; `saved` follows when it could. */
+  | { readonly kind: 'unsaved'; readonly detail: string }
+  | { readonly kind: 'saved' }
   /** What is in the folder now cannot be used; the version before goes on. */
   | { readonly kind: 'folder-broken'; readonly detail: string };
 
@@ -28,6 +32,8 @@ export interface IdentityKeeperOptions {
   /** Where renewals are asked for, in turn; asked each time. */
   readonly addresses: () => readonly EnrolmentAddress[];
   readonly onNews: (news: IdentityNews) => void;
+  /** Continues with one that has already renewed this folder. */
+  readonly renewer?: Renewer;
 }
 
 /** The certificate in use. Moments are on the monotonic clock. */
@@ -61,6 +67,7 @@ const LOOK_INTERVAL_MS = 2_000;
 export class IdentityKeeper implements TlsSource {
   readonly #options: IdentityKeeperOptions;
   readonly #listeners = new Set<(material: TlsMaterial) => void>();
+  readonly #renewer: Renewer;
   #stored: StoredIdentity;
   #life: Life;
   /** undefined while a renewal is under way, and after one was refused for good. */
@@ -77,7 +84,9 @@ export class IdentityKeeper implements TlsSource {
 
   constructor(options: IdentityKeeperOptions) {
     this.#options = options;
-    this.#stored = readIdentityFolder(options.directory);
+    this.#renewer = options.renewer ?? new Renewer(options.directory);
+    this.#stored = this.#renewer.unsaved?.current ?? readIdentityFolder(options.directory);
+    this.#reportUnsaved();
     this.#life = this.#begin();
     this.#look();
   }
@@ -147,7 +156,10 @@ export class IdentityKeeper implements TlsSource {
   /** Does every step that is due by now, and comes back for the next one. */
   readonly #look = (): void => {
     if (this.#closed) return;
-    if (!this.#isRenewing) this.#lookAtFolder();
+    if (!this.#isRenewing) {
+      this.#lookAtFolder();
+      if (this.#renewer.save()) this.#options.onNews({ kind: 'saved' });
+    }
     this.#followClock();
     const life = this.#life;
     const now = performance.now();
@@ -195,11 +207,12 @@ export class IdentityKeeper implements TlsSource {
   }
 
   async #renew(): Promise<void> {
-    const { directory, addresses } = this.#options;
+    const { addresses, onNews } = this.#options;
+    const wasUnsaved = this.#renewer.unsaved !== undefined;
     this.#renewAt = undefined;
     this.#isRenewing = true;
     try {
-      this.#stored = await renewIdentity(directory, addresses(), this.#stored.facts, this.#standing);
+      this.#stored = await this.#renewer.renew(addresses(), this.#stored.facts, this.#standing);
     } catch (error) {
       this.#isRenewing = false;
       if (!this.#closed) this.#failed(error);
@@ -208,11 +221,20 @@ export class IdentityKeeper implements TlsSource {
     this.#isRenewing = false;
     if (this.#closed) return;
     this.#taken('renewed');
+    this.#reportUnsaved();
+    if (wasUnsaved && this.#renewer.unsaved === undefined) onNews({ kind: 'saved' });
     // By a wall clock that is wrong the new certificate may have ended already.
     this.#renewAt = Math.max(this.#renewAt ?? 0, performance.now() + this.#pause(RETRY_MS.last));
     if (this.#isAdvised) this.#hurry();
     this.#isAdvised = false;
     this.#look();
+  }
+
+  #reportUnsaved(): void {
+    const cause = this.#renewer.unsaved?.cause;
+    if (cause === undefined) return;
+    const detail = `cannot save the renewed certificate: ${cause}; renewals continue in memory; free space on that disk or repair it`;
+    this.#options.onNews({ kind: 'unsaved', detail });
   }
 
   #failed(error: unknown): void {
@@ -239,12 +261,13 @@ export class IdentityKeeper implements TlsSource {
     const { directory, onNews } = this.#options;
     try {
       const facts = readIdentityFacts(directory);
-      const { facts: known, material } = this.#stored;
+      const { facts: known, material } = this.#renewer.unsaved?.onDisk ?? this.#stored;
       if (facts === undefined || sameVersion(facts, known)) return;
       const found = readIdentityFolder(directory);
       assertSame(directory, found.facts, known);
       this.#lastProblem = '';
-      if (found.material.cert === material.cert) return;
+      if (found.material.cert === material.cert || found.material.cert === this.#stored.material.cert) return;
+      this.#renewer.discard();
       this.#stored = found;
     } catch (error) {
       const detail = messageOf(error);

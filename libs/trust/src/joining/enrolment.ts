@@ -12,6 +12,7 @@ import type { Granted } from './enrolment-exchange.ts';
 import { identityUri } from '../certificates/identity.ts';
 import type { Identity } from '../certificates/identity.ts';
 import { KeyFileError } from '../credentials/key-file.ts';
+import type { Secret } from '../credentials/secret.ts';
 import { signRequest } from './signed-request.ts';
 import type { JoinToken } from './join-token.ts';
 import { derOfPem } from '../certificates/pem.ts';
@@ -77,8 +78,19 @@ export async function renewIdentity(
   standing?: StandingWay,
 ): Promise<StoredIdentity> {
   const { stored, key } = await beginRenewal(directory);
-  const { facts, material } = stored;
-  assertSame(directory, facts, expected ?? facts);
+  assertSame(directory, stored.facts, expected ?? stored.facts);
+  const renewed = await requestRenewal(stored, key, addresses, standing);
+  installIdentity(directory, renewed);
+  return renewed;
+}
+
+/** Gets a certificate for `key` without touching the disk. Rejects with an EnrolmentError. */
+export async function requestRenewal(
+  { facts, material }: StoredIdentity,
+  key: Secret<string>,
+  addresses: readonly EnrolmentAddress[],
+  standing?: StandingWay,
+): Promise<StoredIdentity> {
   const made = requestFor(key);
   const body = { generation: facts.generation, ...signRequest(RENEW_PATH, material, made.request) };
   const granted =
@@ -86,7 +98,7 @@ export async function renewIdentity(
     (await inTurn(addresses, (address) => ask(address, facts.domain, material.ca, RENEW_PATH, body)));
   checkedGrant(granted, made, facts.domain);
   if (granted.identity !== facts.identity) throw unusable(`the certificate is for ${granted.identity}`);
-  return keepGranted(directory, facts.enrol, granted, made);
+  return identityOf(facts.enrol, granted, made);
 }
 
 /** Throws a KeyFileError when the folder holds another identity than before: whoever runs as that one goes on as it. */
@@ -195,8 +207,14 @@ export function keepGranted(
   granted: Granted,
   made: KeyWithRequest,
 ): StoredIdentity {
+  const stored = identityOf(enrol, granted, made);
+  installIdentity(directory, stored);
+  return stored;
+}
+
+function identityOf(enrol: readonly EnrolmentAddress[], granted: Granted, made: KeyWithRequest): StoredIdentity {
   const { identity, domain, generation, issuedAtMs, notAfterMs, trustGeneration, certificate, trust } = granted;
-  const stored: StoredIdentity = {
+  return {
     facts: {
       identity,
       domain,
@@ -208,6 +226,4 @@ export function keepGranted(
     },
     material: { ca: trust, cert: certificate, key: made.key.reveal() },
   };
-  installIdentity(directory, stored);
-  return stored;
 }

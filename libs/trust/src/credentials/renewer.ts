@@ -1,0 +1,117 @@
+import { createPrivateKey } from 'node:crypto';
+import { messageOf } from '@xylem/base';
+import { derivedKey } from '../certificates/derived-key.ts';
+import { publicKeyOf } from '../certificates/keys.ts';
+import { assertSame, requestRenewal } from '../joining/enrolment.ts';
+import type { StandingWay } from '../joining/enrolment.ts';
+import { EnrolmentError } from '../joining/enrolment-error.ts';
+import { beginRenewal, installIdentity, readIdentityFolder } from './identity-folder.ts';
+import type { EnrolmentAddress, IdentityFacts, StoredIdentity } from './identity-folder.ts';
+import { Secret } from './secret.ts';
+
+/** A renewed identity that exists only in memory. */
+interface Unsaved {
+  readonly current: StoredIdentity;
+  /** The last version that the directory holds. */
+  readonly onDisk: StoredIdentity;
+  /** The key for the next renewal. */
+  readonly spareKey: Secret<string>;
+  readonly cause: string;
+  /** The registry may already have replaced `current`, so only a repetition of the request is safe. */
+  readonly isAwaitingAnswer: boolean;
+}
+
+const UNWRITABLE = new Set<unknown>(['ENOSPC', 'EDQUOT', 'EROFS', 'EIO', 'EACCES', 'EPERM']);
+
+/**
+ * Renews the identity in a directory, in memory while the directory cannot be written.
+ *
+ * A registry accepts a renewal from the newest key, or a repetition of the last renewal. So that a restart succeeds with only what is on
+ * disk, renewals in memory alternate between the key on disk and one other key that the next process can find too: `next-key.pem`, or
+ * else a key derived from the one on disk. Fresh random keys resume once the identity is saved.
+ */
+export class Renewer {
+  readonly #directory: string;
+  #unsaved: Unsaved | undefined;
+  /** A request with the fallback key may have been granted without a trace on disk, perhaps to the previous process. */
+  #mayHaveUsedFallback = true;
+
+  constructor(directory: string) {
+    this.#directory = directory;
+  }
+
+  get unsaved(): Pick<Unsaved, 'current' | 'onDisk' | 'cause'> | undefined {
+    return this.#unsaved;
+  }
+
+  /** Rejects as `renewIdentity`, except that a directory which cannot be written is no error. */
+  async renew(
+    addresses: readonly EnrolmentAddress[],
+    expected?: Pick<IdentityFacts, 'identity' | 'domain'>,
+    standing?: StandingWay,
+  ): Promise<StoredIdentity> {
+    const ask: Ask = (stored, key) => requestRenewal(stored, key, addresses, standing);
+    const renewed =
+      this.#unsaved === undefined ? await this.#fromDisk(ask, expected) : await this.#fromMemory(ask, this.#unsaved);
+    this.#unsaved = renewed;
+    this.save();
+    return renewed.current;
+  }
+
+  /** Tries to write an unsaved identity to the directory. Returns whether it did. */
+  save(): boolean {
+    const unsaved = this.#unsaved;
+    if (unsaved === undefined || unsaved.isAwaitingAnswer) return false;
+    try {
+      installIdentity(this.#directory, unsaved.current);
+    } catch (error) {
+      this.#unsaved = { ...unsaved, cause: messageOf(error) };
+      return false;
+    }
+    this.#unsaved = undefined;
+    return true;
+  }
+
+  /** The directory has received another identity, which takes precedence. */
+  discard(): void {
+    this.#unsaved = undefined;
+  }
+
+  async #fromMemory(ask: Ask, unsaved: Unsaved): Promise<Unsaved> {
+    this.#unsaved = { ...unsaved, isAwaitingAnswer: true };
+    const current = await ask(unsaved.current, unsaved.spareKey);
+    return { ...unsaved, current, spareKey: new Secret(unsaved.current.material.key), isAwaitingAnswer: false };
+  }
+
+  async #fromDisk(ask: Ask, expected: Pick<IdentityFacts, 'identity' | 'domain'> | undefined): Promise<Unsaved> {
+    const { stored, key } = await beginRenewal(this.#directory).catch((error: unknown) => {
+      if (!isUnwritable(error)) throw error;
+      const onDisk = readIdentityFolder(this.#directory);
+      return { stored: onDisk, key: fallbackKey(onDisk) };
+    });
+    assertSame(this.#directory, stored.facts, expected ?? stored.facts);
+    const fallback = fallbackKey(stored);
+    const isFallback = publicKeyOf(key).equals(publicKeyOf(fallback));
+    this.#mayHaveUsedFallback ||= isFallback;
+    const current = await ask(stored, key).catch((error: unknown) => {
+      // The disk was repaired after a renewal with the fallback key, of which it has no trace.
+      if (isFallback || !this.#mayHaveUsedFallback || !(error instanceof EnrolmentError) || error.code !== 'replaced')
+        throw error;
+      return ask(stored, fallback);
+    });
+    this.#mayHaveUsedFallback = false;
+    return { current, onDisk: stored, spareKey: new Secret(stored.material.key), cause: '', isAwaitingAnswer: false };
+  }
+}
+
+type Ask = (stored: StoredIdentity, key: Secret<string>) => Promise<StoredIdentity>;
+
+function fallbackKey({ material }: StoredIdentity): Secret<string> {
+  const { d = '' } = createPrivateKey(material.key).export({ format: 'jwk' });
+  const key = derivedKey(Buffer.from(d, 'base64url'), 'xylem-renewal-without-disk');
+  return new Secret(key.export({ type: 'pkcs8', format: 'pem' }).toString());
+}
+
+function isUnwritable(error: unknown): boolean {
+  return error instanceof Error && (('code' in error && UNWRITABLE.has(error.code)) || isUnwritable(error.cause));
+}
