@@ -2,6 +2,7 @@ import { TRUST_KEY, decodeTrust, encodeRecord, firstTrust, unchanged, makeRoot }
 import type { TrustRecord } from '@xylem/trust';
 import { awaitStore } from './await-store.ts';
 import type { AuthorityStore } from './store.ts';
+import { assertNoEarlierAuthority } from './traces.ts';
 
 /**
  * The trust of the domain, as soon as the store answers. Rejects with an OperatingError when it does not for a minute.
@@ -11,16 +12,20 @@ import type { AuthorityStore } from './store.ts';
 export async function awaitTrust(
   store: AuthorityStore,
   domain: string,
+  dataDir: string,
   onAwaited: (detail: string) => void,
 ): Promise<TrustRecord> {
-  return awaitStore(() => settleTrust(store, domain), onAwaited);
+  return awaitStore(() => settleTrust(store, domain, dataDir), onAwaited);
 }
 
 /** What the store says, or, in a store without any, a new root. Of registries that start at once, one makes it. */
-async function settleTrust(store: AuthorityStore, domain: string): Promise<TrustRecord> {
+async function settleTrust(store: AuthorityStore, domain: string, dataDir: string): Promise<TrustRecord> {
   const read = await store.read(TRUST_KEY, decodeTrust);
   if (read.record !== undefined) return read.record;
+  await assertNoEarlierAuthority(store, dataDir);
   const trust = firstTrust(await makeRoot(domain));
   const put = { type: 'put' as const, key: TRUST_KEY, value: encodeRecord(trust), lease: 0n };
-  return (await store.commit({ compares: [unchanged(read)], steps: [put] })) ? trust : settleTrust(store, domain);
+  return (await store.commit({ compares: [unchanged(read)], steps: [put] }))
+    ? trust
+    : settleTrust(store, domain, dataDir);
 }

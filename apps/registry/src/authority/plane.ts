@@ -1,3 +1,4 @@
+import { dirname } from 'node:path';
 import { messageOf } from '@xylem/base';
 import type { AuditLog, JoinRole, EnrolmentAddress, TlsSource } from '@xylem/trust';
 import { IDENTITIES_PREFIX, TRUST_KEY, decodeIdentity, decodeTrust, trustPem, unchanged } from '@xylem/trust';
@@ -81,7 +82,9 @@ export class AuthorityPlane {
   /** Opens the authority, making it when the store knows none. Rejects with an OperatingError when the store does not answer for a minute. */
   static async open(options: PlaneOptions): Promise<AuthorityPlane> {
     const { store, domain, onNews } = options;
-    const trust = await awaitTrust(store, domain, (detail) => onNews({ kind: 'store-awaited', detail }));
+    const trust = await awaitTrust(store, domain, dirname(options.adminDirectory), (detail) =>
+      onNews({ kind: 'store-awaited', detail }),
+    );
     const keyring = new Keyring(domain, trust);
     return new AuthorityPlane(options, keyring, await OwnIdentity.open({ ...options, keyring, now: () => Date.now() }));
   }
