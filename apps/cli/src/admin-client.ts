@@ -1,4 +1,4 @@
-import { existsSync, readFileSync, readdirSync } from 'node:fs';
+import { existsSync, readdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { ConnectError, parseHostPort } from '@xylem/connection';
 import { StatusError, GrpcChannel } from '@xylem/grpc';
@@ -11,6 +11,7 @@ import { identityFiles, waitFor } from './client.ts';
 import { SYSTEM_STATE, adminEnvironment, stateDirectory } from './config.ts';
 import { CommandError, STATUS } from './exit.ts';
 import { refusal } from './status-error.ts';
+import { readTextFile } from './text-file.ts';
 
 /** Options that every command which administers a registry has. */
 export interface AdminFlags {
@@ -89,8 +90,8 @@ function registriesOf({ registry }: AdminFlags, directory: string): readonly str
 function registryBeside(directory: string): string | undefined {
   const file = join(directory, '..', 'registry.yaml');
   if (!existsSync(file)) return undefined;
-  const listen: unknown = parseDocument(readFileSync(file, 'utf8')).get('listen');
-  const port = typeof listen === 'string' ? parseHostPort(listen)?.port : undefined;
+  const listen: unknown = parseDocument(readTextFile(file)).get('listen');
+  const port = typeof listen === 'string' ? /:(\d+)$/.exec(listen)?.[1] : undefined;
   return port === undefined ? undefined : `127.0.0.1:${port}`;
 }
 

@@ -1,15 +1,24 @@
 import { existsSync, mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { domainName } from '@xylem/service';
 import { Document, parseDocument } from 'yaml';
 import * as z from 'zod';
 import { CommandError, STATUS } from './exit.ts';
+import { normalizeAddress, ROOT_PORT } from './normalize-input.ts';
 import { readTextFile } from './text-file.ts';
 
 const CLIENT_FILE = 'client.yaml';
 
 const remembered = z.object({
-  root: z.array(z.string()).catch([]),
-  domain: z.string().optional().catch(undefined),
+  root: z
+    .union([z.array(z.string()), z.string().transform((text) => text.split(','))])
+    .transform((list) => list.map((text) => normalizeAddress(text, ROOT_PORT)))
+    .catch([]),
+  domain: z
+    .string()
+    .transform((text) => domainName().safeParse(text).data ?? text)
+    .optional()
+    .catch(undefined),
   user: z.string().optional().catch(undefined),
   oidc: z.boolean().catch(false),
   pin: z.string().optional().catch(undefined),

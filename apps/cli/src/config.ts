@@ -4,8 +4,10 @@ import { delimiter, isAbsolute, join, resolve } from 'node:path';
 import { isatty } from 'node:tty';
 import { address, domainName, durationMs, loadConfig } from '@xylem/service';
 import { VERSION } from '@xylem/service/version';
+import { expandHome } from '@xylem/trust';
 import * as z from 'zod';
 import { CommandError, STATUS } from './exit.ts';
+import { normalizeAddress, REGISTRY_PORT } from './normalize-input.ts';
 
 /** Options that every command which talks to a root proxy has. */
 export interface ConnectionFlags {
@@ -53,22 +55,31 @@ export interface ClientConfig {
   readonly identityDir: string;
 }
 
+/** An empty variable counts as unset, because Compose and Helm pass unset values on as empty ones. */
+function variable(name: string): string | undefined {
+  const value = process.env[name];
+  return value?.trim() === '' ? undefined : value;
+}
+
+function pathVariable(name: string): string | undefined {
+  const value = variable(name);
+  return value === undefined ? undefined : expandHome(value);
+}
+
 /** `$XDG_CONFIG_HOME/xylem`, by default `~/.config/xylem`. */
 export function configDirectory(): string {
-  const base = process.env['XDG_CONFIG_HOME'];
-  return join(base === undefined || base === '' ? join(homedir(), '.config') : base, 'xylem');
+  return join(pathVariable('XDG_CONFIG_HOME') ?? join(homedir(), '.config'), 'xylem');
 }
 
 /** Where services of this user keep what they have: /var/lib/xylem for root, else `$XDG_STATE_HOME/xylem`, by default `~/.local/state/xylem`. */
 export function stateDirectory(): string {
   if (process.getuid?.() === 0) return SYSTEM_STATE;
-  const base = process.env['XDG_STATE_HOME'];
-  return join(base === undefined || base === '' ? join(homedir(), '.local', 'state') : base, 'xylem');
+  return join(pathVariable('XDG_STATE_HOME') ?? join(homedir(), '.local', 'state'), 'xylem');
 }
 
 /** The login name of the person at the terminal, also behind sudo. */
 export function ownUserName(): string {
-  return process.env['SUDO_USER'] ?? userInfo().username;
+  return variable('SUDO_USER') ?? userInfo().username;
 }
 
 /**
@@ -78,7 +89,7 @@ export function ownUserName(): string {
 export function loadClientConfig(flags: ConnectionFlags): ClientConfig {
   const folder = configDirectory();
   const standard = join(folder, 'client.yaml');
-  const file = flags.config ?? process.env['XYLEM_CONFIG'] ?? (existsSync(standard) ? standard : undefined);
+  const file = flags.config ?? pathVariable('XYLEM_CONFIG') ?? (existsSync(standard) ? standard : undefined);
   // Where administrators type, the environment says how to reach a registry as well.
   const env = { ...process.env, XYLEM_ADMIN_DIR: undefined, XYLEM_REGISTRY: undefined };
   const outcome = loadConfig(CLIENT_CONFIG, { argv: toArguments(flags, file), env });
@@ -90,7 +101,7 @@ export function loadClientConfig(flags: ConnectionFlags): ClientConfig {
         isRootGiven: flags.root !== undefined,
       };
     case 'invalid':
-      if (file === undefined && (flags.root ?? process.env['XYLEM_ROOT']) === undefined) {
+      if (file === undefined && (flags.root ?? variable('XYLEM_ROOT')) === undefined) {
         throw new CommandError(STATUS.usage, NO_LOGIN_YET);
       }
       throw new CommandError(
@@ -133,19 +144,25 @@ export function adminEnvironment(): {
   readonly adminDir: string | undefined;
   readonly registries: readonly string[] | undefined;
 } {
-  return { adminDir: process.env['XYLEM_ADMIN_DIR'], registries: process.env['XYLEM_REGISTRY']?.split(',') };
+  const registries = variable('XYLEM_REGISTRY')
+    ?.split(',')
+    .filter((text) => text.trim() !== '');
+  return {
+    adminDir: pathVariable('XYLEM_ADMIN_DIR'),
+    registries: registries?.map((text) => normalizeAddress(text, REGISTRY_PORT)),
+  };
 }
 
 /** What Kubernetes tells a pod about itself: where its API is, and the folder of the pod's service account. */
 export function kubernetesEnvironment():
   | { readonly host: string; readonly port: string; readonly account: string }
   | undefined {
-  const { KUBERNETES_SERVICE_HOST: host, KUBERNETES_SERVICE_PORT: port = '443' } = process.env;
-  const account = process.env['KUBERNETES_SERVICE_ACCOUNT_DIR'] ?? '/var/run/secrets/kubernetes.io/serviceaccount';
+  const [host, port = '443'] = [variable('KUBERNETES_SERVICE_HOST'), variable('KUBERNETES_SERVICE_PORT')];
+  const account = variable('KUBERNETES_SERVICE_ACCOUNT_DIR') ?? '/var/run/secrets/kubernetes.io/serviceaccount';
   return host === undefined ? undefined : { host, port, account };
 }
 
 /** Where a service in the same environment has its /readyz; see `ops.listen`. */
 export function opsEnvironment(): string | undefined {
-  return process.env['XYLEM_OPS_LISTEN'];
+  return variable('XYLEM_OPS_LISTEN');
 }

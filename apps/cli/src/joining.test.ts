@@ -177,7 +177,7 @@ describe('tokens, joining and identities', LIMIT, () => {
     for (const [args, input, words] of [
       [['join'], 'hunter2', /^xylem: that is no join line, or not the whole of it; copy all of it/],
       [['join'], `${line}`, /the line names no address; add --root/],
-      [['join', '--root', 'x'], line, /--root "x" is not host:port/],
+      [['join', '--root', 'x:y'], line, /--root "x:y" is not host:port/],
       [['join', '--root', 'x:1', '--node', 'web'], line, /--node "web" cannot be used; write name=host:port/],
       [['join', '--root', 'x:1', '--name', 'A b'], line, /--name "A b" is not a name/],
       [['join', '--name', 'enrol'], line.replace('agent', 'proxy@x:1'), /--name "enrol" is not a name/],
@@ -238,7 +238,7 @@ describe('tokens, joining and identities', LIMIT, () => {
       [['tokens', 'rm', 'zzz'], /^xylem: that is no fingerprint of a token/],
       [['policy', 'get', '--version-number', '99'], /^xylem: version 99 is not kept/],
       [['users', 'add', 'eve', '--no-password', '--password-file', '-'], /exclude each other/],
-      [['tokens', 'ls', '--registry', 'foo'], /^xylem: --registry "foo" is not an address; write host:port/],
+      [['tokens', 'ls', '--registry', 'f o'], /^xylem: --registry "f o" is not an address; write host:port/],
     ] as const) {
       const { status, out, err } = await administer(...args);
       assert.deepEqual([status, out], [2, ''], args.join(' '));

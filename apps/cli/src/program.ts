@@ -17,6 +17,7 @@ import { loadClientConfig, opsEnvironment } from './config.ts';
 import { addConnectionCommands } from './connection-commands.ts';
 import { CommandError, STATUS } from './exit.ts';
 import { addLegacyCommands } from './legacy/commands.ts';
+import { normalizeInput } from './normalize-input.ts';
 import { adminFlags, flagsOf, withAdminOptions, withConnectionOptions } from './options.ts';
 import type { Terminal } from './options.ts';
 import { awaitReady } from './machine/connected.ts';
@@ -82,6 +83,7 @@ export function createProgram(terminal: Terminal): Command {
   addAuditCommands(program, terminal);
   addCompletion(program, terminal);
   addLegacyCommands(program, terminal);
+  normalizeInput(program);
   pointToHelp(program, 'xylem');
   return inGroups(program);
 }

@@ -10,6 +10,7 @@ import { CommandError, STATUS } from './exit.ts';
 import { program as ownProgram } from './machine/unit.ts';
 import { flagsOf, withConnectionOptions } from './options.ts';
 import type { Terminal } from './options.ts';
+import { sshMatchCommand } from './quoting.ts';
 
 /** The system's own ssh, and what else uses it, without a question about keys. */
 export function addSshCommands(program: Command, terminal: Terminal): void {
@@ -88,7 +89,7 @@ function sshConfiguration(setup: SshSetup, leaves: readonly string[]): string {
   return [
     // The file that this is appended to may lack a final newline.
     '\n# Of xylem ssh-config, for ~/.ssh/config. When there is a new leaf cluster, replace these lines.\n',
-    `Match host ${hosts.join()} exec "${setup.xylem} ssh-login %r@%h:%p"\n`,
+    `Match host ${hosts.join()} exec "${sshMatchCommand(setup.xylem)} ssh-login %r@%h:%p"\n`,
     lines([loginOption(setup)]),
     `Host ${hosts.join(' ')}\n`,
     lines(sshOptions(setup)),
@@ -97,7 +98,7 @@ function sshConfiguration(setup: SshSetup, leaves: readonly string[]): string {
 
 function setupOf(self: Command): SshSetup {
   const flags = flagsOf(self);
-  const xylem = [...ownCommand(), ...flagArguments(flags)].map(shellWord).join(' ');
+  const xylem = [...ownCommand(), ...flagArguments(flags)];
   return { config: loadClientConfig(flags), xylem };
 }
 
@@ -108,12 +109,6 @@ function ownCommand(): readonly string[] {
     .find(isExecutable);
   if (found !== undefined) return [found];
   return ownProgram();
-}
-
-/** As a shell reads it, and ssh before, for which `%` begins a token. */
-function shellWord(text: string): string {
-  const word = text.replaceAll('%', '%%');
-  return /^[\w%+,./:=@-]+$/.test(word) ? word : `'${word.replaceAll("'", "'\\''")}'`;
 }
 
 function isExecutable(file: string): boolean {

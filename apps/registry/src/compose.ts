@@ -1,5 +1,5 @@
 import { messageOf } from '@xylem/base';
-import { openAudit } from '@xylem/trust';
+import { openAudit, readTextFile } from '@xylem/trust';
 import type { AuditLog } from '@xylem/trust';
 import type { RegistryConfig, RegistryStatus } from '@xylem/control';
 import { OperatingError, auditHooks, EVENT, serveOps, startTelemetry } from '@xylem/service';
@@ -7,7 +7,6 @@ import type { RunningService, Telemetry } from '@xylem/service';
 import { VERSION } from '@xylem/service/version';
 import { openEmbeddedStore, openEtcdStore, openToStrangers, takeOverEmbeddedStore } from '@xylem/store';
 import type { EtcdTls, RecordStore } from '@xylem/store';
-import { readFileSync } from 'node:fs';
 import type { AuthorityPlane } from './authority/plane.ts';
 import { dataDirOf } from './config.ts';
 import type { RegistrySettings } from './config.ts';
@@ -149,7 +148,7 @@ async function openStore(settings: RegistrySettings): Promise<RecordStore> {
 type TlsFiles = NonNullable<Extract<RegistrySettings['store'], { readonly kind: 'etcd' }>['tls']>;
 
 function readTls({ ca, cert, key }: TlsFiles): EtcdTls {
-  const pem = (path: string): string => readFileSync(path, 'utf8');
+  const pem = (path: string): string => readTextFile(path);
   return {
     ca: pem(ca),
     ...(cert === undefined ? {} : { cert: pem(cert) }),

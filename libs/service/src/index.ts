@@ -1,6 +1,6 @@
 export { addressGroup, httpProxyFor, httpProxyUrlFor, plainAddress, reachableHost } from './addresses.ts';
 export { commonKeys, identityKeys } from './config/common.ts';
-export { listConfigKeys, loadConfig } from './config/config.ts';
+export { listConfigKeys, loadConfig, MAX_CONFIG_BYTES } from './config/config.ts';
 export type { ConfigInput, ConfigOutcome } from './config/config.ts';
 export type { LegacyKeys } from './config/legacy.ts';
 export {
@@ -12,9 +12,9 @@ export {
   name,
   parseServiceAddress,
   readableFile,
-  serviceAddress,
 } from './config/schemas.ts';
 export type { ServiceAddress } from './config/schemas.ts';
+export { readYamlDocument } from './config/yaml.ts';
 export { EXIT, OperatingError, runService } from './run.ts';
 export type { RunningService } from './run.ts';
 export { SYSTEM_CLOCK, SYSTEM_RANDOM } from './system.ts';

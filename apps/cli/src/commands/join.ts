@@ -1,4 +1,4 @@
-import { existsSync, readFileSync } from 'node:fs';
+import { existsSync } from 'node:fs';
 import { dirname, join, resolve } from 'node:path';
 import {
   EnrolmentError,
@@ -11,8 +11,7 @@ import {
 import { isName, isProxyName } from '@xylem/base';
 import type { EnrolmentAddress, JoinLine } from '@xylem/trust';
 import { parseHostPort, formatHostPort } from '@xylem/connection';
-import { httpProxyUrlFor, reachableHost } from '@xylem/service';
-import { parse } from 'yaml';
+import { httpProxyUrlFor, MAX_CONFIG_BYTES, reachableHost, readYamlDocument } from '@xylem/service';
 import { proxyTo, waitFor } from '../client.ts';
 import { stateDirectory } from '../config.ts';
 import { CommandError, STATUS } from '../exit.ts';
@@ -25,7 +24,9 @@ import type { Runner } from '../machine/runner.ts';
 import { offerSshLogins } from '../machine/ssh-server.ts';
 import { hasUnit, startUnit, unitName } from '../machine/unit.ts';
 import { askLine, askSecret, canAsk, canAskSecret, secretFrom } from '../prompt.ts';
+import { shellCommand } from '../quoting.ts';
 import { startService } from '../services.ts';
+import { readTextFile } from '../text-file.ts';
 
 export interface JoinFlags {
   /** `web=127.0.0.1:22` */
@@ -128,7 +129,7 @@ async function planJoin(line: JoinLine, flags: JoinFlags, note: Note): Promise<J
   const name = nameOf(role, flags.name);
   const folder = resolve(flags.dir ?? join(stateDirectory(), SERVICES[role]));
   refuseOthersFolder(folder, role);
-  const nodes = role === 'agent' ? await nodesOf(folder, flags, note) : [];
+  const nodes = role === 'agent' ? await checkedNodes(await nodesOf(folder, flags, note)) : [];
   const runner = await chooseRunner({ folder, yes: false, ...flags }, note);
   return { line, address, name, folder, nodes, runner };
 }
@@ -175,6 +176,14 @@ async function nodesOf(folder: string, { node, yes }: JoinFlags, note: Note): Pr
   return ownNode(answer === '' && usual.length > 0 ? usual : readPorts(answer));
 }
 
+/** Applies the agent's own checks while the token is still unused. */
+async function checkedNodes(nodes: readonly NodeEntry[]): Promise<readonly NodeEntry[]> {
+  const { checkNodes } = await import('@xylem/leaf-agent/config');
+  const problems = checkNodes(nodes);
+  if (problems.length === 0) return nodes;
+  throw new CommandError(STATUS.usage, `invalid nodes: ${problems.join('\n')}`);
+}
+
 /** What `--node` has replaced, ready to be put back; empty when nothing was. */
 function replacedText(before: readonly NodeEntry[], nodes: readonly NodeEntry[], file: string): string {
   const now = new Set(nodes.map((node) => JSON.stringify(node)));
@@ -203,7 +212,10 @@ async function refuseBrokenConfig(file: string): Promise<void> {
 
 /** Of an earlier join. */
 function configBefore(file: string): EarlierConfig | null {
-  return existsSync(file) ? (parse(readFileSync(file, 'utf8')) as EarlierConfig | null) : null;
+  if (!existsSync(file)) return null;
+  const document = readYamlDocument(readTextFile(file, MAX_CONFIG_BYTES));
+  if (document.ok) return document.value as EarlierConfig | null;
+  throw new CommandError(STATUS.usage, `${file} is not valid YAML: ${document.errors[0]?.message}; fix or delete it`);
 }
 
 function agentConfig({ address, name, folder, nodes }: JoinPlan, identity: string): object {
@@ -228,14 +240,14 @@ function proxyConfig({ address, name }: JoinPlan, registryPort = 7_100): object 
 async function start({ role, file, ops }: Member, { runner, folder }: JoinPlan, note: Note): Promise<void> {
   const service = SERVICES[role];
   const args = [service, '--config', file];
-  if (runner === 'none') return note(`start it: xylem ${args.join(' ')}\n`);
+  if (runner === 'none') return note(`start it: xylem ${shellCommand(args)}\n`);
   const connected = async (): Promise<void> => note(await readyText(role, ops));
   if (runner === 'unit') {
     await startUnit({ args, description: DESCRIPTIONS[role], folder });
     note(`${unitName(folder)} runs; its configuration is ${file}\n`);
     return connected();
   }
-  note(`to start it again: xylem ${args.join(' ')}\n`);
+  note(`to start it again: xylem ${shellCommand(args)}\n`);
   void connected();
   await startService(service, args.slice(1));
 }
@@ -256,7 +268,7 @@ function explained(error: unknown, before: string): unknown {
   if (!(error instanceof EnrolmentError)) return error;
   const again =
     error.final && existsSync(before) && !hasUnit(dirname(before))
-      ? `; or start what joined before: xylem leaf-agent --config ${before}`
+      ? `; or start what joined before: xylem leaf-agent --config ${shellCommand([before])}`
       : '';
   const text = `${error.remedy === '' ? error.message : `${error.message}; ${error.remedy}`}${again}`;
   const status = error.stage !== 'answer' ? STATUS.unavailable : error.final ? STATUS.denied : STATUS.temporary;

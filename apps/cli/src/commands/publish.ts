@@ -1,7 +1,7 @@
 import { askToPublish } from '@xylem/trust';
 import type { PublishAnswer, PublishWish } from '@xylem/trust';
 import { table } from '@xylem/matrix';
-import { addressOf, isUdp, parsePort, printable } from '@xylem/base';
+import { addressOf, foldCase, isUdp, parsePort, portName, printable } from '@xylem/base';
 import { proxyTo } from '../client.ts';
 import type { ClientConfig } from '../config.ts';
 import { CommandError, STATUS } from '../exit.ts';
@@ -14,7 +14,8 @@ function readPublication(text: string): { readonly at: string; readonly to: stri
   const target = readTarget(to);
   if (target.port === 0) throw new CommandError(STATUS.usage, `${to}: name the port, as in ${to}:80`);
   // As for Docker, one /udp stands for both ends.
-  return { at: isUdp(target.port) && /^\d+$/.test(at) ? `${at}/udp` : at, to: addressOf(target) };
+  const port = parsePort(isUdp(target.port) && /^\d+$/.test(at) ? `${at}/udp` : at);
+  return { at: port === undefined ? foldCase(at) : String(portName(port)), to: addressOf(target) };
 }
 
 /** The text of `xylem publish`: where people come to. */

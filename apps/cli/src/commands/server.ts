@@ -13,6 +13,7 @@ import { awaitReady } from '../machine/connected.ts';
 import { asOwner } from '../machine/folder.ts';
 import { chooseRunner } from '../machine/runner.ts';
 import { hasUnit, isLowPort, logCommand, startUnit, unitName } from '../machine/unit.ts';
+import { shellCommand } from '../quoting.ts';
 import { waitFor } from '../client.ts';
 import { loadServer, ownAdmin, startCluster } from '../server/cluster.ts';
 import type { ServerSettings } from '../server/cluster.ts';
@@ -96,7 +97,7 @@ async function greeting(
   isSeen: boolean,
 ): Promise<string> {
   const root = settings.registry.root ?? '';
-  const admin = dirname(files.folder) === stateDirectory() ? '' : ` --admin-dir ${files.admin}`;
+  const admin = dirname(files.folder) === stateDirectory() ? '' : ` --admin-dir ${shellCommand([files.admin])}`;
   const hasOwn = settings.registry.acme === undefined && settings.proxy.web.cert === undefined;
   const warning = hasOwn
     ? " (its certificate is the server's own, which browsers warn of; xylem server --acme MAIL gets another)"

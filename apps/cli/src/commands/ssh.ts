@@ -1,7 +1,7 @@
 import { spawn, spawnSync } from 'node:child_process';
 import { existsSync, readFileSync, renameSync, statSync, symlinkSync, writeFileSync } from 'node:fs';
 import { constants, homedir, userInfo } from 'node:os';
-import { join } from 'node:path';
+import { join, resolve as resolvePath } from 'node:path';
 import { printable } from '@xylem/base';
 import {
   EnrolmentError,
@@ -18,13 +18,14 @@ import * as z from 'zod';
 import { openIdentity, proxyTo } from '../client.ts';
 import type { ClientConfig } from '../config.ts';
 import { CommandError, STATUS } from '../exit.ts';
+import { shellCommand, sshConfigPath, sshProxyCommand } from '../quoting.ts';
 import { readTarget } from './connect.ts';
 
 /** How OpenSSH is told to go through Xylem. */
 export interface SshSetup {
   readonly config: ClientConfig;
-  /** `xylem`, as ssh is to start it, with the flags that it needs: for a shell. */
-  readonly xylem: string;
+  /** `xylem`, as ssh is to start it, with the flags that it needs; not quoted. */
+  readonly xylem: readonly string[];
 }
 
 const SSH_PORT = 22;
@@ -44,8 +45,8 @@ type KeptLogin = z.output<typeof keptLogin>;
 export function sshOptions({ config, xylem }: SshSetup): readonly (readonly [name: string, value: string])[] {
   const own = OWN_KEYS.filter((path) => existsSync(join(homedir(), path)));
   return [
-    ['ProxyCommand', `${xylem} connect --ssh %h:%p`],
-    ['UserKnownHostsFile', `"${fileOf(config, '%h:%p', '.known_hosts')}"`],
+    ['ProxyCommand', `${sshProxyCommand(xylem)} connect --ssh %h:%p`],
+    ['UserKnownHostsFile', sshConfigPath(resolvePath(config.identityDir, 'ssh'), '%h:%p.known_hosts')],
     ['StrictHostKeyChecking', 'yes'],
     ['UpdateHostKeys', 'no'],
     ...own.map((path) => ['IdentityFile', `~/${path}`] as const),
@@ -54,7 +55,7 @@ export function sshOptions({ config, xylem }: SshSetup): readonly (readonly [nam
 
 /** The option beside `sshOptions` where there is a certificate. ssh finds that by its name, beside the key. */
 export function loginOption({ config }: SshSetup): readonly [name: string, value: string] {
-  return ['IdentityFile', `"${fileOf(config, '%h:%p')}"`];
+  return ['IdentityFile', sshConfigPath(resolvePath(config.identityDir, 'ssh'), '%h:%p')];
 }
 
 /**
@@ -108,7 +109,7 @@ export async function runScp({ config, xylem }: SshSetup, args: readonly string[
   // scp takes the name of a program, without arguments.
   const program = fileOf(config, 'ssh');
   makePrivateDirectory(join(config.identityDir, 'ssh'));
-  writeFileSync(`${program}.${process.pid}`, `#!/bin/sh\nexec ${xylem.replaceAll('%%', '%')} ssh "$@"\n`, {
+  writeFileSync(`${program}.${process.pid}`, `#!/bin/sh\nexec ${shellCommand(xylem)} ssh "$@"\n`, {
     mode: 0o700,
   });
   renameSync(`${program}.${process.pid}`, program);

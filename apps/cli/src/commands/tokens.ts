@@ -1,4 +1,4 @@
-import { isName, isProxyName, printable } from '@xylem/base';
+import { isName, isProxyName, parseDuration, printable } from '@xylem/base';
 import { duration, table } from '@xylem/matrix';
 import { admin, AdminService } from '@xylem/wire/admin';
 import type { Registry } from '../admin-client.ts';
@@ -93,12 +93,10 @@ function endOf({ expiresAtMs }: admin.Token): Date {
   return new Date(Number(expiresAtMs));
 }
 
-const UNITS_MS: Readonly<Record<string, number>> = { s: 1_000, m: 60_000, h: 3_600_000, d: 86_400_000 };
-
-/** `90d`, `12h`, `30m`, `45s` in milliseconds. Throws a CommandError. */
+/** A duration such as `12h` or `1h30m` in milliseconds. Throws a CommandError. */
 function readLifetime(text: string): number {
-  const match = /^(\d{1,6})([smhd])$/.exec(text);
-  const ms = Number(match?.[1]) * (UNITS_MS[match?.[2] ?? ''] ?? Number.NaN);
-  if (Number.isSafeInteger(ms) && ms > 0) return ms;
+  const ms = parseDuration(text) ?? 0;
+  // The request holds seconds in 32 bits; the registry applies its own, lower limit.
+  if (ms > 0) return Math.min(ms, 2 ** 31 * 1_000);
   throw new CommandError(STATUS.usage, `${JSON.stringify(text)} is not a lifetime; write for example 90d, 12h or 30m`);
 }

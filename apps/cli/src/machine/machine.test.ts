@@ -54,7 +54,20 @@ test('nodes are read with every port, and what is none is named', () => {
       { port: 5_432, address: 'unix:/run/.s.PGSQL.5432' },
     ],
   );
-  for (const wrong of ['web', 'web=22', 'Web=a:1', 'web=a:0', 'web:x=a:1']) {
+  const forms = ['Web=A.lan:22/tcp', 'web:80=http://[::1]:8080/', 'web=a:30-39/udp', 'web:53/udp=a', 'web:1-2=a:3-4'];
+  assert.deepEqual(readNodes(forms), [
+    {
+      name: 'web',
+      ports: [
+        { port: 22, address: 'a.lan:22' },
+        { port: 80, address: '[::1]:8080' },
+        { port: '30-39/udp', address: 'a:30-39' },
+        { port: '53/udp', address: 'a' },
+        { port: '1-2', address: 'a:3-4' },
+      ],
+    },
+  ]);
+  for (const wrong of ['web', 'web=22', 'w_b=a:1', 'web=a', 'web:53/tcp=a:53/udp', 'web=a:0', 'web:x=a:1']) {
     assert.throws(() => readNodes([wrong]), { message: /write name=host:port/ });
   }
 });
@@ -71,6 +84,7 @@ test('offers what listens on this machine, and ssh first', () => {
   assert.deepEqual(offerOf([80]).usual, []);
   assert.match(offerOf([]).text, /^no program .*\nwhich may users reach\? ports$/);
   assert.deepEqual(readPorts(' 22, 80 22'), [22, 80]);
+  assert.deepEqual(readPorts('22/tcp 8000-8002'), [22, 8_000, 8_001, 8_002]);
   for (const wrong of ['', 'ssh', '70000']) assert.throws(() => readPorts(wrong), { message: /add --node/ });
 });
 

@@ -1,13 +1,15 @@
 import { readFileSync } from 'node:fs';
 import { hostname } from 'node:os';
-import { isName } from '@xylem/base';
+import { foldCase, formatPortRange, isName, numberOf, parsePortRange, portName } from '@xylem/base';
+import { formatHostPort, parseAddress } from '@xylem/connection';
 import { parseServiceAddress } from '@xylem/service';
+import { expandHome } from '@xylem/trust';
 import { CommandError, STATUS } from '../exit.ts';
 
 /** As the agent's configuration has it. */
 export interface NodeEntry {
   readonly name: string;
-  /** A port is a number, or `53/udp`. */
+  /** A port is a number, `53/udp`, or a range such as `30000-30009`. */
   readonly ports: readonly { readonly port: number | string; readonly address: string }[];
 }
 
@@ -36,27 +38,44 @@ const LISTENING = '0A';
 const SOCKET_FILE_PORT = 80;
 
 /**
- * Reads `web=127.0.0.1:22`, `dns=127.0.0.1:53/udp`, and `web:80=10.0.0.5:8080` where users dial another port. A socket file is dialled by the
+ * Reads `web=127.0.0.1:22`, `dns=127.0.0.1:53/udp`, and `web:80=10.0.0.5:8080` where users dial another port. Ports may be ranges. A socket file is dialled by the
  * number that its name ends with, as that of PostgreSQL does, else by 80. Throws a CommandError.
  */
 export function readNodes(texts: readonly string[]): readonly NodeEntry[] {
   const ports = new Map<string, { port: number | string; address: string }[]>();
   for (const text of texts) {
-    const [, name = '', dialled, address = '', udp = ''] =
-      /^([^=:]+)(?::(\d+))?=(unix:.+|.+?)(\/udp)?$/.exec(text) ?? [];
-    const target = parseServiceAddress(address);
-    const own =
-      target !== undefined && 'path' in target
-        ? Number(/\.([1-9]\d{0,4})$/.exec(target.path)?.[1] ?? SOCKET_FILE_PORT)
-        : target?.port;
-    if (!isName(name) || own === undefined || own === 0) {
+    const [, given = '', dialled, target = ''] = /^([^=:]+)(?::([^=]+))?=(.+)$/.exec(text.trim()) ?? [];
+    const [name, entry] = [foldCase(given), readPortEntry(dialled, target)];
+    if (!isName(name) || entry === undefined) {
       const rule = 'write name=host:port or name=unix:/path, for example web=127.0.0.1:22; a name is of a-z 0-9 -';
       throw new CommandError(STATUS.usage, `--node ${JSON.stringify(text)} cannot be used; ${rule}`);
     }
-    const port = dialled === undefined ? own : Number(dialled);
-    ports.set(name, [...(ports.get(name) ?? []), { port: udp === '' ? port : `${port}${udp}`, address }]);
+    ports.set(name, [...(ports.get(name) ?? []), entry]);
   }
   return [...ports].map(([name, list]) => ({ name, ports: list }));
+}
+
+function readPortEntry(dialled: string | undefined, text: string): NodeEntry['ports'][number] | undefined {
+  const [, target = '', protocol = ''] = /^(unix:.+|.+?)(\/(?:tcp|udp))?$/i.exec(text) ?? [];
+  const own = readTarget(target, dialled);
+  const ports = dialled ?? own?.ports ?? '';
+  const range = parsePortRange(protocol === '' || ports.endsWith(protocol) ? ports : `${ports}${protocol}`);
+  if (own === undefined || range === undefined) return undefined;
+  return { port: range.from === range.to ? portName(range.from) : formatPortRange(range), address: own.address };
+}
+
+/** The address as the agent's configuration has it, and the ports that users dial by default. */
+function readTarget(text: string, dialled: string | undefined): { address: string; ports?: string } | undefined {
+  if (/^unix:[/~]/.test(text)) {
+    const address = `unix:${expandHome(text.slice('unix:'.length))}`;
+    const [, ports = String(SOCKET_FILE_PORT)] = /\.([1-9]\d{0,4})$/.exec(address) ?? [];
+    return parseServiceAddress(address) === undefined ? undefined : { address, ports };
+  }
+  const [, start = '', last = ''] = /^(.*?)((?<=:\d+)-\d+)?$/.exec(text) ?? [];
+  const first = parseAddress(start);
+  if (first !== undefined)
+    return first.port === 0 ? undefined : { address: `${formatHostPort(first)}${last}`, ports: `${first.port}${last}` };
+  return dialled !== undefined && parseAddress(text, 1) !== undefined ? { address: text } : undefined;
 }
 
 /** TCP ports on which programs of this machine listen, lowest first; none where /proc does not tell. */
@@ -103,14 +122,17 @@ export function offerOf(ports: readonly number[]): Offer {
 /** The chosen ports of this machine as one node with the host's name. Throws a CommandError. */
 export function ownNode(ports: readonly number[]): readonly NodeEntry[] {
   const name = ownName();
-  return [{ name, ports: ports.map((port) => ({ port, address: `127.0.0.1:${port}` })) }];
+  return [{ name, ports: ports.map((port) => ({ port: portName(port), address: `127.0.0.1:${numberOf(port)}` })) }];
 }
 
-/** Reads `22, 80`. Throws a CommandError for any other text. */
+/** Reads `22, 80/tcp, 53/udp, 8000-8010`. Throws a CommandError for any other text. */
 export function readPorts(answer: string): readonly number[] {
   const words = answer.split(/[\s,]+/).filter((word) => word !== '');
-  const wrong = words.find((word) => !/^\d{1,5}$/.test(word) || Number(word) < 1 || Number(word) > 65_535);
-  if (wrong === undefined && words.length > 0) return [...new Set(words.map(Number))];
+  const wrong = words.find((word) => parsePortRange(word) === undefined);
+  const ports = words
+    .flatMap((word) => parsePortRange(word) ?? [])
+    .flatMap(({ from, to }) => Array.from({ length: to - from + 1 }, (_, offset) => from + offset));
+  if (wrong === undefined && ports.length > 0) return [...new Set(ports)];
   const what = wrong === undefined ? 'no port was chosen' : `${JSON.stringify(wrong)} is not a port`;
   throw new CommandError(STATUS.usage, `${what}; add --node web=127.0.0.1:22 for what users may reach`);
 }

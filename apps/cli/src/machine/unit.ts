@@ -5,6 +5,7 @@ import { isSea } from 'node:sea';
 import { promisify } from 'node:util';
 import { SYSTEM_STATE } from '../config.ts';
 import { CommandError, STATUS } from '../exit.ts';
+import { systemdCommand } from '../quoting.ts';
 
 /** A service of this machine that systemd starts. */
 export interface Unit {
@@ -30,6 +31,9 @@ export function whyNoUnit(folder: string): string | undefined {
   if (!existsSync('/run/systemd/system')) return 'this machine does not run systemd';
   if (process.getuid?.() !== 0) return 'only root may install a service (sudo)';
   if (dirname(folder) !== SYSTEM_STATE) return `services keep their folder in ${SYSTEM_STATE}`;
+  // The directory's name is also the name of the unit and, after "xylem-", of its user, which has at most 31 characters.
+  if (!/^[\w-]{1,25}$/.test(basename(folder)))
+    return `${JSON.stringify(basename(folder))} cannot name a systemd service; use up to 25 of A-Z a-z 0-9 _ - in --dir`;
   const hidden = program().find((path) => !isOpenToAll(path));
   return hidden === undefined ? undefined : `other users cannot read ${hidden}; install xylem to /usr/local/bin`;
 }
@@ -90,7 +94,7 @@ After=network-online.target
 
 [Service]
 Type=exec
-ExecStart=${[...command, ...args].map(quoted).join(' ')}
+ExecStart=${systemdCommand([...command, ...args])}
 DynamicUser=yes
 User=xylem-${basename(folder)}
 StateDirectory=xylem/${basename(folder)}
@@ -145,9 +149,4 @@ function isOpenToAll(path: string): boolean {
     if ((statSync(folder).mode & OTHERS_MAY_ENTER) === 0 || folder === '/home') return false;
     if (folder === dirname(folder)) return true;
   }
-}
-
-/** As systemd.service(5) reads a command line. */
-function quoted(word: string): string {
-  return /^[\w@./:=-]+$/.test(word) ? word : `"${word.replace(/["\\]/g, '\\$&').replaceAll('%', '%%')}"`;
 }

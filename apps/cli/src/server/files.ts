@@ -1,11 +1,13 @@
-import { existsSync, readFileSync } from 'node:fs';
+import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { writeKeyFile } from '@xylem/trust';
-import { parseHostPort, formatHostPort } from '@xylem/connection';
+import { formatHostPort, parseAddress, parseHostPort } from '@xylem/connection';
+import { parsePort, isUdp } from '@xylem/base';
 import { reachableHost } from '@xylem/service';
 import { parseDocument } from 'yaml';
 import { CommandError, STATUS } from '../exit.ts';
 import { loopbackAddress, makeFolder, portProblem, writeConfig } from '../machine/folder.ts';
+import { readTextFile } from '../text-file.ts';
 
 /**
  * The folder of `xylem server`: what a registry and a root proxy of their own would have, so that they can take over.
@@ -48,18 +50,18 @@ export function serverFiles(folder: string): ServerFiles {
 
 /** Writes the configuration of a new server, or changes that of an earlier one where flags say so. Rejects with a CommandError. */
 export async function prepareFiles(files: ServerFiles, flags: ServerAddresses): Promise<'new' | 'changed' | 'none'> {
-  const port = flags.port === undefined ? undefined : readPort(flags.port);
+  const { host: publicHost, port } = readPublicAddress(flags);
   const isFirst = !existsSync(files.registry);
   if (isFirst) await writeFirst(files, port ?? PUBLIC_PORT);
   const root = readText(files.registry, ['root']);
-  const known = parseHostPort(root);
+  const known = parseAddress(root, PUBLIC_PORT);
   if (flags.address !== undefined || port !== undefined) {
-    const host = flags.address ?? known?.host ?? reachableHost('0.0.0.0:0');
+    const host = publicHost ?? known?.host ?? reachableHost('0.0.0.0:0');
     change(files.registry, { root: hostPort(host, port ?? known?.port ?? PUBLIC_PORT) });
   }
   if (port !== undefined) change(files.proxy, { listen: `0.0.0.0:${port}` });
   if (flags.acme !== undefined) change(files.registry, { acme: { contact: flags.acme } });
-  if (flags.private !== undefined) openToOthers(files, flags.private);
+  if (flags.private !== undefined) openToOthers(files, readPrivateHost(flags.private));
   if (isFirst) return 'new';
   return flags.address === undefined && port === undefined && flags.private === undefined ? 'none' : 'changed';
 }
@@ -96,7 +98,7 @@ async function writeFirst(files: ServerFiles, port: number): Promise<void> {
 /** Lets root proxies on other machines in: by mutual TLS, as with services of their own. */
 function openToOthers({ registry, proxy }: ServerFiles, host: string): void {
   const everywhere = (file: string, path: readonly string[]): string =>
-    `0.0.0.0:${parseHostPort(readText(file, path))?.port ?? 0}`;
+    `0.0.0.0:${/:(\d+)$/.exec(readText(file, path))?.[1] ?? 0}`;
   const enrol = everywhere(registry, ['enrol', 'listen']);
   const peer = everywhere(proxy, ['peer', 'listen']);
   const at = (listen: string): string => hostPort(host, parseHostPort(listen)?.port ?? 0);
@@ -105,20 +107,43 @@ function openToOthers({ registry, proxy }: ServerFiles, host: string): void {
 }
 
 function readText(file: string, path: readonly string[]): string {
-  const value: unknown = parseDocument(readFileSync(file, 'utf8')).getIn(path);
+  const value: unknown = parseDocument(readTextFile(file)).getIn(path);
   return typeof value === 'string' ? value : '';
 }
 
 /** Keeps comments and whatever else a person wrote. */
 function change(file: string, keys: Readonly<Record<string, unknown>>): void {
-  const document = parseDocument(readFileSync(file, 'utf8'));
+  const document = parseDocument(readTextFile(file));
   for (const [key, value] of Object.entries(keys)) document.set(key, document.createNode(value));
   writeKeyFile(file, String(document));
 }
 
+/** `--address` may include the port, as `root.example:443` and `https://root.example/` do. */
+function readPublicAddress(flags: ServerAddresses): { readonly host?: string; readonly port?: number | undefined } {
+  const port = flags.port === undefined ? undefined : readPort(flags.port);
+  if (flags.address === undefined) return { port };
+  const { host, port: own } = readHost(flags.address, '--address');
+  if (own !== 0 && port !== undefined && own !== port)
+    throw new CommandError(STATUS.usage, `--address has port ${own}, but --port is ${port}; give only one of them`);
+  return { host, port: own === 0 ? port : own };
+}
+
+function readPrivateHost(text: string): string {
+  const { host, port } = readHost(text, '--private');
+  if (port === 0) return host;
+  throw new CommandError(STATUS.usage, `invalid --private ${JSON.stringify(text)}; write the host without a port`);
+}
+
+/** Port 0 means that the text has none. */
+function readHost(text: string, flag: string): { readonly host: string; readonly port: number } {
+  const address = parseAddress(text, 0);
+  if (address !== undefined) return address;
+  throw new CommandError(STATUS.usage, `invalid ${flag} ${JSON.stringify(text)}; write a host name or an IP address`);
+}
+
 function readPort(text: string): number {
-  const port = Number(text);
-  if (/^\d+$/.test(text) && port > 0 && port <= 65_535) return port;
+  const port = parsePort(text.replace(/^0+/, ''));
+  if (port !== undefined && !isUdp(port)) return port;
   throw new CommandError(STATUS.usage, `--port ${JSON.stringify(text)} is not a port; write for example 443`);
 }
 

@@ -53,7 +53,7 @@ const CONFIG_VARIABLE = 'XYLEM_CONFIG';
 const CONFIG_FLAG = '--config';
 const QUOTED_LENGTH_MAX = 80;
 /** Several times the longest node list that an agent can offer. */
-const MAX_FILE_BYTES = 16 * 1_048_576;
+export const MAX_CONFIG_BYTES = 16 * 1_048_576;
 
 /**
  * Reads the file named by `--config` (or XYLEM_CONFIG), then `XYLEM_*`, then flags; the later wins. All problems are found in
@@ -100,7 +100,7 @@ export function listConfigKeys(spec: Pick<ConfigSpec<z.ZodType>, 'schema' | 'leg
 }
 
 function readText(path: string): string {
-  return readTextFile(path, MAX_FILE_BYTES);
+  return readTextFile(path, MAX_CONFIG_BYTES);
 }
 
 function readFile(path: string | undefined, read: (path: string) => string, keys: readonly ConfigKey[]): Reading {

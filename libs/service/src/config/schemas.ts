@@ -128,15 +128,3 @@ export function httpUrl(example: string) {
     }
   });
 }
-
-/** What `parseServiceAddress` reads; kept as text. */
-export function serviceAddress(example: string) {
-  return z.string().superRefine((text, context) => {
-    const parsed = parseServiceAddress(text);
-    const remedy = `write host:port, for example ${example}, or unix:/run/docker.sock`;
-    if (parsed === undefined)
-      context.addIssue({ code: 'custom', message: `${JSON.stringify(text)} is not an address; ${remedy}` });
-    else if ('port' in parsed && parsed.port === 0)
-      context.addIssue({ code: 'custom', message: `port 0 cannot be reached; ${remedy}` });
-  });
-}
