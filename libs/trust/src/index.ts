@@ -76,6 +76,8 @@ export type { RootKey } from './certificates/root.ts';
 export { urisOf } from './certificates/uris.ts';
 export { BACKDATE_MS, readOwnUris } from './certificates/verified-certificate.ts';
 export { CredentialError, isCredentialProblem, openCredentials } from './credentials/credentials.ts';
+export { openFileCredentials } from './credentials/file-credentials.ts';
+export type { ServiceCredentials } from './credentials/file-credentials.ts';
 export {
   forgetIdentity,
   hasIdentity,
@@ -139,6 +141,8 @@ export {
   unsignedDial,
 } from './statements/signed-dial.ts';
 export type { WantedDial } from './statements/signed-dial.ts';
+export { registryKeyOf } from './statements/registry-key.ts';
+export type { StatementKey } from './statements/registry-key.ts';
 export { StatementError, StatementSigner } from './statements/signer.ts';
 export { CLOCK_TOLERANCE_MS, MAX_POLICY_LIFETIME_MS, MAX_SESSION_LIFETIME_MS } from './statements/types.ts';
 export type { AccessToken, LeafPolicy, Session, VerifiedStatement } from './statements/types.ts';

@@ -1,7 +1,7 @@
 import { sign } from 'node:crypto';
 import type { KeyObject } from 'node:crypto';
-import type { CertificateIssuer } from '../certificates/issuer.ts';
 import { TO_CLAIMS } from './claims.ts';
+import type { StatementKey } from './registry-key.ts';
 import {
   MAX_ACCESS_LIFETIME_MS,
   MAX_POLICY_LIFETIME_MS,
@@ -13,7 +13,7 @@ import type { AccessToken, LeafPolicy, MembershipStatement, Session, StatementKi
 
 export interface SignerOptions {
   /** As it is now: it changes with the root. */
-  readonly issuer: () => Pick<CertificateIssuer, 'signingKey'>;
+  readonly issuer: () => StatementKey;
   /** Wall clock, milliseconds since 1970. Default Date.now. */
   readonly now?: () => number;
 }
@@ -62,8 +62,9 @@ export class StatementSigner {
   #sign(kind: StatementKind, claims: object, lifetimeMs: number, nowMs = (this.#options.now ?? Date.now)()): string {
     const iat = Math.floor(nowMs / MS_PER_SECOND);
     const exp = iat + Math.max(1, Math.floor(lifetimeMs / MS_PER_SECOND));
-    const header = { alg: 'ES256', typ: STATEMENT_TYPE[kind] };
-    const text = compactJws(header, { iat, exp, ...claims }, this.#options.issuer().signingKey);
+    const { signingKey, x5c } = this.#options.issuer();
+    const header = { alg: 'ES256', typ: STATEMENT_TYPE[kind], ...(x5c && { x5c }) };
+    const text = compactJws(header, { iat, exp, ...claims }, signingKey);
     if (text.length <= MAX_STATEMENT_CHARACTERS) return text;
     throw new StatementError(
       `a ${STATEMENT_TYPE[kind]} of ${text.length} characters is longer than ${MAX_STATEMENT_CHARACTERS}; use groups and patterns to make the policy shorter`,

@@ -1,8 +1,10 @@
 import { verify } from 'node:crypto';
+import type { KeyObject } from 'node:crypto';
 import * as z from 'zod';
 import { BoundedMap } from '@xylem/base';
 import { CLAIMS } from './claims.ts';
 import type { Frame } from './claims.ts';
+import { verifyRegistryKey } from './registry-key.ts';
 import {
   CLOCK_TOLERANCE_MS,
   MAX_ACCESS_LIFETIME_MS,
@@ -26,6 +28,8 @@ export interface VerifierOptions {
   readonly domain: string;
   /** PEM of every root that is trusted now. */
   readonly trust: () => string;
+  /** Also accepts statements that a registry signed with its own certificate's key. Default false. */
+  readonly hasExternalCa?: boolean;
   /** Wall clock, milliseconds since 1970. Default Date.now. */
   readonly now?: () => number;
 }
@@ -58,7 +62,8 @@ const MS_PER_SECOND = 1_000;
 /** Header, claims and signature (RFC 7515 7.1). */
 const COMPACT_JWS = /^[\w-]+\.[\w-]+\.[\w-]*$/;
 
-const header = z.strictObject({ alg: z.literal('ES256'), typ: z.string() });
+const header = z.strictObject({ alg: z.literal('ES256'), typ: z.string(), x5c: z.tuple([z.string()]).optional() });
+const BAD_HEADER = 'its header is not exactly alg ES256 and typ';
 
 /**
  * Verifies what registries sign: kind, algorithm, that a root that is trusted now signed it, every claim, and the times. Never rejects:
@@ -122,30 +127,42 @@ export class StatementVerifier {
     }
     const trust = this.#options.trust();
     const known = kind.repeated?.get(text);
-    const parsed = known?.trust === trust ? known : signed(text, STATEMENT_TYPE[kind.name], trust, kind.parse);
+    const keysFor: SigningKeys = (x5c) => this.#keysFor(x5c, trust);
+    const parsed = known?.trust === trust ? known : signed(text, STATEMENT_TYPE[kind.name], keysFor, kind.parse);
     if (typeof parsed === 'string') return refused(parsed);
     if (parsed !== known) kind.repeated?.set(text, { ...parsed, trust });
     const flaw = flawOf(parsed.frame, kind.maxLifetimeMs, (this.#options.now ?? Date.now)());
     return flaw === undefined ? verified(parsed) : flaw;
   }
+
+  #keysFor(x5c: string | undefined, trust: string): ReturnType<SigningKeys> {
+    const { domain, hasExternalCa = false, now = Date.now } = this.#options;
+    if (x5c === undefined) return trustedKeys(trust);
+    if (!hasExternalCa) return BAD_HEADER;
+    const key = verifyRegistryKey(x5c, trust, domain, now());
+    return typeof key === 'string' ? key : [key];
+  }
 }
+
+/** The keys that may have signed a statement with this `x5c` header, or the reason why there are none. */
+type SigningKeys = (x5c: string | undefined) => readonly KeyObject[] | string;
 
 /** The claims when header and signature are good, else what is wrong. ES256 (RFC 7518 3.4): r and s, 32 bytes each. */
 function signed<Content>(
   text: string,
   type: string,
-  trust: string,
+  keysFor: SigningKeys,
   parse: (claims: unknown) => Parsed<Content> | undefined,
 ): Parsed<Content> | string {
   if (!COMPACT_JWS.test(text)) return 'it is no compact JWS';
   const { data } = header.safeParse(jsonOf(text.slice(0, text.indexOf('.'))));
-  if (data === undefined) return 'its header is not exactly alg ES256 and typ';
+  if (data === undefined) return BAD_HEADER;
   if (data.typ !== type) return `it is not a ${type}`;
   const end = text.lastIndexOf('.');
   const [shown, signature] = [Buffer.from(text.slice(0, end)), Buffer.from(text.slice(end + 1), 'base64url')];
-  const isGood = trustedKeys(trust).some((key) =>
-    verify('sha256', shown, { key, dsaEncoding: 'ieee-p1363' }, signature),
-  );
+  const keys = keysFor(data.x5c?.[0]);
+  if (typeof keys === 'string') return keys;
+  const isGood = keys.some((key) => verify('sha256', shown, { key, dsaEncoding: 'ieee-p1363' }, signature));
   if (!isGood) return 'it is not signed by a root that is trusted';
   return parse(jsonOf(text.slice(text.indexOf('.') + 1, end))) ?? 'its claims are not what they have to be';
 }

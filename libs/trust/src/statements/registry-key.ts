@@ -1,0 +1,27 @@
+import { createPrivateKey } from 'node:crypto';
+import type { KeyObject } from 'node:crypto';
+import { derOfPem } from '../certificates/pem.ts';
+import { verifyCertificate } from '../certificates/verified-certificate.ts';
+import type { TlsMaterial } from '../credentials/tls-material.ts';
+
+// With an external CA no registry has the root key. It signs statements with the key of its own certificate instead,
+// and sends that certificate in the JWS header `x5c` (RFC 7515, 4.1.6).
+
+/** A key that signs statements. */
+export interface StatementKey {
+  readonly signingKey: KeyObject;
+  /** The registry certificate for `signingKey`, as base64 DER. Absent for a root key. */
+  readonly x5c?: readonly [string];
+}
+
+/** The statement key of a registry with this certificate. */
+export function registryKeyOf({ cert, key }: TlsMaterial): StatementKey {
+  return { signingKey: createPrivateKey(key), x5c: [derOfPem(cert)[0]?.toString('base64') ?? ''] };
+}
+
+/** The public key in `x5c` if it is a valid registry certificate of the domain, otherwise the reason why not. */
+export function verifyRegistryKey(x5c: string, trust: string, domain: string, nowMs: number): KeyObject | string {
+  const verdict = verifyCertificate(Buffer.from(x5c, 'base64'), trust, nowMs, { domain, eku: 'server' });
+  if (verdict.kind === 'problem') return `invalid signer: ${verdict.detail}`;
+  return verdict.identity.kind === 'registry' ? verdict.publicKey : 'invalid signer: it is not a registry';
+}
