@@ -15,10 +15,12 @@ export {
 } from './config/schemas.ts';
 export type { ServiceAddress } from './config/schemas.ts';
 export { readYamlDocument } from './config/yaml.ts';
+export { LEGACY_TLS_KEYS, tlsFileDefaults, tlsFileKeys } from './config/tls-files.ts';
 export { EXIT, OperatingError, runService } from './run.ts';
 export type { RunningService } from './run.ts';
 export { SYSTEM_CLOCK, SYSTEM_RANDOM } from './system.ts';
 export { auditHooks, credentialHooks } from './telemetry/credentials.ts';
+export { observeFileCredentials } from './telemetry/file-credentials.ts';
 export type { Log, LogFields } from './telemetry/log.ts';
 export type {
   Counter,

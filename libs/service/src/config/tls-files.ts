@@ -1,0 +1,26 @@
+import * as z from 'zod';
+import type { LegacyKeys } from './legacy.ts';
+import { readableFile } from './schemas.ts';
+
+/** `tls.*`: PEM files that an external CA issues and renews, instead of an identity that joins by token. */
+export function tlsFileKeys() {
+  return z
+    .strictObject({
+      ca: readableFile().describe('PEM file: the trusted CA certificates'),
+      cert: readableFile().describe("PEM file: this service's certificate"),
+      key: readableFile().describe('PEM file: its private key, mode 0600'),
+    })
+    .optional();
+}
+
+/** Hidden from --help because logins need the built-in CA. There is no replacement, so there is no warning. */
+export const LEGACY_TLS_KEYS: LegacyKeys = {
+  'tls.ca': { status: 'deprecated' },
+  'tls.cert': { status: 'deprecated' },
+  'tls.key': { status: 'deprecated' },
+};
+
+/** With `tls.*`, `identity.dir` is optional and holds only other state: SSH host keys and session recordings. */
+export function tlsFileDefaults(used: ReadonlySet<string>): Readonly<Record<string, unknown>> {
+  return Object.keys(LEGACY_TLS_KEYS).some((key) => used.has(key)) ? { 'identity.dir': '/var/lib/xylem' } : {};
+}

@@ -1,0 +1,23 @@
+import { EVENT, METRIC } from './names.ts';
+import type { Telemetry } from './telemetry.ts';
+
+/** The shape of @xylem/trust's FileCredentialEvent. */
+type FileCredentialReport =
+  | { readonly kind: 'reloaded'; readonly notAfterMs: number }
+  | { readonly kind: 'reload-failed' | 'untrusted'; readonly detail: string };
+
+const MS_PER_SECOND = 1_000;
+
+/** Opens certificates from files (`tls.*`) with `open`, logs their events and exports their expiry. */
+export function observeFileCredentials<Credentials extends { notAfterMs(): number }>(
+  { log, metrics }: Pick<Telemetry, 'log' | 'metrics'>,
+  open: (onEvent: (event: FileCredentialReport) => void) => Credentials,
+): Credentials {
+  const credentials = open((event) => {
+    if (event.kind === 'reloaded') log.info(EVENT.tlsReloaded, { notAfter: new Date(event.notAfterMs).toISOString() });
+    else if (event.kind === 'untrusted') log.warn(EVENT.tlsUntrusted, { detail: event.detail });
+    else log.error(EVENT.tlsReloadFailed, { detail: event.detail });
+  });
+  metrics.observe(METRIC.certificateExpirySeconds, () => (credentials.notAfterMs() - Date.now()) / MS_PER_SECOND);
+  return credentials;
+}
