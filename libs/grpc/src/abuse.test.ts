@@ -2,6 +2,8 @@ import assert from 'node:assert/strict';
 import { randomBytes } from 'node:crypto';
 import { test } from 'node:test';
 import type { TestContext } from 'node:test';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { isDeepStrictEqual } from 'node:util';
 import { gzipSync } from 'node:zlib';
 import { handleDuplex, handleUnary } from './handlers.ts';
 import { within } from './testing/deadline.ts';
@@ -146,11 +148,41 @@ test('A9: a header block of a mebibyte in CONTINUATION frames ends the connectio
   await alive(t, target);
 });
 
-test('A9: a connection closed inside a header block leaves nothing behind', async (t) => {
+/** The sessions that the server tracks, and the TCP sockets of this process: both ends of each connection. */
+function held({ server }: ServerUnderTest): { readonly sessions: number; readonly sockets: number } {
+  let sessions = 0;
+  const count = (): boolean => {
+    sessions += 1;
+    return false;
+  };
+  server.retire(count, '');
+  return { sessions, sockets: process.getActiveResourcesInfo().filter((kind) => kind === 'TCPSocketWrap').length };
+}
+
+async function comesToHold(target: ServerUnderTest, expected: ReturnType<typeof held>): Promise<void> {
+  const deadline = performance.now() + 5_000;
+  while (!isDeepStrictEqual(held(target), expected) && performance.now() < deadline) await sleep(10);
+  assert.deepEqual(held(target), expected);
+}
+
+test('A9: a connection closed inside a header block leaves no session, socket or call behind', async (t) => {
   const { raw, target } = await attack(t);
-  raw.greet().write(frame(FRAME.headers, 0, 1, callHeaders('/x')), frame(FRAME.continuation, 0, 1, Buffer.alloc(8)));
+  const before = calls;
+  // One write is one TLS record: the answer to the PING shows that the server has the unfinished block too.
+  const answered = raw.pingAnswered();
+  const block = callHeaders(Echo.unary.path);
+  raw
+    .greet()
+    .write(
+      frame(FRAME.ping, 0, 0, Buffer.alloc(8)),
+      frame(FRAME.headers, 0, 1, block.subarray(0, 20)),
+      frame(FRAME.continuation, 0, 1, block.subarray(20, 40)),
+    );
+  await answered;
+  await comesToHold(target, { sessions: 1, sockets: 2 });
   raw.socket.destroy();
-  await raw.closed;
+  await comesToHold(target, { sessions: 0, sockets: 0 });
+  assert.equal(calls, before, 'no handler was called');
   await alive(t, target);
 });
 
@@ -179,7 +211,9 @@ for (const [what, encoding, bytes] of MESSAGES) {
       const last = at + 16_000 >= body.length;
       pieces.push(frame(FRAME.data, last ? END_STREAM : 0, 1, body.subarray(at, at + 16_000)));
     }
+    const refused = raw.streamEnds(1);
     raw.greet().write(frame(FRAME.headers, END_HEADERS, 1, headers), ...pieces);
+    await refused;
     await alive(t, target);
     assert.equal(calls, before + 1, 'only the other peer was served');
     assert.ok(process.memoryUsage().arrayBuffers - memory < 16 * 2 ** 20);
@@ -200,12 +234,14 @@ for (const path of [
   test(`A20: the path ${path} is no method`, async (t) => {
     const { raw, target } = await attack(t);
     const before = calls;
+    const refused = raw.streamEnds(1);
     raw
       .greet()
       .write(
         frame(FRAME.headers, END_HEADERS, 1, callHeaders(path)),
         frame(FRAME.data, END_STREAM, 1, message(0, Buffer.from('x'))),
       );
+    await refused;
     await alive(t, target);
     assert.equal(calls, before + 1, 'only the other peer was served');
   });

@@ -71,14 +71,25 @@ function allClosed(): Promise<boolean> {
 
 test('A44: a client that takes packets of no bytes loses its connection', LIMIT, async (t) => {
   const client = await logIn(t);
+  await once(await exec(client), 'data');
+  assert.equal(p1.status().dials.openConnections, 1);
+  const disconnected = new Promise<void>((resolve) => client.once('close', resolve));
   announce(client, 'session', 65_536, 0);
-  await exec(client).catch(() => undefined);
+  await assert.rejects(exec(client));
+  await disconnected;
   await allClosed();
+  await once(await exec(await logIn(t)), 'data');
 });
 
 test('A44: a node that takes packets of no bytes loses its connection', LIMIT, async (t) => {
   node.packetBytes = 0;
-  (await exec(await logIn(t))).write('hello');
+  const channel = await exec(await logIn(t));
+  channel.write('hello');
+  channel.stderr.resume();
+  await once(channel.resume(), 'close');
+  await eventually('the node was connected, and is no longer', () =>
+    p1.log.some(({ event }) => event === 'connection.closed'),
+  );
   await allClosed();
 });
 

@@ -90,6 +90,33 @@ export class RawHttp2 {
     return this;
   }
 
+  /** Resolves when the server has answered a PING. Call it before writing one. */
+  pingAnswered(): Promise<void> {
+    const answered = this.#receives((type) => type === FRAME.ping);
+    return within(answered, 'the answer to the PING');
+  }
+
+  /** Resolves when the server has ended or reset the stream, or closed the connection. Call it before the first write. */
+  streamEnds(stream: number): Promise<void> {
+    const ended = this.#receives(
+      (type, flags, id) => id === stream && (type === FRAME.reset || (flags & END_STREAM) !== 0),
+    );
+    return within(Promise.race([ended, this.closed]), `the end of stream ${stream}`);
+  }
+
+  #receives(matches: (type: number, flags: number, stream: number) => boolean): Promise<void> {
+    let unread = Buffer.alloc(0);
+    return new Promise((resolve) => {
+      this.socket.on('data', (chunk: Buffer) => {
+        unread = Buffer.concat([unread, chunk]);
+        while (unread.length >= 9 && unread.length >= 9 + unread.readUIntBE(0, 3)) {
+          if (matches(unread.readUInt8(3), unread.readUInt8(4), unread.readUInt32BE(5))) resolve();
+          unread = unread.subarray(9 + unread.readUIntBE(0, 3));
+        }
+      });
+    });
+  }
+
   /** Writes batch after batch until the server has closed the connection; fails after so many. */
   async flood(batch: () => Buffer, most: number): Promise<void> {
     let open = true;
