@@ -1,6 +1,6 @@
 /** Metrics as an operator uses them: a real Prometheus scrapes real services, with the rules and the dashboard of `deploy/`. */
 import assert from 'node:assert/strict';
-import { execFileSync } from 'node:child_process';
+import { execFileSync, spawnSync } from 'node:child_process';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
@@ -21,6 +21,9 @@ const OBSERVABILITY = join(REPOSITORY, 'deploy', 'observability');
 const RULES = join(OBSERVABILITY, 'alerts', 'xylem.yml');
 /** No route leads there. */
 const NOWHERE = '255.255.255.255:9';
+
+/** This gauge was released with a `quantile` label, and queries depend on it. */
+const KNOWN_LINT = 'process_event_loop_delay_seconds non-summary metrics should not have "quantile" label';
 
 const dashboard = z.object({
   panels: z.array(z.object({ title: z.string(), targets: z.array(z.object({ expr: z.string() })) })),
@@ -91,12 +94,13 @@ test('no panel of the dashboard is empty, and no alert fires while all is well',
   assert.deepEqual(await prometheus.alerts(), []);
 });
 
-test('promtool finds nothing to say about the metrics and the rules', async () => {
+test('promtool accepts the rules and the metrics', async () => {
   const promtool = programPath('promtool', 'prometheus');
   execFileSync(promtool, ['check', 'rules', RULES]);
   for (const target of targets) {
     const input = await (await fetch(`http://${target}/metrics`)).text();
-    assert.equal(execFileSync(promtool, ['check', 'metrics'], { input, encoding: 'utf8' }), '', target);
+    const { stdout, stderr } = spawnSync(promtool, ['check', 'metrics'], { input, encoding: 'utf8' });
+    assert.deepEqual([...new Set(`${stdout}${stderr}`.trim().split('\n'))], [KNOWN_LINT], target);
   }
 });
 

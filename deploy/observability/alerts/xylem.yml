@@ -1,4 +1,4 @@
-# Rules for Prometheus. What to look at and to do when one fires: docs/OPERATIONS.md, "Alerts".
+# Rules for Prometheus. What to look at and to do when one fires: docs/operate/monitoring.md, "Alerts".
 groups:
   - name: xylem
     rules:
@@ -17,12 +17,13 @@ groups:
           summary: A root proxy went without a word and has not come back.
 
       # Dials that failed through no fault of their users, nor of the program on the node.
+      # Agents count dials too; only root proxies have xylem_registry_connected.
       - alert: XylemDialsFail
         expr: |-
-          sum(increase(xylem_dials_total{outcome=~"timed-out|unreachable|overloaded|tunnel-lost"}[5m])) > 5
+          sum(increase(xylem_dials_total{outcome=~"timed-out|unreachable|overloaded|tunnel-lost"}[5m]) and on (job, instance) xylem_registry_connected) > 5
             and
-          sum(increase(xylem_dials_total{outcome=~"timed-out|unreachable|overloaded|tunnel-lost"}[5m]))
-            > 0.05 * sum(increase(xylem_dials_total[5m]))
+          sum(increase(xylem_dials_total{outcome=~"timed-out|unreachable|overloaded|tunnel-lost"}[5m]) and on (job, instance) xylem_registry_connected)
+            > 0.05 * sum(increase(xylem_dials_total[5m]) and on (job, instance) xylem_registry_connected)
         for: 2m
         labels: { severity: critical }
         annotations:

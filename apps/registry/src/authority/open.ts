@@ -25,7 +25,7 @@ export async function openPlane(
   audit: AuditLog,
   telemetry: Telemetry,
 ): Promise<AuthorityPlane> {
-  const rivals = telemetry.metrics.counter(METRIC.rivalIdentities);
+  const rivals = [METRIC.rivalIdentities, METRIC.clonedIdentities].map((name) => telemetry.metrics.counter(name));
   const onAwaited = (detail: string): void => logNews(telemetry.log, rivals, { kind: 'store-awaited', detail });
   const dataDir = dataDirOf(settings);
   const authorityDir = settings.authority.dir ?? join(dataDir, 'authority');
@@ -58,7 +58,7 @@ function enrolmentOf({ enrol: { listen, advertise } }: RegistrySettings, port: n
   return advertise === undefined ? { host: reachableHost(listen), port } : parseHostPort(advertise);
 }
 
-function logNews(log: Log, rivals: Counter, news: PlaneNews): void {
+function logNews(log: Log, rivals: readonly Counter[], news: PlaneNews): void {
   switch (news.kind) {
     case 'store-awaited':
       return log.error(EVENT.storeUnreachable, { detail: news.detail, remedy: 'start the store' });
@@ -67,7 +67,8 @@ function logNews(log: Log, rivals: Counter, news: PlaneNews): void {
     case 'trust-changed':
       return log.info(EVENT.authorityTrustChanged, { phase: news.phase, generation: news.generation });
     case 'rivals':
-      rivals.add();
+      for (const counter of rivals) counter.add();
+      log.error(EVENT.identityLocked, { ...news.rivals, locked: false, remedy: RIVALS_REMEDY });
       return log.error(EVENT.identityRivals, { ...news.rivals, remedy: RIVALS_REMEDY });
     case 'tending-failed':
       return log.warn(EVENT.authorityFailed, { detail: news.detail });
