@@ -1,6 +1,13 @@
 import { messageOf, isAgentId, isLeafId } from '@xylem/base';
-import { openAudit, StatementVerifier, openCredentials, CredentialError, readSecret } from '@xylem/trust';
-import type { AuditLog, EnrolmentAddress, IdentityKeeper } from '@xylem/trust';
+import {
+  openAudit,
+  StatementVerifier,
+  openCredentials,
+  CredentialError,
+  readSecret,
+  openFileCredentials,
+} from '@xylem/trust';
+import type { AuditLog, EnrolmentAddress, ServiceCredentials } from '@xylem/trust';
 import { defaultLeafConfig } from '@xylem/control';
 import type { LeafConfig, LeafStatus } from '@xylem/control';
 import { LastingConnections, HttpProxy, parseHostPort, socketsDelivered } from '@xylem/connection';
@@ -12,6 +19,7 @@ import {
   serveOps,
   startTelemetry,
   credentialHooks,
+  observeFileCredentials,
 } from '@xylem/service';
 import type { ConfigOutcome, RunningService, Telemetry, TelemetryOptions } from '@xylem/service';
 import { VERSION } from '@xylem/service/version';
@@ -119,14 +127,14 @@ function makeAgent(
     readonly audit: Pick<AuditLog, 'record'>;
     readonly proxy: HttpProxy | undefined;
   },
-  tls: IdentityKeeper,
+  tls: ServiceCredentials,
 ): DiscoveryAgent {
   const { leaf, agent } = config;
   if (!isLeafId(leaf) || !isAgentId(agent)) throw new Error('assertion failed: the configuration was not checked');
   const instance = randomUUID();
   const { domain, root } = config;
   const trust = (): string => tls.current().ca;
-  const verifier = new StatementVerifier({ domain, trust });
+  const verifier = new StatementVerifier({ domain, trust, hasExternalCa: config.tls !== undefined });
   const policy: KnownPolicy = new KnownPolicy({ domain, leaf, verifier });
   return new DiscoveryAgent(
     { ...defaultLeafConfig(leaf, agent), ...overrides.discovery },
@@ -169,8 +177,12 @@ async function openOwnCredentials(
   config: AgentConfig,
   proxy: HttpProxy | undefined,
   telemetry: Telemetry,
-): Promise<IdentityKeeper> {
+): Promise<ServiceCredentials> {
   const { domain, leaf, agent, identity, root } = config;
+  if (config.tls !== undefined) {
+    const options = { files: config.tls, domain, identity: { kind: 'agent', leaf, agent } } as const;
+    return observeFileCredentials(telemetry, (onEvent) => openFileCredentials({ ...options, onEvent }));
+  }
   const hooks = credentialHooks(telemetry);
   const enrol = (identity.enrol ?? [root]).map((text) => ({ ...enrolmentAddress(text), via: proxy }));
   const credentials = await openCredentials({

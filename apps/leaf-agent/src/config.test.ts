@@ -39,7 +39,7 @@ surprise: 1
     'agent',
     'root',
     'tls.ca',
-    'identity.dir',
+    'tls.cert',
     'log.level',
     'maxConnectionsPerTunnel',
     'nodes[0].ports[0].address',

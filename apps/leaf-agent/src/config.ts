@@ -1,5 +1,14 @@
 import { parseHostPort } from '@xylem/connection';
-import { address, commonKeys, durationMs, identityKeys, loadConfig, readableFile } from '@xylem/service';
+import {
+  address,
+  commonKeys,
+  durationMs,
+  identityKeys,
+  loadConfig,
+  readableFile,
+  tlsFileDefaults,
+  tlsFileKeys,
+} from '@xylem/service';
 import type { ConfigInput, ConfigOutcome } from '@xylem/service';
 import { VERSION } from '@xylem/service/version';
 import * as z from 'zod';
@@ -9,6 +18,7 @@ import { label, nodesSchema } from './nodes/schema.ts';
 const schema = z.strictObject({
   ...commonKeys({ opsListen: '127.0.0.1:9102' }),
   identity: identityKeys(),
+  tls: tlsFileKeys(),
   leaf: label('leaf cluster name').describe('name of the leaf cluster, as in the certificate'),
   agent: label('agent name').describe('name of this agent, as in the certificate'),
   root: address({ example: 'root.example.com:7200' }).describe('the load balancer in front of the root proxies'),
@@ -65,6 +75,7 @@ export const AGENT_CONFIG = {
   summary: 'Dials out to every root proxy, claims each, and carries connections to the nodes of its leaf cluster.',
   schema: checked,
   legacy: LEGACY_KEYS,
+  legacyDefaults: tlsFileDefaults,
 };
 
 /** Reads file, environment and flags; every problem is listed with its key. */
