@@ -25,6 +25,8 @@ export type AuditKind =
   | 'user.ssh-refused'
   | 'policy.set'
   | 'authority.rotated'
+  | 'backup.created'
+  | 'backup.restored'
   | 'claim.granted'
   | 'claim.released'
   | 'recording.opened'
