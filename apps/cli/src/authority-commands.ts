@@ -91,6 +91,7 @@ function addTokenCommands(program: Command, terminal: Terminal): void {
     .option('--role <role>', 'agent or proxy', 'agent')
     .option('--name <name>', 'only for this name; needed to replace an identity that is alive')
     .option('--ttl <lifetime>', 'for example 10m or 2h, at most 24h', TOKEN_TTL)
+    .option('--source <cidr>', 'only from this address or network; may be repeated', append)
     .option('--json', 'as JSON, the token included')
     .action(async (options: TokenFlags, self: Command) => {
       const { json, ...rest } = options;
@@ -126,6 +127,7 @@ function addTokenCommands(program: Command, terminal: Terminal): void {
 }
 
 interface TokenFlags {
+  readonly source?: readonly string[];
   readonly role: string;
   readonly leaf?: string;
   readonly name?: string;

@@ -43,3 +43,4 @@ export type { Target } from './target.ts';
 export { messageOf, plainText, printable } from './text.ts';
 export { roundDown } from './time.ts';
 export type { Clock, Instant, Random } from './time.ts';
+export { upgradeRequired } from './upgrade.ts';

@@ -11,3 +11,4 @@ export { ProxyState, TunnelServiceService as TunnelService } from './gen/xylem/t
  * tunnels of a few nodes each, or some hundred with thousands.
  */
 export const MAX_ANSWER_BYTES = 4 * 1_024 * 1_024;
+export { format1TokenSources, isFormat1Open } from './format-1.ts';

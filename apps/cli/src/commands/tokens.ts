@@ -11,6 +11,7 @@ interface AddTokenOptions {
   readonly leaf?: string;
   readonly name?: string;
   readonly ttl: string;
+  readonly source?: readonly string[];
 }
 
 /** A token that was made: the secret itself, and what a person should know about it. */
@@ -27,7 +28,7 @@ const ROLES: ReadonlyMap<string, admin.Role> = new Map([
 ]);
 
 /** What the command line asks for, as a request. Throws a CommandError with the remedy. */
-export function tokenRequest({ role, leaf, name, ttl }: AddTokenOptions): admin.AddTokenRequest {
+export function tokenRequest({ role, leaf, name, ttl, source }: AddTokenOptions): admin.AddTokenRequest {
   const usage = (text: string): CommandError => new CommandError(STATUS.usage, text);
   const code = ROLES.get(role);
   if (code === undefined) throw usage(`${JSON.stringify(role)} is not a role; use agent or proxy`);
@@ -45,11 +46,21 @@ export function tokenRequest({ role, leaf, name, ttl }: AddTokenOptions): admin.
     throw usage(`--name ${JSON.stringify(name)} is a server name of the registries; choose another for a root proxy`);
   }
   const ttlSeconds = Math.ceil(readLifetime(ttl) / 1_000);
-  return { role: code, leaf: leaf ?? '', name: name ?? '', ttlSeconds };
+  return {
+    role: code,
+    leaf: leaf ?? '',
+    name: name ?? '',
+    ttlSeconds,
+    ...(source && { sourceRanges: { ranges: [...source] } }),
+  };
 }
 
 export async function addToken({ channel, deadlineMs }: Registry, request: admin.AddTokenRequest): Promise<AddedToken> {
   const made = await channel.unary(AdminService.addToken, request, deadlineMs);
+  if (request.sourceRanges !== undefined && made.sourceRanges === undefined) {
+    await channel.unary(AdminService.removeToken, { fingerprint: made.fingerprint }, deadlineMs);
+    throw new CommandError(STATUS.failed, 'no token was created: this registry cannot enforce --source; upgrade it');
+  }
   const expiresAtMs = Number(made.expiresAtMs);
   const role = roleName(request.role);
   const whom = request.leaf === '' ? `a ${role}` : `an agent of leaf cluster ${request.leaf}`;
@@ -68,11 +79,11 @@ export async function listTokens(registry: Registry, json: boolean, now: number)
   }
   if (tokens.length === 0) return 'no tokens are waiting to be used\n';
   const rows = tokens.map((token) => {
-    const { fingerprint, role, leaf, name, createdBy } = shownToken(token);
+    const { fingerprint, role, leaf, name, createdBy, sources } = shownToken(token);
     const end = duration(Math.max(0, endOf(token).getTime() - now));
-    return [fingerprint, role, leaf || '-', name || 'any', end, createdBy].map(printable);
+    return [fingerprint, role, leaf || '-', name || 'any', end, sources.join(' ') || 'any', createdBy].map(printable);
   });
-  return `${table([['TOKEN', 'ROLE', 'LEAF', 'NAME', 'ENDS IN', 'MADE BY'], ...rows]).join('\n')}\n`;
+  return `${table([['TOKEN', 'ROLE', 'LEAF', 'NAME', 'ENDS IN', 'FROM', 'MADE BY'], ...rows]).join('\n')}\n`;
 }
 
 export async function removeToken({ channel, deadlineMs }: Registry, fingerprint: string): Promise<string> {
@@ -81,8 +92,8 @@ export async function removeToken({ channel, deadlineMs }: Registry, fingerprint
   throw new CommandError(STATUS.noHost, `no token ${printable(fingerprint)}; see: xylem tokens ls`);
 }
 
-function shownToken({ fingerprint, role, leaf, name, createdBy }: admin.Token) {
-  return { fingerprint, role: roleName(role), leaf, name, createdBy };
+function shownToken({ fingerprint, role, leaf, name, createdBy, sourceRanges }: admin.Token) {
+  return { fingerprint, role: roleName(role), leaf, name, createdBy, sources: sourceRanges?.ranges ?? [] };
 }
 
 function roleName(role: admin.Role): string {

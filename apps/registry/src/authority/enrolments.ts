@@ -35,6 +35,8 @@ import {
 import type { Keyring } from './keyring.ts';
 import { AuthorityError } from './problem.ts';
 import type { AuthorityStore } from './store.ts';
+import { sourceRefusal } from './token-sources.ts';
+import type { JoinOrigin } from './token-sources.ts';
 
 /** What goes back to who joined, renewed or logged in. */
 export interface Enrolled {
@@ -91,7 +93,11 @@ export class Enrolments {
   }
 
   /** Rejects with an AuthorityError, a StoreDownError, or what the audit log rejects with. */
-  async join(asked: JoinRequest, address: string): Promise<Enrolled> {
+  async join(
+    asked: JoinRequest,
+    address: string,
+    origin: JoinOrigin = { client: address, peer: address },
+  ): Promise<Enrolled> {
     const { store, now } = this.#parts;
     const hash = joinTokenHash(asked.secret);
     const key = await this.#keyOf(asked.request);
@@ -104,6 +110,11 @@ export class Enrolments {
       const identity = name === undefined ? undefined : await store.read(identityKey(name), decodeIdentity);
       const decision = decideJoin(ask, token, identity, now());
       if (decision.kind === 'refused' || identity === undefined) return this.#refuse(decision, address, hash);
+      const refusal = record && sourceRefusal(record, origin);
+      if (refusal !== undefined) {
+        this.#recordRefusal(refusal.code, address, hash);
+        throw refusal;
+      }
       return this.#give(decision, asked.request, address, (issued) => joinPlan(decision, token, identity, issued), {
         kind: 'identity.joined',
         actor: address,
@@ -249,10 +260,14 @@ export class Enrolments {
   #refuse(decision: Grant | Refusal, actor: string, subject: string): never {
     if (decision.kind !== 'refused') throw new Error('bug in registry: a grant without a record');
     const { code, detail, remedy } = decision;
+    this.#recordRefusal(code, actor, subject);
+    throw new AuthorityError(code, detail, remedy);
+  }
+
+  #recordRefusal(code: string, actor: string, subject: string): void {
     // A hash is a fingerprint when it is cut; of an unknown token nothing else is known.
     const shown = /^[0-9a-f]{64}$/.test(subject) ? subject.slice(0, 8) : subject;
     this.#parts.audit.record({ kind: 'identity.refused', actor, subject: shown, outcome: 'denied', details: { code } });
-    throw new AuthorityError(code, detail, remedy);
   }
 
   async #keyOf(request: string): Promise<string> {

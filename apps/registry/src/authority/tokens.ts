@@ -17,6 +17,7 @@ import { recorded } from '../access/recorded.ts';
 import type { Keyring } from './keyring.ts';
 import { AuthorityError } from './problem.ts';
 import type { AuthorityStore } from './store.ts';
+import { parseSourceRanges } from './token-sources.ts';
 
 export interface TokenWish {
   readonly role: JoinRole;
@@ -24,6 +25,8 @@ export interface TokenWish {
   readonly name: string;
   /** 0: the default. */
   readonly ttlSeconds: number;
+  /** Addresses or CIDR ranges from which the token works; default: any. */
+  readonly sources?: readonly string[];
 }
 
 export interface MadeToken {
@@ -31,6 +34,8 @@ export interface MadeToken {
   readonly text: Secret<string>;
   readonly fingerprint: string;
   readonly expiresAtMs: number;
+  /** CIDR; empty for any address. */
+  readonly ranges: readonly string[];
 }
 
 export interface TokenParts {
@@ -64,6 +69,8 @@ export class Tokens {
   /** A new token, shown this once. */
   async add(wish: TokenWish, actor: string): Promise<MadeToken> {
     checkWish(wish);
+    const ranges = parseSourceRanges(wish.sources ?? []);
+    const restriction = ranges.length > 0 && { sources: { ranges, matchesRelay: false } };
     const { domain, addressFor, store, keyring, audit, now } = this.#parts;
     if ((await this.list()).length >= MAX_TOKENS) {
       throw new AuthorityError('invalid', `there are ${MAX_TOKENS} open tokens already`, 'let some of them expire');
@@ -74,13 +81,22 @@ export class Tokens {
     const ttlMs = (wish.ttlSeconds === 0 ? DEFAULT_TTL_S : wish.ttlSeconds) * MS_PER_SECOND;
     const { role, leaf, name } = wish;
     const expiresAtMs = now() + ttlMs;
-    const record: TokenRecord = { hash, role, leaf, name, expiresAtMs, createdBy: actor, used: undefined };
+    const record: TokenRecord = {
+      hash,
+      role,
+      leaf,
+      name,
+      expiresAtMs,
+      createdBy: actor,
+      used: undefined,
+      ...restriction,
+    };
     const fingerprint = hash.slice(0, FINGERPRINT_LENGTH);
     const line = {
       kind: 'token.added',
       actor,
       subject: fingerprint,
-      details: { role, leaf, name, expiresAtMs },
+      details: { role, leaf, name, expiresAtMs, ...(restriction && { sources: ranges.join(',') }) },
     } as const;
     const put = { type: 'putFor' as const, key: tokenKey(hash), value: encodeRecord(record), ttlMs };
     const plan = { compares: [{ key: put.key, modRevision: 0n }], steps: [put] };
@@ -88,7 +104,7 @@ export class Tokens {
     const made = await recorded(audit, line, () => store.commit(plan));
     if (!made) throw new AuthorityError('unavailable', 'the token could not be written', 'try again');
     const text = joinLineText({ token, role, address: addressFor(role), domain });
-    return { text, fingerprint, expiresAtMs };
+    return { text, fingerprint, expiresAtMs, ranges };
   }
 
   /** Those that can still be used, by fingerprint. */

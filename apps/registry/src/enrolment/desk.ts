@@ -1,3 +1,4 @@
+import type { JoinOrigin } from '../authority/token-sources.ts';
 import { EnrolmentProblem, problemOf } from './problem.ts';
 import type { EnrolmentRoute } from './routes.ts';
 
@@ -21,12 +22,14 @@ export interface DeskRequest {
   readonly address: string;
   /** A root proxy composed the request, or saw it in the clear. */
   readonly isRelayed?: boolean;
+  /** Default: the client connected directly from `address`. */
+  readonly origin?: JoinOrigin | undefined;
   /** Parsed JSON; asked for when there is such a path. */
   readonly body: () => Promise<unknown>;
 }
 
 /** What a route's handler receives. */
-export type RouteRequest = Pick<DeskRequest, 'address' | 'isRelayed'> & { readonly body: unknown };
+export type RouteRequest = Pick<DeskRequest, 'address' | 'isRelayed' | 'origin'> & { readonly body: unknown };
 
 export interface DeskAnswer {
   /** As of HTTP. */
@@ -63,13 +66,13 @@ export class Desk {
     }
   }
 
-  async #handle({ method, path, address, body, isRelayed = false }: DeskRequest): Promise<object> {
+  async #handle({ method, path, address, origin, body, isRelayed = false }: DeskRequest): Promise<object> {
     const at = this.#options.routes.filter((route) => route.path === path);
     if (at.length === 0) throw new EnrolmentProblem(404, 'unknown', 'there is no such path here', '');
     const route = at.find((each) => each.method === method);
     if (route === undefined) throw new EnrolmentProblem(405, 'unknown', 'the path is not for this method', '');
     const asked = method === 'POST' ? await body() : undefined;
-    const request: RouteRequest = { address, body: asked, isRelayed };
+    const request: RouteRequest = { address, origin, body: asked, isRelayed };
     return inTime(route.handle(request));
   }
 

@@ -7,6 +7,7 @@ import type { SecureContext } from 'node:tls';
 import { messageOf } from '@xylem/base';
 import { parseHostPort } from '@xylem/connection';
 import { plainAddress } from '@xylem/service';
+import type { JoinOrigin } from '../authority/token-sources.ts';
 import { ANSWER_MS } from './desk.ts';
 import type { Desk } from './desk.ts';
 import { Entrance } from './entrance.ts';
@@ -42,7 +43,7 @@ export class EnrolmentListener {
   readonly #server: Server;
   readonly #entrance = new Entrance();
   /** Where the client of a connection is. */
-  readonly #addresses = new WeakMap<Socket, string>();
+  readonly #origins = new WeakMap<Socket, JoinOrigin>();
   #context: SecureContext;
 
   constructor(options: ListenerOptions) {
@@ -90,12 +91,12 @@ export class EnrolmentListener {
       if (!Buffer.isBuffer(bytes)) return void socket.destroy();
       const [line = '', client = near] = SOURCE_LINE.exec(bytes.toString('latin1', 0, MAX_LINE)) ?? [];
       if (bytes.length > line.length) socket.unshift(bytes.subarray(line.length));
-      this.#serve(socket, this.#options.isRelay(near) ? client : near);
+      this.#serve(socket, { client: line === '' || this.#options.isRelay(near) ? client : undefined, peer: near });
     });
   }
 
-  #serve(socket: Socket, address: string): void {
-    this.#entrance.wait(socket, address, () => {
+  #serve(socket: Socket, origin: JoinOrigin): void {
+    this.#entrance.wait(socket, origin.client ?? origin.peer, () => {
       const secured = new TLSSocket(socket, {
         isServer: true,
         secureContext: this.#context,
@@ -107,7 +108,7 @@ export class EnrolmentListener {
         ALPNProtocols: ['http/1.1', 'acme-tls/1'],
       });
       secured.on('error', () => socket.destroy());
-      this.#addresses.set(secured, address);
+      this.#origins.set(secured, origin);
       secured.once('secure', () => this.#server.emit('connection', secured));
     });
   }
@@ -134,9 +135,10 @@ export class EnrolmentListener {
 
   async #answer(request: IncomingMessage, response: ServerResponse): Promise<void> {
     const { method = '', url: path = '', socket } = request;
-    const address = this.#addresses.get(socket) ?? '';
+    const origin = this.#origins.get(socket);
+    const address = origin?.client ?? origin?.peer ?? '';
     const body = (): Promise<unknown> => readJson(request);
-    const { status, retryAfter, text } = await this.#options.desk.answer({ method, path, address, body });
+    const { status, retryAfter, text } = await this.#options.desk.answer({ method, path, address, origin, body });
     if (response.headersSent || response.destroyed) return;
     if (retryAfter !== undefined) response.setHeader('retry-after', retryAfter);
     response.writeHead(status, {

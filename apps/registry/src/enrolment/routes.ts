@@ -1,8 +1,9 @@
 import * as z from 'zod';
 import { RENEW_PATH, trustedIntermediate, verifySignedRequest } from '@xylem/trust';
-import { isName } from '@xylem/base';
+import { isName, upgradeRequired } from '@xylem/base';
 import type { Enrolled } from '../authority/enrolments.ts';
 import type { AuthorityPlane } from '../authority/plane.ts';
+import type { JoinOrigin } from '../authority/token-sources.ts';
 import { EnrolmentProblem } from './problem.ts';
 
 /** One way to call enrolment. */
@@ -16,7 +17,11 @@ export interface EnrolmentRoute {
    *
    * @param request `body`: parsed JSON of a POST. `address`: where the client is, without the port.
    */
-  readonly handle: (request: { readonly address: string; readonly body: unknown }) => Promise<object>;
+  readonly handle: (request: {
+    readonly address: string;
+    readonly origin?: JoinOrigin | undefined;
+    readonly body: unknown;
+  }) => Promise<object>;
 }
 
 const MAX_REQUEST_TEXT = 6_000;
@@ -44,6 +49,9 @@ const renewBody = z.strictObject({
   signature: z.base64().min(1).max(MAX_SIGNATURE_TEXT),
 });
 
+/** Format 1 authenticated renewals by a TLS client certificate. */
+const format1RenewBody = z.strictObject({ generation: z.int(), request: certificateRequest });
+
 const JOIN_SHAPE = 'send {"secret", "role": "agent" | "proxy", "leaf" (agents), "name", "request"} and nothing else';
 const RENEW_SHAPE = 'send {"generation", "certificate", "request", "signature"} and nothing else';
 
@@ -61,9 +69,9 @@ export function enrolmentRoutes({ domain, plane, port }: RouteParts): readonly E
     {
       method: 'POST',
       path: '/v1/join',
-      handle: async ({ body, address }) => {
+      handle: async ({ body, address, origin }) => {
         const asked = parseBody(joinBody, body, JOIN_SHAPE);
-        const joined = answerOf(await enrolments.join({ ...asked, leaf: asked.leaf }, address), domain);
+        const joined = answerOf(await enrolments.join({ ...asked, leaf: asked.leaf }, address, origin), domain);
         return asked.role === 'proxy' ? { ...joined, registryPort: port } : joined;
       },
     },
@@ -71,6 +79,9 @@ export function enrolmentRoutes({ domain, plane, port }: RouteParts): readonly E
       method: 'POST',
       path: RENEW_PATH,
       handle: async ({ body, address }) => {
+        if (format1RenewBody.safeParse(body).success) {
+          throw new EnrolmentProblem(503, 'upgrade-required', upgradeRequired('service'), '');
+        }
         const asked = parseBody(renewBody, body, RENEW_SHAPE);
         const intermediate = trustedIntermediate(asked.certificate, keyring.issuer.ca);
         const shown = verifySignedRequest(RENEW_PATH, asked, intermediate ?? keyring.issuer.ca, domain);

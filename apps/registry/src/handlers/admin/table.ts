@@ -2,6 +2,7 @@ import { normalizeGroupName, normalizeUserName } from '@xylem/base';
 import type { AuditLog, IdentityRecord, JoinRole, Behind, TokenRecord } from '@xylem/trust';
 import type { MethodBinding } from '@xylem/grpc';
 import { IDENTITIES_PREFIX, TOKENS_PREFIX, USERS_PREFIX, decodeIdentity, decodeToken, userPinOf } from '@xylem/trust';
+import { format1TokenSources } from '@xylem/wire';
 import { AdminService, admin } from '@xylem/wire/admin';
 import type { Access } from '../../access/open.ts';
 import type { Guard } from '../../authorise.ts';
@@ -146,9 +147,11 @@ function tokenMethods(guard: Guard, store: AuthorityStore, tokens: Tokens): read
     adminMethod(guard, AdminService.addToken, async (request, actor) => {
       const { leaf, name, ttlSeconds } = request;
       const role = roleFrom(request.role);
-      const made = await tokens.add({ role, leaf, name, ttlSeconds }, actor);
-      const { fingerprint, expiresAtMs } = made;
-      return { token: made.text.reveal(), fingerprint, expiresAtMs: BigInt(expiresAtMs) };
+      const sources = [...(request.sourceRanges?.ranges ?? []), ...format1TokenSources(request)];
+      const made = await tokens.add({ role, leaf, name, ttlSeconds, sources }, actor);
+      const { fingerprint, expiresAtMs, ranges } = made;
+      const sourceRanges = ranges.length === 0 ? undefined : { ranges: [...ranges] };
+      return { token: made.text.reveal(), fingerprint, expiresAtMs: BigInt(expiresAtMs), sourceRanges };
     }),
     adminMethod(guard, AdminService.listTokens, async (request) => {
       const filter = (record: TokenRecord): boolean => isUsable(record, Date.now());
@@ -172,6 +175,7 @@ function tokenToWire(record: TokenRecord): admin.Token {
     name: record.name,
     expiresAtMs: BigInt(record.expiresAtMs),
     createdBy: record.createdBy,
+    sourceRanges: record.sources && { ranges: [...record.sources.ranges] },
   };
 }
 

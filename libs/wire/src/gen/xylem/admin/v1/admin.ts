@@ -60,6 +60,15 @@ export interface AddTokenRequest {
   name: string;
   /** 0: ten minutes. At most 24 hours. */
   ttlSeconds: number;
+  /** Absent: the token works from any address. Older registries ignore this field, so check the one in the response. */
+  sourceRanges?: SourceRanges | undefined;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+/** The addresses from which a token may be used. For a join through a root proxy, the client's address counts. */
+export interface SourceRanges {
+  /** CIDR ranges or single addresses; at most 16. */
+  ranges: string[];
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -69,6 +78,8 @@ export interface AddTokenResponse {
   expiresAtMs: bigint;
   /** First 8 hex digits of the hash: names the token in lists and audit lines. */
   fingerprint: string;
+  /** The ranges that the registry enforces; absent for none. */
+  sourceRanges?: SourceRanges | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -79,6 +90,7 @@ export interface Token {
   name: string;
   expiresAtMs: bigint;
   createdBy: string;
+  sourceRanges?: SourceRanges | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -334,7 +346,7 @@ export interface RotateAuthorityResponse {
 }
 
 function createBaseAddTokenRequest(): AddTokenRequest {
-  return { role: 0, leaf: "", name: "", ttlSeconds: 0, _unknownFields: {} };
+  return { role: 0, leaf: "", name: "", ttlSeconds: 0, sourceRanges: undefined, _unknownFields: {} };
 }
 
 export const AddTokenRequest: MessageFns<AddTokenRequest> = {
@@ -350,6 +362,9 @@ export const AddTokenRequest: MessageFns<AddTokenRequest> = {
     }
     if (message.ttlSeconds !== 0) {
       writer.uint32(32).uint32(message.ttlSeconds);
+    }
+    if (message.sourceRanges !== undefined) {
+      SourceRanges.encode(message.sourceRanges, writer.uint32(50).fork()).join();
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -407,6 +422,14 @@ export const AddTokenRequest: MessageFns<AddTokenRequest> = {
             message.ttlSeconds = reader.uint32();
             continue;
           }
+          case 6: {
+            if (tag !== 50) {
+              break;
+            }
+
+            message.sourceRanges = SourceRanges.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -436,12 +459,86 @@ export const AddTokenRequest: MessageFns<AddTokenRequest> = {
     message.leaf = object.leaf ?? "";
     message.name = object.name ?? "";
     message.ttlSeconds = object.ttlSeconds ?? 0;
+    message.sourceRanges = (object.sourceRanges !== undefined && object.sourceRanges !== null)
+      ? SourceRanges.fromPartial(object.sourceRanges)
+      : undefined;
+    return message;
+  },
+};
+
+function createBaseSourceRanges(): SourceRanges {
+  return { ranges: [], _unknownFields: {} };
+}
+
+export const SourceRanges: MessageFns<SourceRanges> = {
+  encode(message: SourceRanges, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    for (const v of message.ranges) {
+      writer.uint32(10).string(v!);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): SourceRanges {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseSourceRanges();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.ranges.push(reader.string());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        const list = message._unknownFields![tag];
+
+        if (list === undefined) {
+          message._unknownFields![tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<SourceRanges>, I>>(base?: I): SourceRanges {
+    return SourceRanges.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<SourceRanges>, I>>(object: I): SourceRanges {
+    const message = createBaseSourceRanges();
+    message.ranges = object.ranges?.map((e) => e) || [];
     return message;
   },
 };
 
 function createBaseAddTokenResponse(): AddTokenResponse {
-  return { token: "", expiresAtMs: 0n, fingerprint: "", _unknownFields: {} };
+  return { token: "", expiresAtMs: 0n, fingerprint: "", sourceRanges: undefined, _unknownFields: {} };
 }
 
 export const AddTokenResponse: MessageFns<AddTokenResponse> = {
@@ -457,6 +554,9 @@ export const AddTokenResponse: MessageFns<AddTokenResponse> = {
     }
     if (message.fingerprint !== "") {
       writer.uint32(26).string(message.fingerprint);
+    }
+    if (message.sourceRanges !== undefined) {
+      SourceRanges.encode(message.sourceRanges, writer.uint32(34).fork()).join();
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -506,6 +606,14 @@ export const AddTokenResponse: MessageFns<AddTokenResponse> = {
             message.fingerprint = reader.string();
             continue;
           }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.sourceRanges = SourceRanges.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -536,12 +644,24 @@ export const AddTokenResponse: MessageFns<AddTokenResponse> = {
       ? BigInt(object.expiresAtMs)
       : 0n;
     message.fingerprint = object.fingerprint ?? "";
+    message.sourceRanges = (object.sourceRanges !== undefined && object.sourceRanges !== null)
+      ? SourceRanges.fromPartial(object.sourceRanges)
+      : undefined;
     return message;
   },
 };
 
 function createBaseToken(): Token {
-  return { fingerprint: "", role: 0, leaf: "", name: "", expiresAtMs: 0n, createdBy: "", _unknownFields: {} };
+  return {
+    fingerprint: "",
+    role: 0,
+    leaf: "",
+    name: "",
+    expiresAtMs: 0n,
+    createdBy: "",
+    sourceRanges: undefined,
+    _unknownFields: {},
+  };
 }
 
 export const Token: MessageFns<Token> = {
@@ -566,6 +686,9 @@ export const Token: MessageFns<Token> = {
     }
     if (message.createdBy !== "") {
       writer.uint32(50).string(message.createdBy);
+    }
+    if (message.sourceRanges !== undefined) {
+      SourceRanges.encode(message.sourceRanges, writer.uint32(66).fork()).join();
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -639,6 +762,14 @@ export const Token: MessageFns<Token> = {
             message.createdBy = reader.string();
             continue;
           }
+          case 8: {
+            if (tag !== 66) {
+              break;
+            }
+
+            message.sourceRanges = SourceRanges.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -672,6 +803,9 @@ export const Token: MessageFns<Token> = {
       ? BigInt(object.expiresAtMs)
       : 0n;
     message.createdBy = object.createdBy ?? "";
+    message.sourceRanges = (object.sourceRanges !== undefined && object.sourceRanges !== null)
+      ? SourceRanges.fromPartial(object.sourceRanges)
+      : undefined;
     return message;
   },
 };

@@ -1,0 +1,65 @@
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { makePrivateKey, requestFor } from '@xylem/trust';
+import type { JoinToken } from '@xylem/trust';
+import { makeToken } from '../testing/enrolment.ts';
+import { codeOf, post, sendRaw } from '../testing/raw-enrolment.ts';
+import type { RawOptions } from '../testing/raw-enrolment.ts';
+import { embedded, makeWorld } from '../testing/world.ts';
+import type { TestRegistry } from '../testing/world.ts';
+import { parseSourceRanges, sourceRefusal } from './token-sources.ts';
+
+const world = await makeWorld();
+const relayed = (client: string): RawOptions => ({ line: `PROXY TCP4 ${client} ${client} 1 1\r\n` });
+
+async function join(registry: TestRegistry, token: JoinToken, name: string, options: RawOptions): Promise<string> {
+  const body = { secret: token.secret.reveal(), role: 'agent', name, request: requestFor(makePrivateKey()).request };
+  const answer = await sendRaw(registry, post('/v1/join', JSON.stringify(body)), options);
+  return answer.status === 200 ? 'joined' : codeOf(answer);
+}
+
+test('a token works only from its source ranges, and a refusal does not use it up', async (t) => {
+  const registry = await world.registry(t, 'r1', await embedded(t));
+  const token = await makeToken(registry, { sources: ['127.0.0.2'] });
+  assert.equal(await join(registry, token, 'a1', { from: '127.0.0.3' }), 'token-mismatch');
+  assert.equal(await join(registry, token, 'a1', { from: '127.0.0.2' }), 'joined');
+  assert.equal(await join(registry, token, 'a2', { from: '127.0.0.2' }), 'token-refused');
+});
+
+test("through a root proxy the client's address counts, and through an unknown relay none does", async (t) => {
+  const registry = await world.registry(t, 'r1', await embedded(t));
+  await registry.ready();
+  const token = await makeToken(registry, { sources: ['10.0.0.0/8', '127.0.0.1'] });
+  assert.equal(await join(registry, token, 'a1', relayed('10.1.2.3')), 'unavailable');
+  await (await world.proxy(t, registry, 'p1', 'one')).next('welcome');
+  assert.equal(await join(registry, token, 'a1', relayed('192.0.2.1')), 'token-mismatch');
+  assert.equal(await join(registry, token, 'a1', relayed('10.1.2.3')), 'joined');
+});
+
+test("a format 1 token also matches the root proxy's address", () => {
+  const sources = { ranges: ['10.0.0.0/8'], matchesRelay: true };
+  const token = {
+    hash: '',
+    role: 'agent',
+    leaf: '',
+    name: '',
+    createdBy: '',
+    expiresAtMs: 0,
+    used: undefined,
+    sources,
+  } as const;
+  assert.equal(sourceRefusal(token, { client: '192.0.2.1', peer: '::ffff:10.0.0.1' }), undefined);
+  assert.equal(sourceRefusal(token, { client: '192.0.2.1', peer: '192.0.2.2' })?.code, 'token-mismatch');
+});
+
+test('addresses become ranges, and anything else is refused by value', () => {
+  assert.deepEqual(parseSourceRanges(['10.0.0.1', '::1', '2001:db8::/32']), [
+    '10.0.0.1/32',
+    '::1/128',
+    '2001:db8::/32',
+  ]);
+  for (const text of ['', '10.0.0.0/33', '10.0.0/8', 'example.com', '10.0.0.0/']) {
+    assert.throws(() => parseSourceRanges([text]), { message: `invalid source range "${text}"` });
+  }
+  assert.throws(() => parseSourceRanges(Array.from({ length: 17 }, () => '::1')), /at most 16/);
+});
