@@ -123,7 +123,7 @@ async function attach(
   const stream = channel.stream(TunnelService.attach, metadata);
   const value = {
     minVersion: 1,
-    maxVersion: 1,
+    maxVersion: 2,
     leaf,
     agent: 'a9',
     instanceNonce: 'n',

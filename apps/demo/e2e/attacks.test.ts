@@ -142,7 +142,7 @@ async function attachOnce(tls: TlsSource, round: number): Promise<string> {
     const stream = channel.stream(TunnelService.attach);
     const hello = {
       minVersion: 1,
-      maxVersion: 1,
+      maxVersion: 2,
       leaf: 'mallory',
       agent: 'flood',
       instanceNonce: 'n',

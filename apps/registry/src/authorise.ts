@@ -2,9 +2,9 @@ import { status as Status } from '@grpc/grpc-js';
 import type { AuditLog, Identity } from '@xylem/trust';
 import { StatusError } from '@xylem/grpc';
 import type { StreamPeer } from '@xylem/grpc';
-import { describeIdentity, parseIdentity } from '@xylem/trust';
+import { describeIdentity, parseIdentity, isFormat1Certificate } from '@xylem/trust';
 import type { SessionIdentity } from '@xylem/control';
-import { RateQuota } from '@xylem/base';
+import { RateQuota, upgradeRequired } from '@xylem/base';
 import { nameOf } from './authority/enrolments.ts';
 import { ADMIN_PREFIX } from './authority/own-identity.ts';
 
@@ -77,6 +77,8 @@ export class Guard {
 
   /** Who may have a session: a root proxy under its own name. */
   session(peer: StreamPeer): SessionIdentity {
+    // Later root proxies replace a format 1 certificate before they connect. Their hellos cannot be told apart.
+    if (isFormat1Certificate(peer.certificate)) return { kind: 'denied', detail: upgradeRequired('root proxy') };
     try {
       return { kind: 'proxy', proxy: this.proxy('/xylem.registry.v1.RegistryService/Session', peer) };
     } catch (error) {

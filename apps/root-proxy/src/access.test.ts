@@ -229,7 +229,7 @@ test('A7: a malformed frame ends its own call of Dial, and the next dial works',
 test('a dial that the agent of a peer leaves unanswered is timed out, and its peer is not lost', async () => {
   const agent = await channelTo(p2.ports.public, { kind: 'agent', leaf: 'silent', agent: 'a1' }, `p2.${DOMAIN}`);
   const control = agent.stream(TunnelService.attach);
-  const hello = { leaf: 'silent', agent: 'a1', minVersion: 1, maxVersion: 1, instanceNonce: 'n', tunnelId: 't' };
+  const hello = { leaf: 'silent', agent: 'a1', minVersion: 1, maxVersion: 2, instanceNonce: 'n', tunnelId: 't' };
   const nodes = [{ name: 'web', ports: [80] }];
   control.send({ kind: { $case: 'hello', value: tunnel.AgentHello.fromPartial({ ...hello, nodes }) } });
   await eventually('the claim is recorded', () => claimedBySilent());

@@ -185,7 +185,7 @@ for (const door of DOORS) {
 
 const HELLO: tunnel.AgentHello = {
   minVersion: 1,
-  maxVersion: 1,
+  maxVersion: 2,
   leaf: 'mallory',
   agent: 'm1',
   instanceNonce: 'fuzz',

@@ -91,7 +91,7 @@ class Tunnel {
 function helloOf(leaf: string, wantedProxy: string): tunnel.AgentHello {
   return {
     minVersion: 1,
-    maxVersion: 1,
+    maxVersion: 2,
     leaf,
     agent: 'a1',
     instanceNonce: randomUUID(),

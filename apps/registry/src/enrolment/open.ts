@@ -1,5 +1,6 @@
 import { EVENT, METRIC, plainAddress } from '@xylem/service';
 import type { Telemetry } from '@xylem/service';
+import { upgradeRequired } from '@xylem/base';
 import { parseHostPort } from '@xylem/connection';
 import type { AuthorityPlane } from '../authority/plane.ts';
 import type { RegistryRunner } from '@xylem/control';
@@ -46,6 +47,9 @@ export function openEnrolment({
     onError,
     onAnswer: (path, code, address) => {
       requests.add({ path, code });
+      if (code === 'upgrade-required') {
+        telemetry.log.warn(EVENT.upgradeRequired, { address, detail: upgradeRequired('service') });
+      }
       if (code !== 'ok') telemetry.log.info(EVENT.enrolmentRefused, { path, code, address });
     },
   });

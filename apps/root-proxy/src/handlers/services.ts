@@ -2,8 +2,8 @@ import { status } from '@grpc/grpc-js';
 import { FrameStream, parseHostPort } from '@xylem/connection';
 import { handleDuplex, handleStream, handleUnary, StatusError } from '@xylem/grpc';
 import type { MethodBinding } from '@xylem/grpc';
-import { RateQuota } from '@xylem/base';
-import { RenewalService, TunnelService } from '@xylem/wire';
+import { RateQuota, upgradeRequired } from '@xylem/base';
+import { RenewalService, TunnelService, isFormat1Open } from '@xylem/wire';
 import type { enrolment, tunnel } from '@xylem/wire';
 import { AccessService } from '@xylem/wire/access';
 import type { access } from '@xylem/wire/access';
@@ -92,8 +92,15 @@ function accessServices(ports: ServicePorts): readonly MethodBinding[] {
       const { user } = authorise('/xylem.access.v1.AccessService/Dial', peer, guard);
       const metadata = (key: string): string => call.metadata.get(key)[0]?.toString() ?? '';
       const requester = new FrameStream(call);
-      const open = readOpen(requester, await requester.next(OPEN_TIMEOUT_MS));
+      const first = await requester.next(OPEN_TIMEOUT_MS);
+      const open = readOpen(requester, first);
       if (open === undefined) return requester.close();
+      if (first?.$case === 'open' && isFormat1Open(first.value)) {
+        const detail = upgradeRequired('client');
+        guard.denied({ actor: `user/${user}`, subject: AccessService.dial.path, source: peer.address, detail });
+        await serveDial(requester, open, { refused: 'denied', detail }, dials);
+        return requester.close();
+      }
       open.traceparent ||= metadata('traceparent');
       const token = open.userRequest === undefined ? /^Bearer (.+)$/i.exec(metadata('authorization'))?.[1] : undefined;
       const asker =

@@ -10,7 +10,7 @@ const { Reason } = carry;
 function hello(changes: Partial<wire.AgentHello> = {}): wire.AgentHello {
   return {
     minVersion: 1,
-    maxVersion: 1,
+    maxVersion: 2,
     leaf: 'berlin',
     agent: 'a1',
     instanceNonce: 'nonce-1',
@@ -46,6 +46,7 @@ test('chooses the highest version that both speak', () => {
 
 const refused: readonly (readonly [string, Partial<wire.AgentHello>, carry.Reason, RegExp])[] = [
   ['only later versions', { minVersion: 3, maxVersion: 4 }, Reason.REASON_VERSION, /speaks versions 3 to 4/],
+  ['format 1', { maxVersion: 1 }, Reason.REASON_VERSION, /format 1.*install the current xylem release/],
   ['no version', { minVersion: 0, maxVersion: 0 }, Reason.REASON_VERSION, /versions 0 to 0/],
   ['another leaf', { leaf: 'tokyo' }, Reason.REASON_DENIED, /agent berlin\/a1.*"tokyo"/],
   ['another agent', { agent: 'a2' }, Reason.REASON_DENIED, /"a2"/],

@@ -1,11 +1,11 @@
-import { plainText, isName, isPort, MAX_NODES_PER_AGENT, MAX_PORTS_PER_NODE } from '@xylem/base';
+import { plainText, isName, isPort, MAX_NODES_PER_AGENT, MAX_PORTS_PER_NODE, upgradeRequired } from '@xylem/base';
 import type { AgentId, InstanceNonce, LeafId, TunnelId } from '@xylem/base';
 import type { Identity } from '@xylem/trust';
 import { carry } from '@xylem/wire';
 import type { tunnel as wire } from '@xylem/wire';
 
 /** Versions of the tunnel protocol that this build speaks. */
-const PROTOCOL = { lowest: 1, highest: 2 } as const;
+const PROTOCOL = { lowest: 2, highest: 2 } as const;
 /** From here on an agent takes dials by a session without a signature. */
 export const UNSIGNED_SINCE = 2;
 
@@ -51,6 +51,7 @@ export function checkHello(
   identity: Extract<Identity, { kind: 'agent' }>,
   self: string,
 ): HelloCheck {
+  if (hello.maxVersion === 1) return refuse(carry.Reason.REASON_VERSION, upgradeRequired('agent'));
   const version = Math.min(hello.maxVersion, PROTOCOL.highest);
   if (version < hello.minVersion || version < PROTOCOL.lowest) {
     const detail = `the agent speaks versions ${hello.minVersion} to ${hello.maxVersion}, this root proxy ${PROTOCOL.lowest} to ${PROTOCOL.highest}`;

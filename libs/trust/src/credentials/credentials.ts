@@ -130,7 +130,9 @@ async function cameBack({ onNews, folder }: CredentialOptions, renewer: Renewer)
     } catch (error) {
       if (!(error instanceof EnrolmentError)) throw error;
       const detail = error.remedy === '' ? error.message : `${error.message}; ${error.remedy}`;
-      onNews({ kind: error.final ? 'renewal-refused' : 'renewal-failed', detail });
+      const isFormat1 = !error.final && isFormat1Certificate(readIdentityFolder(folder.directory).material.cert);
+      const hint = isFormat1 ? '; this identity is from format 1: upgrade the registry first' : '';
+      onNews({ kind: error.final ? 'renewal-refused' : 'renewal-failed', detail: `${detail}${hint}` });
       if (error.final) return false;
     }
     await pause(failures);
