@@ -25,6 +25,8 @@ export const HOST_TOOLS: readonly HostTool[] = [
   { command: 'tinyproxy', debian: 'tinyproxy-bin', brew: 'tinyproxy' },
   { command: 'prometheus', debian: 'prometheus', brew: 'prometheus' },
   { command: 'iperf3', debian: 'iperf3', brew: 'iperf3' },
+  { command: 'ip', debian: 'iproute2', brew: 'iproute2mac' },
+  { command: 'nc', debian: 'netcat-openbsd', brew: 'netcat' },
   { command: 'dig', debian: 'bind9-dnsutils', brew: 'bind' },
   { command: 'dnsmasq', debian: 'dnsmasq-base', brew: 'dnsmasq' },
   { command: 'rpmbuild', debian: 'rpm', brew: 'rpm' },

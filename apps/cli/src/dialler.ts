@@ -186,6 +186,8 @@ export class Dialler {
     const { lane, peer } = await openLane({ ...options, silentMs }).catch((error: unknown) => {
       throw explained(error);
     });
+    // The first heartbeat tells the root proxy that more will follow.
+    lane.beat();
     this.#lanes.add(lane);
     void lane.closed.then(() => this.#lanes.delete(lane));
     const identity = parseIdentity(peer.uris, domain);
@@ -201,6 +203,7 @@ export class Dialler {
   #closeSilent(): void {
     for (const lane of this.#lanes) {
       if (lane.countSilence() >= MOST_SILENT_LOOKS) lane.fail('tunnel-lost', 'the root proxy has fallen silent');
+      else lane.beat();
     }
   }
 

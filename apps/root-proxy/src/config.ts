@@ -131,6 +131,9 @@ const schema = z.strictObject({
     .strictObject({
       perUser: share(PER_USER).describe('of one user'),
       perLeaf: share(PER_LEAF).describe('of all users of one leaf cluster together'),
+      clientTimeoutMs: durationMs({ min: 20_000, max: 900_000 })
+        .optional()
+        .describe('connections of a client that has stopped responding are reset after this (default 5 minutes)'),
       handshakesPerSecond: z
         .number()
         .int()

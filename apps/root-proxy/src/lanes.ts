@@ -14,6 +14,7 @@ import type { Dial, DialAnswer, DialOrder } from './dials/types.ts';
 import { laneHolder } from './handlers/roles.ts';
 import type { Guard } from './handlers/roles.ts';
 import type { Revoked } from './security/revoked.ts';
+import { CLIENT_TIMEOUT_MS, clientTimedOut } from './sockets/client-timeout.ts';
 import type { AgentLanes } from './tunnels/agent-lanes.ts';
 
 export interface LaneParts {
@@ -22,6 +23,8 @@ export interface LaneParts {
   readonly agentLanes: AgentLanes;
   readonly revoked: Revoked;
   readonly lifetime: LifetimeOptions;
+  /** `limits.clientTimeoutMs` */
+  readonly clientTimeoutMs?: number | undefined;
 }
 
 /** A lane that another root proxy has turned into the raw bytes of a client. */
@@ -166,7 +169,15 @@ export class Lanes {
 
   /** So that a user's client notices when this process is frozen, or cut off. A root proxy's lane may turn into raw bytes at any moment. */
   #beat(): void {
-    for (const [lane, { kind }] of this.#served) if (kind === 'user') lane.beat();
+    const { clientTimeoutMs = CLIENT_TIMEOUT_MS } = this.#parts;
+    for (const [lane, { kind }] of this.#served) {
+      if (kind !== 'user') continue;
+      // Heartbeats also show a client that vanishes behind a load balancer, whose TCP connection to us stays healthy.
+      const isGone = lane.peerSendsHeartbeats && lane.countSilence() * BEAT_MS >= clientTimeoutMs;
+      // Unlike `tunnel-lost`, this reason makes the agent reset the node without waiting for a resume.
+      if (isGone) lane.fail('timeout', clientTimedOut(clientTimeoutMs).message);
+      else lane.beat();
+    }
   }
 
   /** The message that begins the next connection. */

@@ -161,7 +161,14 @@ export function assemble(
   const guard = { domain, denied: (denied: Denied) => journal.requestDenied(denied) };
   const services = { guard, dials, plane, overview, live, trail, gate, sessions, renew };
   const servers = makeServers(context, services, security);
-  const lanes = new Lanes({ guard, dials, agentLanes, revoked, lifetime });
+  const lanes = new Lanes({
+    guard,
+    dials,
+    agentLanes,
+    revoked,
+    lifetime,
+    clientTimeoutMs: config.limits.clientTimeoutMs,
+  });
   const recordings = makeRecordings(context);
   const { ssh, site } = makeDoors(context, services, { link, peers, recordings, security });
   const frontDoor = makeFrontDoor(context, dials, security, site);
@@ -247,6 +254,7 @@ function makePorts(
   const refused: PublicPortParts['refused'] = (source, cause, detail) => journal.arrivalRefused(source, cause, detail);
   const { handshakesPerSecond = DEFAULT_HANDSHAKES_PER_SECOND } = config.limits;
   const publicPort = new PublicPort({
+    clientTimeoutMs: config.limits.clientTimeoutMs,
     gate,
     balancers: config.balancers,
     entrance,
@@ -294,6 +302,7 @@ function makeFrontDoor(
 function makePublished({ config, telemetry: { log } }: Context, dials: Dials, { sessions }: Security): PublishedPorts {
   return new PublishedPorts({
     host: hostOf(config.listen),
+    clientTimeoutMs: config.limits.clientTimeoutMs,
     balancers: config.balancers,
     dials,
     sessions,
@@ -323,7 +332,8 @@ function makeDoors(
   const signIn = new SignIn({ proxy, logIn: (request) => link.unary(RegistryService.logIn, request) });
   const nodes = new NodeSsh({ dials, logins, gate, recordings, audit });
   const refused: PublicPortParts['refused'] = (...why) => journal.arrivalRefused(...why);
-  const ssh = new SshGateway({ proxy, link, sessions, signIn, nodes, refused });
+  const { clientTimeoutMs } = config.limits;
+  const ssh = new SshGateway({ proxy, link, sessions, signIn, nodes, refused, clientTimeoutMs });
   const onFault = (where: string, cause: unknown): void => journal.fault('public', { kind: 'handler', where, cause });
   const site = new Site({
     apps: new Apps({ browsers, dials, sessions, gate, onFault }),

@@ -29,6 +29,8 @@ export type ArrivalRefusal =
   | 'unreachable';
 
 export interface PublicPortParts {
+  /** `limits.clientTimeoutMs` */
+  readonly clientTimeoutMs?: number | undefined;
   /** This root proxy. */
   readonly proxy: ProxyId;
   readonly domain: string;
@@ -89,8 +91,9 @@ export class PublicPort {
    * @param key The configuration key that holds the address.
    */
   listen(address: string, key = 'listen'): Promise<number> {
-    const { gate, balancers, refused } = this.#parts;
-    const port = new Port({ key, gate, balancers, refused, onArrival: (arrival) => void this.#sort(arrival) });
+    const { gate, balancers, refused, clientTimeoutMs } = this.#parts;
+    const onArrival = (arrival: Arrival): void => void this.#sort(arrival);
+    const port = new Port({ key, gate, balancers, refused, clientTimeoutMs, onArrival });
     this.#ports.push(port);
     return port.listen(address);
   }

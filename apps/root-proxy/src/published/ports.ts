@@ -15,6 +15,8 @@ export interface PublishedPortsParts {
   /** Address of this machine that the ports are opened at. */
   readonly host: string;
   readonly balancers: readonly string[];
+  /** `limits.clientTimeoutMs` */
+  readonly clientTimeoutMs?: number | undefined;
   readonly dials: Pick<Dials, 'dial' | 'cutAll'>;
   readonly sessions: Pick<Sessions, 'visit'>;
   readonly refused: PortOptions['refused'];
@@ -87,12 +89,13 @@ export class PublishedPorts {
   }
 
   #tcp(one: PublishedDial, number: number): [OpenPort, Promise<unknown>] {
-    const { host, balancers, refused } = this.#parts;
+    const { host, balancers, refused, clientTimeoutMs } = this.#parts;
     const port = new Port({
       key: 'published',
       gate: this.#visitors,
       balancers,
       refused,
+      clientTimeoutMs,
       onArrival: ({ socket, source }) => void this.#carry(one, source, new SocketSide(socket)),
     });
     return [{ one, close: () => port.close() }, port.listen(formatHostPort({ host, port: number }))];

@@ -3,6 +3,7 @@ import type { Server, Socket } from 'node:net';
 import type { Gate } from '@xylem/base';
 import type { Duplex } from 'node:stream';
 import { farAddressOf } from '@xylem/connection';
+import { CLIENT_TIMEOUT_MS, enforceClientTimeout } from './client-timeout.ts';
 import { bindAll, groupOf, stopListening } from './listen.ts';
 import { peek } from './peek.ts';
 import { MAX_PROXY_HEADER_BYTES, readProxyHeader } from './proxy-header.ts';
@@ -22,10 +23,14 @@ export interface PortOptions {
   readonly gate: Gate;
   /** Networks (CIDR) of balancers, which begin each connection with a PROXY header. */
   readonly balancers: readonly string[];
+  /** `limits.clientTimeoutMs` */
+  readonly clientTimeoutMs?: number | undefined;
   readonly onArrival: (arrival: Arrival) => void;
   readonly refused: (source: string, cause: 'limit' | 'malformed', detail: string) => void;
 }
 
+/** For a slow reader to take the rest after the other stream of a pair has closed. */
+const FLUSH_MS = 60_000;
 /** A balancer writes its header before anything of its client. */
 const HEADER_LIMITS = { deadlineMs: 5_000, maxBytes: MAX_PROXY_HEADER_BYTES } as const;
 /** Clients that vanish without a word are noticed, however long a connection is silent. */
@@ -66,7 +71,8 @@ export class Port {
 
   async #accept(socket: Socket): Promise<void> {
     socket.on('error', ignore);
-    const { balancers, gate, refused, onArrival } = this.#options;
+    const { balancers, gate, refused, onArrival, clientTimeoutMs = CLIENT_TIMEOUT_MS } = this.#options;
+    enforceClientTimeout(socket, clientTimeoutMs);
     const { remoteAddress = '' } = socket;
     const behindBalancer =
       balancers.length > 0 && remoteAddress !== '' && this.#balancers.check(remoteAddress, familyOf(remoteAddress));
@@ -105,14 +111,22 @@ function ignore(): void {
   // The socket's end is seen through 'close'.
 }
 
-/** Carries all that comes from each to the other, until one of them closes. Errors end here. */
+/** Pipes each stream into the other until one closes. What was read from a stream that ended in order is still delivered. */
 export function joinStreams(a: Duplex, b: Duplex): void {
   for (const [from, to] of [
     [a, b],
     [b, a],
   ] as const) {
     from.on('error', () => from.destroy());
-    from.once('close', () => to.destroy());
+    from.once('close', () => {
+      if (!from.readableEnded || to.writableFinished || to.destroyed) return void to.destroy();
+      const late = setTimeout(() => to.destroy(), FLUSH_MS).unref();
+      to.once('close', () => clearTimeout(late));
+      // Reads on, so that a peer that writes before it reads gets to the rest.
+      to.once('finish', () => to.destroy())
+        .unpipe()
+        .resume();
+    });
     from.pipe(to);
   }
 }

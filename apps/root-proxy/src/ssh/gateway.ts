@@ -4,6 +4,7 @@ import { RegistryService } from '@xylem/wire/registry';
 import type { KexAlgorithm } from 'ssh2';
 import type { Link } from '../registry/link.ts';
 import type { Sessions } from '../security/sessions.ts';
+import { CLIENT_TIMEOUT_MS } from '../sockets/client-timeout.ts';
 import { hostOf, isLoopback } from '../sockets/listen.ts';
 import type { Arrival } from '../sockets/port.ts';
 import type { SignIn } from '../web/sign-in.ts';
@@ -17,6 +18,8 @@ export interface SshGatewayParts {
   readonly sessions: Pick<Sessions, 'enter'>;
   readonly signIn: Pick<SignIn, 'withLink'>;
   readonly nodes: NodeSsh;
+  /** `limits.clientTimeoutMs` */
+  readonly clientTimeoutMs?: number | undefined;
   readonly refused: (source: string, cause: 'unreachable', detail: string) => void;
 }
 
@@ -28,6 +31,8 @@ const KEY_EXCHANGES: KexAlgorithm[] = ['curve25519-sha256', 'curve25519-sha256@l
 const MAX_STRANGER_BYTES = 131_072;
 /** A client that was sent away closes its end, or loses it. */
 const LINGER_MS = 1_000;
+const KEEPALIVE_MS = 15_000;
+const MIN_KEEPALIVES = 4;
 
 /**
  * Serves SSH clients that know nothing of Xylem: `ssh web.berlin@root.example`. The host key is one for all root proxies, and comes from a registry for
@@ -45,13 +50,13 @@ export class SshGateway {
 
   /** Never rejects. */
   async accept({ socket, source, leave }: Arrival): Promise<void> {
-    const { proxy, link, refused } = this.#parts;
+    const { proxy, link, refused, clientTimeoutMs = CLIENT_TIMEOUT_MS } = this.#parts;
     try {
       const { hostKey, root } = await link.unary(RegistryService.getSshGateway, {});
       // Most root proxies never meet such a client.
       const { Server } = (await import('ssh2')).default;
       const algorithms = { kex: KEY_EXCHANGES, compress: NO_COMPRESSION };
-      const options = { hostKeys: [hostKey], ident: 'Xylem', algorithms };
+      const options = { hostKeys: [hostKey], ident: 'Xylem', algorithms, ...keepalives(clientTimeoutMs) };
       const server = new Server(options, (connection) => {
         const page = pageAt(root === '' ? `${socket.localAddress ?? ''}:${socket.localPort ?? ''}` : root, proxy);
         const end = (): void => {
@@ -64,6 +69,10 @@ export class SshGateway {
           free ??= this.#places.enter(user, end);
         };
         limitPeer(connection, socket);
+        // ssh2 only half-closes, and then waits for a client that is no longer there.
+        connection.on('error', ({ level }: Error & { readonly level?: string }) => {
+          if (level === 'client-timeout') socket.destroy();
+        });
         socket.on('data', () => {
           if (free === undefined && socket.bytesRead > MAX_STRANGER_BYTES) socket.destroy();
         });
@@ -89,6 +98,12 @@ export class SshGateway {
   close(): void {
     for (const guest of this.#guests) guest.end();
   }
+}
+
+/** ssh2 gives up one interval after the last unanswered keepalive. */
+function keepalives(timeoutMs: number): { readonly keepaliveInterval: number; readonly keepaliveCountMax: number } {
+  const intervals = Math.max(MIN_KEEPALIVES, Math.ceil(timeoutMs / KEEPALIVE_MS));
+  return { keepaliveInterval: timeoutMs / intervals, keepaliveCountMax: intervals - 1 };
 }
 
 /** The page that signs in SSH clients of this root proxy. Plain HTTP is served on its own machine. */
