@@ -25,7 +25,8 @@ const chainedFields = z.object({
   details: z.record(z.string(), z.unknown()).default({}),
 });
 
-export interface ChainedLine extends ChainHead, z.output<typeof chainedFields> {
+export interface ChainedLine extends Readonly<z.output<typeof chainedFields>> {
+  readonly chain: string;
   /** The line without its `chain` field. */
   readonly body: string;
 }
