@@ -106,6 +106,17 @@ test('a forwarded dial counts once at the root proxies and once at the agent', a
   });
 });
 
+test('a second agent of a leaf cluster is reported as a standby', async () => {
+  const p1 = await world.proxy('p1');
+  await world.agent('berlin', 'a1');
+  await eventually('p1 is claimed', () => claimedBy(p1, 'a1'));
+  const lines: string[] = [];
+  const standby = await world.agent('berlin', 'a2', { logDestination: { write: (line) => void lines.push(line) } });
+  await expectMetrics(standby.opsPort, { 'xylem_tunnels{state="standby"}': 1, xylem_discovery_claimed: 0 });
+  await expectMetrics(p1.ports.ops, { 'xylem_claim_decisions_total{result="held"}': 1 });
+  assert.equal(lines.filter((line) => line.includes('"event":"standby.kept"')).length, 1);
+});
+
 test('a dial is pending until its agent answers', async (t) => {
   const p1 = await world.proxy('p1');
   const agent = await ScriptedAgent.attach(world, p1, 'berlin', 'a1');

@@ -7,6 +7,7 @@ export { DatagramPort, udpSocket } from './datagrams/datagram-port.ts';
 export { DatagramSide } from './datagrams/datagram-side.ts';
 export { Flows } from './datagrams/flows.ts';
 export { FrameStream } from './frame-stream.ts';
+export type { Gate, OpenGate } from './gate.ts';
 export { HeadedSide } from './headed-side.ts';
 export { formatHostPort, parseAddress, parseHostPort, quoteAddress, readHostPort } from './host-port.ts';
 export type { HostPort } from './host-port.ts';

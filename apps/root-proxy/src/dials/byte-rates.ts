@@ -1,8 +1,5 @@
-import type { Pacer } from '@xylem/connection';
+import type { Gate, OpenGate } from '@xylem/connection';
 import { now } from '../clock.ts';
-
-type Gate = ReturnType<Pacer['gate']>;
-export type OpenGate = (go: () => void) => Gate;
 
 const MS_PER_SECOND = 1_000;
 /** An idle user or leaf cluster may send this much time's worth of bytes in a burst. */

@@ -303,6 +303,12 @@ export const METRIC = {
     'xylem.certificate.expiry_seconds',
     'Time until the service certificate expires.',
   ),
+  tlsReloads: metric(
+    'counter',
+    'xylem.tls.reloads',
+    'Reloads of the tls.* certificate files by result: reloaded or failed.',
+    ['result'],
+  ),
   auditWritable: metric('gauge', 'xylem.audit.writable', '1 if the audit log can be written, otherwise 0.'),
   startTime: metric(
     'gauge',

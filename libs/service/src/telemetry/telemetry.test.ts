@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
+import { observeFileCredentials } from './file-credentials.ts';
 import { startTelemetry } from './telemetry.ts';
 
 test('the event loop delay reports how long the loop was blocked since the previous scrape', async () => {
@@ -14,4 +15,26 @@ test('the event loop delay reports how long the loop was blocked since the previ
   await sleep(120);
   assert.ok(longest() >= 0.3);
   assert.equal(longest(), 0);
+});
+
+test('reloads of certificate files are counted by result', async () => {
+  const logDestination = { write: () => undefined };
+  const telemetry = await startTelemetry({
+    service: 'test',
+    instance: 't1',
+    version: '1',
+    logLevel: 'error',
+    logDestination,
+  });
+  observeFileCredentials(telemetry, (report) => {
+    report({ kind: 'reloaded', notAfterMs: 0 });
+    report({ kind: 'reload-failed', detail: 'the key does not match' });
+    report({ kind: 'reload-failed', detail: 'the key does not match' });
+    report({ kind: 'untrusted', detail: 'unknown issuer' });
+    return { notAfterMs: () => 0 };
+  });
+  assert.deepEqual(telemetry.metrics.render().match(/^xylem_tls_reloads_total.*/gm), [
+    'xylem_tls_reloads_total{result="reloaded"} 1',
+    'xylem_tls_reloads_total{result="failed"} 2',
+  ]);
 });
