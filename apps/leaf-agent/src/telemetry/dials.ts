@@ -106,7 +106,8 @@ export class DialTelemetry {
   }
 
   #refused(connection: string, proxy: string, refusal: { readonly cause: DialRefusal; readonly detail: string }): void {
-    const cause = refusal.cause === 'unasked' ? 'missing' : refusal.cause === 'stale' ? 'invalid' : refusal.cause;
+    if (refusal.cause === 'stale') return;
+    const cause = refusal.cause === 'unasked' ? 'missing' : refusal.cause;
     this.#counters.grantsRefused.add(cause);
     this.#telemetry.log.warn(EVENT.grantRefused, { connection, proxy, cause, detail: refusal.detail });
   }
