@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { execFileSync, spawn } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
 import { once } from 'node:events';
-import { mkdirSync, readdirSync, readFileSync, watch, writeFileSync } from 'node:fs';
+import { globSync, mkdirSync, readdirSync, readFileSync, watch, writeFileSync } from 'node:fs';
 import { createConnection } from 'node:net';
 import { userInfo } from 'node:os';
 import { join } from 'node:path';
@@ -45,9 +45,20 @@ describe('with a login and no keys', { timeout: 300_000 }, () => {
   const xylem = (...args: readonly string[]): Promise<Ended> =>
     deployment.xylem(['--config', join(home, 'client.yaml'), ...args]);
 
+  /** Waits until a service has audited a refused SSH login that matches. */
+  const refusalAudited = async (expected: RegExp): Promise<void> => {
+    const files = globSync(join(deployment.folder, '**', '*.audit'));
+    for (const until = performance.now() + DEADLINE_MS; ; await sleep(100)) {
+      const lines = files.flatMap((file) => readFileSync(file, 'utf8').split('\n'));
+      const refusals = lines.filter((line) => line.includes('"kind":"user.ssh-refused"'));
+      if (refusals.some((line) => expected.test(line))) return;
+      assert.ok(performance.now() < until, refusals.join('\n'));
+    }
+  };
+
   before(async () => {
     [web, old] = await Promise.all([startSshd(), startSshd()]);
-    deployment = await JoinedDeployment.create({ certificateTtlMs: HOUR_MS, policy: POLICY });
+    deployment = await JoinedDeployment.create({ certificateTtlMs: HOUR_MS, policy: POLICY, isAudited: true });
     home = join(deployment.folder, 'alice');
     await deployment.startRegistry();
     ({ public: root, ops } = (await deployment.startProxy('p1')).addresses);
@@ -158,6 +169,7 @@ describe('with a login and no keys', { timeout: 300_000 }, () => {
       refused.err,
       new RegExp(`the policy lets you log in to web\\.berlin as ${ME}, zoe, not as operator; `),
     );
+    await refusalAudited(/user\/alice.*web\.berlin:22.*does not allow the login name operator/);
     const plain = await run('ssh', ['-F', config, `${ME}@db.berlin`, 'true']);
     assert.equal(plain.code, 255);
     assert.match(plain.stderr, /the policy lets you log in to db\.berlin as alice, not as [^]*Permission denied/);
@@ -319,6 +331,10 @@ describe('with a login and no keys', { timeout: 300_000 }, () => {
       assert.match(refused.stderr, /Permission denied \(publickey,keyboard-interactive\)/);
       const ghost = await run('ssh', [...options(), at('ghost.berlin'), 'true']);
       assert.match(ghost.stderr, /^xylem: no rule of the policy allows ghost\.berlin:22 to bob/m);
+      await refusalAudited(/anonymous.*web\.berlin:22.*unknown SSH key/);
+      await refusalAudited(/user\/bob.*ghost\.berlin:22.*no rule of the policy/);
+      await run('ssh', [...options(), `operator@${at('web.berlin')}`, 'true']);
+      await refusalAudited(/user\/bob.*web\.berlin:22.*"login":"operator"/);
       const shell = spawn('ssh', [...options(), at('web.berlin'), 'echo in; exec sleep 600']);
       const ended = once(shell, 'exit');
       await once(shell.stdout, 'data');

@@ -333,7 +333,7 @@ function makeDoors(
   const nodes = new NodeSsh({ dials, logins, gate, recordings, audit });
   const refused: PublicPortParts['refused'] = (...why) => journal.arrivalRefused(...why);
   const { clientTimeoutMs } = config.limits;
-  const ssh = new SshGateway({ proxy, link, sessions, signIn, nodes, refused, clientTimeoutMs });
+  const ssh = new SshGateway({ proxy, link, sessions, signIn, nodes, audit, refused, clientTimeoutMs });
   const onFault = (where: string, cause: unknown): void => journal.fault('public', { kind: 'handler', where, cause });
   const site = new Site({
     apps: new Apps({ browsers, dials, sessions, gate, onFault }),

@@ -69,7 +69,7 @@ export async function runSsh(setup: SshSetup, args: readonly string[], note: (te
   openIdentity(setup.config).close();
   const login = await sshLogin(setup.config, target, note);
   const as = user ?? login?.logins[0] ?? userInfo().username;
-  if (login !== undefined) assertMay(login, target, as);
+  if (login !== undefined) await assertMay(setup.config, login, target, as);
   const options = [
     ['User', as] as const,
     ...(login === undefined ? [] : [loginOption(setup)]),
@@ -135,7 +135,7 @@ export async function prepareLogin(config: ClientConfig, text: string, note: (te
   const target = text.slice(at + 1);
   const login = await sshLogin(config, target, note);
   if (login === undefined) throw new CommandError(STATUS.unavailable, 'ssh goes on with your own keys');
-  assertMay(login, target, text.slice(0, Math.max(0, at)));
+  await assertMay(config, login, target, text.slice(0, Math.max(0, at)));
 }
 
 /** Writes down the host key that an agent vouches for, for the ssh that waits for it. */
@@ -225,8 +225,10 @@ async function sshLogin(
   return made;
 }
 
-function assertMay({ logins }: KeptLogin, target: string, user: string): void {
+async function assertMay(config: ClientConfig, { logins }: KeptLogin, target: string, user: string): Promise<void> {
   if (logins.includes(user)) return;
+  // Naming the login makes the registry audit the refusal. An older registry rejects this request.
+  await askForSshCertificate(config.identityDir, `${user}@${target}`, proxyTo).catch(() => undefined);
   const remedy = 'an administrator can add it to the logins of a rule (xylem policy)';
   const detail = `the policy lets you log in to ${nameOf(target)} as ${logins.join(', ')}, not as ${printable(user)}`;
   throw new CommandError(STATUS.denied, `${detail}; ${remedy}`);

@@ -81,7 +81,8 @@ const logoutBody = z.union([
   z.strictObject({ accessToken: z.string().min(1).max(MAX_ACCESS_TOKEN) }),
 ]);
 
-const SSH_TARGET = /^([a-z0-9-]{1,63})\.([a-z0-9-]{1,63}):([1-9][0-9]{0,4})$/;
+/** `[login@]node.leaf:port` */
+const SSH_TARGET = /^(?:(.{1,256})@)?([a-z0-9-]{1,63})\.([a-z0-9-]{1,63}):([1-9][0-9]{0,4})$/;
 const sshBody = signedBody.extend({ request: z.string().regex(SSH_TARGET) });
 
 /** JSON is checked by who reads it. */
@@ -265,7 +266,7 @@ function sshRoute(parts: LoginRouteParts): EnrolmentRoute {
     path: SSH_PATH,
     handle: async ({ body }) => {
       const asked = parseBody(sshBody, body, SSH_SHAPE);
-      const [, node = '', leaf = '', port = ''] = SSH_TARGET.exec(asked.request) ?? [];
+      const [, login, node = '', leaf = '', port = ''] = SSH_TARGET.exec(asked.request) ?? [];
       const shown = shownBy(parts, SSH_PATH, asked);
       const { identity, publicKey: key } = shown;
       // An agent tells the servers of its leaf cluster what to trust.
@@ -273,7 +274,7 @@ function sshRoute(parts: LoginRouteParts): EnrolmentRoute {
         const denial = 'only users log in at servers';
         return { certificate: '', logins: [], notAfterMs: 0, authorities: ssh.authorities(node, leaf), denial };
       }
-      return ssh.answer({ user: userOf(parts, shown), leaf, node, port: Number(port), key });
+      return ssh.answer({ user: userOf(parts, shown), leaf, node, port: Number(port), key, login });
     },
   };
 }

@@ -9,6 +9,8 @@ import type { Keyring } from '../authority/keyring.ts';
 export interface SshQuestion extends Target {
   readonly user: string;
   readonly key: KeyObject;
+  /** The account that the user wants; no certificate is issued unless the policy gives it. */
+  readonly login?: string | undefined;
 }
 
 export interface SshAnswer {
@@ -44,14 +46,17 @@ export class SshCertificates {
     return this.#authoritiesOf(`${node}.${leaf}`).map(({ line }) => line);
   }
 
-  answer({ user, leaf, node, port, key }: SshQuestion): SshAnswer {
+  answer({ user, leaf, node, port, key, login }: SshQuestion): SshAnswer {
     const { policy, audit } = this.#parts;
     const question = { user, leaf, node, port };
     const [authority] = this.#authoritiesOf(`${node}.${leaf}`);
     const authorities = this.authorities(node, leaf);
     const logins = policy.loginsFor(question);
-    if (authority === undefined || logins.length === 0) {
-      const denial = denialText(policy.decide(question), question);
+    const isWrongLogin = login !== undefined && logins.length > 0 && !logins.includes(login);
+    if (authority === undefined || logins.length === 0 || isWrongLogin) {
+      const denial = isWrongLogin
+        ? `the policy does not allow the login name ${login}`
+        : denialText(policy.decide(question), question);
       const subject = `${node}.${leaf}:${port}`;
       audit.record({
         kind: 'user.ssh-refused',

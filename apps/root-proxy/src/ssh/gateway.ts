@@ -1,4 +1,5 @@
 import { sshString } from '@xylem/trust';
+import type { AuditLog } from '@xylem/trust';
 import { messageOf, Gate } from '@xylem/base';
 import { RegistryService } from '@xylem/wire/registry';
 import type { KexAlgorithm } from 'ssh2';
@@ -20,6 +21,7 @@ export interface SshGatewayParts {
   readonly nodes: NodeSsh;
   /** `limits.clientTimeoutMs` */
   readonly clientTimeoutMs?: number | undefined;
+  readonly audit: Pick<AuditLog, 'record'>;
   readonly refused: (source: string, cause: 'unreachable', detail: string) => void;
 }
 

@@ -1,6 +1,6 @@
 import { addAbortListener } from 'node:events';
 import type { Duplex } from 'node:stream';
-import { parseTarget } from '@xylem/base';
+import { addressOf, messageOf, parseTarget } from '@xylem/base';
 import type { Target } from '@xylem/base';
 import { SocketSide } from '@xylem/connection';
 import { RegistryService } from '@xylem/wire/registry';
@@ -18,7 +18,7 @@ import type { Ask, NodeLogin } from './node-ssh.ts';
 import { halfOpen, paced } from './limits.ts';
 import { relaySession } from './relay.ts';
 
-export interface GuestParts extends Pick<SshGatewayParts, 'link' | 'sessions' | 'signIn' | 'nodes'> {
+export interface GuestParts extends Pick<SshGatewayParts, 'link' | 'sessions' | 'signIn' | 'nodes' | 'audit'> {
   readonly socket: Duplex;
   /** host:port of the client. */
   readonly source: string;
@@ -61,6 +61,9 @@ export class Guest {
   #timer: NodeJS.Timeout;
   /** Set once the node has disconnected. */
   #flushTimer: NodeJS.Timeout | undefined;
+  /** The last failed attempt. A client offers its keys in turn, so only one that never authenticates is audited. */
+  #refusal: { readonly username: string; readonly cause: string } | undefined;
+  #isAuthenticated = false;
 
   constructor(connection: SshConnection, parts: GuestParts) {
     this.#parts = parts;
@@ -68,7 +71,7 @@ export class Guest {
     this.#timer = setTimeout(() => this.end(), LOGIN_MS);
     connection.on('error', ignore);
     connection.on('authentication', (asked) => {
-      this.#authenticate(asked).catch(() => asked.reject([...METHODS]));
+      this.#authenticate(asked).catch((error: unknown) => this.#refuse(asked, messageOf(error)));
     });
     connection.on('session', (accept, reject) => {
       if (this.#sessions >= MAX_SESSIONS) return reject();
@@ -82,6 +85,7 @@ export class Guest {
       clearTimeout(this.#timer);
       clearTimeout(this.#flushTimer);
       this.#gone.abort();
+      this.#auditRefusal();
     });
   }
 
@@ -100,6 +104,26 @@ export class Guest {
     if (this.#sessions === 0 && this.#flushTimer !== undefined) this.end();
   }
 
+  #refuse(asked: AuthContext, cause: string): void {
+    this.#refusal = { username: asked.username, cause };
+    asked.reject([...METHODS]);
+  }
+
+  #auditRefusal(): void {
+    if (this.#refusal === undefined || this.#isAuthenticated) return;
+    const { audit, source } = this.#parts;
+    const { username, cause } = this.#refusal;
+    const target = targetOf(username.slice(username.lastIndexOf('@') + 1));
+    const subject = target === undefined ? 'the SSH gateway' : addressOf(target);
+    audit.record({
+      kind: 'user.ssh-refused',
+      actor: 'anonymous',
+      subject,
+      outcome: 'denied',
+      details: { cause, source },
+    });
+  }
+
   async #authenticate(asked: AuthContext): Promise<void> {
     this.#tries += 1;
     if (this.#tries > MAX_TRIES) return this.end();
@@ -113,7 +137,7 @@ export class Guest {
     const { key, blob: signed = NOTHING, signature = NOTHING } = asked;
     const proof = { key: key.data, signed, signature, address: hostOf(source) };
     const answer = await link.unary(RegistryService.logInBySsh, proof);
-    if (answer.user === '') return asked.reject([...METHODS]);
+    if (answer.user === '') return this.#refuse(asked, 'unknown SSH key');
     // Only asks whether the key would do.
     if (signature.length === 0) return asked.accept();
     this.#token = answer.accessToken;
@@ -126,7 +150,7 @@ export class Guest {
     if (this.#token === undefined) {
       const code = await answerTo(asked, 'Code: ', `Sign in at ${this.#parts.page}\nand paste the code that it shows.`);
       const outcome = this.#parts.signIn.withLink(code.trim());
-      if (outcome.kind === 'refused') return asked.reject([...METHODS]);
+      if (outcome.kind === 'refused') return this.#refuse(asked, 'wrong or missing sign-in code');
       this.#token = outcome.token;
     }
     await this.#enter(asked, async (login, problem) => {
@@ -138,6 +162,7 @@ export class Guest {
   /** Logs in at the node before the client hears of its success: only now can it be asked for the node's password. */
   async #enter(asked: KeyboardAuthContext | PublicKeyAuthContext, ask: Ask): Promise<void> {
     const visitor = await this.#visitor();
+    this.#isAuthenticated = true;
     this.#parts.entered(visitor.user);
     const at = asked.username.lastIndexOf('@');
     this.#target = targetOf(asked.username.slice(at + 1));
