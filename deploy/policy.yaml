@@ -1,4 +1,4 @@
-# Who may dial what. Nothing that is not allowed here can be dialled; see docs/OPERATIONS.md, "Policy".
+# Who may dial what. Nothing that is not allowed here can be dialled; see docs/operate/policy.md.
 admins: [demo]
 rules:
   - name: demo-user

@@ -89,7 +89,7 @@ function sshConfiguration(setup: SshSetup, leaves: readonly string[]): string {
   return [
     // The file that this is appended to may lack a final newline.
     '\n# Of xylem ssh-config, for ~/.ssh/config. When there is a new leaf cluster, replace these lines.\n',
-    `Match host ${hosts.join()} exec "${sshMatchCommand(setup.xylem)} ssh-login %r@%h:%p"\n`,
+    `Match host ${hosts.join()} exec "${sshMatchCommand(setup.xylem)} ssh-login '%r'@%h:%p"\n`,
     lines([loginOption(setup)]),
     `Host ${hosts.join(' ')}\n`,
     lines(sshOptions(setup)),

@@ -71,7 +71,8 @@ export async function runSsh(setup: SshSetup, args: readonly string[], note: (te
   const as = user ?? login?.logins[0] ?? userInfo().username;
   if (login !== undefined) await assertMay(setup.config, login, target, as);
   const options = [
-    ['User', as] as const,
+    // ssh splits an option's value at spaces, and interprets quotes in it.
+    ['User', /[ '#]/.test(as) ? `"${as}"` : as] as const,
     ...(login === undefined ? [] : [loginOption(setup)]),
     ...sshOptions(setup),
     // ssh runs it once the server has let the user in.

@@ -44,7 +44,7 @@ export function openAccess({ settings, records, audit, telemetry, passwordCost }
   const now = (): number => Date.now();
   const passwords = new Passwords(passwordCost);
   const policies = new Policies({ store: records, audit, now });
-  const warn = (detail: string): void => telemetry.log.warn(EVENT.policyChanged, { detail });
+  const warn = (detail: string): void => telemetry.log.warn(EVENT.policyWarning, { detail });
   const inForce = new PolicyInForce(records.mirror, {
     now,
     onNotice: warn,

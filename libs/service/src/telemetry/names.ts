@@ -420,6 +420,7 @@ export const EVENT = {
   policySet: 'policy.set',
   policyDelayed: 'policy.delayed',
   policyUnreadable: 'policy.unreadable',
+  policyWarning: 'policy.warning',
   sessionRefused: 'session.refused',
   sessionClosed: 'session.closed',
   memberRegistered: 'member.registered',
