@@ -189,6 +189,7 @@ describe('an agent with a malicious root proxy', { timeout: 60_000 }, () => {
     assert.equal(code, CONNECTED);
     assert.equal((await outcomeFor(request, asked)).code, DENIED);
     await soon(agent.log.has({ event: 'dial.unproven', cause: 'replay' }), 'the first replay');
+    await soon(agent.log.has({ event: 'grant.refused', cause: 'replay' }), 'the format 1 event');
     assert.deepEqual((await outcomeFor(wanted(), asked)).detail, 'this dial was made before');
     lane?.fail('cancelled', 'by its user');
     await soon(agent.log.has({ event: 'connection.closed' }), 'the end of the connection');

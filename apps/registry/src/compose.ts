@@ -93,6 +93,7 @@ async function open(
   const enrolPort = await enrolment.listener.listen(enrol.listen);
   await plane.start(enrolPort);
   const ready = (): readonly string[] => (replica.status().ready ? [] : [replica.status().why]);
+  server.reportReadiness(() => ready().length === 0);
   const ops = await serveOps({ listen: opsListen, ready, metrics: () => telemetry.metrics.render() });
   closers.unshift(() => ops.close());
   return { port: await server.listen(listen), opsPort: ops.port, enrolPort };

@@ -112,6 +112,7 @@ interface Opened {
 }
 
 async function open(parts: Parts, config: ProxyConfig, telemetry: Telemetry): Promise<Opened> {
+  for (const server of Object.values(parts.servers)) server.reportReadiness(() => notReady(parts).length === 0);
   const { access, frontDoor } = config;
   const ports = {
     peer: await parts.ports.peer.listen(config.peer.listen),

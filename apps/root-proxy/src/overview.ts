@@ -70,6 +70,7 @@ export class Overview {
       answeredBy: proxy,
       registryConnected: state === 'connected',
       revision: revision ?? 0n,
+      stamp: { epoch: 0n, revision: revision ?? 0n },
       proxies: fitStatuses(all),
       absent: fitAgents(absentFrom(all, agents)),
       control: this.#control(answer),

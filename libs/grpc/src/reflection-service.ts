@@ -1,15 +1,20 @@
 import type { MethodBinding } from './api.ts';
 import { handleStream } from './handlers.ts';
 
-const REFLECTION = 'grpc.reflection.v1.ServerReflection';
+/** Both versions have the same messages. Older clients know only v1alpha. */
+const VERSIONS = ['grpc.reflection.v1.ServerReflection', 'grpc.reflection.v1alpha.ServerReflection'];
 
 const unchanged = (bytes: Buffer): Buffer => bytes;
 
 /** @param served full names of all other services of the server. */
-export function reflectionBinding(served: Iterable<string>): MethodBinding {
-  const names = [...served, REFLECTION].toSorted();
+export function reflectionBindings(served: Iterable<string>): readonly MethodBinding[] {
+  const names = [...served, ...VERSIONS].toSorted();
+  return VERSIONS.map((service) => reflectionBinding(service, names));
+}
+
+function reflectionBinding(service: string, names: readonly string[]): MethodBinding {
   const method = {
-    path: `/${REFLECTION}/ServerReflectionInfo`,
+    path: `/${service}/ServerReflectionInfo`,
     requestStream: true,
     responseStream: true,
     requestSerialize: unchanged,

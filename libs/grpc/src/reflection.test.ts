@@ -43,12 +43,23 @@ async function bufCurl(t: TestContext, ...args: readonly string[]): Promise<stri
   return stdout;
 }
 
+test('a client that knows only reflection v1alpha lists methods and calls one', async (t) => {
+  const { address } = await served(t);
+  const v1alpha = ['--reflect-protocol', 'grpc-v1alpha'];
+  const listed = (await bufCurl(t, ...v1alpha, '--list-methods', `https://${address}`)).split('\n');
+  assert.ok(listed.includes('grpc.health.v1.Health/Watch'), listed.join());
+  assert.ok(listed.includes('grpc.reflection.v1alpha.ServerReflection/ServerReflectionInfo'), listed.join());
+  const url = `https://${address}/xylem.access.v1.AccessService/ListNodes`;
+  assert.match(await bufCurl(t, ...v1alpha, '--data', '{"leaf": "berlin"}', url), /"berlin"/);
+});
+
 test('buf curl lists and calls services over mTLS through reflection', async (t) => {
   const { address } = await served(t);
   const listed = await bufCurl(t, '--list-services', `https://${address}`);
   assert.deepEqual(listed.trim().split('\n').sort(), [
     'grpc.health.v1.Health',
     'grpc.reflection.v1.ServerReflection',
+    'grpc.reflection.v1alpha.ServerReflection',
     'xylem.access.v1.AccessService',
     'xylem.peer.v1.PeerService',
   ]);

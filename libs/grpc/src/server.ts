@@ -2,26 +2,21 @@ import { Server } from '@grpc/grpc-js';
 import { createServer } from 'node:net';
 import type { Server as NetServer, Socket } from 'node:net';
 import { bind, farAddressOf, TCP_KEEPALIVE } from '@xylem/connection';
-import { health } from '@xylem/wire';
 import type { HandlerContext, ServerFault, ServerOptions, StreamPeer } from './api.ts';
 import { addHttp2Options } from './grpc-internals.ts';
-import { handleUnary } from './handlers.ts';
+import { Health } from './health.ts';
 import { DEFAULTS, serverGrpcOptions, serverHttp2Options } from './options.ts';
-import { reflectionBinding } from './reflection-service.ts';
+import { reflectionBindings } from './reflection-service.ts';
 import { Sessions } from './sessions.ts';
 import { HTTP2_PROTOCOL, TlsServer } from './tls.ts';
 import type { Secured } from './tls.ts';
-
-/** Root proxies ask each other whether they answer at all. */
-const HEALTH = handleUnary(health.HealthService.check, async () => ({
-  status: health.HealthCheckResponse_ServingStatus.SERVING,
-}));
 
 /** A gRPC server with health (grpc.health.v1) and reflection beside its services. */
 export class GrpcServer {
   readonly #options: ServerOptions;
   readonly #server: Server;
   readonly #sessions: Sessions;
+  readonly #health: Health;
   #listening: { readonly port: NetServer; readonly tls: TlsServer } | undefined;
 
   /** Nothing is accepted before `listen` or `serve`. */
@@ -31,8 +26,14 @@ export class GrpcServer {
     this.#options = options;
     this.#server = new Server(serverGrpcOptions(options));
     addHttp2Options(this.#server, serverHttp2Options(options));
-    bindServices(this.#server, options, onFault);
+    this.#health = new Health(options.services.map(({ path }) => serviceOf(path)));
+    bindServices(this.#server, options, this.#health, onFault);
     this.#sessions = new Sessions(this.#server, { ...options, settingsTimeoutMs, onFault });
+  }
+
+  /** Makes the health service report SERVING only while `isReady` returns true. By default it does until `close`. */
+  reportReadiness(isReady: () => boolean): void {
+    this.#health.isReady = isReady;
   }
 
   /** Opens a port for gRPC alone, and answers with its number. Rejects with one line that names the address and the remedy. */
@@ -71,6 +72,7 @@ export class GrpcServer {
 
   /** Stops accepting; lets calls finish until the limit; then closes everything. A later call with a shorter limit holds. */
   async close(limitMs: number): Promise<void> {
+    this.#health.stop();
     this.#listening?.port.close();
     this.#listening?.tls.close();
     await this.#sessions.finish(limitMs);
@@ -78,15 +80,20 @@ export class GrpcServer {
   }
 }
 
-function bindServices(server: Server, options: ServerOptions, onFault: (fault: ServerFault) => void): void {
+function bindServices(
+  server: Server,
+  options: ServerOptions,
+  health: Health,
+  onFault: (fault: ServerFault) => void,
+): void {
   const context: HandlerContext = {
     maxMessageBytes: options.maxMessageBytes ?? DEFAULTS.maxMessageBytes,
     queueLimitBytes: options.queueLimitBytes ?? DEFAULTS.queueLimitBytes,
     onFault,
   };
-  const services = [...options.services, HEALTH];
+  const services = [...options.services, ...health.bindings()];
   const names = new Set(services.map(({ path }) => serviceOf(path)));
-  for (const binding of [...services, reflectionBinding(names)]) {
+  for (const binding of [...services, ...reflectionBindings(names)]) {
     if (!binding.bind(server, context)) throw new Error(`two handlers for ${binding.path}; give each method one`);
   }
 }

@@ -6,6 +6,7 @@ export function poolReport(status: LeafStatus): tunnel.PoolReport {
   return {
     entries: status.entries.map(({ proxy, state, why, via }) => ({ proxy, state, why, via: via ?? '' })),
     dialsTotal: BigInt(status.dialsTotal),
+    wastedDials: BigInt(status.wastedDialsTotal),
   };
 }
 

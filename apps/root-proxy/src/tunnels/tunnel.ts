@@ -240,7 +240,7 @@ const MAX_WHY = 128;
 const STATES: ReadonlySet<string> = new Set(['seeking', 'claimed', 'backoff', 'standby', 'draining', 'gone']);
 
 /** Cuts an agent's report on its pool to size, because every user who asks for the matrix gets it. */
-function readPool({ entries, dialsTotal }: wire.PoolReport): wire.PoolReport {
+function readPool({ entries, dialsTotal, wastedDials }: wire.PoolReport): wire.PoolReport {
   return {
     entries: entries
       .slice(0, MAX_ENTRIES)
@@ -252,5 +252,6 @@ function readPool({ entries, dialsTotal }: wire.PoolReport): wire.PoolReport {
         via: isName(via) ? via : '',
       })),
     dialsTotal,
+    wastedDials,
   };
 }

@@ -211,6 +211,8 @@ export interface Goodbye {
 export interface PoolReport {
   entries: PoolEntry[];
   dialsTotal: bigint;
+  /** Dials that reached an already connected root proxy or were for one that had left. JSON keeps the format 1 name. */
+  wastedDials?: bigint | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -2252,7 +2254,7 @@ export const Goodbye: MessageFns<Goodbye> = {
 };
 
 function createBasePoolReport(): PoolReport {
-  return { entries: [], dialsTotal: 0n, _unknownFields: {} };
+  return { entries: [], dialsTotal: 0n, wastedDials: undefined, _unknownFields: {} };
 }
 
 export const PoolReport: MessageFns<PoolReport> = {
@@ -2265,6 +2267,12 @@ export const PoolReport: MessageFns<PoolReport> = {
         throw new globalThis.Error("value provided for field message.dialsTotal of type uint64 too large");
       }
       writer.uint32(16).uint64(message.dialsTotal);
+    }
+    if (message.wastedDials !== undefined) {
+      if (BigInt.asUintN(64, message.wastedDials) !== message.wastedDials) {
+        throw new globalThis.Error("value provided for field message.wastedDials of type uint64 too large");
+      }
+      writer.uint32(32).uint64(message.wastedDials);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -2306,6 +2314,14 @@ export const PoolReport: MessageFns<PoolReport> = {
             message.dialsTotal = reader.uint64() as bigint;
             continue;
           }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.wastedDials = reader.uint64() as bigint;
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -2335,6 +2351,9 @@ export const PoolReport: MessageFns<PoolReport> = {
     message.dialsTotal = (object.dialsTotal !== undefined && object.dialsTotal !== null)
       ? BigInt(object.dialsTotal)
       : 0n;
+    message.wastedDials = (object.wastedDials !== undefined && object.wastedDials !== null)
+      ? BigInt(object.wastedDials)
+      : undefined;
     return message;
   },
 };
