@@ -446,7 +446,7 @@ describe('a user at a browser', { timeout: 240_000 }, () => {
     await page.mouse.up({ clickCount: 2 });
     await assertAccessible(page, 'a confirmation');
     await page.keyboard.press('Escape');
-    await dialog.waitFor({ state: 'detached' });
+    await page.locator('.confirmation').waitFor({ state: 'detached' });
     await page.keyboard.press('Enter');
     await dialog.waitFor();
     await page.keyboard.press('Enter');
@@ -477,7 +477,7 @@ describe('a user at a browser', { timeout: 240_000 }, () => {
     wiki.close().closeAllConnections();
     const app = await page.context().newPage();
     await app.goto(address.replace('localhost', APP));
-    await app.getByText(/refused/).waitFor();
+    await app.getByText('no program listens on this port').waitFor();
     await app.close();
     const line = (text: string) => page.locator('summary').filter({ hasText: text });
     const expected = [

@@ -105,6 +105,7 @@ export class Pictures {
     const policy = page.getByRole('textbox', { name: 'Policy' });
     await policy.fill(`${await policy.inputValue()}\n# edited\n`);
     await this.#confirmation('Put in force', 'confirm-policy');
+    await this.#confirmation('Undo', 'confirm-discard');
     await page.getByRole('link', { name: 'Machines' }).click();
     await page.getByRole('rowheader', { name: 'proxy/p1' }).waitFor();
     await this.take('machines');

@@ -65,7 +65,7 @@ export function ConfirmDialog({ confirmation, onAnswer }: ConfirmDialogProps) {
       {consequences.map((text) => (
         <p key={text}>{text}</p>
       ))}
-      {command !== undefined && <Copyable label="the command" text={command} />}
+      {command !== undefined && <Copyable label="the command" text={command} autofocus={false} />}
       <footer class="choice">
         <button type="button" autofocus onClick={() => onAnswer(false)}>
           Cancel

@@ -3,8 +3,15 @@ import { Icon } from './icon.tsx';
 
 const SHOWN_MS = 1_500;
 
+interface CopyableProps {
+  readonly text: string;
+  readonly label: string;
+  /** Whether the button takes the focus when its dialog opens. Default true. */
+  readonly autofocus?: boolean;
+}
+
 /** A line to paste elsewhere, with its button. */
-export function Copyable({ text, label }: { readonly text: string; readonly label: string }) {
+export function Copyable({ text, label, autofocus = true }: CopyableProps) {
   const isCopied = useSignal(false);
   const copy = async (): Promise<void> => {
     await navigator.clipboard.writeText(text);
@@ -14,7 +21,13 @@ export function Copyable({ text, label }: { readonly text: string; readonly labe
   return (
     <div class="copyable">
       <code tabIndex={0}>{text}</code>
-      <button type="button" class="quiet" autofocus onClick={() => void copy()} aria-label={`Copy ${label}`}>
+      <button
+        type="button"
+        class="quiet"
+        autofocus={autofocus}
+        onClick={() => void copy()}
+        aria-label={`Copy ${label}`}
+      >
         <Icon name={isCopied.value ? 'check' : 'copy'} />
         <span aria-live="polite">{isCopied.value ? 'Copied' : 'Copy'}</span>
       </button>
