@@ -42,6 +42,7 @@ export const ROLE_OF_METHOD = {
   '/xylem.admin.v1.AdminService/ListIdentities': 'admin',
   '/xylem.admin.v1.AdminService/GetAuthority': 'admin',
   '/xylem.admin.v1.AdminService/RotateAuthority': 'admin',
+  '/xylem.admin.v1.AdminService/Backup': 'admin',
 } as const satisfies Readonly<Record<string, Role>>;
 
 export type GuardedMethod = keyof typeof ROLE_OF_METHOD;
