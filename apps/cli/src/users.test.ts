@@ -255,5 +255,8 @@ describe('users, the policy and logins', LIMIT, () => {
     assert.match((await administer('policy', 'set', '--check', policy)).out, /rule sean: user sean\S+ was removed/);
     const again = await administer('users', 'add', name, '--no-password');
     assert.match(again.out, /warning: the policy already names sean\S+ \(rule sean\), so the new user inherits/);
+    await administer('users', 'disable', name);
+    const regrouped = await administer('users', 'add', name, '--replace', '--group', 'web');
+    assert.match(regrouped.out, /warning: sean\S+ was disabled and can now log in again/);
   });
 });

@@ -36,7 +36,8 @@ export async function assertNew(registry: Registry, name: string): Promise<void>
 }
 
 /** The text of `xylem users add`: what the new user needs for the first login. */
-export async function addUser({ channel, deadlineMs }: Registry, options: AddUserOptions): Promise<string> {
+export async function addUser(registry: Registry, options: AddUserOptions): Promise<string> {
+  const { channel, deadlineMs } = registry;
   const { name, groups, password, sshKeys, replace } = options;
   const request: admin.PutUserRequest = {
     name,
@@ -47,7 +48,9 @@ export async function addUser({ channel, deadlineMs }: Registry, options: AddUse
     replace,
     sshKeys: sshKeys && { lines: [...sshKeys] },
   };
+  const wasDisabled = replace && (await fetchUser(registry, name))?.disabled === true;
   const { pin, root, warnings } = await channel.unary(AdminService.putUser, request, deadlineMs);
+  if (wasDisabled) warnings.push(`${name} was disabled and can now log in again; to undo that: xylem users disable`);
   const word = name.includes("'") ? `"${name}"` : name;
   const how = password === undefined && !replace ? '--oidc' : `--user ${word}`;
   const pinned = pin === '' ? '' : ` --pin ${printable(pin)}`;

@@ -48,7 +48,7 @@ export function parseRuleName(text: string): Parsed<string> {
 }
 
 /** `user:alice` or `alice`, `group:dba`, `everyone`. */
-export function parseSubject(text: string): Parsed<Subject> {
+function parseSubject(text: string): Parsed<Subject> {
   const lower = lowerCase(text);
   if (lower === 'everyone') return good({ kind: lower });
   if (lower.startsWith('group:')) {

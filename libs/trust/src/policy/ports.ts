@@ -2,7 +2,7 @@ import { formatPortRange } from '@xylem/base';
 import type { PortRange } from '@xylem/base';
 import type { PortSpec, TargetPattern } from './types.ts';
 
-export function rangeOf(spec: PortSpec): PortRange {
+function rangeOf(spec: PortSpec): PortRange {
   return typeof spec === 'number' ? { from: spec, to: spec } : spec;
 }
 
