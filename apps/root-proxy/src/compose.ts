@@ -1,10 +1,18 @@
 import { randomBytes } from 'node:crypto';
 import { messageOf, isProxyId } from '@xylem/base';
-import { openAudit, openCredentials } from '@xylem/trust';
-import type { AuditLog, IdentityKeeper } from '@xylem/trust';
+import { openAudit, openCredentials, openFileCredentials } from '@xylem/trust';
+import type { AuditLog, ServiceCredentials } from '@xylem/trust';
 import type { Introduction, RegistryLinkStatus, RootStatus } from '@xylem/control';
 import { parseHostPort, formatHostPort } from '@xylem/connection';
-import { OperatingError, auditHooks, EVENT, serveOps, startTelemetry, credentialHooks } from '@xylem/service';
+import {
+  OperatingError,
+  auditHooks,
+  EVENT,
+  serveOps,
+  startTelemetry,
+  credentialHooks,
+  observeFileCredentials,
+} from '@xylem/service';
 import type { RunningService, OpsServer, Telemetry } from '@xylem/service';
 import { VERSION } from '@xylem/service/version';
 import { SOFTWARE } from './config.ts';
@@ -189,8 +197,12 @@ async function openOwnCredentials(
   config: ProxyConfig,
   enrolment: EnrolmentAddresses,
   telemetry: Telemetry,
-): Promise<IdentityKeeper> {
+): Promise<ServiceCredentials> {
   const { domain, id, identity } = config;
+  if (config.tls !== undefined) {
+    const options = { files: config.tls, domain, identity: { kind: 'proxy', proxy: id } } as const;
+    return observeFileCredentials(telemetry, (onEvent) => openFileCredentials({ ...options, onEvent }));
+  }
   const hooks = credentialHooks(telemetry);
   const credentials = await openCredentials({
     domain,

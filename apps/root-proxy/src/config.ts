@@ -9,6 +9,7 @@ import {
   loadConfig,
   name,
   readableFile,
+  tlsFileKeys,
 } from '@xylem/service';
 import type { ConfigInput, ConfigOutcome } from '@xylem/service';
 import { VERSION } from '@xylem/service/version';
@@ -90,6 +91,7 @@ function extraListener(example: string) {
 const schema = z.strictObject({
   ...commonKeys({ opsListen: '127.0.0.1:9101' }),
   identity: identityKeys(),
+  tls: tlsFileKeys(),
   id: name()
     .refine((text) => !isName(text) || isProxyName(text), {
       error: ({ input }) => `${JSON.stringify(input)} is a server name of the registries; choose another`,

@@ -1,3 +1,4 @@
+import { LEGACY_TLS_KEYS, tlsFileDefaults } from '@xylem/service';
 import type { LegacyKeys } from '@xylem/service';
 
 const MOVE_CLIENTS = 'it still listens, but every client can use the port of listen; remove the key once they do';
@@ -6,9 +7,7 @@ const KEEP_PORTS =
 
 /** Root proxy keys of format 1. Documented in docs/reference/compatibility.md. */
 export const LEGACY_KEYS: LegacyKeys = {
-  'tls.ca': { status: 'refused', remedy: 'is not supported; set identity.dir' },
-  'tls.cert': { status: 'refused', remedy: 'is not supported; set identity.dir' },
-  'tls.key': { status: 'refused', remedy: 'is not supported; set identity.dir' },
+  ...LEGACY_TLS_KEYS,
   'tunnel.listen': { status: 'aliased', replacement: 'listen', advice: `use listen; ${KEEP_PORTS}` },
   'tunnel.advertise': { status: 'ignored', reason: `root proxies connect to peer.advertise only; ${KEEP_PORTS}` },
   'access.listen': { status: 'deprecated', advice: MOVE_CLIENTS },
@@ -32,10 +31,11 @@ export const LEGACY_KEYS: LegacyKeys = {
 };
 
 /**
- * The listeners that format 1 opened by default. Every valid format 1 configuration sets `tunnel.listen` or
+ * The defaults of format 1, above all its listeners. Every valid format 1 configuration sets `tunnel.listen` or
  * `tunnel.advertise`, and no later format has these keys, so they identify the format.
  */
 export function legacyDefaults(used: ReadonlySet<string>): Readonly<Record<string, unknown>> {
-  if (!used.has('tunnel.listen') && !used.has('tunnel.advertise')) return {};
-  return { 'access.listen': '0.0.0.0:7202', 'frontDoor.listen': '127.0.0.1:7280' };
+  const defaults = tlsFileDefaults(used);
+  if (!used.has('tunnel.listen') && !used.has('tunnel.advertise')) return defaults;
+  return { ...defaults, 'access.listen': '0.0.0.0:7202', 'frontDoor.listen': '127.0.0.1:7280' };
 }

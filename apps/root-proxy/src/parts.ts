@@ -1,7 +1,7 @@
 import { join } from 'node:path';
 import { isSea } from 'node:sea';
 import { defaultRootConfig, ProxyRunner, RegistryLink, RootDiscovery } from '@xylem/control';
-import type { AuditLog, IdentityKeeper } from '@xylem/trust';
+import type { AuditLog, ServiceCredentials } from '@xylem/trust';
 import type { ProxyId } from '@xylem/base';
 import type { LivenessConfig } from '@xylem/control';
 import { GrpcServer } from '@xylem/grpc';
@@ -110,7 +110,7 @@ interface Context {
   readonly telemetry: Telemetry;
   readonly audit: AuditLog;
   readonly journal: Journal;
-  readonly tls: IdentityKeeper;
+  readonly tls: ServiceCredentials;
   readonly enrolment: EnrolmentAddresses;
 }
 
@@ -132,7 +132,7 @@ export function assemble(
   config: ProxyConfig,
   tuning: Tuning,
   { telemetry, audit, enrolment }: Reporting,
-  tls: IdentityKeeper,
+  tls: ServiceCredentials,
 ): Parts {
   const journal = new Journal(telemetry, audit);
   const context: Context = { proxy, config, tuning, telemetry, audit, journal, tls, enrolment };

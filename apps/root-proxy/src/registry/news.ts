@@ -1,7 +1,7 @@
 import type { Incarnation } from '@xylem/base';
 import { isClaimAnswer } from '@xylem/control';
 import type { Hello, ProxyRunner, ProxySession, SessionHost, ViewDelta } from '@xylem/control';
-import type { AuditLog, IdentityKeeper, RevocationRecord } from '@xylem/trust';
+import type { AuditLog, ServiceCredentials, RevocationRecord } from '@xylem/trust';
 import type { registry as wire } from '@xylem/wire/registry';
 import type { Dials } from '../dials/dials.ts';
 import type { Entrance } from '../entrance.ts';
@@ -25,7 +25,7 @@ export interface NewsParts {
   readonly published: PublishedPorts;
   readonly audit: AuditLog;
   readonly domain: string;
-  readonly tls: IdentityKeeper;
+  readonly tls: ServiceCredentials;
   readonly runner: ProxyRunner;
   readonly plane: TunnelPlane;
   readonly dials: Dials;
