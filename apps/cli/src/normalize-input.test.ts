@@ -3,6 +3,7 @@ import { homedir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import type { Command } from 'commander';
+import { readForward } from './commands/forward.ts';
 import { createProgram } from './program.ts';
 
 /** Parses a command line with the real program, and returns what its action would get. */
@@ -40,4 +41,13 @@ test('timeouts take a unit', async () => {
   assert.equal((await parse(['ls'], '--timeout', '1m30s'))['timeoutMs'], '90000');
   assert.equal((await parse(['ls'], '--timeout-ms', '2s'))['timeoutMs'], '2000');
   await assert.rejects(parse(['ls'], '--timeout', '30'), /invalid --timeout "30"; write a number with a unit/);
+});
+
+test('the local port of a forward may name its protocol', () => {
+  const texts = ['8080/tcp:web.berlin:80/tcp', '5353/udp:dns.berlin:53/udp', '~/db.sock:db.berlin:5432'];
+  assert.deepEqual(
+    texts.map((text) => readForward(text).local),
+    [8_080, 5_353, join(homedir(), 'db.sock')],
+  );
+  assert.throws(() => readForward('53/udp:dns.berlin:53'), /mixes TCP and UDP/);
 });

@@ -16,6 +16,7 @@ import { CommandError, STATUS } from './exit.ts';
 import { DEFAULT_DOMAIN, adminFlags, append, withAdminOptions } from './options.ts';
 import type { Terminal } from './options.ts';
 import { askSecret, askYes, canAsk, canAskSecret, secretFrom } from './prompt.ts';
+import { readPublicKeys } from './public-keys.ts';
 import { readTextFile } from './text-file.ts';
 
 /** Users, the policy, logging in and out. */
@@ -45,13 +46,6 @@ interface AddUserFlags {
   readonly sshKey?: readonly string[];
 }
 
-/** Whatever else is in the file stays on this machine. */
-function readPublicKey(file: string): string {
-  const text = readTextFile(file).trim();
-  if (/^(ssh|ecdsa)-\S+ \S+/.test(text)) return text;
-  throw new CommandError(STATUS.usage, `${file} holds no public SSH key; its name ends in .pub`);
-}
-
 function addUsers(program: Command, terminal: Terminal): void {
   const users = program.command('users').description('who may log in').helpCommand(false);
   withAdminOptions(users.command('add <name>'))
@@ -71,7 +65,7 @@ function addUsers(program: Command, terminal: Terminal): void {
       // Also finds out before the question whether this user may administer at all.
       if (!replace) await withRegistry(adminFlags(self), (registry) => assertNew(registry, known));
       const password = await newPassword(options, known, terminal);
-      const sshKeys = options.sshKey?.map(readPublicKey);
+      const sshKeys = options.sshKey?.flatMap(readPublicKeys);
       await show(terminal, self, (registry) => addUser(registry, { name: known, groups, password, sshKeys, replace }));
     });
   withAdminOptions(users.command('ls'))

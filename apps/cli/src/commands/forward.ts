@@ -4,6 +4,7 @@ import { constants } from 'node:os';
 import type { Target } from '@xylem/base';
 import { messageOf, addressOf, isUdp, printable } from '@xylem/base';
 import { DatagramSide, resetSocket } from '@xylem/connection';
+import { expandHome } from '@xylem/trust';
 import { Dialler } from '../dialler.ts';
 import type { ClientConfig } from '../config.ts';
 import { CommandError, STATUS } from '../exit.ts';
@@ -23,10 +24,15 @@ export interface Forward {
 /** Reads `[local port or file:]<node>.<leaf>[:port]`. Throws a CommandError with the remedy. */
 export function readForward(text: string): Forward {
   const [, local = '0', rest = text] = /^([0-9]+|[^:]*\/[^:]*):(.*)$/.exec(text) ?? [];
-  const [isFile, target] = [local.includes('/'), readTarget(rest)];
+  const target = readTarget(rest);
+  // `8080/tcp` is a port, although it has a slash.
+  const [, digits, protocol] = /^(\d+)\/(tcp|udp)$/i.exec(local) ?? [];
+  if (protocol !== undefined && (protocol.toLowerCase() === 'udp') !== isUdp(target.port))
+    throw new CommandError(STATUS.usage, `${JSON.stringify(text)} mixes TCP and UDP; use one protocol for both ports`);
+  const isFile = digits === undefined && local.includes('/');
   if (isFile && isUdp(target.port))
     throw new CommandError(STATUS.usage, `${JSON.stringify(text)}: a socket file takes no UDP; name a port`);
-  return { local: isFile ? local : readPort(local), target };
+  return { local: isFile ? expandHome(local) : readPort(digits ?? local), target };
 }
 
 /** A port of this machine; 0 for a free one. Throws a CommandError. */

@@ -1,0 +1,11 @@
+import { formatSshPublicKey, parseSshPublicKeys } from '@xylem/base';
+import { CommandError, STATUS } from './exit.ts';
+import { readTextFile } from './text-file.ts';
+
+/** Reads every public SSH key in a file. Parsed here, so that a private key named by mistake never leaves this machine. */
+export function readPublicKeys(file: string): readonly string[] {
+  const parsed = parseSshPublicKeys(readTextFile(file));
+  if (parsed.ok && parsed.keys.length > 0) return parsed.keys.map(formatSshPublicKey);
+  const problem = parsed.ok ? 'it holds no public SSH key; use a file such as ~/.ssh/id_ed25519.pub' : parsed.problem;
+  throw new CommandError(STATUS.usage, `invalid --ssh-key ${file}: ${problem}`);
+}
