@@ -7,7 +7,6 @@ import { addressOf } from '@xylem/base';
 import type { carry } from '@xylem/wire';
 import type { registry as wire } from '@xylem/wire/registry';
 import type { DialOrder } from '../dials/types.ts';
-import { UNSIGNED_SINCE } from '../tunnels/hello.ts';
 import type { Tunnel } from '../tunnels/tunnel.ts';
 import { KeptStatements } from './kept-statements.ts';
 import type { PublishedDial } from './policy-gate.ts';
@@ -134,7 +133,7 @@ export class Sessions {
   ): carry.UserRequest {
     const { signature } = userRequest;
     if (signature === undefined || !isUnsigned(signature)) return userRequest;
-    if (tunnel !== undefined && tunnel.hello.version >= UNSIGNED_SINCE) return userRequest;
+    if (tunnel !== undefined) return userRequest;
     const dial = { user, leaf, node, port, resumes: resume };
     return { ...userRequest, signature: signDial(this.#keys.privateKey, signature, dial) };
   }

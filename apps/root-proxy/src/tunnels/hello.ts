@@ -6,8 +6,6 @@ import type { tunnel as wire } from '@xylem/wire';
 
 /** Versions of the tunnel protocol that this build speaks. */
 const PROTOCOL = { lowest: 2, highest: 2 } as const;
-/** From here on an agent takes dials by a session without a signature. */
-export const UNSIGNED_SINCE = 2;
 
 /** Bounds of what an agent may say about itself, each far above honest use. */
 const MAX_TEXT = 128;
