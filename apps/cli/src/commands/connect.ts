@@ -38,6 +38,8 @@ export async function connectTo(
     const end = await connection.closed;
     release();
     if (end.kind === 'clean' || (end.reason === 'cancelled' && process.exitCode !== undefined)) return;
+    // The error ends the process. The reset closes the socket within a second, after the bytes that came before it.
+    if (!socket.destroyed) await new Promise((resolve) => socket.once('close', resolve));
     const remedy = end.detail.includes('certificate') ? '; log in again: xylem login' : '';
     throw new CommandError(
       STATUS.failed,

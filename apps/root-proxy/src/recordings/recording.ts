@@ -66,6 +66,8 @@ export class Recording {
   /** The shell is over. Resolves when the file is complete. Never rejects. */
   async end(): Promise<void> {
     this.#mark();
+    const incomplete = this.#decoder.end();
+    if (incomplete !== '') this.#event('o', incomplete);
     this.#endedAt ??= now();
     await this.#writing;
     await this.#parts.file.close().catch(() => undefined);

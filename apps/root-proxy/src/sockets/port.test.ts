@@ -1,12 +1,13 @@
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { connect } from 'node:net';
+import { Duplex } from 'node:stream';
 import { test } from 'node:test';
 import type { TestContext } from 'node:test';
 import { setImmediate } from 'node:timers/promises';
 import { RawClient } from '../testing/raw-client.ts';
 import { Gate } from '@xylem/base';
-import { Port } from './port.ts';
+import { joinStreams, Port } from './port.ts';
 import type { Arrival } from './port.ts';
 
 interface Fixture {
@@ -130,4 +131,24 @@ test('a port that another one has is refused', async (t) => {
     refused: () => undefined,
   });
   await assert.rejects(second.listen(`127.0.0.1:${port}`), /is taken by another process/);
+});
+
+test('joined streams deliver what a slow reader has not taken when the other stream closes', async () => {
+  const received: string[] = [];
+  const slow = new Duplex({
+    read: () => undefined,
+    write: (piece: Buffer, _encoding, done) => {
+      received.push(String(piece));
+      setTimeout(done, 5);
+    },
+  });
+  const closing = new Duplex({
+    allowHalfOpen: false,
+    read: () => undefined,
+    write: (_piece, _encoding, done) => done(),
+  });
+  joinStreams(slow, closing);
+  for (const piece of ['the ', 'last ', 'message', null]) closing.push(piece);
+  await once(slow, 'close');
+  assert.equal(received.join(''), 'the last message');
 });

@@ -1,4 +1,4 @@
-/** The SSH gateway delivers every stream to its end, however slowly the client or the node reads. */
+/** The SSH gateway and the web terminal deliver every stream to its end, however slowly the client or the node reads. */
 import assert from 'node:assert/strict';
 import { generateKeyPairSync, randomBytes } from 'node:crypto';
 import { once } from 'node:events';
@@ -9,6 +9,7 @@ import { afterEach, beforeEach, test } from 'node:test';
 import type { TestContext } from 'node:test';
 import { promisify } from 'node:util';
 import ssh2 from 'ssh2';
+import { WebSocket } from 'ws';
 import { claimedBy, eventually, World } from '../testing/world.ts';
 import type { WorldProxy } from '../testing/world.ts';
 
@@ -29,7 +30,10 @@ beforeEach(async () => {
     new ssh2.Server({ hostKeys }, (client) => {
       client.on('error', () => undefined);
       client.on('authentication', (asked) => asked.accept());
-      client.on('session', (accept) => accept().on('exec', (start) => run(start(), client)));
+      client.on('session', (accept) => {
+        const session = accept().on('pty', (allow) => allow());
+        session.on('exec', (start) => run(start(), client)).on('shell', (start) => run(start(), client));
+      });
     }).injectSocket(socket);
   });
   p1 = await world.proxy('p1');
@@ -118,4 +122,18 @@ test('a forwarded port keeps carrying the upload after the node has half-closed'
   assert.equal((await buffer(atNode)).length, ERR.length);
   await closed;
   await eventually('only the login is left', () => p1.status().dials.openConnections === 1);
+});
+
+test('a browser that is behind gets all output of a node that has disconnected', async () => {
+  const output = Buffer.alloc(1_800_000, 'x');
+  run = (channel, connection) => channel.write(output, () => connection.end());
+  const headers = { authorization: `Bearer ${world.token('alice')}` };
+  const socket = new WebSocket(`ws://127.0.0.1:${p1.ports.public}/terminals/open/web.berlin:80`, { headers });
+  let bytes = 0;
+  // It never reports anything as drawn, so the root proxy holds back what exceeds 1 MiB.
+  socket.on('message', (data: Buffer, isBinary) => (bytes += isBinary ? data.length : 0));
+  await once(socket, 'open');
+  socket.send(JSON.stringify({ kind: 'start', login: 'any', columns: 80, rows: 24 }));
+  await once(socket, 'close');
+  assert.equal(bytes, output.length);
 });

@@ -245,3 +245,21 @@ test('A52: an actor who is denied again and again pushes nobody else out, and is
   assert.ok(all.some(({ actor }) => actor === 'user/alice'));
   assert.ok(all.some(({ kind }) => kind === 'log.dropped'));
 });
+
+test('closing records lines that were dropped after the last write', async () => {
+  await written(2, { ringLines: 0 });
+  const last = JSON.parse(lines().at(-1) ?? '') as AuditEntry;
+  assert.deepEqual([last.kind, last.details], ['log.dropped', { lines: 2 }]);
+});
+
+test('closing writes queued lines if the file has become writable again', async () => {
+  const log = await opened({ retryMs: 60_000 });
+  await log.commit(dial('before.berlin:1'));
+  const { size } = statSync(path);
+  appendFileSync(path, 'somebody else\n');
+  await assert.rejects(log.commit(dial('refused.berlin:1')), AuditError);
+  log.record(dial('queued.berlin:1'));
+  truncateSync(path, size);
+  await log.close();
+  assert.equal(subjects().at(-1), 'queued.berlin:1');
+});

@@ -129,7 +129,8 @@ class FileAuditLog implements AuditLog {
     clearTimeout(this.#retry);
     clearInterval(this.#headTimer);
     await this.#writing;
-    if (this.#problem === undefined) await this.#drain();
+    // The disk may have recovered since the last retry.
+    await (this.#problem === undefined ? this.#drain() : this.#resume());
     this.#rejectCommits(new AuditError(`the audit file ${this.#file.path} was closed`));
     this.#reportHead();
     await this.#file.close();
@@ -164,7 +165,8 @@ class FileAuditLog implements AuditLog {
 
   /** Writes what waits now. */
   async #drain(): Promise<void> {
-    for (let left = this.#queue.length; left > 0; left -= BATCH_LINES) {
+    // The count of dropped lines needs a write even when nothing is queued.
+    for (let left = this.#queue.length || Math.sign(this.#dropped); left > 0; left -= BATCH_LINES) {
       const batch = this.#queue.slice(0, BATCH_LINES);
       const dropped = this.#dropped;
       try {

@@ -2,6 +2,7 @@ import assert from 'node:assert/strict';
 import { generateKeyPairSync } from 'node:crypto';
 import { once } from 'node:events';
 import type { AddressInfo } from 'node:net';
+import { Readable } from 'node:stream';
 import { test } from 'node:test';
 import ssh2 from 'ssh2';
 import { Archive } from './archive.ts';
@@ -57,4 +58,39 @@ test('A43: a node whose folders hold folders without end fills no archive', { ti
   };
   const { output } = new Archive({ list } as unknown as RemoteFiles, '/home');
   await assert.rejects(once(output.resume(), 'end'), /Too many files/);
+});
+
+test('an upload fails, and replaces nothing, when the node reports an error at close', async (t) => {
+  const { privateKey } = generateKeyPairSync('ec', { namedCurve: 'P-256' });
+  const changes: string[] = [];
+  const serve = (sftp: ssh2.SFTPWrapper): void => {
+    sftp.on('STAT', (id) => sftp.status(id, 2));
+    sftp.on('OPEN', (id) => sftp.handle(id, Buffer.from('part')));
+    sftp.on('CLOSE', (id) => sftp.status(id, 4, 'Disk quota exceeded'));
+    for (const request of ['WRITE', 'SETSTAT', 'RENAME', 'REMOVE']) {
+      sftp.on(request, (id: number) => {
+        changes.push(request);
+        sftp.status(id, 0);
+      });
+    }
+  };
+  const server = new ssh2.Server({ hostKeys: [privateKey.export({ type: 'sec1', format: 'pem' })] }, (client) => {
+    client.on('error', () => undefined);
+    client.on('authentication', (context) => context.accept());
+    client.on('session', (accept) => accept().on('sftp', (acceptSftp) => serve(acceptSftp())));
+  });
+  await once(server.listen(0, '127.0.0.1'), 'listening');
+  const client = new ssh2.Client();
+  t.after(() => {
+    client.destroy();
+    server.close();
+  });
+  await once(
+    client.connect({ host: '127.0.0.1', port: (server.address() as AddressInfo).port, username: 'a' }),
+    'ready',
+  );
+  const files = await RemoteFiles.open(client);
+  const uploaded = files.upload({ path: '/a', bytes: 1, modifiedMs: 0 }, 0, Readable.from([Buffer.from('x')]));
+  await assert.rejects(uploaded, /Disk quota exceeded/);
+  assert.deepEqual(changes, ['WRITE', 'REMOVE']);
 });

@@ -150,12 +150,22 @@ export class RemoteFiles {
       // A piece may be missing in the middle.
       const cut = this.#ask<void>((done) => this.#sftp.fsetstat(handle, { size: at }, (problem) => done(problem)));
       await cut.catch(() => undefined);
-      throw error;
-    } finally {
       this.#release(handle);
+      throw error;
     }
+    await this.#closePart(handle, part);
     if (bytes === upload.bytes) await this.#put(part, upload);
     return { bytes, isDone: bytes === upload.bytes };
+  }
+
+  /** NFS and quotas report failed writes only at close. The part then has unknown holes, so the upload must start over. */
+  async #closePart(handle: Buffer, part: string): Promise<void> {
+    try {
+      await this.#ask<void>((done) => this.#sftp.close(handle, (error) => done(error)));
+    } catch (error) {
+      await this.#ask<void>((done) => this.#sftp.unlink(part, (problem) => done(problem))).catch(() => undefined);
+      throw error;
+    }
   }
 
   async #write(handle: Buffer, start: number, source: AsyncIterable<Buffer>): Promise<number> {

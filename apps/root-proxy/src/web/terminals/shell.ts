@@ -67,6 +67,8 @@ export class Shell {
       client.once('close', () => {
         clearTimeout(this.#leaving);
         clearTimeout(this.#resizing);
+        // Output that was held back for a slow browser; reading emits it as `data`.
+        while (channel.readableLength > 0 && channel.read() !== null);
         void recording?.end();
         this.#viewer?.end({ kind: 'ended', detail: this.#status });
         this.watchers.end(this.#status);

@@ -115,7 +115,8 @@ export class Viewer {
   /** Says it, and closes. */
   end(last: FromRootProxy): void {
     this.#listener = undefined;
-    if (this.isOpen) this.say(last);
+    // Not by `say`, whose bound would discard the output that is still queued.
+    if (this.isOpen) this.#socket.send(JSON.stringify(last));
     this.#socket.close();
   }
 
