@@ -1,16 +1,17 @@
 import { messageOf } from '@xylem/base';
-import { openAudit, readTextFile } from '@xylem/trust';
+import { openAudit } from '@xylem/trust';
 import type { AuditLog } from '@xylem/trust';
 import type { RegistryConfig, RegistryStatus } from '@xylem/control';
 import { OperatingError, auditHooks, EVENT, serveOps, startTelemetry } from '@xylem/service';
 import type { RunningService, Telemetry } from '@xylem/service';
 import { VERSION } from '@xylem/service/version';
-import { openEmbeddedStore, openEtcdStore, openToStrangers, takeOverEmbeddedStore } from '@xylem/store';
-import type { EtcdTls, RecordStore } from '@xylem/store';
+import type { RecordStore } from '@xylem/store';
 import type { AuthorityPlane } from './authority/plane.ts';
-import { dataDirOf } from './config.ts';
 import type { RegistrySettings } from './config.ts';
+import { AuditHealth } from './health/audit-health.ts';
+import { Operations } from './health/operations.ts';
 import { Observer } from './observer.ts';
+import { openStore } from './open-store.ts';
 import type { PasswordCost } from './access/passwords.ts';
 import { assemble } from './parts.ts';
 import type { Parts } from './parts.ts';
@@ -49,14 +50,30 @@ export async function start(settings: RegistrySettings, ports: Ports = {}): Prom
   const observer = new Observer(telemetry);
   const closers: Closer[] = [];
   try {
-    const audit = await openOwnAudit(settings, telemetry);
+    const hooks = auditHooks(telemetry);
+    const auditHealth = new AuditHealth(settings.audit.file, hooks.onAlarm);
+    closers.push(() => auditHealth.close());
+    const audit = await openOwnAudit(settings, { ...hooks, onAlarm: auditHealth.onAlarm });
     closers.push(() => audit.close());
     const store = ports.store ?? (await openStore(settings));
     if (ports.store === undefined) closers.unshift(() => store.close());
+    const operations = new Operations({ settings, telemetry, audit, auditHealth, store });
+    closers.unshift(() => operations.close());
     const { core, passwordCost } = ports;
-    const parts = await assemble({ settings, telemetry, observer, audit, store, core, passwordCost, closers });
+    const parts = await assemble({
+      settings,
+      telemetry,
+      observer,
+      audit,
+      store,
+      operations,
+      core,
+      passwordCost,
+      closers,
+    });
     const { replica, roster, server, plane } = parts;
-    const opened = await open(parts, settings, telemetry, closers);
+    await operations.start(parts.records);
+    const opened = await open(parts, operations, settings, telemetry, closers);
     observer.attach(replica, roster);
     telemetry.log.info(EVENT.serviceStarted, { ...opened, store: store.name });
     return {
@@ -86,6 +103,7 @@ export async function start(settings: RegistrySettings, ports: Ports = {}): Prom
 /** Listens everywhere; answers with the real ports. */
 async function open(
   { replica, server, plane, enrolment }: Parts,
+  operations: Operations,
   { listen, enrol, ops: { listen: opsListen } }: RegistrySettings,
   telemetry: Telemetry,
   closers: Closer[],
@@ -94,7 +112,8 @@ async function open(
   await plane.start(enrolPort);
   const ready = (): readonly string[] => (replica.status().ready ? [] : [replica.status().why]);
   server.reportReadiness(() => ready().length === 0);
-  const ops = await serveOps({ listen: opsListen, ready, metrics: () => telemetry.metrics.render() });
+  const writeProblems = (): readonly string[] => operations.writeProblems().map(({ detail }) => detail);
+  const ops = await serveOps({ listen: opsListen, ready, writeProblems, metrics: () => telemetry.metrics.render() });
   closers.unshift(() => ops.close());
   return { port: await server.listen(listen), opsPort: ops.port, enrolPort };
 }
@@ -114,45 +133,10 @@ function openTelemetry(settings: RegistrySettings): Promise<Telemetry> {
   });
 }
 
-async function openOwnAudit({ id, audit }: RegistrySettings, telemetry: Telemetry): Promise<AuditLog> {
+async function openOwnAudit({ id, audit }: RegistrySettings, hooks: ReturnType<typeof auditHooks>): Promise<AuditLog> {
   try {
-    return await openAudit({ file: audit.file, service: 'registry', instance: id, ...auditHooks(telemetry) });
+    return await openAudit({ file: audit.file, service: 'registry', instance: id, ...hooks });
   } catch (error) {
     throw new OperatingError(`audit.file: ${messageOf(error)}`, { cause: error });
   }
-}
-
-/**
- * Opens the store that the configuration names. An etcd without records gets those of the embedded store that this registry had before.
- * Rejects when it is an etcd that answers clients without a certificate.
- */
-async function openStore(settings: RegistrySettings): Promise<RecordStore> {
-  const { store } = settings;
-  if (store.kind === 'embedded') return openEmbeddedStore({ dataDir: store.dataDir });
-  const { endpoints, tls } = store;
-  const etcd = { endpoints, tls: tls && readTls(tls) };
-  if (!store.anyEtcdClientBecomesAdministrator) {
-    const unguarded = await openToStrangers(etcd);
-    if (unguarded.length > 0) {
-      throw new OperatingError(
-        `store.endpoints: etcd at ${unguarded.join(', ')} answers clients without a certificate, and each of them could make itself ` +
-          'administrator; start etcd with --client-cert-auth and --trusted-ca-file',
-      );
-    }
-  }
-  await takeOverEmbeddedStore(dataDirOf(settings), etcd).catch((error: unknown) => {
-    throw new OperatingError(`store: ${messageOf(error)}`, { cause: error });
-  });
-  return openEtcdStore(etcd);
-}
-
-type TlsFiles = NonNullable<Extract<RegistrySettings['store'], { readonly kind: 'etcd' }>['tls']>;
-
-function readTls({ ca, cert, key }: TlsFiles): EtcdTls {
-  const pem = (path: string): string => readTextFile(path);
-  return {
-    ca: pem(ca),
-    ...(cert === undefined ? {} : { cert: pem(cert) }),
-    ...(key === undefined ? {} : { key: pem(key) }),
-  };
 }

@@ -4,6 +4,7 @@ import type { ConfigInput, ConfigOutcome } from '@xylem/service';
 import { VERSION } from '@xylem/service/version';
 import * as z from 'zod';
 import { LEGACY_KEYS } from './legacy-keys.ts';
+import { backupKeys } from './backup/config.ts';
 import { isSafeUrl } from './login/oidc-provider.ts';
 
 const ENDPOINT_LIMIT = 16;
@@ -32,6 +33,7 @@ const etcd = z
         key: readableFile().optional().describe('PEM file: its private key'),
       })
       .optional(),
+    compact: z.boolean().optional().describe('compact the history of the whole etcd cluster; default: true'),
     anyEtcdClientBecomesAdministrator: z
       .boolean()
       .default(false)
@@ -160,6 +162,7 @@ const keys = z.strictObject({
     .optional(),
   oidc: oidc.optional(),
   acme: acme.optional(),
+  backup: backupKeys.optional(),
   store: z.discriminatedUnion('kind', [etcd, embedded]),
   leaseTtlMs: durationMs({ min: 2_000, max: 600_000 })
     .default(10_000)

@@ -18,6 +18,7 @@ import type { Mirror } from './authority/mirror.ts';
 import { openAuthorityStore } from './authority/store.ts';
 import type { AuthorityStore } from './authority/store.ts';
 import { PageCertificates } from './acme/page-certificate.ts';
+import { backupMethod } from './backup/handler.ts';
 import { BrowserKeys } from './browsers/browser-keys.ts';
 import { openAccess } from './access/open.ts';
 import type { Access } from './access/open.ts';
@@ -37,6 +38,7 @@ import {
   sshGatewayMethods,
 } from './handlers/proxies.ts';
 import { sessionHandler } from './handlers/session.ts';
+import type { Operations } from './health/operations.ts';
 import type { Observer } from './observer.ts';
 import { LeafPolicies } from './permission/leaf-policies.ts';
 import { Permission } from './permission/permission.ts';
@@ -57,6 +59,7 @@ export interface Opened {
   readonly observer: Observer;
   readonly audit: AuditLog;
   readonly store: RecordStore;
+  readonly operations: Operations;
   readonly core: Partial<RegistryConfig> | undefined;
   readonly passwordCost: PasswordCost | undefined;
   /** What is to be closed, the first first. */
@@ -120,12 +123,13 @@ export async function assemble(opened: Opened): Promise<Parts> {
         openPermission(opened, { signer, verifier, revoked, access, browserKeys, ssh, mirror }),
         guard,
       ),
-      ...rosterMethods(settings.id, roster, records, guard),
+      ...rosterMethods(settings.id, roster, records, guard, () => opened.operations.problems()),
       auditMethod(settings.id, settings.audit.file, guard),
       ...enrolmentMethods(enrolment.desk, guard),
       ...sshGatewayMethods({ guard, keyring, inForce: access.inForce, logins, root: settings.root ?? '' }),
       administerMethod({ domain, guard, verifier, methods }),
       ...methods,
+      backupMethod(guard, opened.audit, opened.operations.take),
     ],
     maxMessageBytes: MAX_MESSAGE_BYTES,
     queueLimitBytes: QUEUE_LIMIT_BYTES,

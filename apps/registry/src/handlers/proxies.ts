@@ -1,5 +1,6 @@
 import { handleUnary, StatusError } from '@xylem/grpc';
 import type { MethodBinding } from '@xylem/grpc';
+import type { access } from '@xylem/wire/access';
 import { RegistryService } from '@xylem/wire/registry';
 import { status as Status } from '@grpc/grpc-js';
 import {
@@ -49,6 +50,7 @@ export function rosterMethods(
   roster: Roster,
   { mirror }: AuthorityStore,
   guard: Guard,
+  problems: () => access.HealthProblem[],
 ): readonly MethodBinding[] {
   return [
     handleUnary(RegistryService.reportAgents, async ({ agents }, { peer }) => {
@@ -68,6 +70,7 @@ export function rosterMethods(
         clockMs: BigInt(Date.now()),
         storeSilentMs: BigInt(Math.ceil(mirror.behindMs)),
         agents: [...roster.list()],
+        problems: problems(),
       });
     }),
   ];

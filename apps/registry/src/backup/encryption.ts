@@ -1,0 +1,61 @@
+import { createCipheriv, randomBytes, scrypt } from 'node:crypto';
+import { buffer } from 'node:stream/consumers';
+import { setImmediate as nextTurn } from 'node:timers/promises';
+import { messageOf } from '@xylem/base';
+import type { Secret } from '@xylem/trust';
+import { BackupError, damaged } from './archive.ts';
+
+/** Encrypted backups are age files (https://age-encryption.org/v1) with a passphrase. */
+const AGE_MAGIC = 'age-encryption.org/v1\n';
+const SCRYPT_LABEL = 'age-encryption.org/v1/scrypt';
+/** age's default: 256 MiB of memory and about a second. */
+const WORK_FACTOR = 18;
+const PIECE_BYTES = 64 * 1024;
+
+export function isEncrypted(bytes: Buffer): boolean {
+  return bytes.toString('latin1', 0, AGE_MAGIC.length) === AGE_MAGIC;
+}
+
+/** Does not block the event loop, because `xylem server` forwards traffic in the same process. */
+export async function encrypt(plain: Buffer, passphrase: Secret<string>): Promise<Buffer> {
+  const { Encrypter, Stanza } = await import('age-encryption');
+  const encrypter = new Encrypter();
+  // The library's own passphrase recipient runs scrypt synchronously in JavaScript.
+  encrypter.addRecipient({
+    async wrapFileKey(fileKey) {
+      const salt = randomBytes(16);
+      const cipher = createCipheriv('chacha20-poly1305', await stretch(passphrase, salt), Buffer.alloc(12));
+      const body = Buffer.concat([cipher.update(fileKey), cipher.final(), cipher.getAuthTag()]);
+      return [new Stanza(['scrypt', salt.toString('base64').replaceAll('=', ''), String(WORK_FACTOR)], body)];
+    },
+  });
+  return buffer(await encrypter.encrypt(ReadableStream.from(piecesOf(plain))));
+}
+
+/** Rejects with a BackupError. */
+export async function decrypt(bytes: Buffer, passphrase: Secret<string>, name: string): Promise<Uint8Array> {
+  const { Decrypter } = await import('age-encryption');
+  const decrypter = new Decrypter();
+  decrypter.addPassphrase(passphrase.reveal());
+  try {
+    return await decrypter.decrypt(bytes);
+  } catch (error) {
+    if (!messageOf(error).includes('no identity matched')) throw damaged(name, 'decryption failed');
+    throw new BackupError(`cannot decrypt ${name}: wrong passphrase; use the one that the backup was made with`);
+  }
+}
+
+function stretch(passphrase: Secret<string>, salt: Buffer): Promise<Buffer> {
+  const cost = { N: 2 ** WORK_FACTOR, r: 8, p: 1, maxmem: 2 ** (WORK_FACTOR + 11) };
+  const labelled = Buffer.concat([Buffer.from(SCRYPT_LABEL), salt]);
+  return new Promise((resolve, reject) => {
+    scrypt(passphrase.reveal(), labelled, 32, cost, (error, key) => (error === null ? resolve(key) : reject(error)));
+  });
+}
+
+async function* piecesOf(bytes: Buffer): AsyncGenerator<Uint8Array> {
+  for (let at = 0; at < bytes.length; at += PIECE_BYTES) {
+    yield bytes.subarray(at, at + PIECE_BYTES);
+    await nextTurn();
+  }
+}

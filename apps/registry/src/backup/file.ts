@@ -1,0 +1,37 @@
+import { randomUUID } from 'node:crypto';
+import { open, rename, rm, writeFile } from 'node:fs/promises';
+import { dirname } from 'node:path';
+import { messageOf } from '@xylem/base';
+import { BackupError } from './archive.ts';
+
+/** `xylem-r1-20261225T031500Z.backup`, with `.age` when encrypted. */
+export function backupFileName(registry: string, atMs: number, isEncrypted: boolean): string {
+  const time = new Date(atMs).toISOString().replaceAll(/[-:]|\.\d+/g, '');
+  return `xylem-${registry}-${time}.backup${isEncrypted ? '.age' : ''}`;
+}
+
+/** The time in a name that `backupFileName` gave this registry's backup; undefined for any other name. */
+export function backupTimeOf(name: string, registry: string): number | undefined {
+  const prefix = `xylem-${registry}-`;
+  const pattern = /^(\d{4})(\d\d)(\d\d)T(\d\d)(\d\d)(\d\d)Z\.backup(?:\.age)?$/;
+  const rest = name.startsWith(prefix) ? name.slice(prefix.length) : '';
+  const atMs = pattern.test(rest) ? Date.parse(rest.replace(pattern, '$1-$2-$3T$4:$5:$6Z')) : Number.NaN;
+  return Number.isNaN(atMs) ? undefined : atMs;
+}
+
+/** Writes with mode 0600. The file gets its name only when it is complete and on disk. Rejects with a BackupError. */
+export async function writeBackupFile(path: string, bytes: Uint8Array): Promise<void> {
+  const draft = `${path}.${randomUUID()}.tmp`;
+  try {
+    await writeFile(draft, bytes, { flag: 'wx', mode: 0o600, flush: true });
+    await rename(draft, path);
+    const directory = await open(dirname(path), 'r');
+    await directory.sync().finally(() => directory.close());
+  } catch (error) {
+    await rm(draft, { force: true }).catch(() => undefined);
+    const cause = messageOf(error).split(',', 1)[0];
+    throw new BackupError(`cannot write ${path}: ${cause}; choose a writable directory with free space`, {
+      cause: error,
+    });
+  }
+}

@@ -1,0 +1,29 @@
+import type { SnapshotRecord } from '@xylem/store';
+import { unchanged } from '@xylem/trust';
+import type { AuditLog } from '@xylem/trust';
+import * as z from 'zod';
+import type { AuthorityStore } from '../authority/store.ts';
+import type { Backup } from './archive.ts';
+
+/** A restore runs without a registry, so it leaves its audit entry in the store for the first registry that starts. */
+export const RESTORE_NOTICE_KEY = '/xylem/authority/restored';
+
+const notice = z.object({ actor: z.string(), file: z.string(), details: z.record(z.string(), z.string()) });
+
+export function restoreNotice(backup: Backup, file: string, actor: string): SnapshotRecord {
+  const details = {
+    revision: String(backup.revision),
+    createdAt: new Date(backup.createdAtMs).toISOString(),
+    restoredAt: new Date().toISOString(),
+  };
+  return { key: RESTORE_NOTICE_KEY, value: JSON.stringify({ actor, file, details }) };
+}
+
+/** Moves a pending notice from the store to the audit log. */
+export async function auditRestore(store: AuthorityStore, audit: AuditLog): Promise<void> {
+  const read = await store.read(RESTORE_NOTICE_KEY, (text) => notice.safeParse(JSON.parse(text)).data);
+  if (read.record === undefined) return;
+  const { actor, file, details } = read.record;
+  await audit.commit({ kind: 'backup.restored', actor, subject: file, outcome: 'done', details });
+  await store.commit({ compares: [unchanged(read)], steps: [{ type: 'delete', key: RESTORE_NOTICE_KEY }] });
+}

@@ -1,0 +1,71 @@
+import { mkdirSync } from 'node:fs';
+import { join } from 'node:path';
+import { restoreEmbeddedStore, restoreEtcdStore, revisionAfterRestore } from '@xylem/store';
+import type { Snapshot } from '@xylem/store';
+import { activeRoot, decodeTrust, TRUST_KEY } from '@xylem/trust';
+import { dataDirOf } from '../config.ts';
+import type { RegistrySettings } from '../config.ts';
+import { checkedEtcdOptions } from '../open-store.ts';
+import { BackupError, encodeBackup } from './archive.ts';
+import type { Backup } from './archive.ts';
+import { backupFileName, writeBackupFile } from './file.ts';
+import { RESTORE_NOTICE_KEY, restoreNotice } from './restore-notice.ts';
+import { backupOf } from './take.ts';
+
+export interface RestoreOptions {
+  /** A registry's configuration, or the directory of an embedded store that has none yet. */
+  readonly target: RegistrySettings | { readonly directory: string };
+  readonly force: boolean;
+  /** For the audit log: the backup file, and who restores it. */
+  readonly file: string;
+  readonly actor: string;
+}
+
+/** Time for etcd to notice that a lease has expired. */
+const LEASE_MARGIN_MS = 3_000;
+
+/** The certificate of the CA in a backup. Throws a BackupError when there is none, since a registry would then create a new one. */
+export function rootCertificateOf({ records }: Backup, name: string): string {
+  const trust = decodeTrust(records.find(({ key }) => key === TRUST_KEY)?.value ?? '');
+  if (trust === undefined) throw new BackupError(`${name} holds no valid CA; use another backup`);
+  return activeRoot(trust).pem;
+}
+
+/**
+ * Writes a backup into a store that no registry is using. Resolves with the file that keeps what was replaced, if anything was.
+ * Rejects with a one-line Error; after a BackupError or a RestoreRefusedError nothing was changed.
+ */
+export async function restoreBackup(
+  backup: Backup,
+  { target, force, file, actor }: RestoreOptions,
+): Promise<string | undefined> {
+  rootCertificateOf(backup, file);
+  const request = {
+    records: [...backup.records.filter(({ key }) => key !== RESTORE_NOTICE_KEY), restoreNotice(backup, file, actor)],
+    minRevision: revisionAfterRestore(backup.revision, backup.createdAtMs, Date.now()),
+    force,
+  };
+  if ('directory' in target) return restoreEmbeddedStore(target.directory, request);
+  if (target.domain !== backup.domain) {
+    const domains = `${JSON.stringify(backup.domain)}, but the configuration has ${JSON.stringify(target.domain)}`;
+    throw new BackupError(`${file} is a backup of domain ${domains}; change domain in the configuration`);
+  }
+  if (target.store.kind === 'embedded') return restoreEmbeddedStore(target.store.dataDir, request);
+  let kept: string | undefined;
+  await restoreEtcdStore(await checkedEtcdOptions(target.store), {
+    ...request,
+    sessionsExpireMs: target.leaseTtlMs + LEASE_MARGIN_MS,
+    async keepPrevious(snapshot) {
+      kept = await keep(target, snapshot);
+    },
+  });
+  return kept;
+}
+
+async function keep(settings: RegistrySettings, snapshot: Snapshot): Promise<string> {
+  const directory = dataDirOf(settings);
+  const path = join(directory, `before-restore-${backupFileName(settings.id, Date.now(), false)}`);
+  mkdirSync(directory, { recursive: true, mode: 0o700 });
+  await writeBackupFile(path, await encodeBackup(backupOf(settings, snapshot, 'etcd')));
+  return path;
+}

@@ -1,0 +1,43 @@
+import { existsSync, readFileSync } from 'node:fs';
+import { join, resolve } from 'node:path';
+import { messageOf } from '@xylem/base';
+import { VERSION } from '@xylem/service/version';
+import { checkStoreFormat, FORMAT_KEY, readSnapshot, STORE_FORMAT } from '@xylem/store';
+import type { RecordStore, Snapshot } from '@xylem/store';
+import { TRUST_KEY } from '@xylem/trust';
+import { dataDirOf } from '../config.ts';
+import type { RegistrySettings } from '../config.ts';
+import { BackupError } from './archive.ts';
+import type { Backup } from './archive.ts';
+
+/** Reads everything that a backup holds from a running registry's store. Rejects with a BackupError. */
+export async function takeBackup(settings: RegistrySettings, store: RecordStore): Promise<Backup> {
+  try {
+    const snapshot = await readSnapshot(store);
+    // A backup of an emptied store must not push good ones out of the retention.
+    if (!snapshot.records.some(({ key }) => key === TRUST_KEY)) throw new Error('the store holds no CA');
+    return backupOf(settings, snapshot, store.name);
+  } catch (error) {
+    throw new BackupError(`cannot take a backup: ${messageOf(error)}`, { cause: error });
+  }
+}
+
+export function backupOf(settings: RegistrySettings, snapshot: Snapshot, storeName: string): Backup {
+  const stamp = snapshot.records.find(({ key }) => key === FORMAT_KEY)?.value;
+  return {
+    storeFormat: checkStoreFormat(stamp, storeName) ?? STORE_FORMAT,
+    release: VERSION,
+    createdAtMs: Date.now(),
+    domain: settings.domain,
+    registry: settings.id,
+    server: serverConfiguration(resolve(dataDirOf(settings))),
+    ...snapshot,
+  };
+}
+
+/** `xylem server` keeps both configuration files in its data directory. */
+function serverConfiguration(directory: string): Backup['server'] {
+  const [registry, rootProxy] = [join(directory, 'registry.yaml'), join(directory, 'root-proxy.yaml')];
+  if (!existsSync(registry) || !existsSync(rootProxy)) return undefined;
+  return { directory, registry: readFileSync(registry, 'utf8'), rootProxy: readFileSync(rootProxy, 'utf8') };
+}

@@ -1,0 +1,77 @@
+import { messageOf } from '@xylem/base';
+import { EVENT } from '@xylem/service';
+import type { Telemetry } from '@xylem/service';
+import type { RecordStore } from '@xylem/store';
+import type { AuditLog } from '@xylem/trust';
+import type { AuthorityStore } from '../authority/store.ts';
+import type { Backup } from '../backup/archive.ts';
+import { auditRestore } from '../backup/restore-notice.ts';
+import { BackupSchedule } from '../backup/schedule.ts';
+import { takeBackup } from '../backup/take.ts';
+import type { RegistrySettings } from '../config.ts';
+import type { AuditHealth } from './audit-health.ts';
+import { StoreMonitor } from './store-monitor.ts';
+
+export interface OperationsDeps {
+  readonly settings: RegistrySettings;
+  readonly telemetry: Telemetry;
+  readonly audit: AuditLog;
+  readonly auditHealth: AuditHealth;
+  readonly store: RecordStore;
+}
+
+interface Problem {
+  readonly component: string;
+  /** One line with the cause and the remedy. */
+  readonly detail: string;
+}
+
+/** What keeps a registry's data safe: write checks, compaction and backups. */
+export class Operations {
+  readonly #deps: OperationsDeps;
+  readonly #monitor: StoreMonitor;
+  readonly #schedule: BackupSchedule | undefined;
+
+  constructor(deps: OperationsDeps) {
+    const { settings, telemetry, audit, store } = deps;
+    this.#deps = deps;
+    const compacts = settings.store.kind === 'embedded' || settings.store.compact !== false;
+    this.#monitor = new StoreMonitor(store.maintain(), telemetry, compacts);
+    this.#schedule =
+      settings.backup &&
+      new BackupSchedule({ settings: settings.backup, registry: settings.id, take: this.take, audit, telemetry });
+  }
+
+  async start(records: AuthorityStore): Promise<void> {
+    const { audit, telemetry } = this.#deps;
+    await this.#monitor.start();
+    // The notice stays in the store for the next start.
+    await auditRestore(records, audit).catch((error: unknown) => {
+      telemetry.log.warn(EVENT.auditFailed, { detail: `cannot record the restore: ${messageOf(error)}` });
+    });
+    this.#schedule?.start();
+  }
+
+  /** What makes logins, renewals and revocations fail although the store can be read. */
+  writeProblems(): Problem[] {
+    const store = this.#monitor.problem;
+    const audit = this.#deps.auditHealth.problem;
+    return [
+      ...(store === undefined ? [] : [{ component: 'store', detail: `${store.detail}; ${store.remedy}` }]),
+      ...(audit === undefined ? [] : [{ component: 'audit', detail: audit }]),
+    ];
+  }
+
+  /** Everything for `xylem doctor`. */
+  problems(): Problem[] {
+    const backup = this.#schedule?.failure;
+    return [...this.writeProblems(), ...(backup === undefined ? [] : [{ component: 'backup', detail: backup }])];
+  }
+
+  async close(): Promise<void> {
+    this.#monitor.close();
+    await this.#schedule?.close();
+  }
+
+  readonly take = (): Promise<Backup> => takeBackup(this.#deps.settings, this.#deps.store);
+}

@@ -1,0 +1,90 @@
+import { messageOf } from '@xylem/base';
+import { EVENT, METRIC } from '@xylem/service';
+import type { Telemetry } from '@xylem/service';
+import type { StoreCondition, StoreMaintenance } from '@xylem/store';
+
+type Unwritable = Extract<StoreCondition, { readonly kind: 'unwritable' }>;
+
+const INTERVAL_MS = 2_000;
+
+/** Checks that the store accepts writes, compacts it, and reports both in the log and in metrics. */
+export class StoreMonitor {
+  readonly #maintenance: StoreMaintenance;
+  readonly #telemetry: Telemetry;
+  readonly #compacts: boolean;
+  #problem: Unwritable | undefined;
+  #sizeBytes = 0;
+  #maintenanceFailure: string | undefined;
+  #timer: NodeJS.Timeout | undefined;
+  #closed = false;
+
+  constructor(maintenance: StoreMaintenance, telemetry: Telemetry, compacts: boolean) {
+    this.#maintenance = maintenance;
+    this.#telemetry = telemetry;
+    this.#compacts = compacts;
+    const { metrics } = telemetry;
+    metrics.observe(METRIC.storeWritable, () => (this.#problem === undefined ? 1 : 0));
+    metrics.observe(METRIC.storeProblem, () =>
+      this.#problem === undefined ? [] : [{ labels: { cause: this.#problem.cause }, value: 1 }],
+    );
+    metrics.observe(METRIC.storeSizeBytes, () => this.#sizeBytes);
+  }
+
+  /** Why the store refuses writes. An unreachable store keeps its last state; the replica reports that outage. */
+  get problem(): Unwritable | undefined {
+    return this.#problem;
+  }
+
+  /** Resolves after the first check, so that a registry never starts out as ready on a full store. */
+  async start(): Promise<void> {
+    await this.#check();
+    this.#schedule();
+  }
+
+  close(): void {
+    this.#closed = true;
+    clearTimeout(this.#timer);
+    this.#maintenance.close();
+  }
+
+  #schedule(): void {
+    if (this.#closed) return;
+    this.#timer = setTimeout(() => void this.#tick(), INTERVAL_MS).unref();
+  }
+
+  async #tick(): Promise<void> {
+    if (await this.#check()) await this.#maintain();
+    this.#schedule();
+  }
+
+  /** False when the store is unreachable. */
+  async #check(): Promise<boolean> {
+    const condition = await this.#maintenance.check();
+    if (this.#closed || condition.kind === 'unreachable') return false;
+    const { log } = this.#telemetry;
+    const problem = condition.kind === 'unwritable' ? condition : undefined;
+    if (problem?.detail !== this.#problem?.detail) {
+      if (problem === undefined) log.info(EVENT.storeWritable);
+      else log.error(EVENT.storeUnwritable, { cause: problem.cause, detail: problem.detail, remedy: problem.remedy });
+    }
+    this.#problem = problem;
+    return true;
+  }
+
+  async #maintain(): Promise<void> {
+    const { log } = this.#telemetry;
+    try {
+      const revision = this.#compacts ? await this.#maintenance.compact() : undefined;
+      if (revision !== undefined) log.debug(EVENT.storeCompacted, { revision: Number(revision) });
+      this.#sizeBytes = await this.#maintenance.sizeBytes();
+      this.#maintenanceFailure = undefined;
+    } catch (error) {
+      const detail = messageOf(error);
+      if (this.#maintenanceFailure === undefined && !this.#closed) {
+        const remedy = 'if this persists, run etcd with --auto-compaction-retention=5m and set store.compact to false';
+        log.warn(EVENT.storeMaintenanceFailed, { detail, remedy });
+      }
+      this.#maintenanceFailure = detail;
+    }
+  }
+}
