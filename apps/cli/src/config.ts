@@ -166,3 +166,8 @@ export function kubernetesEnvironment():
 export function opsEnvironment(): string | undefined {
   return variable('XYLEM_OPS_LISTEN');
 }
+
+/** The environment as a service would read it, for a command that loads a service's configuration. */
+export function serviceEnvironment(): NodeJS.ProcessEnv {
+  return process.env;
+}

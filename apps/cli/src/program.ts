@@ -2,6 +2,7 @@ import { VERSION } from '@xylem/service/version';
 import { Argument, Command, CommanderError } from 'commander';
 import { withRegistry } from './admin-client.ts';
 import { addAuthorityCommands, addJoinCommand, addServerCommand } from './authority-commands.ts';
+import { addBackupCommands } from './backup-commands.ts';
 import { withRootProxy } from './client.ts';
 import { addAuditCommands } from './commands/audit.ts';
 import { SHELLS, completionScript } from './commands/completion.ts';
@@ -45,7 +46,10 @@ const GROUPS = new Map([
   ['Setting up:', ['server', 'join', 'login', 'logout', 'completion']],
   ['Reaching nodes:', ['ls', 'ssh', 'scp', 'forward', 'proxy', 'connect', 'publish', 'ssh-config', 'ssh-authority']],
   ['Seeing how it is:', ['doctor', 'status', 'ready', 'top', 'kill']],
-  ['Administering, where xylem server or a registry runs:', ['tokens', 'users', 'policy', 'identities', 'ca', 'audit']],
+  [
+    'Administering, where xylem server or a registry runs:',
+    ['tokens', 'users', 'policy', 'identities', 'ca', 'backup', 'restore', 'audit'],
+  ],
   ['Services:', ['registry', 'root-proxy', 'leaf-agent']],
 ]);
 
@@ -80,6 +84,7 @@ export function createProgram(terminal: Terminal): Command {
   addJoinCommand(program, terminal);
   addAuthorityCommands(program, terminal);
   addUserCommands(program, terminal);
+  addBackupCommands(program, terminal);
   addAuditCommands(program, terminal);
   addCompletion(program, terminal);
   addLegacyCommands(program, terminal);

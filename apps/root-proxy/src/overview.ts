@@ -59,6 +59,7 @@ export class Overview {
       registryConnected: link.status().state === 'connected',
       clockMs: BigInt(Date.now()),
       notAfterMs: BigInt(Math.round(this.#ports.tls.notAfterMs())),
+      problems: [],
     };
   }
 
@@ -86,6 +87,7 @@ export class Overview {
       detail: why,
       registrySilentMs: BigInt(Math.ceil(silentMs)),
       storeSilentMs: answer?.storeSilentMs ?? 0n,
+      problems: answer?.problems ?? [],
       dialsForMs: BigInt(Math.round(plane.leafPolicies.validForMs())),
       clockAheadMs: answer === undefined ? 0n : answer.clockMs - BigInt(Date.now()),
     };

@@ -4,6 +4,7 @@ import type { Matrix } from '@xylem/matrix';
 import type { access } from '@xylem/wire/access';
 import { checkClocks } from './doctor-clocks.ts';
 import type { Finding } from './doctor.ts';
+import { writeFindings } from './doctor-writes.ts';
 
 type Found = (finding: Finding) => void;
 
@@ -19,6 +20,7 @@ export function diagnoseMesh(status: access.GetStatusResponse, aheadMs: number, 
   const matrix = buildMatrix(status);
   const ends = certificatesOf(status);
   checkControl(status, ends, found);
+  for (const finding of writeFindings(status)) found(finding);
   for (const finding of checkClocks(status, aheadMs)) found(finding);
   checkCertificates(ends, found);
   for (const { proxy, silence } of matrix.proxies) {
@@ -35,9 +37,12 @@ function checkControl(
   const proxy = printable(answeredBy);
   const registry = printable(control?.registry ?? '');
   const storeSilentMs = Number(control?.storeSilentMs ?? 0n);
+  // `writeFindings` reports it, with its cause.
+  const isUnwritable = control?.problems.some(({ component }) => component === 'store') === true;
   if (registryConnected && storeSilentMs === 0) {
     found({ state: 'ok', what: 'registry', text: `${registry === '' ? 'one' : registry} answers ${proxy}` });
-    return found({ state: 'ok', what: 'store', text: 'it answers the registry' });
+    if (!isUnwritable) found({ state: 'ok', what: 'store', text: 'it answers the registry' });
+    return;
   }
   const dialsForMs = Number(control?.dialsForMs ?? 0n);
   const [first] = ends;

@@ -105,6 +105,17 @@ export interface ControlPlane {
   dialsForMs: bigint;
   /** The registry's clock against the answering root proxy's. */
   clockAheadMs: bigint;
+  /** Of the registry that answers. */
+  problems: HealthProblem[];
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+/** Something that a service cannot write. */
+export interface HealthProblem {
+  /** store, audit or backup */
+  component: string;
+  /** One line with the cause and the remedy. */
+  detail: string;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -121,6 +132,7 @@ export interface ProxyStatus {
   /** Unix time at this proxy, and the end of its certificate. */
   clockMs: bigint;
   notAfterMs: bigint;
+  problems: HealthProblem[];
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -916,6 +928,7 @@ function createBaseControlPlane(): ControlPlane {
     storeSilentMs: 0n,
     dialsForMs: 0n,
     clockAheadMs: 0n,
+    problems: [],
     _unknownFields: {},
   };
 }
@@ -951,6 +964,9 @@ export const ControlPlane: MessageFns<ControlPlane> = {
         throw new globalThis.Error("value provided for field message.clockAheadMs of type sint64 too large");
       }
       writer.uint32(48).sint64(message.clockAheadMs);
+    }
+    for (const v of message.problems) {
+      HealthProblem.encode(v!, writer.uint32(58).fork()).join();
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -1024,6 +1040,14 @@ export const ControlPlane: MessageFns<ControlPlane> = {
             message.clockAheadMs = reader.sint64() as bigint;
             continue;
           }
+          case 7: {
+            if (tag !== 58) {
+              break;
+            }
+
+            message.problems.push(HealthProblem.decode(reader, reader.uint32()));
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1063,6 +1087,90 @@ export const ControlPlane: MessageFns<ControlPlane> = {
     message.clockAheadMs = (object.clockAheadMs !== undefined && object.clockAheadMs !== null)
       ? BigInt(object.clockAheadMs)
       : 0n;
+    message.problems = object.problems?.map((e) => HealthProblem.fromPartial(e)) || [];
+    return message;
+  },
+};
+
+function createBaseHealthProblem(): HealthProblem {
+  return { component: "", detail: "", _unknownFields: {} };
+}
+
+export const HealthProblem: MessageFns<HealthProblem> = {
+  encode(message: HealthProblem, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.component !== "") {
+      writer.uint32(10).string(message.component);
+    }
+    if (message.detail !== "") {
+      writer.uint32(18).string(message.detail);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): HealthProblem {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseHealthProblem();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.component = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.detail = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        const list = message._unknownFields![tag];
+
+        if (list === undefined) {
+          message._unknownFields![tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<HealthProblem>, I>>(base?: I): HealthProblem {
+    return HealthProblem.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<HealthProblem>, I>>(object: I): HealthProblem {
+    const message = createBaseHealthProblem();
+    message.component = object.component ?? "";
+    message.detail = object.detail ?? "";
     return message;
   },
 };
@@ -1077,6 +1185,7 @@ function createBaseProxyStatus(): ProxyStatus {
     registryConnected: false,
     clockMs: 0n,
     notAfterMs: 0n,
+    problems: [],
     _unknownFields: {},
   };
 }
@@ -1112,6 +1221,9 @@ export const ProxyStatus: MessageFns<ProxyStatus> = {
         throw new globalThis.Error("value provided for field message.notAfterMs of type uint64 too large");
       }
       writer.uint32(64).uint64(message.notAfterMs);
+    }
+    for (const v of message.problems) {
+      HealthProblem.encode(v!, writer.uint32(74).fork()).join();
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -1201,6 +1313,14 @@ export const ProxyStatus: MessageFns<ProxyStatus> = {
             message.notAfterMs = reader.uint64() as bigint;
             continue;
           }
+          case 9: {
+            if (tag !== 74) {
+              break;
+            }
+
+            message.problems.push(HealthProblem.decode(reader, reader.uint32()));
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1238,6 +1358,7 @@ export const ProxyStatus: MessageFns<ProxyStatus> = {
     message.notAfterMs = (object.notAfterMs !== undefined && object.notAfterMs !== null)
       ? BigInt(object.notAfterMs)
       : 0n;
+    message.problems = object.problems?.map((e) => HealthProblem.fromPartial(e)) || [];
     return message;
   },
 };

@@ -20,7 +20,7 @@ import {
   type ServiceError,
   type UntypedServiceImplementation,
 } from "@grpc/grpc-js";
-import { KnownAgent, SearchAuditRequest, SearchAuditResponse } from "../../access/v1/access.ts";
+import { HealthProblem, KnownAgent, SearchAuditRequest, SearchAuditResponse } from "../../access/v1/access.ts";
 import { Target } from "../../carry/v1/carry.ts";
 import { ProxyInfo } from "../../tunnel/v1/tunnel.ts";
 
@@ -401,6 +401,7 @@ export interface DescribeResponse {
   /** For how long the store has not answered the registry; 0 while it does. */
   storeSilentMs: bigint;
   agents: KnownAgent[];
+  problems: HealthProblem[];
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -4033,7 +4034,7 @@ export const DescribeRequest: MessageFns<DescribeRequest> = {
 };
 
 function createBaseDescribeResponse(): DescribeResponse {
-  return { registry: "", clockMs: 0n, storeSilentMs: 0n, agents: [], _unknownFields: {} };
+  return { registry: "", clockMs: 0n, storeSilentMs: 0n, agents: [], problems: [], _unknownFields: {} };
 }
 
 export const DescribeResponse: MessageFns<DescribeResponse> = {
@@ -4055,6 +4056,9 @@ export const DescribeResponse: MessageFns<DescribeResponse> = {
     }
     for (const v of message.agents) {
       KnownAgent.encode(v!, writer.uint32(34).fork()).join();
+    }
+    for (const v of message.problems) {
+      HealthProblem.encode(v!, writer.uint32(42).fork()).join();
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -4112,6 +4116,14 @@ export const DescribeResponse: MessageFns<DescribeResponse> = {
             message.agents.push(KnownAgent.decode(reader, reader.uint32()));
             continue;
           }
+          case 5: {
+            if (tag !== 42) {
+              break;
+            }
+
+            message.problems.push(HealthProblem.decode(reader, reader.uint32()));
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -4143,6 +4155,7 @@ export const DescribeResponse: MessageFns<DescribeResponse> = {
       ? BigInt(object.storeSilentMs)
       : 0n;
     message.agents = object.agents?.map((e) => KnownAgent.fromPartial(e)) || [];
+    message.problems = object.problems?.map((e) => HealthProblem.fromPartial(e)) || [];
     return message;
   },
 };
