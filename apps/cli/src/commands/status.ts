@@ -3,6 +3,7 @@ import type { GrpcChannel } from '@xylem/grpc';
 import { buildMatrix, renderMatrix } from '@xylem/matrix';
 import type { Matrix } from '@xylem/matrix';
 import { AccessService } from '@xylem/wire/access';
+import { withFormat1Fields } from '../legacy/status-json.ts';
 
 export interface StatusOptions {
   readonly json: boolean;
@@ -11,13 +12,14 @@ export interface StatusOptions {
 
 /** The text of `xylem status`. */
 export async function showStatus(channel: GrpcChannel, deadlineMs: number, options: StatusOptions): Promise<string> {
-  const matrix = buildMatrix(await channel.unary(AccessService.getStatus, {}, deadlineMs));
-  return options.json ? statusJson(matrix) : statusText(matrix, options.color);
+  const response = await channel.unary(AccessService.getStatus, {}, deadlineMs);
+  const matrix = buildMatrix(response);
+  return options.json ? statusJson(withFormat1Fields(matrix, response)) : statusText(matrix, options.color);
 }
 
 /** One JSON document; etcd's 64-bit numbers are strings. */
-function statusJson(matrix: Matrix): string {
-  return `${JSON.stringify(matrix, (_, value: unknown) => (typeof value === 'bigint' ? value.toString() : value), 2)}\n`;
+function statusJson(status: object): string {
+  return `${JSON.stringify(status, (_, value: unknown) => (typeof value === 'bigint' ? value.toString() : value), 2)}\n`;
 }
 
 function statusText(matrix: Matrix, color: boolean): string {

@@ -190,6 +190,18 @@ describe('format 1 commands', () => {
     assert.match(changed.out, /^--- version 1, in force\n\+\+\+ file\n[^]*\n\+admins: \[alice\]\n$/);
   });
 
+  it('status --json has the stamp and the dial counters', async () => {
+    const agent = z.object({ agent: z.literal('a1'), dials: z.int().positive(), wastedDials: z.int().nonnegative() });
+    const status = z
+      .object({
+        revision: z.string(),
+        stamp: z.object({ epoch: z.string(), revision: z.string() }),
+        leaves: z.tuple([z.object({ agents: z.tuple([agent]) })]),
+      })
+      .parse(JSON.parse((await xylem(['status', '--json'])).out));
+    assert.deepEqual(status.stamp, { epoch: '1', revision: status.revision });
+  });
+
   it('policy check denies anonymous', async () => {
     assert.equal((await administer('policy', 'check', 'anonymous', 'web.berlin:80')).status, 77);
   });
