@@ -104,12 +104,12 @@ export async function start(settings: RegistrySettings, ports: Ports = {}): Prom
 async function open(
   { replica, server, plane, enrolment }: Parts,
   operations: Operations,
-  { listen, enrol, ops: { listen: opsListen } }: RegistrySettings,
+  { listen, enrol, tls, ops: { listen: opsListen } }: RegistrySettings,
   telemetry: Telemetry,
   closers: Closer[],
 ): Promise<Pick<RunningRegistry, 'port' | 'opsPort' | 'enrolPort'>> {
-  const enrolPort = await enrolment.listener.listen(enrol.listen);
-  await plane.start(enrolPort);
+  const enrolPort = tls === undefined ? await enrolment.listener.listen(enrol.listen) : 0;
+  if (tls === undefined) await plane.start(enrolPort);
   const ready = (): readonly string[] => (replica.status().ready ? [] : [replica.status().why]);
   server.reportReadiness(() => ready().length === 0);
   const writeProblems = (): readonly string[] => operations.writeProblems().map(({ detail }) => detail);

@@ -1,5 +1,14 @@
 import { parseHostPort } from '@xylem/connection';
-import { address, commonKeys, durationMs, listenAddress, loadConfig, name, readableFile } from '@xylem/service';
+import {
+  address,
+  commonKeys,
+  durationMs,
+  listenAddress,
+  loadConfig,
+  name,
+  readableFile,
+  tlsFileKeys,
+} from '@xylem/service';
 import type { ConfigInput, ConfigOutcome } from '@xylem/service';
 import { VERSION } from '@xylem/service/version';
 import * as z from 'zod';
@@ -159,6 +168,10 @@ const keys = z.strictObject({
     .strictObject({
       file: readableFile().optional().describe('YAML file: the first policy, for a store that has none yet'),
     })
+    .optional(),
+  tls: tlsFileKeys(),
+  grants: z
+    .strictObject({ requireSigned: z.boolean().describe('allow only dials that the xylem client signs') })
     .optional(),
   oidc: oidc.optional(),
   acme: acme.optional(),

@@ -1,12 +1,11 @@
+import { LEGACY_TLS_KEYS } from '@xylem/service';
 import type { LegacyKeys } from '@xylem/service';
 
 const NO_JOIN = 'registries no longer join, because they get their certificates from the shared store; remove it';
 
 /** Registry keys of format 1. Documented in docs/reference/compatibility.md. */
 export const LEGACY_KEYS: LegacyKeys = {
-  'tls.ca': { status: 'refused', remedy: 'is not supported; remove it' },
-  'tls.cert': { status: 'refused', remedy: 'is not supported; remove it' },
-  'tls.key': { status: 'refused', remedy: 'is not supported; remove it' },
+  ...LEGACY_TLS_KEYS,
   'identity.dir': { status: 'ignored', reason: NO_JOIN },
   'identity.tokenFile': { status: 'ignored', reason: NO_JOIN },
   'identity.enrol': { status: 'ignored', type: 'list', reason: NO_JOIN },
@@ -21,7 +20,7 @@ export const LEGACY_KEYS: LegacyKeys = {
     remedy:
       'configures standing grants, which were removed for security; remove the key: agents now authorize dials themselves for 15 minutes without a registry',
   },
-  'grants.requireSigned': { status: 'refused', type: 'boolean', harmless: [false], remedy: 'is not supported' },
+  'grants.requireSigned': { status: 'deprecated' },
   'store.listen': {
     status: 'refused',
     remedy:

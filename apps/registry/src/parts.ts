@@ -27,6 +27,7 @@ import { pageNamesOf } from './config.ts';
 import type { RegistrySettings } from './config.ts';
 import { openEnrolment } from './enrolment/open.ts';
 import type { Enrolment, EnrolmentOptions } from './enrolment/open.ts';
+import { openExternalCa } from './external-ca.ts';
 import { adminMethods } from './handlers/admin/table.ts';
 import type { AdminParts } from './handlers/admin/table.ts';
 import { administerMethod } from './handlers/administer.ts';
@@ -37,6 +38,7 @@ import {
   enrolmentMethods,
   sshGatewayMethods,
 } from './handlers/proxies.ts';
+import { restrictMethods } from './handlers/restrictions.ts';
 import { sessionHandler } from './handlers/session.ts';
 import type { Operations } from './health/operations.ts';
 import type { Observer } from './observer.ts';
@@ -88,10 +90,14 @@ export async function assemble(opened: Opened): Promise<Parts> {
   const onLost = (detail: string): void => telemetry.log.info(EVENT.watchRestarted, { detail });
   const records = openAuthorityStore(store, onLost);
   closers.unshift(() => records.close());
+  const external = openExternalCa(settings, telemetry);
+  closers.unshift(() => external?.tls.close());
+  // With an external CA the built-in one issues nothing; its key only seeds derived secrets.
   const plane = await openPlane(settings, store, records, audit, telemetry);
   closers.unshift(() => plane.close());
-  const { tls, keyring } = plane;
-  const signer = new StatementSigner({ issuer: () => keyring.issuer });
+  const { keyring } = plane;
+  const { tls, issuer } = external ?? { tls: plane.tls, issuer: () => keyring.issuer };
+  const signer = new StatementSigner({ issuer });
   const replica = openReplica(opened, tls, signer);
   const access = openAccess({ settings, records, audit, telemetry, passwordCost: opened.passwordCost });
   closers.unshift(() => access.close());
@@ -117,7 +123,7 @@ export async function assemble(opened: Opened): Promise<Parts> {
   const methods = administration(opened, { guard, access, plane });
   const server = new GrpcServer({
     tls,
-    services: [
+    services: restrictMethods(settings, [
       sessionHandler({ replica, guard, hub, enrolPort: () => plane.enrolPort, tracing: telemetry.tracing }),
       ...permissionMethods(
         openPermission(opened, { signer, verifier, revoked, access, browserKeys, ssh, mirror }),
@@ -130,7 +136,7 @@ export async function assemble(opened: Opened): Promise<Parts> {
       administerMethod({ domain, guard, verifier, methods }),
       ...methods,
       backupMethod(guard, opened.audit, opened.operations.take),
-    ],
+    ]),
     maxMessageBytes: MAX_MESSAGE_BYTES,
     queueLimitBytes: QUEUE_LIMIT_BYTES,
     onError: (fault) => logFault(telemetry, fault),

@@ -44,6 +44,7 @@ export async function openPlane(
     onNews: (news) => logNews(telemetry.log, rivals, news),
   });
   await awaitStore(() => writeStamp(store, recordStore.name), onAwaited);
+  if (settings.tls !== undefined) return plane;
   telemetry.metrics.observe(METRIC.certificateExpirySeconds, () => (plane.notAfterMs - Date.now()) / MS_PER_SECOND);
   return plane;
 }
