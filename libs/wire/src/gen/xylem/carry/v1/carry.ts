@@ -142,7 +142,7 @@ export interface Frame {
     /** How much of a connection has arrived at a far end. Root proxies pass it on. */
     { $case: "confirmed"; value: Confirmed }
     | //
-    /** From a root proxy to a user's client that heard nothing else for some seconds. */
+    /** Heartbeat between a root proxy and a user's client, when nothing else was sent for some seconds. */
     { $case: "alive"; value: Alive }
     | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
