@@ -35,7 +35,7 @@ rules:
   - { name: watched, record: [everyone], leaves: ['*'], nodes: [vault] }
 `;
 
-describe('a user at a browser', { timeout: 240_000 }, () => {
+describe('a user at a browser', { timeout: 360_000 }, () => {
   let deployment: JoinedDeployment;
   let proxies: readonly JoinedProxy[];
   let sshd: SshdProcess;

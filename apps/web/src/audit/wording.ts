@@ -20,7 +20,7 @@ const WORDING: Readonly<Partial<Record<string, Wording>>> = {
   'identity.refused': { denied: 'was not allowed to join with token' },
   'identity.renewed': { done: 'renewed its certificate' },
   'identity.rivals': { denied: 'tried to renew with an old key; two machines may hold this identity' },
-  'identity.locked': { denied: 'was reported as a duplicate identity' },
+  'identity.locked': { denied: 'was reported as a duplicate identity', done: 'was locked as a duplicate identity' },
   'identity.revoked': { done: 'revoked', failed: 'failed to revoke' },
   'identity.cut': { done: 'closed its connections with revoked' },
   'user.put': { done: 'added or changed user', failed: 'failed to add or change user' },
