@@ -68,7 +68,7 @@ describe('tokens, joining and identities', LIMIT, () => {
     const listed = await administer('tokens', 'ls');
     assert.match(
       listed.out,
-      /^TOKEN +ROLE +LEAF +NAME .*\n[0-9a-f]{8} +agent +berlin +a1 +[45] min +user\/admin@r1\n$/,
+      /^TOKEN +ROLE +LEAF +NAME .*\n[0-9a-f]{8} +agent +berlin +a1 +[45] min +any +user\/admin@r1\n$/,
     );
     const fingerprint = listed.out.split('\n')[1]?.slice(0, 8) ?? '';
     assert.match((await administer('tokens', 'ls', '--json')).out, new RegExp(`"fingerprint": "${fingerprint}"`));
