@@ -15,7 +15,7 @@ export interface ChainHead {
 export const FIRST_HEAD: ChainHead = { sequence: 0, chain: '0'.repeat(64) };
 
 /** Upper bound of a line: 29 texts of 256 characters, each escaped as six, plus keys. */
-export const MAX_LINE_CHARACTERS = 65_536;
+const MAX_LINE_CHARACTERS = 65_536;
 
 const CHAINED = /^(\{.*),"chain":"([0-9a-f]{64})"\}$/;
 
