@@ -35,6 +35,7 @@ export async function openPlane(
     domain: settings.domain,
     registry: settings.id,
     adminDirectory: adminDirectoryOf(dataDir),
+    hasExternalCa: settings.tls !== undefined,
     certificateTtlMs: settings.authority.certificateTtlMs,
     userTtlMs: settings.authority.userTtlMs,
     absenceMs: settings.authority.absenceMs,

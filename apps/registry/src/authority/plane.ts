@@ -14,6 +14,8 @@ export interface PlaneOptions {
   readonly domain: string;
   readonly registry: string;
   readonly adminDirectory: string;
+  /** Certificates come from `tls.*`, so this CA issues none. */
+  readonly hasExternalCa?: boolean;
   readonly certificateTtlMs: number;
   readonly userTtlMs: number;
   readonly absenceMs: number;
@@ -82,9 +84,8 @@ export class AuthorityPlane {
   /** Opens the authority, making it when the store knows none. Rejects with an OperatingError when the store does not answer for a minute. */
   static async open(options: PlaneOptions): Promise<AuthorityPlane> {
     const { store, domain, onNews } = options;
-    const trust = await awaitTrust(store, domain, dirname(options.adminDirectory), (detail) =>
-      onNews({ kind: 'store-awaited', detail }),
-    );
+    const dataDir = options.hasExternalCa === true ? undefined : dirname(options.adminDirectory);
+    const trust = await awaitTrust(store, domain, dataDir, (detail) => onNews({ kind: 'store-awaited', detail }));
     const keyring = new Keyring(domain, trust);
     return new AuthorityPlane(options, keyring, await OwnIdentity.open({ ...options, keyring, now: () => Date.now() }));
   }
