@@ -157,5 +157,6 @@ test('a registry counts renewals, and the view of a root proxy ages without one'
   world.registry = undefined;
   await expectMetrics(p1.ports.ops, { xylem_registry_connected: 0 });
   const age = async (): Promise<number> => (await scrape(p1.ports.ops)).get('xylem_gossip_age_seconds') ?? Number.NaN;
-  assert.ok((await age()) < (await age()));
+  const before = await age();
+  assert.ok((await age()) > before);
 });
