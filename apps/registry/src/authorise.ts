@@ -39,6 +39,7 @@ export const ROLE_OF_METHOD = {
   '/xylem.admin.v1.AdminService/ListPolicies': 'admin',
   '/xylem.admin.v1.AdminService/CheckPolicy': 'admin',
   '/xylem.admin.v1.AdminService/Revoke': 'admin',
+  '/xylem.admin.v1.AdminService/Unlock': 'admin',
   '/xylem.admin.v1.AdminService/ListIdentities': 'admin',
   '/xylem.admin.v1.AdminService/GetAuthority': 'admin',
   '/xylem.admin.v1.AdminService/RotateAuthority': 'admin',

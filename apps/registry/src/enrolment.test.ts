@@ -99,7 +99,11 @@ it('cuts off a revoked identity: no renewal, and it joins again only with a toke
   const admin = adminChannel(t, registry, dataDir);
   const { directory, stored } = await enrol(t, registry, await makeToken(registry));
   const { identity } = stored.facts;
+  const unlock = async (): Promise<boolean> =>
+    (await admin.unary(AdminService.unlock, { identity }, DEADLINE_MS)).unlocked;
+  assert.equal(await unlock(), false);
   await admin.unary(AdminService.revoke, { identity, reason: 'laptop lost' }, DEADLINE_MS);
+  assert.equal(await unlock(), true, 'the format 1 method answers, and leaves the revocation in place');
   await assert.rejects(renewIdentity(directory, addressesOf(registry)), refusedWith('revoked'));
   await assert.rejects(enrol(t, registry, await makeToken(registry)), refusedWith('name-taken'));
   const again = await enrol(t, registry, await makeToken(registry, { name: 'a1' }));

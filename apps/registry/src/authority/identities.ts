@@ -50,6 +50,12 @@ export class Identities {
     );
   }
 
+  async isRevoked(identity: string): Promise<boolean> {
+    this.#check(identity);
+    const { record } = await this.#parts.store.read(identityKey(identity), decodeIdentity);
+    return record?.revoked !== undefined;
+  }
+
   #check(identity: string): void {
     const { domain } = this.#parts;
     const parsed = parseIdentity([`spiffe://${domain}/${identity}`], domain);

@@ -51,7 +51,7 @@ export function adminMethods(parts: AdminParts): readonly MethodBinding[] {
   ];
 }
 
-/** ListIdentities, Revoke. */
+/** ListIdentities, Unlock, Revoke. */
 function identityMethods(
   guard: Guard,
   store: AuthorityStore,
@@ -67,6 +67,9 @@ function identityMethods(
       const listed = records.map(identityToWire).map((record) => ({ ...record, ...userState(store.mirror, record) }));
       return { identities: listed, nextPageToken };
     }),
+    adminMethod(guard, AdminService.unlock, async ({ identity }) => ({
+      unlocked: await identities.isRevoked(identity),
+    })),
     adminMethod(guard, AdminService.revoke, async ({ identity, reason }, actor) => {
       if (identity.startsWith('user/')) await users.withdraw(identity.slice('user/'.length), actor);
       await identities.revoke(identity, reason, actor);
