@@ -33,6 +33,7 @@ function statusOf(id: string, tunnels: number, nodes: number, entries: number): 
   return {
     proxy: { id, incarnation: 1n, state: 1 },
     answered: true,
+    problems: [],
     detail: '',
     tunnels: Array.from({ length: tunnels }, (_, agent) => tunnelOf(agent, nodes, entries)),
     openConnections: 0,

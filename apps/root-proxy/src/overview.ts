@@ -3,7 +3,7 @@ import { messageOf } from '@xylem/base';
 import { Pacer, STARTS } from '@xylem/connection';
 import type { RegistryView, RootTunnelStatus } from '@xylem/control';
 import { StatusError } from '@xylem/grpc';
-import type { IdentityKeeper } from '@xylem/trust';
+import type { AuditLog, IdentityKeeper } from '@xylem/trust';
 import type { tunnel as wire } from '@xylem/wire';
 import { access } from '@xylem/wire/access';
 import type { registry } from '@xylem/wire/registry';
@@ -18,6 +18,10 @@ import type { TunnelPlane } from './tunnels/plane.ts';
 
 /** How long a peer may take to describe itself; silence is shown as such. */
 const DESCRIBE_MS = 1_000;
+const AUDIT_PROBLEM = {
+  component: 'audit',
+  detail: 'cannot write its audit file; free space on that disk, or see audit.failed in its log for the cause',
+};
 
 export interface OverviewPorts {
   readonly proxy: string;
@@ -25,6 +29,7 @@ export interface OverviewPorts {
   readonly dials: Dials;
   readonly link: Link;
   readonly peers: Peers;
+  readonly audit: Pick<AuditLog, 'healthy'>;
   readonly tls: Pick<IdentityKeeper, 'notAfterMs'>;
 }
 
@@ -59,7 +64,7 @@ export class Overview {
       registryConnected: link.status().state === 'connected',
       clockMs: BigInt(Date.now()),
       notAfterMs: BigInt(Math.round(this.#ports.tls.notAfterMs())),
-      problems: [],
+      problems: this.#ports.audit.healthy ? [] : [AUDIT_PROBLEM],
     };
   }
 

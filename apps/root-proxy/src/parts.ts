@@ -155,7 +155,7 @@ export function assemble(
   );
   runner.serve(plane);
 
-  const overview = new Overview({ proxy, plane, dials, link, peers, tls });
+  const overview = new Overview({ audit, proxy, plane, dials, link, peers, tls });
   const live = new LiveConnections(proxy, dials, peers);
   const trail = new AuditTrail({ proxy, file: config.audit.file, link, peers });
   const guard = { domain, denied: (denied: Denied) => journal.requestDenied(denied) };

@@ -1,6 +1,6 @@
 import { createHash } from 'node:crypto';
-import { Readable } from 'node:stream';
 import { buffer } from 'node:stream/consumers';
+import { pipeline } from 'node:stream/promises';
 import { createGunzip, createGzip } from 'node:zlib';
 import { messageOf } from '@xylem/base';
 import { STORE_FORMAT } from '@xylem/store';
@@ -46,8 +46,10 @@ export class BackupError extends Error {
   }
 }
 
-export function encodeBackup(backup: Backup): Promise<Buffer> {
-  return buffer(Readable.from(piecesOf(backup)).compose(createGzip()));
+export async function encodeBackup(backup: Backup): Promise<Buffer> {
+  const gzip = createGzip();
+  const [bytes] = await Promise.all([buffer(gzip), pipeline(piecesOf(backup), gzip)]);
+  return bytes;
 }
 
 function* piecesOf({ records, revision, ...facts }: Backup): Generator<string> {

@@ -26,7 +26,11 @@ export async function writeBackupFile(path: string, bytes: Uint8Array): Promise<
     await writeFile(draft, bytes, { flag: 'wx', mode: 0o600, flush: true });
     await rename(draft, path);
     const directory = await open(dirname(path), 'r');
-    await directory.sync().finally(() => directory.close());
+    try {
+      await directory.sync();
+    } finally {
+      await directory.close();
+    }
   } catch (error) {
     await rm(draft, { force: true }).catch(() => undefined);
     const cause = messageOf(error).split(',', 1)[0];
