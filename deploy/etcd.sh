@@ -44,7 +44,7 @@ elif [ "$ETCD_NAME" != etcd ]; then
 elif [ -e "$backup" ] && ! join_those_who_are_there; then
   echo "etcd.sh: no data, and no other members: restoring the backup of $(date -r "$backup")" >&2
   rm -rf "$ETCD_DATA_DIR"
-  # Revisions must not go back: docs/OPERATIONS.md, "Backups".
+  # Revisions must not go back: docs/operate/backup-and-restore.md, "etcd snapshots".
   etcdutl snapshot restore "$backup" --data-dir "$ETCD_DATA_DIR" --bump-revision 1000000000 --mark-compacted \
     --name "$ETCD_NAME" --initial-cluster "$ETCD_INITIAL_CLUSTER" --initial-advertise-peer-urls "$url"
 fi

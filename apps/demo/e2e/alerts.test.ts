@@ -5,7 +5,7 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
 import { EVENT } from '@xylem/service';
-import { etcdctl, programPath, startEtcd } from '@xylem/testkit';
+import { etcdctl, programPath, raiseNoSpaceAlarm, startEtcd } from '@xylem/testkit';
 import type { EtcdProcess } from '@xylem/testkit';
 import { z } from 'zod';
 import { EchoConnection } from '../src/check/echo.ts';
@@ -125,6 +125,8 @@ test('each alert fires when its time has come', async () => {
     fires('XylemSiteWithoutAgent', 'leaf', 'tokyo'),
     fires('XylemRootProxyLost', 'severity', 'critical'),
   ]);
+  await raiseNoSpaceAlarm(etcd);
+  await fires('XylemStoreUnwritable', 'cause', 'quota');
   etcd.stop();
   await fires('XylemStoreAway', 'instance', targets[0]);
   registry.kill('SIGKILL');

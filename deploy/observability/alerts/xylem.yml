@@ -49,3 +49,24 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: Root proxy {{ $labels.instance }} reaches no registry. It refuses dials after 15 minutes of that.
+
+      - alert: XylemStoreUnwritable
+        expr: xylem_store_problem == 1
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: The store of registry {{ $labels.instance }} refuses writes ({{ $labels.cause }}). Logins, renewals and revocations fail.
+
+      - alert: XylemAuditUnwritable
+        expr: xylem_audit_writable == 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: The audit file of {{ $labels.instance }} cannot be written. At a registry, logins, renewals and revocations fail.
+
+      - alert: XylemBackupFails
+        expr: xylem_backup_healthy == 0
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: Scheduled backups of registry {{ $labels.instance }} fail.

@@ -60,7 +60,8 @@ livenessProbe:
   timeoutSeconds: 5
   failureThreshold: 6
 readinessProbe:
-  httpGet: { path: /readyz, port: ops }
+  # A full store affects all registries at once. They must stay reachable, because root proxies need them to accept dials.
+  httpGet: { path: '/readyz?exclude=writes', port: ops }
   periodSeconds: 2
   failureThreshold: 2
 {{- end }}
