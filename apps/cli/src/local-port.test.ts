@@ -47,7 +47,12 @@ for (const protocol of ['tcp', 'udp'] as const) {
 }
 
 test('a program that half-closes right after its request gets an answer, over IPv4 and IPv6 sockets', async (t) => {
-  const end = await listenLocally(0, new LocalUsers('me'), (socket) => void socket.pipe(socket), assert.fail);
+  const end = await listenLocally(
+    0,
+    new LocalUsers('me'),
+    (socket) => void socket.pipe(socket),
+    (note) => assert.fail(note),
+  );
   t.after(() => end.close());
   for (const host of ['127.0.0.1', '::ffff:127.0.0.1']) {
     const client = connect({ port: end.port, host, allowHalfOpen: true }).end('who is there?');
@@ -84,7 +89,12 @@ test('a process of another account is rejected with me and served with any', asy
 async function tableReads(t: TestContext, users: LocalUsers): Promise<number> {
   const { mock } = t.mock.method(fs, 'openSync');
   syncBuiltinESMExports();
-  const end = await listenLocally(0, users, (socket) => void socket.end('welcome'), assert.fail);
+  const end = await listenLocally(
+    0,
+    users,
+    (socket) => void socket.end('welcome'),
+    (note) => assert.fail(note),
+  );
   const clients = Array.from({ length: 100 }, () => text(connect({ port: end.port, host: '127.0.0.1' })));
   assert.deepEqual(new Set(await Promise.all(clients)), new Set(['welcome']));
   end.close();

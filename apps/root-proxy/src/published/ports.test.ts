@@ -92,9 +92,9 @@ test('A47: strangers who hold a published port lose their oldest connections, an
   const { port, sources } = await published(t, '', 2);
   const first = await visit(port);
   const second = await visit(port);
-  const ended = once(first, 'close');
+  const ended = once(first, 'error');
   const third = await visit(port);
-  await ended;
+  assert.match(String(await ended), /ECONNRESET/, 'an evicted connection does not look complete');
   assert.equal(new Set(sources).size, 3, 'each is dialled for with an address of its own');
   for (const socket of [second, third]) socket.destroy();
 });

@@ -44,22 +44,9 @@ export function relaySession(
     void recording?.end();
     if (inner !== undefined) discardOutput(inner).close();
   };
-  /** Without an exit status, so that the client does not take the truncated output for complete. */
-  const abort = (outer: ServerChannel): void => {
-    end();
-    outer.unpipe().resume().close();
-  };
   /** @param command Empty for a shell. */
   const open = async (outer: ServerChannel, command: string, how: Open): Promise<void> => {
-    // A channel whose reader has stopped says nothing of its end.
-    const listener = addAbortListener(gone, end);
-    outer.once('close', () => {
-      void inputDelivered(inner, gone).then(() => {
-        listener[Symbol.dispose]();
-        end();
-        closed();
-      });
-    });
+    endWithClient(outer, () => inner, gone, end, closed);
     // The node may still print errors when the client has closed the session.
     outer.stderr.on('error', () => inner?.stderr.resume());
     try {
@@ -69,14 +56,11 @@ export function relaySession(
       }
       recording = await record({ columns: pty?.cols ?? 0, rows: pty?.rows ?? 0 });
       if (command !== '') recording?.output(Buffer.from(`$ ${command}\r\n`));
-      void recording?.failed.then((detail) => {
-        end();
-        fail(outer, detail);
-      });
+      void recording?.failed.then((detail) => fail(outer, detail)).then(end);
       inner = await opened(client, how);
       inner.on('data', (piece: Buffer) => recording?.output(piece));
       void join(outer, inner).then((exit) => (isOver ? undefined : finish(outer, exit)));
-      for (const stream of [inner, inner.stderr]) endStalled(stream, user, () => abort(outer));
+      for (const stream of [inner, inner.stderr]) endStalled(stream, user, () => abort(outer, end));
     } catch (error) {
       fail(outer, messageOf(error));
       // The client may never close its end.
@@ -114,6 +98,31 @@ export function relaySession(
   session.on('subsystem', (accept, reject, { name }) =>
     start(accept, reject, name, (client, done) => client.subsys(name, done)),
   );
+}
+
+/** Calls `end` when the client is gone, or has closed the session and its input has reached the node. */
+function endWithClient(
+  outer: ServerChannel,
+  inner: () => ClientChannel | undefined,
+  gone: AbortSignal,
+  end: () => void,
+  closed: () => void,
+): void {
+  // A channel whose reader has stopped says nothing of its end.
+  const listener = addAbortListener(gone, end);
+  outer.once('close', () => {
+    void inputDelivered(inner(), gone).then(() => {
+      listener[Symbol.dispose]();
+      end();
+      closed();
+    });
+  });
+}
+
+/** Closes without an exit status, so that the client does not take the truncated output for complete. */
+function abort(outer: ServerChannel, end: () => void): void {
+  end();
+  outer.unpipe().resume().close();
 }
 
 /** Fills as the client sets variables. */
