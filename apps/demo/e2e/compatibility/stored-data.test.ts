@@ -92,6 +92,11 @@ for (const release of readReleases()) {
       await site.start('leaf-agent');
       assert.deepEqual(await visibleState(site), before);
 
+      if (release.format === 1) {
+        // Certificates of format 1 logins are not accepted, so users log in once more, with the same password and pin.
+        assert.match((await site.tryXylem(['connect', 'web.berlin:80'])).err, /run: xylem login/);
+        await site.xylem(site.login('alice', pin));
+      }
       assert.equal(await site.xylem(['connect', 'web.berlin:80'], 'with the old login'), 'with the old login');
       assert.equal((await site.tryXylem(['connect', 'vault.berlin:80'])).status, DENIED);
       assert.equal((await site.tryXylem(site.login('carol', pin))).status, DENIED);
