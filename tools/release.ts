@@ -6,7 +6,7 @@ import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 
 import { STORE_FORMAT } from '@xylem/store';
-import { readReleases, RELEASES_FILE } from '@xylem/testkit';
+import { readReleases, RELEASES_FILE } from '@xylem/testkit/releases';
 
 import { runChild } from './launcher/child.mjs';
 import { run } from './shipping/run.ts';

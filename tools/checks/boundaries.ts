@@ -4,6 +4,7 @@ import { join } from 'node:path';
 
 import { outcomeOf, type Check, type CheckOutcome, type Problem } from './check.ts';
 import { importsOf, packageOf, type Import } from './imports.ts';
+import { layerProblems } from './layers.ts';
 import { isCode, isTestCode, listFiles, readWorkspace, type Project, type Workspace } from './workspace.ts';
 
 const ARCHITECTURE = 'docs/ARCHITECTURE.md';
@@ -18,7 +19,9 @@ export const boundaries: Check = {
 
 function checkBoundaries(root: string): Promise<CheckOutcome> {
   const workspace = readWorkspace(root);
-  return Promise.resolve(outcomeOf([...orderProblems(workspace), ...sourceProblems(workspace)]));
+  return Promise.resolve(
+    outcomeOf([...orderProblems(workspace), ...sourceProblems(workspace), ...layerProblems(workspace)]),
+  );
 }
 
 function orderProblems({ root, projects }: Workspace): readonly Problem[] {

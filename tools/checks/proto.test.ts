@@ -5,7 +5,7 @@ import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { test, type TestContext } from 'node:test';
 
-import { RELEASES_FILE } from '@xylem/testkit';
+import { RELEASES_FILE } from '@xylem/testkit/releases';
 
 import { REPOSITORY } from '../testing/fixture.ts';
 import { generated, protoBreaking, protoLint } from './proto.ts';

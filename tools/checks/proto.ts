@@ -3,7 +3,7 @@ import { globSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 
-import { readReleases, RELEASES_FILE } from '@xylem/testkit';
+import { readReleases, RELEASES_FILE } from '@xylem/testkit/releases';
 
 import { outcomeOf, type Check, type CheckOutcome, type Problem } from './check.ts';
 import { commandOutcome, runCommand } from './command.ts';

@@ -29,7 +29,10 @@ export const tidy: Check = {
 function tidyProblems(root: string): readonly Problem[] {
   const files = listFiles(root);
   const indexes = readWorkspace(root)
-    .projects.filter(({ folder }) => folder.startsWith('libs/') && !files.includes(`${folder}/src/index.ts`))
+    .projects.filter(
+      ({ folder, entries }) =>
+        folder.startsWith('libs/') && entries.size < 2 && !files.includes(`${folder}/src/index.ts`),
+    )
     .map(({ folder }) => ({ file: `${folder}/src/index.ts`, message: 'every library has one' }));
   return [...files.flatMap((file) => fileProblems(root, file)), ...indexes];
 }

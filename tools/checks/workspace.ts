@@ -10,6 +10,8 @@ export interface Project {
   readonly devDependencies: ReadonlySet<string>;
   /** Every specifier by which others may import it, e.g. `@xylem/pool` and `@xylem/pool/extras`. */
   readonly entries: ReadonlySet<string>;
+  /** The directories and files directly under `src`, lowest first. Empty if the project declares no order. */
+  readonly layers: readonly string[];
 }
 
 /** The repository as its package.json files describe it. */
@@ -25,6 +27,7 @@ interface PackageJson {
   readonly workspaces?: readonly string[];
   readonly dependencies?: Readonly<Record<string, string>>;
   readonly devDependencies?: Readonly<Record<string, string>>;
+  readonly layers?: readonly string[];
   readonly exports?: Readonly<Record<string, string>>;
 }
 
@@ -45,10 +48,11 @@ export function readWorkspace(root: string): Workspace {
 }
 
 function readProject(root: string, folder: string): Project {
-  const { name, dependencies, devDependencies, exports } = readPackage(root, folder);
+  const { name, dependencies, devDependencies, exports, layers = [] } = readPackage(root, folder);
   return {
     name: name ?? folder,
     folder,
+    layers,
     dependencies: new Set(Object.keys(dependencies ?? {})),
     devDependencies: new Set(Object.keys(devDependencies ?? {})),
     entries: new Set(Object.keys(exports ?? {}).map((path) => `${name ?? folder}${path.slice(1)}`)),

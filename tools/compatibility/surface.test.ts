@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { spawnSync } from 'node:child_process';
 import { test } from 'node:test';
 
-import { readReleases } from '@xylem/testkit';
+import { readReleases } from '@xylem/testkit/releases';
 
 import { REPOSITORY } from '../testing/fixture.ts';
 import { linesOf, missingFrom, readRetired, readSnapshot, SNAPSHOT_FILE } from './snapshot.ts';

@@ -43,7 +43,7 @@ function makeTests(t: TestContext, files: Readonly<Record<string, string>>): str
 
 test('runs end-to-end tests after unit tests, and closes with one summary over both', (t) => {
   const root = makeTests(t, {
-    'apps/agent/e2e/whole.test.ts': "test('goes end to end', () => {});",
+    'apps/e2e/src/whole.test.ts': "test('goes end to end', () => {});",
     'libs/pool/src/size.test.ts': "test('has a size', () => {});\ntest('has no size', () => {});",
     'libs/link/src/link.test.ts': "test('links', (t) => t.skip('no cable'));",
     'libs/link/src/slow.extended.test.ts': "test('runs only in the extended suite', () => assert.fail());",
@@ -111,8 +111,8 @@ test('says so when no file matches', (t) => {
 });
 
 test('takes any part of a path as a pattern', (t) => {
-  const root = makeTests(t, { 'apps/agent/e2e/whole.test.ts': '', 'libs/link/src/link.test.ts': '' });
+  const root = makeTests(t, { 'apps/e2e/src/whole.test.ts': '', 'libs/link/src/link.test.ts': '' });
   const filesFor = (...patterns: readonly string[]) => planTests(root, patterns, 2).map((phase) => phase.files);
-  assert.deepEqual(filesFor('libs/link', 'whole'), [['libs/link/src/link.test.ts'], ['apps/agent/e2e/whole.test.ts']]);
+  assert.deepEqual(filesFor('libs/link', 'whole'), [['libs/link/src/link.test.ts'], ['apps/e2e/src/whole.test.ts']]);
   assert.deepEqual(filesFor('libs/'), [['libs/link/src/link.test.ts', 'libs/pool/src/size.test.ts'], []]);
 });

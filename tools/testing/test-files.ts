@@ -12,9 +12,9 @@ export interface TestPhase {
 /** Extended tests are too slow for every run. Their files are named `*.extended.test.ts`. */
 export type Suite = 'standard' | 'extended';
 
-const UNIT = ['libs/*/src/**/*.test.ts', 'apps/*/src/**/*.test.ts', 'tools/**/*.test.ts'];
+const UNIT = ['libs/*/src/**/*.test.ts', 'apps/!(e2e)/src/**/*.test.ts', 'tools/**/*.test.ts'];
 /** End-to-end tests start whole systems. */
-const END_TO_END = ['apps/*/e2e/**/*.test.ts', 'libs/*/e2e/**/*.test.ts'];
+const END_TO_END = ['apps/e2e/**/*.test.ts'];
 
 /**
  * What is to be run: everything, or the files whose path contains one of `patterns`. A pattern that is a project's short

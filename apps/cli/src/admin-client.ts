@@ -1,9 +1,9 @@
 import { existsSync, readdirSync } from 'node:fs';
 import { join } from 'node:path';
-import { ConnectError, parseHostPort } from '@xylem/connection';
+import { ConnectError, parseHostPort } from '@xylem/net';
 import { StatusError, GrpcChannel } from '@xylem/grpc';
-import { KeyFileError, fileTlsSource, readIdentityFacts } from '@xylem/trust';
-import type { FileTlsSource } from '@xylem/trust';
+import { KeyFileError, fileTlsSource, readIdentityFacts } from '@xylem/trust/pki';
+import type { FileTlsSource } from '@xylem/trust/pki';
 import { MAX_ANSWER_BYTES } from '@xylem/wire';
 import { AdminService } from '@xylem/wire/admin';
 import { parseDocument } from 'yaml';

@@ -1,12 +1,12 @@
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { messageOf } from '@xylem/base';
-import type { HttpProxy } from '@xylem/connection';
-import { ConnectError } from '@xylem/connection';
+import { ConnectError } from '@xylem/net';
+import type { HttpProxy } from '@xylem/net';
 import { StatusError, GrpcChannel } from '@xylem/grpc';
-import { KeyFileError, fileTlsSource, isFormat1Certificate } from '@xylem/trust';
-import type { FileTlsSource, TlsFiles } from '@xylem/trust';
-import { duration } from '@xylem/matrix';
+import { KeyFileError, fileTlsSource, isFormat1Certificate } from '@xylem/trust/pki';
+import type { FileTlsSource, TlsFiles } from '@xylem/trust/pki';
+import { duration } from '@xylem/status';
 import { httpProxyFor } from '@xylem/service';
 import { MAX_ANSWER_BYTES } from '@xylem/wire';
 import { AccessService } from '@xylem/wire/access';

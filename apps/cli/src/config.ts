@@ -4,7 +4,7 @@ import { delimiter, isAbsolute, join, resolve } from 'node:path';
 import { isatty } from 'node:tty';
 import { address, domainName, durationMs, loadConfig } from '@xylem/service';
 import { VERSION } from '@xylem/service/version';
-import { expandHome } from '@xylem/trust';
+import { expandHome } from '@xylem/trust/pki';
 import * as z from 'zod';
 import { CommandError, STATUS } from './exit.ts';
 import { normalizeAddress, REGISTRY_PORT } from './normalize-input.ts';

@@ -1,8 +1,8 @@
 import { duplexPair } from 'node:stream';
 import type { Duplex } from 'node:stream';
 import { setTimeout as delay, setImmediate as turnOver } from 'node:timers/promises';
-import type { Target } from '@xylem/base';
 import { messageOf, addressOf, portName, printable } from '@xylem/base';
+import type { Target } from '@xylem/base';
 import {
   Connection,
   DatagramSide,
@@ -13,11 +13,13 @@ import {
   reasonFromWire,
   SocketSide,
   UsersEnd,
+  openLane,
 } from '@xylem/connection';
 import type { DialOutcome, Lane, Resume, Side } from '@xylem/connection';
-import { openLane } from '@xylem/grpc';
-import { askForDial, parseIdentity, verifyHostKey } from '@xylem/trust';
-import type { FileTlsSource, WantedDial } from '@xylem/trust';
+import { askForDial } from '@xylem/trust/tokens';
+import type { WantedDial } from '@xylem/trust/tokens';
+import { parseIdentity, verifyHostKey } from '@xylem/trust/pki';
+import type { FileTlsSource } from '@xylem/trust/pki';
 import type { carry } from '@xylem/wire';
 import { assertLoggedIn, explained, learnNames, openIdentity, proxyTo, rootProxies, waitFor } from './client.ts';
 import type { ClientConfig } from './config.ts';

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import type { FileTlsSource } from '@xylem/trust';
+import type { FileTlsSource } from '@xylem/trust/pki';
 import { warnOfEnd } from './login-end.ts';
 
 const MINUTE_MS = 60_000;

@@ -1,4 +1,4 @@
-import type { FileTlsSource } from '@xylem/trust';
+import type { FileTlsSource } from '@xylem/trust/pki';
 
 const WARNING_MS = 600_000;
 /** Commands that end sooner say nothing. */

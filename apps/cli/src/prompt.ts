@@ -1,7 +1,7 @@
 import { closeSync, constants, openSync, readSync } from 'node:fs';
 import { open } from 'node:fs/promises';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { KeyFileError, Secret, readSecret } from '@xylem/trust';
+import { KeyFileError, Secret, readSecret } from '@xylem/trust/pki';
 import { CommandError, STATUS } from './exit.ts';
 
 const MAX_CHARACTERS = 4_096;

@@ -1,10 +1,10 @@
 import { Option } from 'commander';
 import type { Command } from 'commander';
-import { hasIdentity } from '@xylem/trust';
-import type { Secret } from '@xylem/trust';
+import { hasIdentity } from '@xylem/trust/pki';
+import type { Secret } from '@xylem/trust/pki';
 import { withRegistry } from './admin-client.ts';
-import { readClientFile } from './client-file.ts';
 import type { Registry } from './admin-client.ts';
+import { readClientFile } from './client-file.ts';
 import { logOutUser, loginUser, readAccessToken } from './commands/login.ts';
 import type { LoginOptions } from './commands/login.ts';
 import { checkPolicy, getPolicy, policyHistory, setPolicy } from './commands/policy.ts';

@@ -5,7 +5,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { after, before, describe, it } from 'node:test';
-import { StatementVerifier } from '@xylem/trust';
+import { StatementVerifier } from '@xylem/trust/tokens';
 import { browse, freeAddress, LocalProvider } from '@xylem/testkit';
 import { runCommand, runXylem, startXylem } from './testing/run.ts';
 import type { Ended } from './testing/run.ts';

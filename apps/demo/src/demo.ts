@@ -2,12 +2,11 @@ import { mkdtempSync, rmSync, readFileSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join, relative, resolve } from 'node:path';
 import { EXIT, OperatingError } from '@xylem/service';
-import { makePrivateDirectory } from '@xylem/trust';
+import { makePrivateDirectory } from '@xylem/trust/pki';
+import { findTools, Deployment, USER, REPOSITORY } from '@xylem/harness';
+import type { HostTools } from '@xylem/harness';
 import { runCheck } from './check/run.ts';
-import { findTools } from './config.ts';
-import type { DemoConfig, HostTools } from './config.ts';
-import { Deployment } from './deployment.ts';
-import { USER, REPOSITORY } from './layout.ts';
+import type { DemoConfig } from './config.ts';
 import { live } from './live.ts';
 
 const say = (line: string): void => void process.stdout.write(`${line}\n`);

@@ -1,17 +1,13 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import { styleText } from 'node:util';
-import { messageOf } from '@xylem/base';
-import { duration, renderMatrix, table } from '@xylem/matrix';
-import { EVENT, inWords } from '@xylem/service';
 import { relative } from 'node:path';
-import type { Deployment } from './deployment.ts';
-import { DOMAIN } from './layout.ts';
+import { messageOf } from '@xylem/base';
+import { duration, renderMatrix, table } from '@xylem/status';
+import { EVENT, inWords } from '@xylem/service';
+import { DOMAIN, Observer, describeExit } from '@xylem/harness';
+import type { Deployment, HostTools, LogLine, Service } from '@xylem/harness';
 import { runSteps } from './check/run.ts';
 import { TRAFFIC } from './check/steps.ts';
-import type { HostTools } from './config.ts';
-import { Observer } from './observer.ts';
-import { describeExit } from './processes/service.ts';
-import type { LogLine, Service } from './processes/service.ts';
 
 const RESTART_DELAY_MS = 3_000;
 

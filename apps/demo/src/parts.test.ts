@@ -7,10 +7,8 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, describe, it } from 'node:test';
 import { freeAddress } from '@xylem/testkit';
-import { ConnectRefused, openConnect } from './check/connect.ts';
+import { ConnectRefused, openConnect, Ports, testBytes } from '@xylem/harness';
 import { lockDirectory } from './demo.ts';
-import { Ports } from './ports.ts';
-import { testBytes } from './check/transfer.ts';
 
 const directory = mkdtempSync(join(tmpdir(), 'xylem-demo-'));
 after(() => rmSync(directory, { recursive: true }));

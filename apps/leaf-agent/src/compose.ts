@@ -1,16 +1,14 @@
+import { randomUUID } from 'node:crypto';
 import { messageOf, isAgentId, isLeafId } from '@xylem/base';
-import {
-  openAudit,
-  StatementVerifier,
-  openCredentials,
-  CredentialError,
-  readSecret,
-  openFileCredentials,
-} from '@xylem/trust';
-import type { AuditLog, EnrolmentAddress, ServiceCredentials } from '@xylem/trust';
+import { openAudit } from '@xylem/trust/audit';
+import type { AuditLog } from '@xylem/trust/audit';
+import { StatementVerifier } from '@xylem/trust/tokens';
+import { openCredentials, CredentialError, readSecret, openFileCredentials } from '@xylem/trust/pki';
+import type { EnrolmentAddress, ServiceCredentials } from '@xylem/trust/pki';
 import { defaultLeafConfig } from '@xylem/control';
 import type { LeafConfig, LeafStatus } from '@xylem/control';
-import { LastingConnections, HttpProxy, parseHostPort, socketsDelivered } from '@xylem/connection';
+import { LastingConnections, socketsDelivered } from '@xylem/connection';
+import { HttpProxy, parseHostPort } from '@xylem/net';
 import {
   OperatingError,
   httpProxyFor,
@@ -23,7 +21,6 @@ import {
 } from '@xylem/service';
 import type { ConfigOutcome, RunningService, Telemetry, TelemetryOptions } from '@xylem/service';
 import { VERSION } from '@xylem/service/version';
-import { randomUUID } from 'node:crypto';
 import type { AgentConfig } from './config.ts';
 import { DiscoveryAgent } from './discovery/agent.ts';
 import type { Resolver } from './nodes/resolve.ts';

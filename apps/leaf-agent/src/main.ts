@@ -1,6 +1,6 @@
 #!/usr/bin/env node
 import { watchFile } from 'node:fs';
-import { isCredentialProblem } from '@xylem/trust';
+import { isCredentialProblem } from '@xylem/trust/pki';
 import { runService } from '@xylem/service';
 import type { ConfigOutcome } from '@xylem/service';
 import { start } from './compose.ts';

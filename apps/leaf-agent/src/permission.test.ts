@@ -4,15 +4,17 @@ import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, afterEach, before, beforeEach, describe, test } from 'node:test';
-import { askForDial, CertificateIssuer, makeRoot, loginOf, unsignedDial } from '@xylem/trust';
-import type { Session, Policy } from '@xylem/trust';
+import { askForDial, unsignedDial } from '@xylem/trust/tokens';
+import type { Session } from '@xylem/trust/tokens';
+import { CertificateIssuer, makeRoot, loginOf } from '@xylem/trust/pki';
+import type { Policy } from '@xylem/trust/policy';
 import { carry } from '@xylem/wire';
 import type { tunnel } from '@xylem/wire';
 import { startTestAgent, startTestNode } from './testing/agent.ts';
 import type { TestAgent, TestNode } from './testing/agent.ts';
 import { bySession, SigningRegistry } from './testing/registry.ts';
-import type { Answer, AskedDial, ScriptedRoot, ScriptedTunnel, TestIdentity } from './testing/root.ts';
 import { makeIdentity, onlyProxy, proxyInfo, soon, startScriptedRoot } from './testing/root.ts';
+import type { Answer, AskedDial, ScriptedRoot, ScriptedTunnel, TestIdentity } from './testing/root.ts';
 
 /** A root proxy with a good certificate that lies about users and members. */
 

@@ -3,7 +3,8 @@ import { readFileSync } from 'node:fs';
 import { before, describe, it } from 'node:test';
 import type { Incarnation, InstanceNonce, ProxyId } from '@xylem/base';
 import type { Member } from '@xylem/control';
-import { CertificateIssuer, makeRoot, StatementSigner, StatementVerifier } from '@xylem/trust';
+import { CertificateIssuer, makeRoot } from '@xylem/trust/pki';
+import { StatementSigner, StatementVerifier } from '@xylem/trust/tokens';
 import { Attestor } from './attestor.ts';
 
 const DOMAIN = 'xylem.internal';

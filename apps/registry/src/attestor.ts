@@ -1,8 +1,9 @@
 import { messageOf } from '@xylem/base';
 import { canonicalText, normalise } from '@xylem/control';
 import type { Member, RegistryRunner } from '@xylem/control';
-import { membershipDigest } from '@xylem/trust';
-import type { StatementSigner, TlsSource } from '@xylem/trust';
+import { membershipDigest } from '@xylem/trust/tokens';
+import type { StatementSigner } from '@xylem/trust/tokens';
+import type { TlsSource } from '@xylem/trust/pki';
 
 /** Signs member lists for agents: each list once per revision, however many root proxies it goes to. */
 export class Attestor {

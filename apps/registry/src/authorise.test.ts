@@ -1,10 +1,11 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { status } from '@grpc/grpc-js';
-import type { AuditEntry, Identity } from '@xylem/trust';
+import type { AuditEntry } from '@xylem/trust/audit';
+import { identityUri } from '@xylem/trust/pki';
+import type { Identity } from '@xylem/trust/pki';
 import { StatusError } from '@xylem/grpc';
-import type { StreamPeer } from '@xylem/grpc';
-import { identityUri } from '@xylem/trust';
+import type { StreamPeer } from '@xylem/connection';
 import { RenewalService } from '@xylem/wire';
 import { AdminService } from '@xylem/wire/admin';
 import { RegistryService } from '@xylem/wire/registry';

@@ -1,8 +1,9 @@
 import { status as Status } from '@grpc/grpc-js';
-import type { AuditLog, Identity } from '@xylem/trust';
+import type { AuditLog } from '@xylem/trust/audit';
+import { describeIdentity, parseIdentity, isFormat1Certificate } from '@xylem/trust/pki';
+import type { Identity } from '@xylem/trust/pki';
 import { StatusError } from '@xylem/grpc';
-import type { StreamPeer } from '@xylem/grpc';
-import { describeIdentity, parseIdentity, isFormat1Certificate } from '@xylem/trust';
+import type { StreamPeer } from '@xylem/connection';
 import type { SessionIdentity } from '@xylem/control';
 import { RateQuota, upgradeRequired } from '@xylem/base';
 import { nameOf } from './authority/enrolments.ts';

@@ -1,6 +1,6 @@
 import { messageOf } from '@xylem/base';
-import { openAudit } from '@xylem/trust';
-import type { AuditLog } from '@xylem/trust';
+import { openAudit } from '@xylem/trust/audit';
+import type { AuditLog } from '@xylem/trust/audit';
 import type { RegistryConfig, RegistryStatus } from '@xylem/control';
 import { OperatingError, auditHooks, EVENT, serveOps, startTelemetry } from '@xylem/service';
 import type { RunningService, Telemetry } from '@xylem/service';

@@ -1,4 +1,4 @@
-import { parseHostPort } from '@xylem/connection';
+import { parseHostPort } from '@xylem/net';
 import {
   address,
   commonKeys,

@@ -15,8 +15,8 @@ import {
   renewIdentity,
   requestFor,
   signRequest,
-} from '@xylem/trust';
-import type { JoinToken, TlsMaterial } from '@xylem/trust';
+} from '@xylem/trust/pki';
+import type { JoinToken, TlsMaterial } from '@xylem/trust/pki';
 import { GrpcChannel } from '@xylem/grpc';
 import { AdminService, admin } from '@xylem/wire/admin';
 import { DOMAIN, addressesOf, adminChannel, enrol, makeToken } from './testing/enrolment.ts';

@@ -12,8 +12,8 @@ import {
   requestFor,
   signRequest,
   writeKeyFile,
-} from '@xylem/trust';
-import type { StoredIdentity } from '@xylem/trust';
+} from '@xylem/trust/pki';
+import type { StoredIdentity } from '@xylem/trust/pki';
 import { GrpcChannel } from '@xylem/grpc';
 import { startEtcd } from '@xylem/testkit';
 import { RenewalService } from '@xylem/wire';

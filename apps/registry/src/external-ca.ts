@@ -1,7 +1,9 @@
 import { observeFileCredentials } from '@xylem/service';
 import type { Telemetry } from '@xylem/service';
-import { CredentialError, openFileCredentials, registryKeyOf } from '@xylem/trust';
-import type { ServiceCredentials, StatementKey } from '@xylem/trust';
+import { CredentialError, openFileCredentials } from '@xylem/trust/pki';
+import type { ServiceCredentials } from '@xylem/trust/pki';
+import { registryKeyOf } from '@xylem/trust/tokens';
+import type { StatementKey } from '@xylem/trust/tokens';
 import type { RegistrySettings } from './config.ts';
 
 /** The certificate of a registry with `tls.*`, which also signs its statements. */

@@ -1,6 +1,6 @@
 #!/usr/bin/env node
 import { logVerbosity, setLogVerbosity } from '@grpc/grpc-js';
-import { isCredentialProblem } from '@xylem/trust';
+import { isCredentialProblem } from '@xylem/trust/pki';
 import { runService } from '@xylem/service';
 import { start } from './compose.ts';
 import { loadRegistryConfig } from './config.ts';

@@ -1,5 +1,5 @@
 import { messageOf } from '@xylem/base';
-import { readTextFile } from '@xylem/trust';
+import { readTextFile } from '@xylem/trust/pki';
 import { OperatingError } from '@xylem/service';
 import { openEmbeddedStore, openEtcdStore, openToStrangers, takeOverEmbeddedStore } from '@xylem/store';
 import type { EtcdTls, RecordStore } from '@xylem/store';

@@ -1,5 +1,5 @@
-import { IDENTITIES_PREFIX, ROSTER_PREFIX, decodeIdentity, identityKey, rosterKey } from '@xylem/trust';
-import type { IdentityRecord } from '@xylem/trust';
+import { IDENTITIES_PREFIX, ROSTER_PREFIX, decodeIdentity, identityKey, rosterKey } from '@xylem/trust/pki';
+import type { IdentityRecord } from '@xylem/trust/pki';
 import { isName } from '@xylem/base';
 import type { access } from '@xylem/wire/access';
 import * as z from 'zod';

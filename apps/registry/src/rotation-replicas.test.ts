@@ -4,7 +4,7 @@ import { test } from 'node:test';
 import type { TestContext } from 'node:test';
 import { setTimeout as pause } from 'node:timers/promises';
 import { GrpcChannel } from '@xylem/grpc';
-import { derOfPem, fileTlsSource, renewIdentity } from '@xylem/trust';
+import { derOfPem, fileTlsSource, renewIdentity } from '@xylem/trust/pki';
 import type { RecordStore } from '@xylem/store';
 import { AdminService, admin } from '@xylem/wire/admin';
 import { DOMAIN, addressesOf, enrol, makeToken } from './testing/enrolment.ts';

@@ -4,15 +4,8 @@ import { test } from 'node:test';
 import type { TestContext } from 'node:test';
 import { setTimeout as pause } from 'node:timers/promises';
 import { GrpcChannel } from '@xylem/grpc';
-import {
-  LOGIN_PATH,
-  derOfPem,
-  fileTlsSource,
-  makePrivateKey,
-  renewIdentity,
-  requestFor,
-  memoryTlsSource,
-} from '@xylem/trust';
+import { LOGIN_PATH } from '@xylem/trust/tokens';
+import { derOfPem, fileTlsSource, makePrivateKey, renewIdentity, requestFor, memoryTlsSource } from '@xylem/trust/pki';
 import { AdminService, admin } from '@xylem/wire/admin';
 import { DOMAIN, addressesOf, enrol, makeToken } from './testing/enrolment.ts';
 import { ProxyClient } from './testing/proxy-client.ts';

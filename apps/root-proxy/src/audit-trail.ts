@@ -1,5 +1,5 @@
 import { messageOf } from '@xylem/base';
-import { mergeAnswers, searchAudit } from '@xylem/trust';
+import { mergeAnswers, searchAudit } from '@xylem/trust/audit';
 import { PeerService } from '@xylem/wire/peer';
 import type { access } from '@xylem/wire/access';
 import { RegistryService } from '@xylem/wire/registry';

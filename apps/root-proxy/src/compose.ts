@@ -1,9 +1,11 @@
 import { randomBytes } from 'node:crypto';
 import { messageOf, isProxyId } from '@xylem/base';
-import { openAudit, openCredentials, openFileCredentials } from '@xylem/trust';
-import type { AuditLog, ServiceCredentials } from '@xylem/trust';
+import { openAudit } from '@xylem/trust/audit';
+import type { AuditLog } from '@xylem/trust/audit';
+import { openCredentials, openFileCredentials } from '@xylem/trust/pki';
+import type { ServiceCredentials } from '@xylem/trust/pki';
 import type { Introduction, RegistryLinkStatus, RootStatus } from '@xylem/control';
-import { parseHostPort, formatHostPort } from '@xylem/connection';
+import { parseHostPort, formatHostPort } from '@xylem/net';
 import {
   OperatingError,
   auditHooks,

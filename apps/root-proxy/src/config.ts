@@ -1,5 +1,5 @@
 import { isName, isProxyName } from '@xylem/base';
-import { parseHostPort } from '@xylem/connection';
+import { parseHostPort } from '@xylem/net';
 import {
   address,
   commonKeys,

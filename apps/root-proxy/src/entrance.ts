@@ -1,10 +1,10 @@
 import { Socket } from 'node:net';
 import { isProxyId } from '@xylem/base';
 import type { ProxyId } from '@xylem/base';
-import { Lane } from '@xylem/connection';
-import { HTTP2_PROTOCOL, LANE_PROTOCOL, TlsServer } from '@xylem/grpc';
-import type { GrpcServer, Secured, StreamPeer } from '@xylem/grpc';
-import type { TlsSource } from '@xylem/trust';
+import { Lane, HTTP2_PROTOCOL, LANE_PROTOCOL, TlsServer } from '@xylem/connection';
+import type { Secured, StreamPeer } from '@xylem/connection';
+import type { GrpcServer } from '@xylem/grpc';
+import type { TlsSource } from '@xylem/trust/pki';
 import type { FrontDoorServer } from './front-door/server.ts';
 import { isAgent } from './handlers/roles.ts';
 import type { Journal } from './journal.ts';

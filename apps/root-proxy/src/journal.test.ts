@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import type { AuditEntry } from '@xylem/trust';
+import type { AuditEntry } from '@xylem/trust/audit';
 import { startTelemetry } from '@xylem/service';
 import { Journal } from './journal.ts';
 

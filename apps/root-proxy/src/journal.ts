@@ -1,6 +1,6 @@
 import { messageOf, addressOf, portName } from '@xylem/base';
 import type { ClaimAnswer, RecordRequest, ReleaseRequest } from '@xylem/control';
-import type { AuditLog } from '@xylem/trust';
+import type { AuditLog } from '@xylem/trust/audit';
 import type { ServerFault } from '@xylem/grpc';
 import { ATTRIBUTE, EVENT, SPAN } from '@xylem/service';
 import type { SpanHandle, Telemetry, Tracing } from '@xylem/service';

@@ -3,7 +3,7 @@ import { duplexPair } from 'node:stream';
 import { test } from 'node:test';
 import { setImmediate } from 'node:timers/promises';
 import { Lane } from '@xylem/connection';
-import type { Secured } from '@xylem/grpc';
+import type { Secured } from '@xylem/connection';
 import { retainedHeapBytes } from '@xylem/testkit';
 import type { Dials } from './dials/dials.ts';
 import { Lanes, readOpen, serveDial } from './lanes.ts';

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { after, before, describe, test } from 'node:test';
 import type { TestContext } from 'node:test';
-import type { TlsMaterial } from '@xylem/trust';
+import type { TlsMaterial } from '@xylem/trust/pki';
 import { AccessService } from '@xylem/wire/access';
 import type { access } from '@xylem/wire/access';
 import { firstOnly } from './testing/balancer.ts';

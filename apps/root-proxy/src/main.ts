@@ -1,4 +1,4 @@
-import { isCredentialProblem } from '@xylem/trust';
+import { isCredentialProblem } from '@xylem/trust/pki';
 import { runService } from '@xylem/service';
 import { start } from './compose.ts';
 import { readConfig } from './config.ts';

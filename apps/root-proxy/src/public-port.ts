@@ -1,8 +1,8 @@
-import { Pacer, STARTS } from '@xylem/connection';
-import { destinationOf, MAX_CLIENT_HELLO_BYTES, peekClientHello } from '@xylem/control';
-import type { ClientHello } from '@xylem/control';
+import { Pacer, STARTS, LANE_PROTOCOL } from '@xylem/connection';
+import { destinationOf } from '@xylem/control';
+import { MAX_CLIENT_HELLO_BYTES, peekClientHello } from '@xylem/net';
+import type { ClientHello } from '@xylem/net';
 import type { ProxyId, Gate } from '@xylem/base';
-import { LANE_PROTOCOL } from '@xylem/grpc';
 import type { Entrance } from './entrance.ts';
 import type { FrontDoorServer } from './front-door/server.ts';
 import type { Enrolments } from './relay/enrolments.ts';

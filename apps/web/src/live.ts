@@ -2,7 +2,7 @@ import { computed, effect, signal } from '@preact/signals';
 import type { Signal } from '@preact/signals';
 import { AccessService } from '@xylem/wire/access';
 import type { access } from '@xylem/wire/access';
-import { buildMatrix } from '@xylem/matrix';
+import { buildMatrix } from '@xylem/status';
 import { decode } from './calls.ts';
 import type { Method } from './calls.ts';
 import { atHome, restore, session } from './session.ts';

@@ -29,7 +29,7 @@ export type {
 export { RegistryView } from './proxy/registry-view.ts';
 export type { Holder } from './proxy/registry-view.ts';
 export { RootDiscovery } from './proxy/root-discovery.ts';
-export { isClaimAnswer, ProxyRunner } from './proxy/runner.ts';
+export { ProxyRunner, isClaimAnswer } from './proxy/runner.ts';
 export type { Introduction, ProxySession, SessionHost, TunnelEffect, TunnelHost } from './proxy/runner.ts';
 export { defaultRootConfig } from './proxy/types.ts';
 export type {
@@ -42,28 +42,14 @@ export type {
   RootStatus,
   RootTunnelStatus,
 } from './proxy/types.ts';
-export { decodeClaim, decodeMember, parseKey, PREFIX, PREFIX_END } from './registry/records.ts';
+export { PREFIX, PREFIX_END, decodeClaim, decodeMember, parseKey } from './registry/records.ts';
 export { RegistryCore } from './registry/registry-core.ts';
 export { RegistryRunner } from './registry/runner.ts';
 export type { RegistryHost, SessionPort } from './registry/runner.ts';
-export type {
-  Compare,
-  KeyValue,
-  StoreEvent,
-  StoreFailure,
-  StoreHeader,
-  StoreOperation,
-  StoreOutcome,
-  StoreResult,
-  TxnOperation,
-  TxnResult,
-  TxnStep,
-} from './registry/store.ts';
 export { DEFAULT_REGISTRY_CONFIG } from './registry/types.ts';
 export type {
   CloseReason,
   Hello,
-  LeaseId,
   RecordRequest,
   RegistryConfig,
   RegistryEffect,
@@ -75,12 +61,10 @@ export type {
   SessionReply,
   SessionRequest,
 } from './registry/types.ts';
-export { MAX_CLIENT_HELLO_BYTES, peekClientHello } from './shared/client-hello.ts';
-export type { ClientHello } from './shared/client-hello.ts';
 export { canonicalText, normalise } from './shared/gossip-view.ts';
 export type { ProxyRecord, Snapshot } from './shared/gossip.ts';
 export { Liveness, quietDeadAfterMs } from './shared/liveness.ts';
 export type { LivenessConfig } from './shared/liveness.ts';
 export { Pings } from './shared/pings.ts';
 export type { PingHost } from './shared/pings.ts';
-export { destinationOf, serverNameFor } from './shared/steering.ts';
+export { destinationOf, proxyOfServerName, serverNameFor } from './shared/steering.ts';

@@ -1,27 +1,6 @@
+import type { StreamPeer, MutualTlsWay } from '@xylem/connection';
 import type { Server } from '@grpc/grpc-js';
-import type { TlsSource } from '@xylem/trust';
-import type { MutualTlsWay } from './tls.ts';
-
-/** The other end of a connection, from the verified certificate only. One object per connection. */
-export interface StreamPeer {
-  /** host:port as the socket saw it, or as a balancer or a relaying root proxy told it. */
-  readonly address: string;
-  /** URI SANs of the verified client certificate; empty without one. Identity is exactly one of them (see @xylem/trust). */
-  readonly uris: readonly string[];
-  /** End of the certificate that the peer showed in the handshake: milliseconds since 1970. undefined without a verified one. */
-  readonly notAfterMs: number | undefined;
-  /** Its beginning. */
-  readonly notBeforeMs: number | undefined;
-  /** That certificate, DER; undefined without a verified one. */
-  readonly certificate: Uint8Array | undefined;
-  /**
-   * Calls back once when this end is about to end the session; last messages have `LifetimeOptions.lastWordsMs` to leave.
-   * At once when that has happened already. Returns the way to stop.
-   *
-   * @param listener Told the reason, one line for a person.
-   */
-  onEnding(listener: (detail: string) => void): () => void;
-}
+import type { TlsSource } from '@xylem/trust/pki';
 
 export interface LifetimeOptions {
   /** How long a connection that ends with its peer's certificate may outlive it. Default 30_000. */

@@ -1,11 +1,11 @@
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
-import { ConnectError } from '@xylem/connection';
 import { createConnection as createTcpConnection, createServer as createTcpServer } from 'node:net';
 import type { AddressInfo, Socket } from 'node:net';
 import { test } from 'node:test';
 import type { TestContext } from 'node:test';
 import { createServer as createTlsServer } from 'node:tls';
+import { ConnectError } from '@xylem/net';
 import { GrpcChannel } from './channel.ts';
 import { handleStream, handleUnary } from './handlers.ts';
 import { StatusError } from './errors.ts';

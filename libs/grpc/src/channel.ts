@@ -1,17 +1,17 @@
-import { Metadata, status as Status } from '@grpc/grpc-js';
-import type { Client, ClientDuplexStream, MethodDefinition, StatusObject } from '@grpc/grpc-js';
 import type { ClientHttp2Session } from 'node:http2';
 import type { TLSSocket } from 'node:tls';
+import { Metadata, status as Status } from '@grpc/grpc-js';
+import type { Client, ClientDuplexStream, MethodDefinition, StatusObject } from '@grpc/grpc-js';
 import { assert, messageOf, plainText } from '@xylem/base';
-import { connectError, ConnectError, noAnswer, SERVER_CLOSED } from '@xylem/connection';
-import type { ChannelOptions, ConnectionLoss, StreamEnd, StreamPeer } from './api.ts';
+import { connectError, ConnectError, noAnswer, SERVER_CLOSED } from '@xylem/net';
+import { UNKNOWN_PEER, HTTP2_PROTOCOL, openMutualTls } from '@xylem/connection';
+import type { StreamPeer } from '@xylem/connection';
+import type { ChannelOptions, ConnectionLoss, StreamEnd } from './api.ts';
 import { clientOver, startSession } from './client.ts';
 import { StatusError } from './errors.ts';
 import { MessageStream } from './message-stream.ts';
 import type { StreamCodec, StreamSide } from './message-stream.ts';
 import { channelGrpcOptions, DEFAULTS } from './options.ts';
-import { UNKNOWN_PEER } from './session-peer.ts';
-import { HTTP2_PROTOCOL, openMutualTls } from './tls.ts';
 
 const unchanged = (bytes: Buffer): Buffer => bytes;
 const CLOSED = 'the channel is closed';

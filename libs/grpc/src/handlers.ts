@@ -8,7 +8,8 @@ import type {
   ServerUnaryCall,
 } from '@grpc/grpc-js';
 import { Pacer, STARTS } from '@xylem/connection';
-import type { HandlerContext, MethodBinding, StreamPeer, UnaryContext } from './api.ts';
+import type { StreamPeer } from '@xylem/connection';
+import type { HandlerContext, MethodBinding, UnaryContext } from './api.ts';
 import { StatusError } from './errors.ts';
 import { MessageStream } from './message-stream.ts';
 import { admittedPeerOf, failCall, serverSide } from './server-stream.ts';

@@ -4,16 +4,17 @@ import { test } from 'node:test';
 import type { TestContext } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { connect } from 'node:tls';
+import type { StreamPeer } from '@xylem/connection';
+import type { TlsMaterial } from '@xylem/trust/pki';
 import { handleStream, handleUnary } from './handlers.ts';
 import { StatusError } from './errors.ts';
-import type { LifetimeOptions, StreamPeer } from './api.ts';
-import type { TlsMaterial } from '@xylem/trust';
+import type { LifetimeOptions } from './api.ts';
 import { makeAuthority, sourceOf } from './testing/certificates.ts';
 import { within } from './testing/deadline.ts';
 import { Echo } from './testing/echo.ts';
 import { AGENT_URI, connectTo, SERVER_NAME, startServer } from './testing/pair.ts';
-import { FRAME, frame } from './testing/raw-http2.ts';
 import type { World } from './testing/pair.ts';
+import { FRAME, frame } from './testing/raw-http2.ts';
 
 /** Certificates of a few seconds: X.509 counts whole seconds, so ends are rounded up. */
 

@@ -1,13 +1,13 @@
-import { Metadata, status as Status } from '@grpc/grpc-js';
-import type { ServerDuplexStream } from '@grpc/grpc-js';
 import { constants } from 'node:http2';
 import type { Http2Session } from 'node:http2';
-import type { StreamEnd, StreamPeer } from './api.ts';
+import { Metadata, status as Status } from '@grpc/grpc-js';
+import type { ServerDuplexStream } from '@grpc/grpc-js';
+import { UNKNOWN_PEER } from '@xylem/connection';
+import type { StreamPeer, SessionPeer } from '@xylem/connection';
+import type { StreamEnd } from './api.ts';
 import { StatusError } from './errors.ts';
 import { http2StreamOf } from './grpc-internals.ts';
 import type { StreamSide } from './message-stream.ts';
-import { UNKNOWN_PEER } from './session-peer.ts';
-import type { SessionPeer } from './session-peer.ts';
 
 /** How long a peer may leave our status unread, or its own direction open after it, before the stream is reset. */
 const CLOSE_GRACE_MS = 1_000;

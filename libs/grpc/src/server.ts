@@ -1,15 +1,15 @@
-import { Server } from '@grpc/grpc-js';
 import { createServer } from 'node:net';
 import type { Server as NetServer, Socket } from 'node:net';
-import { bind, farAddressOf, TCP_KEEPALIVE } from '@xylem/connection';
-import type { HandlerContext, ServerFault, ServerOptions, StreamPeer } from './api.ts';
+import { Server } from '@grpc/grpc-js';
+import { bind, farAddressOf, TCP_KEEPALIVE } from '@xylem/net';
+import { HTTP2_PROTOCOL, TlsServer } from '@xylem/connection';
+import type { StreamPeer, Secured } from '@xylem/connection';
+import type { HandlerContext, ServerFault, ServerOptions } from './api.ts';
 import { addHttp2Options } from './grpc-internals.ts';
 import { Health } from './health.ts';
 import { DEFAULTS, serverGrpcOptions, serverHttp2Options } from './options.ts';
 import { reflectionBindings } from './reflection-service.ts';
 import { Sessions } from './sessions.ts';
-import { HTTP2_PROTOCOL, TlsServer } from './tls.ts';
-import type { Secured } from './tls.ts';
 
 /** A gRPC server with health (grpc.health.v1) and reflection beside its services. */
 export class GrpcServer {

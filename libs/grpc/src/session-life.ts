@@ -1,5 +1,5 @@
+import type { SessionPeer } from '@xylem/connection';
 import type { LifetimeOptions } from './api.ts';
-import type { SessionPeer } from './session-peer.ts';
 
 const LIFETIME = { graceMs: 30_000, lastWordsMs: 500 } as const;
 

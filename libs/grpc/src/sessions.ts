@@ -1,16 +1,15 @@
-import { ServerCredentials } from '@grpc/grpc-js';
-import type { ConnectionInjector, Server } from '@grpc/grpc-js';
 import { constants } from 'node:http2';
 import type { ServerHttp2Session } from 'node:http2';
 import type { TLSSocket } from 'node:tls';
+import { ServerCredentials } from '@grpc/grpc-js';
+import type { ConnectionInjector, Server } from '@grpc/grpc-js';
+import type { StreamPeer, SessionPeer, Secured } from '@xylem/connection';
 import { http2ServerOf } from './grpc-internals.ts';
-import type { ServerFault, ServerOptions, StreamPeer } from './api.ts';
+import type { ServerFault, ServerOptions } from './api.ts';
 import { DEFAULTS, WIDE_WINDOW_BYTES } from './options.ts';
 import { setSessionPeer } from './server-stream.ts';
 import { SessionLife } from './session-life.ts';
 import type { EndingSession } from './session-life.ts';
-import type { SessionPeer } from './session-peer.ts';
-import type { Secured } from './tls.ts';
 
 export interface SessionOptions extends Pick<
   ServerOptions,

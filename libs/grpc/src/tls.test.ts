@@ -4,10 +4,10 @@ import { connect, createServer as createTcpServer } from 'node:net';
 import type { AddressInfo, Socket } from 'node:net';
 import { test } from 'node:test';
 import type { TestContext } from 'node:test';
-import { Connection, Lane, readHostPort, SocketSide } from '@xylem/connection';
+import { Connection, Lane, SocketSide, LANE_PROTOCOL, openLane, TlsServer } from '@xylem/connection';
+import type { Secured } from '@xylem/connection';
+import { readHostPort } from '@xylem/net';
 import { AGENT_URI, makeWorld, SERVER_NAME } from './testing/pair.ts';
-import { LANE_PROTOCOL, openLane, TlsServer } from './tls.ts';
-import type { Secured } from './tls.ts';
 
 const world = await makeWorld();
 const CLIENT = { tls: world.clientTls, serverName: SERVER_NAME };

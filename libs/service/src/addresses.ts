@@ -1,6 +1,6 @@
 import { isIP } from 'node:net';
 import { networkInterfaces } from 'node:os';
-import { HttpProxy, parseHostPort } from '@xylem/connection';
+import { HttpProxy, parseHostPort } from '@xylem/net';
 import { getProxyForUrl } from 'proxy-from-env';
 
 /** An IPv4 address as such, also where a dual-stack socket writes `::ffff:10.0.0.1`. */

@@ -1,5 +1,5 @@
 import { decodeClaim, decodeMember, PREFIX, PREFIX_END } from '@xylem/control';
-import type { KeyValue } from '@xylem/control';
+import type { KeyValue } from '@xylem/store/types';
 import type { AgentProcess } from './agent-process.ts';
 import type { ProxyProcess } from './proxy-process.ts';
 import type { World } from './world.ts';

@@ -8,8 +8,8 @@ import type {
   LinkEvent,
   RegistryEffect,
   RegistryEvent,
-  TxnOperation,
 } from '@xylem/control';
+import type { TxnOperation } from '@xylem/store/types';
 import { PRODUCTION } from './cores.ts';
 import type { CoreMakers } from './cores.ts';
 import { simulate } from './run.ts';

@@ -1,5 +1,5 @@
 import { PREFIX, PREFIX_END, decodeClaim, parseKey } from '@xylem/control';
-import type { KeyValue } from '@xylem/control';
+import type { KeyValue } from '@xylem/store/types';
 import type { ProxyProcess } from './proxy-process.ts';
 import type { World } from './world.ts';
 

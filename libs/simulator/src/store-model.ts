@@ -1,4 +1,4 @@
-import type { KeyValue, StoreOperation, StoreOutcome } from '@xylem/control';
+import type { KeyValue, StoreOperation, StoreOutcome } from '@xylem/store/types';
 import { MvccStore } from '@xylem/store/mvcc';
 import type { MvccState } from '@xylem/store/mvcc';
 import type { Host } from './host.ts';

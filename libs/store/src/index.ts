@@ -5,7 +5,7 @@ export type { EtcdTls } from './etcd/endpoints.ts';
 export { restoreEtcdStore } from './etcd/restore.ts';
 export { openEtcdStore, openToStrangers } from './etcd/store.ts';
 export { checkStoreFormat, FORMAT_KEY, STORE_FORMAT, StoreFormatError } from './format.ts';
-export type { RecordStore, StoreClient, StoreCondition, StoreMaintenance, StoreNews } from './port.ts';
+export type { RecordStore, StoreClient, StoreCondition, StoreMaintenance } from './port.ts';
 export { RestoreRefusedError, revisionAfterRestore } from './restore.ts';
 export { readSnapshot } from './snapshot.ts';
 export type { Snapshot, SnapshotRecord } from './snapshot.ts';

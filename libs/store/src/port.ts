@@ -1,11 +1,5 @@
 import type { Instant } from '@xylem/base';
-import type { LeaseId, RegistryEvent, StoreOperation, StoreOutcome } from '@xylem/control';
-
-/** What a store tells on its own. */
-export type StoreNews = Extract<
-  RegistryEvent,
-  { readonly type: 'leaseKeptAlive' | 'watchOpened' | 'watchAdvanced' | 'watchCompacted' | 'watchLost' }
->;
+import type { LeaseId, StoreNews, StoreOperation, StoreOutcome } from './types.ts';
 
 /** Keys in [start, end). */
 export interface KeyRange {

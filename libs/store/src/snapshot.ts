@@ -1,4 +1,4 @@
-import type { KeyValue } from '@xylem/control';
+import type { KeyValue } from './types.ts';
 import { BASE_KEY } from './etcd/base.ts';
 import type { RecordStore, StoreClient, StoreMaintenance } from './port.ts';
 

@@ -1,6 +1,6 @@
 import { existsSync, renameSync } from 'node:fs';
 import { join } from 'node:path';
-import type { KeyValue, StoreOperation, StoreResult, TxnStep } from '@xylem/control';
+import type { KeyValue, StoreOperation, StoreResult, TxnStep } from './types.ts';
 import type { MvccState } from './mvcc/store.ts';
 import { FILE_NAME, openStoreFile } from './embedded/file.ts';
 import { BASE_KEY, COPYING } from './etcd/base.ts';

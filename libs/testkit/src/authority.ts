@@ -1,5 +1,5 @@
-import { TRUST_KEY, activeRoot, decodeTrust, encodeRecord, firstTrust } from '@xylem/trust';
-import type { NewRoot } from '@xylem/trust';
+import { TRUST_KEY, activeRoot, decodeTrust, encodeRecord, firstTrust } from '@xylem/trust/pki';
+import type { NewRoot } from '@xylem/trust/pki';
 import { openEmbeddedStore, openEtcdStore } from '@xylem/store';
 import type { RecordStore } from '@xylem/store';
 

@@ -15,7 +15,7 @@ export type { Pebble, PebbleOptions } from './pebble.ts';
 export { freeAddress } from './ports.ts';
 export { readToEnd } from './read-to-end.ts';
 export { putRecords } from './records.ts';
-export { readReleases, releaseCommand, RELEASES_FILE } from './releases.ts';
+export { readReleases, releaseCommand } from './releases.ts';
 export type { Release } from './releases.ts';
 export { startSshd } from './sshd.ts';
 export type { SshdProcess } from './sshd.ts';

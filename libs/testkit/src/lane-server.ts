@@ -1,8 +1,10 @@
 import { createServer } from 'node:net';
 import type { Server } from 'node:net';
-import { bind, farAddressOf, Lane } from '@xylem/connection';
-import { GrpcServer, HTTP2_PROTOCOL, LANE_PROTOCOL, TlsServer } from '@xylem/grpc';
-import type { Secured, ServerOptions } from '@xylem/grpc';
+import { bind, farAddressOf } from '@xylem/net';
+import { Lane, HTTP2_PROTOCOL, LANE_PROTOCOL, TlsServer } from '@xylem/connection';
+import type { Secured } from '@xylem/connection';
+import { GrpcServer } from '@xylem/grpc';
+import type { ServerOptions } from '@xylem/grpc';
 
 const HANDSHAKE_MS = 10_000;
 

@@ -1,6 +1,6 @@
 import { printable } from '@xylem/base';
-import { AuditError, verifyAudit } from '@xylem/trust';
-import type { AuditReport } from '@xylem/trust';
+import { AuditError, verifyAudit } from '@xylem/trust/audit';
+import type { AuditReport } from '@xylem/trust/audit';
 import type { Command } from 'commander';
 import { CommandError, STATUS } from '../exit.ts';
 import type { Terminal } from '../options.ts';

@@ -1,5 +1,5 @@
 import { printable } from '@xylem/base';
-import { duration, table } from '@xylem/matrix';
+import { duration, table } from '@xylem/status';
 import { AdminService, admin } from '@xylem/wire/admin';
 import type { Registry } from '../admin-client.ts';
 

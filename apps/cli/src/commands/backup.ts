@@ -4,7 +4,7 @@ import { printable } from '@xylem/base';
 import { StatusError } from '@xylem/grpc';
 import { backupFileName, decodeBackup, encrypt, writeBackupFile } from '@xylem/registry/backup';
 import type { Backup } from '@xylem/registry/backup';
-import type { Secret } from '@xylem/trust';
+import type { Secret } from '@xylem/trust/pki';
 import { AdminService } from '@xylem/wire/admin';
 import { withRegistry } from '../admin-client.ts';
 import type { AdminFlags, Registry } from '../admin-client.ts';

@@ -1,6 +1,6 @@
 import { printable } from '@xylem/base';
-import { duration } from '@xylem/matrix';
-import { CLOCK_TOLERANCE_MS, SIGNED_DIAL_MS } from '@xylem/trust';
+import { duration } from '@xylem/status';
+import { CLOCK_TOLERANCE_MS, SIGNED_DIAL_MS } from '@xylem/trust/tokens';
 import type { access } from '@xylem/wire/access';
 
 type Role = 'client' | 'registry' | 'proxy' | 'agent';

@@ -1,6 +1,6 @@
 import { printable } from '@xylem/base';
-import { NO_LEAVES, buildMatrix, duration, explainUnclaimed } from '@xylem/matrix';
-import type { Matrix } from '@xylem/matrix';
+import { NO_LEAVES, buildMatrix, duration, explainUnclaimed } from '@xylem/status';
+import type { Matrix } from '@xylem/status';
 import type { access } from '@xylem/wire/access';
 import { checkClocks } from './doctor-clocks.ts';
 import type { Finding } from './doctor.ts';

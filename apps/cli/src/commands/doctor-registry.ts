@@ -1,5 +1,5 @@
 import { printable } from '@xylem/base';
-import { duration } from '@xylem/matrix';
+import { duration } from '@xylem/status';
 import { AdminService } from '@xylem/wire/admin';
 import type { admin } from '@xylem/wire/admin';
 import { hasExternalCa } from '../admin-client.ts';

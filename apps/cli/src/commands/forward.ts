@@ -1,10 +1,10 @@
 import { spawn } from 'node:child_process';
 import type { Socket } from 'node:net';
 import { constants } from 'node:os';
-import type { Target } from '@xylem/base';
 import { messageOf, addressOf, isUdp, printable } from '@xylem/base';
+import type { Target } from '@xylem/base';
 import { DatagramSide, resetSocket } from '@xylem/connection';
-import { expandHome } from '@xylem/trust';
+import { expandHome } from '@xylem/trust/pki';
 import { Dialler } from '../dialler.ts';
 import type { ClientConfig } from '../config.ts';
 import { CommandError, STATUS } from '../exit.ts';

@@ -1,5 +1,5 @@
 import { normalizeUserName, printable } from '@xylem/base';
-import { duration, table } from '@xylem/matrix';
+import { duration, table } from '@xylem/status';
 import { AdminService } from '@xylem/wire/admin';
 import { hasExternalCa } from '../admin-client.ts';
 import type { Registry } from '../admin-client.ts';

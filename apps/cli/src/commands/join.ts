@@ -7,10 +7,10 @@ import {
   parseJoinLine,
   readIdentityFacts,
   writeKeyFile,
-} from '@xylem/trust';
+} from '@xylem/trust/pki';
+import type { EnrolmentAddress, JoinLine } from '@xylem/trust/pki';
 import { isName, isProxyName } from '@xylem/base';
-import type { EnrolmentAddress, JoinLine } from '@xylem/trust';
-import { parseHostPort, formatHostPort } from '@xylem/connection';
+import { parseHostPort, formatHostPort } from '@xylem/net';
 import { httpProxyUrlFor, MAX_CONFIG_BYTES, reachableHost, readYamlDocument } from '@xylem/service';
 import { proxyTo, waitFor } from '../client.ts';
 import { stateDirectory } from '../config.ts';

@@ -1,5 +1,5 @@
 import type { GrpcChannel } from '@xylem/grpc';
-import { duration, table } from '@xylem/matrix';
+import { duration, table } from '@xylem/status';
 import { portName, printable } from '@xylem/base';
 import { AccessService } from '@xylem/wire/access';
 import type { tunnel } from '@xylem/wire';

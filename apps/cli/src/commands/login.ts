@@ -2,21 +2,19 @@ import { readFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import {
   ACCESS_TOKEN_FILE,
-  EnrolmentError,
-  KeyFileError,
-  hasIdentity,
   isUserPin,
   logIn,
   logOut,
-  readIdentityFolder,
   shownRoot,
   trustByPin,
   userPinOf,
   waysToLogIn,
-} from '@xylem/trust';
-import type { EnrolmentAddress, LoginProof, Secret, WaysIn } from '@xylem/trust';
-import { duration } from '@xylem/matrix';
-import { parseHostPort } from '@xylem/connection';
+} from '@xylem/trust/tokens';
+import type { LoginProof } from '@xylem/trust/tokens';
+import { EnrolmentError, KeyFileError, hasIdentity, readIdentityFolder } from '@xylem/trust/pki';
+import type { EnrolmentAddress, Secret, WaysIn } from '@xylem/trust/pki';
+import { duration } from '@xylem/status';
+import { parseHostPort } from '@xylem/net';
 import { writeClientFile } from '../client-file.ts';
 import { learnNames, proxyTo, waitFor } from '../client.ts';
 import { CommandError, STATUS } from '../exit.ts';

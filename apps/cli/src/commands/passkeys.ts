@@ -1,6 +1,6 @@
 import type { Command } from 'commander';
 import { printable } from '@xylem/base';
-import { approvePasskey } from '@xylem/trust';
+import { approvePasskey } from '@xylem/trust/tokens';
 import { proxyTo } from '../client.ts';
 import { configDirectory } from '../config.ts';
 import { CommandError, STATUS } from '../exit.ts';

@@ -1,7 +1,7 @@
 import { readFileSync, statSync, writeFileSync } from 'node:fs';
-import { table } from '@xylem/matrix';
+import { table } from '@xylem/status';
 import { decodeText, portName, parseTarget, printable } from '@xylem/base';
-import { expandHome } from '@xylem/trust';
+import { expandHome } from '@xylem/trust/pki';
 import { AdminService } from '@xylem/wire/admin';
 import type { Registry } from '../admin-client.ts';
 import { CommandError, STATUS } from '../exit.ts';

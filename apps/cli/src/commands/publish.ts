@@ -1,6 +1,6 @@
-import { askToPublish } from '@xylem/trust';
-import type { PublishAnswer, PublishWish } from '@xylem/trust';
-import { table } from '@xylem/matrix';
+import { askToPublish } from '@xylem/trust/tokens';
+import type { PublishAnswer, PublishWish } from '@xylem/trust/tokens';
+import { table } from '@xylem/status';
 import { addressOf, foldCase, isUdp, parsePort, portName, printable } from '@xylem/base';
 import { proxyTo } from '../client.ts';
 import type { ClientConfig } from '../config.ts';

@@ -12,7 +12,7 @@ import {
 import type { Backup } from '@xylem/registry/backup';
 import { dataDirOf, loadRegistryConfig } from '@xylem/registry/config';
 import type { RegistrySettings } from '@xylem/registry/config';
-import type { Secret } from '@xylem/trust';
+import type { Secret } from '@xylem/trust/pki';
 import { serviceEnvironment, stateDirectory } from '../config.ts';
 import { CommandError, STATUS } from '../exit.ts';
 import { asOwner } from '../machine/folder.ts';

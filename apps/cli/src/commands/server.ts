@@ -1,9 +1,10 @@
 import { readFileSync } from 'node:fs';
 import { dirname, join, resolve } from 'node:path';
 import { isSea } from 'node:sea';
-import { isCredentialProblem, userPinOf } from '@xylem/trust';
+import { isCredentialProblem } from '@xylem/trust/pki';
+import { userPinOf } from '@xylem/trust/tokens';
 import { isName } from '@xylem/base';
-import { parseHostPort } from '@xylem/connection';
+import { parseHostPort } from '@xylem/net';
 import { runService } from '@xylem/service';
 import { withRegistry } from '../admin-client.ts';
 import type { Registry } from '../admin-client.ts';

@@ -3,8 +3,8 @@ import { randomBytes } from 'node:crypto';
 import { createServer } from 'node:http';
 import type { Server } from 'node:http';
 import { messageOf, printable } from '@xylem/base';
-import { SignOn } from '@xylem/trust';
-import type { Secret, WaysIn } from '@xylem/trust';
+import { SignOn } from '@xylem/trust/tokens';
+import type { Secret, WaysIn } from '@xylem/trust/pki';
 import { CommandError, STATUS } from '../exit.ts';
 
 export interface SignOnOptions {

@@ -12,8 +12,8 @@ import {
   readIdentityFacts,
   sshKeyLine,
   writeKeyFile,
-} from '@xylem/trust';
-import type { SshLogin } from '@xylem/trust';
+} from '@xylem/trust/pki';
+import type { SshLogin } from '@xylem/trust/pki';
 import * as z from 'zod';
 import { openIdentity, proxyTo } from '../client.ts';
 import type { ClientConfig } from '../config.ts';

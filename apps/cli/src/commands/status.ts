@@ -1,7 +1,7 @@
 import { printable } from '@xylem/base';
 import type { GrpcChannel } from '@xylem/grpc';
-import { buildMatrix, renderMatrix } from '@xylem/matrix';
-import type { Matrix } from '@xylem/matrix';
+import { buildMatrix, renderMatrix } from '@xylem/status';
+import type { Matrix } from '@xylem/status';
 import { AccessService } from '@xylem/wire/access';
 import { withFormat1Fields } from '../legacy/status-json.ts';
 

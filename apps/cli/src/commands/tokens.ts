@@ -1,5 +1,5 @@
 import { isName, isProxyName, parseDuration, printable } from '@xylem/base';
-import { duration, table } from '@xylem/matrix';
+import { duration, table } from '@xylem/status';
 import { admin, AdminService } from '@xylem/wire/admin';
 import type { Registry } from '../admin-client.ts';
 import { fetchTokens } from '../admin-lists.ts';

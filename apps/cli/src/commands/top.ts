@@ -1,6 +1,6 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { GrpcChannel } from '@xylem/grpc';
-import { duration, table } from '@xylem/matrix';
+import { duration, table } from '@xylem/status';
 import { addressOf, portName, printable } from '@xylem/base';
 import { AccessService } from '@xylem/wire/access';
 import type { access } from '@xylem/wire/access';

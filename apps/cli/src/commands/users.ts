@@ -1,6 +1,6 @@
 import { USER_NAME_RULE, formatGroupList, normalizeUserName, printable } from '@xylem/base';
-import type { Secret } from '@xylem/trust';
-import { table } from '@xylem/matrix';
+import type { Secret } from '@xylem/trust/pki';
+import { table } from '@xylem/status';
 import { AdminService } from '@xylem/wire/admin';
 import type { admin } from '@xylem/wire/admin';
 import type { Registry } from '../admin-client.ts';

@@ -1,7 +1,7 @@
 import { join, resolve } from 'node:path';
 import { text as readAll } from 'node:stream/consumers';
 import { isName, isProxyName } from '@xylem/base';
-import { parseHostPort } from '@xylem/connection';
+import { parseHostPort } from '@xylem/net';
 import {
   EnrolmentError,
   KeyFileError,
@@ -9,8 +9,8 @@ import {
   parseJoinLine,
   parseJoinToken,
   readIdentityFacts,
-} from '@xylem/trust';
-import type { EnrolmentAddress, StoredIdentity } from '@xylem/trust';
+} from '@xylem/trust/pki';
+import type { EnrolmentAddress, StoredIdentity } from '@xylem/trust/pki';
 import { proxyTo } from '../client.ts';
 import { SYSTEM_STATE } from '../config.ts';
 import { CommandError, STATUS } from '../exit.ts';

@@ -1,4 +1,4 @@
-import type { Matrix } from '@xylem/matrix';
+import type { Matrix } from '@xylem/status';
 import type { access } from '@xylem/wire/access';
 
 interface DialCounts {

@@ -1,9 +1,9 @@
 import { readFileSync } from 'node:fs';
 import { hostname } from 'node:os';
 import { foldCase, formatPortRange, isName, numberOf, parsePortRange, portName } from '@xylem/base';
-import { formatHostPort, parseAddress } from '@xylem/connection';
+import { formatHostPort, parseAddress } from '@xylem/net';
 import { parseServiceAddress } from '@xylem/service';
-import { expandHome } from '@xylem/trust';
+import { expandHome } from '@xylem/trust/pki';
 import { CommandError, STATUS } from '../exit.ts';
 
 /** As the agent's configuration has it. */

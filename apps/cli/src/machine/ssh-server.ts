@@ -2,7 +2,7 @@ import { execFile } from 'node:child_process';
 import { existsSync } from 'node:fs';
 import { promisify } from 'node:util';
 import { messageOf } from '@xylem/base';
-import { askForSshCertificate } from '@xylem/trust';
+import { askForSshCertificate } from '@xylem/trust/pki';
 import { askYes, canAsk } from '../prompt.ts';
 import type { NodeEntry } from './nodes.ts';
 import { trustAuthorities } from './sshd-trust.ts';

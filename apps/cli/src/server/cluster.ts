@@ -1,10 +1,10 @@
-import { hasIdentity, joinByToken, parseJoinLine } from '@xylem/trust';
+import { hasIdentity, joinByToken, parseJoinLine } from '@xylem/trust/pki';
 import { start as startRegistry } from '@xylem/registry';
 import { loadRegistryConfig } from '@xylem/registry/config';
 import type { RegistrySettings } from '@xylem/registry/config';
 import { readConfig } from '@xylem/root-proxy/config';
 import type { ProxyConfig } from '@xylem/root-proxy/config';
-import { parseHostPort } from '@xylem/connection';
+import { parseHostPort } from '@xylem/net';
 import type { ConfigOutcome, RunningService } from '@xylem/service';
 import { AdminService, admin } from '@xylem/wire/admin';
 import { withRegistry } from '../admin-client.ts';

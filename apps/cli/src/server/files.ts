@@ -1,7 +1,7 @@
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
-import { writeKeyFile } from '@xylem/trust';
-import { formatHostPort, parseAddress, parseHostPort } from '@xylem/connection';
+import { writeKeyFile } from '@xylem/trust/pki';
+import { formatHostPort, parseAddress, parseHostPort } from '@xylem/net';
 import { parsePort, isUdp } from '@xylem/base';
 import { reachableHost } from '@xylem/service';
 import { parseDocument } from 'yaml';

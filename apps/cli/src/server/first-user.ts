@@ -1,6 +1,6 @@
 import { randomInt } from 'node:crypto';
 import { join } from 'node:path';
-import { isUserName, readSecret, Secret, writeKeyFile } from '@xylem/trust';
+import { isUserName, readSecret, Secret, writeKeyFile } from '@xylem/trust/pki';
 import { AdminService } from '@xylem/wire/admin';
 import type { Registry } from '../admin-client.ts';
 import { hasUsers } from '../admin-lists.ts';

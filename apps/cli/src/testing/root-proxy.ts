@@ -1,15 +1,15 @@
-import { LaneServer } from '@xylem/testkit';
 import { mkdirSync } from 'node:fs';
 import { join } from 'node:path';
-import type { Socket } from 'node:net';
 import { connect } from 'node:net';
+import type { Socket } from 'node:net';
 import { setTimeout as delay } from 'node:timers/promises';
+import { LaneServer } from '@xylem/testkit';
 import { Connection, LastingConnections, outcomeToWire, SocketSide } from '@xylem/connection';
+import type { DialOutcome, Lane } from '@xylem/connection';
 import { SessionLife, handleUnary } from '@xylem/grpc';
 import type { LifetimeOptions, StatusError } from '@xylem/grpc';
-import { CertificateIssuer, makeRoot, memoryTlsSource, writeCertificateFile, writeKeyFile } from '@xylem/trust';
-import type { Identity, TlsMaterial } from '@xylem/trust';
-import type { DialOutcome, Lane } from '@xylem/connection';
+import { CertificateIssuer, makeRoot, memoryTlsSource, writeCertificateFile, writeKeyFile } from '@xylem/trust/pki';
+import type { Identity, TlsMaterial } from '@xylem/trust/pki';
 import { AccessService, access } from '@xylem/wire/access';
 
 const DOMAIN = 'xylem.internal';

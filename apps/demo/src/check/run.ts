@@ -1,11 +1,7 @@
 import { messageOf } from '@xylem/base';
-import { duration } from '@xylem/matrix';
-import type { HostTools } from '../config.ts';
-import type { Deployment, ProxyPart } from '../deployment.ts';
-import { DOMAIN } from '../layout.ts';
-import { Observer } from '../observer.ts';
-import { describeExit } from '../processes/service.ts';
-import type { Service } from '../processes/service.ts';
+import { duration } from '@xylem/status';
+import { DOMAIN, Observer, describeExit } from '@xylem/harness';
+import type { HostTools, Deployment, ProxyPart, Service } from '@xylem/harness';
 import { FAULTS, TRAFFIC } from './steps.ts';
 import type { Step, StepResult, Subject } from './steps.ts';
 

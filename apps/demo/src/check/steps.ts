@@ -1,19 +1,26 @@
 import { execFile } from 'node:child_process';
 import { setTimeout as delay } from 'node:timers/promises';
 import { promisify } from 'node:util';
-import { duration } from '@xylem/matrix';
-import type { Matrix } from '@xylem/matrix';
-import type { HostTools } from '../config.ts';
-import { childEnvironment } from '../config.ts';
-import type { Deployment, ProxyPart } from '../deployment.ts';
-import { CLOSED_PORT, DRAIN, ECHO_PORT, FIRST_PROXIES, HTTP_PORT, LEAVES } from '../layout.ts';
-import { allClaimed } from '../observer.ts';
-import type { Observer } from '../observer.ts';
-import { describeExit } from '../processes/service.ts';
-import { ConnectRefused, openConnect } from './connect.ts';
-import { EchoConnection } from './echo.ts';
-import { download, fetchText, upload } from './transfer.ts';
-import type { Transfer } from './transfer.ts';
+import { duration } from '@xylem/status';
+import type { Matrix } from '@xylem/status';
+import {
+  childEnvironment,
+  CLOSED_PORT,
+  DRAIN,
+  ECHO_PORT,
+  FIRST_PROXIES,
+  HTTP_PORT,
+  LEAVES,
+  allClaimed,
+  describeExit,
+  ConnectRefused,
+  openConnect,
+  EchoConnection,
+  download,
+  fetchText,
+  upload,
+} from '@xylem/harness';
+import type { HostTools, Deployment, ProxyPart, Observer, Transfer } from '@xylem/harness';
 
 /** What the steps work on. */
 export interface Subject {

@@ -4,7 +4,7 @@ import { readFileSync } from 'node:fs';
 import { createServer } from 'node:net';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import { parseHostPort } from '@xylem/connection';
+import { parseHostPort } from '@xylem/net';
 import { freeAddress, startSshd } from '@xylem/testkit';
 import { HostKeys } from './host-keys.ts';
 import type { HostKey } from './host-keys.ts';

@@ -2,7 +2,7 @@ import { existsSync, readFileSync } from 'node:fs';
 import type { Socket } from 'node:net';
 import { join } from 'node:path';
 import { messageOf } from '@xylem/base';
-import { writeCertificateFile, sshKeyLine } from '@xylem/trust';
+import { writeCertificateFile, sshKeyLine } from '@xylem/trust/pki';
 import type { ServiceAddress } from '@xylem/service';
 import type { ServerHostKeyAlgorithm } from 'ssh2';
 import { connectNode, refused } from './connect.ts';

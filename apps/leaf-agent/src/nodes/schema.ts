@@ -10,9 +10,9 @@ import {
   portName,
 } from '@xylem/base';
 import type { PortRange } from '@xylem/base';
-import { formatHostPort, parseAddress, quoteAddress } from '@xylem/connection';
+import { formatHostPort, parseAddress, quoteAddress } from '@xylem/net';
 import { parseServiceAddress } from '@xylem/service';
-import { expandHome } from '@xylem/trust';
+import { expandHome } from '@xylem/trust/pki';
 import { tunnel } from '@xylem/wire';
 import * as z from 'zod';
 import { NodeList } from './list.ts';

@@ -1,4 +1,4 @@
-import type { AuditLog } from '@xylem/trust';
+import type { AuditLog } from '@xylem/trust/audit';
 import { ATTRIBUTE, EVENT, METRIC, SPAN } from '@xylem/service';
 import type { CounterBy, Metrics, SpanHandle, Telemetry, LogFields } from '@xylem/service';
 import { DIAL_OUTCOMES, RESET_REASONS, USERS_MISTAKES } from '@xylem/connection';

@@ -1,8 +1,10 @@
 import { generateKeyPairSync } from 'node:crypto';
 import { canonicalText, normalise } from '@xylem/control';
 import type { ProxyRecord } from '@xylem/control';
-import { membershipDigest, signDial, StatementSigner, unsignedDial } from '@xylem/trust';
-import type { CertificateIssuer, LeafPolicy, Session, WantedDial, Policy } from '@xylem/trust';
+import { membershipDigest, signDial, StatementSigner, unsignedDial } from '@xylem/trust/tokens';
+import type { LeafPolicy, Session, WantedDial } from '@xylem/trust/tokens';
+import type { CertificateIssuer } from '@xylem/trust/pki';
+import type { Policy } from '@xylem/trust/policy';
 import { tunnel } from '@xylem/wire';
 import type { carry } from '@xylem/wire';
 import { isIncarnation, isProxyId } from '@xylem/base';

@@ -1,17 +1,16 @@
-import { LaneServer } from '@xylem/testkit';
-import { Connection, LastingSide, SocketSide } from '@xylem/connection';
-import type { Lane } from '@xylem/connection';
-import { handleStream } from '@xylem/grpc';
-import type { MessageStream } from '@xylem/grpc';
-import { CertificateIssuer, makeRoot, installIssued, memoryTlsSource } from '@xylem/trust';
-import { TunnelService } from '@xylem/wire';
-import { carry } from '@xylem/wire';
-import type { tunnel } from '@xylem/wire';
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { duplexPair } from 'node:stream';
 import type { Duplex } from 'node:stream';
+import { LaneServer } from '@xylem/testkit';
+import { Connection, LastingSide, SocketSide } from '@xylem/connection';
+import type { Lane } from '@xylem/connection';
+import { handleStream } from '@xylem/grpc';
+import type { MessageStream } from '@xylem/grpc';
+import { CertificateIssuer, makeRoot, installIssued, memoryTlsSource } from '@xylem/trust/pki';
+import { TunnelService, carry } from '@xylem/wire';
+import type { tunnel } from '@xylem/wire';
 import { bySession, SigningRegistry } from './registry.ts';
 
 /** A root proxy that does what a test tells it: a double of the peer protocol, not of the product's proxy. */

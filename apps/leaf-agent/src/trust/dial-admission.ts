@@ -3,16 +3,14 @@ import type { KeyObject } from 'node:crypto';
 import { BoundedMap, addressOf } from '@xylem/base';
 import {
   CLOCK_TOLERANCE_MS,
-  describeIdentity,
   isSignedDial,
   isUnsigned,
   VerifiedCertificates,
   SIGNED_DIAL_MS,
-  decide,
-  denialText,
-  isOpenWay,
-} from '@xylem/trust';
-import type { StatementVerifier, WantedDial } from '@xylem/trust';
+} from '@xylem/trust/tokens';
+import type { StatementVerifier, WantedDial } from '@xylem/trust/tokens';
+import { describeIdentity } from '@xylem/trust/pki';
+import { decide, denialText, isOpenWay } from '@xylem/trust/policy';
 import type { carry } from '@xylem/wire';
 import type { KnownPolicy } from './leaf-policy.ts';
 

@@ -1,7 +1,7 @@
 import { canonicalText, normalise } from '@xylem/control';
 import type { ProxyRecord, Snapshot } from '@xylem/control';
-import { membershipDigest } from '@xylem/trust';
-import type { StatementVerifier } from '@xylem/trust';
+import { membershipDigest } from '@xylem/trust/tokens';
+import type { StatementVerifier } from '@xylem/trust/tokens';
 import { tunnel } from '@xylem/wire';
 import { isIncarnation, isProxyId } from '@xylem/base';
 

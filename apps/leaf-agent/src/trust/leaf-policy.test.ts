@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict';
 import { before, describe, it } from 'node:test';
-import { BACKDATE_MS, CertificateIssuer, StatementVerifier, makeRoot } from '@xylem/trust';
+import { BACKDATE_MS, CertificateIssuer, makeRoot } from '@xylem/trust/pki';
+import { StatementVerifier } from '@xylem/trust/tokens';
 import { SigningRegistry } from '../testing/registry.ts';
 import { DOMAIN } from '../testing/root.ts';
 import { KnownPolicy } from './leaf-policy.ts';

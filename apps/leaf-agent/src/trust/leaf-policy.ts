@@ -1,6 +1,7 @@
-import { BACKDATE_MS, CLOCK_TOLERANCE_MS, loginOf, parseIdentity } from '@xylem/trust';
-import type { LeafPolicy, StatementVerifier, VerifiedStatement } from '@xylem/trust';
-import type { StreamPeer } from '@xylem/grpc';
+import { BACKDATE_MS, loginOf, parseIdentity } from '@xylem/trust/pki';
+import { CLOCK_TOLERANCE_MS } from '@xylem/trust/tokens';
+import type { LeafPolicy, StatementVerifier, VerifiedStatement } from '@xylem/trust/tokens';
+import type { StreamPeer } from '@xylem/connection';
 
 export type PolicyNews =
   /** `revoked`: root proxies whose certificates count less than before. */

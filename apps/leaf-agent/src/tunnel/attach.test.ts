@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { GrpcServer, handleStream } from '@xylem/grpc';
-import { CertificateIssuer, makeRoot, memoryTlsSource } from '@xylem/trust';
-import type { Identity, TlsSource } from '@xylem/trust';
+import { CertificateIssuer, makeRoot, memoryTlsSource } from '@xylem/trust/pki';
+import type { Identity, TlsSource } from '@xylem/trust/pki';
 import { TunnelService, tunnel } from '@xylem/wire';
 import { DOMAIN } from '../testing/root.ts';
 import { attach } from './attach.ts';

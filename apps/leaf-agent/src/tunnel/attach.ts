@@ -1,14 +1,15 @@
-import type { HttpProxy } from '@xylem/connection';
+import { ConnectError } from '@xylem/net';
+import type { HttpProxy } from '@xylem/net';
 import type { DialFailure } from '@xylem/control';
+import { isIncarnation, isProxyId } from '@xylem/base';
 import type { Incarnation, ProxyId } from '@xylem/base';
-import { ConnectError } from '@xylem/connection';
 import { GrpcChannel } from '@xylem/grpc';
-import type { MessageStream, StreamPeer } from '@xylem/grpc';
-import type { TlsSource } from '@xylem/trust';
-import { parseIdentity } from '@xylem/trust';
+import type { MessageStream } from '@xylem/grpc';
+import type { StreamPeer } from '@xylem/connection';
+import { parseIdentity } from '@xylem/trust/pki';
+import type { TlsSource } from '@xylem/trust/pki';
 import { carry, TunnelService } from '@xylem/wire';
 import type { tunnel } from '@xylem/wire';
-import { isIncarnation, isProxyId } from '@xylem/base';
 import { systemResolver } from '../nodes/resolve.ts';
 import { PROTOCOL_VERSIONS } from '../version.ts';
 

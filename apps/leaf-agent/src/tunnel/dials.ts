@@ -1,7 +1,7 @@
 import { Connection, outcomeToWire, SocketSide } from '@xylem/connection';
 import type { DialOutcome, Lane, LastingConnections, LastingSide, Side } from '@xylem/connection';
-import { signHostKey } from '@xylem/trust';
-import type { TlsMaterial } from '@xylem/trust';
+import { signHostKey } from '@xylem/trust/pki';
+import type { TlsMaterial } from '@xylem/trust/pki';
 import { isPort, isUdp } from '@xylem/base';
 import type { carry } from '@xylem/wire';
 import { connectNode, openFlow, refused } from '../nodes/connect.ts';

@@ -1,13 +1,13 @@
 import assert from 'node:assert/strict';
-import { LaneServer } from '@xylem/testkit';
 import { connect, createServer as createTcpServer } from 'node:net';
 import type { AddressInfo, Socket } from 'node:net';
 import { test } from 'node:test';
-import { setImmediate } from 'node:timers/promises';
 import type { TestContext } from 'node:test';
+import { setImmediate } from 'node:timers/promises';
+import { LaneServer } from '@xylem/testkit';
 import type { Lane } from '@xylem/connection';
-import { CertificateIssuer, makeRoot, memoryTlsSource } from '@xylem/trust';
-import type { Identity } from '@xylem/trust';
+import { CertificateIssuer, makeRoot, memoryTlsSource } from '@xylem/trust/pki';
+import type { Identity } from '@xylem/trust/pki';
 import { DOMAIN, Mailbox, soon } from '../testing/root.ts';
 import { Lanes } from './lanes.ts';
 import type { LanesOptions } from './lanes.ts';

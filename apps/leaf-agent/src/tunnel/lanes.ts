@@ -1,11 +1,10 @@
 import { EventEmitter, once } from 'node:events';
 import { setImmediate as turnOver, setTimeout as pause } from 'node:timers/promises';
-import { outcomeToWire } from '@xylem/connection';
-import type { HttpProxy, Lane } from '@xylem/connection';
-import { openLane } from '@xylem/grpc';
-import type { StreamPeer } from '@xylem/grpc';
-import type { TlsSource } from '@xylem/trust';
-import { parseIdentity } from '@xylem/trust';
+import { outcomeToWire, openLane } from '@xylem/connection';
+import type { Lane, StreamPeer } from '@xylem/connection';
+import type { HttpProxy } from '@xylem/net';
+import { parseIdentity } from '@xylem/trust/pki';
+import type { TlsSource } from '@xylem/trust/pki';
 import { systemResolver } from '../nodes/resolve.ts';
 import type { TunnelDials } from './dials.ts';
 

@@ -1,8 +1,9 @@
 import assert from 'node:assert/strict';
 import { describe, it, test } from 'node:test';
 import type { TestContext } from 'node:test';
-import { REVOCATIONS_PREFIX, decide, decodeRevocation, readCanonicalPolicy, userKey } from '@xylem/trust';
-import type { AuditEntry, AuditLog } from '@xylem/trust';
+import { REVOCATIONS_PREFIX, decodeRevocation, userKey } from '@xylem/trust/pki';
+import { decide, readCanonicalPolicy } from '@xylem/trust/policy';
+import type { AuditEntry, AuditLog } from '@xylem/trust/audit';
 import { openAuthorityStore } from '../authority/store.ts';
 import type { AuthorityStore } from '../authority/store.ts';
 import { embedded, STORES } from '../testing/world.ts';

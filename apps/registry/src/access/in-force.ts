@@ -1,6 +1,7 @@
 import { isDeepStrictEqual } from 'node:util';
-import { POLICY_KEY, USERS_PREFIX, canonicalPolicy, readPolicy, decide, isAdmin, loginsFor } from '@xylem/trust';
-import type { Decision, DialQuestion, Policy } from '@xylem/trust';
+import { POLICY_KEY, USERS_PREFIX } from '@xylem/trust/pki';
+import { canonicalPolicy, readPolicy, decide, isAdmin, loginsFor } from '@xylem/trust/policy';
+import type { Decision, DialQuestion, Policy } from '@xylem/trust/policy';
 import type { Mirror } from '../authority/mirror.ts';
 import { decodePolicyRecord } from './policy-record.ts';
 import { UnconfirmedGroups, withUnconfirmedGroups } from './unconfirmed-groups.ts';

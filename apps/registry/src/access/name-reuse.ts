@@ -1,5 +1,6 @@
-import { IDENTITIES_PREFIX, decodeIdentity, mentionsOfUsers } from '@xylem/trust';
-import type { Policy } from '@xylem/trust';
+import { IDENTITIES_PREFIX, decodeIdentity } from '@xylem/trust/pki';
+import { mentionsOfUsers } from '@xylem/trust/policy';
+import type { Policy } from '@xylem/trust/policy';
 import type { Mirror } from '../authority/mirror.ts';
 
 /* The policy grants rights to names, so they outlive a user and pass to the next user of the same name. */

@@ -1,7 +1,8 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { messageOf } from '@xylem/base';
-import type { AuditLog } from '@xylem/trust';
-import { TextFileError, problemText, readPolicy, readTextFile } from '@xylem/trust';
+import type { AuditLog } from '@xylem/trust/audit';
+import { TextFileError, readTextFile } from '@xylem/trust/pki';
+import { problemText, readPolicy } from '@xylem/trust/policy';
 import { OperatingError, EVENT } from '@xylem/service';
 import type { Telemetry } from '@xylem/service';
 import type { AuthorityStore } from '../authority/store.ts';

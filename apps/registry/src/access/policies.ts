@@ -1,15 +1,9 @@
 import { randomBytes } from 'node:crypto';
-import type { AuditLog, Read, KnownNames, Policy } from '@xylem/trust';
-import {
-  IDENTITIES_PREFIX,
-  POLICY_KEY,
-  USERS_PREFIX,
-  decodeIdentity,
-  unchanged,
-  problemText,
-  readNewPolicy,
-  isAdmin,
-} from '@xylem/trust';
+import type { AuditLog } from '@xylem/trust/audit';
+import { IDENTITIES_PREFIX, POLICY_KEY, USERS_PREFIX, decodeIdentity, unchanged } from '@xylem/trust/pki';
+import type { Read } from '@xylem/trust/pki';
+import { problemText, readNewPolicy, isAdmin } from '@xylem/trust/policy';
+import type { KnownNames, Policy } from '@xylem/trust/policy';
 import type { AuthorityStore } from '../authority/store.ts';
 import { AuthorityError } from '../authority/problem.ts';
 import { namesEverLoggedIn } from './name-reuse.ts';

@@ -1,4 +1,4 @@
-import { AUTHORITY_PREFIX } from '@xylem/trust';
+import { AUTHORITY_PREFIX } from '@xylem/trust/pki';
 import * as z from 'zod';
 
 const entry = z.object({

@@ -1,5 +1,6 @@
-import { parseHostName, placeText, denialText, isAt, mayPublish, placesFor } from '@xylem/trust';
-import type { PublishAnswer, PublishWish, DialQuestion, Place } from '@xylem/trust';
+import { parseHostName, placeText, denialText, isAt, mayPublish, placesFor } from '@xylem/trust/policy';
+import type { DialQuestion, Place } from '@xylem/trust/policy';
+import type { PublishAnswer, PublishWish } from '@xylem/trust/tokens';
 import { addressOf, isUdp, parsePort, portName, parseTarget } from '@xylem/base';
 import { AuthorityError } from '../authority/problem.ts';
 import type { PolicyInForce, PublishedBy } from './in-force.ts';

@@ -1,4 +1,4 @@
-import type { AuditEntry, AuditLog } from '@xylem/trust';
+import type { AuditEntry, AuditLog } from '@xylem/trust/audit';
 
 /**
  * Does something that must not happen unrecorded: the line is on disk first, and a second one says so when it did not

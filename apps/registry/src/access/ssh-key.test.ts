@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { createHash, generateKeyPairSync, sign } from 'node:crypto';
 import { test } from 'node:test';
-import { sshString } from '@xylem/trust';
+import { sshString } from '@xylem/trust/pki';
 import { isSignedBy, readSshKeys } from './ssh-key.ts';
 
 const BODY = 'AAAAC3NzaC1lZDI1NTE5AAAAIMupSm34pSX2GpjrW2Of7P7sJioN9HLTVIXNI8nFWegH';

@@ -1,6 +1,6 @@
 import { isBasicGroupName } from '@xylem/base';
-import { POLICY_LIMITS } from '@xylem/trust';
-import type { Policy, Rule, Subject } from '@xylem/trust';
+import { POLICY_LIMITS } from '@xylem/trust/policy';
+import type { Policy, Rule, Subject } from '@xylem/trust/policy';
 import type { UserRecord } from './user-record.ts';
 
 /*

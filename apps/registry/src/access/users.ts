@@ -1,6 +1,7 @@
 import { GROUP_NAME_RULE, USER_NAME_RULE, isBasicGroupName, isGroupName } from '@xylem/base';
-import type { AuditEntry, AuditLog, PlanStep, Read } from '@xylem/trust';
-import { USERS_PREFIX, encodeRecord, revocationKey, unchanged, userKey, isUserName } from '@xylem/trust';
+import type { AuditEntry, AuditLog } from '@xylem/trust/audit';
+import { USERS_PREFIX, encodeRecord, revocationKey, unchanged, userKey, isUserName } from '@xylem/trust/pki';
+import type { PlanStep, Read } from '@xylem/trust/pki';
 import { ADMIN_PREFIX } from '../authority/own-identity.ts';
 import type { AuthorityStore } from '../authority/store.ts';
 import { AuthorityError } from '../authority/problem.ts';

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { PAGE_CERTIFICATE_PREFIX } from '@xylem/trust';
+import { PAGE_CERTIFICATE_PREFIX } from '@xylem/trust/pki';
 import { openAuthorityStore } from '../authority/store.ts';
 import { embedded } from '../testing/world.ts';
 import { PageCertificates } from './page-certificate.ts';

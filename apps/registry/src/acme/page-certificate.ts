@@ -1,7 +1,7 @@
-import { messageOf } from '@xylem/base';
-import { PAGE_CERTIFICATE_PREFIX } from '@xylem/trust';
 import { createSecureContext } from 'node:tls';
 import type { SecureContext } from 'node:tls';
+import { messageOf } from '@xylem/base';
+import { PAGE_CERTIFICATE_PREFIX } from '@xylem/trust/pki';
 import * as z from 'zod';
 import type { Mirror } from '../authority/mirror.ts';
 import type { AuthorityStore } from '../authority/store.ts';

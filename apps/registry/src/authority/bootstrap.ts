@@ -1,5 +1,5 @@
-import { TRUST_KEY, decodeTrust, encodeRecord, firstTrust, unchanged, makeRoot } from '@xylem/trust';
-import type { TrustRecord } from '@xylem/trust';
+import { TRUST_KEY, decodeTrust, encodeRecord, firstTrust, unchanged, makeRoot } from '@xylem/trust/pki';
+import type { TrustRecord } from '@xylem/trust/pki';
 import { awaitStore } from './await-store.ts';
 import type { AuthorityStore } from './store.ts';
 import { assertNoEarlierAuthority } from './traces.ts';

@@ -1,18 +1,6 @@
 import { timingSafeEqual } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
-import type {
-  AuditLog,
-  Grant,
-  IdentityRecord,
-  IssuedFacts,
-  JoinAsk,
-  Plan,
-  Read,
-  Refusal,
-  Identity,
-  ShownCertificate,
-  SignedCertificate,
-} from '@xylem/trust';
+import type { AuditLog } from '@xylem/trust/audit';
 import {
   decideJoin,
   decideRenewal,
@@ -31,7 +19,19 @@ import {
   joinTokenHash,
   parseIdentity,
   requestedKeyFingerprint,
-} from '@xylem/trust';
+} from '@xylem/trust/pki';
+import type {
+  Grant,
+  IdentityRecord,
+  IssuedFacts,
+  JoinAsk,
+  Plan,
+  Read,
+  Refusal,
+  Identity,
+  ShownCertificate,
+  SignedCertificate,
+} from '@xylem/trust/pki';
 import type { Keyring } from './keyring.ts';
 import { AuthorityError } from './problem.ts';
 import type { AuthorityStore } from './store.ts';

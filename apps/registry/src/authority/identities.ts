@@ -1,5 +1,6 @@
-import type { AuditLog, IdentityRecord } from '@xylem/trust';
-import { IDENTITIES_PREFIX, decodeIdentity, identityKey, revokePlan, parseIdentity } from '@xylem/trust';
+import type { AuditLog } from '@xylem/trust/audit';
+import { IDENTITIES_PREFIX, decodeIdentity, identityKey, revokePlan, parseIdentity } from '@xylem/trust/pki';
+import type { IdentityRecord } from '@xylem/trust/pki';
 import { recorded } from '../access/recorded.ts';
 import { AuthorityError } from './problem.ts';
 import type { AuthorityStore } from './store.ts';

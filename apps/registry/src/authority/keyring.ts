@@ -1,6 +1,6 @@
 import { createPrivateKey } from 'node:crypto';
-import { activeRoot, trustPem, CertificateIssuer, derivedSecret } from '@xylem/trust';
-import type { TrustRecord, TrustRoot } from '@xylem/trust';
+import { activeRoot, trustPem, CertificateIssuer, derivedSecret } from '@xylem/trust/pki';
+import type { TrustRecord, TrustRoot } from '@xylem/trust/pki';
 
 /** What signs for the domain: the keys of its roots, which all registries have from the store. */
 export class Keyring {

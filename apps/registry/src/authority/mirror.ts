@@ -1,6 +1,5 @@
 import { messageOf } from '@xylem/base';
-import type { KeyValue } from '@xylem/control';
-import type { StoreNews } from '@xylem/store';
+import type { KeyValue, StoreNews } from '@xylem/store/types';
 
 export interface MirrorPorts {
   /** Everything there is, and the revision it is of. */

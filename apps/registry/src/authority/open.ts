@@ -1,6 +1,7 @@
 import { join } from 'node:path';
-import type { AuditLog, EnrolmentAddress } from '@xylem/trust';
-import { parseHostPort } from '@xylem/connection';
+import type { AuditLog } from '@xylem/trust/audit';
+import type { EnrolmentAddress } from '@xylem/trust/pki';
+import { parseHostPort } from '@xylem/net';
 import { reachableHost, EVENT, METRIC } from '@xylem/service';
 import type { Counter, Log, Telemetry } from '@xylem/service';
 import type { RecordStore } from '@xylem/store';

@@ -1,6 +1,6 @@
 import { join } from 'node:path';
-import { installIssued, memoryTlsSource } from '@xylem/trust';
-import type { Identity, IssuedCertificate, TlsSource } from '@xylem/trust';
+import { installIssued, memoryTlsSource } from '@xylem/trust/pki';
+import type { Identity, IssuedCertificate, TlsSource } from '@xylem/trust/pki';
 import type { Keyring } from './keyring.ts';
 
 /** Users with this prefix are the registries' own administrators. */

@@ -1,7 +1,8 @@
 import { dirname } from 'node:path';
 import { messageOf } from '@xylem/base';
-import type { AuditLog, JoinRole, EnrolmentAddress, TlsSource } from '@xylem/trust';
-import { IDENTITIES_PREFIX, TRUST_KEY, decodeIdentity, decodeTrust, trustPem, unchanged } from '@xylem/trust';
+import type { AuditLog } from '@xylem/trust/audit';
+import { IDENTITIES_PREFIX, TRUST_KEY, decodeIdentity, decodeTrust, trustPem, unchanged } from '@xylem/trust/pki';
+import type { JoinRole, EnrolmentAddress, TlsSource } from '@xylem/trust/pki';
 import { awaitTrust } from './bootstrap.ts';
 import { Enrolments } from './enrolments.ts';
 import type { Rivals } from './enrolments.ts';

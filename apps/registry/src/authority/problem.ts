@@ -1,4 +1,4 @@
-import type { RefusalCode } from '@xylem/trust';
+import type { RefusalCode } from '@xylem/trust/pki';
 
 /** Codes of docs/PROTOCOL.md, "Enrolment", and of administration. */
 export type AuthorityCode =

@@ -1,4 +1,4 @@
-import type { AuditLog, Behind, TrustRecord } from '@xylem/trust';
+import type { AuditLog } from '@xylem/trust/audit';
 import {
   TRUST_KEY,
   behind,
@@ -9,7 +9,8 @@ import {
   stepForward,
   unchanged,
   makeRoot,
-} from '@xylem/trust';
+} from '@xylem/trust/pki';
+import type { Behind, TrustRecord } from '@xylem/trust/pki';
 import { recorded } from '../access/recorded.ts';
 import { KeptLogins } from '../login/kept-logins.ts';
 import type { Identities } from './identities.ts';

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { IDENTITIES_PREFIX, decodeIdentity, encodeRecord, identityKey } from '@xylem/trust';
-import type { IdentityRecord, Read } from '@xylem/trust';
+import { IDENTITIES_PREFIX, decodeIdentity, encodeRecord, identityKey } from '@xylem/trust/pki';
+import type { IdentityRecord, Read } from '@xylem/trust/pki';
 import { startEtcd } from '@xylem/testkit';
 import { STORES, etcdAt } from '../testing/world.ts';
 import { openAuthorityStore, RecordError, StoreDownError } from './store.ts';

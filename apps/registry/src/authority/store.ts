@@ -1,7 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
-import { AUTHORITY_PREFIX, AUTHORITY_PREFIX_END, endOfPrefix } from '@xylem/trust';
-import type { Plan, PlanStep, Read } from '@xylem/trust';
-import type { KeyValue, StoreOperation, StoreResult, TxnStep } from '@xylem/control';
+import { AUTHORITY_PREFIX, AUTHORITY_PREFIX_END, endOfPrefix } from '@xylem/trust/pki';
+import type { Plan, PlanStep, Read } from '@xylem/trust/pki';
+import type { KeyValue, StoreOperation, StoreResult, TxnStep } from '@xylem/store/types';
 import type { RecordStore, StoreClient } from '@xylem/store';
 import { Mirror } from './mirror.ts';
 

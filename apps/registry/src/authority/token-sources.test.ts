@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { makePrivateKey, requestFor } from '@xylem/trust';
-import type { JoinToken } from '@xylem/trust';
+import { makePrivateKey, requestFor } from '@xylem/trust/pki';
+import type { JoinToken } from '@xylem/trust/pki';
 import { makeToken } from '../testing/enrolment.ts';
 import { codeOf, post, sendRaw } from '../testing/raw-enrolment.ts';
 import type { RawOptions } from '../testing/raw-enrolment.ts';

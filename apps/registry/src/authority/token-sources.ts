@@ -1,6 +1,6 @@
 import { BlockList, isIP } from 'node:net';
 import { plainAddress } from '@xylem/service';
-import type { TokenRecord } from '@xylem/trust';
+import type { TokenRecord } from '@xylem/trust/pki';
 import { AuthorityError } from './problem.ts';
 
 /** Where a join request comes from. */

@@ -1,4 +1,4 @@
-import type { AuditLog, JoinRole, TokenRecord, EnrolmentAddress, Secret } from '@xylem/trust';
+import type { AuditLog } from '@xylem/trust/audit';
 import {
   TOKENS_PREFIX,
   decodeToken,
@@ -11,7 +11,8 @@ import {
   joinTokenHash,
   makeJoinToken,
   pinOf,
-} from '@xylem/trust';
+} from '@xylem/trust/pki';
+import type { JoinRole, TokenRecord, EnrolmentAddress, Secret } from '@xylem/trust/pki';
 import { isName, isProxyName } from '@xylem/base';
 import { recorded } from '../access/recorded.ts';
 import type { Keyring } from './keyring.ts';

@@ -1,7 +1,7 @@
 import { existsSync, readdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { OperatingError } from '@xylem/service';
-import { hasIdentity, TRUST_KEY } from '@xylem/trust';
+import { hasIdentity, TRUST_KEY } from '@xylem/trust/pki';
 import type { AuthorityStore } from './store.ts';
 
 const RECORDS_PREFIX = '/xylem/authority/';

@@ -1,7 +1,7 @@
 import { status as Status } from '@grpc/grpc-js';
 import { handleStream, StatusError } from '@xylem/grpc';
 import type { MethodBinding } from '@xylem/grpc';
-import type { AuditLog } from '@xylem/trust';
+import type { AuditLog } from '@xylem/trust/audit';
 import { AdminService } from '@xylem/wire/admin';
 import type { Guard } from '../authorise.ts';
 import { statusOf } from '../handlers/admin/method.ts';

@@ -1,6 +1,6 @@
 import type { SnapshotRecord } from '@xylem/store';
-import { unchanged } from '@xylem/trust';
-import type { AuditLog } from '@xylem/trust';
+import { unchanged } from '@xylem/trust/pki';
+import type { AuditLog } from '@xylem/trust/audit';
 import * as z from 'zod';
 import type { AuthorityStore } from '../authority/store.ts';
 import type { Backup } from './archive.ts';

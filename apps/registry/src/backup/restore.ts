@@ -2,7 +2,7 @@ import { mkdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { restoreEmbeddedStore, restoreEtcdStore, revisionAfterRestore } from '@xylem/store';
 import type { Snapshot } from '@xylem/store';
-import { activeRoot, decodeTrust, TRUST_KEY } from '@xylem/trust';
+import { activeRoot, decodeTrust, TRUST_KEY } from '@xylem/trust/pki';
 import { dataDirOf } from '../config.ts';
 import type { RegistrySettings } from '../config.ts';
 import { checkedEtcdOptions } from '../open-store.ts';

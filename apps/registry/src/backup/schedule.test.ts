@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import { TRUST_KEY } from '@xylem/trust';
+import { TRUST_KEY } from '@xylem/trust/pki';
 import { logged, ops } from '../testing/observe.ts';
 import { authorityRegistry, embedded, folder } from '../testing/world.ts';
 import { decodeBackup } from './archive.ts';

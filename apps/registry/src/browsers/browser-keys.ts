@@ -1,6 +1,7 @@
 import { createPublicKey } from 'node:crypto';
 import { SignJWT } from 'jose';
-import { Seal, derivedKey, derivedSecret, keyFingerprint } from '@xylem/trust';
+import { Seal } from '@xylem/trust/tokens';
+import { derivedKey, derivedSecret, keyFingerprint } from '@xylem/trust/pki';
 import type { registry as wire } from '@xylem/wire/registry';
 import type { Keyring } from '../authority/keyring.ts';
 

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import type { TestContext } from 'node:test';
-import { CertificateIssuer, makeRoot } from '@xylem/trust';
+import { CertificateIssuer, makeRoot } from '@xylem/trust/pki';
 import { post, sendRaw } from '../testing/raw-enrolment.ts';
 import type { RawAnswer } from '../testing/raw-enrolment.ts';
 import { Desk } from './desk.ts';

@@ -5,7 +5,7 @@ import type { Server as Door, Socket } from 'node:net';
 import { TLSSocket, createSecureContext } from 'node:tls';
 import type { SecureContext } from 'node:tls';
 import { messageOf } from '@xylem/base';
-import { parseHostPort } from '@xylem/connection';
+import { parseHostPort } from '@xylem/net';
 import { plainAddress } from '@xylem/service';
 import type { JoinOrigin } from '../authority/token-sources.ts';
 import { ANSWER_MS } from './desk.ts';

@@ -1,9 +1,9 @@
 import { EVENT, METRIC, plainAddress } from '@xylem/service';
 import type { Telemetry } from '@xylem/service';
 import { upgradeRequired } from '@xylem/base';
-import { parseHostPort } from '@xylem/connection';
-import type { AuthorityPlane } from '../authority/plane.ts';
+import { parseHostPort } from '@xylem/net';
 import type { RegistryRunner } from '@xylem/control';
+import type { AuthorityPlane } from '../authority/plane.ts';
 import { Desk } from './desk.ts';
 import { EnrolmentListener } from './listener.ts';
 import type { ListenerOptions } from './listener.ts';

@@ -1,4 +1,4 @@
-import { AuditError } from '@xylem/trust';
+import { AuditError } from '@xylem/trust/audit';
 import { AuthorityError } from '../authority/problem.ts';
 import type { AuthorityCode } from '../authority/problem.ts';
 import { StoreDownError } from '../authority/store.ts';

@@ -1,5 +1,5 @@
 import * as z from 'zod';
-import { RENEW_PATH, trustedIntermediate, verifySignedRequest } from '@xylem/trust';
+import { RENEW_PATH, trustedIntermediate, verifySignedRequest } from '@xylem/trust/pki';
 import { isName, upgradeRequired } from '@xylem/base';
 import type { Enrolled } from '../authority/enrolments.ts';
 import type { AuthorityPlane } from '../authority/plane.ts';

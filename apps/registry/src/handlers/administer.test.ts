@@ -1,9 +1,9 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { StatusError } from '@xylem/grpc';
-import type { StreamPeer } from '@xylem/grpc';
-import { identityUri } from '@xylem/trust';
-import type { AccessToken } from '@xylem/trust';
+import type { StreamPeer } from '@xylem/connection';
+import { identityUri } from '@xylem/trust/pki';
+import type { AccessToken } from '@xylem/trust/tokens';
 import { AdminService, admin } from '@xylem/wire/admin';
 import { RegistryService } from '@xylem/wire/registry';
 import { Guard } from '../authorise.ts';

@@ -1,8 +1,8 @@
 import { status as Status } from '@grpc/grpc-js';
 import { handleUnary, StatusError } from '@xylem/grpc';
 import type { MethodBinding } from '@xylem/grpc';
-import { BACKDATE_MS, identityUri } from '@xylem/trust';
-import type { StatementVerifier } from '@xylem/trust';
+import { BACKDATE_MS, identityUri } from '@xylem/trust/pki';
+import type { StatementVerifier } from '@xylem/trust/tokens';
 import { AdminService, admin } from '@xylem/wire/admin';
 import { RegistryService } from '@xylem/wire/registry';
 import type { Guard } from '../authorise.ts';

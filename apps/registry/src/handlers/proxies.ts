@@ -3,17 +3,10 @@ import type { MethodBinding } from '@xylem/grpc';
 import type { access } from '@xylem/wire/access';
 import { RegistryService } from '@xylem/wire/registry';
 import { status as Status } from '@grpc/grpc-js';
-import {
-  LOGIN_PATH,
-  LOGINS_PATH,
-  LOGOUT_PATH,
-  PASSKEY_PATH,
-  PASSKEYS_PATH,
-  RENEW_PATH,
-  sshGatewayKey,
-  searchAudit,
-} from '@xylem/trust';
-import { parseHostPort } from '@xylem/connection';
+import { LOGIN_PATH, LOGINS_PATH, LOGOUT_PATH, PASSKEY_PATH, PASSKEYS_PATH } from '@xylem/trust/tokens';
+import { RENEW_PATH, sshGatewayKey } from '@xylem/trust/pki';
+import { searchAudit } from '@xylem/trust/audit';
+import { parseHostPort } from '@xylem/net';
 import { RenewalService } from '@xylem/wire';
 import type { Guard } from '../authorise.ts';
 import type { Permission } from '../permission/permission.ts';

@@ -2,7 +2,7 @@ import { messageOf } from '@xylem/base';
 import { EVENT } from '@xylem/service';
 import type { Telemetry } from '@xylem/service';
 import type { RecordStore } from '@xylem/store';
-import type { AuditLog } from '@xylem/trust';
+import type { AuditLog } from '@xylem/trust/audit';
 import type { AuthorityStore } from '../authority/store.ts';
 import type { Backup } from '../backup/archive.ts';
 import { auditRestore } from '../backup/restore-notice.ts';

@@ -8,7 +8,7 @@ import {
   requestFor,
   signRequest,
   verifySignedRequest,
-} from '@xylem/trust';
+} from '@xylem/trust/pki';
 import { DOMAIN, enrol, makeToken } from '../testing/enrolment.ts';
 import { ops } from '../testing/observe.ts';
 import { authorityRegistry, etcdAt } from '../testing/world.ts';

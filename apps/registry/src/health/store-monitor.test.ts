@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { etcdctl, raiseNoSpaceAlarm, startEtcd } from '@xylem/testkit';
-import { renewIdentity } from '@xylem/trust';
+import { renewIdentity } from '@xylem/trust/pki';
 import { addressesOf, enrol, makeToken } from '../testing/enrolment.ts';
 import { logged, ops } from '../testing/observe.ts';
 import { authorityRegistry, etcdAt } from '../testing/world.ts';

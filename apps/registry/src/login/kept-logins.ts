@@ -1,5 +1,5 @@
-import { LOGINS_PREFIX } from '@xylem/trust';
-import type { Follower } from '@xylem/trust';
+import { LOGINS_PREFIX } from '@xylem/trust/pki';
+import type { Follower } from '@xylem/trust/pki';
 import * as z from 'zod';
 import type { AuthorityStore } from '../authority/store.ts';
 

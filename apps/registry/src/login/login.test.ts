@@ -10,29 +10,31 @@ import {
   decodeRevocation,
   loginOf,
   EnrolmentError,
+  memoryTlsSource,
+  signRequest,
+  Secret,
+  askForSshCertificate,
+  fileTlsSource,
+  makePrivateKey,
+  requestFor,
+} from '@xylem/trust/pki';
+import {
   APPROVE_PASSKEY_PATH,
   PASSKEYS_PATH,
   approvePasskey,
-  memoryTlsSource,
-  signRequest,
   LOGINS_PATH,
   LOGIN_PATH,
   Seal,
-  Secret,
   StatementVerifier,
-  askForSshCertificate,
-  fileTlsSource,
   logIn,
   logOut,
-  makePrivateKey,
-  requestFor,
   shownRoot,
   trustByPin,
   userPinOf,
   waysToLogIn,
-} from '@xylem/trust';
+} from '@xylem/trust/tokens';
+import type { LoginProof, StoredLogin } from '@xylem/trust/tokens';
 import { GrpcChannel } from '@xylem/grpc';
-import type { LoginProof, StoredLogin } from '@xylem/trust';
 import { AdminService } from '@xylem/wire/admin';
 import { RegistryService } from '@xylem/wire/registry';
 import { SignJWT, exportJWK, generateKeyPair } from 'jose';
@@ -43,8 +45,8 @@ import { post, sendRaw } from '../testing/raw-enrolment.ts';
 import type { RawAnswer } from '../testing/raw-enrolment.ts';
 import { authorityRegistry, embedded, folder } from '../testing/world.ts';
 import type { TestRegistry } from '../testing/world.ts';
-import type { PasskeysParts } from './passkeys.ts';
 import { Passkeys } from './passkeys.ts';
+import type { PasskeysParts } from './passkeys.ts';
 
 const DOMAIN = 'xylem.internal';
 const CHEAP = { N: 1_024, r: 8, p: 1 } as const;

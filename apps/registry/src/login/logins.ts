@@ -1,7 +1,9 @@
-import type { AuthenticationResponseJSON } from '@simplewebauthn/server';
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { AuditLog, Read, AccessToken, StatementSigner } from '@xylem/trust';
-import { decodeRevocation, encodeRecord, loginId, loginOf, revocationKey, unchanged, Secret } from '@xylem/trust';
+import type { AuthenticationResponseJSON } from '@simplewebauthn/server';
+import type { AuditLog } from '@xylem/trust/audit';
+import { decodeRevocation, encodeRecord, loginId, loginOf, revocationKey, unchanged, Secret } from '@xylem/trust/pki';
+import type { Read } from '@xylem/trust/pki';
+import type { AccessToken, StatementSigner } from '@xylem/trust/tokens';
 import { RateQuota } from '@xylem/base';
 import { addressGroup } from '@xylem/service';
 import type { Passwords } from '../access/passwords.ts';

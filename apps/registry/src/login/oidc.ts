@@ -1,5 +1,6 @@
 import { USER_NAME_RULE, normalizeUserName } from '@xylem/base';
-import { RequestError, loginNonce, requestedKeyFingerprint } from '@xylem/trust';
+import { RequestError, requestedKeyFingerprint } from '@xylem/trust/pki';
+import { loginNonce } from '@xylem/trust/tokens';
 import { errors, jwtVerify } from 'jose';
 import type { JWTPayload } from 'jose';
 import { readGroupsClaim } from './groups-claim.ts';

@@ -1,5 +1,5 @@
 import type { AuthenticationResponseJSON, RegistrationResponseJSON } from '@simplewebauthn/server';
-import { isUserName } from '@xylem/trust';
+import { isUserName } from '@xylem/trust/pki';
 import { AuthorityError } from '../authority/problem.ts';
 import type { Passkey, UserRecord } from '../access/user-record.ts';
 import type { Users } from '../access/users.ts';

@@ -1,5 +1,5 @@
 import { createHash } from 'node:crypto';
-import { AUTHORITY_PREFIX } from '@xylem/trust';
+import { AUTHORITY_PREFIX } from '@xylem/trust/pki';
 import * as z from 'zod';
 import { passkey } from '../access/user-record.ts';
 import type { Passkey } from '../access/user-record.ts';

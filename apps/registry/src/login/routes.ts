@@ -8,12 +8,11 @@ import {
   PASSKEY_PATH,
   PASSKEYS_PATH,
   PUBLISH_PATH,
-  SSH_PATH,
-  isUserName,
   publishWish,
-  verifySignedRequest,
-} from '@xylem/trust';
-import type { AccessToken, ShownCertificate, SignedRequest, StatementVerifier, VerifiedStatement } from '@xylem/trust';
+} from '@xylem/trust/tokens';
+import type { AccessToken, StatementVerifier, VerifiedStatement } from '@xylem/trust/tokens';
+import { SSH_PATH, isUserName, verifySignedRequest } from '@xylem/trust/pki';
+import type { ShownCertificate, SignedRequest } from '@xylem/trust/pki';
 import * as z from 'zod';
 import type { Publications } from '../access/publications.ts';
 import type { RouteRequest } from '../enrolment/desk.ts';

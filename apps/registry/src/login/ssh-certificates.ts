@@ -1,7 +1,9 @@
 import type { KeyObject } from 'node:crypto';
 import type { Target } from '@xylem/base';
-import type { AuditLog } from '@xylem/trust';
-import { CLOCK_TOLERANCE_MS, SshNodeAuthority, denialText } from '@xylem/trust';
+import type { AuditLog } from '@xylem/trust/audit';
+import { CLOCK_TOLERANCE_MS } from '@xylem/trust/tokens';
+import { SshNodeAuthority } from '@xylem/trust/pki';
+import { denialText } from '@xylem/trust/policy';
 import type { PolicyInForce } from '../access/in-force.ts';
 import type { Keyring } from '../authority/keyring.ts';
 

@@ -1,14 +1,9 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import {
-  encodeRecord,
-  CertificateIssuer,
-  makeRoot,
-  StatementError,
-  StatementSigner,
-  StatementVerifier,
-} from '@xylem/trust';
-import type { LeafPolicy, Policy, Rule } from '@xylem/trust';
+import { encodeRecord, CertificateIssuer, makeRoot } from '@xylem/trust/pki';
+import { StatementError, StatementSigner, StatementVerifier } from '@xylem/trust/tokens';
+import type { LeafPolicy } from '@xylem/trust/tokens';
+import type { Policy, Rule } from '@xylem/trust/policy';
 import type { Rules } from '../access/in-force.ts';
 import { LeafPolicies } from './leaf-policies.ts';
 

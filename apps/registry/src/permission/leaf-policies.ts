@@ -1,5 +1,9 @@
-import { REVOCATIONS_PREFIX, decodeRevocation, MAX_POLICY_LIFETIME_MS, sliceFor, withMembers } from '@xylem/trust';
-import type { RevocationRecord, StatementSigner, Policy } from '@xylem/trust';
+import { REVOCATIONS_PREFIX, decodeRevocation } from '@xylem/trust/pki';
+import type { RevocationRecord } from '@xylem/trust/pki';
+import { MAX_POLICY_LIFETIME_MS } from '@xylem/trust/tokens';
+import type { StatementSigner } from '@xylem/trust/tokens';
+import { sliceFor, withMembers } from '@xylem/trust/policy';
+import type { Policy } from '@xylem/trust/policy';
 import type { PolicyInForce, Rules } from '../access/in-force.ts';
 import type { Mirror } from '../authority/mirror.ts';
 

@@ -1,7 +1,8 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { status as Status } from '@grpc/grpc-js';
-import { CertificateIssuer, makeRoot, StatementSigner, StatementVerifier } from '@xylem/trust';
+import { CertificateIssuer, makeRoot } from '@xylem/trust/pki';
+import { StatementSigner, StatementVerifier } from '@xylem/trust/tokens';
 import { Permission } from './permission.ts';
 import type { PermissionParts } from './permission.ts';
 

@@ -1,4 +1,4 @@
-import { REVOCATIONS_PREFIX, TRUST_KEY, decodeRevocation, decodeTrust, trustPem } from '@xylem/trust';
+import { REVOCATIONS_PREFIX, TRUST_KEY, decodeRevocation, decodeTrust, trustPem } from '@xylem/trust/pki';
 import type { registry as wire } from '@xylem/wire/registry';
 import { knownPageCertificate } from '../acme/page-certificate.ts';
 import type { BrowserKeys } from '../browsers/browser-keys.ts';

@@ -1,5 +1,6 @@
-import { REVOCATIONS_PREFIX, Revocations, decodeRevocation, BACKDATE_MS, parseIdentity } from '@xylem/trust';
-import type { GrpcServer, StreamPeer } from '@xylem/grpc';
+import { REVOCATIONS_PREFIX, Revocations, decodeRevocation, BACKDATE_MS, parseIdentity } from '@xylem/trust/pki';
+import type { GrpcServer } from '@xylem/grpc';
+import type { StreamPeer } from '@xylem/connection';
 import { nameOf } from '../authority/enrolments.ts';
 import type { Mirror } from '../authority/mirror.ts';
 

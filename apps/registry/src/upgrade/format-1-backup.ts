@@ -3,7 +3,7 @@ import { basename, join, resolve } from 'node:path';
 import { messageOf } from '@xylem/base';
 import { OperatingError } from '@xylem/service';
 import type { RecordStore } from '@xylem/store';
-import { syncDirectory, writeKeyFile } from '@xylem/trust';
+import { syncDirectory, writeKeyFile } from '@xylem/trust/pki';
 import type { StoredRecord } from './format-1-records.ts';
 
 const PARTIAL = '.partial-';

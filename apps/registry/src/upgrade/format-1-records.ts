@@ -1,4 +1,4 @@
-import type { KeyValue } from '@xylem/control';
+import type { KeyValue } from '@xylem/store/types';
 import {
   AUTHORITY_PREFIX,
   decodeIdentity,
@@ -10,8 +10,8 @@ import {
   REVOCATIONS_PREFIX,
   TOKENS_PREFIX,
   USERS_PREFIX,
-} from '@xylem/trust';
-import type { PlanStep } from '@xylem/trust';
+} from '@xylem/trust/pki';
+import type { PlanStep } from '@xylem/trust/pki';
 import { decodePolicyRecord } from '../access/policy-record.ts';
 import { decodeUser } from '../access/user-record.ts';
 

@@ -15,7 +15,7 @@ import {
   renewIdentity,
   TRUST_KEY,
   userKey,
-} from '@xylem/trust';
+} from '@xylem/trust/pki';
 import { addressesOf, DOMAIN, enrol } from '../testing/enrolment.ts';
 import { codeOf, post, sendRaw } from '../testing/raw-enrolment.ts';
 import { allRecords, putRecords } from '../testing/records.ts';

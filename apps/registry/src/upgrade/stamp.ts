@@ -1,7 +1,7 @@
 import { OperatingError } from '@xylem/service';
 import { checkStoreFormat, FORMAT_KEY, STORE_FORMAT, StoreFormatError } from '@xylem/store';
-import { unchanged } from '@xylem/trust';
-import type { Read } from '@xylem/trust';
+import { unchanged } from '@xylem/trust/pki';
+import type { Read } from '@xylem/trust/pki';
 import type { AuthorityStore } from '../authority/store.ts';
 
 /** Reads the store's format stamp, if it has one. Rejects with an OperatingError when this release cannot use the store. */

@@ -1,10 +1,10 @@
 import { randomUUID } from 'node:crypto';
 import { setTimeout as delay } from 'node:timers/promises';
-import type { AuditLog } from '@xylem/trust';
+import type { AuditLog } from '@xylem/trust/audit';
 import type { ProxyRunner } from '@xylem/control';
 import { outcomeFromWire, Pacer, READS, STARTS } from '@xylem/connection';
-import { plainText, isName, assert } from '@xylem/base';
 import type { ConnectionEnd, DialOutcome, Lane, OpenGate } from '@xylem/connection';
+import { plainText, isName, assert } from '@xylem/base';
 import { ATTRIBUTE } from '@xylem/service';
 import type { SpanHandle, Tracing } from '@xylem/service';
 import type { carry } from '@xylem/wire';

@@ -1,4 +1,4 @@
-import { publishedLogin } from '@xylem/trust';
+import { publishedLogin } from '@xylem/trust/tokens';
 import { CountQuota, RateQuota } from '@xylem/base';
 import { ByteRates } from './byte-rates.ts';
 import type { ByteLimit } from './byte-rates.ts';

@@ -1,7 +1,7 @@
 import { createSecureContext } from 'node:tls';
 import type { SecureContext } from 'node:tls';
-import { fileTlsSource } from '@xylem/trust';
-import type { FileTlsSource } from '@xylem/trust';
+import { fileTlsSource } from '@xylem/trust/pki';
+import type { FileTlsSource } from '@xylem/trust/pki';
 import type { registry as wire } from '@xylem/wire/registry';
 
 export interface PageCertificateOptions {

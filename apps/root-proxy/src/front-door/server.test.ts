@@ -6,7 +6,7 @@ import { promisify } from 'node:util';
 import { createServer } from 'node:net';
 import type { Server, Socket } from 'node:net';
 import { after, before, beforeEach, test } from 'node:test';
-import { bind, farAddressOf } from '@xylem/connection';
+import { bind, farAddressOf } from '@xylem/net';
 import { hostOf } from '../sockets/listen.ts';
 import { peek } from '../sockets/peek.ts';
 import { Credentials } from '../testing/credentials.ts';

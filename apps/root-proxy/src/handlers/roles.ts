@@ -1,8 +1,8 @@
 import { status } from '@grpc/grpc-js';
 import { StatusError } from '@xylem/grpc';
-import type { StreamPeer } from '@xylem/grpc';
-import { describeIdentity, identityUri, parseIdentity } from '@xylem/trust';
-import type { Identity } from '@xylem/trust';
+import type { StreamPeer } from '@xylem/connection';
+import { describeIdentity, identityUri, parseIdentity } from '@xylem/trust/pki';
+import type { Identity } from '@xylem/trust/pki';
 
 /**
  * Who may call what: each method has exactly one role, and a method without a row cannot be bound. Health and reflection

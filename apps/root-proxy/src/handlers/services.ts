@@ -1,5 +1,6 @@
 import { status } from '@grpc/grpc-js';
-import { FrameStream, parseHostPort } from '@xylem/connection';
+import { FrameStream } from '@xylem/connection';
+import { parseHostPort } from '@xylem/net';
 import { handleDuplex, handleStream, handleUnary, StatusError } from '@xylem/grpc';
 import type { MethodBinding } from '@xylem/grpc';
 import { RateQuota, upgradeRequired } from '@xylem/base';

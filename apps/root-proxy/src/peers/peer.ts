@@ -1,9 +1,9 @@
 import type { MethodDefinition } from '@grpc/grpc-js';
 import { messageOf } from '@xylem/base';
-import { IdleLanes } from '@xylem/connection';
+import { IdleLanes, openLane } from '@xylem/connection';
 import type { Lane } from '@xylem/connection';
-import { GrpcChannel, openLane } from '@xylem/grpc';
-import type { TlsSource } from '@xylem/trust';
+import { GrpcChannel } from '@xylem/grpc';
+import type { TlsSource } from '@xylem/trust/pki';
 import { health, MAX_ANSWER_BYTES } from '@xylem/wire';
 import { PeerService } from '@xylem/wire/peer';
 import type { access } from '@xylem/wire/access';

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { connect, createServer } from 'node:net';
 import type { Socket } from 'node:net';
 import { afterEach, beforeEach, test } from 'node:test';
-import { bind } from '@xylem/connection';
+import { bind } from '@xylem/net';
 import type { Lane } from '@xylem/connection';
 import { handleUnary } from '@xylem/grpc';
 import { LaneServer } from '@xylem/testkit';

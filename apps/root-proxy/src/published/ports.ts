@@ -1,9 +1,10 @@
 import { isDeepStrictEqual } from 'node:util';
 import { messageOf, isUdp, numberOf, parsePort, Gate } from '@xylem/base';
-import { DatagramPort, SocketSide, formatHostPort } from '@xylem/connection';
+import { DatagramPort, SocketSide } from '@xylem/connection';
 import type { Side } from '@xylem/connection';
+import { formatHostPort } from '@xylem/net';
 import { addressGroup } from '@xylem/service';
-import { publishedLogin } from '@xylem/trust';
+import { publishedLogin } from '@xylem/trust/tokens';
 import type { Dials } from '../dials/dials.ts';
 import { NotConnectedError, openConnection } from '../dials/within.ts';
 import type { PublishedDial } from '../security/policy-gate.ts';

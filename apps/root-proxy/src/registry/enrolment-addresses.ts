@@ -1,4 +1,4 @@
-import { parseHostPort, formatHostPort } from '@xylem/connection';
+import { parseHostPort, formatHostPort } from '@xylem/net';
 
 const DEFAULT_PORT = 7101;
 

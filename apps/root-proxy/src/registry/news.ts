@@ -1,7 +1,8 @@
 import type { Incarnation } from '@xylem/base';
 import { isClaimAnswer } from '@xylem/control';
 import type { Hello, ProxyRunner, ProxySession, SessionHost, ViewDelta } from '@xylem/control';
-import type { AuditLog, ServiceCredentials, RevocationRecord } from '@xylem/trust';
+import type { AuditLog } from '@xylem/trust/audit';
+import type { ServiceCredentials, RevocationRecord } from '@xylem/trust/pki';
 import type { registry as wire } from '@xylem/wire/registry';
 import type { Dials } from '../dials/dials.ts';
 import type { Entrance } from '../entrance.ts';

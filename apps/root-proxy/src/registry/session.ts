@@ -3,7 +3,7 @@ import type { Hello, ProxySession, SessionRequest } from '@xylem/control';
 import { messageOf } from '@xylem/base';
 import { GrpcChannel } from '@xylem/grpc';
 import type { MessageStream } from '@xylem/grpc';
-import type { TlsSource } from '@xylem/trust';
+import type { TlsSource } from '@xylem/trust/pki';
 import { RegistryService } from '@xylem/wire/registry';
 import type { registry as wire } from '@xylem/wire/registry';
 import type { Journal } from '../journal.ts';

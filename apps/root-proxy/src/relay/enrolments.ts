@@ -1,7 +1,8 @@
 import { connect, isIP } from 'node:net';
 import type { Socket } from 'node:net';
-import { Connection, parseHostPort, SocketSide } from '@xylem/connection';
+import { Connection, SocketSide } from '@xylem/connection';
 import type { ConnectionEnd } from '@xylem/connection';
+import { parseHostPort } from '@xylem/net';
 import { Gate } from '@xylem/base';
 import type { Journal } from '../journal.ts';
 import { groupOf } from '../sockets/listen.ts';

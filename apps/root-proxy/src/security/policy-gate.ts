@@ -1,7 +1,15 @@
-import type { Target } from '@xylem/base';
-import { readCanonicalPolicy, decide, decideSomePort, denialText, isAdmin, isOpenWay, mayPublish } from '@xylem/trust';
 import { parsePort, unescapeUserName } from '@xylem/base';
-import type { DialQuestion, Policy } from '@xylem/trust';
+import type { Target } from '@xylem/base';
+import {
+  readCanonicalPolicy,
+  decide,
+  decideSomePort,
+  denialText,
+  isAdmin,
+  isOpenWay,
+  mayPublish,
+} from '@xylem/trust/policy';
+import type { DialQuestion, Policy } from '@xylem/trust/policy';
 import type { registry as wire } from '@xylem/wire/registry';
 
 /** Registries' own administrators: `admin@r1`. No policy lists them, and no other user may have such a name. */

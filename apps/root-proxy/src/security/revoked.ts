@@ -1,7 +1,8 @@
 import { plainText, printable } from '@xylem/base';
-import type { AuditLog, RevocationRecord } from '@xylem/trust';
-import { Revocations, BACKDATE_MS } from '@xylem/trust';
-import type { StreamPeer } from '@xylem/grpc';
+import type { AuditLog } from '@xylem/trust/audit';
+import { Revocations, BACKDATE_MS } from '@xylem/trust/pki';
+import type { RevocationRecord } from '@xylem/trust/pki';
+import type { StreamPeer } from '@xylem/connection';
 import type { registry as wire } from '@xylem/wire/registry';
 
 export type RevokedEntry = Pick<StreamPeer, 'uris' | 'notBeforeMs' | 'address'>;

@@ -1,6 +1,7 @@
 import { EVENT } from '@xylem/service';
 import type { Log } from '@xylem/service';
-import type { AuditLog, TlsSource } from '@xylem/trust';
+import type { AuditLog } from '@xylem/trust/audit';
+import type { TlsSource } from '@xylem/trust/pki';
 import { RegistryService } from '@xylem/wire/registry';
 import type { ProxyConfig } from '../config.ts';
 import { PageCertificate } from '../front-door/page-certificate.ts';

@@ -1,8 +1,8 @@
 import { generateKeyPairSync } from 'node:crypto';
 import { status as Status } from '@grpc/grpc-js';
 import { StatusError } from '@xylem/grpc';
-import { isUnsigned, publishedLogin, signDial, StatementVerifier, unsignedDial } from '@xylem/trust';
-import type { VerifierOptions, WantedDial } from '@xylem/trust';
+import { isUnsigned, publishedLogin, signDial, StatementVerifier, unsignedDial } from '@xylem/trust/tokens';
+import type { VerifierOptions, WantedDial } from '@xylem/trust/tokens';
 import { addressOf } from '@xylem/base';
 import type { carry } from '@xylem/wire';
 import type { registry as wire } from '@xylem/wire/registry';

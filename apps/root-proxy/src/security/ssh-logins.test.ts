@@ -4,7 +4,7 @@ import { once } from 'node:events';
 import { duplexPair } from 'node:stream';
 import { test } from 'node:test';
 import { Connection, SocketSide } from '@xylem/connection';
-import { SshNodeAuthority, CertificateIssuer, makeRoot, signHostKey } from '@xylem/trust';
+import { SshNodeAuthority, CertificateIssuer, makeRoot, signHostKey } from '@xylem/trust/pki';
 import { SshLogins } from './ssh-logins.ts';
 
 const DOMAIN = 'xylem.internal';

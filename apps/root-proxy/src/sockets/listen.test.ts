@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { connect, createServer } from 'node:net';
 import { test } from 'node:test';
-import { bind } from '@xylem/connection';
+import { bind } from '@xylem/net';
 import { groupOf } from './listen.ts';
 
 test('a connection that cannot be accepted is told of, and the port goes on', async (t) => {

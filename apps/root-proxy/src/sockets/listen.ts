@@ -1,6 +1,6 @@
 import { createServer } from 'node:net';
 import type { Server } from 'node:net';
-import { bind, parseHostPort, formatHostPort } from '@xylem/connection';
+import { bind, parseHostPort, formatHostPort } from '@xylem/net';
 import { addressGroup } from '@xylem/service';
 
 /** As `bind`, for several servers at one port. The kernel gives each connection to one of them. */

@@ -1,8 +1,8 @@
 import { BlockList, createServer, isIPv6 } from 'node:net';
 import type { Server, Socket } from 'node:net';
-import type { Gate } from '@xylem/base';
 import type { Duplex } from 'node:stream';
-import { farAddressOf } from '@xylem/connection';
+import type { Gate } from '@xylem/base';
+import { farAddressOf } from '@xylem/net';
 import { CLIENT_TIMEOUT_MS, enforceClientTimeout } from './client-timeout.ts';
 import { bindAll, groupOf, stopListening } from './listen.ts';
 import { peek } from './peek.ts';

@@ -1,5 +1,5 @@
-import { formatHostPort } from '@xylem/connection';
 import { isIP } from 'node:net';
+import { formatHostPort } from '@xylem/net';
 import type { PeekStep } from './peek.ts';
 
 /**

@@ -1,6 +1,6 @@
 import { sign } from 'node:crypto';
 import type { KeyObject } from 'node:crypto';
-import { sshString } from '@xylem/trust';
+import { sshString } from '@xylem/trust/pki';
 import type { Client, ParsedKey } from 'ssh2';
 
 /** What ssh2 keeps to itself, as of 1.17. Only limits.ts reads it, too. */

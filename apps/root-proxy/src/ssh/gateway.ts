@@ -1,5 +1,5 @@
-import { sshString } from '@xylem/trust';
-import type { AuditLog } from '@xylem/trust';
+import { sshString } from '@xylem/trust/pki';
+import type { AuditLog } from '@xylem/trust/audit';
 import { messageOf, Gate } from '@xylem/base';
 import { RegistryService } from '@xylem/wire/registry';
 import type { KexAlgorithm } from 'ssh2';

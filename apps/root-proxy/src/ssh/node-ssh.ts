@@ -1,7 +1,7 @@
 import type { Duplex } from 'node:stream';
 import { messageOf } from '@xylem/base';
 import type { Target } from '@xylem/base';
-import type { AuditLog } from '@xylem/trust';
+import type { AuditLog } from '@xylem/trust/audit';
 import type { carry } from '@xylem/wire';
 import type { Client, NextAuthHandler, ParsedKey } from 'ssh2';
 import type { Dials } from '../dials/dials.ts';

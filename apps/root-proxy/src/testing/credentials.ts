@@ -1,6 +1,13 @@
 import { join } from 'node:path';
-import { CertificateIssuer, makeRoot, derOfPem, describeIdentity, installIssued, memoryTlsSource } from '@xylem/trust';
-import type { Identity, RootKey, TlsMaterial, TlsSource } from '@xylem/trust';
+import {
+  CertificateIssuer,
+  makeRoot,
+  derOfPem,
+  describeIdentity,
+  installIssued,
+  memoryTlsSource,
+} from '@xylem/trust/pki';
+import type { Identity, RootKey, TlsMaterial, TlsSource } from '@xylem/trust/pki';
 
 const HOUR_MS = 3_600_000;
 export const DOMAIN = 'xylem.internal';

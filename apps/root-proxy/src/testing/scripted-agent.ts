@@ -1,10 +1,10 @@
-import { outcomeToWire } from '@xylem/connection';
-import type { DialOutcome, Lane } from '@xylem/connection';
-import { GrpcChannel, openLane } from '@xylem/grpc';
-import type { MutualTlsWay, MessageStream } from '@xylem/grpc';
+import { PassThrough } from 'node:stream';
+import { outcomeToWire, openLane } from '@xylem/connection';
+import type { DialOutcome, Lane, MutualTlsWay } from '@xylem/connection';
+import { GrpcChannel } from '@xylem/grpc';
+import type { MessageStream } from '@xylem/grpc';
 import { TunnelService } from '@xylem/wire';
 import type { carry, tunnel } from '@xylem/wire';
-import { PassThrough } from 'node:stream';
 import { DOMAIN } from './credentials.ts';
 import { eventually } from './world.ts';
 import type { World, WorldProxy } from './world.ts';

@@ -1,10 +1,12 @@
 import assert from 'node:assert/strict';
 import type { TestContext } from 'node:test';
+import { openLane } from '@xylem/connection';
 import type { Lane } from '@xylem/connection';
-import { GrpcChannel, openLane } from '@xylem/grpc';
+import { GrpcChannel } from '@xylem/grpc';
 import type { MessageStream } from '@xylem/grpc';
-import { askForDial, memoryTlsSource } from '@xylem/trust';
-import type { TlsMaterial } from '@xylem/trust';
+import { askForDial } from '@xylem/trust/tokens';
+import { memoryTlsSource } from '@xylem/trust/pki';
+import type { TlsMaterial } from '@xylem/trust/pki';
 import { AccessService } from '@xylem/wire/access';
 import type { carry } from '@xylem/wire';
 import { DOMAIN } from './credentials.ts';

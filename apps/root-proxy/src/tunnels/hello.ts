@@ -1,6 +1,6 @@
 import { plainText, isName, isPort, MAX_NODES_PER_AGENT, MAX_PORTS_PER_NODE, upgradeRequired } from '@xylem/base';
 import type { AgentId, InstanceNonce, LeafId, TunnelId } from '@xylem/base';
-import type { Identity } from '@xylem/trust';
+import type { Identity } from '@xylem/trust/pki';
 import { carry } from '@xylem/wire';
 import type { tunnel as wire } from '@xylem/wire';
 

@@ -7,14 +7,14 @@ import type {
   TunnelEffect,
   TunnelHost,
 } from '@xylem/control';
+import { unreachable } from '@xylem/base';
 import type { ProxyId } from '@xylem/base';
 import { StatusError } from '@xylem/grpc';
-import type { StreamPeer } from '@xylem/grpc';
+import type { StreamPeer } from '@xylem/connection';
 import { RegistryService } from '@xylem/wire/registry';
-import type { Identity } from '@xylem/trust';
+import type { Identity } from '@xylem/trust/pki';
 import { carry } from '@xylem/wire';
 import type { tunnel as wire } from '@xylem/wire';
-import { unreachable } from '@xylem/base';
 import { now } from '../clock.ts';
 import type { Dials } from '../dials/dials.ts';
 import type { Journal } from '../journal.ts';

@@ -1,7 +1,7 @@
 import { createPublicKey, randomBytes, verify } from 'node:crypto';
 import type { IncomingMessage } from 'node:http';
 import type { registry as wire } from '@xylem/wire/registry';
-import { Seal } from '@xylem/trust';
+import { Seal } from '@xylem/trust/tokens';
 import { shownToken, splitCookies } from './visitor.ts';
 
 /** What a browser shows that was signed in at another root proxy. */

@@ -1,7 +1,8 @@
 import { status as Status } from '@grpc/grpc-js';
 import { StatusError } from '@xylem/grpc';
-import type { MethodBinding, StreamPeer } from '@xylem/grpc';
-import { identityUri } from '@xylem/trust';
+import type { MethodBinding } from '@xylem/grpc';
+import type { StreamPeer } from '@xylem/connection';
+import { identityUri } from '@xylem/trust/pki';
 import type { registry as wire } from '@xylem/wire/registry';
 import type { WebSocket } from 'ws';
 import { Refused } from './answers.ts';

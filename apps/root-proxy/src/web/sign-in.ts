@@ -1,15 +1,7 @@
 import { randomBytes } from 'node:crypto';
-import {
-  LOGIN_PATH,
-  LOGOUT_PATH,
-  loginNonce,
-  makePrivateKey,
-  PASSKEY_PATH,
-  requestedKeyFingerprint,
-  requestFor,
-  SignOn,
-} from '@xylem/trust';
-import type { WaysIn } from '@xylem/trust';
+import { LOGIN_PATH, LOGOUT_PATH, loginNonce, PASSKEY_PATH, SignOn } from '@xylem/trust/tokens';
+import { makePrivateKey, requestedKeyFingerprint, requestFor } from '@xylem/trust/pki';
+import type { WaysIn } from '@xylem/trust/pki';
 import type { registry as wire } from '@xylem/wire/registry';
 import * as z from 'zod';
 import { now } from '../clock.ts';

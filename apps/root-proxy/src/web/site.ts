@@ -6,7 +6,7 @@ import type { PageFile } from '@xylem/web';
 import { WebSocketServer } from 'ws';
 import type { WebSocket } from 'ws';
 import * as z from 'zod';
-import { LOGINS_PATH, PASSKEYS_PATH } from '@xylem/trust';
+import { LOGINS_PATH, PASSKEYS_PATH } from '@xylem/trust/tokens';
 import { RateQuota, parseTarget } from '@xylem/base';
 import type { Entered, Sessions } from '../security/sessions.ts';
 import { groupOf, hostOf } from '../sockets/listen.ts';

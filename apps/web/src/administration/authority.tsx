@@ -1,4 +1,4 @@
-import { duration } from '@xylem/matrix';
+import { duration } from '@xylem/status';
 import { AdminService } from '@xylem/wire/admin';
 import type { admin } from '@xylem/wire/admin';
 import { call } from '../calls.ts';

@@ -1,5 +1,5 @@
 import { signal } from '@preact/signals';
-import { duration } from '@xylem/matrix';
+import { duration } from '@xylem/status';
 import { AdminService, admin, fetchAllPages } from '@xylem/wire/admin';
 import { call } from '../calls.ts';
 import { proxyNames } from '../live.ts';

@@ -1,6 +1,6 @@
 import { signal, useSignal } from '@preact/signals';
 import { messageOf, normalizeUserName, parseTarget } from '@xylem/base';
-import { duration } from '@xylem/matrix';
+import { duration } from '@xylem/status';
 import { AdminService } from '@xylem/wire/admin';
 import type { admin } from '@xylem/wire/admin';
 import { call } from '../calls.ts';

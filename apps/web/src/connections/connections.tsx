@@ -1,6 +1,6 @@
 import { addressOf, messageOf } from '@xylem/base';
 import { signal, useSignal, useSignalEffect } from '@preact/signals';
-import { duration } from '@xylem/matrix';
+import { duration } from '@xylem/status';
 import { AccessService } from '@xylem/wire/access';
 import type { access } from '@xylem/wire/access';
 import { call } from '../calls.ts';

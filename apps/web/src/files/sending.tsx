@@ -1,4 +1,4 @@
-import { duration } from '@xylem/matrix';
+import { duration } from '@xylem/status';
 import { useEffect } from 'preact/hooks';
 import { size } from '../connections/rates.ts';
 import { screen } from '../route.ts';

@@ -1,6 +1,6 @@
 import { signal } from '@preact/signals';
-import { duration } from '@xylem/matrix';
-import type { AgentRow, Cell, LeafRows, Matrix, ProxyColumn, CellState } from '@xylem/matrix';
+import { duration } from '@xylem/status';
+import type { AgentRow, Cell, LeafRows, Matrix, ProxyColumn, CellState } from '@xylem/status';
 import { matrix, sites } from '../live.ts';
 import type { Site } from '../sites/sites.ts';
 import { Empty, Screen, Waiting } from '../ui/screen.tsx';

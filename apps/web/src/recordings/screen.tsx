@@ -1,5 +1,5 @@
 import { useSignalEffect } from '@preact/signals';
-import { duration } from '@xylem/matrix';
+import { duration } from '@xylem/status';
 import { size } from '../connections/rates.ts';
 import { matrix } from '../live.ts';
 import { path } from '../route.ts';

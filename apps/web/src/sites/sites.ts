@@ -1,4 +1,4 @@
-import { buildMatrix, duration } from '@xylem/matrix';
+import { buildMatrix, duration } from '@xylem/status';
 import { portName, udpPort } from '@xylem/base';
 import type { access } from '@xylem/wire/access';
 

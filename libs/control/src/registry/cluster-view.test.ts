@@ -1,10 +1,10 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import type { ClaimKey, View, ViewDelta } from '../proxy/registry-types.ts';
 import type { ProxyId } from '@xylem/base';
 import fc from 'fast-check';
+import type { KeyValue, StoreEvent } from '@xylem/store/types';
+import type { ClaimKey, View, ViewDelta } from '../proxy/registry-types.ts';
 import { ClusterView } from './cluster-view.ts';
-import type { KeyValue, StoreEvent } from './store.ts';
 
 const MEMBER = JSON.stringify({
   nonce: 'n',

@@ -1,8 +1,8 @@
-import type { ClaimKey, Member, MemberClaim, View, ViewDelta } from '../proxy/registry-types.ts';
 import type { FencingToken, Incarnation, LeafId, ProxyId } from '@xylem/base';
+import type { KeyValue, StoreEvent } from '@xylem/store/types';
+import type { ClaimKey, Member, MemberClaim, View, ViewDelta } from '../proxy/registry-types.ts';
 import { claimKey, parseKey, decodeClaim, decodeMember } from './records.ts';
 import type { MemberRecord } from './records.ts';
-import type { KeyValue, StoreEvent } from './store.ts';
 
 export interface MemberEntry {
   readonly record: MemberRecord;

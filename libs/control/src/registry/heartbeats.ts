@@ -1,5 +1,5 @@
 import type { Instant } from '@xylem/base';
-import type { LeaseId } from './types.ts';
+import type { LeaseId } from '@xylem/store/types';
 import type { Reactor } from './reactor.ts';
 import type { Attached, Session, Sessions } from './session.ts';
 

@@ -1,5 +1,5 @@
 import type { Instant } from '@xylem/base';
-import type { LeaseId } from './types.ts';
+import type { LeaseId } from '@xylem/store/types';
 
 /** A lease of the store, and its keepalives. Whether it is still there only the store says. */
 export class LeaseLife {

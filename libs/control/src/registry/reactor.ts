@@ -1,6 +1,6 @@
 import { Deadlines, Queue } from '@xylem/base';
 import type { Instant } from '@xylem/base';
-import type { KeyValue, StoreOperation, StoreOutcome, StoreResult, TxnOperation, TxnStep } from './store.ts';
+import type { KeyValue, StoreOperation, StoreOutcome, StoreResult, TxnOperation, TxnStep } from '@xylem/store/types';
 import type { RegistryConfig, RegistryEffect, RegistryReport } from './types.ts';
 
 /** Deadline of one store operation. */

@@ -1,4 +1,5 @@
 import type { Incarnation, ProxyId } from '@xylem/base';
+import type { KeyValue, StoreOutcome } from '@xylem/store/types';
 import { readMember } from './cluster-view.ts';
 import type { CheckedHello } from './hello-check.ts';
 import { memberKey, encodeRecord } from './records.ts';
@@ -7,7 +8,6 @@ import { LeaseLife } from './lease-life.ts';
 import { found, hasLapsed, restoredDetail, succeeded, txn } from './reactor.ts';
 import type { Reactor } from './reactor.ts';
 import type { Registering, Session, Sessions } from './session.ts';
-import type { KeyValue, StoreOutcome } from './store.ts';
 
 /** Attempts that follow each other at once, before pauses begin: contention is over in fewer. */
 const EAGER_ATTEMPTS = 4;

@@ -1,11 +1,10 @@
 import { Driver } from '@xylem/base';
 import type { Clock } from '@xylem/base';
+import type { StoreOperation, StoreOutcome, LeaseId } from '@xylem/store/types';
 import type { Member } from '../proxy/registry-types.ts';
 import type { RegistryCore } from './registry-core.ts';
-import type { StoreOperation, StoreOutcome } from './store.ts';
 import type {
   CloseReason,
-  LeaseId,
   RegistryEffect,
   RegistryEvent,
   RegistryReport,

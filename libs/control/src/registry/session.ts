@@ -1,11 +1,11 @@
 import type { Incarnation, Instant, ProxyId } from '@xylem/base';
+import type { StoreOperation, StoreOutcome } from '@xylem/store/types';
 import type { RegistryRefusal } from '../proxy/registry-types.ts';
 import type { CheckedHello } from './hello-check.ts';
 import type { SessionId, CloseReason, SessionIdentity } from './types.ts';
 import type { LeaseLife } from './lease-life.ts';
 import type { Reactor } from './reactor.ts';
 import type { Attendance } from './records.ts';
-import type { StoreOperation, StoreOutcome } from './store.ts';
 
 /** Lateness from which our own event loop, not the peer, is taken for the cause of a missed deadline. */
 const OWN_LAG_MS = 500;

@@ -1,7 +1,7 @@
+import type { ProxyId } from '@xylem/base';
+import type { LeaseId, StoreNews, StoreOperation, StoreOutcome } from '@xylem/store/types';
 import type { ClaimAnswer } from '../proxy/types.ts';
-import type { Instant, ProxyId } from '@xylem/base';
 import type { RegistryRefusal, RegistryReply } from '../proxy/registry-types.ts';
-import type { StoreEvent, StoreOperation, StoreOutcome } from './store.ts';
 
 /** Who the other end of a session is, from its verified certificate. */
 export type SessionIdentity =
@@ -71,20 +71,7 @@ export type RegistryEvent =
   | { readonly type: 'sessionClosed'; readonly session: SessionId }
   /** The outcome of a `request`; exactly one each. */
   | { readonly type: 'storeReplied'; readonly operation: number; readonly outcome: StoreOutcome }
-  /** The store acknowledged a keepalive. `ttlMs` 0: it knows no such lease. */
-  | { readonly type: 'leaseKeptAlive'; readonly lease: LeaseId; readonly sentAt: Instant; readonly ttlMs: number }
-  | { readonly type: 'watchOpened'; readonly watch: number }
-  /** All events of the revisions up to `revision` that were not told yet; whole revisions only. No events: progress. */
-  | {
-      readonly type: 'watchAdvanced';
-      readonly watch: number;
-      readonly revision: bigint;
-      readonly events: readonly StoreEvent[];
-    }
-  /** Revisions this watch still needed are gone. Ends the watch. */
-  | { readonly type: 'watchCompacted'; readonly watch: number }
-  /** Ends the watch. */
-  | { readonly type: 'watchLost'; readonly watch: number; readonly detail: string }
+  | StoreNews
   /** What was signed about the members has to be signed again: every session that is up to date gets a delta without changes. */
   | { readonly type: 'attestationDue' }
   /** The process is about to end: sessions move elsewhere. Nothing else is left to do. */
@@ -219,8 +206,6 @@ export interface RegistryStatus {
   readonly lists: number;
 }
 
-/** etcd's lease id; 0n is "no lease". */
-export type LeaseId = bigint;
 /** The host's name of one session stream, unique within the replica's process. */
 export type SessionId = string;
 

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import type { StoreHeader, StoreOperation } from '@xylem/store/types';
 import { Reactor } from './reactor.ts';
-import type { StoreHeader, StoreOperation } from './store.ts';
 import { DEFAULT_REGISTRY_CONFIG } from './types.ts';
 import type { RegistryEffect } from './types.ts';
 import { WatchCursor } from './watch-cursor.ts';

@@ -1,6 +1,6 @@
+import type { KeyValue, StoreEvent } from '@xylem/store/types';
 import { PREFIX, PREFIX_END } from './records.ts';
 import type { Reactor } from './reactor.ts';
-import type { KeyValue, StoreEvent } from './store.ts';
 
 export interface WatchConsumer {
   /** A complete list, exact as of `revision`. */

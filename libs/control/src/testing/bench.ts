@@ -1,4 +1,5 @@
 import assert from 'node:assert/strict';
+import type { StoreOperation, StoreOutcome } from '@xylem/store/types';
 import { DEFAULT_REGISTRY_CONFIG } from '../registry/types.ts';
 import type {
   SessionId,
@@ -11,7 +12,6 @@ import type {
   SessionRequest,
 } from '../registry/types.ts';
 import { RegistryCore } from '../registry/registry-core.ts';
-import type { StoreOperation, StoreOutcome } from '../registry/store.ts';
 import { TinyStore } from './tiny-store.ts';
 
 /** One root proxy's end of a session. */

@@ -1,4 +1,3 @@
-import { PREFIX } from '../registry/records.ts';
 import type {
   KeyValue,
   StoreEvent,
@@ -7,7 +6,8 @@ import type {
   StoreResult,
   TxnOperation,
   TxnStep,
-} from '../registry/store.ts';
+} from '@xylem/store/types';
+import { PREFIX } from '../registry/records.ts';
 
 const ABSENT = { createRevision: 0n, modRevision: 0n, value: undefined };
 

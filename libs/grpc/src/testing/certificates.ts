@@ -1,7 +1,7 @@
+import { webcrypto } from 'node:crypto';
 import 'reflect-metadata';
 import * as x509 from '@peculiar/x509';
-import { webcrypto } from 'node:crypto';
-import type { TlsMaterial, TlsSource } from '@xylem/trust';
+import type { TlsMaterial, TlsSource } from '@xylem/trust/pki';
 
 /** Certificates for tests of this lib: the product's come from @xylem/trust. */
 

@@ -5,10 +5,10 @@ import { join } from 'node:path';
 import { after, describe, it } from 'node:test';
 import fc from 'fast-check';
 import * as z from 'zod';
+import { parseHostPort } from '@xylem/net';
 import { commonKeys, identityKeys } from './common.ts';
 import { loadConfig } from './config.ts';
 import type { ConfigOutcome } from './config.ts';
-import { parseHostPort } from '@xylem/connection';
 import { durationMs, listenAddress, name, readableFile } from './schemas.ts';
 
 const directory = mkdtempSync(join(tmpdir(), 'xylem-config-'));

@@ -1,7 +1,7 @@
 import { accessSync, constants, statSync } from 'node:fs';
 import { foldCase } from '@xylem/base';
-import { formatHostPort, parseAddress, parseHostPort, quoteAddress } from '@xylem/connection';
-import type { HostPort } from '@xylem/connection';
+import { formatHostPort, parseAddress, parseHostPort, quoteAddress } from '@xylem/net';
+import type { HostPort } from '@xylem/net';
 import * as z from 'zod';
 
 /** Where a program listens: at a host's port, or at a socket file of this machine. */

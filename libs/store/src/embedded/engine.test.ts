@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { setTimeout as wait } from 'node:timers/promises';
-import type { StoreOutcome } from '@xylem/control';
+import type { StoreOutcome } from '../types.ts';
 import type { MvccChange } from '../mvcc/store.ts';
 import { Engine } from './engine.ts';
 

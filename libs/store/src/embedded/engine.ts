@@ -1,6 +1,6 @@
 import { randomBytes } from 'node:crypto';
 import { messageOf } from '@xylem/base';
-import type { LeaseId, StoreOperation, StoreOutcome } from '@xylem/control';
+import type { LeaseId, StoreOperation, StoreOutcome } from '../types.ts';
 import { MvccStore } from '../mvcc/store.ts';
 import type { MvccChange, MvccConfig } from '../mvcc/store.ts';
 import type { PauseAwareClock } from './clock.ts';

@@ -3,7 +3,7 @@ import { closeSync, fsyncSync, linkSync, mkdirSync, openSync, realpathSync, rmSy
 import { dirname, join, resolve } from 'node:path';
 import { DatabaseSync } from 'node:sqlite';
 import type { StatementSync } from 'node:sqlite';
-import type { KeyValue, StoreEvent } from '@xylem/control';
+import type { KeyValue, StoreEvent } from '../types.ts';
 import { checkStoreFormat, FORMAT_KEY, StoreFormatError } from '../format.ts';
 import type { LeaseGrant } from '../mvcc/leases.ts';
 import type { MvccChange, MvccState } from '../mvcc/store.ts';

@@ -1,6 +1,6 @@
 import { existsSync, mkdirSync, mkdtempSync, renameSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
-import type { StoreEvent } from '@xylem/control';
+import type { StoreEvent } from '../types.ts';
 import type { MvccChange } from '../mvcc/store.ts';
 import { holdsDeployment, largest, leaseSeconds, RestoreRefusedError } from '../restore.ts';
 import type { RestoreRequest } from '../restore.ts';

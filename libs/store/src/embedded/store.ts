@@ -1,5 +1,5 @@
 import { join } from 'node:path';
-import type { LeaseId, StoreOperation, StoreOutcome } from '@xylem/control';
+import type { LeaseId, StoreOperation, StoreOutcome } from '../types.ts';
 import type { RecordStore, StoreClient, StoreClientOptions } from '../port.ts';
 import { PauseAwareClock } from './clock.ts';
 import { Engine } from './engine.ts';

@@ -1,4 +1,4 @@
-import type { Compare, KeyValue, StoreEvent, StoreOperation, StoreOutcome, StoreResult } from '@xylem/control';
+import type { Compare, KeyValue, StoreEvent, StoreOperation, StoreOutcome, StoreResult } from '../types.ts';
 import type { StoreRequests } from './requests.ts';
 
 /**

@@ -1,7 +1,7 @@
 import type { ChannelCredentials } from '@grpc/grpc-js';
 import type { Instant } from '@xylem/base';
-import type { LeaseId } from '@xylem/control';
 import { etcd } from '@xylem/wire/etcd';
+import type { LeaseId } from '../types.ts';
 import { CHANNEL_OPTIONS, EndpointRing } from './endpoints.ts';
 import type { Endpoint } from './endpoints.ts';
 

@@ -1,4 +1,4 @@
-import type { StoreOperation } from '@xylem/control';
+import type { StoreOperation } from '../types.ts';
 import type { StoreCondition, StoreMaintenance } from '../port.ts';
 import { BASE_KEY } from './base.ts';
 import { CompactionPlanner } from './compaction.ts';

@@ -1,6 +1,6 @@
 import { status } from '@grpc/grpc-js';
 import { messageOf } from '@xylem/base';
-import type { StoreOutcome } from '@xylem/control';
+import type { StoreOutcome } from '../types.ts';
 
 type Failure = Exclude<StoreOutcome, { readonly status: 'done' }>;
 

@@ -1,6 +1,6 @@
 import { messageOf } from '@xylem/base';
-import type { StoreOperation, StoreOutcome, StoreResult, StoreHeader } from '@xylem/control';
 import type { Etcd3, IOptions } from 'etcd3';
+import type { StoreOperation, StoreOutcome, StoreResult, StoreHeader } from '../types.ts';
 import { CHANNEL_OPTIONS, EndpointRing, isSecure } from './endpoints.ts';
 import type { Endpoint, EtcdTls } from './endpoints.ts';
 import { failureOf } from './outcome.ts';

@@ -1,5 +1,5 @@
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { StoreOutcome, StoreOperation, TxnStep } from '@xylem/control';
+import type { StoreOutcome, StoreOperation, TxnStep } from '../types.ts';
 import { holdsDeployment, largest, leaseSeconds, RestoreRefusedError } from '../restore.ts';
 import type { RestoreRequest } from '../restore.ts';
 import { ALL_KEYS, isDurable, readSnapshot, SESSION_KEYS } from '../snapshot.ts';

@@ -1,5 +1,5 @@
 import type { ChannelCredentials } from '@grpc/grpc-js';
-import type { LeaseId, StoreOperation, StoreOutcome } from '@xylem/control';
+import type { LeaseId, StoreOperation, StoreOutcome } from '../types.ts';
 import type { RecordStore, StoreClient, StoreClientOptions } from '../port.ts';
 import { eventFromEtcd, outcomeFromEtcd, readBase, revisionToEtcd, toEtcd } from './base.ts';
 import { channelCredentials, EndpointRing, parseEndpoints } from './endpoints.ts';

@@ -1,9 +1,9 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { TestContext } from 'node:test';
-import type { LeaseId } from '@xylem/control';
 import { startEtcd, startEtcdCluster } from '@xylem/testkit';
 import type { EtcdProcess } from '@xylem/testkit';
+import type { LeaseId } from '../types.ts';
 import { put, Recorder, resultOf } from '../testing/recorder.ts';
 
 async function connected(t: TestContext): Promise<{ readonly etcd: EtcdProcess; readonly client: Recorder }> {

@@ -1,6 +1,6 @@
-import type { Compare, KeyValue, StoreEvent, StoreHeader, TxnOperation, TxnResult, TxnStep } from '@xylem/control';
 import type { mvcc } from '@xylem/wire/etcd';
 import type { ICompare, IKeyValue, IRequestOp, IResponseHeader, ITxnRequest, ITxnResponse } from 'etcd3';
+import type { Compare, KeyValue, StoreEvent, StoreHeader, TxnOperation, TxnResult, TxnStep } from '../types.ts';
 
 /** Between the core's operations and etcd's messages. Keys and values are UTF-8. */
 

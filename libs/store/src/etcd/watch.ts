@@ -1,9 +1,9 @@
 import { Metadata } from '@grpc/grpc-js';
 import type { ChannelCredentials, ClientDuplexStream, ServiceError } from '@grpc/grpc-js';
 import type { Instant } from '@xylem/base';
-import type { StoreEvent } from '@xylem/control';
 import { etcd } from '@xylem/wire/etcd';
 import type { mvcc } from '@xylem/wire/etcd';
+import type { StoreEvent } from '../types.ts';
 import type { KeyRange } from '../port.ts';
 import { CHANNEL_OPTIONS } from './endpoints.ts';
 import type { Endpoint } from './endpoints.ts';

@@ -1,5 +1,5 @@
 import type { Instant } from '@xylem/base';
-import type { LeaseId } from '@xylem/control';
+import type { LeaseId } from '../types.ts';
 
 /** Chance as an argument; every draw names its site. */
 export interface Random {

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import type { LeaseId, StoreResult, TxnStep } from '@xylem/control';
+import type { LeaseId, StoreResult, TxnStep } from '../types.ts';
 import type { Random } from './leases.ts';
 import { MvccStore } from './store.ts';
 import type { Changes, MvccConfig, Refusal } from './store.ts';

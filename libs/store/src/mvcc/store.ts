@@ -1,3 +1,4 @@
+import type { Instant } from '@xylem/base';
 import type {
   Compare,
   KeyValue,
@@ -8,8 +9,7 @@ import type {
   StoreResult,
   TxnOperation,
   TxnStep,
-} from '@xylem/control';
-import type { Instant } from '@xylem/base';
+} from '../types.ts';
 import { Leases } from './leases.ts';
 import type { LeaseGrant, Random } from './leases.ts';
 

@@ -1,4 +1,4 @@
-import type { TxnStep } from '@xylem/control';
+import type { TxnStep } from '../types.ts';
 import { openEmbeddedStore } from '../embedded/store.ts';
 
 /**

@@ -3,7 +3,7 @@ import type { KeyObject } from 'node:crypto';
 import { existsSync, lstatSync, readdirSync, readlinkSync, renameSync, rmSync, statSync, symlinkSync } from 'node:fs';
 import { join } from 'node:path';
 import { messageOf } from '@xylem/base';
-import type { HttpProxy } from '@xylem/connection';
+import type { HttpProxy } from '@xylem/net';
 import * as z from 'zod';
 import { makePrivateKey, publicKeyOf } from '../certificates/keys.ts';
 import { identityUri } from '../certificates/identity.ts';

@@ -1,6 +1,6 @@
-import { ConnectError, formatHostPort, openTls, SERVER_CLOSED } from '@xylem/connection';
 import { connect as startTls } from 'node:tls';
 import type { ConnectionOptions, TLSSocket } from 'node:tls';
+import { ConnectError, formatHostPort, openTls, SERVER_CLOSED } from '@xylem/net';
 import { EnrolmentError } from './enrolment-error.ts';
 import type { EnrolmentAddress } from '../credentials/identity-folder.ts';
 import { describeIdentity } from '../certificates/identity.ts';

@@ -1,4 +1,4 @@
-import type { ConnectStage } from '@xylem/connection';
+import type { ConnectStage } from '@xylem/net';
 
 /** How far an exchange with an enrolment listener came. `answer`: the registry said so itself. */
 export type EnrolmentStage = ConnectStage | 'http' | 'answer';

@@ -1,5 +1,5 @@
-import { formatHostPort } from '@xylem/connection';
-import type { HttpProxy } from '@xylem/connection';
+import { formatHostPort } from '@xylem/net';
+import type { HttpProxy } from '@xylem/net';
 import type * as z from 'zod';
 import { beginRenewal, installIdentity, nextKey, prepareIdentityFolder } from '../credentials/identity-folder.ts';
 import type { EnrolmentAddress, IdentityFacts, StoredIdentity } from '../credentials/identity-folder.ts';

@@ -1,6 +1,6 @@
 import { status as Status } from '@grpc/grpc-js';
 import type { MethodDefinition } from '@grpc/grpc-js';
-import { AuditError } from '@xylem/trust';
+import { AuditError } from '@xylem/trust/audit';
 import { handleUnary, StatusError } from '@xylem/grpc';
 import type { MethodBinding } from '@xylem/grpc';
 import { ROLE_OF_METHOD } from '../../authorise.ts';

@@ -1,7 +1,9 @@
 import { normalizeGroupName, normalizeUserName } from '@xylem/base';
-import type { AuditLog, IdentityRecord, JoinRole, Behind, TokenRecord } from '@xylem/trust';
+import type { AuditLog } from '@xylem/trust/audit';
+import { IDENTITIES_PREFIX, TOKENS_PREFIX, USERS_PREFIX, decodeIdentity, decodeToken } from '@xylem/trust/pki';
+import type { IdentityRecord, JoinRole, Behind, TokenRecord } from '@xylem/trust/pki';
 import type { MethodBinding } from '@xylem/grpc';
-import { IDENTITIES_PREFIX, TOKENS_PREFIX, USERS_PREFIX, decodeIdentity, decodeToken, userPinOf } from '@xylem/trust';
+import { userPinOf } from '@xylem/trust/tokens';
 import { format1TokenSources } from '@xylem/wire';
 import { AdminService, admin } from '@xylem/wire/admin';
 import type { Access } from '../../access/open.ts';

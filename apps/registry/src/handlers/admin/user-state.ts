@@ -1,4 +1,4 @@
-import { userKey } from '@xylem/trust';
+import { userKey } from '@xylem/trust/pki';
 import type { admin } from '@xylem/wire/admin';
 import { decodeUser } from '../../access/user-record.ts';
 import type { Mirror } from '../../authority/mirror.ts';

@@ -1,0 +1,44 @@
+import { fileURLToPath } from 'node:url';
+import { DOMAIN } from '@xylem/harness';
+import type { ProxyPart, Service, Rig } from '@xylem/harness';
+
+const AGENTS_PER_PROCESS = 5_000;
+const PATIENCE_MS = 1_800_000;
+
+/** Leaf agents `leaf-0/a1`, `leaf-1/a1` and so on, in few processes. */
+export class Agents {
+  readonly #rig: Rig;
+  readonly #processes: readonly Service[];
+
+  private constructor(rig: Rig, processes: readonly Service[]) {
+    this.#rig = rig;
+    this.#processes = processes;
+  }
+
+  static async start(rig: Rig, count: number): Promise<Agents> {
+    const processes: Service[] = [];
+    for (let first = 0; first < count; first += AGENTS_PER_PROCESS) {
+      const certificates = await rig.manyAgents(first, Math.min(AGENTS_PER_PROCESS, count - first));
+      const args = [fileURLToPath(new URL('./processes/agents.ts', import.meta.url)), DOMAIN, certificates];
+      processes.push(rig.run(`agents-${first}`, process.execPath, args));
+    }
+    return new Agents(rig, processes);
+  }
+
+  /** Has every agent claim all of these root proxies, and keep them; resolves with the seconds that this took. */
+  async claim(...proxies: readonly ProxyPart[]): Promise<number> {
+    const since = performance.now();
+    const wanted = proxies.map(({ id, addresses }) => `${id}=${addresses.public}`).join(' ');
+    for (const process of this.#processes) process.tell(wanted);
+    const answers = this.#processes.map((process) => {
+      const answered = (): true | undefined => {
+        if (process.exit !== undefined) throw process.failure('ended:');
+        const events = this.#rig.recorder.events('agents.claimed', process.name, since);
+        return events.some(({ fields }) => fields['proxies'] === wanted) ? true : undefined;
+      };
+      return this.#rig.recorder.until(`${process.name} have claimed ${wanted}`, answered, PATIENCE_MS);
+    });
+    await Promise.all(answers);
+    return (performance.now() - since) / 1_000;
+  }
+}

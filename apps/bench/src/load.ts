@@ -1,0 +1,113 @@
+import { once } from 'node:events';
+import { connect } from 'node:net';
+import type { Socket } from 'node:net';
+import { connectRequest } from '@xylem/harness';
+
+export type Direction = 'up' | 'down';
+
+/** Where users come in on this machine. */
+export interface Entrance {
+  readonly port: number;
+  /** What the user asks for by CONNECT; undefined: the port itself leads to the node. */
+  readonly node?: string;
+}
+
+const READ_BYTES = 262_144;
+const CHUNK = Buffer.alloc(65_536, 0x78);
+const DIAL_DEADLINE_MS = 20_000;
+const TRANSFER_DEADLINE_MS = 240_000;
+
+/** A user's connection to processes/node.ts. All connections read into one buffer, so that the user's side leaves no garbage. */
+export class LoadConnection {
+  static readonly #buffer = Buffer.allocUnsafe(READ_BYTES);
+  readonly #socket: Socket;
+  #onRead: (bytes: Buffer) => void = () => undefined;
+
+  private constructor(port: number) {
+    const callback = (bytes: number, buffer: Uint8Array): boolean => {
+      this.#onRead(Buffer.from(buffer.buffer, buffer.byteOffset, bytes));
+      return true;
+    };
+    this.#socket = connect({
+      port,
+      host: '127.0.0.1',
+      noDelay: true,
+      onread: { buffer: LoadConnection.#buffer, callback },
+    });
+  }
+
+  /** Resolves once the entrance has taken the connection, which for ssh, frp and others says nothing of the node. */
+  static async open({ port, node }: Entrance): Promise<LoadConnection> {
+    const connection = new LoadConnection(port);
+    await once(connection.#socket, 'connect', { signal: AbortSignal.timeout(DIAL_DEADLINE_MS) });
+    if (node === undefined) return connection;
+    let answer = '';
+    const answered = connection.#until((bytes) => {
+      answer += bytes.toString('latin1');
+      return answer.includes('\r\n\r\n');
+    }, DIAL_DEADLINE_MS);
+    connection.#socket.write(connectRequest(`127.0.0.1:${port}`, node));
+    await answered;
+    if (!answer.startsWith('HTTP/1.1 200')) throw new Error(`${node}: ${answer.split('\r\n')[0]}`);
+    return connection;
+  }
+
+  /** Moves the bytes all the way to the node or from it. */
+  async transfer(direction: Direction, bytes: number): Promise<void> {
+    let left = direction === 'down' ? bytes : 1;
+    const done = this.#until((chunk) => (left -= chunk.length) <= 0, TRANSFER_DEADLINE_MS);
+    this.#request(direction === 'down' ? 'd' : 'u', bytes);
+    if (direction === 'up') await this.#pour(bytes);
+    await done;
+  }
+
+  /** Makes the node echo from now on. */
+  startEcho(): void {
+    this.#request('e', 0);
+  }
+
+  async echo(message: Buffer): Promise<void> {
+    let left = message.length;
+    const back = this.#until((chunk) => (left -= chunk.length) <= 0, DIAL_DEADLINE_MS);
+    this.#socket.write(message);
+    await back;
+  }
+
+  close(): void {
+    this.#socket.destroy();
+  }
+
+  /** Leaves in one packet with what follows in the same turn: two small packets would wait for an acknowledgement somewhere. */
+  #request(what: string, bytes: number): void {
+    const request = Buffer.alloc(9);
+    request.write(what, 'latin1');
+    request.writeBigUInt64BE(BigInt(bytes), 1);
+    this.#socket.cork();
+    this.#socket.write(request);
+    process.nextTick(() => this.#socket.uncork());
+  }
+
+  async #pour(bytes: number): Promise<void> {
+    for (let left = bytes; left > 0; left -= CHUNK.length) {
+      const chunk = left < CHUNK.length ? CHUNK.subarray(0, left) : CHUNK;
+      if (!this.#socket.write(chunk)) await once(this.#socket, 'drain');
+    }
+  }
+
+  /** Resolves when `enough` says so of something read; rejects when the connection ends first. */
+  #until(enough: (bytes: Buffer) => boolean, deadlineMs: number): Promise<void> {
+    const { promise, resolve, reject } = Promise.withResolvers<void>();
+    const fail = (): void => reject(new Error('the connection ended before its time'));
+    const timer = setTimeout(() => reject(new Error(`nothing within ${deadlineMs} ms`)), deadlineMs);
+    this.#onRead = (bytes) => {
+      if (enough(bytes)) resolve();
+    };
+    this.#socket.once('error', fail);
+    this.#socket.once('close', fail);
+    return promise.finally(() => {
+      clearTimeout(timer);
+      this.#socket.off('error', fail);
+      this.#socket.off('close', fail);
+    });
+  }
+}

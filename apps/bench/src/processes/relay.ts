@@ -1,0 +1,31 @@
+/**
+ * A plain TCP relay, the least that a hop costs in Node: `relay.ts <listening port> <port> [node.leaf:port file]`. With a node's name
+ * the second port is a front door, which the relay asks for that node by the access token in the file.
+ */
+import { readFileSync } from 'node:fs';
+import { connect, createServer } from 'node:net';
+import type { Socket } from 'node:net';
+import { openConnect, logInAt } from '@xylem/harness';
+
+const [listen = '', to = '', node, login] = process.argv.slice(2);
+if (login !== undefined) logInAt(`127.0.0.1:${to}`, readFileSync(login, 'utf8'));
+
+function pass(from: Socket, into: Socket): void {
+  from.on('error', () => into.destroy());
+  from.on('close', () => into.destroy());
+  from.pipe(into);
+}
+
+async function relay(inner: Socket): Promise<void> {
+  const direct = { port: Number(to), host: '127.0.0.1', allowHalfOpen: true, noDelay: true };
+  const outer = node === undefined ? connect(direct) : await openConnect(`127.0.0.1:${to}`, node);
+  outer.setNoDelay(true);
+  pass(inner, outer);
+  pass(outer, inner);
+}
+
+const server = createServer({ allowHalfOpen: true, noDelay: true }, (inner) => {
+  relay(inner).catch(() => inner.destroy());
+});
+server.listen(Number(listen), '127.0.0.1');
+process.stdin.on('end', () => process.exit(0)).resume();

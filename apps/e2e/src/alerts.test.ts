@@ -1,0 +1,130 @@
+/** Metrics as an operator uses them: a real Prometheus scrapes real services, with the rules and the dashboard of `deploy/`. */
+import assert from 'node:assert/strict';
+import { execFileSync, spawnSync } from 'node:child_process';
+import { readFileSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { after, before, test } from 'node:test';
+import { EVENT } from '@xylem/service';
+import { etcdctl, programPath, raiseNoSpaceAlarm, startEtcd } from '@xylem/testkit';
+import type { EtcdProcess } from '@xylem/testkit';
+import { z } from 'zod';
+import { EchoConnection, openConnect, ECHO_PORT, REPOSITORY, Rig } from '@xylem/harness';
+import type { ProxyPart, Service } from '@xylem/harness';
+import { Prometheus } from './support/prometheus.ts';
+
+const DEADLINE_MS = 20_000;
+const OBSERVABILITY = join(REPOSITORY, 'deploy', 'observability');
+const RULES = join(OBSERVABILITY, 'alerts', 'xylem.yml');
+/** No route leads there. */
+const NOWHERE = '255.255.255.255:9';
+
+/** This gauge was released with a `quantile` label, and queries depend on it. */
+const KNOWN_LINT = 'process_event_loop_delay_seconds non-summary metrics should not have "quantile" label';
+
+const dashboard = z.object({
+  panels: z.array(z.object({ title: z.string(), targets: z.array(z.object({ expr: z.string() })) })),
+});
+
+let etcd: EtcdProcess;
+let rig: Rig;
+let p1: ProxyPart;
+let p2: ProxyPart;
+let registry: Service;
+let tokyo: Service;
+let prometheus: Prometheus;
+let targets: readonly string[];
+
+/** Registers an agent as joined: its site counts from then on, also when no agent is there. */
+async function register(leaf: string): Promise<void> {
+  const identity = `leaf/${leaf}/agent/a1`;
+  const times = { issuedAtMs: Date.now(), notAfterMs: Date.now() + 3_600_000 };
+  const record = { identity, generation: 1, key: '', previousKey: '', root: '', trust: 1, ...times };
+  await etcdctl(etcd.endpoint, ['put', `/xylem/authority/v1/identities/${identity}`], JSON.stringify(record));
+}
+
+before(async () => {
+  etcd = await startEtcd();
+  await Promise.all(['berlin', 'tokyo'].map(register));
+  rig = await Rig.create({ etcd: [etcd.endpoint], leaseTtlMs: 2_000, heartbeatIntervalMs: 500 });
+  registry = await rig.startRegistry();
+  [p1, p2] = await Promise.all([rig.startProxy('p1'), rig.startProxy('p2')]);
+  const root = p1.addresses.public;
+  const [started] = rig.recorder.events(EVENT.serviceStarted, 'registry');
+  targets = [`127.0.0.1:${String(started?.fields['opsPort'])}`, p1.addresses.ops, p2.addresses.ops];
+  // Without the patience that keeps operators asleep when something mends itself.
+  const rules = join(rig.folder, 'alerts.yml');
+  writeFileSync(rules, readFileSync(RULES, 'utf8').replaceAll(/^ +for: .*\n/gm, ''));
+  [prometheus, tokyo] = await Promise.all([
+    Prometheus.start(rig, rules, { registry: targets.slice(0, 1), 'root-proxy': targets.slice(1) }),
+    rig.startAgent('tokyo', 'a1', { root, echo: NOWHERE }),
+    rig.startAgent('berlin', 'a1', { root }),
+  ]);
+});
+
+after(async () => {
+  await rig.close();
+  await etcd.dispose();
+});
+
+test('no panel of the dashboard is empty, and no alert fires while all is well', async () => {
+  const served = async () => ((await prometheus.query('xylem_claims == 2')).length === 2 ? true : undefined);
+  await prometheus.until('both sites have two root proxies', served, DEADLINE_MS);
+  // A rate needs the count from before the first dial.
+  const scraped = async () => ((await prometheus.query('xylem_dial_seconds_count')).length === 2 ? true : undefined);
+  await prometheus.until('both root proxies are scraped', scraped, DEADLINE_MS);
+  const echo = await EchoConnection.open(p1.addresses.public, `echo.berlin:${ECHO_PORT}`);
+  await echo.exchange();
+  await echo.end();
+  const { panels } = dashboard.parse(JSON.parse(readFileSync(join(OBSERVABILITY, 'dashboards', 'xylem.json'), 'utf8')));
+  assert.ok(panels.length > 0);
+  for (const { title, targets: queries } of panels) {
+    for (const { expr } of queries) {
+      const query = expr.replaceAll('$__rate_interval', '1m');
+      const filled = async (): Promise<true | undefined> => {
+        const values = await prometheus.query(query);
+        return values.length > 0 && !values.some(Number.isNaN) ? true : undefined;
+      };
+      await prometheus.until(`${title}: ${query}`, filled, DEADLINE_MS);
+    }
+  }
+  assert.deepEqual(await prometheus.alerts(), []);
+});
+
+test('promtool accepts the rules and the metrics', async () => {
+  const promtool = programPath('promtool', 'prometheus');
+  execFileSync(promtool, ['check', 'rules', RULES]);
+  for (const target of targets) {
+    const input = await (await fetch(`http://${target}/metrics`)).text();
+    const { stdout, stderr } = spawnSync(promtool, ['check', 'metrics'], { input, encoding: 'utf8' });
+    assert.deepEqual([...new Set(`${stdout}${stderr}`.trim().split('\n'))], [KNOWN_LINT], target);
+  }
+});
+
+test('each alert fires when its time has come', async () => {
+  const fires = (name: string, label: string, value: string | undefined): Promise<true> => {
+    const look = async (): Promise<true | undefined> => {
+      const alerts = await prometheus.alerts();
+      return alerts.some((alert) => alert['alertname'] === name && alert[label] === value) ? true : undefined;
+    };
+    return prometheus.until(`${name} fires`, look, DEADLINE_MS);
+  };
+  await rig.credentials('p1', { kind: 'proxy', proxy: 'p1' }, 600_000);
+  const dials = Array.from({ length: 8 }, () => openConnect(p1.addresses.public, `echo.tokyo:${ECHO_PORT}`));
+  for (const { status } of await Promise.allSettled(dials)) assert.equal(status, 'rejected');
+  await Promise.all([
+    fires('XylemCertificateEnds', 'instance', p1.addresses.ops),
+    fires('XylemDialsFail', 'severity', 'critical'),
+  ]);
+  tokyo.kill('SIGKILL');
+  p2.service.kill('SIGKILL');
+  await Promise.all([
+    fires('XylemSiteWithoutAgent', 'leaf', 'tokyo'),
+    fires('XylemRootProxyLost', 'severity', 'critical'),
+  ]);
+  await raiseNoSpaceAlarm(etcd);
+  await fires('XylemStoreUnwritable', 'cause', 'quota');
+  etcd.stop();
+  await fires('XylemStoreAway', 'instance', targets[0]);
+  registry.kill('SIGKILL');
+  await fires('XylemRegistryAway', 'instance', p1.addresses.ops);
+});

@@ -1,0 +1,156 @@
+/** Backup under write load, loss of the machine, and restore on an empty one, with real processes. */
+import assert from 'node:assert/strict';
+import {
+  copyFileSync,
+  existsSync,
+  mkdirSync,
+  readFileSync,
+  renameSync,
+  rmSync,
+  statSync,
+  writeFileSync,
+} from 'node:fs';
+import { join } from 'node:path';
+import { test } from 'node:test';
+import { GrpcChannel } from '@xylem/grpc';
+import { startEtcd } from '@xylem/testkit';
+import { memoryTlsSource, readIdentityFacts, readIdentityFolder } from '@xylem/trust/pki';
+import { admin, AdminService } from '@xylem/wire/admin';
+import { parseDocument } from 'yaml';
+import { etcdStore, eventually, Machine, setKeys } from './support/machine.ts';
+
+const LIMIT = { timeout: 280_000 };
+const SHORT_CERTIFICATES = { authority: { certificateTtlMs: 30_000 } };
+
+/** Adds users `load-1`, `load-2`, ... in order while `work` runs. Resolves with how many there were before it started. */
+async function underWriteLoad(dir: string, work: () => Promise<void>): Promise<number> {
+  const channel = new GrpcChannel({
+    address: String(parseDocument(readFileSync(join(dir, 'registry.yaml'), 'utf8')).get('listen')),
+    tls: memoryTlsSource(readIdentityFolder(join(dir, 'admin')).material),
+    serverName: 'registry.xylem.internal',
+  });
+  const state = { added: 0, isDone: false };
+  const add = async (): Promise<void> => {
+    const request = admin.PutUserRequest.fromPartial({ name: `load-${state.added + 1}` });
+    await channel.unary(AdminService.putUser, request, 30_000);
+    state.added += 1;
+  };
+  while (state.added < 20) await add();
+  const before = state.added;
+  const load = async (): Promise<void> => {
+    while (!state.isDone) await add();
+  };
+  await Promise.all([load(), work().finally(() => (state.isDone = true))]).finally(() => channel.close());
+  assert.ok(state.added > before, 'there were writes during the backup');
+  return before;
+}
+
+/** The users of the load are a prefix of those that were added. */
+async function assertConsistent(machine: Machine, dir: string, atLeast: number): Promise<void> {
+  const listed = await machine.run(['users', 'ls', '--admin-dir', join(dir, 'admin')]);
+  const numbers = [...listed.matchAll(/load-(\d+)/g)].map(([, n]) => Number(n));
+  assert.ok(numbers.length >= atLeast, listed);
+  assert.equal(Math.max(...numbers), numbers.length);
+}
+
+async function revisionOf(machine: Machine): Promise<bigint> {
+  const status = await machine.run(['status', '--json']);
+  return BigInt(/"revision": ?"?(\d+)/.exec(status)?.[1] ?? assert.fail(status));
+}
+
+async function renews(machine: Machine, name: string): Promise<void> {
+  const file = join(machine.home, name, 'leaf-agent.yaml');
+  const directory = String(parseDocument(readFileSync(file, 'utf8')).getIn(['identity', 'dir']));
+  const before = readIdentityFacts(directory)?.generation ?? assert.fail(directory);
+  await eventually(() => String((readIdentityFacts(directory)?.generation ?? 0) > before), /true/);
+}
+
+test('xylem server is restored on an empty machine, and nobody joins or logs in again', LIMIT, async (t) => {
+  const machine = new Machine(t);
+  const [lost, fresh, file] = [
+    join(machine.home, 'lost'),
+    join(machine.home, 'new place'),
+    join(machine.home, 'b.age'),
+  ];
+  const server = await machine.server(lost, SHORT_CERTIFICATES);
+  await machine.agent(lost, 'early');
+  await machine.reaches('early');
+  const passphrase = ['--passphrase-file', machine.secret('passphrase', 'correct horse\n')];
+  const backup = ['backup', file, '--admin-dir', join(lost, 'admin'), ...passphrase];
+  const added = await underWriteLoad(lost, async () =>
+    assert.match(await machine.run(backup), /^0 .*b\.age: backup of xylem\.internal/),
+  );
+  assert.equal(statSync(file).mode & 0o777, 0o600);
+  assert.match(await machine.run(backup), /^2 .*already exists/);
+  assert.match(readFileSync(join(lost, 'registry.audit'), 'utf8'), /backup\.created.*user\/admin@r1/);
+  await machine.agent(lost, 'late');
+  await machine.reaches('late');
+  const revision = await revisionOf(machine);
+  assert.match(await machine.run(['restore', file, '--dir', lost, '--force', ...passphrase]), /^1 .*is in use; stop/);
+  await server.stop('SIGKILL');
+  rmSync(lost, { recursive: true });
+
+  const restore = ['restore', file, '--dir', fresh];
+  assert.match(await machine.run(restore), /^2 .*is encrypted; give its passphrase/);
+  assert.match(await machine.run([...restore, ...passphrase]), /^0 restored the backup/);
+  await machine.start(['server', '--dir', fresh]).until(/more machines/);
+  await Promise.all([
+    machine.reaches('early'),
+    machine.reaches('late'),
+    renews(machine, 'early'),
+    renews(machine, 'late'),
+  ]);
+  assert.ok((await revisionOf(machine)) > revision);
+  await assertConsistent(machine, fresh, added);
+  assert.match(readFileSync(join(fresh, 'registry.audit'), 'utf8'), /backup\.restored/);
+  assert.ok(!existsSync(lost));
+});
+
+test('a registry is restored into an empty etcd while its root proxy and agent keep running', LIMIT, async (t) => {
+  const machine = new Machine(t);
+  const [first, second] = await Promise.all([startEtcd(), startEtcd()]);
+  t.after(() => Promise.all([first.dispose(), second.dispose()]));
+  const [lost, fresh, file] = [join(machine.home, 'lost'), join(machine.home, 'new'), join(machine.home, 'backup')];
+  await (await machine.server(lost, { ...etcdStore(first.endpoint), ...SHORT_CERTIFICATES })).stop();
+  // The root proxy moves to a machine of its own.
+  const proxyConfig = join(machine.home, 'root-proxy.yaml');
+  renameSync(join(lost, 'root-proxy.yaml'), proxyConfig);
+  renameSync(join(lost, 'p1'), join(machine.home, 'p1'));
+  setKeys(proxyConfig, { identity: { dir: join(machine.home, 'p1') }, audit: {} });
+  const registry = machine.start(['registry', '--config', join(lost, 'registry.yaml'), '--log-level', 'info']);
+  await registry.until(/service\.started/);
+  machine.start(['root-proxy', '--config', proxyConfig]);
+  await machine.agent(lost, 'early');
+  await machine.reaches('early');
+  const backup = ['backup', file, '--admin-dir', join(lost, 'admin')];
+  const added = await underWriteLoad(lost, async () =>
+    assert.match(await machine.run(backup), /^0 .*is not encrypted/s),
+  );
+  // The restored policy has a lower version than the one that root proxy and agent know.
+  const policy = machine.secret('policy.yaml', 'admins: [alice]\nrules: []\n');
+  assert.match(await machine.run(['policy', 'set', policy, '--admin-dir', join(lost, 'admin')]), /^0 /);
+  const revision = await revisionOf(machine);
+  assert.match(
+    await machine.run(['restore', file, '--config', join(lost, 'registry.yaml')]),
+    /^1 .*already holds a deployment/,
+  );
+  await Promise.all([registry.stop('SIGKILL'), first.kill()]);
+
+  setKeys(join(lost, 'registry.yaml'), etcdStore(second.endpoint));
+  assert.match(
+    await machine.run(['registry', '--config', join(lost, 'registry.yaml')]),
+    /^1 .*refusing to create a new CA/s,
+  );
+  const config = join(fresh, 'registry.yaml');
+  mkdirSync(fresh);
+  copyFileSync(join(lost, 'registry.yaml'), config);
+  rmSync(lost, { recursive: true });
+  setKeys(config, { dataDir: fresh, audit: {} });
+  writeFileSync(`${file}.cut`, readFileSync(file).subarray(0, -10));
+  assert.match(await machine.run(['restore', `${file}.cut`, '--config', config]), /^2 .*is truncated or corrupt/);
+  assert.match(await machine.run(['restore', file, '--config', config]), /^0 restored the backup/);
+  await machine.start(['registry', '--config', config, '--log-level', 'info']).until(/member\.registered/);
+  await Promise.all([machine.reaches('early'), renews(machine, 'early')]);
+  assert.ok((await revisionOf(machine)) > revision);
+  await assertConsistent(machine, fresh, added);
+});

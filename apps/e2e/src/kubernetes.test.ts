@@ -1,0 +1,200 @@
+/** The Helm charts, and joining with the rights that they give, on a real API server of Kubernetes. No container runs. */
+import assert from 'node:assert/strict';
+import { execFileSync, spawn, spawnSync } from 'node:child_process';
+import { copyFileSync, mkdirSync, mkdtempSync, readFileSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { after, before, test } from 'node:test';
+import { setTimeout as pause } from 'node:timers/promises';
+import { freeAddress, guardChild, startEtcd } from '@xylem/testkit';
+import type { EtcdProcess } from '@xylem/testkit';
+import { stringify } from 'yaml';
+import { childEnvironment, xylemCommand, REPOSITORY } from '@xylem/harness';
+import { JoinedDeployment } from './support/joined.ts';
+
+const PROGRAMS = ['kubernetes-server=1.34.3', 'kubernetes-client=1.34.3', 'kubernetes-helm=4.2.0'];
+const CHARTS = join(REPOSITORY, 'deploy', 'charts');
+const DEADLINE_MS = 30_000;
+const LIMIT_MS = 120_000;
+const POLL_MS = 100;
+const IN = '--namespace=edge';
+
+const ANYWHERE = {
+  image: { repository: 'registry.example/xylem', tag: '1.2.3', pullPolicy: 'Always', pullSecrets: [{ name: 'pull' }] },
+  storageClassName: 'fast',
+  monitoring: true,
+  nodeSelector: { disk: 'ssd' },
+  tolerations: [{ key: 'edge', operator: 'Exists' }],
+};
+const PART = {
+  replicas: 3,
+  config: { log: { level: 'debug' } },
+  storage: '1Gi',
+  resources: { requests: { cpu: 1 }, limits: { cpu: 1 } },
+};
+/** Every value that the charts document, each other than its default. */
+const VALUES = {
+  xylem: {
+    ...ANYWHERE,
+    address: 'root.example:443',
+    policy: { rules: [{ name: 'all', allow: ['everyone'], leaves: ['*'], nodes: ['*'] }] },
+    service: { type: 'NodePort', annotations: { team: 'edge' }, externalTrafficPolicy: 'Cluster' },
+    rootProxy: PART,
+    registry: PART,
+    etcd: { endpoints: ['https://etcd-0.etcd:2379'], secretName: 'etcd-client' },
+  },
+  'xylem-agent': {
+    ...ANYWHERE,
+    ...PART,
+    leaf: 'berlin',
+    root: 'root.example:443',
+    nodes: [{ name: 'web', ports: [{ port: 80, address: 'web.shop:80' }] }],
+    joinSecret: 'lines',
+  },
+};
+
+const skip = spawnSync('micromamba', ['--version']).status !== 0 && 'micromamba brings the API server, and is not here';
+const folder = mkdtempSync(join(tmpdir(), 'xylem-kubernetes-'));
+const path = (...names: readonly string[]): string => join(folder, ...names);
+const [HELM, KUBECTL] = [path('programs', 'bin', 'helm'), path('programs', 'bin', 'kubectl')];
+let address: string;
+let etcd: EtcdProcess | undefined;
+
+function run(program: string, ...args: readonly string[]): string {
+  const env = { ...process.env, KUBECONFIG: path('config'), HELM_CACHE_HOME: path('helm') };
+  return execFileSync(program, args, { env, encoding: 'utf8', stdio: ['ignore', 'pipe', 'pipe'] });
+}
+
+/** Starts a server of Kubernetes that ends with this process. */
+function serve(program: string, flags: Readonly<Record<string, string>>): void {
+  const args = Object.entries(flags).map(([name, value]) => `--${name}=${value}`);
+  guardChild(spawn(path('programs', 'bin', program), args, { stdio: 'ignore' }), folder);
+}
+
+/** Asks until `look` answers with true. Rejects after the deadline with what it threw last. */
+async function until(what: string, look: () => boolean): Promise<void> {
+  let cause: unknown;
+  for (const end = performance.now() + DEADLINE_MS; performance.now() < end; await pause(POLL_MS)) {
+    try {
+      if (look()) return;
+    } catch (error) {
+      cause = error;
+    }
+  }
+  throw new Error(`not within ${DEADLINE_MS} ms: ${what}`, { cause });
+}
+
+/** The names of all values in a YAML file. */
+function namesIn(file: string): readonly string[] {
+  return [...readFileSync(file, 'utf8').matchAll(/^ *(\w+):/gm)].map(([, name = '']) => name);
+}
+
+/** What the operator of Prometheus brings to a cluster, without its rules for the content. */
+function monitoringKind(kind: string): object {
+  const plural = `${kind.toLowerCase()}s`;
+  const schema = { openAPIV3Schema: { type: 'object', 'x-kubernetes-preserve-unknown-fields': true } };
+  return {
+    apiVersion: 'apiextensions.k8s.io/v1',
+    kind: 'CustomResourceDefinition',
+    metadata: { name: `${plural}.monitoring.coreos.com` },
+    spec: {
+      group: 'monitoring.coreos.com',
+      scope: 'Namespaced',
+      names: { kind, plural },
+      versions: [{ name: 'v1', served: true, storage: true, schema }],
+    },
+  };
+}
+
+before(async () => {
+  if (skip !== false) return;
+  const create = ['create', '-y', '-q', '-p', path('programs'), '-c', 'conda-forge', ...PROGRAMS];
+  execFileSync('micromamba', create, { timeout: LIMIT_MS });
+  etcd = await startEtcd();
+  address = await freeAddress();
+  const key = path('accounts.pem');
+  execFileSync('openssl', ['genrsa', '-out', key], { stdio: 'ignore' });
+  writeFileSync(path('tokens.csv'), 'secret,admin,1,system:masters\n');
+  serve('kube-apiserver', {
+    'etcd-servers': etcd.endpoint,
+    'bind-address': '127.0.0.1',
+    'secure-port': address.split(':')[1] ?? '',
+    'cert-dir': path('certificates'),
+    'token-auth-file': path('tokens.csv'),
+    'authorization-mode': 'RBAC',
+    'service-cluster-ip-range': '10.96.0.0/16',
+    'service-account-issuer': 'https://kubernetes.test',
+    'service-account-key-file': key,
+    'service-account-signing-key-file': key,
+    'disable-admission-plugins': 'ServiceAccount',
+  });
+  const cluster = { server: `https://${address}`, 'certificate-authority': path('certificates', 'apiserver.crt') };
+  const config = {
+    clusters: [{ name: 'test', cluster }],
+    users: [{ name: 'test', user: { token: 'secret' } }],
+    contexts: [{ name: 'test', context: { cluster: 'test', user: 'test' } }],
+    'current-context': 'test',
+  };
+  writeFileSync(path('config'), stringify(config));
+  await until('the API server is ready', () => run(KUBECTL, 'get', '--raw=/readyz') === 'ok');
+  serve('kube-controller-manager', { kubeconfig: path('config'), controllers: 'statefulset', 'leader-elect': 'false' });
+  const kinds = ['PodMonitor', 'PrometheusRule'].map(monitoringKind);
+  writeFileSync(path('kinds'), stringify({ apiVersion: 'v1', kind: 'List', items: kinds }));
+  run(KUBECTL, 'create', '-f', path('kinds'));
+  run(KUBECTL, 'wait', '--for=condition=Established', '-f', path('kinds'));
+});
+after(async () => etcd?.dispose());
+
+for (const [chart, values] of Object.entries(VALUES)) {
+  test(`chart ${chart} installs with every value that it documents`, { skip, timeout: LIMIT_MS }, () => {
+    writeFileSync(path(chart), stringify(values));
+    const set = namesIn(path(chart));
+    const isMissing = (name: string): boolean => !set.includes(name);
+    assert.deepEqual(namesIn(join(CHARTS, chart, 'values.yaml')).filter(isMissing), []);
+    const release = [join(CHARTS, chart), '--values', path(chart)];
+    run(HELM, 'lint', '--strict', ...release);
+    run(HELM, 'install', chart, ...release, '--create-namespace', IN);
+  });
+}
+
+test(
+  'pods have tokens until they have joined, with the rights of their chart',
+  { skip, timeout: LIMIT_MS },
+  async () => {
+    const account = path('account');
+    mkdirSync(account);
+    copyFileSync(path('certificates', 'apiserver.crt'), join(account, 'ca.crt'));
+    writeFileSync(join(account, 'namespace'), 'edge');
+    writeFileSync(join(account, 'token'), run(KUBECTL, 'create', 'token', 'xylem', IN));
+    const command = '-o=jsonpath={.spec.template.spec.containers[?(@.name=="admin")].args}';
+    const args = JSON.parse(run(KUBECTL, 'get', 'statefulset', 'xylem-registry', IN, command)) as string[];
+    const tokens = (): Readonly<Record<string, string>> =>
+      JSON.parse(run(KUBECTL, 'get', 'secret', 'xylem-join', IN, '--ignore-not-found', '-o=jsonpath={.data}') || '{}');
+    const deployment = await JoinedDeployment.create({ certificateTtlMs: 3_600_000 });
+    await deployment.startRegistry();
+    const [program, ...first] = xylemCommand();
+    const env = {
+      ...childEnvironment(),
+      KUBERNETES_SERVICE_HOST: '127.0.0.1',
+      KUBERNETES_SERVICE_PORT: address.split(':')[1],
+      KUBERNETES_SERVICE_ACCOUNT_DIR: account,
+      XYLEM_ADMIN_DIR: deployment.adminDir,
+      XYLEM_REGISTRY: deployment.registryAddress,
+    };
+    const handing = spawn(program, [...first, ...args], { env, stdio: ['ignore', 'inherit', 'inherit'] });
+    try {
+      await until('each root proxy has a token', () => Object.keys(tokens()).length === 3);
+      const { 'xylem-root-1': token = '', ...others } = tokens();
+      assert.deepEqual(Object.keys(others), ['xylem-root-0', 'xylem-root-2']);
+      const joins = ['join', '--name', 'xylem-root-1', '--dir', path('root-1'), '--no-start'];
+      const joined = await deployment.xylem(joins, Buffer.from(token, 'base64').toString());
+      assert.equal(joined.status, 0, joined.err);
+      const status = JSON.stringify({ status: { conditions: [{ type: 'Ready', status: 'True' }] } });
+      run(KUBECTL, 'patch', 'pod', 'xylem-root-1', IN, '--subresource=status', '--type=merge', `--patch=${status}`);
+      await until('the token of a pod that is ready goes', () => !('xylem-root-1' in tokens()));
+    } finally {
+      handing.kill();
+      await deployment.close();
+    }
+  },
+);

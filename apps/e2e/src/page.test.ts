@@ -1,0 +1,617 @@
+/** What a user does at a browser, on real processes: signs in, finds a node, works in its shell, and looks at what goes on. */
+import assert from 'node:assert/strict';
+import { execFile, execFileSync } from 'node:child_process';
+import { randomBytes } from 'node:crypto';
+import { once } from 'node:events';
+import { appendFileSync, copyFileSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { createServer } from 'node:http';
+import type { AddressInfo } from 'node:net';
+import { userInfo } from 'node:os';
+import { join } from 'node:path';
+import { after, before, describe, test } from 'node:test';
+import { promisify } from 'node:util';
+import { EVENT } from '@xylem/service';
+import { LocalProvider, startSshd } from '@xylem/testkit';
+import type { SshdProcess } from '@xylem/testkit';
+import type { Browser, Page } from 'playwright-core';
+import { xylemCommand, SSH_PORT, Balancer } from '@xylem/harness';
+import { openBrowser } from './screens/browser.ts';
+import { assertAccessible, openPage } from './support/browser.ts';
+import { JoinedDeployment } from './support/joined.ts';
+import type { JoinedProxy } from './support/joined.ts';
+
+const HOUR_MS = 3_600_000;
+const DEADLINE_MS = 20_000;
+/** sshd lets in nobody else when it does not run as root. */
+const ME = userInfo().username;
+const APP = 'wiki.localhost';
+const run = promisify(execFile);
+const POLICY = `admins: [tester]
+apps: { ${APP}: 'wiki.berlin:80' }
+rules:
+  - { name: all, allow: [everyone], leaves: ['*'], nodes: ['*'], logins: [${ME}] }
+  - { name: watched, record: [everyone], leaves: ['*'], nodes: [vault] }
+`;
+
+describe('a user at a browser', { timeout: 360_000 }, () => {
+  let deployment: JoinedDeployment;
+  let proxies: readonly JoinedProxy[];
+  let sshd: SshdProcess;
+  let userKey: string;
+  let browser: Browser | undefined;
+  let page: Page;
+  const problems: string[] = [];
+  const wiki = createServer(({ headers, url }, response) => {
+    response.setHeader('content-type', 'text/html').end(`<h1>${String(headers['xylem-user'])} at ${url}</h1>`);
+  });
+  /** Leads each connection of the browser to another root proxy. */
+  const balancer = new Balancer();
+  let provider: LocalProvider;
+  let address = '';
+  /** The root proxy where the user is signed in, at the end. */
+  let home = '';
+
+  before(async () => {
+    // Passkeys are for names.
+    const root = `localhost:${await balancer.listen('127.0.0.1:0')}`;
+    address = `http://${root}`;
+    provider = await LocalProvider.start([]);
+    const oidc = { issuer: provider.issuer, clientId: 'xylem', userClaim: 'email', scopes: ['openid', 'email'] };
+    deployment = await JoinedDeployment.create({
+      certificateTtlMs: HOUR_MS,
+      policy: POLICY,
+      isAudited: true,
+      registry: { keys: { root, oidc }, env: {} },
+    });
+    await deployment.startRegistry();
+    proxies = [await deployment.startProxy('p1'), await deployment.startProxy('p2')];
+    balancer.setBackends(proxies.map(({ addresses }) => addresses.public));
+    sshd = await startSshd();
+    const { folder } = sshd;
+    const key = join(folder, 'user_key');
+    execFileSync('ssh-keygen', ['-q', '-t', 'ed25519', '-N', '', '-f', key]);
+    copyFileSync(`${key}.pub`, join(folder, 'authorized_keys'));
+    userKey = readFileSync(key, 'utf8');
+    wiki.listen(0, '127.0.0.1');
+    await once(wiki, 'listening');
+    const wikiNode = { name: 'wiki', port: 80, address: `127.0.0.1:${(wiki.address() as AddressInfo).port}` };
+    await deployment.joinAgent('berlin', 'a1', root);
+    const nodes = ['web', 'vault'].map((name) => ({ name, port: SSH_PORT, address: sshd.address }));
+    await deployment.startAgent('berlin', 'a1', root, { nodes: [...nodes, wikiNode] });
+    const claimed = (): true | undefined =>
+      deployment.recorder.events(EVENT.claimRecorded, 'berlin/a1').length >= 2 || undefined;
+    await deployment.recorder.until('both root proxies claimed', claimed, DEADLINE_MS);
+    browser = await openBrowser();
+    page = await openPage(browser, problems);
+  });
+  after(async () => {
+    await browser?.close();
+    await deployment.close();
+    wiki.close();
+    balancer.close();
+    provider.close();
+    await sshd.dispose();
+  });
+
+  const confirm = (verb: string): Promise<void> =>
+    page.getByRole('dialog').last().getByRole('button', { name: verb, exact: true }).click();
+
+  test('signs in by password, and is told when it is wrong', async () => {
+    const asked: string[] = [];
+    page.on('request', (request) => asked.push(new URL(request.url()).pathname));
+    await page.goto(address);
+    await page.getByLabel('Name').fill('tester');
+    assert.ok(!asked.includes('/api/session'), 'the first screen waits for an answer that is known');
+    await page.getByLabel('Password').fill('a guess');
+    await page.getByRole('button', { name: 'Sign in' }).click();
+    await page.getByText('user name or password is wrong').waitFor();
+    await assertAccessible(page, 'signing in');
+    await page.getByLabel('Password').fill('a long password');
+    await page.keyboard.press('Enter');
+    await page.getByRole('heading', { name: 'berlin' }).waitFor();
+    await assertAccessible(page, 'sites');
+  });
+
+  test('says of a link that has been used why it signs nobody in', async () => {
+    assert.ok(browser);
+    const other = await openPage(browser, problems);
+    await other.goto(`${address}/#link=p1.used`);
+    await other.getByText('This link has been used').waitFor();
+    await other.context().close();
+  });
+
+  test('opens an app from the list of nodes, and by its address, signing in on the way', async () => {
+    const opened = page.waitForEvent('popup');
+    await page.getByRole('link', { name: `Open ${APP}` }).click();
+    const app = await opened;
+    await app.getByRole('heading', { name: 'tester at /' }).waitFor();
+    await app.close();
+    assert.ok(browser);
+    const other = await openPage(browser, problems);
+    await other.goto(`${address.replace('localhost', APP)}/pages?name=a`);
+    await other.getByLabel('Name').fill('tester');
+    await other.getByLabel('Password').fill('a long password');
+    await other.keyboard.press('Enter');
+    await other.getByRole('heading', { name: 'tester at /pages?name=a' }).waitFor();
+    await other.close();
+  });
+
+  test('finds a node as the search is typed, and works in its shell', async () => {
+    await page.keyboard.press('/');
+    await page.keyboard.type('ssh');
+    await page.getByText('echo', { exact: true }).waitFor({ state: 'detached' });
+    await page.getByRole('button', { name: 'Terminal on web.berlin' }).click();
+    // The server does not know the root cluster yet, so the user's own key has to do. The name is the one that the policy gives.
+    assert.equal(await page.getByLabel('Name on the node').inputValue(), ME);
+    await page.getByText('It is not your Xylem password.').waitFor();
+    await page.getByRole('button', { name: 'Use a private key' }).click();
+    await page.getByLabel('Private key, pasted').fill(userKey);
+    await assertAccessible(page, 'logging in to a node');
+    await page.getByRole('button', { name: 'Connect' }).click();
+    await types('export KEPT=$((6*7)); echo first $KEPT');
+    await prints('first 42');
+    await assertAccessible(page, 'a terminal');
+  });
+
+  test('finds the shell again after a reload, wherever the load balancer leads', async () => {
+    await page.reload();
+    await prints('first 42');
+    await types('echo second $((KEPT+1))');
+    await prints('second 43');
+    await page.goto(address);
+    await page.getByRole('link', { name: 'Terminals' }).click();
+    await prints('second 43');
+  });
+
+  test('sees how long a key takes, and lets others watch who cannot type', async () => {
+    await page.getByText(/^p\d \d+ ms › a1 \d+ ms › web\.berlin \d+ ms$/).waitFor();
+    await page.getByRole('button', { name: 'Share' }).click();
+    const link = await page.getByText(/\/watch\/p\d\//).textContent();
+    const other = await page.context().newPage();
+    await other.goto(link ?? '');
+    await other.getByRole('heading', { name: `Watching tester at ${ME}@web.berlin` }).waitFor();
+    await other.locator('.xterm-rows').getByText('second 43', { exact: true }).waitFor();
+    await assertAccessible(other, 'watching');
+    await page.getByRole('dialog').getByText('tester watching').waitFor();
+    await page.getByRole('button', { name: 'Stop sharing' }).click();
+    await other.getByText('This shell is not shared any more.').waitFor();
+    await other.close();
+  });
+
+  test('types what comes without a key, such as emoji, and has terminals read aloud', async () => {
+    await page.locator('.xterm-helper-textarea').focus();
+    await page.keyboard.insertText('echo $((6*9)) 🌳é');
+    await page.keyboard.press('Enter');
+    await prints('54 🌳é');
+    for (const isOn of [true, false]) {
+      await page.getByRole('button', { name: 'Read terminals to me' }).press('Enter');
+      const read = page.locator('.xterm-accessibility').getByText('54 🌳é', { exact: true }).first();
+      await read.waitFor({ state: isOn ? 'attached' : 'detached' });
+    }
+    await prints('54 🌳é');
+  });
+
+  test('leaves a terminal by the keyboard', async () => {
+    await page.getByRole('textbox', { name: 'Ctrl+F6 leaves the terminal' }).press('Control+F6');
+    await page.locator('nav a:focus').getByText('Terminals').waitFor();
+  });
+
+  test('copies, pastes and follows links in a terminal', async () => {
+    await page.context().grantPermissions(['clipboard-read', 'clipboard-write']);
+    await page.evaluate(`navigator.clipboard.writeText('echo pasted $((6*9))')`);
+    await page.locator('.xterm-helper-textarea').focus();
+    await page.keyboard.press('Control+Shift+V');
+    await page.keyboard.press('Enter');
+    await prints('pasted 54');
+    await page.mouse.dblclick(...(await pointOf('pasted 54')));
+    await page.keyboard.press('Control+C');
+    assert.equal(await page.evaluate('navigator.clipboard.readText()'), 'pasted');
+    await types(`clear; echo ${address}/mesh`);
+    const opened = page.waitForEvent('popup');
+    await prints(`${address}/mesh`);
+    const [x, y] = await pointOf(`${address}/mesh`);
+    await page.mouse.move(x, y, { steps: 3 });
+    await page.locator('.xterm-cursor-pointer').waitFor();
+    await page.mouse.click(x, y);
+    await (await opened).close();
+  });
+
+  test('sees who serves whom', async () => {
+    await page.getByRole('link', { name: 'Mesh' }).click();
+    await page.getByText('Every site is connected to every root proxy').waitFor();
+    await page.getByRole('button', { name: 'Serves' }).first().click();
+    await page.getByText('a1 has served the users of p1').waitFor();
+    await assertAccessible(page, 'the mesh');
+  });
+
+  test('ends a connection, and its terminal says so', async () => {
+    await page.getByRole('link', { name: 'Connections' }).click();
+    await page.getByRole('rowheader', { name: 'web.berlin:22' }).waitFor();
+    await assertAccessible(page, 'connections');
+    await page.getByRole('button', { name: 'End: web.berlin:22' }).click();
+    await page.getByText('The connection of tester is reset.').waitFor();
+    await confirm('End');
+    await page.getByRole('heading', { name: 'Nothing is open' }).waitFor();
+    await page.getByRole('link', { name: 'Terminals' }).click();
+    await page.getByText('The connection to the node was lost.').waitFor();
+  });
+
+  test('is asked for nothing by a server that knows the root cluster', async () => {
+    const config = join(deployment.folder, 'tester', 'client.yaml');
+    for (const node of ['web.berlin', 'vault.berlin']) {
+      const { out, err } = await deployment.xylem(['--config', config, 'ssh-authority', node]);
+      assert.match(out, /^ssh-ed25519 /, err);
+      appendFileSync(join(sshd.folder, 'authorities'), out);
+    }
+    await page.getByRole('button', { name: 'Open again' }).click();
+    await types('echo by certificate $((6*8))');
+    await prints('by certificate 48');
+  });
+
+  test('uploads 100 MB in spite of an interruption, downloads them as they were, and reads a text between files with odd names', async () => {
+    const [folder, large] = [join(sshd.folder, 'files'), join(deployment.folder, 'large.bin')];
+    mkdirSync(folder);
+    const content = randomBytes(100_000_000);
+    writeFileSync(large, content);
+    writeFileSync(join(folder, '<img src=x onerror=throw(1)>'), 'a *text*');
+    await page.getByRole('link', { name: 'Sites' }).click();
+    await page.getByRole('link', { name: 'Files on web.berlin' }).click();
+    await page.getByRole('link', { name: 'web.berlin', exact: true }).waitFor();
+    await page.goto(`${address}/files/p2/web.berlin:22${folder}`);
+    await page.getByRole('button', { name: '<img src=x onerror=throw(1)>' }).click();
+    await page.getByText('a *text*').waitFor();
+    await assertAccessible(page, 'a text');
+    await page.getByRole('button', { name: 'Close' }).click();
+    await page.route(/\/upload\?.*&at=[1-9]/, (route) => route.abort(), { times: 1 });
+    await page.locator('input[type=file]').setInputFiles(large);
+    await page.getByRole('link', { name: 'Mesh' }).click();
+    await page.getByText('Interrupted. Goes on by itself…').waitFor();
+    await page.goBack();
+    await page.getByText('1 of 1 file has arrived').waitFor({ timeout: 60_000 });
+    assert.ok(readFileSync(join(folder, 'large.bin')).equals(content));
+    await assertAccessible(page, 'files');
+    const downloading = page.waitForEvent('download');
+    await page.getByRole('link', { name: 'Download large.bin' }).click();
+    assert.ok(readFileSync(await (await downloading).path()).equals(content));
+  });
+
+  test('drops a folder, is asked before files are replaced, and takes folders and files along', async () => {
+    const [there, here] = [join(sshd.folder, 'files'), join(deployment.folder, 'album')];
+    mkdirSync(join(here, 'inner'), { recursive: true });
+    for (let index = 0; index < 50; index += 1) writeFileSync(join(here, 'inner', `${index}.txt`), `text ${index}`);
+    const devices = await page.context().newCDPSession(page);
+    const drop = async (): Promise<void> => {
+      const data = { items: [], files: [here], dragOperationsMask: 1 };
+      for (const type of ['dragEnter', 'dragOver', 'drop'] as const) {
+        await devices.send('Input.dispatchDragEvent', { type, x: 600, y: 400, data });
+      }
+    };
+    await page.getByRole('button', { name: 'Close' }).click();
+    await drop();
+    await page.getByText('50 of 50 files have arrived').waitFor();
+    assert.equal(readFileSync(join(there, 'album/inner/49.txt'), 'utf8'), 'text 49');
+    await page.getByRole('button', { name: 'Close' }).click();
+    writeFileSync(join(here, 'inner/0.txt'), 'newer');
+    await page.getByRole('link', { name: 'album', exact: true }).waitFor();
+    await drop();
+    await page.getByRole('heading', { name: 'Replace 50 files?' }).waitFor();
+    await assertAccessible(page, 'a question');
+    await confirm('Cancel');
+    await drop();
+    await page.getByRole('button', { name: 'Replace', exact: true }).click();
+    await page.getByText('50 of 50 files have arrived').waitFor();
+    assert.equal(readFileSync(join(there, 'album/inner/0.txt'), 'utf8'), 'newer');
+
+    const [downloading] = await Promise.all([
+      page.waitForEvent('download'),
+      page.getByRole('link', { name: 'Download album' }).click(),
+    ]);
+    const unpacked = join(deployment.folder, 'unpacked');
+    execFileSync('python3', ['-m', 'zipfile', '-e', await downloading.path(), unpacked]);
+    assert.equal(readFileSync(join(unpacked, 'album/inner/0.txt'), 'utf8'), 'newer');
+    assert.equal(readFileSync(join(unpacked, 'album/inner/49.txt'), 'utf8'), 'text 49');
+    // A browser without a window has no desktop to drop a file on, but says what would arrive there.
+    const offered = await page.evaluate(`(() => {
+      const dataTransfer = new DataTransfer();
+      const row = [...document.querySelectorAll('th button')].find((each) => each.textContent === 'large.bin');
+      row.dispatchEvent(new DragEvent('dragstart', { dataTransfer, bubbles: true }));
+      return dataTransfer.getData('DownloadURL');
+    })()`);
+    const [, name, url = ''] = /^[^:]+:([^:]+):(.*)$/.exec(String(offered)) ?? [];
+    assert.equal(name, 'large.bin');
+    const file = await page.request.get(url);
+    assert.ok((await file.body()).equals(readFileSync(join(there, 'large.bin'))));
+  });
+
+  test('finds a recorded shell by what it has shown, and plays it', async () => {
+    await page.getByRole('link', { name: 'Terminals' }).click();
+    await page.getByRole('button', { name: 'New terminal' }).click();
+    await page.getByRole('button', { name: 'vault.berlin' }).click();
+    await page.getByText('Recorded', { exact: true }).waitFor();
+    await types('echo opened the vault $((6*7)); exit');
+    await page.getByText('The shell has ended.').waitFor();
+    await page.getByRole('link', { name: 'Recordings' }).click();
+    await page.getByLabel('Search names and output').fill('THE VAULT 42');
+    await page.getByRole('link', { name: 'opened the vault 42' }).waitFor();
+    await assertAccessible(page, 'recordings');
+    await page.getByRole('link', { name: `${ME}@vault.berlin` }).click();
+    await prints('opened the vault 42');
+    await page.getByRole('button', { name: 'Play' }).waitFor();
+    await assertAccessible(page, 'a recording');
+    const downloading = page.waitForEvent('download');
+    await page.getByRole('link', { name: 'Download' }).click();
+    assert.match(readFileSync(await (await downloading).path(), 'utf8'), /^{"version":2,/);
+  });
+
+  test('adds a site by one line, and sees it come and go', async () => {
+    await page.getByRole('link', { name: 'Sites' }).click();
+    await page.getByRole('button', { name: 'Add a site' }).click();
+    await page.getByLabel('Name of the site').fill('lisbon');
+    await page.getByRole('button', { name: 'Continue' }).click();
+    if (xylemCommand().length === 1) {
+      const fetching = await page.getByText(/^curl .* \| \.\/xylem join$/).textContent();
+      const [fetched = ''] = (fetching ?? '').split(' && echo xylem-join');
+      const { stdout } = await run('sh', ['-c', `${fetched} && ./xylem --version`], { cwd: deployment.folder });
+      assert.match(stdout, /^xylem: OK\n\d+\.\d+/);
+    } else await page.getByText('copying it there is enough').waitFor();
+    const line = page.getByText(/^echo xylem-join\.\S+ \| xylem join$/);
+    await line.waitFor();
+    await page.getByText('Waiting for lisbon…').waitFor();
+    await assertAccessible(page, 'adding a site');
+    const root = address.slice('http://'.length);
+    await deployment.joinAgent('lisbon', 'b1', root, /xylem-join\S+/.exec((await line.textContent()) ?? '')?.[0]);
+    const agent = await deployment.startAgent('lisbon', 'b1', root);
+    await page.getByText('lisbon is online').waitFor();
+    await page.getByRole('button', { name: 'Close' }).click();
+    await page.getByRole('button', { name: 'Reach echo.lisbon' }).waitFor();
+    agent.kill('SIGKILL');
+    await page.getByText(/^Offline for /).waitFor();
+    await page.getByRole('button', { name: 'Reach echo.lisbon' }).waitFor({ state: 'detached' });
+    await page.getByRole('link', { name: 'Mesh' }).click();
+    await page.getByText('lisbon is offline').waitFor();
+  });
+
+  test('an administrator adds a user, tries and changes the policy, and takes a join line back', async () => {
+    const press = async (name: string): Promise<void> => page.getByRole('button', { name, exact: true }).click();
+    await page.getByRole('link', { name: 'Administration' }).click();
+    await press('Add a user');
+    await page.getByLabel('Name').fill('carol');
+    await page.getByLabel('Groups').fill('dba, ops');
+    await assertAccessible(page, 'adding a user');
+    // As a registry answers when the login is too old for changes. The page asks twice.
+    const refusal = { status: 401, json: { error: 'Sign in again to change this.' } };
+    await page.route('**/*AdminService/PutUser', (route) => route.fulfill(refusal), { times: 2 });
+    await press('Add');
+    await page.getByText('Sign in again to change this.').waitFor();
+    await page.getByLabel('Name').fill('tester');
+    await page.getByLabel('Password').fill('a long password');
+    await page.keyboard.press('Enter');
+    // The typed text is still there.
+    await page.getByLabel('Groups').waitFor();
+    await page.getByLabel('Password').fill('another long password');
+    await press('Add');
+    await page.getByText(/^xylem login --root \S+ --user carol --pin sha256:/).waitFor();
+    await press('Close');
+    await page.getByRole('row', { name: /carol dba, ops password/ }).waitFor();
+    await assertAccessible(page, 'users');
+
+    await page.getByRole('link', { name: 'Policy' }).click();
+    await page.getByLabel('User').fill('carol');
+    await page.getByLabel('Node').fill('web.berlin');
+    await press('Ask the policy');
+    await page.getByText('Allowed').waitFor();
+    const policy = page.getByRole('textbox', { name: 'Policy' });
+    const rule = "  - { name: not-carol, deny: [carol], leaves: ['*'], nodes: [web] }\n";
+    await policy.fill(`${POLICY}${rule}  - nonsense\n`);
+    await press('Put in force');
+    await page.getByText(/^line \d+/).waitFor();
+    await policy.fill(POLICY.replace('apps: {', "apps: { notes.localhost: 'wiki.berlin:80',") + rule);
+    await press('Put in force');
+    await page.getByText('Version 1 stays in the history').waitFor();
+    await confirm('Replace');
+    await page.getByRole('option', { name: /^Version 2, tester/ }).waitFor({ state: 'attached' });
+    await press('Ask the policy');
+    await page.getByText(/rule not-carol denies/).waitFor();
+    await assertAccessible(page, 'the policy');
+    await page.getByRole('link', { name: 'Sites' }).click();
+    await page.getByRole('link', { name: 'Open notes.localhost' }).waitFor();
+    await page.goBack();
+
+    await deployment.token('--leaf', 'oslo');
+    await page.getByRole('link', { name: 'Machines' }).click();
+    await page.getByRole('rowheader', { name: 'proxy/p1' }).waitFor();
+    await page.getByRole('button', { name: /^Take back: / }).click();
+    await confirm('Take back');
+    await page.getByText('Join lines that nobody has used yet').waitFor({ state: 'detached' });
+    await assertAccessible(page, 'machines');
+    await page.getByRole('link', { name: 'Authority' }).click();
+    await page.getByText('One root is trusted and signs.').waitFor();
+    await assertAccessible(page, 'the authority');
+  });
+
+  test('a double click or a repeated Enter confirms nothing', async () => {
+    const revocations: string[] = [];
+    page.on('request', (request) => request.url().endsWith('/Revoke') && revocations.push(request.url()));
+    await page.getByRole('link', { name: 'Machines' }).click();
+    const revoke = page.getByRole('button', { name: 'Revoke: proxy/p1' });
+    const dialog = page.getByRole('dialog', { name: 'Revoke proxy/p1?' });
+    await revoke.dblclick({ delay: 50 });
+    await dialog.getByText('Agents and clients stop trusting p1').waitFor();
+    assert.equal(await dialog.getByText('only root proxy').count(), 0);
+    // The second click of a slow double click, with the confirming button under the pointer.
+    await dialog.locator('.danger[aria-disabled=false]').hover();
+    await page.mouse.down({ clickCount: 2 });
+    await page.mouse.up({ clickCount: 2 });
+    await assertAccessible(page, 'a confirmation');
+    await page.keyboard.press('Escape');
+    await page.locator('.confirmation').waitFor({ state: 'detached' });
+    await page.keyboard.press('Enter');
+    await dialog.waitFor();
+    await page.keyboard.press('Enter');
+    await dialog.waitFor({ state: 'detached' });
+    assert.deepEqual(revocations, []);
+  });
+
+  test('locking out and removing a user are confirmed first', async () => {
+    await page.getByRole('link', { name: 'Users' }).click();
+    await page.getByRole('button', { name: 'Change carol' }).click();
+    await page.getByLabel('Locked out').check();
+    await page.getByRole('button', { name: 'Save' }).click();
+    await page.getByText('carol is locked out').waitFor();
+    await confirm('Change');
+    await page.getByRole('row', { name: /carol .* locked out/ }).waitFor();
+    await page.getByRole('button', { name: 'Change carol' }).click();
+    await page.getByRole('button', { name: 'Remove: carol' }).click();
+    await page.getByText('This cannot be undone.').waitFor();
+    await confirm('Remove');
+    await page.getByRole('rowheader', { name: 'carol' }).waitFor({ state: 'detached' });
+  });
+
+  test('the audit view words failed dials, app connections and refused SSH logins by their outcome', async () => {
+    const [host = '', port = ''] = proxies[0]?.addresses.public.split(':') ?? [];
+    const options = ['BatchMode=yes', 'IdentitiesOnly=yes', 'StrictHostKeyChecking=no', 'UserKnownHostsFile=/dev/null'];
+    const ssh = ['-F', 'none', ...options.flatMap((option) => ['-o', option]), '-i', join(sshd.folder, 'user_key')];
+    await assert.rejects(run('ssh', [...ssh, '-p', port, `web.berlin@${host}`, 'true']), /Permission denied/);
+    wiki.close().closeAllConnections();
+    const app = await page.context().newPage();
+    await app.goto(address.replace('localhost', APP));
+    await app.getByText('no program listens on this port').waitFor();
+    await app.close();
+    const line = (text: string) => page.locator('summary').filter({ hasText: text });
+    const expected = [
+      'tester could not connect to wiki.berlin:80',
+      'tester disconnected from wiki.berlin:80',
+      'anonymous was refused an SSH login to web.berlin:22',
+    ];
+    // Lines reach the file a moment after the event, and the screen searches when it is opened.
+    for (const text of expected) {
+      const deadline = performance.now() + DEADLINE_MS;
+      while ((await line(text).count()) === 0) {
+        assert.ok(performance.now() < deadline, `no audit line says: ${text}`);
+        await page.getByRole('link', { name: 'Sites' }).click();
+        await page.getByRole('link', { name: 'Audit' }).click();
+        await line('').first().waitFor();
+      }
+    }
+    assert.equal(await line('lost the connection to wiki.berlin:80').count(), 0);
+  });
+
+  test('searches what was recorded everywhere, and takes it along', async () => {
+    await page.getByRole('link', { name: 'Audit' }).click();
+    const line = (text: string) => page.locator('summary').filter({ hasText: text }).first();
+    await line('tester connected to web.berlin:22').click();
+    await page.locator('details[open]').getByText('by root-proxy p').waitFor();
+    await assertAccessible(page, 'the audit log');
+    await page.getByLabel('Search names and addresses').fill('tester 127.0.0.1');
+    await page.getByLabel('Show').selectOption('Signing in');
+    await line('connected to').waitFor({ state: 'detached' });
+    await line('tester could not sign in').waitFor();
+    const download = page.waitForEvent('download');
+    await page.getByRole('button', { name: 'Export' }).click();
+    const lines = readFileSync(await (await download).path(), 'utf8')
+      .trimEnd()
+      .split('\n');
+    const kinds = lines.map((text) => (JSON.parse(text) as { readonly kind: string }).kind);
+    assert.deepEqual(new Set(kinds), new Set(['user.login', 'user.login-refused']));
+  });
+
+  test('gets a code for an SSH client', async () => {
+    await page.goto(`${address}/ssh/p1`);
+    await page.getByText(/^p1\.\S{32}$/).waitFor();
+    await assertAccessible(page, 'a code for SSH');
+  });
+
+  test('signs in by a passkey, and by OpenID', async () => {
+    assert.ok(browser);
+    // The provider's own pages have errors.
+    const other = await openPage(browser, []);
+    const devices = await other.context().newCDPSession(other);
+    await devices.send('WebAuthn.enable');
+    const phone = {
+      protocol: 'ctap2',
+      transport: 'internal',
+      hasResidentKey: true,
+      hasUserVerification: true,
+    } as const;
+    const options = { ...phone, isUserVerified: true, automaticPresenceSimulation: true };
+    await devices.send('WebAuthn.addVirtualAuthenticator', { options });
+    await other.goto(address);
+    await other.getByLabel('Name').fill('tester');
+    await other.getByLabel('Password').fill('a long password');
+    await other.keyboard.press('Enter');
+    await other.getByRole('link', { name: 'tester at' }).click();
+    await other.getByRole('button', { name: 'Add a passkey' }).click();
+    const command = await other.getByText(/^xylem passkeys approve /).innerText();
+    await assertAccessible(other, 'a pending passkey');
+    const approved = await deployment.xylem([...command.split(' ').slice(1), '--identity-dir', deployment.userDir]);
+    assert.match(approved.out, /^passkey "Chrome on .*" can now sign in as tester/, approved.err);
+    await other.getByRole('button', { name: 'I have approved it' }).click();
+    await other.getByRole('button', { name: /^Remove: Chrome on/ }).waitFor();
+    await assertAccessible(other, 'the account');
+    // The first test's browser.
+    await other
+      .getByRole('button', { name: /^End: Chrome on/ })
+      .first()
+      .waitFor();
+    await other.getByRole('button', { name: 'Sign out' }).click();
+    await other.getByRole('button', { name: 'Use a passkey' }).click();
+    await other.getByRole('link', { name: 'tester at' }).waitFor();
+    await other.getByRole('button', { name: 'Sign out' }).click();
+
+    await other.getByRole('button', { name: /^Continue with 127/ }).click();
+    await other.locator('[name=login]').fill('dora');
+    await other.locator('[name=password]').fill('x');
+    await other.locator('[type=submit]').click();
+    await other.locator('[type=submit]').click();
+    await other.getByRole('link', { name: 'dora@example.com at' }).waitFor();
+
+    // A link signs in a browser without a user, and replaces no user who is signed in.
+    const link = await other.evaluate(async () => {
+      const answer = await fetch(`/at/${localStorage.getItem('xylem-home')}/api/link`, { method: 'POST' });
+      return ((await answer.json()) as { readonly link: string }).link;
+    });
+    await other.close();
+    await page.goto('about:blank');
+    await page.goto(`${address}/#link=${link}`);
+    await page.getByRole('link', { name: 'tester at' }).waitFor();
+  });
+
+  test('goes on at the next root proxy when its own has gone, without a password', async () => {
+    const nameOfHome = async (): Promise<string> =>
+      (await page.getByText(/^at p[12]$/).textContent())?.slice('at '.length) ?? '';
+    const gone = await nameOfHome();
+    proxies.find(({ id }) => id === gone)?.service.kill('SIGKILL');
+    home = gone === 'p1' ? 'p2' : 'p1';
+    await page.getByText(`at ${home}`, { exact: true }).waitFor();
+    await page.reload();
+    await page.getByRole('link', { name: 'Sites' }).click();
+    await page.getByRole('heading', { name: 'berlin' }).waitFor();
+  });
+
+  test('signs out, and what the browser had counts nowhere any more', async () => {
+    const cookies = (await page.context().cookies()).map(({ name, value }) => `${name}=${value}`).join('; ');
+    await page.getByRole('button', { name: 'Sign out' }).click();
+    await page.getByRole('heading', { name: 'Sign in to Xylem' }).waitFor();
+    const counts = async (): Promise<boolean> =>
+      (await fetch(`${address}/at/${home}/api/session`, { headers: { cookie: cookies } })).status === 200;
+    const deadline = performance.now() + DEADLINE_MS;
+    while (await counts()) assert.ok(performance.now() < deadline, 'the cookie still counts');
+    assert.deepEqual(problems, []);
+  });
+
+  async function types(line: string): Promise<void> {
+    await page.locator('.xterm-helper-textarea').focus();
+    await page.keyboard.type(`${line}\n`);
+  }
+
+  /** Within a line that a terminal shows, in pixels. */
+  async function pointOf(line: string): Promise<readonly [x: number, y: number]> {
+    const box = await page.locator('.xterm-rows').getByText(line, { exact: true }).first().boundingBox();
+    return [(box?.x ?? 0) + 20, (box?.y ?? 0) + 5];
+  }
+
+  /** The text of a terminal is there for screen readers, and for tests. */
+  async function prints(text: string): Promise<void> {
+    await page.locator('.xterm-rows, .xterm-accessibility').getByText(text, { exact: true }).first().waitFor();
+  }
+});

@@ -1,0 +1,42 @@
+/** `npm run screens`: every screen of the page as a picture, in light and dark, wide and narrow, into .xylem/screens. */
+import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { findTools, Deployment, REPOSITORY } from '@xylem/harness';
+import { openBrowser } from './browser.ts';
+import { Pictures } from './pictures.ts';
+
+const OUT = join(REPOSITORY, '.xylem', 'screens');
+
+async function main(): Promise<void> {
+  const directory = mkdtempSync(join(tmpdir(), 'xylem-screens-'));
+  const deployment = await Deployment.prepare({
+    directory,
+    preferDefaults: false,
+    tools: findTools(),
+  });
+  const browser = await openBrowser();
+  try {
+    await deployment.start();
+    // As where SSH servers do not know the root cluster: the page asks for a key.
+    writeFileSync(join(directory, 'ssh', 'authorities'), '');
+    const page = await browser.newPage();
+    const link = await deployment.pageLink();
+    if (link === undefined) throw new Error('no root proxy serves the page');
+    mkdirSync(OUT, { recursive: true });
+    await page.goto(new URL('/', link).href);
+    await page.getByRole('heading', { name: 'Sign in' }).waitFor();
+    const pictures = new Pictures(page, OUT);
+    await pictures.take('sign-in');
+    await page.goto('about:blank');
+    await page.goto(link);
+    await pictures.visit(readFileSync(join(directory, 'ssh', 'user_key'), 'utf8'));
+  } finally {
+    await browser.close();
+    await deployment.stop();
+    rmSync(directory, { recursive: true, force: true });
+  }
+  process.stdout.write(`${OUT}\n`);
+}
+
+await main();

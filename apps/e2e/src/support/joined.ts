@@ -1,0 +1,329 @@
+import assert from 'node:assert/strict';
+import { spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { createServer } from 'node:net';
+import type { AddressInfo, Server } from 'node:net';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { text } from 'node:stream/consumers';
+import { freeAddress, startEtcd } from '@xylem/testkit';
+import type { EtcdProcess } from '@xylem/testkit';
+import { stringify } from 'yaml';
+import {
+  logInAt,
+  childEnvironment,
+  serviceCommand,
+  xylemCommand,
+  DOMAIN,
+  ECHO_PORT,
+  POLICY,
+  Service,
+  waitReady,
+  Recorder,
+} from '@xylem/harness';
+import type { ProxyAddresses, ServiceSpec } from '@xylem/harness';
+
+export interface JoinedOptions {
+  /** Life of the certificates of agents and root proxies. */
+  readonly certificateTtlMs: number;
+  /** `authority.absenceMs` */
+  readonly absenceMs?: number | undefined;
+  /** YAML; default: everybody may dial everything. */
+  readonly policy?: string;
+  /** Every service keeps an audit file. */
+  readonly isAudited?: boolean;
+  /** Further keys of the registry's configuration, and of its environment. */
+  readonly registry?: { readonly keys: object; readonly env: NodeJS.ProcessEnv };
+}
+
+export interface AgentChanges {
+  /** Beside `echo`. */
+  readonly nodes?: readonly { readonly name: string; readonly port: number | string; readonly address: string }[];
+  /** Where it renews, when not at its root. */
+  readonly enrol?: readonly string[];
+}
+
+/** What a command printed, and its exit status. */
+export interface Ended {
+  readonly status: number | null;
+  readonly out: string;
+  readonly err: string;
+}
+
+export interface JoinedProxy {
+  readonly id: string;
+  readonly service: Service;
+  readonly addresses: ProxyAddresses;
+}
+
+interface RegistryPart {
+  readonly listen: string;
+  readonly enrol: string;
+  readonly ops: string;
+  readonly dataDir: string;
+}
+
+const STOP_DEADLINE_MS = 4_000;
+const REGISTRY = 'r1';
+
+/**
+ * A deployment whose identities come from the registry alone, on a real etcd: everything that is done to it is done by `xylem`, as a person
+ * would. Node `echo`, port 7, is a server of this process.
+ */
+export class JoinedDeployment {
+  readonly recorder = new Recorder();
+  readonly folder = mkdtempSync(join(tmpdir(), 'xylem-joined-'));
+  /** What services and commands are started with from now on. */
+  program = xylemCommand();
+  readonly #etcd: EtcdProcess;
+  readonly #registry: RegistryPart;
+  readonly #options: JoinedOptions;
+  readonly #services: Service[] = [];
+  /** Of every service, in the order of their first start. */
+  readonly #specs: ServiceSpec[] = [];
+  readonly #echo: Server;
+  /** The access token of user `tester`. */
+  #login: Promise<string> | undefined;
+  #pin = '';
+  /** How far the clocks of this deployment are ahead, as faketime(1) reads it. */
+  #ahead = '';
+
+  private constructor(etcd: EtcdProcess, registry: Omit<RegistryPart, 'dataDir'>, options: JoinedOptions) {
+    this.#etcd = etcd;
+    this.#registry = { ...registry, dataDir: join(this.folder, REGISTRY) };
+    this.#options = options;
+    this.#echo = createServer({ allowHalfOpen: true }, (socket) => {
+      socket.on('error', () => socket.destroy());
+      socket.pipe(socket);
+    });
+  }
+
+  static async create(options: JoinedOptions): Promise<JoinedDeployment> {
+    const [listen, enrol, ops] = [await freeAddress(), await freeAddress(), await freeAddress()];
+    const deployment = new JoinedDeployment(await startEtcd(), { listen, enrol, ops }, options);
+    deployment.#echo.listen(0, '127.0.0.1');
+    await once(deployment.#echo, 'listening');
+    return deployment;
+  }
+
+  /** host:port where the registry enrols. */
+  get enrol(): string {
+    return this.#registry.enrol;
+  }
+
+  /** host:port where it serves administrators. */
+  get registryAddress(): string {
+    return this.#registry.listen;
+  }
+
+  /** URL of the etcd that the registry keeps its records in. */
+  get storeEndpoint(): string {
+    return this.#etcd.endpoint;
+  }
+
+  /** Credentials of the registry's administrator, who is a user, too. */
+  get adminDir(): string {
+    return join(this.#registry.dataDir, 'admin');
+  }
+
+  /** What user `tester` has after logging in. */
+  get userDir(): string {
+    return join(this.folder, 'tester');
+  }
+
+  get echoAddress(): string {
+    // A server on a port of this machine always has an AddressInfo.
+    return `127.0.0.1:${(this.#echo.address() as AddressInfo).port}`;
+  }
+
+  /** Every process that was started, also those that have ended. */
+  get services(): readonly Service[] {
+    return this.#services;
+  }
+
+  async startRegistry(): Promise<Service> {
+    const { listen, enrol, ops, dataDir } = this.#registry;
+    const { certificateTtlMs, absenceMs, registry } = this.#options;
+    const service = this.#start(
+      REGISTRY,
+      'registry',
+      {
+        id: REGISTRY,
+        listen,
+        dataDir,
+        enrol: { listen: enrol },
+        authority: { certificateTtlMs, absenceMs },
+        policy: { file: this.#policyFile() },
+        store: { kind: 'etcd', endpoints: [this.#etcd.endpoint], anyEtcdClientBecomesAdministrator: true },
+        ops: { listen: ops },
+        leaseTtlMs: 3_000,
+        heartbeatIntervalMs: 500,
+        ...registry?.keys,
+      },
+      registry?.env,
+    );
+    await waitReady(service, ops);
+    return service;
+  }
+
+  /** Joins with a token in a file at first start, and waits until it is registered. */
+  async startProxy(id: string, publicAddress?: string, web: object = {}): Promise<JoinedProxy> {
+    const token = await this.token('--role', 'proxy', '--name', id);
+    const tokenFile = join(this.folder, `${id}.token`);
+    writeFileSync(tokenFile, token, { mode: 0o600 });
+    const addresses = {
+      public: publicAddress ?? (await freeAddress()),
+      peer: await freeAddress(),
+      ops: await freeAddress(),
+    };
+    const service = this.#start(id, 'root-proxy', {
+      id,
+      registries: [this.#registry.listen],
+      identity: { dir: join(this.folder, id), tokenFile, enrol: [this.#registry.enrol] },
+      listen: addresses.public,
+      peer: { listen: addresses.peer },
+      web,
+      ops: { listen: addresses.ops },
+    });
+    await waitReady(service, addresses.ops);
+    this.#login ??= this.#addUser();
+    logInAt(addresses.public, await this.#login);
+    return { id, service, addresses };
+  }
+
+  /** Starts an agent with the identity in its folder, see `agentFolder`; does not wait for anything. */
+  async startAgent(leaf: string, agent: string, root: string, changes: AgentChanges = {}): Promise<Service> {
+    const { nodes = [], enrol } = changes;
+    const echo = { name: 'echo', port: ECHO_PORT, address: this.echoAddress };
+    return this.#start(`${leaf}/${agent}`, 'leaf-agent', {
+      leaf,
+      agent,
+      root,
+      identity: { dir: this.agentFolder(leaf, agent), ...(enrol === undefined ? {} : { enrol }) },
+      nodes: [echo, ...nodes].map(({ name, port, address }) => ({ name, ports: [{ port, address }] })),
+      ops: { listen: await freeAddress() },
+    });
+  }
+
+  agentFolder(leaf: string, agent: string): string {
+    return join(this.folder, `${leaf}-${agent}`);
+  }
+
+  /** `xylem join` for an agent, which is not started; has to succeed. */
+  async joinAgent(leaf: string, agent: string, root: string, line?: string): Promise<void> {
+    const where = ['--root', root, '--name', agent, '--dir', this.agentFolder(leaf, agent)];
+    const flags = ['--node', `echo=${this.echoAddress}`, '--no-start'];
+    const joined = await this.xylem(['join', ...where, ...flags], line ?? (await this.token('--leaf', leaf)));
+    assert.equal(joined.status, 0, joined.err);
+  }
+
+  /** A join line, made by `xylem tokens add`. */
+  async token(...flags: readonly string[]): Promise<string> {
+    const { out } = await this.administer('tokens', 'add', ...flags);
+    return out.trim();
+  }
+
+  /** `xylem <command>` as the registry's administrator; has to succeed. */
+  async administer(...args: readonly string[]): Promise<Ended> {
+    const ended = await this.xylem([...args, '--admin-dir', this.adminDir, '--registry', this.#registry.listen]);
+    assert.equal(ended.status, 0, `xylem ${args.join(' ')}: ${ended.err}`);
+    return ended;
+  }
+
+  /** `xylem` with something on its standard input. */
+  async xylem(args: readonly string[], input = ''): Promise<Ended> {
+    const [program = '', ...before] = this.#timed(this.program);
+    const child = spawn(program, [...before, ...args], {
+      stdio: ['pipe', 'pipe', 'pipe'],
+      env: { ...childEnvironment(), HOME: this.folder },
+    });
+    child.stdin.on('error', () => undefined);
+    child.stdin.end(input);
+    const [out, err] = await Promise.all([text(child.stdout), text(child.stderr), once(child, 'close')]);
+    return { status: child.exitCode, out, err };
+  }
+
+  /** The store is gone, and nothing else. */
+  async killStore(): Promise<void> {
+    await this.#etcd.kill();
+  }
+
+  /** Ends every process at once, as a power cut does, etcd included. */
+  async powerOff(): Promise<void> {
+    for (const service of this.#services) service.kill('SIGKILL');
+    await Promise.all([this.#etcd.kill(), ...this.#services.map((service) => service.exited)]);
+  }
+
+  /** Starts all of them again, a while later by every clock: `+9d`. Waits for none. */
+  async powerOn(ahead: string): Promise<void> {
+    this.#ahead = ahead;
+    const etcd = this.#etcd.restart();
+    for (const spec of this.#specs) this.#run(spec);
+    await etcd;
+  }
+
+  /** The user logs in again, for these front doors. */
+  async logInAgain(doors: readonly string[]): Promise<void> {
+    const token = await this.#logIn();
+    for (const door of doors) logInAt(door, token);
+  }
+
+  /** Ends everything. */
+  async close(): Promise<void> {
+    await Promise.all(this.#services.map((service) => service.stop(STOP_DEADLINE_MS)));
+    this.#echo.close();
+    await this.#etcd.dispose();
+    rmSync(this.folder, { recursive: true, force: true });
+  }
+
+  /** As a person would: added by the administrator, logged in at the registry. */
+  async #addUser(): Promise<string> {
+    const password = join(this.folder, 'tester.password');
+    writeFileSync(password, 'a long password\n', { mode: 0o600 });
+    const { out } = await this.administer('users', 'add', 'tester', '--password-file', password);
+    this.#pin = /sha256:[0-9a-f]{64}/.exec(out)?.[0] ?? '';
+    return this.#logIn();
+  }
+
+  async #logIn(): Promise<string> {
+    const password = join(this.folder, 'tester.password');
+    const where = ['--root', this.enrol, '--pin', this.#pin, '--identity-dir', this.userDir];
+    const done = await this.xylem(['login', '--user', 'tester', '--password-file', password, ...where]);
+    assert.equal(done.status, 0, done.err);
+    return readFileSync(join(this.userDir, 'access-token'), 'utf8');
+  }
+
+  #policyFile(): string {
+    const path = join(this.folder, 'policy.yaml');
+    writeFileSync(path, this.#options.policy ?? POLICY);
+    return path;
+  }
+
+  #start(name: string, app: string, config: object, env: NodeJS.ProcessEnv = {}): Service {
+    const base = join(this.folder, name.replace('/', '-'));
+    const audit = this.#options.isAudited === true ? { file: `${base}.audit` } : {};
+    writeFileSync(`${base}.yaml`, stringify({ domain: DOMAIN, audit, ...config }), { mode: 0o600 });
+    const [command, ...args] = serviceCommand(app, `${base}.yaml`, this.program);
+    const spec = {
+      name,
+      command,
+      args,
+      env: { ...childEnvironment(), ...env },
+      logFile: `${base}.log`,
+    };
+    this.#specs.push(spec);
+    return this.#run(spec);
+  }
+
+  #run(spec: ServiceSpec): Service {
+    const [command = '', ...args] = this.#timed([spec.command, ...spec.args]);
+    const service = new Service({ ...spec, command, args }, this.recorder.take);
+    this.#services.push(service);
+    return service;
+  }
+
+  #timed(command: readonly string[]): readonly string[] {
+    return this.#ahead === '' ? command : ['faketime', '--exclude-monotonic', '-f', this.#ahead, ...command];
+  }
+}

@@ -1,0 +1,167 @@
+import assert from 'node:assert/strict';
+import { spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { createServer } from 'node:net';
+import type { AddressInfo } from 'node:net';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import type { TestContext } from 'node:test';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { freeAddress } from '@xylem/testkit';
+import { parseDocument, stringify } from 'yaml';
+import { childEnvironment, xylemCommand } from '@xylem/harness';
+
+const DEADLINE_MS = 90_000;
+
+/** A running `xylem` process. */
+export interface Running {
+  readonly pid: number;
+  /** Standard output and standard error so far. */
+  text(): string;
+  readonly exited: Promise<number | null>;
+  until(pattern: RegExp): Promise<string>;
+  stop(signal?: NodeJS.Signals): Promise<void>;
+}
+
+interface RunOptions {
+  readonly input?: string;
+  /** A command that runs `xylem`, such as `unshare`. */
+  readonly wrapper?: readonly string[];
+}
+
+/** Retries until `read` gives a matching text. */
+export async function eventually(read: () => Promise<string> | string, pattern: RegExp): Promise<string> {
+  const deadline = performance.now() + DEADLINE_MS;
+  for (;;) {
+    const text = await read();
+    if (pattern.test(text)) return text;
+    if (performance.now() > deadline) assert.match(text, pattern);
+    await sleep(200);
+  }
+}
+
+/** A home directory, a node that answers `hello`, and real `xylem` processes; all gone after the test. */
+export class Machine {
+  readonly home = mkdtempSync(join(tmpdir(), 'xylem-machine-'));
+  #login: readonly string[] = [];
+  readonly #running = new Set<Running>();
+  readonly #node = createServer((socket) => socket.on('error', () => undefined).end('hello')).listen(0, '127.0.0.1');
+
+  constructor(t: TestContext) {
+    t.after(async () => {
+      await Promise.all([...this.#running].map((each) => each.stop('SIGKILL')));
+      this.#node.close();
+      rmSync(this.home, { recursive: true, force: true });
+    });
+  }
+
+  start(args: readonly string[], { input = '', wrapper = [] }: RunOptions = {}): Running {
+    const [file = '', ...first] = [...wrapper, ...xylemCommand()];
+    const env = { ...childEnvironment(), HOME: this.home, XDG_CONFIG_HOME: join(this.home, '.config') };
+    const child = spawn(file, [...first, ...args], { env, cwd: this.home });
+    let text = '';
+    for (const stream of [child.stdout, child.stderr])
+      stream.setEncoding('utf8').on('data', (chunk: string) => (text += chunk));
+    child.stdin.on('error', () => undefined).end(input);
+    const exited = once(child, 'close').then(() => (this.#running.delete(running), child.exitCode));
+    const running: Running = {
+      pid: child.pid ?? 0,
+      text: () => text,
+      exited,
+      until: (pattern) =>
+        eventually(() => {
+          if (!this.#running.has(running)) assert.match(text, pattern);
+          return text;
+        }, pattern),
+      stop: async (signal = 'SIGTERM') => void (child.kill(signal), await exited),
+    };
+    this.#running.add(running);
+    return running;
+  }
+
+  /** The exit status, a space, and the output. */
+  async run(args: readonly string[], options?: RunOptions): Promise<string> {
+    const running = this.start(args, options);
+    return `${await running.exited} ${running.text()}`;
+  }
+
+  /** A new `xylem server` on free ports, with alice logged in. `keys` go into its registry.yaml. */
+  async server(dir: string, keys?: Readonly<Record<string, unknown>>, options?: RunOptions): Promise<Running> {
+    const [root, listen] = [await freeAddress(), await freeAddress()];
+    const log = { level: 'warn' };
+    const registry = {
+      id: 'r1',
+      root,
+      listen,
+      enrol: { listen: await freeAddress() },
+      ops: { listen: await freeAddress() },
+      dataDir: dir,
+      store: { kind: 'embedded', dataDir: dir },
+      audit: { file: join(dir, 'registry.audit') },
+      log,
+    };
+    const proxy = {
+      id: 'p1',
+      registries: [listen],
+      listen: root,
+      peer: { listen: await freeAddress() },
+      ops: { listen: await freeAddress() },
+      identity: { dir: join(dir, 'p1') },
+      audit: { file: join(dir, 'root-proxy.audit') },
+      log,
+    };
+    mkdirSync(dir, { mode: 0o700 });
+    writeFileSync(join(dir, 'registry.yaml'), stringify({ ...registry, ...keys }));
+    writeFileSync(join(dir, 'root-proxy.yaml'), stringify(proxy));
+    const password = this.secret('password', 'a long enough password');
+    const server = this.start(['server', '--dir', dir, '--user', 'alice', '--password-file', password], options);
+    this.#login = /xylem (login .*)/.exec(await server.until(/more machines/))?.[1]?.split(' ') ?? [];
+    assert.match(await this.logIn(), /^0 .*logged in as alice/s);
+    return server;
+  }
+
+  logIn(): Promise<string> {
+    return this.run([...this.#login, '--password-file', join(this.home, 'password')]);
+  }
+
+  /** Joins and runs an agent whose node has the agent's name. */
+  async agent(serverDir: string, name: string, flags: readonly string[] = []): Promise<Running> {
+    const added = await this.run(['tokens', 'add', '--leaf', 'berlin', '--admin-dir', join(serverDir, 'admin')]);
+    const input = /^(?:0 )?(xylem-join\S+)/m.exec(added)?.[1] ?? assert.fail(added);
+    const node = `${name}=127.0.0.1:${this.#nodePort}`;
+    return this.start(['join', '--node', node, '--name', name, '--dir', join(this.home, name), ...flags], { input });
+  }
+
+  /** Resolves when alice reaches the node of this agent. */
+  async reaches(name: string): Promise<void> {
+    await eventually(() => this.run(['connect', `${name}.berlin:${this.#nodePort}`]), /^0 hello$/);
+  }
+
+  secret(name: string, text: string): string {
+    writeFileSync(join(this.home, name), text, { mode: 0o600 });
+    return join(this.home, name);
+  }
+
+  get #nodePort(): number {
+    return (this.#node.address() as AddressInfo).port;
+  }
+}
+
+export function setKeys(file: string, keys: Readonly<Record<string, unknown>>): void {
+  const document = parseDocument(readFileSync(file, 'utf8'));
+  for (const [key, value] of Object.entries(keys)) document.set(key, value);
+  writeFileSync(file, String(document));
+}
+
+/** Status and body of a request to the `ops.listen` in a configuration file. */
+export async function opsOf(file: string, path: string): Promise<string> {
+  const response = await fetch(
+    `http://${String(parseDocument(readFileSync(file, 'utf8')).getIn(['ops', 'listen']))}${path}`,
+  );
+  return `${response.status} ${await response.text()}`;
+}
+
+export function etcdStore(endpoint: string): Readonly<Record<string, unknown>> {
+  return { store: { kind: 'etcd', endpoints: [endpoint], anyEtcdClientBecomesAdministrator: true } };
+}

@@ -1,0 +1,204 @@
+/** Tools that people have, against a running deployment: curl, ssh, scp, iperf3; and what they see of a wrong address. */
+import assert from 'node:assert/strict';
+import { spawn } from 'node:child_process';
+import { createHash, randomBytes } from 'node:crypto';
+import { once } from 'node:events';
+import { createReadStream, readFileSync, writeFileSync } from 'node:fs';
+import { connect, createServer } from 'node:net';
+import type { AddressInfo, Socket } from 'node:net';
+import { join } from 'node:path';
+import { pipeline } from 'node:stream/promises';
+import { after, before, describe, test } from 'node:test';
+import { fileURLToPath } from 'node:url';
+import { EVENT } from '@xylem/service';
+import { z } from 'zod';
+import { connectRequest, openConnect, CLOSED_PORT, DOMAIN, LEAVES } from '@xylem/harness';
+import { RunningDemo, output, run } from './support/running-demo.ts';
+
+const DEADLINE_MS = 20_000;
+const FILE_BYTES = 100_000_000;
+const IPERF_SECONDS = 2;
+const IPERF_BYTES_MIN = 10_000_000;
+const iperfReport = z.object({ end: z.object({ sum_received: z.object({ bytes: z.number(), seconds: z.number() }) }) });
+
+let demo: RunningDemo;
+
+before(async () => {
+  demo = await RunningDemo.start();
+});
+
+after(() => demo.stop());
+
+async function sha256(file: string): Promise<string> {
+  const hash = createHash('sha256');
+  await pipeline(createReadStream(file), hash);
+  return hash.digest('hex');
+}
+
+const megabytesPerSecond = (bytes: number, ms: number): string => `${(bytes / 1_000 / ms).toFixed(0)} MB/s`;
+
+describe('curl', () => {
+  const viaDoor = (...more: readonly string[]): readonly string[] => ['-sS', '--max-time', '15', '-p', ...more];
+
+  test('reaches a node through the front door in plaintext on loopback', async () => {
+    for (const leaf of LEAVES) {
+      const page = await output('curl', viaDoor('-K', demo.deployment.curlConfig, `http://web.${leaf}/`));
+      assert.match(page, new RegExp(`leaf cluster ${leaf}`));
+    }
+  });
+
+  test('reaches a node through the front door in TLS', async () => {
+    const port = demo.proxy('p1').addresses.public.split(':')[1] ?? '';
+    const door = ['-x', `https://${DOMAIN}:${port}`, '--resolve', `${DOMAIN}:${port}:127.0.0.1`];
+    const login = ['-K', demo.deployment.curlConfig];
+    const trusted = [...login, ...door, '--proxy-cacert', demo.fileOf('you', 'ca.pem')];
+    const since = performance.now();
+    assert.match(await output('curl', viaDoor(...trusted, 'http://web.berlin/')), /leaf cluster berlin/);
+    const find = () => demo.recorder.events(EVENT.connectionOpened, 'p1', since)[0];
+    const opened = await demo.recorder.until('p1 logs the connection', find, DEADLINE_MS);
+    assert.equal(opened.fields['user'], 'you', 'the access token names the user');
+    const untrusted = await run('curl', viaDoor(...login, ...door, 'http://web.berlin/'));
+    assert.match(untrusted.stderr, /certificate/, 'curl believes nobody else');
+  });
+
+  for (const [what, url, status, outcome, line] of [
+    ['an unknown leaf cluster', 'http://web.nowhere/', 404, 'no-such-leaf', /nowhere/],
+    ['an unknown node', 'http://nobody.berlin/', 404, 'no-such-node', /nobody/],
+    ['an unknown port', 'http://web.berlin:82/', 404, 'no-such-node', /82/],
+    ['a node that refuses', `http://web.berlin:${CLOSED_PORT}/`, 502, 'refused', /no program listens on this port/],
+    ['an address without a leaf cluster', 'http://berlin/', 400, 'invalid', /write <node>\.<leaf>:<port>/],
+    ['a name that no node can have', 'http://web_1.berlin/', 400, 'invalid', /holds "_"/],
+  ] as const) {
+    test(`is told of ${what}: ${status} ${outcome}, and why in one line`, async () => {
+      const args = viaDoor('-v', '-K', demo.deployment.curlConfig, url);
+      const { code, stderr } = await run('curl', args);
+      assert.equal(code, 56, stderr);
+      assert.match(stderr, new RegExp(`< HTTP/1.1 ${status} [^]*< Xylem-Outcome: ${outcome}\\r?\\n`));
+      const authority = url.slice('http://'.length, -1);
+      const body = await connectAnswer(/:\d+$/.test(authority) ? authority : `${authority}:80`);
+      assert.match(body, line);
+      assert.equal(body.trimEnd().split('\n').length, 1);
+    });
+  }
+});
+
+describe('buf curl', () => {
+  /** What docs/OPERATIONS.md says to type, on this deployment. */
+  const documented = (): string => {
+    const text = readFileSync(new URL('../../../docs/OPERATIONS.md', import.meta.url), 'utf8');
+    const [, lines = ''] = /^### gRPC$.*?^```sh\n(.*?)^```/ms.exec(text) ?? [];
+    return lines
+      .replace('~/.config/xylem', join(demo.directory, 'you'))
+      .replace('root.example:7200', demo.proxy('p1').addresses.public)
+      .replaceAll('buf curl', `${fileURLToPath(new URL('../../../node_modules/.bin/buf', import.meta.url))} curl`);
+  };
+
+  test('lists nodes and reaches one with the documented lines, and the call ends after the answer', async () => {
+    const answer = await output('sh', ['-ec', documented()]);
+    assert.match(answer, /"name": "web"/);
+    const payload = [...answer.matchAll(/"data": "(.*)"/g)].map(([, data = '']) => Buffer.from(data, 'base64'));
+    assert.match(Buffer.concat(payload).toString(), /leaf cluster berlin/);
+  });
+
+  test('ends with a status that scripts notice when the dial is denied, or finds no node', async () => {
+    const unsigned = await run('sh', ['-c', documented().replace(/^authorization.*$/m, 'x-nothing: here')]);
+    assert.match(unsigned.stderr, /"code": "permission_denied",\s+"message": "the dial is not signed/);
+    assert.notEqual(unsigned.code, 0);
+    const unknown = await run('sh', ['-c', documented().replace('"node": "web"', '"node": "nobody"')]);
+    assert.match(unknown.stderr, /"code": "not_found"/);
+    assert.notEqual(unknown.code, 0);
+  });
+});
+
+/** The body of the front door's answer to CONNECT, which curl does not show. */
+async function connectAnswer(authority: string): Promise<string> {
+  const [host = '', port = ''] = demo.deployment.door.split(':');
+  const socket = connect({ host, port: Number(port) });
+  socket.write(connectRequest(demo.deployment.door, authority));
+  const chunks: Buffer[] = [];
+  socket.on('data', (chunk: Buffer) => chunks.push(chunk));
+  await once(socket, 'end', { signal: AbortSignal.timeout(DEADLINE_MS) });
+  return Buffer.concat(chunks).toString().split('\r\n\r\n')[1] ?? '';
+}
+
+describe('OpenSSH', () => {
+  const config = (): string => {
+    assert.ok(
+      demo.deployment.sshConfig !== undefined,
+      'OpenSSH is needed: apt-get install openssh-client openssh-server',
+    );
+    return demo.deployment.sshConfig;
+  };
+
+  test('ssh runs a command through xylem connect, with its status and both its streams', async () => {
+    const { code, stdout, stderr } = await run('ssh', ['-F', config(), 'web.berlin', 'echo out; echo err >&2; exit 7']);
+    assert.deepEqual([code, stdout, stderr], [7, 'out\n', 'err\n']);
+  });
+
+  test('scp carries 100 MB there and back with equal SHA-256', { timeout: 180_000 }, async (context) => {
+    const [here, there, back] = ['here', 'there', 'back'].map((name) => join(demo.directory, `${name}.bin`));
+    assert.ok(here !== undefined && there !== undefined && back !== undefined);
+    writeFileSync(here, randomBytes(FILE_BYTES));
+    const expected = await sha256(here);
+    for (const [from, to, what] of [
+      [here, `web.berlin:${there}`, 'up'],
+      [`web.berlin:${there}`, back, 'down'],
+    ] as const) {
+      const earlier = performance.now();
+      await output('scp', ['-q', '-F', config(), from, to]);
+      context.diagnostic(`${what} ${megabytesPerSecond(FILE_BYTES, performance.now() - earlier)}`);
+    }
+    assert.equal(await sha256(there), expected);
+    assert.equal(await sha256(back), expected);
+  });
+
+  test('ssh to an unknown node ends with the reason', async () => {
+    const { code, stderr } = await run('ssh', ['-F', config(), 'nobody.berlin', 'true']);
+    assert.equal(code, 255);
+    assert.match(stderr, /nobody/);
+  });
+});
+
+for (const [direction, more] of [
+  ['user to node', []],
+  ['node to user', ['-R']],
+] as const) {
+  test(`iperf3 measures ${direction} through the tunnel`, async (context) => {
+    // Port 81 of web is in the agents' lists, and nothing listens there until now.
+    const bind = ['-B', '127.0.0.1', '-p', closedAddress('tokyo-a1').split(':')[1] ?? ''];
+    const server = spawn('iperf3', ['-s', '-1', ...bind, '--forceflush'], { stdio: ['ignore', 'pipe', 'inherit'] });
+    const forwarder = createServer({ allowHalfOpen: true }, (local) => void forward(local, `web.tokyo:${CLOSED_PORT}`));
+    try {
+      await once(server.stdout, 'data', { signal: AbortSignal.timeout(DEADLINE_MS) });
+      forwarder.listen(0, '127.0.0.1');
+      await once(forwarder, 'listening');
+      const { port } = forwarder.address() as AddressInfo;
+      const args = ['-c', '127.0.0.1', '-p', String(port), '-t', String(IPERF_SECONDS), '-J', ...more];
+      const report = await output('iperf3', args);
+      const { bytes, seconds } = received(report);
+      assert.ok(bytes >= IPERF_BYTES_MIN, report);
+      context.diagnostic(megabytesPerSecond(bytes, 1_000 * seconds));
+    } finally {
+      forwarder.close();
+      server.kill('SIGKILL');
+    }
+  });
+}
+
+/** iperf3's own summary of what its receiving end got. */
+function received(report: string): { readonly bytes: number; readonly seconds: number } {
+  return iperfReport.parse(JSON.parse(report)).end.sum_received;
+}
+
+async function forward(local: Socket, authority: string): Promise<void> {
+  local.on('error', () => local.destroy());
+  const remote = await openConnect(demo.deployment.door, authority).catch(() => undefined);
+  if (remote === undefined) return void local.destroy();
+  remote.on('error', () => local.destroy());
+  local.pipe(remote).pipe(local);
+}
+
+function closedAddress(part: string): string {
+  const text = JSON.stringify(demo.configOf(part));
+  return new RegExp(`"port":${CLOSED_PORT},"address":"([^"]+)"`).exec(text)?.[1] ?? '';
+}

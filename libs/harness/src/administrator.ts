@@ -1,0 +1,55 @@
+import { readFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { GrpcChannel } from '@xylem/grpc';
+import { fileTlsSource, parseJoinLine } from '@xylem/trust/pki';
+import type { FileTlsSource, JoinAs, JoinToken, Secret } from '@xylem/trust/pki';
+import { MAX_ANSWER_BYTES } from '@xylem/wire';
+import { AdminService, admin } from '@xylem/wire/admin';
+import { DOMAIN } from './layout.ts';
+
+const DEADLINE_MS = 15_000;
+const TOKEN_TTL_S = 60;
+
+/** The registry's own administrator: `xylem tokens add` and `xylem users add` without a process for each. */
+export class Administrator {
+  /** PEM of the deployment's roots. */
+  readonly trust: string;
+  readonly #tls: FileTlsSource;
+  readonly #channel: GrpcChannel;
+
+  /** @param directory `admin` in the data directory of a registry that is ready. */
+  constructor(directory: string, registry: string) {
+    const [ca, cert, key] = [join(directory, 'ca.pem'), join(directory, 'cert.pem'), join(directory, 'key.pem')];
+    this.trust = readFileSync(ca, 'utf8');
+    this.#tls = fileTlsSource({ ca, cert, key });
+    this.#channel = new GrpcChannel({
+      address: registry,
+      tls: this.#tls,
+      serverName: `registry.${DOMAIN}`,
+      timeoutMs: DEADLINE_MS,
+      maxMessageBytes: MAX_ANSWER_BYTES,
+    });
+  }
+
+  async token(as: JoinAs): Promise<JoinToken> {
+    const role = as.role === 'agent' ? admin.Role.ROLE_AGENT : admin.Role.ROLE_PROXY;
+    const leaf = (as.role === 'agent' ? as.leaf : undefined) ?? '';
+    const wish = { role, leaf, name: as.name, ttlSeconds: TOKEN_TTL_S };
+    const line = parseJoinLine((await this.#channel.unary(AdminService.addToken, wish, DEADLINE_MS)).token);
+    if (line === undefined) throw new Error('the registry gave no join line');
+    return line.token;
+  }
+
+  /** @param sshKey File of the user's private key for the SSH gateway; the public one lies beside it. */
+  async addUser(name: string, password: Secret<string>, sshKey: string | undefined): Promise<void> {
+    const lines = sshKey === undefined ? [] : [readFileSync(`${sshKey}.pub`, 'utf8').trim()];
+    const wish = { name, groups: [], keepGroups: false, disabled: false, replace: false };
+    const secrets = { password: password.reveal(), sshKeys: { lines } };
+    await this.#channel.unary(AdminService.putUser, { ...wish, ...secrets }, DEADLINE_MS);
+  }
+
+  close(): void {
+    this.#channel.close();
+    this.#tls.close();
+  }
+}

@@ -1,0 +1,75 @@
+import { randomBytes } from 'node:crypto';
+import { join } from 'node:path';
+import { parseHostPort } from '@xylem/net';
+import { ACCESS_TOKEN_FILE, StatementSigner } from '@xylem/trust/tokens';
+import { CertificateIssuer, makeRoot, installIssued, writeKeyFile } from '@xylem/trust/pki';
+import type { Identity } from '@xylem/trust/pki';
+import { putRoot } from '@xylem/testkit';
+import { Files } from './files.ts';
+import type { PartFolder } from './files.ts';
+
+/** Folder of the registry. */
+export const REGISTRY = 'registry';
+const TTL_MS = 24 * 3_600_000;
+
+/** Where the registry keeps its embedded store. @param root Folder of the deployment. */
+export function storeOf(root: string): string {
+  return join(root, REGISTRY, 'store');
+}
+
+/** Files of a deployment whose certificates this process hands out, from the root of its registry. */
+export class CertifiedFiles extends Files {
+  readonly #authority: CertificateIssuer;
+  readonly #domain: string;
+  /** host:port where the registry enrols. */
+  readonly enrol: string;
+
+  private constructor(root: string, authority: CertificateIssuer, domain: string, enrol: string) {
+    super(root);
+    this.#domain = domain;
+    this.#authority = authority;
+    this.enrol = enrol;
+  }
+
+  /** @param etcd Endpoints of the store that the registry is to have; undefined: an embedded one, in `storeOf(root)`. */
+  static async create(
+    root: string,
+    domain: string,
+    enrol: string,
+    etcd: readonly string[] | undefined,
+  ): Promise<CertifiedFiles> {
+    const key = await makeRoot(domain);
+    await putRoot(etcd === undefined ? { dataDir: storeOf(root) } : { endpoints: etcd }, key);
+    return new CertifiedFiles(root, new CertificateIssuer({ domain, root: key }), domain, enrol);
+  }
+
+  /** A part with a certificate of its own. */
+  async certified(name: string, identity: Identity, ttlMs = TTL_MS): Promise<PartFolder> {
+    const folder = this.part(name);
+    const issued = await this.#authority.issue(identity, ttlMs);
+    const enrol = [parseHostPort(this.enrol)].filter((parsed) => parsed !== undefined);
+    installIssued(folder.path, identity, issued, { domain: this.#domain, trustGeneration: 1, enrol });
+    return folder;
+  }
+
+  /** A file with the certificates of many agents, each of a leaf cluster of its own: `leaf-7/a1`. */
+  async agents(first: number, count: number): Promise<string> {
+    const agents: object[] = [];
+    for (let index = first; index < first + count; index += 1) {
+      const leaf = `leaf-${index}`;
+      const { ca, cert, key } = await this.#authority.issue({ kind: 'agent', leaf, agent: 'a1' }, TTL_MS);
+      agents.push({ leaf, tls: { ca, cert, key: key.reveal() } });
+    }
+    return this.writeText(`agents-${first}.json`, JSON.stringify(agents));
+  }
+
+  /** A user with what `xylem login` leaves behind; answers with the access token as well. */
+  async user(name: string, domain: string): Promise<{ readonly folder: PartFolder; readonly accessToken: string }> {
+    const folder = await this.certified(name, { kind: 'user', user: name });
+    const signer = new StatementSigner({ issuer: () => this.#authority });
+    const login = randomBytes(16).toString('hex');
+    const accessToken = signer.accessToken({ user: name, domain, login }, TTL_MS);
+    writeKeyFile(join(folder.path, ACCESS_TOKEN_FILE), `${accessToken}\n`);
+    return { folder, accessToken };
+  }
+}

@@ -1,0 +1,384 @@
+import { randomBytes } from 'node:crypto';
+import { readFileSync, rmSync } from 'node:fs';
+import { join } from 'node:path';
+import { ACCESS_TOKEN_FILE, logIn } from '@xylem/trust/tokens';
+import { Secret, askForSshCertificate, joinByToken, writeKeyFile } from '@xylem/trust/pki';
+import type { JoinAs } from '@xylem/trust/pki';
+import { parseHostPort } from '@xylem/net';
+import { putRoot, rootIn } from '@xylem/testkit';
+import { Administrator } from './administrator.ts';
+import { logInAt } from './clients/login.ts';
+import { childEnvironment, serviceCommand, xylemCommand } from './config.ts';
+import type { HostTools } from './config.ts';
+import { Files } from './files.ts';
+import type { PartFolder } from './files.ts';
+import { AGENTS, DOMAIN, DRAIN, FIRST_PROXIES, POLICY, PORT, SSH_PORT, USER, ownProgram } from './layout.ts';
+import type { Leaf } from './layout.ts';
+import { Nodes } from './nodes.ts';
+import { Ports } from './ports.ts';
+import { Service } from './processes/service.ts';
+import type { LogLine } from './processes/service.ts';
+import { waitPrinted, waitReady } from './readiness.ts';
+
+export interface DeploymentOptions {
+  readonly directory: string;
+  /** Take well-known ports where they are free. */
+  readonly preferDefaults: boolean;
+  readonly tools: HostTools;
+  /** Where services send their traces. */
+  readonly otlpEndpoint?: string | undefined;
+  /** A part is ready, during `start`. */
+  readonly onReady?: (name: string) => void;
+}
+
+/** A root proxy: a process that comes and goes, with addresses that stay. */
+export interface ProxyPart {
+  readonly id: string;
+  readonly service: Service;
+  readonly addresses: ProxyAddresses;
+}
+
+/** A leaf agent, and the way to start it again after its end. */
+export interface AgentPart {
+  readonly service: Service;
+  readonly start: () => Promise<Service>;
+}
+
+export interface ProxyAddresses {
+  /** For agents and users. */
+  readonly public: string;
+  readonly peer: string;
+  readonly ops: string;
+}
+
+/** Each ends in a moment by itself; on a machine that is busy with other things it takes seconds to be given that moment. */
+const STOP_DEADLINE_MS = 15_000;
+const LINK_MS = 5_000;
+const PASSWORD_BYTES = 12;
+/** A demo may run for as long before its user has to log in again. */
+const USER_TTL_MS = 7 * 24 * 3_600_000;
+
+/** A whole deployment as real processes on this machine: starts it, changes it, ends it. */
+export class Deployment {
+  /** Live and dying root proxies by id. */
+  readonly proxies = new Map<string, ProxyPart>();
+  readonly agents: AgentPart[] = [];
+  /** Gets every line that a part logs from now on. */
+  onLine: ((line: LogLine) => void) | undefined;
+  /** The balancer's address: where agents and users go. */
+  readonly door: string;
+  readonly nodes: Nodes;
+  /** Folder of the identity that people use. */
+  readonly user: PartFolder;
+  /** `xylem` with all its settings, as a script. */
+  readonly xylem: string;
+  /** The user's, for the page. */
+  readonly passwordFile: string;
+  /** For `curl -K`: the front door, and the user's access token. */
+  readonly curlConfig: string;
+  /** For `ssh -F`; undefined without OpenSSH. */
+  readonly sshConfig: string | undefined;
+  /** The user's key for the SSH gateway; undefined without OpenSSH. */
+  readonly sshKey: string | undefined;
+  readonly #options: DeploymentOptions;
+  readonly #files: Files;
+  readonly #ports: Ports;
+  readonly #services = new Set<Service>();
+  readonly #proxyParts = new Map<string, { readonly folder: PartFolder; readonly addresses: ProxyAddresses }>();
+  /** Root proxies and agents. */
+  readonly #leaving: Service[] = [];
+  readonly #registry: { readonly listen: string; readonly enrol: string };
+  #administrator: Administrator | undefined;
+  /** Access token of the user, from the time on when the registry is ready. */
+  #login: Promise<string> | undefined;
+  #balancer: Service | undefined;
+  #stopping = false;
+
+  private constructor(
+    options: DeploymentOptions,
+    files: Files,
+    ports: Ports,
+    door: string,
+    registry: { readonly listen: string; readonly enrol: string },
+    nodes: Nodes,
+  ) {
+    this.#options = options;
+    this.#files = files;
+    this.#ports = ports;
+    this.door = door;
+    this.#registry = registry;
+    this.user = files.part(USER);
+    this.passwordFile = join(this.user.path, 'password');
+    this.nodes = nodes;
+    this.xylem = writeClient(files, door, this.user);
+    this.curlConfig = join(files.root, 'curl');
+    this.sshConfig = nodes.writeSshClient(files, this.xylem);
+    this.sshKey = nodes.userKey;
+  }
+
+  /** Chooses addresses and writes what clients need; starts nothing. */
+  static async prepare(options: DeploymentOptions): Promise<Deployment> {
+    const files = new Files(options.directory);
+    const ports = new Ports(options.preferDefaults);
+    const door = await ports.address(PORT.balancer);
+    const registry = {
+      listen: await ports.address(PORT.registry),
+      enrol: await ports.address(PORT.registryEnrol),
+    };
+    const nodes = await Nodes.prepare(files, ports, options.tools);
+    return new Deployment(options, files, ports, door, registry, nodes);
+  }
+
+  /** Starts everything; resolves when every service says that it is ready. Rejects with a ServiceFailure. */
+  async start(): Promise<void> {
+    await Promise.all([this.#startNodes(), this.#startBalancer(), this.#startRegistry()]);
+    this.#login = this.#logIn();
+    await Promise.all([this.#login, ...FIRST_PROXIES.map((id) => this.startProxy(id))]);
+    await Promise.all(AGENTS.map((agent, index) => this.#startAgent(agent.leaf, agent.agent, index)));
+  }
+
+  /** The page's address with a way in that works once, for whoever reads this terminal. Resolves with undefined when no root proxy gives one. */
+  async pageLink(): Promise<string | undefined> {
+    try {
+      const headers = { authorization: `Bearer ${await this.#login}` };
+      const asked = { method: 'POST', headers, signal: AbortSignal.timeout(LINK_MS) };
+      const { link } = (await (await fetch(`http://${this.door}/api/link`, asked)).json()) as { link: string };
+      return `http://${this.page.host}:${this.page.port}/#link=${link}`;
+    } catch {
+      return undefined;
+    }
+  }
+
+  /** Starts a root proxy, new or again, and puts it behind the balancer. */
+  async startProxy(id: string): Promise<ProxyPart> {
+    const { folder, addresses } = this.#proxyParts.get(id) ?? (await this.#prepareProxy(id));
+    this.#proxyParts.set(id, { folder, addresses });
+    const service = this.#startApp(id, 'root-proxy', folder);
+    this.#leaving.push(service);
+    await waitReady(service, addresses.ops);
+    logInAt(addresses.public, (await this.#login) ?? '');
+    this.#options.onReady?.(id);
+    const part = { id, service, addresses };
+    this.proxies.set(id, part);
+    this.#tellBalancer();
+    void service.exited.then(() => {
+      if (this.proxies.get(id)?.service !== service) return;
+      this.proxies.delete(id);
+      this.#tellBalancer();
+    });
+    return part;
+  }
+
+  /** Announces the end of a root proxy: the balancer sends it nothing more, open connections finish. */
+  drainProxy(part: ProxyPart): void {
+    this.proxies.delete(part.id);
+    this.#tellBalancer();
+    part.service.kill('SIGTERM');
+  }
+
+  /** The id of a root proxy that was never used here. */
+  newProxyId(): string {
+    let number = FIRST_PROXIES.length + 1;
+    while (this.#proxyParts.has(`p${number}`)) number += 1;
+    return `p${number}`;
+  }
+
+  /** Every process that was started, in the order of its start. */
+  services(): readonly Service[] {
+    return [...this.#services];
+  }
+
+  /** The front door by a name: browsers keep passkeys for names alone. */
+  get page(): { readonly host: string; readonly port: number } {
+    return { host: 'localhost', port: parseHostPort(this.door)?.port ?? 0 };
+  }
+
+  get stopping(): boolean {
+    return this.#stopping;
+  }
+
+  /** Ends everything; resolves with the processes that had to be killed. Idempotent. */
+  async stop(): Promise<readonly string[]> {
+    this.#stopping = true;
+    this.#administrator?.close();
+    const killed: string[] = [];
+    // Root proxies say goodbye to agents and registry: those who are told go last.
+    for (const group of [this.#leaving, [...this.#services]]) {
+      const running = group.filter((service) => service.exit === undefined);
+      const exits = await Promise.all(running.map((service) => service.stop(STOP_DEADLINE_MS)));
+      killed.push(...running.filter((_, index) => exits[index]?.signal === 'SIGKILL').map(({ name }) => name));
+    }
+    return killed;
+  }
+
+  async #startNodes(): Promise<void> {
+    await Promise.all(
+      this.nodes.programs().map(async ({ name, args, announces }) => {
+        const { service, printed } = this.#spawn(
+          name,
+          [process.execPath, ...args],
+          this.#files.part(name.replaceAll('/', '-')).log,
+        );
+        if (announces) await waitPrinted(service, printed);
+        this.#options.onReady?.(name);
+      }),
+    );
+  }
+
+  async #startBalancer(): Promise<void> {
+    const args = [ownProgram('processes/balancer.ts'), '--listen', this.door];
+    const { service, printed } = this.#spawn('balancer', [process.execPath, ...args], this.#files.part('balancer').log);
+    this.#balancer = service;
+    await waitPrinted(service, printed);
+    this.#options.onReady?.('balancer');
+  }
+
+  #tellBalancer(): void {
+    this.#balancer?.tell(JSON.stringify([...this.proxies.values()].map(({ addresses }) => addresses.public)));
+  }
+
+  async #startRegistry(): Promise<void> {
+    const folder = this.#files.part('registry');
+    const { listen, enrol } = this.#registry;
+    // Members of the last demo would be waited for until their leases lapse. Its authority stays, so that the host key of the SSH gateway does.
+    const store = join(folder.path, 'store');
+    const root = await rootIn({ dataDir: store });
+    rmSync(store, { recursive: true, force: true });
+    if (root !== undefined) await putRoot({ dataDir: store }, root);
+    const ops = await this.#ports.address(PORT.registryOps);
+    this.#files.writeConfig(folder, {
+      telemetry: { otlpEndpoint: this.#options.otlpEndpoint },
+      id: 'r1',
+      domain: DOMAIN,
+      listen,
+      root: `${this.page.host}:${this.page.port}`,
+      enrol: { listen: enrol },
+      authority: { userTtlMs: USER_TTL_MS },
+      dataDir: folder.path,
+      store: { kind: 'embedded', dataDir: store },
+      policy: { file: this.#files.writeText('policy.yaml', POLICY) },
+      audit: { file: join(folder.path, 'audit') },
+      ops: { listen: ops },
+    });
+    await waitReady(this.#startApp('registry', 'registry', folder), ops);
+    this.#administrator = new Administrator(join(folder.path, 'admin'), listen);
+    this.#options.onReady?.('registry');
+  }
+
+  /** Adds the user and logs in, as `xylem users add` and `xylem login` do. Resolves with the access token. */
+  async #logIn(): Promise<string> {
+    const administrator = this.#administrate();
+    const password = new Secret(randomBytes(PASSWORD_BYTES).toString('base64url'));
+    writeKeyFile(this.passwordFile, `${password.reveal()}\n`);
+    await administrator.addUser(USER, password, this.nodes.userKey);
+    const directory = this.user.path;
+    await logIn({
+      directory,
+      // Later commands come through the front door, which leads nowhere yet.
+      addresses: [this.door, this.#registry.enrol].flatMap((text) => parseHostPort(text) ?? []),
+      domain: DOMAIN,
+      trust: administrator.trust,
+      proof: { kind: 'password', user: USER, password },
+    });
+    const accessToken = readFileSync(join(directory, ACCESS_TOKEN_FILE), 'utf8').trim();
+    logInAt(this.door, accessToken);
+    writeCurl(this.curlConfig, this.door, accessToken);
+    const asked = this.nodes.sshNames.map((name) => askForSshCertificate(directory, `${name}:${SSH_PORT}`));
+    this.nodes.trust((await Promise.all(asked)).flatMap(({ authorities }) => authorities));
+    return accessToken;
+  }
+
+  /** As `xylem join` does. A service that joins by itself takes longer to start. */
+  async #join(directory: string, address: string, as: JoinAs): Promise<void> {
+    const token = await this.#administrate().token(as);
+    const addresses = [parseHostPort(address)].filter((parsed) => parsed !== undefined);
+    await joinByToken({ directory, addresses, domain: DOMAIN, token, as });
+  }
+
+  #administrate(): Administrator {
+    if (this.#administrator === undefined) throw new Error('assertion failed: the registry is ready');
+    return this.#administrator;
+  }
+
+  async #prepareProxy(id: string): Promise<{ folder: PartFolder; addresses: ProxyAddresses }> {
+    const folder = this.#files.part(id);
+    const base = PORT.proxyBase + 10 * Number(id.slice(1));
+    const addresses = {
+      public: await this.#ports.address(base),
+      peer: await this.#ports.address(base + 1),
+      ops: await this.#ports.address(base + 2),
+    };
+    this.#files.writeConfig(folder, {
+      telemetry: { otlpEndpoint: this.#options.otlpEndpoint },
+      id,
+      domain: DOMAIN,
+      registries: [this.#registry.listen],
+      listen: addresses.public,
+      peer: { listen: addresses.peer },
+      drain: DRAIN,
+      identity: { dir: folder.path, enrol: [this.#registry.enrol] },
+      audit: { file: join(folder.path, 'audit') },
+      ops: { listen: addresses.ops },
+    });
+    await this.#join(folder.path, this.#registry.enrol, { role: 'proxy', name: id });
+    return { folder, addresses };
+  }
+
+  async #startAgent(leaf: Leaf, agent: string, index: number): Promise<void> {
+    const folder = this.#files.part(`${leaf}-${agent}`);
+    const ops = await this.#ports.address(PORT.agentOpsBase + index);
+    this.#files.writeConfig(folder, {
+      telemetry: { otlpEndpoint: this.#options.otlpEndpoint },
+      leaf,
+      agent,
+      domain: DOMAIN,
+      root: this.door,
+      nodes: this.nodes.listOf(leaf),
+      identity: { dir: folder.path },
+      ops: { listen: ops },
+    });
+    await this.#join(folder.path, this.door, { role: 'agent', leaf, name: agent });
+    const start = async (): Promise<Service> => {
+      const service = this.#startApp(`${leaf}/${agent}`, 'leaf-agent', folder);
+      this.#leaving.push(service);
+      await waitReady(service, ops);
+      this.#options.onReady?.(service.name);
+      return service;
+    };
+    this.agents.push({ service: await start(), start });
+  }
+
+  #startApp(name: string, app: string, folder: PartFolder): Service {
+    return this.#spawn(name, serviceCommand(app, folder.config), folder.log).service;
+  }
+
+  #spawn(
+    name: string,
+    [command, ...args]: readonly [program: string, ...args: string[]],
+    logFile: string,
+  ): { readonly service: Service; readonly printed: Promise<void> } {
+    if (this.#stopping) throw new Error(`${name} is not started any more: everything ends`);
+    const { promise: printed, resolve } = Promise.withResolvers<void>();
+    const spec = { name, command, args, env: childEnvironment(), logFile };
+    const service = new Service(spec, (line) => {
+      if (line.event === 'service.ready') resolve();
+      this.onLine?.(line);
+    });
+    this.#services.add(service);
+    return { service, printed };
+  }
+}
+
+/** client.yaml, and a script that runs `xylem` with it from anywhere. */
+function writeClient(files: Files, door: string, user: PartFolder): string {
+  files.writeConfig(user, { root: [door], identityDir: user.path, domain: DOMAIN, user: USER });
+  const quoted = xylemCommand()
+    .map((text) => `'${text.replaceAll("'", "'\\''")}'`)
+    .join(' ');
+  return files.writeScript('xylem', `#!/bin/sh\nXYLEM_CONFIG='${user.config}' exec ${quoted} "$@"\n`);
+}
+
+/** Writes a configuration file for curl. An access token among its arguments would appear in the list of processes. */
+function writeCurl(path: string, frontDoor: string, accessToken: string): void {
+  writeKeyFile(path, `proxy = "http://${frontDoor}"\nproxytunnel\nproxy-user = "${USER}:${accessToken}"\n`);
+}

@@ -1,0 +1,59 @@
+import { chmodSync, mkdirSync, rmSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { forgetIdentity, makePrivateDirectory } from '@xylem/trust/pki';
+import { stringify } from 'yaml';
+
+/** Files of one part of the deployment: a folder with config.yaml, ca.pem, cert.pem and key.pem, and a log beside it. */
+export interface PartFolder {
+  readonly path: string;
+  readonly tls: { readonly ca: string; readonly cert: string; readonly key: string };
+  readonly config: string;
+  readonly log: string;
+}
+
+/** Writes the deployment's files. Everything is below one private folder. */
+export class Files {
+  readonly root: string;
+  readonly #seen = new Set<string>();
+
+  constructor(root: string) {
+    makePrivateDirectory(root);
+    this.root = root;
+  }
+
+  /** The folder of a part, without log and identity of an earlier deployment. */
+  part(name: string): PartFolder {
+    const path = join(this.root, name);
+    mkdirSync(path, { recursive: true, mode: 0o700 });
+    // Not in the folder, whose changes the part looks at.
+    const log = `${path}.log`;
+    // A process that is started again goes on with its own.
+    if (!this.#seen.has(name)) {
+      rmSync(log, { force: true });
+      forgetIdentity(path);
+    }
+    this.#seen.add(name);
+    return {
+      path,
+      tls: { ca: join(path, 'ca.pem'), cert: join(path, 'cert.pem'), key: join(path, 'key.pem') },
+      config: join(path, 'config.yaml'),
+      log,
+    };
+  }
+
+  writeConfig(folder: PartFolder, config: object): void {
+    writeFileSync(folder.config, stringify(config), { mode: 0o600 });
+  }
+
+  writeText(name: string, text: string): string {
+    const path = join(this.root, name);
+    writeFileSync(path, text, { mode: 0o600 });
+    return path;
+  }
+
+  writeScript(name: string, text: string): string {
+    const path = this.writeText(name, text);
+    chmodSync(path, 0o700);
+    return path;
+  }
+}

@@ -1,0 +1,287 @@
+import { spawn } from 'node:child_process';
+import type { ChildProcessByStdio } from 'node:child_process';
+import { randomUUID } from 'node:crypto';
+import { once } from 'node:events';
+import { mkdtempSync, rmSync } from 'node:fs';
+import { createServer } from 'node:net';
+import type { AddressInfo, Server } from 'node:net';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import type { Readable, Writable } from 'node:stream';
+import { ACCESS_TOKEN_FILE, askToPublish } from '@xylem/trust/tokens';
+import { Secret } from '@xylem/trust/pki';
+import type { Identity } from '@xylem/trust/pki';
+import { EVENT } from '@xylem/service';
+import { Administrator } from './administrator.ts';
+import { logInAt } from './clients/login.ts';
+import { childEnvironment, serviceCommand, xylemCommand } from './config.ts';
+import type { ProxyAddresses, ProxyPart } from './deployment.ts';
+import type { PartFolder } from './files.ts';
+import { DOMAIN, ECHO_PORT, POLICY, USER } from './layout.ts';
+import { Ports } from './ports.ts';
+import { Service } from './processes/service.ts';
+import type { ServiceSpec } from './processes/service.ts';
+import { waitReady } from './readiness.ts';
+import { CertifiedFiles, REGISTRY, storeOf } from './certified-files.ts';
+import { Recorder } from './recorder.ts';
+import type { RecordedLine } from './recorder.ts';
+
+export interface RigOptions {
+  /** etcd client URLs; none: the registry's embedded store. */
+  readonly etcd?: readonly string[];
+  readonly leaseTtlMs?: number;
+  readonly heartbeatIntervalMs?: number;
+  readonly otlpEndpoint?: string;
+  /** YAML; default: everybody may dial everything. */
+  readonly policy?: string;
+  /** Default info. */
+  readonly logLevel?: 'debug' | 'warn';
+  /** More keys for the configuration of each root proxy. */
+  readonly proxy?: object;
+}
+
+export interface AgentChanges {
+  /** host:port of the load balancer. */
+  readonly root: string;
+  /** host:port of node `echo`. Default: a server of this process. */
+  readonly echo?: string;
+}
+
+interface RegistryPart {
+  readonly folder: PartFolder;
+  readonly ops: string;
+}
+
+/** Connections from this address begin with a PROXY header. */
+export const BALANCER = '127.0.0.77';
+const STOP_DEADLINE_MS = 4_000;
+const PUBLISH_DEADLINE_MS = 10_000;
+type User = Awaited<ReturnType<CertifiedFiles['user']>>;
+
+const DRAIN = { spreadMs: 300, deadlineMs: 15_000 };
+
+/**
+ * Services as real processes, put together by the test: one registry, root proxies and agents as they come. Their node
+ * `echo`, port 7, is a server of this process.
+ */
+export class Rig {
+  readonly recorder = new Recorder();
+  readonly user: PartFolder;
+  /** That of `user`. */
+  readonly accessToken: string;
+  readonly #files: CertifiedFiles;
+  readonly #ports = new Ports(false);
+  readonly #options: RigOptions;
+  readonly #services: Service[] = [];
+  readonly #folder: string;
+  readonly #echo: Server;
+  readonly #proxies = new Map<string, { readonly folder: PartFolder; readonly addresses: ProxyAddresses }>();
+  readonly #registryAddress: string;
+  #registry: RegistryPart | undefined;
+
+  private constructor(folder: string, files: CertifiedFiles, user: User, registry: string, options: RigOptions) {
+    this.#folder = folder;
+    this.#files = files;
+    this.user = user.folder;
+    this.accessToken = user.accessToken;
+    this.#registryAddress = registry;
+    this.#options = options;
+    this.#echo = createServer({ allowHalfOpen: true }, (socket) => {
+      socket.on('error', () => socket.destroy());
+      socket.pipe(socket);
+    });
+  }
+
+  static async create(options: RigOptions = {}): Promise<Rig> {
+    const folder = mkdtempSync(join(tmpdir(), 'xylem-rig-'));
+    const files = await CertifiedFiles.create(folder, DOMAIN, await new Ports(false).address(0), options.etcd);
+    const user = await files.user(USER, DOMAIN);
+    const registry = await new Ports(false).address(0);
+    const rig = new Rig(folder, files, user, registry, options);
+    rig.#echo.listen(0, '127.0.0.1');
+    await once(rig.#echo, 'listening');
+    return rig;
+  }
+
+  /** Starts the registry, or starts it again with the same addresses and data. */
+  async startRegistry(): Promise<Service> {
+    this.#registry ??= await this.#prepareRegistry();
+    const { folder, ops } = this.#registry;
+    const service = this.#start('registry', 'registry', folder);
+    await waitReady(service, ops);
+    return service;
+  }
+
+  /**
+   * Starts a root proxy, new or again, and waits until it is registered.
+   *
+   * @param advertise Where the others look for it; nowhere near it, agents that the balancer leads elsewhere never reach it.
+   */
+  async startProxy(id: string, advertise?: string): Promise<ProxyPart> {
+    const { folder, addresses } = this.#proxies.get(id) ?? (await this.#prepareProxy(id, advertise));
+    this.#proxies.set(id, { folder, addresses });
+    const service = this.#start(id, 'root-proxy', folder);
+    await waitReady(service, addresses.ops);
+    return { id, service, addresses };
+  }
+
+  /** Starts an agent; does not wait for anything. */
+  async startAgent(leaf: string, agent: string, changes: AgentChanges): Promise<Service> {
+    return this.#start(`${leaf}/${agent}`, 'leaf-agent', await this.#prepareAgent(leaf, agent, changes));
+  }
+
+  /** Writes an agent's certificate and configuration. */
+  async #prepareAgent(leaf: string, agent: string, changes: AgentChanges): Promise<PartFolder> {
+    const { root, echo } = changes;
+    const folder = await this.#files.certified(`${leaf}-${agent}`, { kind: 'agent', leaf, agent });
+    // A server on a port of this machine always has an AddressInfo.
+    const { port } = this.#echo.address() as AddressInfo;
+    this.#write(folder, {
+      identity: { dir: folder.path },
+      leaf,
+      agent,
+      root,
+      nodes: [{ name: 'echo', ports: [{ port: ECHO_PORT, address: echo ?? `127.0.0.1:${port}` }] }],
+      ops: { listen: await this.freeAddress() },
+    });
+    return folder;
+  }
+
+  /** Starts any other program, which ends with the rest. */
+  run(name: string, command: string, args: readonly string[]): Service {
+    return this.#run({ name, command, args, logFile: join(this.#folder, `${name.replaceAll('/', '-')}.log`) });
+  }
+
+  /** A certificate of this deployment's authority, for a test that speaks for itself, or a newer one for a service. */
+  credentials(name: string, identity: Identity, ttlMs?: number): Promise<PartFolder> {
+    return this.#files.certified(name, identity, ttlMs);
+  }
+
+  /** A file with the certificates of the agents `leaf-<first>/a1` and so on. */
+  manyAgents(first: number, count: number): Promise<string> {
+    return this.#files.agents(first, count);
+  }
+
+  /** host:port where the registry serves administrators, who are users of the policy here. */
+  get registryAddress(): string {
+    return this.#registryAddress;
+  }
+
+  /** As `xylem publish` does for a user of the registry. Resolves with the port that leads to the node, once a root proxy has opened it. */
+  async publish(to: string): Promise<number> {
+    if (this.#registry === undefined) throw new Error('start the registry before');
+    const administrator = new Administrator(join(this.#registry.folder.path, 'admin'), this.#registryAddress);
+    await administrator.addUser(USER, new Secret(randomUUID()), undefined);
+    administrator.close();
+    const port = Number((await this.freeAddress()).split(':').at(-1));
+    await askToPublish(this.user.path, { at: `${port}`, to });
+    const isOpen = ({ fields }: RecordedLine): boolean => fields['at'] === `${port}`;
+    const opened = (): unknown => this.recorder.events(EVENT.publishOpened).find(isOpen);
+    await this.recorder.until(`port ${port} is open`, opened, PUBLISH_DEADLINE_MS);
+    return port;
+  }
+
+  /** A free port of this machine, for a program of the test's own. */
+  freeAddress(): Promise<string> {
+    return this.#ports.address(0);
+  }
+
+  /** The user's access token, for programs that log in by themselves. */
+  get loginFile(): string {
+    return join(this.user.path, ACCESS_TOKEN_FILE);
+  }
+
+  /** The folder of everything: configurations, certificates, logs. */
+  get folder(): string {
+    return this.#folder;
+  }
+
+  /** `xylem connect` to an address, through the first of these root proxies that answers. */
+  connect(proxies: readonly ProxyPart[], address: string): ChildProcessByStdio<Writable, Readable, null> {
+    const env = {
+      ...childEnvironment(),
+      XYLEM_CONFIG: this.clientConfig(proxies.map(({ addresses }) => addresses.public)),
+    };
+    const [program, ...args] = xylemCommand();
+    return spawn(program, [...args, 'connect', address], {
+      stdio: ['pipe', 'pipe', 'ignore'],
+      env,
+    });
+  }
+
+  /** Writes a configuration of `xylem` for the user, who looks for root proxies at these addresses. */
+  clientConfig(root: readonly string[]): string {
+    const { config } = this.#files.part(`client-${root.join('-').replaceAll(/[^\d-]/g, '-')}`);
+    this.#files.writeConfig({ ...this.user, config }, { root, identityDir: this.user.path, domain: DOMAIN });
+    return config;
+  }
+
+  /** Ends everything. */
+  async close(): Promise<void> {
+    await Promise.all(
+      this.#services.map((service) => {
+        service.kill('SIGCONT');
+        return service.stop(STOP_DEADLINE_MS);
+      }),
+    );
+    this.#echo.close();
+    rmSync(this.#folder, { recursive: true, force: true });
+  }
+
+  async #prepareRegistry(): Promise<RegistryPart> {
+    const folder = this.#files.part(REGISTRY);
+    const ops = await this.#ports.address(0);
+    const { etcd, leaseTtlMs, heartbeatIntervalMs } = this.#options;
+    this.#write(folder, {
+      id: 'r1',
+      listen: this.#registryAddress,
+      enrol: { listen: this.#files.enrol },
+      dataDir: folder.path,
+      store:
+        etcd === undefined
+          ? { kind: 'embedded', dataDir: storeOf(this.#folder) }
+          : { kind: 'etcd', endpoints: etcd, anyEtcdClientBecomesAdministrator: true },
+      policy: { file: this.#files.writeText('policy.yaml', this.#options.policy ?? POLICY) },
+      ops: { listen: ops },
+      ...(leaseTtlMs === undefined ? {} : { leaseTtlMs }),
+      ...(heartbeatIntervalMs === undefined ? {} : { heartbeatIntervalMs }),
+    });
+    return { folder, ops };
+  }
+
+  async #prepareProxy(id: string, advertise?: string): Promise<{ folder: PartFolder; addresses: ProxyAddresses }> {
+    const folder = await this.#files.certified(id, { kind: 'proxy', proxy: id });
+    const [own = '', peer = '', ops = ''] = await Promise.all([0, 0, 0].map((port) => this.#ports.address(port)));
+    this.#write(folder, {
+      identity: { dir: folder.path },
+      id,
+      registries: [this.#registryAddress],
+      listen: own,
+      balancers: [`${BALANCER}/32`],
+      peer: { listen: peer, ...(advertise === undefined ? {} : { advertise }) },
+      drain: DRAIN,
+      ops: { listen: ops },
+      ...this.#options.proxy,
+    });
+    logInAt(own, this.accessToken);
+    return { folder, addresses: { public: own, peer, ops } };
+  }
+
+  #write(folder: PartFolder, config: object): void {
+    const { otlpEndpoint, logLevel } = this.#options;
+    const telemetry = otlpEndpoint === undefined ? {} : { telemetry: { otlpEndpoint } };
+    const log = logLevel === undefined ? {} : { log: { level: logLevel } };
+    this.#files.writeConfig(folder, { domain: DOMAIN, ...telemetry, ...log, ...config });
+  }
+
+  #start(name: string, app: string, folder: PartFolder): Service {
+    const [command, ...args] = serviceCommand(app, folder.config);
+    return this.#run({ name, command, args, logFile: folder.log });
+  }
+
+  #run(spec: Omit<ServiceSpec, 'env'>): Service {
+    const service = new Service({ ...spec, env: childEnvironment() }, this.recorder.take);
+    this.#services.push(service);
+    return service;
+  }
+}

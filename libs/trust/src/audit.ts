@@ -1,0 +1,6 @@
+export { openAudit } from './audit/log.ts';
+export { mergeAnswers, searchAudit } from './audit/search.ts';
+export { AuditError } from './audit/types.ts';
+export type { AuditEntry, AuditLog } from './audit/types.ts';
+export { verifyAudit } from './audit/verify.ts';
+export type { AuditReport } from './audit/verify.ts';
