@@ -6,7 +6,7 @@ import { casesIn, isWithstood, readRows, resultLine, rowOf } from './attacks.ts'
 import { planTests } from './testing/test-files.ts';
 
 const ROOT = join(import.meta.dirname, '..');
-const PAGE = readFileSync(join(ROOT, 'docs/ATTACKS.md'), 'utf8');
+const PAGE = readFileSync(join(ROOT, 'docs/security/tested-attacks.md'), 'utf8');
 const rows = readRows(PAGE);
 
 test('reads the rows of the page, each once', () => {

@@ -1,5 +1,5 @@
 /**
- * `npm run attacks [-- A7 A18]`: the attacks of docs/ATTACKS.md, or those named, as tests; a table of results. Exit status 1 when a
+ * `npm run attacks [-- A7 A18]`: the attacks of docs/security/tested-attacks.md, or those named, as tests; a table of results. Exit status 1 when a
  * row falls or has no case. Each file is told on stderr as it ends.
  */
 import { readFileSync } from 'node:fs';
@@ -12,7 +12,7 @@ import { planTests, type TestPhase } from './testing/test-files.ts';
 
 const TEST_TIMEOUT_MS = 120_000;
 const ATTACK_WIDTH = 60;
-const PAGE = 'docs/ATTACKS.md';
+const PAGE = 'docs/security/tested-attacks.md';
 const ROW = /^\| (A\d+) \| (.*?) \| (.*?) \|$/gm;
 
 export interface Row {
@@ -35,7 +35,7 @@ export interface RowResult {
 
 const NO_CASE: RowResult = { passed: new Map(), failures: [], skipped: [], probeMs: undefined };
 
-/** The rows of the table in docs/ATTACKS.md. */
+/** The rows of the table in docs/security/tested-attacks.md. */
 export function readRows(text: string): readonly Row[] {
   return [...text.matchAll(ROW)].map(([, id = '', attack = '', expected = '']) => ({ id, attack, expected }));
 }

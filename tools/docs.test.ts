@@ -6,7 +6,7 @@ import { test } from 'node:test';
 import { listFiles } from './checks/workspace.ts';
 
 const ROOT = join(import.meta.dirname, '..');
-const PAGES = ['README.md', ...globSync('docs/**/*.md', { cwd: ROOT })];
+const PAGES = ['README.md', 'CONTRIBUTING.md', ...globSync('docs/**/*.md', { cwd: ROOT })];
 
 test('every file and every test that a page names exists', () => {
   for (const page of PAGES) {
@@ -33,7 +33,7 @@ test('every link between pages leads to a page, and to a heading of it', () => {
 
 test('every section of a page that a file names exists', () => {
   for (const file of listFiles(ROOT)) {
-    for (const [, page = '', heading = ''] of read(file).matchAll(/\bdocs\/([A-Z]+\.md), "([^"]+)"/g)) {
+    for (const [, page = '', heading = ''] of read(file).matchAll(/\bdocs\/([\w/-]+\.md), "([^"]+)"/g)) {
       assert.ok(headings(`docs/${page}`).includes(heading), `${file} names "${heading}", which ${page} lacks`);
     }
   }

@@ -7,7 +7,7 @@ import { importsOf, packageOf, type Import } from './imports.ts';
 import { layerProblems } from './layers.ts';
 import { isCode, isTestCode, listFiles, readWorkspace, type Project, type Workspace } from './workspace.ts';
 
-const ARCHITECTURE = 'docs/ARCHITECTURE.md';
+const ARCHITECTURE = 'docs/internals/architecture.md';
 const PROJECT_ROW = /^\| `([\w/-]+)` \|/gm;
 
 /** A project imports only those that the table "Projects" lists before it, by their names, and declares them. */

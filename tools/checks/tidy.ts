@@ -16,7 +16,7 @@ const STATES_THE_RULES = new Set([
   '.oxlintrc.json',
   'tools/checks/tidy.ts',
   'tools/checks/tidy.test.ts',
-  'docs/HACKING.md',
+  'CONTRIBUTING.md',
 ]);
 
 /** What no linter looks for; .oxlintrc.json has the other rules. */

@@ -13,7 +13,7 @@ const SOUND: Readonly<Record<string, string>> = {
     devDependencies: { 'fast-check': '*' },
   }),
   '.gitignore': 'node_modules\n',
-  'docs/ARCHITECTURE.md': '| `libs/pool` |\n| `libs/link` |\n| `libs/other` |\n| `apps/agent` |\n',
+  'docs/internals/architecture.md': '| `libs/pool` |\n| `libs/link` |\n| `libs/other` |\n| `apps/agent` |\n',
   'libs/pool/package.json': manifest('pool'),
   'libs/pool/src/index.ts': "export { size } from './size.ts';\n",
   'libs/pool/src/size.ts': 'export const size = 1;\n',

@@ -1,4 +1,4 @@
-/** `npm run bench -- <name> [options]`: measures, and keeps every sample as JSON; `report` writes docs/PERFORMANCE.md from that. */
+/** `npm run bench -- <name> [options]`: measures, and keeps every sample as JSON; `report` writes docs/reference/performance.md from that. */
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { parseArgs } from 'node:util';
@@ -33,7 +33,7 @@ const USAGE = `Usage: npm run bench -- <name> [options]
               [--rounds 3]
   survive     a copy, a dump, a WebSocket and shells while root proxies, the balancer and the agents' line fail
               [--mib 1024]
-  report      writes docs/PERFORMANCE.md from the last result of each
+  report      writes docs/reference/performance.md from the last result of each
 What is measured is the executable that is shipped. Tunnels whose programs are on the PATH take part. --results names the folder of the results (.xylem/bench).
 `;
 
@@ -69,7 +69,7 @@ const [name = ''] = positionals;
 if (name === 'report') {
   const names = Object.keys(BENCHES);
   const results = names.flatMap((one) => loadResult(values.results, one) ?? []);
-  writeFileSync(join(REPOSITORY, 'docs', 'PERFORMANCE.md'), renderPage(names, results));
+  writeFileSync(join(REPOSITORY, 'docs', 'reference', 'performance.md'), renderPage(names, results));
 } else if (name in BENCHES) {
   const options = {
     only: values.only.split(','),

@@ -85,7 +85,7 @@ export function renderTables(results: readonly Result[]): string {
   return sections.join('\n\n');
 }
 
-/** Renders docs/PERFORMANCE.md. The page names each bench without a result. */
+/** Renders docs/reference/performance.md. The page names each bench without a result. */
 export function renderPage(benches: readonly string[], results: readonly Result[]): string {
   const sources = benches.map((name) => {
     const result = results.find(({ bench }) => bench === name);

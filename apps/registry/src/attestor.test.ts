@@ -17,7 +17,7 @@ function member(proxy: string, incarnation: bigint, draining = false): Member {
   return { record, ...addresses, instanceNonce: 'n' as InstanceNonce, software: 'test' };
 }
 
-/** The lists of docs/PROTOCOL.md, in no order. */
+/** The lists of docs/reference/protocol.md, in no order. */
 const VECTORS: readonly (readonly [canonical: string, members: readonly Member[]])[] = [
   ['', []],
   ['p1@0000000000000007:ready', [member('p1', 7n)]],
@@ -43,7 +43,7 @@ describe('what a registry signs of a member list', () => {
   const signer = (): StatementSigner => new StatementSigner({ issuer: () => authority });
 
   it('is the digest of the canonical form in the protocol, in whatever order the members come', async () => {
-    const protocol = readFileSync(new URL('../../../docs/PROTOCOL.md', import.meta.url), 'utf8');
+    const protocol = readFileSync(new URL('../../../docs/reference/protocol.md', import.meta.url), 'utf8');
     const attestor = new Attestor(signer(), HOUR_MS, unexpected);
     for (const [canonical, members] of VECTORS) {
       const verdict = await verifier.membership(attestor.attest(17n, members));
@@ -51,7 +51,10 @@ describe('what a registry signs of a member list', () => {
       const { revision, sha256 } = verdict.content;
       assert.equal(revision, 17n);
       const shown = canonical === '' ? '(no root proxy)' : canonical;
-      assert.ok(protocol.includes(`| \`${shown}\` | \`${sha256}\` |`), `docs/PROTOCOL.md lacks ${shown} ${sha256}`);
+      assert.ok(
+        protocol.includes(`| \`${shown}\` | \`${sha256}\` |`),
+        `docs/reference/protocol.md lacks ${shown} ${sha256}`,
+      );
     }
   });
 

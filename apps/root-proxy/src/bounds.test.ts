@@ -4,7 +4,7 @@ import type { TestContext } from 'node:test';
 import { claimedBy, connectThrough, eventually, World } from './testing/world.ts';
 import type { ProxyChanges, WorldProxy } from './testing/world.ts';
 
-/** Bounds of docs/LIMITS.md that only a whole root proxy shows, made small. */
+/** Bounds of docs/reference/limits.md that only a whole root proxy shows, made small. */
 
 async function served(t: TestContext, changes: ProxyChanges): Promise<{ world: World; proxy: WorldProxy }> {
   const world = await World.create();

@@ -10,7 +10,7 @@ import { claimedBy, connectThrough, eventually, World } from './testing/world.ts
 
 /** A root proxy that was revoked and goes on as if it were not: what its agents learn from the others. */
 
-/** The promise is 5 s (docs/GUARANTEES.md); it takes one message to each agent. */
+/** The promise is 5 s (docs/internals/guarantees.md); it takes one message to each agent. */
 const DROPPED_WITHIN_MS = 5_000;
 
 let world: World;

@@ -13,7 +13,7 @@ import type { WorldProxy } from './testing/world.ts';
 
 /** What an administrator's word at the registry does at root proxies. */
 
-/** docs/GUARANTEES.md says a second from the news; the rest is for last words on a machine that does other things as well. */
+/** docs/internals/guarantees.md says a second from the news; the rest is for last words on a machine that does other things as well. */
 const CUT_WITHIN_MS = 3_000;
 
 let world: World;

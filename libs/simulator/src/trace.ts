@@ -7,7 +7,7 @@ export interface TraceLine {
   readonly what: string;
 }
 
-/** A broken promise; `promise` names it as in docs/GUARANTEES.md. */
+/** A broken promise; `promise` names it as in docs/internals/guarantees.md. */
 export interface Violation {
   readonly promise: string;
   readonly at: number;

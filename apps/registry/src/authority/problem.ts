@@ -1,6 +1,6 @@
 import type { RefusalCode } from '@xylem/trust/pki';
 
-/** Codes of docs/PROTOCOL.md, "Enrolment", and of administration. */
+/** Codes of docs/reference/protocol.md, "Enrolment", and of administration. */
 export type AuthorityCode =
   | RefusalCode
   | 'certificate-refused'

@@ -39,7 +39,7 @@ export interface DeskAnswer {
   readonly text: string;
 }
 
-/** Answers enrolment requests of docs/PROTOCOL.md, those of strangers and those that root proxies pass on. */
+/** Answers enrolment requests of docs/reference/protocol.md, those of strangers and those that root proxies pass on. */
 export class Desk {
   readonly #options: DeskOptions;
 

@@ -36,7 +36,7 @@ export interface ListenerOptions {
   readonly onError: (where: string, cause: unknown) => void;
 }
 
-/** The only place where a peer without a certificate is listened to: docs/PROTOCOL.md, "Enrolment". */
+/** The only place where a peer without a certificate is listened to: docs/reference/protocol.md, "Enrolment". */
 export class EnrolmentListener {
   readonly #options: ListenerOptions;
   readonly #door: Door;

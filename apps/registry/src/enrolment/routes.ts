@@ -62,7 +62,7 @@ export interface RouteParts {
   readonly port: number;
 }
 
-/** Joins and renewals: docs/PROTOCOL.md, "Enrolment". */
+/** Joins and renewals: docs/reference/protocol.md, "Enrolment". */
 export function enrolmentRoutes({ domain, plane, port }: RouteParts): readonly EnrolmentRoute[] {
   const { enrolments, keyring } = plane;
   return [

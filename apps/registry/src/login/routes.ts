@@ -117,7 +117,7 @@ export interface LoginRouteParts {
   readonly refusal: (identity: string, issuedAtMs: number) => string | undefined;
 }
 
-/** Logins: docs/PROTOCOL.md, "Enrolment". */
+/** Logins: docs/reference/protocol.md, "Enrolment". */
 export function loginRoutes(parts: LoginRouteParts): readonly EnrolmentRoute[] {
   const { logins, domain, trust, verifier } = parts;
   return [

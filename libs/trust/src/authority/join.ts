@@ -3,7 +3,7 @@ import { unchanged, encodeRecord } from './records.ts';
 import type { Plan, Read } from './records.ts';
 import type { IdentityRecord, JoinRole, TokenRecord } from './types.ts';
 
-/** Codes of docs/PROTOCOL.md, "Enrolment". */
+/** Codes of docs/reference/protocol.md, "Enrolment". */
 export type RefusalCode =
   | 'invalid'
   | 'token-refused'

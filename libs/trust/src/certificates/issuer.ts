@@ -39,7 +39,7 @@ export interface IssuerOptions {
   readonly now?: () => number;
 }
 
-/** Signs certificates for one trust domain, with exactly the names of docs/PROTOCOL.md. */
+/** Signs certificates for one trust domain, with exactly the names of docs/reference/protocol.md. */
 export class CertificateIssuer {
   readonly domain: string;
   /** PEM of every root certificate that is trusted in the domain now. */

@@ -127,7 +127,7 @@ export async function makeRootCertificate(
   });
 }
 
-/** An end-entity certificate with exactly the names and usages of docs/PROTOCOL.md, whatever a request asked for. */
+/** An end-entity certificate with exactly the names and usages of docs/reference/protocol.md, whatever a request asked for. */
 export async function makeIdentityCertificate(
   identity: Identity,
   domain: string,

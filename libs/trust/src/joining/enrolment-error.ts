@@ -6,7 +6,7 @@ export type EnrolmentStage = ConnectStage | 'http' | 'answer';
 /** An exchange failed. The message is one line, names the address and holds no secret. */
 export class EnrolmentError extends Error {
   readonly stage: EnrolmentStage;
-  /** The code of docs/PROTOCOL.md, "Enrolment"; empty when the registry did not answer. */
+  /** The code of docs/reference/protocol.md, "Enrolment"; empty when the registry did not answer. */
   readonly code: string;
   /** One line; may be empty. */
   readonly remedy: string;

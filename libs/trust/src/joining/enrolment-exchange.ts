@@ -160,7 +160,7 @@ function parse(text: string): unknown {
   }
 }
 
-/** docs/PROTOCOL.md, "Enrolment": these may be answered otherwise by another registry, or later. */
+/** docs/reference/protocol.md, "Enrolment": these may be answered otherwise by another registry, or later. */
 const PASSING: ReadonlySet<string> = new Set(['generation', 'certificate-refused']);
 
 function isFinal(status: number, code: string): boolean {

@@ -3,7 +3,7 @@ import { Secret } from '../credentials/secret.ts';
 import type { EnrolmentAddress } from '../credentials/identity-folder.ts';
 import { isDomain } from '../certificates/identity.ts';
 
-/** What a person hands from the registry to a machine that joins; docs/PROTOCOL.md, "Enrolment". */
+/** What a person hands from the registry to a machine that joins; docs/reference/protocol.md, "Enrolment". */
 export interface JoinToken {
   /** 32 random bytes in base64url: 43 characters. */
   readonly secret: Secret<string>;
@@ -46,7 +46,7 @@ export function pinOf(der: Uint8Array): string {
   return createHash('sha256').update(der).digest('base64url');
 }
 
-/** What a person pastes on a machine that joins: a token, what it is for, and where it can be used. docs/PROTOCOL.md, "Enrolment". */
+/** What a person pastes on a machine that joins: a token, what it is for, and where it can be used. docs/reference/protocol.md, "Enrolment". */
 export interface JoinLine {
   readonly token: JoinToken;
   readonly role: 'agent' | 'proxy';

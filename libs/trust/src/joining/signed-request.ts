@@ -6,7 +6,7 @@ import type { TlsMaterial } from '../credentials/tls-material.ts';
 import { verifyCertificate } from '../certificates/verified-certificate.ts';
 import type { VerifiedCertificate } from '../certificates/verified-certificate.ts';
 
-/** What a holder of a certificate asks a registry for, by whatever way: docs/PROTOCOL.md, "Enrolment". */
+/** What a holder of a certificate asks a registry for, by whatever way: docs/reference/protocol.md, "Enrolment". */
 export interface SignedRequest {
   /** PEM. */
   readonly certificate: string;

@@ -16,7 +16,7 @@ import {
 } from './grammar.ts';
 import type { Parsed } from './grammar.ts';
 
-/** Bounds of a policy document; docs/LIMITS.md. */
+/** Bounds of a policy document; docs/reference/limits.md. */
 export const POLICY_LIMITS = {
   bytes: 1_048_576,
   rules: 10_000,

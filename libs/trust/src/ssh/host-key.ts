@@ -47,7 +47,7 @@ function decode(message: Uint8Array): carry.SshHostKey {
   }
 }
 
-/** docs/PROTOCOL.md */
+/** docs/reference/protocol.md */
 function signedText(key: Uint8Array, { leaf, node, port, nonce }: VouchedDial): Buffer {
   const fields = ['xylem-host-key-1', leaf, node, port, Buffer.from(nonce).toString('hex')];
   return Buffer.from([...fields, Buffer.from(key).toString('base64')].join('\n'));

@@ -3,7 +3,7 @@ import { createHash } from 'node:crypto';
 /**
  * What a membership statement signs of a member list.
  *
- * @param canonical `canonicalText` of the list (@xylem/control; docs/PROTOCOL.md gives it byte by byte).
+ * @param canonical `canonicalText` of the list (@xylem/control; docs/reference/protocol.md gives it byte by byte).
  * @returns SHA-256 in lower-case hex.
  */
 export function membershipDigest(canonical: string): string {

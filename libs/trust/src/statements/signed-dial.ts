@@ -53,7 +53,7 @@ export function isSignedDial(signature: carry.DialSignature, key: KeyObject, dia
   return verify('sha256', signedText(signature, dial), key, signature.signature);
 }
 
-/** docs/PROTOCOL.md. Names hold no line feed, so that no two dials have the same text. */
+/** docs/reference/protocol.md. Names hold no line feed, so that no two dials have the same text. */
 function signedText(
   { entry, port, signedAtMs, nonce }: Omit<carry.DialSignature, 'signature'>,
   { user, leaf, node, resumes }: WantedDial,

@@ -27,7 +27,7 @@ export const MAX_STATEMENT_CHARACTERS = 120 * 1_024;
 /** What a registry tells agents about membership. */
 export interface MembershipStatement {
   readonly revision: bigint;
-  /** Of the member list in its canonical form (docs/PROTOCOL.md), lower-case hex. */
+  /** Of the member list in its canonical form (docs/reference/protocol.md), lower-case hex. */
   readonly sha256: string;
 }
 

@@ -1,6 +1,6 @@
 import type { EnrolmentStandIn } from './enrolment-stand-in.ts';
 
-/** What the registry's record would say of renewals: docs/PROTOCOL.md, "Enrolment". */
+/** What the registry's record would say of renewals: docs/reference/protocol.md, "Enrolment". */
 class Record {
   #newest: string;
   #previous = '';

@@ -75,7 +75,7 @@ export interface SourceRanges {
 }
 
 export interface AddTokenResponse {
-  /** The line for `xylem join`: docs/PROTOCOL.md, "Enrolment". */
+  /** The line for `xylem join`: docs/reference/protocol.md, "Enrolment". */
   token: string;
   expiresAtMs: bigint;
   /** First 8 hex digits of the hash: names the token in lists and audit lines. */

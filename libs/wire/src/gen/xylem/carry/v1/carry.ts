@@ -111,7 +111,7 @@ export namespace Reason {
 }
 
 /**
- * One message about a carried connection. On a lane (docs/PROTOCOL.md) payload travels beside these messages, never in them;
+ * One message about a carried connection. On a lane (docs/reference/protocol.md) payload travels beside these messages, never in them;
  * AccessService.Dial, for programs without lanes, carries payload as `data`.
  *
  * The requester begins by `open`, and the answerer says `outcome` before any payload. Then each direction is payload and one
@@ -161,7 +161,7 @@ export interface Alive {
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
-/** The connection is there already, and goes on over this lane. The signature is for this alone (docs/PROTOCOL.md). */
+/** The connection is there already, and goes on over this lane. The signature is for this alone (docs/reference/protocol.md). */
 export interface Resume {
   /** Nonce of the signed dial that began the connection. */
   connection: Buffer;
@@ -231,7 +231,7 @@ export interface UserRequest {
     /** DER of the user's certificate. */
     { $case: "certificate"; value: CertificateChain }
     | //
-    /** What a registry signed for the root proxy that the user is connected to (docs/PROTOCOL.md). */
+    /** What a registry signed for the root proxy that the user is connected to (docs/reference/protocol.md). */
     { $case: "session"; value: string }
     | undefined;
   signature?:
@@ -250,7 +250,7 @@ export interface SshHostKey {
   certificate?:
     | CertificateChain
     | undefined;
-  /** ECDSA P-256 with SHA-256, DER, by the key of that certificate (docs/PROTOCOL.md gives the text). */
+  /** ECDSA P-256 with SHA-256, DER, by the key of that certificate (docs/reference/protocol.md gives the text). */
   signature: Buffer;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
@@ -260,7 +260,7 @@ export interface CertificateChain {
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
-/** One signature over one dial (docs/PROTOCOL.md gives the text), by the key of the certificate or of the session. */
+/** One signature over one dial (docs/reference/protocol.md gives the text), by the key of the certificate or of the session. */
 export interface DialSignature {
   /** The root proxy that the user is connected to. */
   entry: string;

@@ -255,7 +255,7 @@ export interface View {
   revision: bigint;
   members: Member[];
   claims: Claim[];
-  /** What the registry signs about the members as of `revision`, for agents (docs/PROTOCOL.md); empty when nothing changed for them. */
+  /** What the registry signs about the members as of `revision`, for agents (docs/reference/protocol.md); empty when nothing changed for them. */
   statement: string;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
@@ -353,7 +353,7 @@ export interface GetLeafPolicyRequest {
 }
 
 export interface GetLeafPolicyResponse {
-  /** Compact JWS (docs/PROTOCOL.md). */
+  /** Compact JWS (docs/reference/protocol.md). */
   statement: string;
   validMs: number;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
@@ -372,7 +372,7 @@ export interface GetSessionRequest {
 }
 
 export interface GetSessionResponse {
-  /** Compact JWS (docs/PROTOCOL.md). */
+  /** Compact JWS (docs/reference/protocol.md). */
   statement: string;
   validMs: number;
   /** Tells that app who the user is: a JWT, good as long as the statement. Empty without an app. */

@@ -158,7 +158,7 @@ export interface ClaimHeld {
 export interface DiscoveryRequest {
   revision: bigint;
   proxies: ProxyInfo[];
-  /** The registry's signature over both (docs/PROTOCOL.md). */
+  /** The registry's signature over both (docs/reference/protocol.md). */
   statement: string;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
@@ -237,7 +237,7 @@ export interface RenewalDue {
  * on, so that one that was revoked cannot keep it back.
  */
 export interface LeafPolicy {
-  /** Compact JWS (docs/PROTOCOL.md), good for 15 minutes. */
+  /** Compact JWS (docs/reference/protocol.md), good for 15 minutes. */
   statement: string;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
@@ -2612,7 +2612,7 @@ export const LeafPolicy: MessageFns<LeafPolicy> = {
   },
 };
 
-/** Served by root proxies to leaf agents. Payload travels on lanes beside the tunnel (docs/PROTOCOL.md). */
+/** Served by root proxies to leaf agents. Payload travels on lanes beside the tunnel (docs/reference/protocol.md). */
 export type TunnelServiceService = typeof TunnelServiceService;
 export const TunnelServiceService = {
   /** The control stream of one tunnel. First messages: hello, then welcome or refused. */
