@@ -12,9 +12,9 @@ import {
 import type { ConfigInput, ConfigOutcome } from '@xylem/service';
 import { VERSION } from '@xylem/service/version';
 import * as z from 'zod';
-import { LEGACY_KEYS } from './legacy-keys.ts';
-import { backupKeys } from './backup/config.ts';
-import { isSafeUrl } from './login/oidc-provider.ts';
+import { LEGACY_KEYS } from './config/legacy-keys.ts';
+import { backupKeys } from './config/backup-settings.ts';
+import { isSafeUrl } from './config/oidc-settings.ts';
 
 const ENDPOINT_LIMIT = 16;
 const ENDPOINT = /^https?:\/\/(?:\[[0-9A-Fa-f:.]+\]|[A-Za-z0-9._-]+):[0-9]{1,5}\/?$/;

@@ -2,13 +2,13 @@
 import { logVerbosity, setLogVerbosity } from '@grpc/grpc-js';
 import { isCredentialProblem } from '@xylem/trust/pki';
 import { runService } from '@xylem/service';
-import { start } from './compose.ts';
+import { start } from './app.ts';
 import { loadRegistryConfig } from './config.ts';
 
-/** Above the close limits of compose.ts and one store operation. */
+/** Longer than the close timeouts in app.ts plus one store operation. */
 const STOP_DEADLINE_MS = 8_000;
 
-// grpc-js prints lines of its own, which are no JSON; every failure reaches us as an error too.
+// grpc-js logs lines that are not JSON. Every failure it logs is also raised as an error.
 setLogVerbosity(logVerbosity.NONE);
 
 void runService({

@@ -1,7 +1,7 @@
 import { IDENTITIES_PREFIX, decodeIdentity } from '@xylem/trust/pki';
 import { mentionsOfUsers } from '@xylem/trust/policy';
 import type { Policy } from '@xylem/trust/policy';
-import type { Mirror } from '../authority/mirror.ts';
+import type { Mirror } from '../state/mirror.ts';
 
 /* The policy grants rights to names, so they outlive a user and pass to the next user of the same name. */
 

@@ -1,6 +1,6 @@
 import { randomBytes, scrypt, timingSafeEqual } from 'node:crypto';
-import { AuthorityError } from '../authority/problem.ts';
-import type { PasswordHash } from './user-record.ts';
+import { AuthorityError } from '../state/request-error.ts';
+import type { PasswordHash } from '../state/user-record.ts';
 
 /** Cost of one hash. OWASP's values for 32 MiB of memory: about a quarter of a second on one core. */
 const PASSWORD_COST = { N: 2 ** 15, r: 8, p: 3 } as const;

@@ -4,14 +4,14 @@ import { IDENTITIES_PREFIX, POLICY_KEY, USERS_PREFIX, decodeIdentity, unchanged 
 import type { Read } from '@xylem/trust/pki';
 import { problemText, readNewPolicy, isAdmin } from '@xylem/trust/policy';
 import type { KnownNames, Policy } from '@xylem/trust/policy';
-import type { AuthorityStore } from '../authority/store.ts';
-import { AuthorityError } from '../authority/problem.ts';
+import type { AuthorityStore } from '../state/registry-store.ts';
+import { AuthorityError } from '../state/request-error.ts';
 import { namesEverLoggedIn } from './name-reuse.ts';
-import { recorded } from './recorded.ts';
-import { MAX_HISTORY, decodePolicyRecord, encodePolicyRecord, policyTextKey } from './policy-record.ts';
-import type { PolicyRecord, PolicyVersion } from './policy-record.ts';
-import { decodeUser, groupsOf } from './user-record.ts';
-import type { UserRecord } from './user-record.ts';
+import { recorded } from '../state/audited-change.ts';
+import { MAX_HISTORY, decodePolicyRecord, encodePolicyRecord, policyTextKey } from '../state/policy-record.ts';
+import type { PolicyRecord, PolicyVersion } from '../state/policy-record.ts';
+import { decodeUser, groupsOf } from '../state/user-record.ts';
+import type { UserRecord } from '../state/user-record.ts';
 
 export interface PoliciesParts {
   readonly store: AuthorityStore;

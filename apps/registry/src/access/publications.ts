@@ -2,8 +2,8 @@ import { parseHostName, placeText, denialText, isAt, mayPublish, placesFor } fro
 import type { DialQuestion, Place } from '@xylem/trust/policy';
 import type { PublishAnswer, PublishWish } from '@xylem/trust/tokens';
 import { addressOf, isUdp, parsePort, portName, parseTarget } from '@xylem/base';
-import { AuthorityError } from '../authority/problem.ts';
-import type { PolicyInForce, PublishedBy } from './in-force.ts';
+import { AuthorityError } from '../state/request-error.ts';
+import type { PolicyInForce, PublishedBy } from './active-policy.ts';
 import type { Users } from './users.ts';
 
 export interface PublicationParts {

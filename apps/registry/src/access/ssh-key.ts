@@ -1,7 +1,7 @@
 import { createPublicKey } from 'node:crypto';
 import { formatSshPublicKey, parseSshPublicKeys } from '@xylem/base';
 import type { ParsedKey } from 'ssh2';
-import { AuthorityError } from '../authority/problem.ts';
+import { AuthorityError } from '../state/request-error.ts';
 import { parseSecurityKey, verifySecurityKey } from './security-key.ts';
 
 /** How a user has proven a key to an SSH server (RFC 4252, 7). */

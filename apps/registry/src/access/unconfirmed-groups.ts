@@ -1,7 +1,7 @@
 import { isBasicGroupName } from '@xylem/base';
 import { POLICY_LIMITS } from '@xylem/trust/policy';
 import type { Policy, Rule, Subject } from '@xylem/trust/policy';
-import type { UserRecord } from './user-record.ts';
+import type { UserRecord } from '../state/user-record.ts';
 
 /*
  * A user's SSO groups expire with the login that reported them, but the user can still get in by passkey or SSH key, and

@@ -2,14 +2,14 @@ import { GROUP_NAME_RULE, USER_NAME_RULE, isBasicGroupName, isGroupName } from '
 import type { AuditEntry, AuditLog } from '@xylem/trust/audit';
 import { USERS_PREFIX, encodeRecord, revocationKey, unchanged, userKey, isUserName } from '@xylem/trust/pki';
 import type { PlanStep, Read } from '@xylem/trust/pki';
-import { ADMIN_PREFIX } from '../authority/own-identity.ts';
-import type { AuthorityStore } from '../authority/store.ts';
-import { AuthorityError } from '../authority/problem.ts';
+import { ADMIN_PREFIX } from '../ca/own-identity.ts';
+import type { AuthorityStore } from '../state/registry-store.ts';
+import { AuthorityError } from '../state/request-error.ts';
 import type { Passwords } from './passwords.ts';
-import { recorded } from './recorded.ts';
+import { recorded } from '../state/audited-change.ts';
 import { readSshKeys } from './ssh-key.ts';
-import { MAX_ENCODED_GROUP_BYTES, decodeUser, encodeUser, sshKeyOf } from './user-record.ts';
-import type { Passkey, Published, UserRecord } from './user-record.ts';
+import { MAX_ENCODED_GROUP_BYTES, decodeUser, encodeUser, sshKeyOf } from '../state/user-record.ts';
+import type { Passkey, Published, UserRecord } from '../state/user-record.ts';
 
 export interface UsersParts {
   readonly store: AuthorityStore;

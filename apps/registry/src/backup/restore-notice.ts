@@ -2,7 +2,7 @@ import type { SnapshotRecord } from '@xylem/store';
 import { unchanged } from '@xylem/trust/pki';
 import type { AuditLog } from '@xylem/trust/audit';
 import * as z from 'zod';
-import type { AuthorityStore } from '../authority/store.ts';
+import type { AuthorityStore } from '../state/registry-store.ts';
 import type { Backup } from './archive.ts';
 
 /** A restore runs without a registry, so it leaves its audit entry in the store for the first registry that starts. */

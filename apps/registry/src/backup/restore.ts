@@ -5,7 +5,7 @@ import type { Snapshot } from '@xylem/store';
 import { activeRoot, decodeTrust, TRUST_KEY } from '@xylem/trust/pki';
 import { dataDirOf } from '../config.ts';
 import type { RegistrySettings } from '../config.ts';
-import { checkedEtcdOptions } from '../open-store.ts';
+import { checkedEtcdOptions } from '../state/open-store.ts';
 import { BackupError, encodeBackup } from './archive.ts';
 import type { Backup } from './archive.ts';
 import { backupFileName, writeBackupFile } from './file.ts';

@@ -7,7 +7,7 @@ import { readSecret } from '@xylem/trust/pki';
 import type { AuditLog } from '@xylem/trust/audit';
 import { encodeBackup } from './archive.ts';
 import type { Backup } from './archive.ts';
-import type { BackupSettings } from './config.ts';
+import type { BackupSettings } from '../config/backup-settings.ts';
 import { encrypt } from './encryption.ts';
 import { backupFileName, backupTimeOf, writeBackupFile } from './file.ts';
 

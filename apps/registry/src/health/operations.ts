@@ -3,7 +3,7 @@ import { EVENT } from '@xylem/service';
 import type { Telemetry } from '@xylem/service';
 import type { RecordStore } from '@xylem/store';
 import type { AuditLog } from '@xylem/trust/audit';
-import type { AuthorityStore } from '../authority/store.ts';
+import type { AuthorityStore } from '../state/registry-store.ts';
 import type { Backup } from '../backup/archive.ts';
 import { auditRestore } from '../backup/restore-notice.ts';
 import { BackupSchedule } from '../backup/schedule.ts';

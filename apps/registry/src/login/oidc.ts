@@ -4,7 +4,7 @@ import { loginNonce } from '@xylem/trust/tokens';
 import { errors, jwtVerify } from 'jose';
 import type { JWTPayload } from 'jose';
 import { readGroupsClaim } from './groups-claim.ts';
-import { OidcProvider, ProviderError } from './oidc-provider.ts';
+import { OidcProvider, ProviderError } from '../config/oidc-settings.ts';
 
 /** `oidc` of the configuration. */
 export interface OidcSettings {

@@ -1,9 +1,9 @@
 import type { AuthenticationResponseJSON, RegistrationResponseJSON } from '@simplewebauthn/server';
 import { isUserName } from '@xylem/trust/pki';
-import { AuthorityError } from '../authority/problem.ts';
-import type { Passkey, UserRecord } from '../access/user-record.ts';
+import { AuthorityError } from '../state/request-error.ts';
+import type { Passkey, UserRecord } from '../state/user-record.ts';
 import type { Users } from '../access/users.ts';
-import type { BrowserKeys } from '../browsers/browser-keys.ts';
+import type { BrowserKeys } from '../ca/browser-keys.ts';
 import { approvalCode } from './pending-passkeys.ts';
 import type { PendingPasskeys } from './pending-passkeys.ts';
 

@@ -1,9 +1,9 @@
 import { createHash } from 'node:crypto';
 import { AUTHORITY_PREFIX } from '@xylem/trust/pki';
 import * as z from 'zod';
-import { passkey } from '../access/user-record.ts';
-import type { Passkey } from '../access/user-record.ts';
-import type { AuthorityStore } from '../authority/store.ts';
+import { passkey } from '../state/user-record.ts';
+import type { Passkey } from '../state/user-record.ts';
+import type { AuthorityStore } from '../state/registry-store.ts';
 
 const PREFIX = `${AUTHORITY_PREFIX}pending-passkeys/`;
 const LIFETIME_MS = 10 * 60_000;

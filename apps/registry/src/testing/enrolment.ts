@@ -4,7 +4,7 @@ import type { TestContext } from 'node:test';
 import { GrpcChannel } from '@xylem/grpc';
 import { joinByToken, parseJoinToken, readIdentityFolder, memoryTlsSource } from '@xylem/trust/pki';
 import type { EnrolmentAddress, JoinAs, JoinToken, StoredIdentity } from '@xylem/trust/pki';
-import type { TokenWish } from '../authority/tokens.ts';
+import type { TokenWish } from '../ca/join-tokens.ts';
 import { folder } from './world.ts';
 import type { TestRegistry } from './world.ts';
 

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import type { RecordStore } from '@xylem/store';
-import { openAuthorityStore } from '../authority/store.ts';
+import { openAuthorityStore } from '../state/registry-store.ts';
 
 /** Every durable record in the store, by key. */
 export async function allRecords(store: RecordStore): Promise<Map<string, string>> {

@@ -10,8 +10,8 @@ import { openEmbeddedStore, openEtcdStore } from '@xylem/store';
 import type { RecordStore } from '@xylem/store';
 import { putRoot, startEtcd } from '@xylem/testkit';
 import type { registry } from '@xylem/wire/registry';
-import { start } from '../compose.ts';
-import type { Ports, RunningRegistry } from '../compose.ts';
+import { start } from '../app.ts';
+import type { RegistryOverrides, RunningRegistry } from '../app.ts';
 import type { RegistrySettings } from '../config.ts';
 import { ProxyClient } from './proxy-client.ts';
 
@@ -83,7 +83,7 @@ export class World {
     t: TestContext,
     id: string,
     store: RecordStore | StoreSettings,
-    ports: Ports = {},
+    ports: RegistryOverrides = {},
   ): Promise<TestRegistry> {
     await putRoot(store, this.#root);
     return authorityRegistry(t, id, store, {}, ports);
@@ -96,7 +96,7 @@ export async function authorityRegistry(
   id: string,
   store: RecordStore | StoreSettings,
   change: Partial<RegistrySettings> = {},
-  ports: Ports = {},
+  ports: RegistryOverrides = {},
 ): Promise<TestRegistry> {
   const lines: string[] = [];
   const dataDir = change.dataDir ?? (await folder(t));
@@ -166,7 +166,7 @@ export const STORES: readonly StoreKind[] = [
 /** A store that is open already takes the place of the configured one. */
 function chosen(store: RecordStore | StoreSettings): {
   readonly config: StoreSettings;
-  readonly port: Pick<Ports, 'store'>;
+  readonly port: Pick<RegistryOverrides, 'store'>;
 } {
   if ('kind' in store) return { config: store, port: {} };
   return { config: { kind: 'embedded', dataDir: '/nowhere' }, port: { store } };

@@ -1,0 +1,152 @@
+import { createPublicKey } from 'node:crypto';
+import type { KeyObject } from 'node:crypto';
+import { status as Status } from '@grpc/grpc-js';
+import { messageOf, isName, addressOf, RateQuota } from '@xylem/base';
+import { StatusError } from '@xylem/grpc';
+import { MAX_SESSION_LIFETIME_MS, publishedLogin } from '@xylem/trust/tokens';
+import type { AccessToken, StatementSigner, StatementVerifier, VerifiedStatement } from '@xylem/trust/tokens';
+import type { registry as wire } from '@xylem/wire/registry';
+import type { Publications } from './publications.ts';
+import type { SshCertificates } from './ssh-certificates.ts';
+import type { BrowserKeys } from '../ca/browser-keys.ts';
+import type { LeafPolicies } from './leaf-policies.ts';
+
+export interface PermissionParts {
+  readonly signer: Pick<StatementSigner, 'session'>;
+  readonly verifier: Pick<StatementVerifier, 'accessToken'>;
+  /** Why what this identity (`user/alice`) got at that moment counts no longer; undefined when it does. */
+  readonly refusal: (identity: string, issuedAtMs: number) => string | undefined;
+  readonly leafPolicies: Pick<LeafPolicies, 'get'>;
+  readonly browserKeys: Pick<BrowserKeys, 'assertion'>;
+  /** What is published there now; undefined: nothing. */
+  readonly published: Publications['at'];
+  readonly ssh: Pick<SshCertificates, 'answer'>;
+  /** Resolves, within `waitMs`, with whether the records of the store are known: nothing is signed without them. */
+  readonly ready: (waitMs: number) => Promise<boolean>;
+  /** A leaf policy cannot be made, so that its leaf cluster has no dials. */
+  readonly onProblem: (detail: string) => void;
+  /** Monotonic milliseconds, for quotas. Default: `performance.now()`. */
+  readonly now?: () => number;
+}
+
+/** Per root proxy, which holds one for each leaf cluster that has a tunnel there, and asks for all when the policy changes. */
+const POLICY_LIMITS = { perSecond: 200, burst: 10_000 } as const;
+/** Per root proxy, which asks for one when a user comes, and every few minutes while the user is there. */
+const SESSION_LIMITS = { perSecond: 200, burst: 2_000 } as const;
+/** An uncompressed point of P-256 with its header: 91 bytes. */
+const MAX_KEY_BYTES = 128;
+const MAX_PROXIES = 4_096;
+/** Reading the store takes milliseconds when it answers. */
+const READY_WAIT_MS = 1_000;
+
+/** What root proxies get signed, so that leaf agents can decide about dials. Every method rejects with a StatusError. */
+export class Permission {
+  readonly #parts: PermissionParts;
+  readonly #policies = new RateQuota(POLICY_LIMITS, MAX_PROXIES);
+  readonly #sessions = new RateQuota(SESSION_LIMITS, MAX_PROXIES);
+
+  constructor(parts: PermissionParts) {
+    this.#parts = parts;
+  }
+
+  /** @param proxy The calling root proxy, by its certificate. */
+  async leafPolicy({ leaf }: wire.GetLeafPolicyRequest, proxy: string): Promise<wire.GetLeafPolicyResponse> {
+    this.#take(this.#policies, proxy);
+    if (!isName(leaf)) throw new StatusError(Status.INVALID_ARGUMENT, 'the leaf cluster has no valid name');
+    await this.#assertReady();
+    try {
+      const signed = this.#parts.leafPolicies.get(leaf);
+      if (signed.validMs > 0) return signed;
+    } catch (error) {
+      const detail = messageOf(error);
+      this.#parts.onProblem(`leaf cluster ${leaf} has no policy that is signed, and so no dials: ${detail}`);
+      throw new StatusError(Status.FAILED_PRECONDITION, detail, { cause: error });
+    }
+    throw new StatusError(
+      Status.FAILED_PRECONDITION,
+      'this registry has lost the store for too long to know what is allowed',
+    );
+  }
+
+  /** PERMISSION_DENIED: the access token counts for nothing, or not any more. @param proxy As for `leafPolicy`. */
+  async session(request: wire.GetSessionRequest, proxy: string): Promise<wire.GetSessionResponse> {
+    const { accessToken, key, app, published } = request;
+    this.#take(this.#sessions, proxy);
+    if (key.length === 0 || key.length > MAX_KEY_BYTES) {
+      throw new StatusError(Status.INVALID_ARGUMENT, 'the root proxy shows no key for its signatures');
+    }
+    await this.#assertReady();
+    if (published !== '') return this.#visit(published, key, proxy);
+    const { content, issuedAtMs: loginAtMs, expiresAtMs } = await this.#login(accessToken);
+    const { user, login } = content;
+    const { signer, browserKeys } = this.#parts;
+    const validMs = Math.floor(Math.min(MAX_SESSION_LIFETIME_MS, expiresAtMs - Date.now()));
+    if (validMs < 1_000) throw denied('the access token has expired');
+    const assertion = app === '' ? '' : await browserKeys.assertion(user, app, validMs);
+    if (assertion === undefined) throw new StatusError(Status.FAILED_PRECONDITION, 'there are no keys for apps yet');
+    return { statement: signer.session({ user, proxy, login, loginAtMs, key }, validMs), validMs, assertion };
+  }
+
+  /** A certificate for a login at an SSH server. Rejects as `session`. @param proxy As for `leafPolicy`. */
+  async sshCertificate(
+    { accessToken, target, key: der }: wire.GetSshCertificateRequest,
+    proxy: string,
+  ): Promise<wire.GetSshCertificateResponse> {
+    this.#take(this.#sessions, proxy);
+    const key = publicKeyOf(der);
+    if (key === undefined || target === undefined || !isName(target.leaf) || !isName(target.node)) {
+      throw new StatusError(Status.INVALID_ARGUMENT, 'name a node, its leaf cluster, and a P-256 or Ed25519 key');
+    }
+    await this.#assertReady();
+    const { user } = (await this.#login(accessToken)).content;
+    const { certificate, logins, denial } = this.#parts.ssh.answer({ ...target, user, key });
+    return { certificate, logins: [...logins], denial };
+  }
+
+  /** For whoever comes to what a user has published. */
+  #visit(at: string, key: Buffer, proxy: string): wire.GetSessionResponse {
+    const one = this.#parts.published(at);
+    if (one === undefined) throw denied(`nothing is published at ${at}`);
+    const { user, sinceMs: loginAtMs } = one;
+    const revoked = this.#parts.refusal(`user/${user}`, loginAtMs);
+    if (revoked !== undefined) throw denied(revoked);
+    const session = { user, proxy, login: publishedLogin(at), loginAtMs, key, only: addressOf(one) };
+    const validMs = MAX_SESSION_LIFETIME_MS;
+    return { statement: this.#parts.signer.session(session, validMs), validMs, assertion: '' };
+  }
+
+  async #login(accessToken: string): Promise<VerifiedStatement<AccessToken>> {
+    const { verifier, refusal } = this.#parts;
+    const token = await verifier.accessToken(accessToken);
+    if (token.kind === 'refused') throw denied(`the access token was refused: ${token.detail}`);
+    const revoked = refusal(`user/${token.content.user}`, token.issuedAtMs);
+    if (revoked !== undefined) throw denied(revoked);
+    return token;
+  }
+
+  #take(quota: RateQuota, proxy: string): void {
+    const answer = quota.take(proxy, this.#parts.now?.() ?? performance.now());
+    if (answer.kind === 'granted') return;
+    const detail = `root proxy ${proxy} asks for more than it may; try again in ${answer.retryAfterMs} ms`;
+    throw new StatusError(Status.RESOURCE_EXHAUSTED, detail);
+  }
+
+  async #assertReady(): Promise<void> {
+    if (await this.#parts.ready(READY_WAIT_MS)) return;
+    throw new StatusError(Status.FAILED_PRECONDITION, 'this registry does not know the policy yet; try again');
+  }
+}
+
+function publicKeyOf(der: Uint8Array): KeyObject | undefined {
+  try {
+    const key = createPublicKey({ key: Buffer.from(der), format: 'der', type: 'spki' });
+    const { asymmetricKeyType: type, asymmetricKeyDetails: details } = key;
+    return type === 'ed25519' || details?.namedCurve === 'prime256v1' ? key : undefined;
+  } catch {
+    return undefined;
+  }
+}
+
+function denied(detail: string): StatusError {
+  return new StatusError(Status.PERMISSION_DENIED, detail);
+}

@@ -1,0 +1,35 @@
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { PAGE_CERTIFICATE_PREFIX } from '@xylem/trust/pki';
+import { openAuthorityStore } from '../state/registry-store.ts';
+import { embedded } from '../testing/world.ts';
+import { PageCertificates } from './acme-certificates.ts';
+import type { PageCertificateNews } from './acme-certificates.ts';
+
+const DAY_MS = 24 * 3_600_000;
+
+test('A50: names that users publish get no more certificates than leave some of the week for renewals', async (t) => {
+  const store = openAuthorityStore(await embedded(t), () => undefined);
+  t.after(() => store.close());
+  const names = ['root.example'];
+  const times = { notBeforeMs: Date.now() - DAY_MS, notAfterMs: Date.now() + 89 * DAY_MS };
+  const orderedMs = Array.from({ length: 40 }, (_, hours) => Date.now() - hours * 3_600_000);
+  const value = JSON.stringify({ names, cert: '', key: '', ...times, orderedMs });
+  const key = `${PAGE_CERTIFICATE_PREFIX}current`;
+  await store.commit({ compares: [], steps: [{ type: 'put', key, value, lease: 0n }] });
+  const news = await new Promise<PageCertificateNews>((onNews) => {
+    const certificates = new PageCertificates({
+      store,
+      directory: 'https://127.0.0.1:1/no-authority',
+      contact: 'me@example.org',
+      names,
+      apps: () => ['new.example'],
+      isServed: () => true,
+      onNews,
+    });
+    t.after(() => certificates.close());
+    certificates.start();
+  });
+  assert.equal(news.kind, 'failed');
+  assert.match(JSON.stringify(news), /40 certificates were ordered within a week; new names wait/);
+});

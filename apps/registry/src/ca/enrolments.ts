@@ -1,0 +1,292 @@
+import { timingSafeEqual } from 'node:crypto';
+import { setTimeout as sleep } from 'node:timers/promises';
+import type { AuditLog } from '@xylem/trust/audit';
+import {
+  decideJoin,
+  decideRenewal,
+  decodeIdentity,
+  decodeRevocation,
+  decodeToken,
+  identityKey,
+  identityToJoin,
+  joinPlan,
+  renewalPlan,
+  revocationKey,
+  tokenKey,
+  unchanged,
+  RequestError,
+  identityUri,
+  joinTokenHash,
+  parseIdentity,
+  requestedKeyFingerprint,
+} from '@xylem/trust/pki';
+import type {
+  Grant,
+  IdentityRecord,
+  IssuedFacts,
+  JoinAsk,
+  Plan,
+  Read,
+  Refusal,
+  Identity,
+  ShownCertificate,
+  SignedCertificate,
+} from '@xylem/trust/pki';
+import type { Keyring } from './keyring.ts';
+import { AuthorityError } from '../state/request-error.ts';
+import type { AuthorityStore } from '../state/registry-store.ts';
+import { sourceRefusal } from './token-sources.ts';
+import type { JoinOrigin } from './token-sources.ts';
+
+/** What goes back to who joined, renewed or logged in. */
+export interface Enrolled {
+  /** As in certificates: `leaf/berlin/agent/a1`. */
+  readonly identity: string;
+  readonly generation: number;
+  readonly certificate: SignedCertificate;
+  readonly trustGeneration: number;
+}
+
+export interface JoinRequest {
+  readonly secret: string;
+  readonly role: JoinAsk['role'];
+  readonly leaf: string | undefined;
+  readonly name: string;
+  /** PKCS #10 PEM. */
+  readonly request: string;
+}
+
+export interface EnrolmentParts {
+  readonly domain: string;
+  readonly store: AuthorityStore;
+  readonly keyring: Keyring;
+  readonly audit: AuditLog;
+  /** Lifetimes of certificates. */
+  readonly certificateTtlMs: number;
+  readonly userTtlMs: number;
+  /** How long after its end a certificate still renews. */
+  readonly absenceMs: number;
+  /** Wall clock. */
+  readonly now: () => number;
+  /** Two machines hold keys of one identity. */
+  readonly onRivals: (rivals: Rivals) => void;
+}
+
+/** The machine that got the newest certificate of an identity, and one that asked with an older key; empty: not known. */
+export interface Rivals {
+  readonly identity: string;
+  readonly newer: string;
+  readonly older: string;
+}
+
+/** How often a decision is made again because somebody else changed what it was made on. */
+const MAX_ROUNDS = 8;
+const MS_PER_SECOND = 1_000;
+const MAX_CLOCK_WAIT_MS = 2_000;
+
+/** Gives certificates to who has a right to one: each decision and its record are one transaction. */
+export class Enrolments {
+  readonly #parts: EnrolmentParts;
+
+  constructor(parts: EnrolmentParts) {
+    this.#parts = parts;
+  }
+
+  /** Rejects with an AuthorityError, a StoreDownError, or what the audit log rejects with. */
+  async join(
+    asked: JoinRequest,
+    address: string,
+    origin: JoinOrigin = { client: address, peer: address },
+  ): Promise<Enrolled> {
+    const { store, now } = this.#parts;
+    const hash = joinTokenHash(asked.secret);
+    const key = await this.#keyOf(asked.request);
+    const ask: JoinAsk = { role: asked.role, leaf: asked.leaf, name: asked.name, key };
+    return this.#rounds(async () => {
+      const token = await store.read(tokenKey(hash), decodeToken);
+      const { record } = token;
+      if (record !== undefined && !sameHash(record.hash, hash)) throw new Error('a token lies under another hash');
+      const name = record === undefined ? undefined : identityToJoin(record, ask);
+      const identity = name === undefined ? undefined : await store.read(identityKey(name), decodeIdentity);
+      const decision = decideJoin(ask, token, identity, now());
+      if (decision.kind === 'refused' || identity === undefined) return this.#refuse(decision, address, hash);
+      const refusal = record && sourceRefusal(record, origin);
+      if (refusal !== undefined) {
+        this.#recordRefusal(refusal.code, address, hash);
+        throw refusal;
+      }
+      return this.#give(decision, asked.request, address, (issued) => joinPlan(decision, token, identity, issued), {
+        kind: 'identity.joined',
+        actor: address,
+        details: { token: hash.slice(0, 8) },
+      });
+    });
+  }
+
+  /** Rejects as `join`. An old key raises the alarm before this rejects. */
+  async renew(
+    shown: ShownCertificate & { readonly isFormat1?: boolean },
+    generation: number,
+    request: string,
+    address: string,
+  ): Promise<Enrolled> {
+    const { store, domain, absenceMs, now } = this.#parts;
+    if (shown.identity.kind === 'user') {
+      throw new AuthorityError('invalid', 'users do not renew', 'log in again: xylem login');
+    }
+    const name = nameOf(shown.identity, domain);
+    const key = await this.#keyOf(request);
+    return this.#rounds(async () => {
+      const identity = await store.read(identityKey(name), decodeIdentity);
+      const revocation = await store.read(revocationKey(name), decodeRevocation);
+      const ask = { identity: name, shown, key, generation, isFormat1: shown.isFormat1 ?? false };
+      const decision = decideRenewal(ask, identity, revocation.record, now(), absenceMs);
+      if (decision.kind === 'refused') {
+        if (decision.code === 'replaced') this.#alarm(identity.record, address);
+        return this.#refuse(decision, name, name);
+      }
+      return this.#give(decision, request, address, (issued) => renewalPlan(decision, identity, shown.key, issued), {
+        kind: 'identity.renewed',
+        actor: name,
+        details: { address },
+      });
+    });
+  }
+
+  /**
+   * A certificate for a user who has logged in: the caller knows who it is. Rejects as `join`.
+   *
+   * @param user The user's record as it was judged: when it has changed since, nothing is given.
+   */
+  async issueUser(user: Read<{ readonly name: string }>, request: string, address: string): Promise<Enrolled> {
+    const { store } = this.#parts;
+    const name = `user/${user.record?.name ?? ''}`;
+    await this.#keyOf(request);
+    return this.#rounds(async () => {
+      const identity = await store.read(identityKey(name), decodeIdentity);
+      const { record } = identity;
+      const grant: Grant = {
+        kind: 'granted',
+        identity: name,
+        generation: (record?.generation ?? 0) + 1,
+        repeat: false,
+      };
+      const planOf = (issued: IssuedFacts): Plan => {
+        const plan = renewalPlan(grant, identity, '', issued);
+        return { ...plan, compares: [...plan.compares, unchanged(user)] };
+      };
+      return this.#give(grant, request, address, planOf, {
+        kind: 'user.login',
+        actor: name,
+        details: { address },
+      });
+    });
+  }
+
+  /** A decision is made anew as long as what it was made on changes under it. */
+  async #rounds(round: () => Promise<Enrolled | undefined>): Promise<Enrolled> {
+    for (let rounds = 0; rounds < MAX_ROUNDS; rounds += 1) {
+      const enrolled = await round();
+      if (enrolled !== undefined) return enrolled;
+    }
+    throw new AuthorityError('unavailable', 'the records kept changing', 'try again');
+  }
+
+  async #give(
+    grant: Grant,
+    request: string,
+    address: string,
+    planOf: (issued: IssuedFacts) => Plan,
+    line: {
+      readonly kind: 'identity.joined' | 'identity.renewed' | 'user.login';
+      readonly actor: string;
+      readonly details: Readonly<Record<string, string>>;
+    },
+  ): Promise<Enrolled | undefined> {
+    const { keyring, store, audit, domain } = this.#parts;
+    const identity = parseIdentity([`spiffe://${domain}/${grant.identity}`], domain);
+    if (identity.kind === 'problem') throw new AuthorityError('invalid', 'that is no name', '');
+    const ttlMs = identity.kind === 'user' ? this.#parts.userTtlMs : this.#parts.certificateTtlMs;
+    await this.#passRevocation(grant.identity);
+    const trust = keyring.trust.generation;
+    const certificate = await keyring.issuer.sign(identity, request, ttlMs);
+    const { keyFingerprint: key, issuedAtMs, notAfterMs, root } = certificate;
+    if (!(await store.commit(planOf({ key, issuedAtMs, notAfterMs, root, trust, address })))) return undefined;
+    // Not recorded: not given. Asking again with the same key gets the same answer, and another try to record it.
+    await audit.commit({
+      kind: line.kind,
+      actor: line.actor,
+      subject: grant.identity,
+      outcome: 'done',
+      details: { ...line.details, generation: grant.generation, repeat: grant.repeat },
+    });
+    return { identity: grant.identity, generation: grant.generation, certificate, trustGeneration: trust };
+  }
+
+  /**
+   * Certificates tell their issue to the second: one from the second of a revocation would not count, and nobody would see why. Also
+   * passes the difference of replicas' clocks, within reason.
+   */
+  async #passRevocation(name: string): Promise<void> {
+    const { store, now } = this.#parts;
+    const { record } = await store.read(revocationKey(name), decodeRevocation);
+    if (record === undefined) return;
+    const waitMs = Math.ceil(record.beforeMs / MS_PER_SECOND) * MS_PER_SECOND - now();
+    if (waitMs <= 0) return;
+    if (waitMs > MAX_CLOCK_WAIT_MS) {
+      throw new AuthorityError(
+        'unavailable',
+        'the revocation of this identity is dated ahead of the clock',
+        'try again',
+      );
+    }
+    await sleep(waitMs);
+  }
+
+  #alarm(record: IdentityRecord | undefined, older: string): void {
+    if (record === undefined) return;
+    const { identity, address: newer, generation } = record;
+    const details = { newer, older, generation };
+    this.#parts.audit.record({
+      kind: 'identity.rivals',
+      actor: identity,
+      subject: identity,
+      outcome: 'denied',
+      details,
+    });
+    this.#parts.onRivals({ identity, newer, older });
+  }
+
+  #refuse(decision: Grant | Refusal, actor: string, subject: string): never {
+    if (decision.kind !== 'refused') throw new Error('bug in registry: a grant without a record');
+    const { code, detail, remedy } = decision;
+    this.#recordRefusal(code, actor, subject);
+    throw new AuthorityError(code, detail, remedy);
+  }
+
+  #recordRefusal(code: string, actor: string, subject: string): void {
+    // A hash is a fingerprint when it is cut; of an unknown token nothing else is known.
+    const shown = /^[0-9a-f]{64}$/.test(subject) ? subject.slice(0, 8) : subject;
+    this.#parts.audit.record({ kind: 'identity.refused', actor, subject: shown, outcome: 'denied', details: { code } });
+  }
+
+  async #keyOf(request: string): Promise<string> {
+    try {
+      return await requestedKeyFingerprint(request);
+    } catch (error) {
+      if (!(error instanceof RequestError)) throw error;
+      throw new AuthorityError('invalid', error.message, 'send PKCS #10 in PEM with an ECDSA P-256 key', {
+        cause: error,
+      });
+    }
+  }
+}
+
+/** As in certificates, without the domain in front. */
+export function nameOf(identity: Identity, domain: string): string {
+  return identityUri(identity, domain).slice(`spiffe://${domain}/`.length);
+}
+
+function sameHash(a: string, b: string): boolean {
+  return a.length === b.length && timingSafeEqual(Buffer.from(a), Buffer.from(b));
+}

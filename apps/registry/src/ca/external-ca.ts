@@ -1,0 +1,40 @@
+import { observeFileCredentials } from '@xylem/service';
+import type { Telemetry } from '@xylem/service';
+import { CredentialError, openFileCredentials } from '@xylem/trust/pki';
+import type { ServiceCredentials } from '@xylem/trust/pki';
+import { registryKeyOf } from '@xylem/trust/tokens';
+import type { StatementKey } from '@xylem/trust/tokens';
+import type { RegistrySettings } from '../config.ts';
+
+/** The certificate of a registry with `tls.*`, which also signs its statements. */
+export interface ExternalCa {
+  readonly tls: ServiceCredentials;
+  readonly issuer: () => StatementKey;
+}
+
+/** undefined without `tls.*`. Throws a CredentialError or KeyFileError if agents would reject the certificate. */
+export function openExternalCa(
+  { tls: files, domain, id }: RegistrySettings,
+  telemetry: Telemetry,
+): ExternalCa | undefined {
+  if (files === undefined) return undefined;
+  let problem: string | undefined;
+  const tls = observeFileCredentials(telemetry, (report) =>
+    openFileCredentials({
+      files,
+      domain,
+      identity: { kind: 'registry', registry: id },
+      onEvent(event) {
+        if (event.kind === 'untrusted') problem = event.detail;
+        report(event);
+      },
+    }),
+  );
+  if (problem !== undefined) {
+    tls.close();
+    throw new CredentialError(problem);
+  }
+  let key = registryKeyOf(tls.current());
+  tls.onChange((material) => (key = registryKeyOf(material)));
+  return { tls, issuer: () => key };
+}

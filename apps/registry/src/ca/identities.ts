@@ -1,0 +1,76 @@
+import type { AuditLog } from '@xylem/trust/audit';
+import { IDENTITIES_PREFIX, decodeIdentity, identityKey, revokePlan, parseIdentity } from '@xylem/trust/pki';
+import type { IdentityRecord } from '@xylem/trust/pki';
+import { recorded } from '../state/audited-change.ts';
+import { AuthorityError } from '../state/request-error.ts';
+import type { AuthorityStore } from '../state/registry-store.ts';
+
+export interface IdentitiesParts {
+  readonly domain: string;
+  readonly store: AuthorityStore;
+  readonly audit: AuditLog;
+  /** Longest life of any certificate: so long revocations are remembered. */
+  readonly longestTtlMs: number;
+  /** Wall clock. */
+  readonly now: () => number;
+}
+
+const MAX_ROUNDS = 8;
+const MAX_REASON = 200;
+/** A reason may be in any script, but it is one line of logs and lists. */
+const REASON = /^[^\p{Cc}\p{Zl}\p{Zp}]*$/u;
+
+/** Who has joined, and what an administrator does about it. Rejects with an AuthorityError, a StoreDownError or an AuditError. */
+export class Identities {
+  readonly #parts: IdentitiesParts;
+
+  constructor(parts: IdentitiesParts) {
+    this.#parts = parts;
+  }
+
+  /** By name. */
+  async list(): Promise<readonly IdentityRecord[]> {
+    const all = await this.#parts.store.list(IDENTITIES_PREFIX, decodeIdentity);
+    return all.flatMap(({ record }) => record ?? []);
+  }
+
+  /** Certificates of this identity count no longer; a user may log in again, others join again with a token that names them. */
+  async revoke(identity: string, reason: string, actor: string): Promise<void> {
+    this.#check(identity);
+    if (reason.length > MAX_REASON || !REASON.test(reason)) {
+      throw new AuthorityError('invalid', `a reason is one line of at most ${MAX_REASON} characters`, '');
+    }
+    const { store, audit, now, longestTtlMs } = this.#parts;
+    const line = { kind: 'identity.revoked', actor, subject: identity, details: { reason } } as const;
+    // First the line: what it says is meant, and a repeat of it does no harm.
+    await recorded(audit, line, () =>
+      this.#rounds(async () => {
+        const read = await store.read(identityKey(identity), decodeIdentity);
+        return store.commit(revokePlan(identity, read, reason, now(), longestTtlMs));
+      }),
+    );
+  }
+
+  async isRevoked(identity: string): Promise<boolean> {
+    this.#check(identity);
+    const { record } = await this.#parts.store.read(identityKey(identity), decodeIdentity);
+    return record?.revoked !== undefined;
+  }
+
+  #check(identity: string): void {
+    const { domain } = this.#parts;
+    const parsed = parseIdentity([`spiffe://${domain}/${identity}`], domain);
+    if (parsed.kind === 'registry') {
+      const remedy = 'take its access to the store away, and replace that key: xylem ca rotate';
+      throw new AuthorityError('invalid', 'a registry has the key of the certificate authority', remedy);
+    }
+    if (parsed.kind !== 'problem') return;
+    const remedy = 'write leaf/<leaf>/agent/<agent>, proxy/<name> or user/<name>';
+    throw new AuthorityError('invalid', 'that is no identity', remedy);
+  }
+
+  async #rounds(round: () => Promise<boolean>): Promise<true> {
+    for (let rounds = 0; rounds < MAX_ROUNDS; rounds += 1) if (await round()) return true;
+    throw new AuthorityError('unavailable', 'the records kept changing', 'try again');
+  }
+}

@@ -1,0 +1,64 @@
+import { BlockList, isIP } from 'node:net';
+import { plainAddress } from '@xylem/service';
+import type { TokenRecord } from '@xylem/trust/pki';
+import { AuthorityError } from '../state/request-error.ts';
+
+/** Where a join request comes from. */
+export interface JoinOrigin {
+  /** The client's address; undefined when it is relayed by a host that has no root proxy session with this registry. */
+  readonly client: string | undefined;
+  /** The other end of the TCP connection: the client itself, or a relay. */
+  readonly peer: string;
+}
+
+const MAX_SOURCES = 16;
+const RANGE = /^([0-9A-Fa-f:.]{2,45})(?:\/([0-9]{1,3}))?$/;
+
+/** Validates addresses and CIDR ranges, and returns them as CIDR. Throws an AuthorityError. */
+export function parseSourceRanges(texts: readonly string[]): readonly string[] {
+  if (texts.length > MAX_SOURCES) {
+    throw new AuthorityError('invalid', `a token has at most ${MAX_SOURCES} source ranges`, 'use wider ranges');
+  }
+  return texts.map((text) => {
+    const range = parseRange(text.trim());
+    if (range !== undefined) return `${range.network}/${range.bits}`;
+    const detail = `invalid source range ${JSON.stringify(text.slice(0, 64))}`;
+    throw new AuthorityError('invalid', detail, 'use an IP address or a CIDR range such as 10.0.0.0/8');
+  });
+}
+
+/** Returns why the token may not be used from this origin, or undefined when it may. */
+export function sourceRefusal({ sources }: TokenRecord, { client, peer }: JoinOrigin): AuthorityError | undefined {
+  if (sources === undefined || (sources.matchesRelay && isWithin(sources.ranges, peer))) return undefined;
+  if (client === undefined) {
+    const detail = 'the token has source ranges, and the relay is not a root proxy connected to this registry';
+    return new AuthorityError(
+      'unavailable',
+      detail,
+      'try again; root proxies must reach enrolment from the address of their session',
+    );
+  }
+  if (isWithin(sources.ranges, client)) return undefined;
+  const remedy = 'join from an allowed network, or create a token with another --source';
+  return new AuthorityError('token-mismatch', `the token may not be used from ${plainAddress(client)}`, remedy);
+}
+
+function isWithin(ranges: readonly string[], address: string): boolean {
+  const plain = plainAddress(address);
+  const list = new BlockList();
+  for (const { network, bits } of ranges.flatMap((range) => parseRange(range) ?? [])) {
+    list.addSubnet(network, bits, familyOf(network));
+  }
+  return isIP(plain) !== 0 && list.check(plain, familyOf(plain));
+}
+
+function parseRange(text: string): { readonly network: string; readonly bits: number } | undefined {
+  const [, network = '', digits] = RANGE.exec(text) ?? [];
+  const width = isIP(network) === 4 ? 32 : 128;
+  const bits = Number(digits ?? width);
+  return isIP(network) !== 0 && bits <= width ? { network, bits } : undefined;
+}
+
+function familyOf(address: string): 'ipv4' | 'ipv6' {
+  return isIP(address) === 4 ? 'ipv4' : 'ipv6';
+}

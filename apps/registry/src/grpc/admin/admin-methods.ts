@@ -1,0 +1,245 @@
+import { normalizeGroupName, normalizeUserName } from '@xylem/base';
+import type { AuditLog } from '@xylem/trust/audit';
+import { IDENTITIES_PREFIX, TOKENS_PREFIX, USERS_PREFIX, decodeIdentity, decodeToken } from '@xylem/trust/pki';
+import type { IdentityRecord, JoinRole, Behind, TokenRecord } from '@xylem/trust/pki';
+import type { MethodBinding } from '@xylem/grpc';
+import { userPinOf } from '@xylem/trust/tokens';
+import { format1TokenSources } from '@xylem/wire';
+import { AdminService, admin } from '@xylem/wire/admin';
+import type { Access } from '../../access/open-access.ts';
+import type { Guard } from '../authorizer.ts';
+import { Identities } from '../../ca/identities.ts';
+import type { AuthorityPlane } from '../../ca/ca-service.ts';
+import { Rotation } from '../../ca/rotation.ts';
+import { policyMethods } from './policy.ts';
+import type { Users } from '../../access/users.ts';
+import { adminMethod } from './method.ts';
+import { userState } from './user-state.ts';
+import { creationWarnings, removalWarnings } from '../../access/name-reuse.ts';
+import { readPage } from './paging.ts';
+import { decodeUser, groupsOf } from '../../state/user-record.ts';
+import type { UserRecord } from '../../state/user-record.ts';
+import { AuthorityError } from '../../state/request-error.ts';
+import type { AuthorityStore } from '../../state/registry-store.ts';
+import { isUsable } from '../../ca/join-tokens.ts';
+import type { Tokens } from '../../ca/join-tokens.ts';
+
+export interface AdminParts {
+  readonly domain: string;
+  /** host:port of the load balancer in front of the root proxies; empty: not configured. */
+  readonly root: string;
+  readonly guard: Guard;
+  readonly access: Access;
+  readonly audit: AuditLog;
+  readonly plane: AuthorityPlane;
+  /** Longest life of any certificate. */
+  readonly longestTtlMs: number;
+}
+
+/** Every method of AdminService that this registry serves. */
+export function adminMethods(parts: AdminParts): readonly MethodBinding[] {
+  const { domain, root, guard, access, audit, plane, longestTtlMs } = parts;
+  const { store, tokens, keyring } = plane;
+  const now = (): number => Date.now();
+  const identities = new Identities({ domain, store, audit, longestTtlMs, now });
+  const pin = (): string => userPinOf(keyring.rootPem);
+  const rotation = new Rotation({ domain, store, identities, audit, now });
+  return [
+    ...identityMethods(guard, store, identities, access.users),
+    ...userMethods(guard, store, access, root, pin),
+    ...policyMethods(guard, access.policies, access.inForce),
+    ...tokenMethods(guard, store, tokens),
+    ...authorityMethods(guard, domain, rotation),
+  ];
+}
+
+/** ListIdentities, Unlock, Revoke. */
+function identityMethods(
+  guard: Guard,
+  store: AuthorityStore,
+  identities: Identities,
+  users: Pick<Users, 'withdraw'>,
+): readonly MethodBinding[] {
+  return [
+    adminMethod(guard, AdminService.listIdentities, async (request) => {
+      const { records, nextPageToken } = await readPage(
+        { store, prefix: IDENTITIES_PREFIX, decode: decodeIdentity },
+        request,
+      );
+      const listed = records.map(identityToWire).map((record) => ({ ...record, ...userState(store.mirror, record) }));
+      return { identities: listed, nextPageToken };
+    }),
+    adminMethod(guard, AdminService.unlock, async ({ identity }) => ({
+      unlocked: await identities.isRevoked(identity),
+    })),
+    adminMethod(guard, AdminService.revoke, async ({ identity, reason }, actor) => {
+      if (identity.startsWith('user/')) await users.withdraw(identity.slice('user/'.length), actor);
+      await identities.revoke(identity, reason, actor);
+      return {};
+    }),
+  ];
+}
+
+function identityToWire(record: IdentityRecord): admin.IdentityRecord {
+  const { identity, generation, issuedAtMs, notAfterMs, revoked } = record;
+  return {
+    identity,
+    generation: BigInt(generation),
+    issuedAtMs: BigInt(issuedAtMs),
+    notAfterMs: BigInt(notAfterMs),
+    state: revoked === undefined ? 'active' : 'revoked',
+    detail: revoked?.reason ?? '',
+  };
+}
+
+/**
+ * PutUser, ListUsers, RemoveUser.
+ *
+ * @param root Where users log in, host:port; empty: not configured.
+ * @param pin Of the root certificate in force.
+ */
+function userMethods(
+  guard: Guard,
+  store: AuthorityStore,
+  { users, inForce }: Access,
+  root: string,
+  pin: () => string,
+): readonly MethodBinding[] {
+  return [
+    adminMethod(guard, AdminService.putUser, async (request, actor) => {
+      const { password, disabled, replace, keepGroups, sshKeys } = request;
+      // What cannot be normalized is refused by `put`.
+      const name = normalizeUserName(request.name) ?? request.name;
+      const groups = request.groups.map((group) => normalizeGroupName(group) ?? group);
+      const isNew = !replace || (await users.find(name)).record === undefined;
+      const wish = { name, groups: keepGroups ? undefined : groups, sshKeys: sshKeys?.lines, disabled, replace };
+      await users.put({ ...wish, password: password === '' ? undefined : password }, actor);
+      return { pin: pin(), root, warnings: isNew ? creationWarnings(inForce.rules.policy, name) : [] };
+    }),
+    adminMethod(guard, AdminService.listUsers, async (request) => {
+      if (request.name !== '') {
+        const { record } = await users.find(normalizeUserName(request.name) ?? request.name);
+        return { users: record === undefined ? [] : [userToWire(record, Date.now())], nextPageToken: '' };
+      }
+      const { records, nextPageToken } = await readPage({ store, prefix: USERS_PREFIX, decode: decodeUser }, request);
+      return { users: records.map((record) => userToWire(record, Date.now())), nextPageToken };
+    }),
+    adminMethod(guard, AdminService.removeUser, async (request, actor) => {
+      const name = normalizeUserName(request.name) ?? request.name;
+      const removed = await users.remove(name, actor);
+      return { removed, warnings: removed ? removalWarnings(inForce.rules.policy, name) : [] };
+    }),
+  ];
+}
+
+function userToWire(record: UserRecord, nowMs: number): admin.User {
+  const { name, groups, password, external, sshKeys, disabled } = record;
+  const all = groupsOf({ ...record, disabled: false }, nowMs);
+  return {
+    name,
+    groups: [...groups],
+    hasPassword: password !== undefined,
+    disabled,
+    externalGroups: all.filter((group) => !groups.includes(group)),
+    issuer: external?.issuer ?? '',
+    sshKeys: [...sshKeys],
+  };
+}
+
+/** AddToken, ListTokens, RemoveToken. */
+function tokenMethods(guard: Guard, store: AuthorityStore, tokens: Tokens): readonly MethodBinding[] {
+  return [
+    adminMethod(guard, AdminService.addToken, async (request, actor) => {
+      const { leaf, name, ttlSeconds } = request;
+      const role = roleFrom(request.role);
+      const sources = [...(request.sourceRanges?.ranges ?? []), ...format1TokenSources(request)];
+      const made = await tokens.add({ role, leaf, name, ttlSeconds, sources }, actor);
+      const { fingerprint, expiresAtMs, ranges } = made;
+      const sourceRanges = ranges.length === 0 ? undefined : { ranges: [...ranges] };
+      return { token: made.text.reveal(), fingerprint, expiresAtMs: BigInt(expiresAtMs), sourceRanges };
+    }),
+    adminMethod(guard, AdminService.listTokens, async (request) => {
+      const filter = (record: TokenRecord): boolean => isUsable(record, Date.now());
+      const { records, nextPageToken } = await readPage(
+        { store, prefix: TOKENS_PREFIX, decode: decodeToken, filter },
+        request,
+      );
+      return { tokens: records.map(tokenToWire), nextPageToken };
+    }),
+    adminMethod(guard, AdminService.removeToken, async ({ fingerprint }, actor) => ({
+      removed: await tokens.remove(fingerprint, actor),
+    })),
+  ];
+}
+
+function tokenToWire(record: TokenRecord): admin.Token {
+  return {
+    fingerprint: record.hash.slice(0, 8),
+    role: ROLES[record.role],
+    leaf: record.leaf,
+    name: record.name,
+    expiresAtMs: BigInt(record.expiresAtMs),
+    createdBy: record.createdBy,
+    sourceRanges: record.sources && { ranges: [...record.sources.ranges] },
+  };
+}
+
+const ROLES: Readonly<Record<JoinRole, admin.Role>> = {
+  agent: admin.Role.ROLE_AGENT,
+  proxy: admin.Role.ROLE_PROXY,
+};
+
+function roleFrom(role: admin.Role): JoinRole {
+  switch (role) {
+    case admin.Role.ROLE_AGENT:
+      return 'agent';
+    case admin.Role.ROLE_PROXY:
+      return 'proxy';
+    default:
+      throw new AuthorityError('invalid', 'a token needs a role', 'agent or proxy');
+  }
+}
+
+/** GetAuthority, RotateAuthority. */
+function authorityMethods(guard: Guard, domain: string, rotation: Rotation): readonly MethodBinding[] {
+  return [
+    adminMethod(guard, AdminService.getAuthority, async () => {
+      const { trust, behind } = await rotation.describe();
+      return {
+        domain,
+        phase: trust.phase,
+        generation: BigInt(trust.generation),
+        roots: trust.roots.map(({ fingerprint, notAfterMs, state }) => ({
+          fingerprint,
+          notAfterMs: BigInt(notAfterMs),
+          state,
+        })),
+        ...behindToWire(behind),
+      };
+    }),
+    adminMethod(guard, AdminService.rotateAuthority, async ({ step, force }, actor) => {
+      guard.ownAdmin(AdminService.rotateAuthority.path, actor);
+      const { trust, behind } = await rotation.step(directionFrom(step), force, actor);
+      return { phase: trust.phase, ...behindToWire(behind) };
+    }),
+  ];
+}
+
+function behindToWire({
+  members,
+  users,
+  usersUntilMs,
+}: Behind): Pick<admin.RotateAuthorityResponse, 'behind' | 'usersUntilMs'> {
+  return { behind: [...members, ...users], usersUntilMs: BigInt(usersUntilMs) };
+}
+
+function directionFrom(step: admin.RotationStep): 'forward' | 'back' {
+  switch (step) {
+    case admin.RotationStep.ROTATION_STEP_FORWARD:
+      return 'forward';
+    case admin.RotationStep.ROTATION_STEP_BACK:
+      return 'back';
+    default:
+      throw new AuthorityError('invalid', 'a rotation goes forward or back', 'name the step');
+  }
+}

@@ -1,0 +1,67 @@
+import { status as Status } from '@grpc/grpc-js';
+import { handleUnary, StatusError } from '@xylem/grpc';
+import type { MethodBinding } from '@xylem/grpc';
+import { BACKDATE_MS, identityUri } from '@xylem/trust/pki';
+import type { StatementVerifier } from '@xylem/trust/tokens';
+import { AdminService, admin } from '@xylem/wire/admin';
+import { RegistryService } from '@xylem/wire/registry';
+import type { Guard } from './authorizer.ts';
+
+export interface AdministerParts {
+  readonly domain: string;
+  readonly guard: Guard;
+  readonly verifier: Pick<StatementVerifier, 'accessToken'>;
+  /** Those of AdminService. */
+  readonly methods: readonly MethodBinding[];
+}
+
+/** What needs no new login. */
+const READING: ReadonlySet<string> = new Set(
+  [
+    AdminService.listTokens,
+    AdminService.listUsers,
+    AdminService.getPolicy,
+    AdminService.listPolicies,
+    AdminService.checkPolicy,
+    AdminService.listIdentities,
+    AdminService.getAuthority,
+  ].map(({ path }) => path),
+);
+/** So long a login is good for changes. A root proxy sees the tokens of all who are signed in there, for hours. */
+const FRESH_MS = 15 * 60_000;
+
+/** Administer: a method of AdminService, for root proxies in the name of an administrator who is signed in there. */
+export function administerMethod({ domain, guard, verifier, methods }: AdministerParts): MethodBinding {
+  const byPath = new Map(methods.map((method) => [method.path, method]));
+  return handleUnary(RegistryService.administer, async ({ accessToken, method, request }, { peer }) => {
+    guard.proxy('/xylem.registry.v1.RegistryService/Administer', peer);
+    const token = await verifier.accessToken(accessToken);
+    if (token.kind === 'refused') throw new StatusError(Status.PERMISSION_DENIED, token.detail);
+    const { content, issuedAtMs, expiresAtMs } = token;
+    if (content.by === 'ssh-key') throw new StatusError(Status.PERMISSION_DENIED, 'an SSH key opens connections only');
+    const found = byPath.get(method);
+    if (found?.call === undefined) throw new StatusError(Status.UNIMPLEMENTED, 'there is no such method here');
+    if (!READING.has(method)) {
+      if (Date.now() - issuedAtMs > FRESH_MS)
+        throw new StatusError(Status.UNAUTHENTICATED, 'Sign in again to change this.');
+      assertForAgents(method, request);
+    }
+    const administrator = {
+      ...peer,
+      uris: [identityUri({ kind: 'user', user: content.user }, domain)],
+      // As a certificate of the same login has it.
+      notBeforeMs: issuedAtMs - BACKDATE_MS,
+      notAfterMs: expiresAtMs,
+      certificate: undefined,
+    };
+    return { response: await found.call(Buffer.from(request), { peer: administrator, metadata: () => undefined }) };
+  });
+}
+
+/** A root proxy that was broken into is not to make others of its kind. */
+function assertForAgents(method: string, request: Uint8Array): void {
+  if (method !== AdminService.addToken.path) return;
+  if (admin.AddTokenRequest.decode(request).role === admin.Role.ROLE_AGENT) return;
+  const detail = 'the page adds agents only; for a root proxy or a registry run: xylem tokens add';
+  throw new StatusError(Status.PERMISSION_DENIED, detail);
+}

@@ -1,0 +1,46 @@
+import { status as Status } from '@grpc/grpc-js';
+import { handleStream, StatusError } from '@xylem/grpc';
+import type { MethodBinding } from '@xylem/grpc';
+import type { AuditLog } from '@xylem/trust/audit';
+import { AdminService } from '@xylem/wire/admin';
+import type { Guard } from './authorizer.ts';
+import { statusOf } from './admin/method.ts';
+import { BackupError, encodeBackup } from '../backup/archive.ts';
+import type { Backup } from '../backup/archive.ts';
+
+const METHOD = '/xylem.admin.v1.AdminService/Backup';
+const CHUNK_BYTES = 256 * 1024;
+/** Each backup in progress holds a copy of the store in memory. */
+const MAX_CONCURRENT = 2;
+const DOWNLOAD_LIMIT_MS = 30 * 60_000;
+
+/** AdminService.Backup. A backup contains the CA key, so only the registry's own administrator gets one, and never unaudited. */
+export function backupMethod(guard: Guard, audit: AuditLog, take: () => Promise<Backup>): MethodBinding {
+  let running = 0;
+  return handleStream(AdminService.backup, async (stream) => {
+    const actor = guard.admin(METHOD, stream.peer);
+    guard.ownAdmin(METHOD, actor);
+    if (running >= MAX_CONCURRENT) {
+      throw new StatusError(Status.RESOURCE_EXHAUSTED, `${running} backups are in progress; try again later`);
+    }
+    running += 1;
+    const limit = setTimeout(
+      () => stream.cancel('the download took too long', Status.DEADLINE_EXCEEDED),
+      DOWNLOAD_LIMIT_MS,
+    );
+    try {
+      const backup = await take();
+      const bytes = await encodeBackup(backup);
+      const details = { revision: String(backup.revision), records: backup.records.length };
+      await audit.commit({ kind: 'backup.created', actor, subject: stream.peer.address, outcome: 'done', details });
+      for (let at = 0; at < bytes.length; at += CHUNK_BYTES) {
+        if (!stream.send({ chunk: bytes.subarray(at, at + CHUNK_BYTES) })) await stream.drained();
+      }
+    } catch (error) {
+      throw error instanceof BackupError ? new StatusError(Status.UNAVAILABLE, error.message) : statusOf(error);
+    } finally {
+      clearTimeout(limit);
+      running -= 1;
+    }
+  });
+}

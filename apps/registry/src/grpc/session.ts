@@ -1,0 +1,126 @@
+import { status as Status } from '@grpc/grpc-js';
+import { handleStream } from '@xylem/grpc';
+import type { MessageStream, MethodBinding } from '@xylem/grpc';
+import type { CloseReason, SessionReply, RegistryRunner, SessionPort } from '@xylem/control';
+import { RegistryService } from '@xylem/wire/registry';
+import type { registry } from '@xylem/wire/registry';
+import { ATTRIBUTE, SPAN } from '@xylem/service';
+import type { SpanHandle, Tracing } from '@xylem/service';
+import type { Guard } from './authorizer.ts';
+import { replyToWire, requestFromWire } from './messages.ts';
+import type { SecurityHub } from './security-broadcaster.ts';
+
+type SessionStream = MessageStream<registry.SessionResponse, registry.SessionRequest>;
+
+export interface SessionParts {
+  readonly replica: RegistryRunner;
+  readonly guard: Guard;
+  readonly hub: SecurityHub;
+  /** Told in the welcome; 0 for none. */
+  readonly enrolPort: () => number;
+  readonly tracing: Tracing;
+}
+
+/** RegistryService.Session: one stream of one root proxy, handed to the replica message by message. */
+export function sessionHandler(parts: SessionParts): MethodBinding {
+  const { replica, guard } = parts;
+  return handleStream(RegistryService.session, async (stream) => {
+    const port = new StreamPort(stream, parts, () => replica.flowing(session));
+    const since = new Date().toISOString();
+    const session = replica.open({ identity: guard.session(stream.peer), address: stream.peer.address, since }, port);
+    try {
+      for await (const message of stream) {
+        const request = requestFromWire(message);
+        // Newer root proxies may say more than we understand.
+        if (request === undefined) continue;
+        if (message.kind?.$case === 'acquire') port.recording(message.kind.value);
+        replica.received(session, request);
+      }
+    } finally {
+      port.ended();
+      replica.closed(session);
+    }
+  });
+}
+
+/** What the replica says goes out as it comes; once it has said welcome, so does what the hub says. */
+class StreamPort implements SessionPort {
+  readonly #stream: SessionStream;
+  readonly #parts: SessionParts;
+  readonly #onFlowing: () => void;
+  #stalled = false;
+  #unsubscribe: (() => void) | undefined;
+  /** Of claims that are being recorded, by request. */
+  readonly #spans = new Map<number, SpanHandle>();
+
+  constructor(stream: SessionStream, parts: SessionParts, onFlowing: () => void) {
+    this.#stream = stream;
+    this.#parts = parts;
+    this.#onFlowing = onFlowing;
+  }
+
+  recording({ request, leaf, traceparent }: registry.Acquire): void {
+    if (traceparent === '') return;
+    const attributes = { [ATTRIBUTE.leaf]: leaf };
+    const span = this.#parts.tracing.startSpan(SPAN.claimRecord, { kind: 'server', traceparent, attributes });
+    this.#spans.set(Number(request), span);
+  }
+
+  send(message: SessionReply, statement: string): boolean {
+    if ('request' in message) this.#answered(message);
+    const { enrolPort } = this.#parts;
+    const flowing = this.#stream.send(replyToWire(message, { statement, enrolPort: enrolPort() }));
+    if (message.type === 'welcomed') {
+      this.#unsubscribe ??= this.#subscribe();
+    }
+    if (!flowing && !this.#stalled) {
+      this.#stalled = true;
+      void this.#stream.drained().then(() => {
+        this.#stalled = false;
+        this.#onFlowing();
+      });
+    }
+    return flowing;
+  }
+
+  #answered(message: Extract<SessionReply, { readonly request: number }>): void {
+    const span = this.#spans.get(message.request);
+    if (message.type === 'claimRefused') span?.setAttribute(ATTRIBUTE.errorType, message.cause);
+    if (message.type === 'claimUnknown') span?.fail('store-unavailable', 'the store did not answer');
+    span?.end();
+    this.#spans.delete(message.request);
+  }
+
+  #subscribe(): () => void {
+    const send = (security: registry.Security): void => {
+      this.#stream.send({ kind: { $case: 'security', value: security } });
+    };
+    return this.#parts.hub.subscribe(send);
+  }
+
+  close(reason: CloseReason, detail: string): void {
+    this.ended();
+    close(this.#stream, reason, detail);
+  }
+
+  ended(): void {
+    this.#unsubscribe?.();
+    for (const span of this.#spans.values()) span.end();
+    this.#spans.clear();
+  }
+}
+
+/** A status may overtake messages, so a stream whose last message says why ends with OK. */
+function close(stream: SessionStream, reason: CloseReason, detail: string): void {
+  switch (reason) {
+    case 'answered':
+    case 'closed':
+      return stream.end();
+    case 'superseded':
+      return stream.cancel(detail, Status.ABORTED);
+    case 'silent':
+      return stream.cancel(detail, Status.DEADLINE_EXCEEDED);
+    case 'store-unavailable':
+      return stream.cancel(detail, Status.UNAVAILABLE);
+  }
+}

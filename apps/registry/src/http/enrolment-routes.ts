@@ -1,0 +1,119 @@
+import * as z from 'zod';
+import { RENEW_PATH, trustedIntermediate, verifySignedRequest } from '@xylem/trust/pki';
+import { isName, upgradeRequired } from '@xylem/base';
+import type { Enrolled } from '../ca/enrolments.ts';
+import type { AuthorityPlane } from '../ca/ca-service.ts';
+import type { JoinOrigin } from '../ca/token-sources.ts';
+import { EnrolmentProblem } from '../login/http-error.ts';
+
+/** One way to call enrolment. */
+export interface EnrolmentRoute {
+  readonly method: 'GET' | 'POST';
+  /** `/v1/join` */
+  readonly path: string;
+  /**
+   * What is answered with 200, as JSON. Rejects with an EnrolmentProblem, an AuthorityError or a StoreDownError; anything
+   * else is an error of ours and hidden.
+   *
+   * @param request `body`: parsed JSON of a POST. `address`: where the client is, without the port.
+   */
+  readonly handle: (request: {
+    readonly address: string;
+    readonly origin?: JoinOrigin | undefined;
+    readonly body: unknown;
+  }) => Promise<object>;
+}
+
+const MAX_REQUEST_TEXT = 6_000;
+/** ASN.1 of two 32-byte numbers in Base64. */
+const MAX_SIGNATURE_TEXT = 100;
+const SECRET = /^[A-Za-z0-9_-]{43}$/;
+
+const name = z.string().refine(isName);
+const certificateRequest = z.string().min(1).max(MAX_REQUEST_TEXT);
+
+const joinBody = z
+  .strictObject({
+    secret: z.string().regex(SECRET),
+    role: z.enum(['agent', 'proxy']),
+    leaf: name.optional(),
+    name,
+    request: certificateRequest,
+  })
+  .refine(({ role, leaf }) => role === 'agent' || leaf === undefined);
+
+const renewBody = z.strictObject({
+  generation: z.int().nonnegative(),
+  certificate: z.string().min(1).max(MAX_REQUEST_TEXT),
+  request: certificateRequest,
+  signature: z.base64().min(1).max(MAX_SIGNATURE_TEXT),
+});
+
+/** Format 1 authenticated renewals by a TLS client certificate. */
+const format1RenewBody = z.strictObject({ generation: z.int(), request: certificateRequest });
+
+const JOIN_SHAPE = 'send {"secret", "role": "agent" | "proxy", "leaf" (agents), "name", "request"} and nothing else';
+const RENEW_SHAPE = 'send {"generation", "certificate", "request", "signature"} and nothing else';
+
+export interface RouteParts {
+  readonly domain: string;
+  readonly plane: AuthorityPlane;
+  /** Where root proxies reach the registry afterwards. */
+  readonly port: number;
+}
+
+/** Joins and renewals: docs/reference/protocol.md, "Enrolment". */
+export function enrolmentRoutes({ domain, plane, port }: RouteParts): readonly EnrolmentRoute[] {
+  const { enrolments, keyring } = plane;
+  return [
+    {
+      method: 'POST',
+      path: '/v1/join',
+      handle: async ({ body, address, origin }) => {
+        const asked = parseBody(joinBody, body, JOIN_SHAPE);
+        const joined = answerOf(await enrolments.join({ ...asked, leaf: asked.leaf }, address, origin), domain);
+        return asked.role === 'proxy' ? { ...joined, registryPort: port } : joined;
+      },
+    },
+    {
+      method: 'POST',
+      path: RENEW_PATH,
+      handle: async ({ body, address }) => {
+        if (format1RenewBody.safeParse(body).success) {
+          throw new EnrolmentProblem(503, 'upgrade-required', upgradeRequired('service'), '');
+        }
+        const asked = parseBody(renewBody, body, RENEW_SHAPE);
+        const intermediate = trustedIntermediate(asked.certificate, keyring.issuer.ca);
+        const shown = verifySignedRequest(RENEW_PATH, asked, intermediate ?? keyring.issuer.ca, domain);
+        if (shown.kind === 'problem')
+          throw new EnrolmentProblem(401, 'certificate-refused', shown.detail, 'join again with a new token');
+        const certificate = { ...shown, isFormat1: intermediate !== undefined };
+        return answerOf(await enrolments.renew(certificate, asked.generation, asked.request, address), domain);
+      },
+    },
+  ];
+}
+
+/** Throws an EnrolmentProblem that says what the body should be, and nothing of what it is. */
+export function parseBody<Schema extends z.ZodType>(schema: Schema, body: unknown, shape: string): z.output<Schema> {
+  const parsed = schema.safeParse(body);
+  if (parsed.success) return parsed.data;
+  const keys = new Set(parsed.error.issues.map(({ path }) => path[0]).filter((key) => typeof key === 'string'));
+  const known = [...keys].filter((key) => /^[a-z]{1,20}$/i.test(key)).sort();
+  const which = known.length === 0 ? 'the body' : known.join(', ');
+  throw new EnrolmentProblem(400, 'invalid', `${which} cannot be used`, shape);
+}
+
+/** What goes back to who joined or renewed. */
+export function answerOf({ identity, generation, certificate, trustGeneration }: Enrolled, domain: string): object {
+  return {
+    identity,
+    domain,
+    generation,
+    certificate: certificate.cert,
+    issuedAtMs: certificate.issuedAtMs,
+    notAfterMs: certificate.notAfterMs,
+    trust: certificate.ca,
+    trustGeneration,
+  };
+}

@@ -1,0 +1,342 @@
+import type { AuthenticationResponseJSON, RegistrationResponseJSON } from '@simplewebauthn/server';
+import { normalizeUserName } from '@xylem/base';
+import {
+  APPROVE_PASSKEY_PATH,
+  LOGIN_PATH,
+  LOGINS_PATH,
+  LOGOUT_PATH,
+  PASSKEY_PATH,
+  PASSKEYS_PATH,
+  PUBLISH_PATH,
+  publishWish,
+} from '@xylem/trust/tokens';
+import type { AccessToken, StatementVerifier, VerifiedStatement } from '@xylem/trust/tokens';
+import { SSH_PATH, isUserName, verifySignedRequest } from '@xylem/trust/pki';
+import type { ShownCertificate, SignedRequest } from '@xylem/trust/pki';
+import * as z from 'zod';
+import type { Publications } from '../access/publications.ts';
+import type { RouteRequest } from './request-handler.ts';
+import { EnrolmentProblem } from '../login/http-error.ts';
+import { answerOf, parseBody } from './enrolment-routes.ts';
+import type { EnrolmentRoute } from './enrolment-routes.ts';
+import type { KeptLogin } from '../state/login-records.ts';
+import type { LoggedIn, Logins } from '../login/logins.ts';
+import type { SshCertificates } from '../access/ssh-certificates.ts';
+
+const MAX_REQUEST_TEXT = 2_000;
+/** What a listener takes leaves this much beside the certificate request. */
+const MAX_ID_TOKEN = 6_000;
+const MAX_ACCESS_TOKEN = 4_096;
+const SALT = /^[A-Za-z0-9_-]{43}$/;
+
+const certificateRequest = z.string().min(1).max(MAX_REQUEST_TEXT);
+/** What the program says of itself, for its user to know it by. */
+const clientName = z.string().max(64).default('');
+const passwordBody = z.strictObject({
+  user: z
+    .string()
+    .transform((text) => normalizeUserName(text) ?? '')
+    .refine(isUserName),
+  password: z.string().min(1).max(1_024),
+  request: certificateRequest,
+  client: clientName,
+  device: z.strictObject({ certificate: z.string().max(4_000), signature: z.base64().max(100) }).optional(),
+});
+const oidcBody = z.strictObject({
+  client: clientName,
+  idToken: z.string().min(1).max(MAX_ID_TOKEN),
+  salt: z.string().regex(SALT),
+  request: certificateRequest,
+});
+
+/** What the browser says is read by the library that verifies it. */
+const saidByBrowser = <Kind extends object>() =>
+  z.custom<Kind>((value) => typeof value === 'object' && value !== null && 'id' in value && 'response' in value);
+const passkeyBody = z.strictObject({
+  client: clientName,
+  response: saidByBrowser<AuthenticationResponseJSON>(),
+  request: certificateRequest,
+});
+const passkeysBody = z.strictObject({
+  accessToken: z.string().min(1).max(MAX_ACCESS_TOKEN),
+  add: z.strictObject({ name: z.string().max(64), response: saidByBrowser<RegistrationResponseJSON>() }).optional(),
+  remove: z.string().max(2_048).optional(),
+});
+
+const loginsBody = z.strictObject({
+  accessToken: z.string().min(1).max(MAX_ACCESS_TOKEN),
+  /** As it is named in the list. */
+  end: z.int().optional(),
+});
+
+const signedBody = z.strictObject({
+  certificate: z.string().min(1).max(4_000),
+  request: z.literal(''),
+  signature: z.base64().max(100),
+});
+const logoutBody = z.union([
+  signedBody,
+  /** A browser has no key: whoever holds the token may end its login. */
+  z.strictObject({ accessToken: z.string().min(1).max(MAX_ACCESS_TOKEN) }),
+]);
+
+/** `[login@]node.leaf:port` */
+const SSH_TARGET = /^(?:(.{1,256})@)?([a-z0-9-]{1,63})\.([a-z0-9-]{1,63}):([1-9][0-9]{0,4})$/;
+const sshBody = signedBody.extend({ request: z.string().regex(SSH_TARGET) });
+
+/** JSON is checked by who reads it. */
+const publishBody = signedBody.extend({ request: z.string().max(1_000).refine(isJson) });
+
+const approveBody = signedBody.extend({ request: z.string().max(64) });
+
+const APPROVE_SHAPE = 'send {"certificate", "request": "<code>", "signature"} and nothing else';
+const PUBLISH_SHAPE =
+  'send {"certificate", "request", "signature"}, the request being JSON: {"at", "to"}, {"remove"} or {}';
+const SSH_SHAPE = 'send {"certificate", "request": "<node>.<leaf>:<port>", "signature"} and nothing else';
+const LOG_IN = 'run: xylem login';
+const PASSWORD_SHAPE = 'send {"user", "password", "request", "device" (optional)} and nothing else';
+const LOGOUT_SHAPE = 'send {"certificate", "request": "", "signature"}, or {"accessToken"}, and nothing else';
+const PASSKEY_SHAPE = 'send {"response", "request"} and nothing else';
+const PASSKEYS_SHAPE =
+  'send {"accessToken", "add": {"name", "response"} (optional), "remove" (optional)} and nothing else';
+const MS_PER_SECOND = 1_000;
+const LOGINS_SHAPE = 'send {"accessToken", "end" (optional)} and nothing else';
+/** So long a login is good for changes, as for those of administrators. */
+const FRESH_MS = 15 * 60_000;
+const OIDC_SHAPE = 'send {"idToken", "salt", "request"} and nothing else';
+
+export interface LoginRouteParts {
+  readonly logins: Logins;
+  readonly publications: Publications;
+  readonly ssh: SshCertificates;
+  readonly domain: string;
+  /** PEM of the roots that are trusted now. */
+  readonly trust: () => string;
+  readonly verifier: Pick<StatementVerifier, 'accessToken'>;
+  /** Why what this identity (`user/alice`) got at that moment counts no longer; undefined when it does. */
+  readonly refusal: (identity: string, issuedAtMs: number) => string | undefined;
+}
+
+/** Logins: docs/reference/protocol.md, "Enrolment". */
+export function loginRoutes(parts: LoginRouteParts): readonly EnrolmentRoute[] {
+  const { logins, domain, trust, verifier } = parts;
+  return [
+    {
+      method: 'GET',
+      path: '/v1/login',
+      handle: ({ isRelayed = false }: RouteRequest) =>
+        Promise.resolve({ password: true, ...oidcOf(logins, isRelayed), passkey: logins.passkeys.question() }),
+    },
+    {
+      method: 'POST',
+      path: LOGIN_PATH,
+      handle: async ({ body, address, isRelayed = false }: RouteRequest) => {
+        const { user, password, request, client, device } = parseBody(passwordBody, body, PASSWORD_SHAPE);
+        const shown = device && verifySignedRequest(LOGIN_PATH, { ...device, request }, trust(), domain);
+        const isTheirs = shown?.kind === 'verified' && shown.identity.kind === 'user' && shown.identity.user === user;
+        const key = isTheirs ? shown.key : undefined;
+        const loggedIn = await logins.withPassword(user, password, request, address, key);
+        return answerLogin(parts, loggedIn, { by: 'password', address, client }, isRelayed);
+      },
+    },
+    {
+      method: 'POST',
+      path: '/v1/login/oidc',
+      handle: async ({ body, address, isRelayed = false }: RouteRequest) => {
+        const { idToken, salt, request, client } = parseBody(oidcBody, body, OIDC_SHAPE);
+        const loggedIn = await logins.withIdToken(idToken, salt, request, address);
+        return answerLogin(parts, loggedIn, { by: 'single sign-on', address, client }, isRelayed);
+      },
+    },
+    {
+      method: 'POST',
+      path: LOGOUT_PATH,
+      handle: async ({ body, address }) => {
+        const asked = parseBody(logoutBody, body, LOGOUT_SHAPE);
+        if ('accessToken' in asked) {
+          const token = await verifier.accessToken(asked.accessToken);
+          if (token.kind === 'refused') throw new EnrolmentProblem(401, 'token-refused', token.detail, '');
+          const { content, issuedAtMs, expiresAtMs } = token;
+          await logins.end(content.user, issuedAtMs, expiresAtMs, address);
+          return {};
+        }
+        const shown = verifySignedRequest(LOGOUT_PATH, asked, trust(), domain);
+        if (shown.kind === 'problem') throw new EnrolmentProblem(401, 'certificate-refused', shown.detail, '');
+        if (shown.identity.kind !== 'user') throw new EnrolmentProblem(400, 'invalid', 'only users log out', '');
+        await logins.end(shown.identity.user, shown.issuedAtMs, shown.notAfterMs, address);
+        return {};
+      },
+    },
+    sshRoute(parts),
+    publishRoute(parts),
+    {
+      method: 'POST',
+      path: PASSKEY_PATH,
+      handle: async ({ body, address, isRelayed = false }: RouteRequest) => {
+        const { response, request, client } = parseBody(passkeyBody, body, PASSKEY_SHAPE);
+        const loggedIn = await logins.withPasskey(response, request, address);
+        return answerLogin(parts, loggedIn, { by: 'passkey', address, client }, isRelayed);
+      },
+    },
+    passkeysRoute(parts),
+    approvePasskeyRoute(parts),
+    loginsRoute(parts),
+  ];
+}
+
+/** Whose access token was shown. Rejects with an EnrolmentProblem when it counts for nothing. */
+async function signedIn(
+  { verifier, refusal }: LoginRouteParts,
+  accessToken: string,
+): Promise<VerifiedStatement<AccessToken>> {
+  const token = await verifier.accessToken(accessToken);
+  if (token.kind === 'refused') throw new EnrolmentProblem(401, 'token-refused', token.detail, LOG_IN);
+  const revoked = refusal(`user/${token.content.user}`, token.issuedAtMs);
+  if (revoked !== undefined) throw new EnrolmentProblem(401, 'revoked', revoked, LOG_IN);
+  return token;
+}
+
+/** The passkeys of a user who is signed in, after what was asked for was done. */
+function passkeysRoute(parts: LoginRouteParts): EnrolmentRoute {
+  const { passkeys } = parts.logins;
+  return {
+    method: 'POST',
+    path: PASSKEYS_PATH,
+    handle: async ({ body }) => {
+      const { accessToken, add, remove } = parseBody(passkeysBody, body, PASSKEYS_SHAPE);
+      const { content, issuedAtMs } = await signedIn(parts, accessToken);
+      const { user } = content;
+      // A root proxy sees the tokens of all who are signed in there, for hours. A passkey would outlive them.
+      const isFresh = Date.now() - issuedAtMs < FRESH_MS && content.by === undefined;
+      if ((add ?? remove) !== undefined && !isFresh) {
+        throw new EnrolmentProblem(403, 'login-too-old', 'Sign in again to change your passkeys.', '');
+      }
+      if (remove !== undefined) await passkeys.remove(user, remove);
+      if (add !== undefined) {
+        // Not a 200: the web UI of a format 2 root proxy shows only error messages.
+        const message = `To finish adding the passkey, run: xylem passkeys approve ${await passkeys.propose(user, add.name, add.response)}`;
+        throw new EnrolmentProblem(428, 'approval-required', message, '');
+      }
+      const pendingCode = await passkeys.pendingCode(user);
+      return { user, passkeys: await passkeys.of(user), pendingCode, question: passkeys.question() };
+    },
+  };
+}
+
+/** A root proxy holds the key of each login that it relayed, so a valid signature is not enough: the login must be direct. */
+function approvePasskeyRoute(parts: LoginRouteParts): EnrolmentRoute {
+  const { passkeys, kept } = parts.logins;
+  return {
+    method: 'POST',
+    path: APPROVE_PASSKEY_PATH,
+    handle: async ({ body }) => {
+      const asked = parseBody(approveBody, body, APPROVE_SHAPE);
+      const shown = shownBy(parts, APPROVE_PASSKEY_PATH, asked);
+      const user = userOf(parts, shown);
+      if (!(await kept.of(user)).some(({ approverKey }) => approverKey === shown.key)) {
+        throw new EnrolmentProblem(403, 'denied', 'only a new command line login can approve a passkey', LOG_IN);
+      }
+      return { user, name: await passkeys.approve(user, asked.request) };
+    },
+  };
+}
+
+/** The logins of a user who is signed in, after one was ended. */
+function loginsRoute(parts: LoginRouteParts): EnrolmentRoute {
+  const { logins } = parts;
+  return {
+    method: 'POST',
+    path: LOGINS_PATH,
+    handle: async ({ body, address }) => {
+      const { accessToken, end } = parseBody(loginsBody, body, LOGINS_SHAPE);
+      const { content, issuedAtMs } = await signedIn(parts, accessToken);
+      const { user } = content;
+      const ended = (await logins.kept.of(user)).find((login) => login.issuedAtMs === end);
+      if (ended !== undefined) await logins.end(user, ended.issuedAtMs, ended.notAfterMs, address);
+      return { current: issuedAtMs, logins: await logins.kept.of(user) };
+    },
+  };
+}
+
+function sshRoute(parts: LoginRouteParts): EnrolmentRoute {
+  const { ssh } = parts;
+  return {
+    method: 'POST',
+    path: SSH_PATH,
+    handle: async ({ body }) => {
+      const asked = parseBody(sshBody, body, SSH_SHAPE);
+      const [, login, node = '', leaf = '', port = ''] = SSH_TARGET.exec(asked.request) ?? [];
+      const shown = shownBy(parts, SSH_PATH, asked);
+      const { identity, publicKey: key } = shown;
+      // An agent tells the servers of its leaf cluster what to trust.
+      if (identity.kind === 'agent' && identity.leaf === leaf) {
+        const denial = 'only users log in at servers';
+        return { certificate: '', logins: [], notAfterMs: 0, authorities: ssh.authorities(node, leaf), denial };
+      }
+      return ssh.answer({ user: userOf(parts, shown), leaf, node, port: Number(port), key, login });
+    },
+  };
+}
+
+/** What a user publishes: libs/trust/src/users/publish.ts. */
+function publishRoute(parts: LoginRouteParts): EnrolmentRoute {
+  return {
+    method: 'POST',
+    path: PUBLISH_PATH,
+    handle: async ({ body }) => {
+      const asked = parseBody(publishBody, body, PUBLISH_SHAPE);
+      const user = userOf(parts, shownBy(parts, PUBLISH_PATH, asked));
+      return parts.publications.answer(user, parseBody(publishWish, JSON.parse(asked.request), PUBLISH_SHAPE));
+    },
+  };
+}
+
+function shownBy({ trust, domain }: LoginRouteParts, path: string, asked: SignedRequest): ShownCertificate {
+  const shown = verifySignedRequest(path, asked, trust(), domain);
+  if (shown.kind === 'problem') throw new EnrolmentProblem(401, 'certificate-refused', shown.detail, LOG_IN);
+  return shown;
+}
+
+/** The user of a login that still counts. Throws an EnrolmentProblem. */
+function userOf({ refusal }: LoginRouteParts, shown: ShownCertificate): string {
+  const { identity, issuedAtMs, notAfterMs } = shown;
+  if (identity.kind !== 'user') throw new EnrolmentProblem(400, 'invalid', 'only users may ask for that', '');
+  const { user } = identity;
+  const ended = notAfterMs < Date.now() ? 'your login has ended' : refusal(`user/${user}`, issuedAtMs);
+  if (ended !== undefined) throw new EnrolmentProblem(403, 'revoked', ended, LOG_IN);
+  return user;
+}
+
+function oidcOf({ oidc }: Logins, isRelayed: boolean): object {
+  if (oidc === undefined) return {};
+  const { issuer, clientId, webClientId = clientId, scopes } = oidc.settings;
+  return { oidc: { issuer, clientId: isRelayed ? webClientId : clientId, scopes } };
+}
+
+async function answerLogin(
+  { logins, domain }: LoginRouteParts,
+  { user, enrolled, accessToken, isFromWeb = false }: LoggedIn,
+  from: Pick<KeptLogin, 'by' | 'address' | 'client'>,
+  isRelayed: boolean,
+): Promise<object> {
+  const { notAfterMs } = accessToken;
+  // As the access token has it, which tells its own login from the others.
+  const issuedAtMs = Math.floor(enrolled.certificate.issuedAtMs / MS_PER_SECOND) * MS_PER_SECOND;
+  const { certificate, trustGeneration: trust } = enrolled;
+  const approver = isRelayed || isFromWeb ? {} : { approverKey: certificate.keyFingerprint };
+  await logins.kept.add(user, { ...from, ...approver, notAfterMs, issuedAtMs, root: certificate.root, trust });
+  return {
+    ...answerOf(enrolled, domain),
+    accessToken: accessToken.token.reveal(),
+    accessTokenNotAfterMs: notAfterMs,
+  };
+}
+
+function isJson(text: string): boolean {
+  try {
+    JSON.parse(text);
+    return true;
+  } catch {
+    return false;
+  }
+}

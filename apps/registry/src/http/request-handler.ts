@@ -1,0 +1,96 @@
+import type { JoinOrigin } from '../ca/token-sources.ts';
+import { EnrolmentProblem, problemOf } from '../login/http-error.ts';
+import type { EnrolmentRoute } from './enrolment-routes.ts';
+
+/** How long an answer may take; a client waits 6 s for it. */
+export const ANSWER_MS = 5_000;
+const RETRY_AFTER_S = 2;
+
+export interface DeskOptions {
+  readonly routes: readonly EnrolmentRoute[];
+  /** Told of errors of ours; clients never see them. */
+  readonly onError: (where: string, cause: unknown) => void;
+  /** Told of each answer; `code` is `ok` for success. */
+  readonly onAnswer: (path: string, code: string, address: string) => void;
+}
+
+/** One request, by whatever way it came. */
+export interface DeskRequest {
+  readonly method: string;
+  readonly path: string;
+  /** Where the client is, as far as that is known; without the port. */
+  readonly address: string;
+  /** A root proxy composed the request, or saw it in the clear. */
+  readonly isRelayed?: boolean;
+  /** Default: the client connected directly from `address`. */
+  readonly origin?: JoinOrigin | undefined;
+  /** Parsed JSON; asked for when there is such a path. */
+  readonly body: () => Promise<unknown>;
+}
+
+/** What a route's handler receives. */
+export type RouteRequest = Pick<DeskRequest, 'address' | 'isRelayed' | 'origin'> & { readonly body: unknown };
+
+export interface DeskAnswer {
+  /** As of HTTP. */
+  readonly status: number;
+  /** Seconds; undefined: no advice. */
+  readonly retryAfter: number | undefined;
+  readonly text: string;
+}
+
+/** Answers enrolment requests of docs/reference/protocol.md, those of strangers and those that root proxies pass on. */
+export class Desk {
+  readonly #options: DeskOptions;
+
+  constructor(options: DeskOptions) {
+    this.#options = options;
+  }
+
+  /** Never rejects for what the client sent. */
+  async answer(request: DeskRequest): Promise<DeskAnswer> {
+    const { routes, onAnswer } = this.#options;
+    // Only paths that exist are named anywhere: what a stranger makes up stays out of metrics and logs.
+    const where = routes.find(({ path }) => path === request.path)?.path ?? 'unknown';
+    const { code, ...answer } = await this.#settle(request, where);
+    onAnswer(where, code, request.address);
+    return answer;
+  }
+
+  async #settle(request: DeskRequest, where: string): Promise<DeskAnswer & { readonly code: string }> {
+    try {
+      return { code: 'ok', status: 200, retryAfter: undefined, text: JSON.stringify(await this.#handle(request)) };
+    } catch (error) {
+      const { status, code, message, remedy, retryAfter } = problemOf(error) ?? this.#hidden(where, error);
+      return { code, status, retryAfter, text: JSON.stringify({ code, error: message, remedy }) };
+    }
+  }
+
+  async #handle({ method, path, address, origin, body, isRelayed = false }: DeskRequest): Promise<object> {
+    const at = this.#options.routes.filter((route) => route.path === path);
+    if (at.length === 0) throw new EnrolmentProblem(404, 'unknown', 'there is no such path here', '');
+    const route = at.find((each) => each.method === method);
+    if (route === undefined) throw new EnrolmentProblem(405, 'unknown', 'the path is not for this method', '');
+    const asked = method === 'POST' ? await body() : undefined;
+    const request: RouteRequest = { address, origin, body: asked, isRelayed };
+    return inTime(route.handle(request));
+  }
+
+  #hidden(where: string, cause: unknown): EnrolmentProblem {
+    this.#options.onError(where, cause);
+    return new EnrolmentProblem(500, 'internal', 'internal error', 'see the log of the registry');
+  }
+}
+
+/** What comes too late is done all the same: a client that asks again with the same key gets the answer. */
+async function inTime<T>(answer: Promise<T>): Promise<T> {
+  const late = Promise.withResolvers<never>();
+  const problem = new EnrolmentProblem(503, 'unavailable', 'the store is slow to answer', 'try again', RETRY_AFTER_S);
+  const timer = setTimeout(() => late.reject(problem), ANSWER_MS);
+  try {
+    return await Promise.race([answer, late.promise]);
+  } finally {
+    clearTimeout(timer);
+    answer.catch(() => undefined);
+  }
+}

@@ -1,0 +1,104 @@
+import type { RegistryReport, RegistryRunner } from '@xylem/control';
+import { EVENT, METRIC } from '@xylem/service';
+import type { Metrics, Telemetry } from '@xylem/service';
+import type { Roster } from './inventory.ts';
+
+/** Turns what the replica tells into log lines and metrics. */
+export class Observer {
+  readonly #telemetry: Telemetry;
+  readonly #counters: ReturnType<typeof createCounters>;
+  readonly #whenReady = Promise.withResolvers<void>();
+
+  constructor(telemetry: Telemetry) {
+    this.#telemetry = telemetry;
+    this.#counters = createCounters(telemetry.metrics);
+  }
+
+  becameReady(): void {
+    this.#whenReady.resolve();
+  }
+
+  storeOperationEnded(operation: string, result: string, tookMs: number): void {
+    this.#counters.storeOperations.add({ operation, result });
+    this.#counters.storeSeconds.record({ operation }, tookMs / 1_000);
+  }
+
+  watchLost(detail: string): void {
+    this.#counters.watchRestarts.add('lost');
+    this.#telemetry.log.info(EVENT.watchRestarted, { detail });
+  }
+
+  attach(replica: RegistryRunner, roster: Roster): void {
+    const { metrics } = this.#telemetry;
+    metrics.observe(METRIC.claims, () =>
+      [...new Set(roster.list().map(({ leaf }) => leaf))].map((leaf) => {
+        return { labels: { leaf }, value: replica.claimsOf(leaf) };
+      }),
+    );
+    metrics.observe(METRIC.sessions, () => replica.status().sessions.filter(({ isMember }) => isMember).length);
+    metrics.observe(METRIC.viewRevision, () => Number(replica.status().revision ?? 0n));
+    metrics.observe(METRIC.members, () => replica.status().members);
+    metrics.observe(METRIC.rootProxies, () => replica.status().members);
+    metrics.observe(METRIC.storeReachable, () => (replica.status().ready ? 1 : 0));
+  }
+
+  whenReady(): Promise<void> {
+    return this.#whenReady.promise;
+  }
+
+  report(report: RegistryReport): void {
+    const { log } = this.#telemetry;
+    switch (report.type) {
+      case 'registered':
+        return log.info(EVENT.memberRegistered, { ...report });
+      case 'sessionEnded':
+        this.#counters.sessionEnds.add(report.reason);
+        return log.info(EVENT.sessionClosed, { ...report });
+      case 'refused':
+        return log[report.code === 'shutdown' ? 'info' : 'warn'](EVENT.sessionRefused, { ...report });
+      case 'evicted':
+        return log.warn(EVENT.memberExpired, { ...report });
+      case 'left':
+        return log.info(EVENT.memberLeft, { ...report });
+      case 'lost':
+        this.#counters.lostProxies.add();
+        return log.warn(EVENT.memberLost, { proxy: report.proxy });
+      case 'drained':
+        return log.info(EVENT.memberDraining, { ...report });
+      case 'claimed':
+        return log.info(EVENT.claimRecorded, { ...report });
+      case 'released':
+        return log.info(EVENT.claimReleased, { ...report });
+      case 'storeAnswers':
+        return log.info(EVENT.storeRecovered, { revision: Number(report.revision) });
+      case 'storeFailing':
+        return this.#storeFailing(report.detail);
+      case 'storeWentBack':
+        return log.error(EVENT.storeWentBack, { detail: report.detail });
+      case 'relisted':
+        this.#counters.watchRestarts.add('relisted');
+        return log.info(EVENT.watchRestarted, { detail: report.why });
+      case 'malformedRecord':
+        return log.error(EVENT.internalError, {
+          where: report.key,
+          detail: 'the record cannot be read and counts as absent',
+        });
+    }
+  }
+
+  #storeFailing(detail: string): void {
+    const remedy = 'start the store or correct store.endpoints; this registry keeps trying';
+    this.#telemetry.log.error(EVENT.storeUnreachable, { detail, remedy });
+  }
+}
+
+function createCounters(metrics: Metrics) {
+  const sessionEnds = ['answered', 'superseded', 'silent', 'store-unavailable', 'closed'] as const;
+  return {
+    lostProxies: metrics.counter(METRIC.rootProxiesLost),
+    sessionEnds: metrics.counterBy(METRIC.sessionEnds, sessionEnds),
+    watchRestarts: metrics.counterBy(METRIC.watchRestarts, ['lost', 'relisted']),
+    storeOperations: metrics.labelledCounter(METRIC.storeOperations),
+    storeSeconds: metrics.labelledHistogram(METRIC.storeSeconds),
+  };
+}

@@ -1,0 +1,30 @@
+import assert from 'node:assert/strict';
+import { X509Certificate } from 'node:crypto';
+import { test } from 'node:test';
+import { carry, format1TokenSources, isFormat1Open } from '@xylem/wire';
+import { admin } from '@xylem/wire/admin';
+import { Guard } from '../grpc/authorizer.ts';
+import fixture from './fixtures/format-1.json' with { type: 'json' };
+
+test('a root proxy with a format 1 certificate is refused with the upgrade step', () => {
+  const audit = { record: () => undefined };
+  const guard = new Guard({ domain: 'xylem.internal', audit, isAdmin: () => false, refusal: () => undefined });
+  const peer = {
+    address: '127.0.0.1:1',
+    uris: ['spiffe://xylem.internal/proxy/p1'],
+    notAfterMs: undefined,
+    notBeforeMs: undefined,
+    certificate: new X509Certificate(fixture.files['p1/v1-00000000/cert.pem']).raw,
+    onEnding: () => () => undefined,
+  };
+  const session = guard.session(peer);
+  assert.ok(session.kind === 'denied');
+  assert.match(session.detail, /format 1.*install the current xylem release/);
+});
+
+test('the fields that only format 1 clients send are recognised', () => {
+  const request = Buffer.concat([Buffer.from([0x2a, 10]), Buffer.from('10.0.0.0/8')]);
+  assert.deepEqual(format1TokenSources(admin.AddTokenRequest.decode(request)), ['10.0.0.0/8']);
+  assert.equal(isFormat1Open(carry.Open.decode(Buffer.from([0x32, 0]))), true);
+  assert.equal(isFormat1Open(carry.Open.decode(Buffer.from([0x3a, 0]))), false);
+});

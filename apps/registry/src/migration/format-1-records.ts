@@ -1,0 +1,68 @@
+import type { KeyValue } from '@xylem/store/types';
+import {
+  AUTHORITY_PREFIX,
+  decodeIdentity,
+  decodeRevocation,
+  decodeToken,
+  encodeRecord,
+  IDENTITIES_PREFIX,
+  POLICY_KEY,
+  REVOCATIONS_PREFIX,
+  TOKENS_PREFIX,
+  USERS_PREFIX,
+} from '@xylem/trust/pki';
+import type { PlanStep } from '@xylem/trust/pki';
+import { decodePolicyRecord } from '../state/policy-record.ts';
+import { decodeUser } from '../state/user-record.ts';
+
+export type StoredRecord = Omit<KeyValue, 'createRevision'>;
+
+/** Returns the change that a record needs, or undefined when it needs none. Applied to its own result, it returns undefined. */
+export type Conversion = (record: StoredRecord) => PlanStep | undefined;
+
+export const REGISTRY_IDENTITIES_PREFIX = `${IDENTITIES_PREFIX}registry/`;
+const INTERMEDIATES_PREFIX = `${AUTHORITY_PREFIX}intermediates/`;
+
+/** Whether this release could not read the record after the migration. */
+export function isUnreadable({ key, value }: StoredRecord): boolean {
+  if (key === POLICY_KEY) return decodePolicyRecord(value) === undefined;
+  if (key.startsWith(IDENTITIES_PREFIX)) return decodeIdentity(value) === undefined;
+  if (key.startsWith(REVOCATIONS_PREFIX)) return decodeRevocation(value) === undefined;
+  if (key.startsWith(USERS_PREFIX)) return decodeUser(value) === undefined;
+  if (key.startsWith(TOKENS_PREFIX)) return !isRegistryToken(value) && decodeToken(value) === undefined;
+  return false;
+}
+
+/** Copies `lock` to `revoked`. The record keeps `lock`, so it means the same in both formats. */
+export const addRevoked: Conversion = ({ key, value, lease }) => {
+  if (!key.startsWith(IDENTITIES_PREFIX)) return undefined;
+  const revoked = decodeIdentity(value)?.revoked;
+  const fields = fieldsOf(value);
+  if (revoked === undefined || 'revoked' in fields) return undefined;
+  return { type: 'put', key, value: JSON.stringify({ ...fields, revoked }), lease };
+};
+
+/** The changes that format 1 would misread: removes registry enrolment, and re-encodes tokens that have source ranges. */
+export const retireFormat1: Conversion = ({ key, value, lease }) => {
+  if (key.startsWith(INTERMEDIATES_PREFIX) || key.startsWith(REGISTRY_IDENTITIES_PREFIX))
+    return { type: 'delete', key };
+  if (!key.startsWith(TOKENS_PREFIX)) return undefined;
+  if (isRegistryToken(value)) return { type: 'delete', key };
+  const token = decodeToken(value);
+  if (token?.sources === undefined || !('sources' in fieldsOf(value))) return undefined;
+  return { type: 'put', key, value: encodeRecord(token), lease };
+};
+
+function isRegistryToken(value: string): boolean {
+  const fields = fieldsOf(value);
+  return 'role' in fields && fields.role === 'registry';
+}
+
+function fieldsOf(value: string): object {
+  try {
+    const parsed: unknown = JSON.parse(value);
+    return typeof parsed === 'object' && parsed !== null ? parsed : {};
+  } catch {
+    return {};
+  }
+}

@@ -1,0 +1,105 @@
+import { EVENT, OperatingError } from '@xylem/service';
+import type { Log } from '@xylem/service';
+import { STORE_FORMAT } from '@xylem/store';
+import type { RecordStore } from '@xylem/store';
+import { AUTHORITY_PREFIX, decodeIdentity, decodeTrust, encodeRecord, TRUST_KEY, unchanged } from '@xylem/trust/pki';
+import type { PlanStep } from '@xylem/trust/pki';
+import type { AuthorityStore } from '../state/registry-store.ts';
+import { backUpFormat1 } from './format-1-backup.ts';
+import { addRevoked, isUnreadable, REGISTRY_IDENTITIES_PREFIX, retireFormat1 } from './format-1-records.ts';
+import type { Conversion, StoredRecord } from './format-1-records.ts';
+import { convertTrust, decodeFormat1Trust } from './format-1-trust.ts';
+import { readStamp } from './stamp.ts';
+
+export interface MigrationOptions {
+  readonly store: RecordStore;
+  readonly records: AuthorityStore;
+  /** Receives the backup. */
+  readonly dataDir: string;
+  /** Format 1's `authority.dir`. It is only read. */
+  readonly authorityDir: string;
+  readonly log: Log;
+}
+
+/** All durable records, including old policy texts. */
+const DURABLE_PREFIX = '/xylem/authority/';
+/** etcd allows 128 operations per transaction by default. */
+const BATCH = 64;
+const MAX_ROUNDS = 20;
+
+/**
+ * Refuses a store of a newer format and migrates one of format 1. Safe to interrupt, to repeat, and to run on several registries
+ * concurrently:
+ *
+ * 1. Validate and back up. Nothing is written before both succeed.
+ * 2. Add fields that format 1 ignores, in batches.
+ * 3. Put the CA keys into the CA record. This one write switches the format; no format 2 registry starts before it.
+ * 4. Retire what only format 1 needs. This repeats at each start until the caller has stamped the store.
+ *
+ * Rejects with an OperatingError or a StoreDownError.
+ */
+export async function migrateStore(options: MigrationOptions): Promise<void> {
+  const { store, records } = options;
+  const stamp = await readStamp(records, store.name);
+  const read = await records.read(TRUST_KEY, (text) => text);
+  if (read.record === undefined) return;
+  const old = decodeFormat1Trust(read.record);
+  if (old === undefined) {
+    if (stamp.record === undefined && decodeTrust(read.record) !== undefined) await convertAll(records, retireFormat1);
+    return;
+  }
+  const trust = convertTrust(old, options.authorityDir);
+  const backup = await validateAndBackUp(options);
+  const revocations = await convertAll(records, addRevoked);
+  const put = { type: 'put', key: TRUST_KEY, value: encodeRecord(trust), lease: 0n } as const;
+  if (!(await records.commit({ compares: [unchanged(read)], steps: [put] }))) return migrateStore(options);
+  await convertAll(records, retireFormat1);
+  options.log.info(EVENT.storeMigrated, { from: 1, to: STORE_FORMAT, backup, revocations });
+}
+
+async function validateAndBackUp({ store, records, dataDir, log }: MigrationOptions): Promise<string> {
+  const all = await readAll(records, DURABLE_PREFIX);
+  const unreadable = all.find(isUnreadable);
+  if (unreadable !== undefined) {
+    throw new OperatingError(
+      `cannot migrate the store from format 1: invalid record at ${unreadable.key}; the store was not changed; ` +
+        'repair the record with the previous release, or restore a backup',
+    );
+  }
+  const backup = backUpFormat1(dataDir, store, all);
+  log.info(EVENT.storeBackedUp, { format: 1, backup, records: all.length });
+  for (const { key, value } of all) {
+    const identity = key.startsWith(REGISTRY_IDENTITIES_PREFIX) ? decodeIdentity(value) : undefined;
+    if (identity?.revoked === undefined) continue;
+    log.warn(EVENT.storeMigrationWarning, {
+      detail: `${identity.identity} was revoked, but its intermediate CA stays valid for up to 30 days`,
+      remedy: 'replace the root: xylem ca rotate',
+    });
+  }
+  return backup;
+}
+
+/** Applies a conversion until no record needs it, and returns the number of changes. */
+async function convertAll(records: AuthorityStore, convert: Conversion): Promise<number> {
+  let converted = 0;
+  for (let round = 0; round < MAX_ROUNDS; round += 1) {
+    const changes = (await readAll(records, AUTHORITY_PREFIX)).flatMap((record) => {
+      const step = convert(record);
+      return step === undefined ? [] : [{ step, compare: { key: record.key, modRevision: record.modRevision } }];
+    });
+    if (changes.length === 0) return converted;
+    while (changes.length > 0) {
+      const batch = changes.splice(0, BATCH);
+      const steps: PlanStep[] = batch.map(({ step }) => step);
+      if (await records.commit({ compares: batch.map(({ compare }) => compare), steps })) converted += batch.length;
+    }
+  }
+  throw new OperatingError(
+    'cannot migrate the store from format 1: its records keep changing; stop all format 1 registries',
+  );
+}
+
+async function readAll(records: AuthorityStore, prefix: string): Promise<readonly StoredRecord[]> {
+  const all = await records.list(prefix, (text) => text);
+  return all.map(({ key, record = '', modRevision, lease }) => ({ key, value: record, modRevision, lease }));
+}

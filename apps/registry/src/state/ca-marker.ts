@@ -1,0 +1,48 @@
+import { existsSync, readdirSync } from 'node:fs';
+import { join } from 'node:path';
+import { OperatingError } from '@xylem/service';
+import { hasIdentity, TRUST_KEY } from '@xylem/trust/pki';
+import type { AuthorityStore } from './registry-store.ts';
+
+const RECORDS_PREFIX = '/xylem/authority/';
+/** Stores that were moved aside by a migration or a restore. */
+const OLD_STORE = /^store\.db\.(?:moved|before-restore-\d+)$/;
+const MAX_NAMED = 5;
+
+/**
+ * Rejects with an OperatingError when a store without a CA belongs to a deployment that had one. A new CA would lock out every
+ * existing agent and user while the registry looks healthy.
+ */
+export async function assertNoEarlierAuthority(store: AuthorityStore, dataDir: string): Promise<void> {
+  // The files first: a registry writes the CA before any of them, so the list below then shows it.
+  const files = tracesIn(dataDir);
+  const keys = (await store.list(RECORDS_PREFIX, () => true)).map(({ key }) => key);
+  // Another registry has just created it.
+  if (keys.includes(TRUST_KEY)) return;
+  const traces = [...files, ...keys.map((key) => `the record ${key}`)];
+  if (traces.length === 0) return;
+  const more = traces.length > MAX_NAMED ? ` and ${traces.length - MAX_NAMED} more` : '';
+  throw new OperatingError(
+    `refusing to create a new CA: the store has none, but an earlier one left ${traces.slice(0, MAX_NAMED).join(', ')}${more}; ` +
+      'check the store settings, or run xylem restore with a backup; to start over, so that every machine must join again, ' +
+      'use an empty data directory and an empty store',
+  );
+}
+
+function tracesIn(dataDir: string): readonly string[] {
+  const entries = existsSync(dataDir) ? readdirSync(dataDir, { withFileTypes: true }) : [];
+  return entries.flatMap((entry) => {
+    const path = join(dataDir, entry.name);
+    return OLD_STORE.test(entry.name) || (entry.isDirectory() && holdsCredentials(path)) ? [path] : [];
+  });
+}
+
+function holdsCredentials(directory: string): boolean {
+  try {
+    // A copy that followed symbolic links has no `current` link; format 1 kept its CA keys in authority/roots.
+    return hasIdentity(directory) || ['identity.json', 'roots'].some((name) => existsSync(join(directory, name)));
+  } catch {
+    // Not ours to read, such as lost+found.
+    return false;
+  }
+}

@@ -1,0 +1,48 @@
+import { messageOf } from '@xylem/base';
+import { readTextFile } from '@xylem/trust/pki';
+import { OperatingError } from '@xylem/service';
+import { openEmbeddedStore, openEtcdStore, openToStrangers, takeOverEmbeddedStore } from '@xylem/store';
+import type { EtcdTls, RecordStore } from '@xylem/store';
+import { dataDirOf } from '../config.ts';
+import type { RegistrySettings } from '../config.ts';
+
+type EtcdSettings = Extract<RegistrySettings['store'], { readonly kind: 'etcd' }>;
+
+/**
+ * Opens the store that the configuration names. An etcd without records gets those of the embedded store that this registry had before.
+ * Rejects when it is an etcd that answers clients without a certificate.
+ */
+export async function openStore(settings: RegistrySettings): Promise<RecordStore> {
+  const { store } = settings;
+  if (store.kind === 'embedded') return openEmbeddedStore({ dataDir: store.dataDir });
+  const etcd = await checkedEtcdOptions(store);
+  await takeOverEmbeddedStore(dataDirOf(settings), etcd).catch((error: unknown) => {
+    throw new OperatingError(`store: ${messageOf(error)}`, { cause: error });
+  });
+  return openEtcdStore(etcd);
+}
+
+/** Reads the TLS files. Rejects for an etcd that answers clients without a certificate. */
+export async function checkedEtcdOptions(store: EtcdSettings): Promise<Parameters<typeof openEtcdStore>[0]> {
+  const { endpoints, tls } = store;
+  const etcd = { endpoints, tls: tls && readTls(tls) };
+  if (!store.anyEtcdClientBecomesAdministrator) {
+    const unguarded = await openToStrangers(etcd);
+    if (unguarded.length > 0) {
+      throw new OperatingError(
+        `store.endpoints: etcd at ${unguarded.join(', ')} answers clients without a certificate, and each of them could make itself ` +
+          'administrator; start etcd with --client-cert-auth and --trusted-ca-file',
+      );
+    }
+  }
+  return etcd;
+}
+
+function readTls({ ca, cert, key }: NonNullable<EtcdSettings['tls']>): EtcdTls {
+  const pem = (path: string): string => readTextFile(path);
+  return {
+    ca: pem(ca),
+    ...(cert === undefined ? {} : { cert: pem(cert) }),
+    ...(key === undefined ? {} : { key: pem(key) }),
+  };
+}
