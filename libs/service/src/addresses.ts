@@ -3,13 +3,13 @@ import { networkInterfaces } from 'node:os';
 import { HttpProxy, parseHostPort } from '@xylem/net';
 import { getProxyForUrl } from 'proxy-from-env';
 
-/** An IPv4 address as such, also where a dual-stack socket writes `::ffff:10.0.0.1`. */
+/** Converts an IPv4-mapped address such as `::ffff:10.0.0.1` to IPv4. Other addresses are returned unchanged. */
 export function plainAddress(address: string): string {
   const [, mapped] = /^::ffff:([0-9.]+)$/i.exec(address) ?? [];
   return mapped ?? address;
 }
 
-/** What limits are counted by: an IPv4 address, or the /56 that many lines have to themselves with IPv6. It holds 256 networks. */
+/** Returns the rate limit key of an address: the IPv4 address, or the IPv6 /56 that ISPs often assign to one customer. */
 export function addressGroup(address: string): string {
   const plain = plainAddress(address);
   if (isIP(plain) !== 6) return plain;
@@ -23,13 +23,13 @@ export function addressGroup(address: string): string {
 
 const WILDCARDS: ReadonlySet<string> = new Set(['0.0.0.0', '::']);
 
-/** Where others reach what listens at `listen` (host:port): its host, or for a wildcard the first address of this machine that is not loopback. */
+/** Returns the host to advertise for `listen` (host:port). A wildcard becomes the first non-loopback local address. */
 export function reachableHost(listen: string): string {
   const host = parseHostPort(listen)?.host ?? '0.0.0.0';
   return WILDCARDS.has(host) ? ownAddress() : host;
 }
 
-/** IPv4 first; loopback where the machine has no other address. */
+/** Returns a local address, preferring IPv4 and falling back to loopback. */
 function ownAddress(): string {
   const all = Object.values(networkInterfaces()).flatMap((entries) => entries ?? []);
   const outside = all.filter(({ internal, address }) => !internal && !address.startsWith('fe80:'));
@@ -38,15 +38,15 @@ function ownAddress(): string {
 }
 
 /**
- * The HTTP proxy on the way to an address (host:port), as HTTPS_PROXY and NO_PROXY of this process say; undefined: there is none. Throws an
- * Error of one line without secrets when it cannot be read.
+ * Returns the HTTP proxy that HTTPS_PROXY and NO_PROXY select for an address (host:port), or undefined if there is
+ * none. Throws if the proxy URL is invalid; the message contains no credentials.
  */
 export function httpProxyFor(address: string): HttpProxy | undefined {
   const url = httpProxyUrlFor(address);
   return url === '' ? undefined : new HttpProxy(url);
 }
 
-/** The same as it is written there, password included; empty: there is none. */
+/** Returns the URL of the HTTP proxy for an address, including any password, or an empty string if there is none. */
 export function httpProxyUrlFor(address: string): string {
   return getProxyForUrl(`https://${address}`);
 }

@@ -42,14 +42,14 @@ class Program {
 }
 
 describe('runService', () => {
-  it('stops in order at the first signal and exits 0', async () => {
+  it('shuts down gracefully on the first signal and exits 0', async () => {
     const program = new Program("start: up(async () => console.log('stopped'))");
     await program.printed('up');
     program.child.kill('SIGTERM');
     assert.deepEqual(await program.ended(), { status: 0, out: 'up\nstopped\n', err: '' });
   });
 
-  it('says why it has not ended yet, and ends at once at the second signal', async () => {
+  it('prints a notice during a slow shutdown and exits immediately on the second signal', async () => {
     const program = new Program("start: up(() => { console.log('stopping'); return new Promise(() => {}); })");
     await program.printed('up');
     program.child.kill('SIGINT');
@@ -57,10 +57,13 @@ describe('runService', () => {
     program.child.kill('SIGINT');
     const { status, err } = await program.ended();
     assert.equal(status, 130);
-    assert.match(err, /^xylem-test: lets what is open end, for 40 s at most; another Ctrl-C ends it now\n$/);
+    assert.match(
+      err,
+      /^xylem-test: waiting up to 40 s for open connections to close; press Ctrl-C again to exit now\n$/,
+    );
   });
 
-  it('ends with status 1 when stopping takes longer than its deadline', async () => {
+  it('exits with status 1 when stopping takes longer than its deadline', async () => {
     const program = new Program('start: up(() => new Promise(() => {})), stopDeadlineMs: () => 30');
     await program.printed('up');
     program.child.kill('SIGTERM');
@@ -74,7 +77,7 @@ describe('runService', () => {
     assert.deepEqual(await program.ended(), { status: 0, out: 'up\nstopped\n', err: '' });
   });
 
-  it('reports a failed start that is the fault of a file with status 2', async () => {
+  it('reports a failed start caused by a configured file with status 2', async () => {
     const program = new Program(
       "start: async () => { throw new RangeError('key.pem: is empty'); }, isConfiguration: (error) => error instanceof RangeError",
     );

@@ -3,10 +3,10 @@ import { constants } from 'node:os';
 import { messageOf, printable } from '@xylem/base';
 import type { ConfigOutcome } from './config/config.ts';
 
-/** Exit statuses of every program of the product; 70 is EX_SOFTWARE of sysexits.h. */
+/** Exit statuses shared by all Xylem processes. 70 is EX_SOFTWARE from sysexits.h. */
 export const EXIT = { ok: 0, operating: 1, configuration: 2, internal: 70 } as const;
 
-/** Cannot run for a reason outside the program: port taken, store unreachable. The message names the thing and the remedy. */
+/** An environmental failure, such as a port in use or an unreachable store. The message includes the remedy. */
 export class OperatingError extends Error {
   constructor(message: string, options?: ErrorOptions) {
     super(message, options);
@@ -14,35 +14,35 @@ export class OperatingError extends Error {
   }
 }
 
-/** A service that is up. */
+/** A service that has started successfully. */
 export interface RunningService {
-  /** Leaves in order: announces, lets open work finish, closes everything. Called once. */
+  /** Shuts down gracefully: announces the drain, waits for open work and releases resources. Called once. */
   stop(): Promise<void>;
 }
 
 export interface ServiceOptions<Config> {
-  /** How it is started, for messages: `xylem registry`. */
+  /** Command name used in messages, such as `xylem registry`. */
   readonly name: string;
   readonly load: () => ConfigOutcome<Config>;
-  /** Rejects with an error whose message is one clear line; nothing else is printed. */
+  /** Starts the service. On rejection only the error's message is printed, so it should be one clear line. */
   readonly start: (config: Config) => Promise<RunningService>;
   /**
-   * Whether a failed start is the configuration's fault, or that of a file it names: then the exit status is 2, and starting again
-   * cannot help. Default: never.
+   * Reports whether a startup error was caused by the configuration or a file that it refers to. Such errors exit with
+   * status 2, because a restart cannot fix them. By default, no error is treated this way.
    */
   readonly isConfiguration?: (error: unknown) => boolean;
-  /** How long `stop` may take before the process ends anyway, with status 1. Default 40_000, above the default drain deadline. */
+  /** Time allowed for `stop` before the process exits with status 1. Default 40 s, above the default drain deadline. */
   readonly stopDeadlineMs?: (config: Config) => number;
 }
 
 const STOP_DEADLINE_MS = 40_000;
-/** Then it is told why the process has not ended yet. */
+/** Delay before a slow shutdown prints a progress notice. */
 const PATIENCE_MS = 1_000;
 const SIGNALS = ['SIGINT', 'SIGTERM'] as const;
 
 /**
- * The whole life of a service's process: configuration, start, signals, stop, exit status. The first SIGINT or SIGTERM
- * stops in order, the second ends at once with 128 + signal number. Never returns while the service runs; ends the process.
+ * Runs a service process: loads the configuration, starts the service and handles signals. The first SIGINT or SIGTERM
+ * starts a graceful shutdown; the second exits immediately with 128 + the signal number. Never returns.
  */
 export async function runService<Config>(options: ServiceOptions<Config>): Promise<never> {
   trapBugs(options.name);
@@ -55,7 +55,7 @@ export async function runService<Config>(options: ServiceOptions<Config>): Promi
   let service: RunningService;
   try {
     service = await Promise.race([options.start(outcome.config), stopWanted.then(() => undefined)]).then((started) => {
-      // Asked to stop while starting: nothing is open to users yet.
+      // A stop was requested during startup. There are no user connections to drain yet.
       return started ?? process.exit(EXIT.ok);
     });
   } catch (error) {
@@ -68,7 +68,7 @@ export async function runService<Config>(options: ServiceOptions<Config>): Promi
 async function stop(name: string, service: RunningService, deadlineMs: number): Promise<never> {
   const deadline = Promise.withResolvers<'late'>();
   const timer = setTimeout(() => deadline.resolve('late'), deadlineMs);
-  const text = `${name}: lets what is open end, for ${Math.ceil(deadlineMs / 1_000)} s at most; another Ctrl-C ends it now\n`;
+  const text = `${name}: waiting up to ${Math.ceil(deadlineMs / 1_000)} s for open connections to close; press Ctrl-C again to exit now\n`;
   setTimeout(() => process.stderr.write(text), PATIENCE_MS).unref();
   try {
     const result = await Promise.race([service.stop(), deadline.promise]);
@@ -99,7 +99,7 @@ function trapStop(exitOnStdinEnd: boolean): Promise<'stop'> {
   return promise;
 }
 
-/** Our own bugs end the process with one JSON line, like every other log line, on stderr. */
+/** Makes uncaught errors exit the process after writing one JSON log line to stderr. */
 function trapBugs(name: string): void {
   const report = (event: string) => (error: unknown) => {
     const shown = error instanceof Error ? { error: error.message, stack: error.stack } : { error: String(error) };
@@ -117,12 +117,12 @@ function failed(name: string, error: unknown, status: number = EXIT.operating): 
   return leave(isBug ? EXIT.internal : status, 2, `${name}: ${printable(message)}${stack}\n`);
 }
 
-/** Writes synchronously, so that nothing is lost when the process ends with the next statement. */
+/** Writes `text` and exits. The write is synchronous so that no output is lost. */
 function leave(status: number, descriptor: 1 | 2, text: string): never {
   try {
     writeSync(descriptor, text);
   } catch {
-    // Whoever would have read it is gone.
+    // The reader has closed the pipe.
   }
   process.exit(status);
 }

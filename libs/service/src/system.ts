@@ -1,6 +1,6 @@
 import type { Clock, Random } from '@xylem/base';
 
-/** setTimeout overflows above it. */
+/** The longest delay that setTimeout accepts without overflowing. */
 const LONGEST_MS = 2 ** 31 - 1;
 
 export const SYSTEM_CLOCK: Clock = {
@@ -8,7 +8,7 @@ export const SYSTEM_CLOCK: Clock = {
   at(instant, ring) {
     // Rounded up: a timer that fires early would find nothing due and have to be set again.
     const waitMs = Math.min(Math.max(0, Math.ceil(instant - performance.now())), LONGEST_MS);
-    // A process that was held up first reads the messages that came meanwhile.
+    // After an event loop stall, process pending I/O before running the timer callback.
     let afterReads: NodeJS.Immediate | undefined;
     const timer = setTimeout(() => (afterReads = setImmediate(ring)), waitMs);
     return () => {
@@ -18,5 +18,5 @@ export const SYSTEM_CLOCK: Clock = {
   },
 };
 
-/** For jitter; never for secrets. */
+/** A random source for jitter. It is not cryptographically secure. */
 export const SYSTEM_RANDOM: Random = { next: () => Math.random() };

@@ -1,2 +1,2 @@
-/** Of the release: every program tells it, and package.json says the same. Loads nothing, because `xylem --version` is asked by scripts. */
+/** The release version, which must match package.json. This module has no imports so that `xylem --version` is fast. */
 export const VERSION = '0.1.0';

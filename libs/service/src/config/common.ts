@@ -6,55 +6,63 @@ const ENROL_LIMIT = 16;
 const LOG_LEVELS = ['debug', 'info', 'warn', 'error'] as const;
 const LOG_FORMATS = ['text', 'json'] as const;
 
-/** An identity that joins by token and renews itself. */
+/** Returns the `identity.*` keys, for an identity that is obtained with a join token and renewed automatically. */
 export function identityKeys() {
   return z.strictObject({
-    dir: z.string().min(1).describe('folder of an identity that joins by token and renews itself'),
+    dir: z.string().min(1).describe('directory that stores the service certificate and private key'),
     tokenFile: z
       .string()
       .min(1)
       .optional()
-      .describe('file with the join token for the first start, mode 0600; not looked at once joined'),
+      .describe('file containing the join token, with mode 0600; ignored once the service has joined'),
     enrol: z
       .array(address({ example: 'registry:7101' }))
       .min(1)
       .max(ENROL_LIMIT)
       .optional()
-      .describe('where to join and renew, tried in turn; default: derived from the other addresses'),
+      .describe(
+        'enrolment addresses for joining and renewal, tried in order (default: derived from the other addresses)',
+      ),
   });
 }
 
-/** Keys that every service has. Spread into its `z.strictObject`. */
+/** Returns the keys common to all services, to be spread into a service's `z.strictObject`. */
 export function commonKeys(options: { readonly opsListen: string }) {
   return {
-    domain: domainName().default('xylem.internal').describe('trust domain and tunnel domain'),
+    domain: domainName()
+      .default('xylem.internal')
+      .describe('trust domain, also used in the TLS server names of tunnels'),
     ops: z
       .strictObject({
         listen: listenAddress(options.opsListen)
           .default(options.opsListen)
-          .describe('HTTP address of /metrics, /healthz and /readyz; no authentication, so keep it private'),
+          .describe('listen address for /metrics, /healthz and /readyz; unauthenticated, so keep it private'),
       })
       .prefault({}),
     log: z
       .strictObject({
-        level: z.enum(LOG_LEVELS).default('info').describe('least severity that is logged'),
-        format: z.enum(LOG_FORMATS).optional().describe('default: text on a terminal, json elsewhere'),
+        level: z.enum(LOG_LEVELS).default('info').describe('minimum log level'),
+        format: z.enum(LOG_FORMATS).optional().describe('log format (default: text on a terminal, otherwise json)'),
       })
       .prefault({}),
     audit: z
       .strictObject({
-        file: z.string().min(1).optional().describe('append-only audit lines; none: no audit file'),
+        file: z
+          .string()
+          .min(1)
+          .optional()
+          .describe('path of the append-only audit log; if unset, no audit file is written'),
         required: z
           .boolean()
           .default(false)
-          .describe('refuse dials while the audit file cannot be written, instead of keeping their lines in memory'),
+          .describe('reject dials while the audit log cannot be written, instead of buffering audit events in memory'),
       })
       .prefault({}),
     telemetry: z
       .strictObject({
         otlpEndpoint: httpUrl('http://jaeger:4318')
           .optional()
-          .describe('OTLP/HTTP base URL for spans; none: no spans are recorded'),
+          .describe('base URL of an OTLP/HTTP trace collector; if unset, tracing is disabled'),
       })
       .prefault({}),
   };

@@ -97,17 +97,17 @@ describe('configuration', () => {
       ),
     );
     assert.deepEqual(found.toSorted(), [
-      '--tunel-listen|is not known; did you mean --tunnel-listen?|command line',
-      'XYLEM_REGISTRYS|is not known; did you mean XYLEM_REGISTRIES?|environment',
+      '--tunel-listen|unknown key; did you mean --tunnel-listen?|command line',
+      'XYLEM_REGISTRYS|unknown key; did you mean XYLEM_REGISTRIES?|environment',
       'drain.deadlineMs|invalid duration "soon"; write milliseconds, or a number with a unit, such as 30s, 15m or 12h|--drain-deadline-ms',
-      'foo|is not known; remove it|test.yaml:5',
+      'foo|unknown key; remove it|test.yaml:5',
       'identity.dir|is missing; set identity.dir in the file, XYLEM_IDENTITY_DIR or --identity-dir|',
-      'id|"bad_name" is not a name; use 1 to 63 of a-z 0-9 -, with no - at the ends|--id',
+      'id|"bad_name" is not a name; use 1 to 63 letters, digits or hyphens, starting and ending with a letter or digit|--id',
       'log.level|must be one of debug, info, warn, error, not "loud"|XYLEM_LOG_LEVEL',
       'nodes[0].ports|is missing|test.yaml:6',
-      'nodes[0].port|is not known; check its spelling, or remove it|test.yaml:6',
+      'nodes[0].port|unknown key; check its spelling or remove it|test.yaml:6',
       'registries|is missing; set registries in the file, XYLEM_REGISTRIES or --registries|',
-      'stray|is not expected; every value belongs to a flag|command line',
+      'stray|unexpected argument; values must follow a flag|command line',
       'tunnel.listen|"nowhere" is not an address; write host:port, for example 0.0.0.0:7200|XYLEM_TUNNEL_LISTEN',
       'web.cert|"/nonexistent/cert.pem" does not exist; check the path, which is relative to the working directory|test.yaml:2',
     ]);
@@ -120,7 +120,7 @@ describe('configuration', () => {
 
   it('reports broken YAML with its line, a scalar file, and a missing file', () => {
     assert.match(problems(load([], {}, 'a: [1\nb: }'))[0] ?? '', /^test\.yaml\|is not valid YAML: .*\|test\.yaml:2:/);
-    assert.match(problems(load([], {}, 'just text')).join('\n'), /test\.yaml\|must hold keys and values/);
+    assert.match(problems(load([], {}, 'just text')).join('\n'), /test\.yaml\|must be a YAML mapping/);
     assert.match(problems(load([], {}, 'id: a\nid: b')).join('\n'), /is not valid YAML: Map keys must be unique/);
     assert.match(
       problems(load(['--config', '/no/file'])).join('\n'),
@@ -128,22 +128,22 @@ describe('configuration', () => {
     );
     assert.match(
       problems(load([], {}, 'tunnel: 3')).join('\n'),
-      /tunnel\|holds keys, such as tunnel\.listen\|test\.yaml:1/,
+      /tunnel\|must be a section with keys such as tunnel\.listen\|test\.yaml:1/,
     );
   });
 
-  it('does not call the keys of a file missing that could not be read', () => {
+  it('does not report missing keys when the file cannot be read', () => {
     const missing = '/no/file|does not exist; check the path|--config';
     assert.deepEqual(problems(load(['--config', '/no/file'])), [missing]);
     assert.deepEqual(problems(load(['--config', '/no/file', '--id=-p'])), [
       missing,
-      'id|"-p" is not a name; use 1 to 63 of a-z 0-9 -, with no - at the ends|--id',
+      'id|"-p" is not a name; use 1 to 63 letters, digits or hyphens, starting and ending with a letter or digit|--id',
     ]);
     assert.deepEqual(problems(load(['--config'])), ['--config|needs a value: --config VALUE|command line']);
     assert.ok(problems(load([], {}, 'a: [1\nb: }')).every((line) => line.startsWith('test.yaml|is not valid YAML')));
   });
 
-  it('says when a flag lacks its value', () => {
+  it('reports a flag without a value', () => {
     assert.match(
       problems(load(['--id', '--verbose'], {}, GOOD)).join(),
       /--id\|needs a value: --id VALUE\|command line/,
@@ -151,7 +151,7 @@ describe('configuration', () => {
     assert.match(problems(load(['--id'], {}, GOOD)).join(), /--id\|needs a value/);
   });
 
-  it('does not mind the variables that Kubernetes injects', () => {
+  it('ignores the variables that Kubernetes injects', () => {
     const env = {
       XYLEM_SERVICE_PORT: '443',
       XYLEM_PORT_443_TCP: 'tcp://10.0.0.2:443',
@@ -168,12 +168,12 @@ describe('configuration', () => {
     assert.match(help.text, /--tunnel-listen VALUE\s+agents \(default 0\.0\.0\.0:7200\)/);
     assert.match(
       help.text,
-      /^In the file a key is telemetry\.otlpEndpoint, in the environment XYLEM_TELEMETRY_OTLP_ENDPOINT, /m,
+      /^Flags \(--telemetry-otlp-endpoint\) .* \(XYLEM_TELEMETRY_OTLP_ENDPOINT\), .* \(telemetry\.otlpEndpoint\)\.$/m,
     );
     assert.match(help.text, /--log-level debug\|info\|warn\|error/);
     assert.match(
       help.text,
-      /--identity-dir VALUE\s+folder of an identity that joins by token and renews itself \(required\)\n/,
+      /--identity-dir VALUE\s+directory that stores the service certificate and private key \(required\)\n/,
     );
     assert.deepEqual(load(['--version']), { kind: 'shown', text: 'xylem-test 1.2.3\n' });
   });
@@ -199,7 +199,7 @@ describe('configuration', () => {
     assert.doesNotMatch(pasted.text, /MIG/);
   });
 
-  it('merges the keys of alternatives', () => {
+  it('merges the keys of a union of objects', () => {
     const store = z.discriminatedUnion('kind', [
       z.strictObject({ kind: z.literal('etcd'), endpoints: z.array(z.string()).describe('where') }),
       z.strictObject({ kind: z.literal('embedded'), dataDir: z.string().describe('folder') }),

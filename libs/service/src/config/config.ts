@@ -8,21 +8,22 @@ import type { AcceptedKey, LegacyKeys } from './legacy.ts';
 import { formatProblems } from './problem.ts';
 import type { ConfigProblem } from './problem.ts';
 import { readEnvironment, readFlags, readYaml } from './source.ts';
-import type { Layer, Reading } from './source.ts';
+import type { Layer } from './layer.ts';
+import type { Reading } from './source.ts';
 import { durationAliases } from './values.ts';
 
-/** What a service can be told. */
+/** Describes the configuration that a service accepts. */
 export interface ConfigSpec<Schema extends z.ZodType> {
-  /** How it is started, for messages: `xylem registry`. */
+  /** Command name used in messages, such as `xylem registry`. */
   readonly service: string;
   readonly version: string;
   /** One sentence for --help. */
   readonly summary: string;
-  /** Nested `z.strictObject`s; every leaf has a `.describe()`. Keys, flags, variables and --help come from it. */
+  /** Nested `z.strictObject`s with a `.describe()` on every key. Flags, variables and --help are derived from it. */
   readonly schema: Schema;
   /** Keys of earlier releases. */
   readonly legacy?: LegacyKeys;
-  /** Values for unset keys, by key name, given the legacy keys that are set: keeps the defaults of an earlier release. */
+  /** Returns defaults for unset keys, given the legacy keys in use, so that old configurations keep their behaviour. */
   readonly legacyDefaults?: (used: ReadonlySet<string>) => Readonly<Record<string, unknown>>;
 }
 
@@ -30,7 +31,7 @@ export interface ConfigInput {
   /** Arguments without the interpreter and the script. */
   readonly argv: readonly string[];
   readonly env: Readonly<Record<string, string | undefined>>;
-  /** Default: reads UTF-8 or UTF-16 from the file system. Throws when it cannot. */
+  /** Reads a file or throws. By default, reads UTF-8 or UTF-16 from the file system. */
   readonly readFile?: (path: string) => string;
 }
 
@@ -38,7 +39,7 @@ export type ConfigOutcome<Config> =
   | {
       readonly kind: 'loaded';
       readonly config: Config;
-      /** Where most of it came from, if there is one. */
+      /** Path of the configuration file, if one was given. */
       readonly file?: string | undefined;
       readonly exitOnStdinEnd: boolean;
       /** One line for each deprecated key that was set. */
@@ -52,12 +53,12 @@ export type ConfigOutcome<Config> =
 const CONFIG_VARIABLE = 'XYLEM_CONFIG';
 const CONFIG_FLAG = '--config';
 const QUOTED_LENGTH_MAX = 80;
-/** Several times the longest node list that an agent can offer. */
+/** Maximum size of a configuration file: several times the longest node list that an agent can offer. */
 export const MAX_CONFIG_BYTES = 16 * 1_048_576;
 
 /**
- * Reads the file named by `--config` (or XYLEM_CONFIG), then `XYLEM_*`, then flags; the later wins. All problems are found in
- * one go. Never throws for anything the user wrote.
+ * Loads the file named by `--config` (or XYLEM_CONFIG), then `XYLEM_*` variables, then flags; later sources override
+ * earlier ones. Invalid input never throws: the result lists all problems together.
  */
 export function loadConfig<Schema extends z.ZodType>(
   spec: ConfigSpec<Schema>,
@@ -81,7 +82,7 @@ export function loadConfig<Schema extends z.ZodType>(
   const parsed = spec.schema.safeParse(nest(layer, keys));
   const problems = [...file.problems, ...environment.problems, ...flags.problems, ...legacy.problems];
   if (!parsed.success) {
-    // All keys of a file that could not be read are missing: saying so would hide the one line that matters.
+    // If the file could not be read, reporting each of its keys as missing would bury the real error.
     const unread = problems.some(({ key }) => key === path || key === CONFIG_FLAG);
     const found = parsed.error.issues.flatMap((issue) => fromIssue(issue, layer, keys));
     problems.push(...found.filter(({ source }) => !unread || source !== ''));
@@ -121,7 +122,7 @@ function readFile(path: string | undefined, read: (path: string) => string, keys
   return readYaml(text, path, keys);
 }
 
-/** Nested objects again. Sections with required keys exist even when empty, so that each missing key is named. */
+/** Builds nested objects from dotted keys. Sections with required keys always exist, so each missing key is reported. */
 function nest(layer: Layer, keys: readonly ConfigKey[]): unknown {
   const root: Record<string, unknown> = {};
   for (const key of keys) {
@@ -146,7 +147,7 @@ function isRecord(value: unknown): value is Record<string, unknown> {
   return typeof value === 'object' && value !== null && !Array.isArray(value);
 }
 
-/** Of a whole section that is missing, what it begins with is enough of a hint. */
+/** Number of keys to suggest when a whole section is missing. */
 const KEYS_SHOWN = 2;
 
 function fromIssue(issue: z.core.$ZodIssue, layer: Layer, keys: readonly ConfigKey[]): ConfigProblem[] {
@@ -158,7 +159,7 @@ function fromIssue(issue: z.core.$ZodIssue, layer: Layer, keys: readonly ConfigK
     return issue.keys.map((unknown) => ({
       key: `${name}.${unknown}`,
       source,
-      detail: 'is not known; check its spelling, or remove it',
+      detail: 'unknown key; check its spelling or remove it',
     }));
   }
   const value = key === undefined ? undefined : valueAt(layer.get(key.name)?.value, issue.path.slice(key.path.length));
@@ -185,7 +186,7 @@ function describeIssue(issue: z.core.$ZodIssue, value: unknown): string {
     case 'too_big':
       return `must be at most ${issue.maximum}${unitOf(issue.origin)}, not ${quoted(value)}`;
     case 'invalid_union': {
-      // zod lists the values in its message only; a default counts as 'undefined' there.
+      // zod lists the allowed values only in its message, where a default appears as 'undefined'.
       const known = [...issue.message.matchAll(/'([^']+)'/g)].map(([, option = '']) => option);
       const options = known.filter((option) => option !== 'undefined').join(', ');
       return options === '' ? issue.message : `must be one of ${options}, not ${quoted(value)}`;
@@ -205,7 +206,7 @@ function article(expected: string): string {
   return `a ${word}`;
 }
 
-/** `nodes[0].ports[1].port` */
+/** Formats a path, for example as `nodes[0].ports[1].port`. */
 function pathName(path: readonly PropertyKey[]): string {
   return path
     .map((part, index) => (typeof part === 'number' ? `[${part}]` : `${index === 0 ? '' : '.'}${String(part)}`))
@@ -222,7 +223,7 @@ function valueAt(value: unknown, path: readonly PropertyKey[]): unknown {
   return current;
 }
 
-/** A value for a message: short, and never a key that somebody pasted where a path belongs. */
+/** Formats a value for a message, truncating long values and redacting PEM data pasted in place of a path. */
 function quoted(value: unknown): string {
   const text = JSON.stringify(value) ?? 'nothing';
   if (text.includes('-----BEGIN')) return '[redacted]';

@@ -9,19 +9,19 @@ interface HelpSubject {
 
 const BUILT_IN = [
   ['-c, --config FILE', 'YAML file with any of the keys below (XYLEM_CONFIG)'],
-  ['    --exit-on-stdin-end', 'stop in order when standard input ends, for a process started by another'],
+  ['    --exit-on-stdin-end', 'shut down gracefully when standard input closes (for use as a child process)'],
   ['    --version', 'print the version'],
-  ['-h, --help', 'print this'],
+  ['-h, --help', 'show this help'],
 ] as const;
 
-/** The --help of a service, made from its keys. */
+/** Generates the --help text of a service from its configuration keys. */
 export function helpText(subject: HelpSubject, keys: readonly ConfigKey[]): string {
   const rows = keys.map((key) => [`    --${key.flag} ${placeholder(key)}`.trimEnd(), describe(key)] as const);
   const width = Math.max(...[...BUILT_IN, ...rows].map(([left]) => left.length));
   const table = (lines: readonly (readonly [string, string])[]): string[] => {
     return lines.map(([left, right]) => `  ${left.padEnd(width)}  ${right}`.trimEnd());
   };
-  // One of several words shows how each way writes them.
+  // A nested key with several words makes the best example of the three spellings.
   const first = keys.find(({ path, name }) => path.length > 1 && /[A-Z]/.test(name));
   return [
     `${subject.service} ${subject.version}: ${subject.summary}`,
@@ -37,11 +37,11 @@ export function helpText(subject: HelpSubject, keys: readonly ConfigKey[]): stri
     ...(first === undefined
       ? []
       : [
-          `In the file a key is ${first.name}, in the environment ${first.variable}, as flag --${first.flag}; the later wins.`,
+          `Flags (--${first.flag}) override environment variables (${first.variable}), which override the file (${first.name}).`,
         ]),
     'Durations: milliseconds, or with a unit (30s, 15m, 12h, 7d); with a unit, the name may omit its Ms or -ms suffix.',
-    'Lists: comma-separated, or the flag repeated. Secrets come from files only.',
-    'Exit status: 0 stopped in order, 1 could not run, 2 configuration, 70 internal error.',
+    'Lists: separate values with commas, or repeat the flag. Secrets are read from files only.',
+    'Exit status: 0 clean shutdown, 1 runtime error, 2 invalid configuration, 70 internal error.',
     '',
   ].join('\n');
 }

@@ -3,15 +3,15 @@ import * as z from 'zod';
 /** One configuration key, derived from the schema: `tunnel.listen` is `XYLEM_TUNNEL_LISTEN` and `--tunnel-listen`. */
 export interface ConfigKey {
   readonly path: readonly string[];
-  /** `tunnel.listen` */
+  /** Dotted name, such as `tunnel.listen`. */
   readonly name: string;
-  /** `XYLEM_TUNNEL_LISTEN` */
+  /** Environment variable, such as `XYLEM_TUNNEL_LISTEN`. */
   readonly variable: string;
-  /** `tunnel-listen` */
+  /** Flag without the leading dashes, such as `tunnel-listen`. */
   readonly flag: string;
   readonly type: 'string' | 'number' | 'boolean' | 'list' | 'structure';
   readonly description: string;
-  /** What --help shows as default; undefined when there is none. */
+  /** Default value as shown by --help, if there is one. */
   readonly fallback: string | undefined;
   readonly required: boolean;
   /** Allowed values of an enumeration. */
@@ -20,7 +20,7 @@ export interface ConfigKey {
   readonly durationOf?: string;
 }
 
-/** The part of JSON Schema that zod makes of a configuration schema. */
+/** The subset of JSON Schema that zod generates for a configuration schema. */
 interface JsonSchema {
   readonly type?: string | undefined;
   readonly properties?: Readonly<Record<string, JsonSchema>> | undefined;
@@ -49,7 +49,7 @@ const jsonSchema: z.ZodType<JsonSchema> = z.lazy(() =>
   }),
 );
 
-/** Every key of a schema of nested objects, in the schema's order. */
+/** Returns every key of a schema of nested objects, in schema order. */
 export function configKeys(schema: z.ZodType): readonly ConfigKey[] {
   const root = jsonSchema.parse(z.toJSONSchema(schema, { io: 'input', unrepresentable: 'any', reused: 'inline' }));
   return collect(root, [], true);
@@ -77,7 +77,7 @@ function collect(schema: JsonSchema, path: readonly string[], required: boolean)
   ];
 }
 
-/** An object with properties; alternatives of objects (a discriminated union) are shown as one with all their keys. */
+/** Returns the schema if it is an object. A union of objects is merged into one object with all their keys. */
 function asObject(schema: JsonSchema): JsonSchema | undefined {
   if (schema.type === 'object') return schema;
   const variants = schema.anyOf ?? schema.oneOf ?? [];

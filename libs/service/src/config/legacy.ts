@@ -1,7 +1,7 @@
 import { flagOf, variableOf } from './key.ts';
 import type { ConfigKey } from './key.ts';
 import type { ConfigProblem } from './problem.ts';
-import type { Layer } from './source.ts';
+import type { Layer } from './layer.ts';
 
 /** How a configuration key of an earlier release is handled. None of these keys appears in --help. */
 export type LegacyKey =
@@ -22,14 +22,14 @@ export type LegacyKey =
 /** Legacy keys by dotted name, such as `tunnel.listen`. */
 export type LegacyKeys = Readonly<Record<string, LegacyKey>>;
 
-/** The keys of a configuration: what `listConfigKeys` and `loadConfig` work from. */
+/** A current or legacy configuration key, with its status. */
 export interface AcceptedKey extends ConfigKey {
   readonly status: 'current' | LegacyKey['status'];
   /** The current name of an aliased key. */
   readonly replacement?: string;
 }
 
-/** The schema's keys, followed by the legacy keys that are not part of it. */
+/** Returns the schema's keys, followed by the legacy keys that are not part of it. */
 export function acceptedKeys(keys: readonly ConfigKey[], legacy: LegacyKeys): readonly AcceptedKey[] {
   const inSchema = keys.map((key): AcceptedKey => ({ ...key, status: legacy[key.name]?.status ?? 'current' }));
   const others = Object.entries(legacy).flatMap(([name, entry]): AcceptedKey[] => {
@@ -58,7 +58,7 @@ export interface ResolvedLayers {
   readonly problems: readonly ConfigProblem[];
 }
 
-/** Merges layers, the later winning whichever name it uses, and applies the legacy table to the result. */
+/** Merges layers and applies the legacy table. A later layer wins, whether it uses a key's old or current name. */
 export function resolveLayers(layers: readonly Layer[], legacy: LegacyKeys): ResolvedLayers {
   const problems: ConfigProblem[] = [];
   const warnings: string[] = [];
@@ -78,7 +78,7 @@ export function resolveLayers(layers: readonly Layer[], legacy: LegacyKeys): Res
   return { layer, used, warnings, problems };
 }
 
-/** One layer under current names. Two names with different values in the same layer are a problem. */
+/** Maps a layer to current key names. Reports a problem if a key's old and current names have different values. */
 function renamed(layer: Layer, legacy: LegacyKeys, problems: ConfigProblem[]): Layer {
   const result: Layer = new Map();
   for (const [name, setting] of layer) {

@@ -1,6 +1,6 @@
 import { printable } from '@xylem/base';
 
-/** Something wrong with the configuration. All of them are reported together. */
+/** A configuration error. All problems are reported together. */
 export interface ConfigProblem {
   /** Dotted key, e.g. `tunnel.listen`, or the unknown name as it was written. */
   readonly key: string;
@@ -10,7 +10,7 @@ export interface ConfigProblem {
   readonly detail: string;
 }
 
-/** Lines for stderr: a heading, then one line per problem, sorted by key. */
+/** Formats problems for stderr: a heading, then one line per problem, sorted by key. */
 export function formatProblems(service: string, problems: readonly ConfigProblem[]): string {
   const sorted = problems.toSorted((a, b) => compare(a.key, b.key) || compare(a.source, b.source));
   const width = Math.max(...sorted.map((problem) => problem.key.length));
@@ -21,7 +21,7 @@ export function formatProblems(service: string, problems: readonly ConfigProblem
   return [heading, ...lines, `Try: ${service} --help`, ''].join('\n');
 }
 
-/** The candidate that a misspelt name most likely meant; undefined when none is near. */
+/** Returns the candidate closest to a misspelt name, or undefined if none is close. */
 export function nearest(name: string, candidates: readonly string[]): string | undefined {
   const limit = Math.max(1, Math.floor(name.length / 3));
   let best: string | undefined;

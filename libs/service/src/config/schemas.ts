@@ -4,13 +4,13 @@ import { formatHostPort, parseAddress, parseHostPort, quoteAddress } from '@xyle
 import type { HostPort } from '@xylem/net';
 import * as z from 'zod';
 
-/** Where a program listens: at a host's port, or at a socket file of this machine. */
+/** The address of a server: a host and port, or the path of a local Unix socket. */
 export type ServiceAddress = HostPort | { readonly path: string };
 
-/** As sockaddr_un of Linux has room for. */
+/** The limit of sockaddr_un on Linux. */
 const MAX_SOCKET_PATH_BYTES = 107;
 
-/** Reads `host:port` or `unix:/run/docker.sock`; undefined when it is neither. */
+/** Parses `host:port` or `unix:/run/docker.sock`. Returns undefined for anything else. */
 export function parseServiceAddress(text: string): ServiceAddress | undefined {
   if (!text.startsWith('unix:/')) return parseHostPort(text);
   const path = text.slice('unix:'.length);
@@ -27,7 +27,7 @@ export function address(options: { readonly example: string }) {
   return hostPort(options.example, false, (text) => parseAddress(text, defaultPort));
 }
 
-/** An address to listen on. Port 0 takes any free port, and `:7200` is `0.0.0.0:7200`. */
+/** Returns a schema for a listen address. Port 0 selects a free port, and `:7200` means `0.0.0.0:7200`. */
 export function listenAddress(example: string) {
   return hostPort(example, true, (text) => parseHostPort(text.trim().replace(/^:(?=\d+$)/, '0.0.0.0:')));
 }
@@ -49,14 +49,14 @@ function hostPort(example: string, allowPortZero: boolean, parse: (text: string)
     });
 }
 
-/** 1 to 63 of `[a-z0-9-]`, not starting or ending with `-`: leaf clusters, agents, proxies, registries, nodes. Upper case is folded. */
+/** Returns a schema for the name of a leaf cluster, agent, root proxy, registry or node: a lower-cased DNS label. */
 export function name() {
   return z
     .string()
     .overwrite(foldCase)
     .superRefine((text, context) => {
       if (!/^[a-z0-9](?:[a-z0-9-]{0,61}[a-z0-9])?$/.test(text)) {
-        const remedy = 'use 1 to 63 of a-z 0-9 -, with no - at the ends';
+        const remedy = 'use 1 to 63 letters, digits or hyphens, starting and ending with a letter or digit';
         context.addIssue({ code: 'custom', message: `${JSON.stringify(text)} is not a name; ${remedy}` });
       }
     });
@@ -87,7 +87,7 @@ export function readableFile() {
 
 function fileProblem(path: string): string | undefined {
   try {
-    if (statSync(path).isDirectory()) return 'is a directory; name a file';
+    if (statSync(path).isDirectory()) return 'is a directory; specify a file';
     accessSync(path, constants.R_OK);
     return undefined;
   } catch (error) {
@@ -123,7 +123,7 @@ export function httpUrl(example: string) {
     } else if (url.username !== '' || url.password !== '') {
       context.addIssue({
         code: 'custom',
-        message: 'a URL here holds no user or password: secrets come from files only',
+        message: 'the URL must not contain a user name or password; secrets are read from files only',
       });
     }
   });

@@ -1,5 +1,6 @@
 import { parseArgs } from 'node:util';
 import { printable } from '@xylem/base';
+import type { Layer } from './layer.ts';
 import type { ConfigKey } from './key.ts';
 import { nearest } from './problem.ts';
 import type { ConfigProblem } from './problem.ts';
@@ -7,15 +8,12 @@ import { convertValue } from './values.ts';
 import { readYamlDocument } from './yaml.ts';
 import type { YamlDocument } from './yaml.ts';
 
-/** Values by key name, each with where it came from. */
-export type Layer = Map<string, { readonly value: unknown; readonly source: string }>;
-
 export interface Reading {
   readonly layer: Layer;
   readonly problems: ConfigProblem[];
 }
 
-/** Variables that Kubernetes injects for a Service called `xylem` or `xylem-*`; they are nobody's mistake. */
+/** Variables that Kubernetes injects for a Service named `xylem` or `xylem-*`. They are not reported as unknown. */
 const SERVICE_LINK = /^XYLEM(?:_\w+)?_(?:SERVICE_(?:HOST|PORT(?:_\w+)?)|PORT(?:_\d+_(?:TCP|UDP)(?:_\w+)?)?)$/;
 
 /** Reads nested YAML. Unknown keys and duplicate keys are problems, each with its line. */
@@ -27,7 +25,7 @@ export function readYaml(text: string, file: string, keys: readonly ConfigKey[])
       reading.problems.push({ key: file, source: `${file}${position}`, detail: `is not valid YAML: ${message}` });
   } else if (isMapping(document.value)) walk(document.value, [], { reading, keys, file, document });
   else if (document.value !== null) {
-    const detail = 'must hold keys and values, such as `domain: xylem.internal`';
+    const detail = 'must be a YAML mapping, such as `domain: xylem.internal`';
     reading.problems.push({ key: file, source: `${file}:1`, detail });
   }
   return reading;
@@ -55,7 +53,11 @@ function walk(mapping: object, parent: readonly string[], context: Walk): void {
     } else if (keys.some((candidate) => candidate.name.startsWith(`${name}.`))) {
       if (isMapping(value)) walk(value, path, context);
       else if (value !== null)
-        reading.problems.push({ key: name, source, detail: `holds keys, such as ${example(name, keys)}` });
+        reading.problems.push({
+          key: name,
+          source,
+          detail: `must be a section with keys such as ${example(name, keys)}`,
+        });
     } else {
       const names = keys.map((candidate) => candidate.name);
       reading.problems.push(unknownName(name, source, names));
@@ -81,7 +83,7 @@ function example(prefix: string, keys: readonly ConfigKey[]): string {
   return keys.find((key) => key.name.startsWith(`${prefix}.`))?.name ?? prefix;
 }
 
-/** Reads `XYLEM_*`; an empty variable counts as unset. `reserved` are variables of that prefix with another meaning. */
+/** Reads `XYLEM_*` variables, except those in `reserved`. An empty variable counts as unset. */
 export function readEnvironment(
   env: Readonly<Record<string, string | undefined>>,
   keys: readonly ConfigKey[],
@@ -116,7 +118,7 @@ export interface FlagReading extends Reading {
 
 const BUILT_IN_FLAGS = ['config', 'help', 'version', 'exit-on-stdin-end'] as const;
 
-/** Reads flags. A flag that is given twice counts once more for lists; otherwise the last one wins. */
+/** Reads command-line flags. A repeated flag appends to a list; for other types, the last value wins. */
 export function readFlags(argv: readonly string[], keys: readonly ConfigKey[]): FlagReading {
   const layer: Layer = new Map();
   const problems: ConfigProblem[] = [];
@@ -137,12 +139,12 @@ export function readFlags(argv: readonly string[], keys: readonly ConfigKey[]): 
   let unknownAt = -2;
   for (const token of tokens) {
     if (token.kind === 'positional') {
-      // The value of an unknown flag is no second mistake.
+      // The value that follows an unknown flag is not reported as a second error.
       if (token.index !== unknownAt + 1)
         problems.push({
           key: token.value,
           source: 'command line',
-          detail: 'is not expected; every value belongs to a flag',
+          detail: 'unexpected argument; values must follow a flag',
         });
       continue;
     }
@@ -193,5 +195,5 @@ function isBoolean(key: ConfigKey): boolean {
 function unknownName(name: string, source: string, candidates: readonly string[]): ConfigProblem {
   const meant = nearest(name, candidates);
   const remedy = meant === undefined ? 'remove it' : `did you mean ${meant}?`;
-  return { key: printable(name), source, detail: `is not known; ${remedy}` };
+  return { key: printable(name), source, detail: `unknown key; ${remedy}` };
 }

@@ -2,13 +2,13 @@ import * as z from 'zod';
 import type { LegacyKeys } from './legacy.ts';
 import { readableFile } from './schemas.ts';
 
-/** `tls.*`: PEM files that an external CA issues and renews, instead of an identity that joins by token. */
+/** Returns the `tls.*` keys: PEM files managed by an external CA, as an alternative to joining with a token. */
 export function tlsFileKeys() {
   return z
     .strictObject({
-      ca: readableFile().describe('PEM file: the trusted CA certificates'),
-      cert: readableFile().describe("PEM file: this service's certificate"),
-      key: readableFile().describe('PEM file: its private key, mode 0600'),
+      ca: readableFile().describe('PEM file containing the trusted CA certificates'),
+      cert: readableFile().describe('PEM file containing the service certificate'),
+      key: readableFile().describe('PEM file containing the private key, with mode 0600'),
     })
     .optional();
 }

@@ -104,7 +104,7 @@ test('anchors, aliases and merge keys work for sections', () => {
     rate: 2,
     burst: 4,
   });
-  assert.match(errors('x-l: &l { rat: 2 }\nperLeaf: *l'), /perLeaf\.rat +is not known.*config\.yaml:2/);
+  assert.match(errors('x-l: &l { rat: 2 }\nperLeaf: *l'), /perLeaf\.rat +unknown key.*config\.yaml:2/);
 });
 
 test('an unknown, circular or exponential alias is an error', () => {

@@ -12,12 +12,12 @@ const BOOLEANS = new Map([
   ...['false', 'no', 'off', '0'].map((word) => [word, false] as const),
 ]);
 
-/** Whether a key holds a duration in milliseconds, as its name says. */
+/** Reports whether a key holds a duration in milliseconds, judging by its `Ms` suffix. */
 export function isMilliseconds(key: ConfigKey): boolean {
   return key.type === 'number' && MILLISECONDS.test(key.name);
 }
 
-/** For each key such as `drain.deadlineMs`, the alias `drain.deadline`, whose value needs a unit. */
+/** Returns an alias such as `drain.deadline`, whose value needs a unit, for each key such as `drain.deadlineMs`. */
 export function durationAliases(keys: readonly AcceptedKey[]): readonly AcceptedKey[] {
   return keys
     .filter((key) => key.status === 'current' && isMilliseconds(key))

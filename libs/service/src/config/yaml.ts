@@ -66,7 +66,7 @@ function assertAcyclic(value: unknown, ancestors: Set<object>, checked: Set<obje
   checked.add(value);
 }
 
-/** The pairs on the way to `path`, as far as they are written out. */
+/** Returns the key-value pairs along `path`, stopping at the first one that is not written out in the document. */
 function pairsAlong(document: Document, path: readonly string[]): readonly Pair[] {
   const pairs: Pair[] = [];
   let node: unknown = document.contents;

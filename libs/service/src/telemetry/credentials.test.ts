@@ -4,7 +4,7 @@ import { credentialHooks } from './credentials.ts';
 import { startTelemetry } from './telemetry.ts';
 
 describe('telemetry of credentials', () => {
-  it('says a refused renewal as an error with the remedy, and shows in the metrics when the certificate ends', async () => {
+  it('logs a refused renewal as an error and exports the certificate expiry', async () => {
     const lines: string[] = [];
     const telemetry = await startTelemetry({
       service: 'test',

@@ -3,7 +3,7 @@ import type { EventName } from './names.ts';
 import type { LogLevel } from './log.ts';
 import type { Telemetry } from './telemetry.ts';
 
-/** What credentials tell; @xylem/trust's CredentialNews has this shape. */
+/** A credential lifecycle event. It has the same shape as the events that @xylem/trust emits. */
 export interface CredentialReport {
   readonly kind: keyof typeof LINES;
   readonly detail?: string;
@@ -11,7 +11,7 @@ export interface CredentialReport {
   readonly facts?: { readonly identity: string; readonly generation: number; readonly notAfterMs: number };
 }
 
-/** What there is to measure of credentials in use. */
+/** The credential state that is exported as metrics. */
 export interface ObservedCredentials {
   notAfterMs(): number;
   facts(): { readonly generation: number };
@@ -21,7 +21,7 @@ export interface ObservedCredentials {
 
 const MS_PER_SECOND = 1_000;
 
-/** Level and event of each kind of news. Whatever ends a process in the end is an error, and says the remedy. */
+/** Log level and event for each kind of report. Conditions that eventually stop the process are errors. */
 const LINES = {
   joined: ['info', EVENT.identityJoined],
   'join-failed': ['warn', EVENT.identityJoinFailed],
@@ -43,7 +43,7 @@ const RENEWAL_RESULTS: Partial<Record<CredentialReport['kind'], string>> = {
   'renewal-refused': 'refused',
 };
 
-/** How a service shows what happens to its credentials: `onNews` while they are opened and used, `observe` once they are open. */
+/** Returns hooks that log credential events and, once `observe` is called, export credential metrics. */
 export function credentialHooks({ log, metrics }: Pick<Telemetry, 'log' | 'metrics'>): {
   readonly onNews: (report: CredentialReport) => void;
   readonly observe: (credentials: ObservedCredentials) => void;
@@ -71,7 +71,7 @@ export function credentialHooks({ log, metrics }: Pick<Telemetry, 'log' | 'metri
   };
 }
 
-/** How a service shows what its audit log has to say: entries without a file of their own, and whether lines can be written. */
+/** Returns hooks that log audit entries (when there is no audit file), chain heads and audit write failures. */
 export function auditHooks({ log, metrics }: Pick<Telemetry, 'log' | 'metrics'>): {
   readonly onEntry: (entry: object) => void;
   readonly onHead: (head: { readonly sequence: number; readonly chain: string }) => void;

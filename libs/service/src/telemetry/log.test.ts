@@ -39,7 +39,7 @@ describe('log', () => {
     });
   });
 
-  it('says at every level that a root proxy has its registry again', () => {
+  it('logs a registry reconnection at every log level', () => {
     const { log, lines } = capture('warn');
     log.warn(EVENT.registryLost);
     log.info(EVENT.claimRecorded);
@@ -68,7 +68,7 @@ describe('log', () => {
     );
   });
 
-  it('A58: warns of one far end a few hundred times, and of others all the same', () => {
+  it('A58: rate limits warnings per source address', () => {
     const { log, lines } = capture();
     const fail = (source: string): void => log.warn(EVENT.handshakeFailed, { source, cause: 'malformed' });
     for (let port = 1; port <= 5_000; port += 1) fail(`192.0.2.66:${port}`);
@@ -94,7 +94,7 @@ describe('log', () => {
     assert.deepEqual([line['key'], line['text'], line['fencing_token']], ['[redacted]', '[redacted] rest', 7]);
   });
 
-  it('says the same in words, and no field acts on the terminal', () => {
+  it('formats lines as text and escapes terminal control characters', () => {
     const { log, lines } = capture();
     log.warn(EVENT.tunnelClosed, {
       detail: 'it stopped\n  \u001b[2J\n',
@@ -109,7 +109,7 @@ describe('log', () => {
     );
   });
 
-  it('bounds long texts', () => {
+  it('truncates long strings', () => {
     const { log, lines } = capture();
     log.info(EVENT.requestRejected, { name: 'x'.repeat(1_000_000) });
     assert.ok((lines[0]?.length ?? 0) < 5_000);

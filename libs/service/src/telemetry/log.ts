@@ -9,19 +9,19 @@ import type { LogFormat } from './words.ts';
 
 export type LogLevel = 'debug' | 'info' | 'warn' | 'error';
 
-/** Values of one line. Errors become message and code; bigints become numbers; undefined is left out. */
+/** Fields of a log line. Errors are logged as message and code, bigints as numbers; undefined values are omitted. */
 export type LogFields = Readonly<Record<string, unknown>>;
 
 /**
- * Structured log: one JSON line per event (on a terminal, the same in words) with time, level, service, instance, event and the fields. Whatever a field
- * holds, the line stays one line of printable text, and known secrets are `[redacted]`.
+ * A structured logger that writes one line per event, as JSON or as text for a terminal. Control characters in fields
+ * are escaped, and known secrets are replaced with `[redacted]`.
  */
 export interface Log {
   debug(event: EventName, fields?: LogFields): void;
   info(event: EventName, fields?: LogFields): void;
   warn(event: EventName, fields?: LogFields): void;
   error(event: EventName, fields?: LogFields): void;
-  /** A log whose lines all carry these fields. */
+  /** Returns a logger that adds these fields to every line. */
   child(fields: LogFields): Log;
 }
 
@@ -29,21 +29,21 @@ export interface LogOptions {
   readonly service: string;
   readonly instance: string;
   readonly level: LogLevel;
-  /** On standard output. Default: words on a terminal, JSON elsewhere. */
+  /** Format used on standard output. Defaults to text on a terminal and JSON otherwise. */
   readonly format?: LogFormat | undefined;
-  /** Default: standard output, where no line is lost when the process ends by itself. */
+  /** Defaults to standard output, which is flushed when the process exits. */
   readonly destination?: DestinationStream;
 }
 
 const STDOUT = 1;
 const RANK: Readonly<Record<LogLevel, number>> = { debug: 0, info: 1, warn: 2, error: 3 };
-/** Written at every level: else an error would stay the last word after its end. */
+/** Recovery events are logged at every level, so that a resolved error is not the last line in the log. */
 const ENDS_OF_ERRORS: ReadonlySet<EventName> = new Set([
   EVENT.rootReached,
   EVENT.registryConnected,
   EVENT.storeRecovered,
 ]);
-/** Also one level deeper. */
+/** Fields that are redacted, both at the top level and one level down. */
 const SECRET_FIELDS = new Set(['key', 'password', 'secret', 'authorization', 'cookie', 'joinToken', 'privateKey']);
 const PRIVATE_KEY = /-----BEGIN [A-Z ]*PRIVATE KEY-----.*?(?:-----END [A-Z ]*PRIVATE KEY-----|(?="))/g;
 /**
@@ -51,11 +51,11 @@ const PRIVATE_KEY = /-----BEGIN [A-Z ]*PRIVATE KEY-----.*?(?:-----END [A-Z ]*PRI
  * paragraph separators, and the marks and overrides of writing direction.
  */
 const UNSAFE = /[\u007f-\u009f\u061c\u200e\u200f\u2028\u2029\u202a-\u202e\u2066-\u2069\ufeff]/g;
-/** Lines of one moment leave as one write: each write costs a busy root proxy as much as the rest of its line. */
+/** Lines are batched for this long, because a write costs as much CPU time as formatting a line. */
 const JOINED_MS = 50;
 const JOINED_CHARACTERS = 16_384;
 const SOURCE_LIMIT_CHARACTERS = 4_096;
-/** Warnings of one kind about one far end. More are left out: a stranger would fill the disk with them. */
+/** Rate limit on warnings per event and source address, so that an unauthenticated client cannot fill the disk. */
 const WARNINGS = { perSecond: 5, burst: 500 } as const;
 const MAX_SOURCES = 1_000;
 
@@ -93,7 +93,7 @@ function standardOutput(format: LogFormat = isatty(STDOUT) ? 'text' : 'json'): D
   };
 }
 
-/** Lines that are not written cost nothing: every dial has a log of its own. */
+/** Wraps a pino logger. Fields are merged only when a line is written, because every dial creates a child logger. */
 function wrap(logger: Logger, least: LogLevel, warnings: RateQuota, own: LogFields = {}): Log {
   const at =
     (level: LogLevel): Log['info'] =>

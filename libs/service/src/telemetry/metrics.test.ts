@@ -95,7 +95,7 @@ describe('metrics', () => {
 });
 
 describe('names', () => {
-  it('are unique and of one form', () => {
+  it('are unique and follow the naming convention', () => {
     for (const names of [
       Object.values(SPAN),
       Object.values(ATTRIBUTE),

@@ -2,12 +2,12 @@ import type { MetricDefinition } from './names.ts';
 
 export type Labels<Label extends string> = Readonly<Record<Label, string>>;
 
-/** Adding costs an addition. */
+/** A monotonic counter that is cheap enough for hot paths. */
 export interface Counter {
   add(amount?: number): void;
 }
 
-/** Counts by the value of one label. */
+/** A counter with one label, whose values are known in advance. */
 export interface CounterBy<Value extends string> {
   add(value: Value, amount?: number): void;
 }
@@ -32,10 +32,10 @@ export interface Sample<Label extends string> {
   readonly value: number;
 }
 
-/** Each metric is made once, by one of these. */
+/** A registry of Prometheus metrics. Each metric must be registered exactly once. */
 export interface Metrics {
   counter(definition: MetricDefinition<never>): Counter;
-  /** All values start at 0: the first event is an increase, too. */
+  /** Registers a counter with every series initialized to 0, so that the first event shows as an increase. */
   counterBy<Label extends string, Value extends string>(
     definition: MetricDefinition<Label>,
     values: readonly Value[],
@@ -51,7 +51,7 @@ export interface Metrics {
     definition: MetricDefinition<Label>,
     initial?: readonly Labels<Label>[],
   ): LabelledHistogram<Label>;
-  /** Reads a value that lives elsewhere at each scrape: one number, or samples when the metric has labels. */
+  /** Registers a metric whose value is read at each scrape: a number, or samples if the metric has labels. */
   observe<Label extends string>(
     definition: MetricDefinition<Label>,
     read: () => number | readonly Sample<Label>[],
@@ -60,22 +60,22 @@ export interface Metrics {
   render(): string;
 }
 
-/** Series of one metric, a line of 60 bytes each. The rest is counted together under `other`. */
+/** Maximum number of series per observed metric (about 60 bytes each). The rest are summed under `other`. */
 export const SERIES_LIMIT = 10_000;
-/** Series of one labelled counter or histogram. They are never removed; further label values count as `other`. */
+/** Maximum number of series per labelled counter or histogram. None is ever removed; the rest count as `other`. */
 export const DYNAMIC_SERIES_LIMIT = 200;
 const OVERFLOW = 'other';
-/** Seconds: 1 ms to 30 s, where dials and probes lie. */
+/** Histogram bounds in seconds, covering the latency range of dials and pings. */
 const SECONDS_BUCKETS = [0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10, 30];
 
-/** @param target Labels of `target_info`, which says what the metrics are of. */
+/** @param target Labels of the `target_info` metric, which identifies the process. */
 export function createMetrics(target: Readonly<Record<string, string>>): Metrics {
   return new PlainMetrics(target);
 }
 
 class PlainMetrics implements Metrics {
   readonly #target: Readonly<Record<string, string>>;
-  /** The lines of each metric, by its name. */
+  /** The function that renders each metric, by metric name. */
   readonly #metrics = new Map<string, () => readonly string[]>();
 
   constructor(target: Readonly<Record<string, string>>) {
@@ -225,14 +225,14 @@ function sampleLine(name: string, { labels, value }: Sample<string>): string {
   return line(name, labels, value);
 }
 
-/** Ten thousand of them at each scrape must not hold a root proxy up. */
+/** Formats one sample. It avoids temporary arrays because a scrape may call it tens of thousands of times. */
 function line(name: string, labels: Partial<Labels<string>>, value: number): string {
   let pairs = '';
   for (const label in labels) pairs += `${pairs === '' ? '' : ','}${label}="${escaped(labels[label] ?? '')}"`;
   return pairs === '' ? `${name} ${value}` : `${name}{${pairs}} ${value}`;
 }
 
-/** As the exposition format asks for label values. */
+/** Escapes a label value for the Prometheus exposition format. */
 function escaped(text: string): string {
   if (!/[\\\n"]/.test(text)) return text;
   return text.replaceAll('\\', '\\\\').replaceAll('\n', '\\n').replaceAll('"', '\\"');

@@ -1,43 +1,43 @@
 /**
- * Every name that leaves the product as telemetry: spans, attributes, metrics, log events. One file, so that a dashboard or
- * an alert has one place to look, and a rename is seen for what it is.
+ * The names of all spans, attributes, metrics and log events. Dashboards and alerts depend on them, and the reference
+ * pages are generated from this file.
  */
 
-/** One trace per user connection, attach and drain. */
+/** Span names. There is one trace per user connection, tunnel attachment and drain. */
 export const SPAN = {
-  /** At each root proxy that a dial passes: until its outcome. The root of a connection's trace, unless the user brought one. */
+  /** A dial at one root proxy, until its outcome is known; the root span unless the client sent a trace context. */
   dial: 'xylem.dial',
-  /** The agent connects to the node. */
+  /** The agent's connection attempt to the node. */
   nodeConnect: 'xylem.node.connect',
-  /** From the outcome of the dial to the end of the connection. Recorded at the end, where the user came in. */
+  /** The lifetime of a connection, recorded when it closes by the root proxy that the user connected to. */
   connection: 'xylem.connection',
-  /** One discovery dial of an agent, up to the welcome. */
+  /** One attempt by an agent to open a tunnel, until the root proxy's welcome message. */
   discoveryDial: 'xylem.discovery.dial',
-  /** A root proxy takes in a tunnel: from its hello until its claim is recorded, or another agent has it. */
+  /** Tunnel setup at a root proxy, from the hello until the claim is recorded or found to be held by another agent. */
   attach: 'xylem.tunnel.attach',
-  /** The registry writes the claim to the store. */
+  /** The registry's write of a claim to the store. */
   claimRecord: 'xylem.claim.record',
-  /** From the announcement to the last connection. */
+  /** A drain, from its announcement until the last connection closes. */
   drain: 'xylem.drain',
 } as const;
 export type SpanName = (typeof SPAN)[keyof typeof SPAN];
 
 export const ATTRIBUTE = {
-  // Of OpenTelemetry's semantic conventions.
-  /** `web.berlin`, as the user named it. */
+  // Attributes from the OpenTelemetry semantic conventions.
+  /** The target as the user wrote it, such as `web.berlin`. */
   serverAddress: 'server.address',
   serverPort: 'server.port',
   clientAddress: 'client.address',
-  /** Why there is no connection, or none any more; absent when all went well. */
+  /** Why the connection failed or was terminated. Absent on success. */
   errorType: 'error.type',
   user: 'user.id',
-  // Of our own.
+  // Xylem-specific attributes.
   leaf: 'xylem.leaf',
   agent: 'xylem.agent',
   proxy: 'xylem.proxy',
   connection: 'xylem.connection',
   tunnel: 'xylem.tunnel',
-  /** Root proxies and agent that a dial passed. */
+  /** The root proxies and the agent that a dial passed through. */
   via: 'xylem.via',
   steered: 'xylem.steered',
   upBytes: 'xylem.up_bytes',
@@ -46,7 +46,7 @@ export const ATTRIBUTE = {
 } as const;
 export type AttributeName = (typeof ATTRIBUTE)[keyof typeof ATTRIBUTE];
 
-/** What a metric is. Prometheus names have dots as underscores; counters end in `_total`. */
+/** Describes a metric. In the Prometheus name, dots become underscores and counters end in `_total`. */
 export interface MetricDefinition<Label extends string = string> {
   readonly name: string;
   readonly kind: 'counter' | 'gauge' | 'histogram';
@@ -66,260 +66,286 @@ function metric<const Label extends string = never>(
 /** Dashboards and alerts depend on these names, types and labels: add to them, never rename or remove. */
 export const METRIC = {
   // Root proxy and leaf agent.
-  openConnections: metric('gauge', 'xylem.connections', 'Open user connections.'),
+  openConnections: metric('gauge', 'xylem.connections', 'Number of open user connections.'),
   carriedBytes: metric(
     'counter',
     'xylem.carried_bytes',
-    'Payload bytes forwarded: up is from user to node, down is from node to user.',
+    'Total payload bytes forwarded, by direction: up (user to node) or down (node to user).',
     ['direction'],
   ),
   dials: metric(
     'counter',
     'xylem.dials',
-    'User dials by outcome, counted at the root proxy that the user connected to and at the agent.',
+    'Total user dials by outcome, counted at the root proxy that the user connected to and at the agent.',
     ['outcome'],
   ),
   dialSeconds: metric(
     'histogram',
     'xylem.dial_seconds',
-    'Dial latency. Root proxies record only connected dials; agents record every outcome.',
+    'Dial latency in seconds. Root proxies record successful dials only; agents record every outcome.',
     ['outcome'],
   ),
   connectionEnds: metric(
     'counter',
     'xylem.connections_ended',
-    'Closed user connections by reason, counted at the root proxy that the user connected to and at the agent.',
+    'Total user connections closed, by reason, counted at the root proxy that the user connected to and at the agent.',
     ['reason'],
   ),
   tunnels: metric(
     'gauge',
     'xylem.tunnels',
-    'Open tunnels between agents and root proxies by state. Only root proxies set the leaf label.',
+    'Number of open tunnels between agents and root proxies, by state. Only root proxies set the leaf label.',
     ['leaf', 'state'],
   ),
   relayedTunnels: metric(
     'gauge',
     'xylem.tunnels_relayed',
-    'Open tunnels that pass through a second root proxy. The agent and both root proxies count them.',
+    'Number of open tunnels relayed through a second root proxy, as reported by the agent and by both root proxies.',
   ),
-  tunnelsOpened: metric('counter', 'xylem.tunnels_opened', 'Tunnels established.'),
-  tunnelsClosed: metric('counter', 'xylem.tunnels_closed', 'Tunnels closed, by reason.', ['reason']),
-  pingSeconds: metric('histogram', 'xylem.ping_seconds', 'Round-trip time of tunnel keepalive pings.'),
+  tunnelsOpened: metric('counter', 'xylem.tunnels_opened', 'Total tunnels established.'),
+  tunnelsClosed: metric('counter', 'xylem.tunnels_closed', 'Total tunnels closed, by reason.', ['reason']),
+  pingSeconds: metric('histogram', 'xylem.ping_seconds', 'Round-trip time of tunnel keepalive pings, in seconds.'),
   livenessLosses: metric(
     'counter',
     'xylem.liveness_losses',
-    'Tunnels closed because the other end stopped answering pings.',
+    'Total tunnels closed because the peer stopped answering keepalive pings.',
   ),
   gossipMessages: metric(
     'counter',
     'xylem.gossip.messages',
-    'Membership updates sent by a root proxy or accepted by an agent. The kind is always snapshot.',
+    'Total membership updates sent by a root proxy or accepted by an agent. The kind label is always snapshot.',
     ['kind'],
   ),
   gossipAgeSeconds: metric(
     'gauge',
     'xylem.gossip.age_seconds',
-    'Time since an agent last accepted a membership update, or since a root proxy last heard from a registry.',
+    'Seconds since an agent last accepted a membership update, or since a root proxy last received a registry message.',
   ),
   identityAlarm: metric(
     'gauge',
     'xylem.identity.alarm',
-    '1 if the service certificate is past two thirds of its lifetime or its renewal was refused, otherwise 0.',
+    'Whether the service certificate is past two thirds of its lifetime or its renewal was refused (1) or not (0).',
   ),
   identityGeneration: metric(
     'gauge',
     'xylem.identity.generation',
-    'Generation of the service certificate; increases with each renewal.',
+    'Generation number of the service certificate, which increases with each renewal.',
   ),
   identityRenewals: metric(
     'counter',
     'xylem.identity.renewals',
-    'Certificate renewal attempts by result: renewed, failed (will be retried) or refused (final).',
+    'Total certificate renewal attempts, by result: renewed, failed (will be retried) or refused (permanent).',
     ['result'],
   ),
   // Root proxy.
   handshakesRefused: metric(
     'counter',
     'xylem.handshakes_refused',
-    'Connections rejected or lost before authentication, by cause. The plane is tunnel for the public port and peer for the peer port.',
+    'Total connections rejected or lost before authentication, by cause. The plane label is tunnel for the public port and peer for the peer port.',
     ['plane', 'cause'],
   ),
-  pendingDials: metric('gauge', 'xylem.dials_pending', 'Dials that are waiting for an outcome.'),
-  peerForwards: metric('counter', 'xylem.peer.forwards', 'Dials forwarded to another root proxy, by outcome.', [
+  pendingDials: metric('gauge', 'xylem.dials_pending', 'Number of dials in progress.'),
+  peerForwards: metric('counter', 'xylem.peer.forwards', 'Total dials forwarded to another root proxy, by outcome.', [
     'outcome',
   ]),
   frontDoorAnswers: metric(
     'counter',
     'xylem.front_door.answers',
-    'HTTP CONNECT proxy responses by status code, or by cause for requests rejected before authentication.',
+    'Total HTTP CONNECT proxy responses, by status code, or by cause for requests rejected before authentication.',
     ['status'],
   ),
   heldBackSeconds: metric(
     'counter',
     'xylem.held_back_seconds',
-    'Time that reads were paused, summed over connections: by the user or leaf byte-rate limit, or for a turn of the event loop.',
+    'Total seconds that reads were throttled, summed over connections, by cause: the user or leaf cluster bandwidth limit, or fair scheduling (turn).',
     ['by'],
   ),
   relays: metric(
     'counter',
     'xylem.relays',
-    'Incoming connections addressed to another root proxy, by result: relayed, unreachable or relay-limit.',
+    'Total incoming connections addressed to another root proxy, by result: relayed, unreachable or relay-limit.',
     ['result'],
   ),
   enrolmentsRelayed: metric(
     'counter',
     'xylem.enrolments_relayed',
-    'Join and login connections relayed to a registry, by result.',
+    'Total join and login connections relayed to a registry, by result.',
     ['result'],
   ),
   claimDecisions: metric(
     'counter',
     'xylem.claim.decisions',
-    'Answers to attaching agents: granted, held (by another agent) or refused-<cause>.',
+    'Total claim decisions for connecting agents, by result: granted, held (by another agent) or refused-<cause>.',
     ['result'],
   ),
-  claimsUnrecorded: metric('gauge', 'xylem.claims_unrecorded', 'Claims whose record in the store is not up to date.'),
+  claimsUnrecorded: metric(
+    'gauge',
+    'xylem.claims_unrecorded',
+    'Number of claims whose record in the store is not up to date.',
+  ),
   claimRecordSeconds: metric(
     'histogram',
     'xylem.claim.record_seconds',
-    'Time that the registry took to record a claim.',
+    'Time taken by the registry to record a claim, in seconds.',
   ),
   registryConnected: metric(
     'gauge',
     'xylem.registry.connected',
-    '1 if this root proxy has a session with a registry, otherwise 0.',
+    'Whether this root proxy has a session with a registry (1) or not (0).',
   ),
   // Root proxy and registry.
   claims: metric(
     'gauge',
     'xylem.claims',
-    'Claims per leaf cluster. A registry reports the total over all root proxies; a root proxy reports its own, with the state claimed or provisional.',
+    'Number of claims per leaf cluster. A registry reports the total across root proxies; a root proxy reports its own, by state: claimed or provisional.',
     ['leaf', 'state'],
   ),
-  members: metric('gauge', 'xylem.members', 'Root proxies in the latest membership view.'),
+  members: metric('gauge', 'xylem.members', 'Number of root proxies in the latest membership view.'),
   viewRevision: metric('gauge', 'xylem.view_revision', 'Store revision of the latest membership view.'),
   // Leaf agent.
-  poolEntries: metric('gauge', 'xylem.pool.entries', 'Root proxies known to this agent, by state.', ['state']),
+  poolEntries: metric(
+    'gauge',
+    'xylem.pool.entries',
+    'Number of root proxies known to this agent, by connection state.',
+    ['state'],
+  ),
   wantedProxies: metric(
     'gauge',
     'xylem.discovery.wanted',
-    'Root proxies that this agent is still trying to connect to.',
+    'Number of root proxies that this agent is still trying to connect to.',
   ),
-  claimedProxies: metric('gauge', 'xylem.discovery.claimed', 'Root proxies at which this agent holds the claim.'),
+  claimedProxies: metric(
+    'gauge',
+    'xylem.discovery.claimed',
+    'Number of root proxies at which this agent holds the claim for its leaf cluster.',
+  ),
   discoveryDials: metric(
     'counter',
     'xylem.discovery.dials',
-    'Attempts to open a tunnel, by result: attached or the cause of the failure.',
+    'Total attempts to open a tunnel, by result: attached, or the cause of the failure.',
     ['result'],
   ),
   wastedDials: metric(
     'counter',
     'xylem.discovery.wasted_dials',
-    'Tunnel attempts that reached an already connected root proxy or were for one that had left.',
+    'Total tunnel attempts that reached an already connected root proxy or targeted one that had left the cluster.',
   ),
   balancerHits: metric(
     'counter',
     'xylem.discovery.balancer_hits',
-    'Tunnels established, by the root proxy that the load balancer chose.',
+    'Total tunnels established, by the root proxy that the load balancer selected.',
     ['proxy'],
   ),
   fullMeshSeconds: metric(
     'gauge',
     'xylem.discovery.full_mesh_seconds',
-    'Time that the agent last took to become connected to every root proxy.',
+    'Seconds that the agent most recently took to connect to all root proxies.',
   ),
   gossipRefused: metric(
     'counter',
     'xylem.gossip.refused',
-    'Membership updates discarded: refused (invalid) or ignored (during the backoff after an invalid one).',
+    'Total membership updates discarded, by cause: refused (invalid) or ignored (during the backoff after an invalid update).',
     ['cause'],
   ),
   dialsUnproven: metric(
     'counter',
     'xylem.dials.unproven',
-    'Dials refused because they carried no valid proof that a user requested them, by cause.',
+    'Total dials rejected for lack of valid proof that a user requested them, by cause.',
     ['cause'],
   ),
   grantsRefused: metric(
     'counter',
     'xylem.grants.refused',
-    'Dials that a root proxy forwarded and the agent refused to authorize, by cause. Includes policy denials.',
+    'Total dials forwarded by a root proxy that the agent refused to authorize, by cause, including policy denials.',
     ['cause'],
   ),
   // Registry.
-  rootProxies: metric('gauge', 'xylem.root_proxies', 'Registered root proxies.'),
+  rootProxies: metric('gauge', 'xylem.root_proxies', 'Number of registered root proxies.'),
   rootProxiesLost: metric(
     'counter',
     'xylem.root_proxies_lost',
-    'Root proxies whose lease expired without a graceful shutdown.',
+    'Total root proxies whose lease expired without a graceful shutdown.',
   ),
-  sessions: metric('gauge', 'xylem.registry.sessions', 'Root proxies that have a session with this registry.'),
-  sessionEnds: metric('counter', 'xylem.registry.sessions_ended', 'Root proxy sessions closed, by reason.', ['reason']),
-  enrolments: metric('counter', 'xylem.enrolments', 'Join, renewal and login requests by path and result code.', [
-    'path',
-    'code',
+  sessions: metric(
+    'gauge',
+    'xylem.registry.sessions',
+    'Number of root proxies that have a session with this registry.',
+  ),
+  sessionEnds: metric('counter', 'xylem.registry.sessions_ended', 'Total root proxy sessions closed, by reason.', [
+    'reason',
   ]),
+  enrolments: metric(
+    'counter',
+    'xylem.enrolments',
+    'Total join, renewal and login requests, by path and result code.',
+    ['path', 'code'],
+  ),
   rivalIdentities: metric(
     'counter',
     'xylem.identities.rivals',
-    'Times that two machines were found to use the same identity.',
+    'Total detections of two machines using the same identity.',
   ),
   clonedIdentities: metric(
     'counter',
     'xylem.identities.cloned',
     'Alias of xylem_identities_rivals_total. The identity is not locked automatically.',
   ),
-  storeReachable: metric('gauge', 'xylem.store.reachable', '1 if the store answers, otherwise 0.'),
+  storeReachable: metric('gauge', 'xylem.store.reachable', 'Whether the store is reachable (1) or not (0).'),
   storeOperations: metric(
     'counter',
     'xylem.store.operations',
-    'Store operations for membership and claims, by result: done, failed or unknown.',
+    'Total store operations for membership and claims, by operation and result: done, failed or unknown.',
     ['operation', 'result'],
   ),
   storeSeconds: metric(
     'histogram',
     'xylem.store.operation_seconds',
-    'Latency of store operations for membership and claims.',
+    'Latency of store operations for membership and claims, in seconds.',
     ['operation'],
   ),
   watchRestarts: metric(
     'counter',
     'xylem.watch.restarts',
-    'Restarts of the membership watch on the store: lost (resumed) or relisted (read again in full).',
+    'Total restarts of the membership watch on the store, by cause: lost (watch resumed) or relisted (all keys reloaded).',
     ['cause'],
   ),
-  storeWritable: metric('gauge', 'xylem.store.writable', '0 while the store refuses writes.'),
-  storeProblem: metric('gauge', 'xylem.store.problem', '1 while the store refuses writes, by cause.', ['cause']),
-  storeSizeBytes: metric('gauge', 'xylem.store.size_bytes', 'Size of the store on disk.'),
-  backupHealthy: metric('gauge', 'xylem.backup.healthy', '0 while scheduled backups fail.'),
+  storeWritable: metric('gauge', 'xylem.store.writable', 'Whether the store accepts writes (1) or rejects them (0).'),
+  storeProblem: metric(
+    'gauge',
+    'xylem.store.problem',
+    'Set to 1, with the cause as a label, while the store rejects writes.',
+    ['cause'],
+  ),
+  storeSizeBytes: metric('gauge', 'xylem.store.size_bytes', 'Size of the store on disk, in bytes.'),
+  backupHealthy: metric('gauge', 'xylem.backup.healthy', 'Set to 0 while scheduled backups are failing, otherwise 1.'),
   backupLastSuccess: metric(
     'gauge',
     'xylem.backup.last_success_timestamp_seconds',
-    'Unix time of the newest scheduled backup.',
+    'Time of the last successful scheduled backup, in seconds since the Unix epoch.',
   ),
   // Every service.
   certificateExpirySeconds: metric(
     'gauge',
     'xylem.certificate.expiry_seconds',
-    'Time until the service certificate expires.',
+    'Seconds until the service certificate expires.',
   ),
   tlsReloads: metric(
     'counter',
     'xylem.tls.reloads',
-    'Reloads of the tls.* certificate files by result: reloaded or failed.',
+    'Total reloads of the tls.* certificate files, by result: reloaded or failed.',
     ['result'],
   ),
-  auditWritable: metric('gauge', 'xylem.audit.writable', '1 if the audit log can be written, otherwise 0.'),
+  auditWritable: metric('gauge', 'xylem.audit.writable', 'Whether the audit log is writable (1) or not (0).'),
   startTime: metric(
     'gauge',
     'process.start_time_seconds',
     'Start time of the process, in seconds since the Unix epoch.',
   ),
-  cpuSeconds: metric('counter', 'process.cpu_seconds', 'User and system CPU time.'),
-  residentBytes: metric('gauge', 'process.resident_memory_bytes', 'Resident memory.'),
-  heapBytes: metric('gauge', 'process.heap_used_bytes', 'JavaScript heap in use.'),
-  openDescriptors: metric('gauge', 'process.open_fds', 'Open file descriptors.'),
-  mostDescriptors: metric('gauge', 'process.max_fds', 'Limit on open file descriptors.'),
+  cpuSeconds: metric('counter', 'process.cpu_seconds', 'Total user and system CPU time, in seconds.'),
+  residentBytes: metric('gauge', 'process.resident_memory_bytes', 'Resident memory size, in bytes.'),
+  heapBytes: metric('gauge', 'process.heap_used_bytes', 'JavaScript heap in use, in bytes.'),
+  openDescriptors: metric('gauge', 'process.open_fds', 'Number of open file descriptors.'),
+  mostDescriptors: metric('gauge', 'process.max_fds', 'Maximum number of open file descriptors.'),
   loopBusyRatio: metric(
     'gauge',
     'process.event_loop_busy_ratio',
@@ -328,123 +354,226 @@ export const METRIC = {
   loopDelaySeconds: metric(
     'gauge',
     'process.event_loop_delay_seconds',
-    'Event loop delay since the previous scrape: 99th percentile and maximum.',
+    'Event loop delay since the previous scrape, in seconds: 99th percentile (quantile 0.99) and maximum (quantile 1).',
     ['quantile'],
   ),
 } as const;
 
-/** What happened, as `event` of a log line. `<thing>.<past tense>`. */
+/** Values of the `event` field of a log line, usually of the form `<subject>.<past tense verb>`. */
 export const EVENT = {
+  /** A registry or root proxy started and is listening. */
   serviceStarted: 'service.started',
+  /** A leaf agent finished starting and began connecting to root proxies. */
   serviceReady: 'service.ready',
+  /** A leaf agent reloaded its configuration and now offers the listed nodes. */
   nodesOffered: 'nodes.offered',
+  /** A leaf agent rejected an invalid configuration on reload and kept its previous node list. */
   configurationRefused: 'configuration.refused',
+  /** The service began a graceful shutdown. */
   serviceStopping: 'service.stopping',
+  /** The service finished shutting down. */
   serviceStopped: 'service.stopped',
+  /** The registry failed to produce a signed statement, such as a leaf policy or an attestation. */
   statementFailed: 'statement.failed',
+  /** The certificate files configured in `tls.*` changed and were reloaded. */
   tlsReloaded: 'tls.reloaded',
+  /** The certificate files configured in `tls.*` could not be reloaded, so the previous ones stay in use. */
   tlsReloadFailed: 'tls.reload_failed',
+  /** The certificate in `tls.cert` is in use, but peers may reject it because of its identity or issuer. */
   tlsUntrusted: 'tls.untrusted',
+  /** The service joined the cluster with a join token and received its first certificate. */
   identityJoined: 'identity.joined',
+  /** An attempt to join the cluster failed. */
   identityJoinFailed: 'identity.join_failed',
+  /** The service renewed its certificate. */
   identityRenewed: 'identity.renewed',
+  /** The service loaded a new certificate that another process wrote to its identity directory. */
   identityReplaced: 'identity.replaced',
+  /** A certificate renewal failed and will be retried. */
   identityRenewalFailed: 'identity.renewal_failed',
+  /** The registry refused to renew the service certificate. */
   identityRenewalRefused: 'identity.renewal_refused',
+  /** Renewal of the service certificate is overdue or was refused. */
   identityAlarmRaised: 'identity.alarm_raised',
+  /** The certificate renewal alarm was cleared. */
   identityAlarmCleared: 'identity.alarm_cleared',
+  /** The service certificate expired before it could be renewed. */
   identityExpired: 'identity.expired',
+  /** The identity directory is unreadable or its contents are invalid. */
   identityFolderBroken: 'identity.folder_broken',
+  /** A renewed certificate could not be written to the identity directory. */
   identityUnsaved: 'identity.unsaved',
+  /** The certificate was written to the identity directory after an earlier failure. */
   identitySaved: 'identity.saved',
+  /** An audit event, written to the service log because no audit file is configured. */
   audit: 'audit',
+  /** The latest sequence number and hash of the audit chain, logged so that truncation can be detected. */
   auditHead: 'audit.head',
+  /** The audit log could not be written. */
   auditFailed: 'audit.failed',
+  /** The audit log is writable again. */
   auditRecovered: 'audit.recovered',
   // Discovery, leaf agent.
+  /** The agent discovered a root proxy. */
   proxyFound: 'discovery.proxy_found',
+  /** The agent removed a root proxy from its list of known root proxies. */
   proxyGone: 'discovery.proxy_gone',
+  /** The agent's connection state for a root proxy changed. */
   proxyStateChanged: 'discovery.proxy_state_changed',
+  /** The agent started an attempt to open a tunnel. */
   dialStarted: 'discovery.dial_started',
+  /** The agent opened a tunnel to a root proxy. */
   dialSucceeded: 'discovery.dial_succeeded',
+  /** An attempt by the agent to open a tunnel failed. */
   dialFailed: 'discovery.dial_failed',
+  /** The agent is connected to every known root proxy. */
   meshCompleted: 'discovery.mesh_completed',
+  /** The agent has no tunnel and cannot reach any root proxy. */
   rootUnreachable: 'root.unreachable',
+  /** The agent reached a root proxy for the first time or after an outage. */
   rootReached: 'root.reached',
+  /** The agent accepted a membership update from a root proxy. */
   gossipReceived: 'gossip.received',
+  /** A root proxy sent a membership update to an agent. */
   gossipSent: 'gossip.sent',
+  /** The agent rejected an invalid membership update. */
   gossipRejected: 'gossip.rejected',
+  /** The agent rejected a dial that had no valid proof that a user requested it. */
   dialUnproven: 'dial.unproven',
-  /** The agent refused to authorize a dial. `dial.unproven` is logged too when no user was authenticated. */
+  /** The agent refused to authorize a dial; `dial.unproven` is also logged if no user was authenticated. */
   grantRefused: 'grant.refused',
+  /** A root proxy applied a new policy version; `cut` is the number of connections that it terminated. */
   policyChanged: 'policy.changed',
+  /** A root proxy could not obtain the signed policy for a leaf cluster. */
   leafPolicyFailed: 'leaf_policy.failed',
   // Tunnels and claims.
+  /** A root proxy accepted a tunnel from an agent. */
   tunnelAttached: 'tunnel.attached',
+  /** A root proxy rejected a tunnel from an agent. */
   tunnelRefused: 'tunnel.refused',
+  /** A tunnel between an agent and a root proxy closed. */
   tunnelClosed: 'tunnel.closed',
+  /** A root proxy relayed an incoming connection to the root proxy that it was addressed to. */
   tunnelRelayed: 'tunnel.relayed',
+  /** A root proxy relayed a join or login connection to a registry, or failed to do so. */
   enrolmentRelayed: 'enrolment.relayed',
+  /** A root proxy granted an agent the claim for its leaf cluster. */
   claimGranted: 'claim.granted',
+  /** A claim was written to the store and received its fencing token. */
   claimRecorded: 'claim.recorded',
+  /** An agent did not get the claim because another agent of its leaf cluster holds it. */
   claimHeld: 'claim.held',
+  /** A claim was released and removed from the store. */
   claimReleased: 'claim.released',
+  /** An agent lost its claim because the tunnel closed, or a root proxy could not get a claim recorded. */
   claimLost: 'claim.lost',
+  /** The agent is keeping a tunnel open as a standby while another agent holds the claim. */
   standbyKept: 'standby.kept',
+  /** A standby tunnel was granted the claim. */
   standbyPromoted: 'standby.promoted',
+  /** A root proxy or agent started draining connections before shutdown. */
   drainStarted: 'drain.started',
+  /** A root proxy or agent finished draining connections. */
   drainFinished: 'drain.finished',
+  /** The agent closed a tunnel because the root proxy stopped answering pings. */
   peerSilent: 'peer.silent',
+  /** A root proxy connected to another root proxy. */
   peerConnected: 'peer.connected',
+  /** A root proxy lost its connection to another root proxy. */
   peerLost: 'peer.lost',
+  /** The agent rejected a root proxy whose identity was revoked. */
   proxyRevoked: 'proxy.revoked',
   // Connections.
+  /** A user connection to a node was established. */
   connectionOpened: 'connection.opened',
+  /** A dial was denied or failed; `outcome` gives the reason. */
   connectionRefused: 'connection.refused',
+  /** A user connection closed. */
   connectionClosed: 'connection.closed',
+  /** An SSH session recording could not be written or maintained. */
   recordingFailed: 'recording.failed',
+  /** A root proxy started listening on a published port. */
   publishOpened: 'publish.opened',
+  /** A root proxy could not listen on a published port. */
   publishFailed: 'publish.failed',
+  /** An incoming connection failed or was rejected during its handshake. */
   handshakeFailed: 'handshake.failed',
+  /** A request was rejected as invalid, unauthenticated or unauthorized. */
   requestRejected: 'request.rejected',
   // Registry and store.
+  /** The registry rejected a join, renewal or login request. */
   enrolmentRefused: 'enrolment.refused',
+  /** The registry detected two machines using the same identity. */
   identityRivals: 'identity.rivals',
-  /** Alias of `identity.rivals`, logged with `locked: false`. */
+  /** An alias of `identity.rivals`, logged with `locked: false` because the identity is not locked. */
   identityLocked: 'identity.locked',
+  /** The registry renewed its intermediate CA certificate. */
   authorityRenewed: 'authority.renewed',
+  /** The set of trusted root CA certificates changed during a CA rotation. */
   authorityTrustChanged: 'authority.trust_changed',
+  /** Periodic CA maintenance failed and will be retried. */
   authorityFailed: 'authority.failed',
+  /** The registry obtained or renewed the web UI certificate. */
   pageCertificateRenewed: 'page_certificate.renewed',
+  /** The web UI certificate could not be obtained, renewed or loaded. */
   pageCertificateFailed: 'page_certificate.failed',
+  /** The registry stored the initial policy from `policy.file`. */
   policySet: 'policy.set',
+  /** The registry could not store the initial policy yet and will retry. */
   policyDelayed: 'policy.delayed',
+  /** The stored policy could not be parsed. */
   policyUnreadable: 'policy.unreadable',
+  /** The registry found a non-fatal problem with the policy or `policy.file`. */
   policyWarning: 'policy.warning',
+  /** The registry rejected a root proxy's session. */
   sessionRefused: 'session.refused',
+  /** A session between a root proxy and a registry closed. */
   sessionClosed: 'session.closed',
+  /** A root proxy registered with the registry. */
   memberRegistered: 'member.registered',
+  /** A root proxy notified the registry that it is draining. */
   memberDraining: 'member.draining',
+  /** A root proxy deregistered during a graceful shutdown. */
   memberLeft: 'member.left',
+  /** A root proxy dropped out of the membership without a graceful shutdown. */
   memberLost: 'member.lost',
+  /** The registry evicted a root proxy whose registration had expired. */
   memberExpired: 'member.expired',
+  /** A root proxy established a session with a registry. */
   registryConnected: 'registry.connected',
+  /** A root proxy lost its registry; connections continue, and claims are provisional until it reconnects. */
   registryLost: 'registry.lost',
+  /** The registry backed up the store before migrating it to a newer format. */
   storeBackedUp: 'store.backed_up',
+  /** The registry migrated the store to the current format. */
   storeMigrated: 'store.migrated',
+  /** The store migration found a condition that needs an operator's attention. */
   storeMigrationWarning: 'store.migration_warning',
+  /** The registry rejected an enrolment request from a version that is too old. */
   upgradeRequired: 'peer.upgrade_required',
+  /** The registry cannot reach the store. */
   storeUnreachable: 'store.unreachable',
+  /** The registry reached the store, at startup or after an outage. */
   storeRecovered: 'store.recovered',
+  /** The store is rejecting writes; `cause` and `remedy` give the reason and the fix. */
   storeUnwritable: 'store.unwritable',
+  /** The store is accepting writes again. */
   storeWritable: 'store.writable',
+  /** The registry compacted the store's revision history. */
   storeCompacted: 'store.compacted',
+  /** Periodic store maintenance, such as compaction, failed. */
   storeMaintenanceFailed: 'store.maintenance_failed',
+  /** The registry wrote a scheduled backup. */
   backupCreated: 'backup.created',
+  /** A scheduled backup failed. */
   backupFailed: 'backup.failed',
+  /** The registry restarted a watch on the store. */
   watchRestarted: 'watch.restarted',
+  /** The store's revision decreased, as happens when it is restored from a backup. */
   storeWentBack: 'store.went_back',
+  /** Spans were dropped because they could not be exported to the collector. */
   spansDropped: 'telemetry.spans_dropped',
+  /** An unexpected error occurred, which indicates a bug or a malformed record in the store. */
   internalError: 'internal.error',
 } as const;
 export type EventName = (typeof EVENT)[keyof typeof EVENT];

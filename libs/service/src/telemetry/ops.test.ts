@@ -22,12 +22,12 @@ describe('ops server', () => {
     await ops.close();
   });
 
-  it('names the address and the remedy when the port is taken or foreign', async () => {
+  it('names the address and the remedy when the port is in use or the address is not local', async () => {
     const first = await serveOps({ listen: '127.0.0.1:0', ready: () => [], metrics: () => '' });
     const options = { ready: () => [], metrics: () => '' };
     await assert.rejects(
       serveOps({ listen: `127.0.0.1:${first.port}`, ...options }),
-      /^Error: ops\.listen: 127\.0\.0\.1:\d+ is taken by another process; end that one or set another address$/,
+      /^Error: ops\.listen: 127\.0\.0\.1:\d+ is already in use; stop the other process or choose another address$/,
     );
     await assert.rejects(
       serveOps({ listen: '203.0.113.1:9100', ...options }),

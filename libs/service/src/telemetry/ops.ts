@@ -2,13 +2,13 @@ import { createServer } from 'node:http';
 import type { IncomingMessage, ServerResponse } from 'node:http';
 
 export interface OpsOptions {
-  /** host:port; loopback unless the operator says otherwise, because there is no authentication here. */
+  /** Listen address (host:port). Services default to loopback because these endpoints are unauthenticated. */
   readonly listen: string;
-  /** What is not ready yet, one short text each; an empty list means ready. */
+  /** Returns the reasons why the service is not ready, or an empty list if it is ready. */
   readonly ready: () => readonly string[];
   /** Why the service cannot write, although it can serve reads. Fails `/readyz`, but not `/readyz?exclude=writes`. */
   readonly writeProblems?: () => readonly string[];
-  /** Prometheus text. */
+  /** Returns the metrics in Prometheus text format. */
   readonly metrics: () => string;
 }
 
@@ -29,7 +29,7 @@ const REQUEST_TIMEOUT_MS = 5_000;
 const CONNECTION_LIMIT = 64;
 
 /**
- * Serves /metrics, /healthz (the process answers) and /readyz (503 with the reasons while it should get no traffic).
+ * Serves /metrics, /healthz (liveness) and /readyz (readiness; responds with 503 and the reasons when not ready).
  * Rejects with a message naming the address and the remedy when it cannot listen.
  */
 export async function serveOps(options: OpsOptions): Promise<OpsServer> {
@@ -103,9 +103,9 @@ function listenError(address: string, error: NodeJS.ErrnoException): Error {
 function reasonOf(address: string, error: NodeJS.ErrnoException): string {
   switch (error.code) {
     case 'EADDRINUSE':
-      return `${address} is taken by another process; end that one or set another address`;
+      return `${address} is already in use; stop the other process or choose another address`;
     case 'EACCES':
-      return `this user may not listen on ${address}; use a port above 1023`;
+      return `permission denied to listen on ${address}; use a port above 1023`;
     case 'EADDRNOTAVAIL':
       return `${address} is not an address of this machine`;
     default:

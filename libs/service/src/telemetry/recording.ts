@@ -28,15 +28,15 @@ import { ATTRIBUTE } from './names.ts';
 import type { SpanHandle, SpanOptions, Tracing } from './tracing.ts';
 
 const KINDS = { internal: SpanKind.INTERNAL, server: SpanKind.SERVER, client: SpanKind.CLIENT } as const;
-/** Memory for spans that the collector does not take: 2,048 spans, about 2 MiB; further ones are dropped. */
+/** Maximum number of spans waiting for export (about 2 MiB). Further spans are dropped. */
 const QUEUE_LIMIT_SPANS = 2_048;
 const EXPORT_DELAY_MS = 1_000;
 const EXPORT_TIMEOUT_MS = 5_000;
 const PROPAGATOR = new W3CTraceContextPropagator();
 
 /**
- * Spans go to `<endpoint>/v1/traces` in batches, as OTLP/HTTP JSON. `onExportError` is told of each batch that is lost.
- * OTEL_TRACES_SAMPLER, OTEL_TRACES_SAMPLER_ARG and OTEL_RESOURCE_ATTRIBUTES count as OpenTelemetry specifies them.
+ * Exports spans in batches to `<endpoint>/v1/traces` as OTLP/HTTP JSON, calling `onExportError` for each lost batch.
+ * Honours the standard OTEL_TRACES_SAMPLER, OTEL_TRACES_SAMPLER_ARG and OTEL_RESOURCE_ATTRIBUTES variables.
  */
 export function createTracing(
   endpoint: string,
@@ -90,14 +90,14 @@ export function createTracing(
     async shutdown(deadlineMs) {
       const { promise, resolve } = Promise.withResolvers<void>();
       const timer = setTimeout(resolve, deadlineMs);
-      // A collector that is away must not keep the service from ending.
+      // An unreachable collector must not block shutdown.
       await Promise.race([provider.shutdown().catch(() => undefined), promise]);
       clearTimeout(timer);
     },
   };
 }
 
-/** The SDK leaves this to programs. A name that is not known counts as the default, parentbased_always_on. */
+/** Creates the named sampler, which the SDK does not do itself. Unknown names select parentbased_always_on. */
 function samplerOf(name = ''): Sampler {
   switch (name.replace(/^parentbased_/, '')) {
     case 'always_off':

@@ -10,7 +10,7 @@ import { SILENT_TRACING } from './tracing.ts';
 import type { Tracing } from './tracing.ts';
 
 export interface TelemetryOptions {
-  /** e.g. `root-proxy` */
+  /** Service name, such as `root-proxy`. */
   readonly service: string;
   /** The id within the deployment, e.g. `p1` or `berlin/a1`. */
   readonly instance: string;
@@ -19,7 +19,7 @@ export interface TelemetryOptions {
   readonly logLevel: LogLevel;
   /** See LogOptions. */
   readonly logFormat?: LogFormat | undefined;
-  /** OTLP/HTTP base URL; undefined: no spans are recorded. */
+  /** OTLP/HTTP base URL. Tracing is disabled if it is undefined. */
   readonly otlpEndpoint?: string | undefined;
   /** Default: standard output. */
   readonly logDestination?: DestinationStream;
@@ -29,23 +29,23 @@ export interface Telemetry {
   readonly log: Log;
   readonly tracing: Tracing;
   readonly metrics: Metrics;
-  /** Sends what is left, within the deadline. Default 2_000. */
+  /** Flushes pending spans, waiting at most `deadlineMs` (default 2 s). */
   shutdown(deadlineMs?: number): Promise<void>;
 }
 
 const SHUTDOWN_MS = 2_000;
-/** A collector that is away is said once in this time, not once per batch. */
+/** Minimum interval between warnings about failed span exports. */
 const EXPORT_REPORT_INTERVAL_MS = 60_000;
 const MS_PER_SECOND = 1_000;
 const MICROSECONDS_PER_SECOND = 1_000_000;
 const NANOSECONDS_PER_MS = 1_000_000;
 const LOOP_SAMPLE_MS = 50;
-/** proc(5). Systems without it show no file descriptors. */
+/** See proc(5). File descriptor metrics are omitted on systems without this directory. */
 const DESCRIPTORS = '/proc/self/fd';
 
-/** Logs, spans and metrics of one process. Call once. */
+/** Sets up logging, tracing and metrics. Call it once per process. */
 export async function startTelemetry(options: TelemetryOptions): Promise<Telemetry> {
-  // Loaded late: commands of `xylem` use this library, and write no log.
+  // Imported lazily, because CLI commands use this package but do not log.
   const { createLog } = await import('./log.ts');
   const tracing = await openTracing(options, (problem) => reportExport(log, problem));
   const log = createLog({
@@ -125,7 +125,7 @@ function observeProcess(metrics: Metrics): void {
   });
   if (!existsSync(DESCRIPTORS)) return;
   const [, most = ''] = /^Max open files +(\d+)/m.exec(readFileSync('/proc/self/limits', 'utf8')) ?? [];
-  // The reading itself has one open.
+  // Exclude the descriptor that readdirSync itself opens.
   metrics.observe(METRIC.openDescriptors, () => readdirSync(DESCRIPTORS).length - 1);
   metrics.observe(METRIC.mostDescriptors, () => Number(most));
 }

@@ -76,7 +76,7 @@ describe('tracing', () => {
     assert.deepEqual(above?.attributes, [{ key: 'xylem.leaf', value: { stringValue: 'berlin' } }]);
   });
 
-  it('hears the variables of OpenTelemetry: which traces are kept, and what is said of all spans', async () => {
+  it('honours the OpenTelemetry variables for sampling and resource attributes', async () => {
     const variables = {
       OTEL_TRACES_SAMPLER: 'always_off',
       OTEL_RESOURCE_ATTRIBUTES: 'deployment.environment.name=lab',
@@ -107,7 +107,7 @@ describe('tracing', () => {
     await shutdown();
   });
 
-  it('hands the trace context through without an endpoint', async () => {
+  it('propagates the trace context without an endpoint', async () => {
     const { tracing, shutdown } = await start('leaf-agent', undefined);
     const traceparent = `00-${'a'.repeat(32)}-${'b'.repeat(16)}-01`;
     assert.equal(tracing.startSpan(SPAN.nodeConnect), tracing.startSpan(SPAN.nodeConnect));
@@ -115,7 +115,7 @@ describe('tracing', () => {
     await shutdown();
   });
 
-  it('ends within the deadline, and says so once, when the collector is away', async () => {
+  it('shuts down within the deadline and warns once when the collector is unreachable', async () => {
     const { tracing, shutdown } = await start('leaf-agent', 'http://127.0.0.1:9');
     lines.length = 0;
     tracing.startSpan(SPAN.nodeConnect).end();

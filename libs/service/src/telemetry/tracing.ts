@@ -4,29 +4,29 @@ export type AttributeValue = string | number | boolean;
 export type Attributes = Readonly<Partial<Record<AttributeName, AttributeValue>>>;
 
 export interface SpanOptions {
-  /** W3C trace context received from the caller; empty or undefined: a new trace. */
+  /** W3C trace context received from the caller. A new trace is started if it is empty or undefined. */
   readonly traceparent?: string | undefined;
   readonly kind?: 'internal' | 'server' | 'client';
   readonly attributes?: Attributes;
-  /** For a span that is over already. Default 0. */
+  /** Backdates the span's start, to record an operation after it has finished. Default 0. */
   readonly startedMsAgo?: number;
 }
 
-/** A span that is open. */
+/** A span in progress. */
 export interface SpanHandle {
-  /** W3C trace context to hand on; empty when there is none. */
+  /** W3C trace context to propagate, or an empty string if there is none. */
   readonly traceparent: string;
   setAttribute(name: AttributeName, value: AttributeValue): void;
-  /** The service, or what it depends on, did not do its work. @param type A word that errors can be counted by. */
+  /** Marks the span as failed. `type` is a low-cardinality error class, recorded as `error.type`. */
   fail(type: string, detail: string): void;
-  /** Idempotent. */
+  /** Ends the span. Further calls have no effect. */
   end(): void;
 }
 
-/** Without an endpoint spans cost nothing, and trace contexts are passed on as they came. */
+/** Creates spans. Without a collector, spans are no-ops and trace contexts are propagated unchanged. */
 export interface Tracing {
   startSpan(name: SpanName, options?: SpanOptions): SpanHandle;
-  /** Sends what is left, within the deadline. */
+  /** Flushes pending spans, waiting at most `deadlineMs`. */
   shutdown(deadlineMs: number): Promise<void>;
 }
 

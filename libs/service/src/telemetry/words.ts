@@ -3,42 +3,42 @@ import { EVENT } from './names.ts';
 
 export type LogFormat = 'text' | 'json';
 
-/** Fields that have a place of their own, or say nothing to a person. */
+/** Fields left out of the trailing field list, because they are printed elsewhere or are only useful to machines. */
 const PLACED = new Set(['time', 'level', 'service', 'instance', 'event', 'detail', 'remedy', 'trace_id', 'span_id']);
 const STYLE = { error: 'red', warn: 'yellow', info: 'reset', debug: 'gray' } as const;
-/** Whatever acts on a terminal: controls, and marks of writing direction. */
+/** Characters that can affect a terminal: control characters and bidirectional formatting marks. */
 const UNSAFE = /[\p{Cc}\p{Cf}\p{Zl}\p{Zp}]/gu;
 
-/** Of what people see most; the service is the subject. Others are their names. */
+/** Messages for the most common events. Other events are printed by name. */
 const WORDS: Readonly<Record<string, string>> = {
-  [EVENT.serviceStarted]: 'has started',
-  [EVENT.serviceReady]: 'is ready',
-  [EVENT.nodesOffered]: 'offers other nodes',
-  [EVENT.configurationRefused]: 'goes on with the nodes that it had: the configuration has a mistake',
-  [EVENT.serviceStopping]: 'finishes what is open, and stops',
-  [EVENT.serviceStopped]: 'has stopped',
-  [EVENT.identityRenewed]: 'has renewed its certificate',
-  [EVENT.rootUnreachable]: 'reaches no root proxy',
-  [EVENT.rootReached]: 'reaches a root proxy',
-  [EVENT.dialStarted]: 'looks for a root proxy',
-  [EVENT.dialSucceeded]: 'is connected to a root proxy',
-  [EVENT.dialFailed]: 'has not reached a root proxy',
-  [EVENT.proxyFound]: 'has heard of a root proxy',
-  [EVENT.proxyGone]: 'forgets a root proxy that has gone',
-  [EVENT.meshCompleted]: 'is connected to all root proxies',
-  [EVENT.connectionOpened]: 'carries a new connection',
-  [EVENT.connectionRefused]: 'has refused a connection',
-  [EVENT.connectionClosed]: 'has closed a connection',
-  [EVENT.registryLost]: 'has lost its registry',
-  [EVENT.registryConnected]: 'is connected to a registry',
-  [EVENT.storeUnreachable]: 'does not reach the store',
-  [EVENT.storeRecovered]: 'reaches the store',
+  [EVENT.serviceStarted]: 'started',
+  [EVENT.serviceReady]: 'ready',
+  [EVENT.nodesOffered]: 'node list updated',
+  [EVENT.configurationRefused]: 'invalid configuration, keeping the previous node list',
+  [EVENT.serviceStopping]: 'shutting down',
+  [EVENT.serviceStopped]: 'stopped',
+  [EVENT.identityRenewed]: 'certificate renewed',
+  [EVENT.rootUnreachable]: 'cannot reach any root proxy',
+  [EVENT.rootReached]: 'root cluster is reachable',
+  [EVENT.dialStarted]: 'connecting to a root proxy',
+  [EVENT.dialSucceeded]: 'connected to a root proxy',
+  [EVENT.dialFailed]: 'failed to connect to a root proxy',
+  [EVENT.proxyFound]: 'discovered a root proxy',
+  [EVENT.proxyGone]: 'root proxy left the cluster',
+  [EVENT.meshCompleted]: 'connected to all root proxies',
+  [EVENT.connectionOpened]: 'connection opened',
+  [EVENT.connectionRefused]: 'connection refused',
+  [EVENT.connectionClosed]: 'connection closed',
+  [EVENT.registryLost]: 'lost connection to the registry',
+  [EVENT.registryConnected]: 'connected to a registry',
+  [EVENT.storeUnreachable]: 'cannot reach the store',
+  [EVENT.storeRecovered]: 'store is reachable',
 };
 
 /**
- * A JSON line of the log for a person at a terminal:
+ * Formats a JSON log line as text for a terminal:
  *
- *   15:04:05 berlin/a1 ERROR reaches no root proxy: cannot connect to 10.0.0.1:7200 (attempts 10)
+ *   15:04:05 berlin/a1 ERROR cannot reach any root proxy: cannot connect to 10.0.0.1:7200 (attempts 10)
  */
 export function inWords(line: string): string {
   const parsed: unknown = JSON.parse(line);
@@ -65,7 +65,7 @@ function plain(value: unknown): string {
   return line.replaceAll(UNSAFE, (character) => `\\u{${(character.codePointAt(0) ?? 0).toString(16)}}`);
 }
 
-/** `tookMs` and 5: took 5 ms */
+/** Formats one field. For example, `tookMs` with the value 5 becomes "took 5 ms". */
 function named(name: string, value: string): string {
   const [, quantity] = /^(.+)Ms$/.exec(name) ?? [];
   const words = plain(quantity ?? name).replaceAll(/([a-z])([A-Z])/g, (_, before: string, letter: string) => {
