@@ -3,8 +3,8 @@ import { watchFile } from 'node:fs';
 import { isCredentialProblem } from '@xylem/trust/pki';
 import { runService } from '@xylem/service';
 import type { ConfigOutcome } from '@xylem/service';
-import { start } from './compose.ts';
-import type { RunningAgent } from './compose.ts';
+import { start } from './app.ts';
+import type { RunningAgent } from './app.ts';
 import { loadAgentConfig } from './config.ts';
 import type { AgentConfig } from './config.ts';
 

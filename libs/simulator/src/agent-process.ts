@@ -13,7 +13,13 @@ import type {
 import type { Host } from './host.ts';
 import type { ProxyMessage } from './messages.ts';
 import type { End } from './network.ts';
-import type { World } from './world.ts';
+import type { CoreMakers } from './cores.ts';
+
+/** The parts of the simulated deployment that this process uses. */
+interface AgentEnvironment {
+  readonly cores: CoreMakers;
+  dial(agent: AgentProcess, target: ProxyId | undefined, answer: (reached: End | DialFailure) => void): void;
+}
 
 /** What an agent takes a busy root proxy to ask for, as in apps/leaf-agent. */
 const BUSY_RETRY_MS = 6_000;
@@ -35,7 +41,7 @@ export class AgentProcess implements AgentHost {
   readonly host: Host;
   readonly leaf: LeafId;
   readonly agent: AgentId;
-  readonly #world: World;
+  readonly #world: AgentEnvironment;
   readonly #config: LeafConfig;
   readonly #tunnels = new Map<TunnelId, Tunnel>();
   readonly #dials = new Map<DialId, End | undefined>();
@@ -47,7 +53,7 @@ export class AgentProcess implements AgentHost {
   #nextTunnel = 0;
   #dialsMade = 0;
 
-  constructor(world: World, host: Host, config: LeafConfig) {
+  constructor(world: AgentEnvironment, host: Host, config: LeafConfig) {
     this.host = host;
     this.leaf = config.leaf;
     this.agent = config.agent;

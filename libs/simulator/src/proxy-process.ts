@@ -15,7 +15,16 @@ import type {
 import type { Host } from './host.ts';
 import type { AgentMessage } from './messages.ts';
 import type { End } from './network.ts';
-import type { World } from './world.ts';
+import type { CoreMakers } from './cores.ts';
+import type { KeyedRandom } from './random.ts';
+
+/** The parts of the simulated deployment that this process uses. */
+interface ProxyEnvironment {
+  readonly cores: CoreMakers;
+  readonly registries: ReadonlyMap<string, unknown>;
+  readonly gossip: { deliveries(random: KeyedRandom): readonly number[] };
+  openSession(proxy: ProxyProcess, name: string, answer: (end: End | undefined) => void): void;
+}
 
 /** As in apps/root-proxy. */
 const ADMISSION = { handshakesPerSecond: 50, maxWaitMs: 5_000 } as const;
@@ -41,7 +50,7 @@ interface Tunnel {
 export class ProxyProcess implements TunnelHost, SessionHost {
   readonly host: Host;
   readonly id: ProxyId;
-  readonly world: World;
+  readonly world: ProxyEnvironment;
   readonly #tunnels = new Map<TunnelId, Tunnel>();
   /** Users' connections of the last round that are not served yet. */
   readonly #unserved = new Map<number, TunnelId>();
@@ -51,7 +60,7 @@ export class ProxyProcess implements TunnelHost, SessionHost {
   /** Called when it has drained and left the registry. */
   onEnded: () => void = () => undefined;
 
-  constructor(world: World, host: Host, id: ProxyId) {
+  constructor(world: ProxyEnvironment, host: Host, id: ProxyId) {
     this.world = world;
     this.host = host;
     this.id = id;

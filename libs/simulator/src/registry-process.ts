@@ -2,15 +2,22 @@ import { DEFAULT_REGISTRY_CONFIG, RegistryRunner } from '@xylem/control';
 import type { RegistryHost, SessionRequest } from '@xylem/control';
 import type { Host } from './host.ts';
 import type { End } from './network.ts';
-import type { World } from './world.ts';
+import type { CoreMakers } from './cores.ts';
+import type { StoreModel } from './store-model.ts';
+
+/** The parts of the simulated deployment that this process uses. */
+interface RegistryEnvironment {
+  readonly cores: CoreMakers;
+  readonly store: StoreModel;
+}
 
 /** One registry: the product's runner, with a simulated store and simulated streams. */
 export class RegistryProcess {
   readonly host: Host;
-  readonly #world: World;
+  readonly #world: RegistryEnvironment;
   #runner: RegistryRunner | undefined;
 
-  constructor(world: World, host: Host) {
+  constructor(world: RegistryEnvironment, host: Host) {
     this.#world = world;
     this.host = host;
   }

@@ -5,19 +5,7 @@ import type { Host } from './host.ts';
 import { KeyedRandom } from './random.ts';
 import type { Scheduled, Scheduler } from './scheduler.ts';
 import { StoreWatches } from './store-watches.ts';
-import type { WatchNews } from './store-watches.ts';
-
-/** How the store misbehaves now. All of it has been seen of real etcd clusters. */
-export interface StoreLies {
-  /** No request is answered: quorum lost. */
-  down: boolean;
-  /** Chance that a request is executed and its answer lost, or lost before it was executed: both look alike. */
-  unknownOutcome: number;
-  /** Chance that a keepalive of a lease that is gone is acknowledged all the same. */
-  lyingKeepalive: number;
-  /** Added to each watch delivery, at most. */
-  watchLagMs: number;
-}
+import type { StoreLies, WatchNews } from './store-watches.ts';
 
 const MIN_DELAY_MS = 0.3;
 const MAX_DELAY_MS = 4;

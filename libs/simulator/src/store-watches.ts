@@ -3,7 +3,18 @@ import type { RegistryEvent } from '@xylem/control';
 import type { MvccStore } from '@xylem/store/mvcc';
 import { KeyedRandom } from './random.ts';
 import type { Scheduler } from './scheduler.ts';
-import type { StoreLies } from './store-model.ts';
+
+/** How the store misbehaves now. All of it has been seen of real etcd clusters. */
+export interface StoreLies {
+  /** No request is answered: quorum lost. */
+  down: boolean;
+  /** Chance that a request is executed and its answer lost, or lost before it was executed: both look alike. */
+  unknownOutcome: number;
+  /** Chance that a keepalive of a lease that is gone is acknowledged all the same. */
+  lyingKeepalive: number;
+  /** Added to each watch delivery, at most. */
+  watchLagMs: number;
+}
 
 /** What a store tells of a watch. */
 export type WatchNews = Extract<RegistryEvent, { readonly watch: number }>;

@@ -1,17 +1,17 @@
 import { portName } from '@xylem/base';
 import type { tunnel } from '@xylem/wire';
 import type { access } from '@xylem/wire/access';
-import { duration } from './render.ts';
+import { duration } from './format.ts';
 
-/** A leaf cluster without any agent, or one agent of a leaf cluster that has others. */
+/** An offline site, or one offline agent of a site that still has connected agents. */
 export interface Absence {
   readonly leaf: string;
-  /** Empty: all of them. */
+  /** Name of the offline agent. Empty if the whole site is offline. */
   readonly agent: string;
   readonly absentMs: number;
-  /** `OFFLINE for 3 h, last seen at p2: the connection broke` */
+  /** Description for display, such as `OFFLINE for 3 h, last seen at p2: <reason>`. */
   readonly text: string;
-  /** Of the agents that are away: `leaf/tokyo/agent/a1`. */
+  /** Identities of the offline agents, such as `leaf/tokyo/agent/a1`. */
   readonly identities: readonly string[];
 }
 
@@ -19,11 +19,11 @@ export interface Absence {
 export interface Conflict {
   readonly node: string;
   readonly leaf: string;
-  /** `a1 lists 80, a2 lists 80 443` */
+  /** Description for display, such as `a1 lists 80, a2 lists 80 443`. */
   readonly text: string;
 }
 
-/** What is missing because agents are away, by name. */
+/** Returns the offline sites and agents, sorted by name. `present` holds the sites with a connected agent. */
 export function findAbsences(absent: readonly access.KnownAgent[], present: ReadonlySet<string>): readonly Absence[] {
   const leaves = Map.groupBy(absent, ({ leaf }) => leaf);
   return [...leaves].toSorted(byName).flatMap(([leaf, agents]) => {
@@ -46,7 +46,7 @@ function story({ agent, lastProxy, detail }: access.KnownAgent, absentMs: number
   return `OFFLINE for ${duration(absentMs)}, last seen at ${lastProxy}${detail === '' ? '' : `: ${detail}`}`;
 }
 
-/** Nodes that several agents list with other ports, or each as its own machine. */
+/** Returns the nodes for which agents list different ports, or that refer to localhost on different machines. */
 export function findConflicts(tunnels: readonly access.TunnelStatus[]): readonly Conflict[] {
   const lists = new Map<string, Map<string, tunnel.Node>>();
   for (const { leaf, agent, nodes } of tunnels) {

@@ -3,7 +3,8 @@ import { describe, it } from 'node:test';
 import { access } from '@xylem/wire/access';
 import type { tunnel } from '@xylem/wire';
 import { buildMatrix } from './matrix.ts';
-import { renderMatrix, duration } from './render.ts';
+import { duration } from './format.ts';
+import { renderMatrix } from './render.ts';
 
 const NOTHING = access.TunnelStatus.fromPartial({});
 

@@ -4,7 +4,7 @@ import type { access } from '@xylem/wire/access';
 import { findAbsences, findConflicts } from './absent.ts';
 import type { Absence, Conflict } from './absent.ts';
 
-/** What one agent is to one root proxy. */
+/** State of the tunnel between one agent and one root proxy. */
 export type CellState =
   | 'claimed'
   /** Claimed in the proxy's memory, not yet recorded in etcd. */
@@ -14,7 +14,7 @@ export type CellState =
   | 'seeking'
   | 'backoff'
   | 'gone'
-  /** Neither the proxy nor the agent said anything about the other. */
+  /** Neither the root proxy nor the agent has reported a state. */
   | 'unknown';
 
 export interface Cell {
@@ -23,7 +23,7 @@ export interface Cell {
   readonly state: CellState;
   /** The root proxy that relays the tunnel; empty for a direct one. */
   readonly via: string;
-  /** Why it is not claimed, as the agent says; empty when nothing is wrong. */
+  /** The agent's explanation of why it has no claim. Empty if there is no problem. */
   readonly why: string;
   readonly openConnections: number;
   readonly ageMs: number;
@@ -31,14 +31,14 @@ export interface Cell {
 
 export interface AgentRow {
   readonly agent: string;
-  /** One per column, in their order. */
+  /** One cell per root proxy, in column order. */
   readonly cells: readonly Cell[];
 }
 
 export interface LeafRows {
   readonly leaf: string;
   readonly agents: readonly AgentRow[];
-  /** Live root proxies that no agent of this leaf cluster holds. */
+  /** Live root proxies that no agent of this leaf cluster has claimed. */
   readonly unclaimed: readonly string[];
 }
 
@@ -46,21 +46,21 @@ export interface ProxyColumn {
   readonly proxy: string;
   readonly draining: boolean;
   readonly incarnation: bigint;
-  /** Empty when the proxy answered; else why there is nothing about it. */
+  /** Reason why the root proxy's status is unavailable. Empty if it responded. */
   readonly silence: string;
   readonly registryConnected: boolean;
   readonly openConnections: number;
 }
 
-/** Everything there is to know about who holds whom. Sorted by name throughout. */
+/** Tunnel states of all agents at all root proxies. Every list is sorted by name. */
 export interface Matrix {
   readonly answeredBy: string;
-  /** Of the membership that the answering root proxy knows. */
+  /** Membership revision at the root proxy that answered the request. */
   readonly revision: bigint;
   readonly registryConnected: boolean;
   readonly proxies: readonly ProxyColumn[];
   readonly leaves: readonly LeafRows[];
-  /** Every live root proxy is held by every leaf cluster, and every proxy answered. */
+  /** Whether every root proxy responded and every leaf cluster has claimed every live root proxy. */
   readonly complete: boolean;
   readonly absences: readonly Absence[];
   readonly conflicts: readonly Conflict[];
@@ -74,7 +74,7 @@ interface AgentView {
   pool: tunnel.PoolReport | undefined;
 }
 
-/** Joins what the proxies say about their tunnels with what the agents say about their pools. */
+/** Builds the matrix by merging the root proxies' tunnel lists with the agents' pool reports. */
 export function buildMatrix(response: access.GetStatusResponse): Matrix {
   const columns = response.proxies.map(columnOf).toSorted((a, b) => compare(a.proxy, b.proxy));
   const leaves = [...groupAgents(response)]
@@ -123,13 +123,13 @@ function groupAgents(response: access.GetStatusResponse): Map<string, Map<string
   return leaves;
 }
 
-/** While a relayed tunnel is replaced an agent has two at one proxy: the one that carries counts. */
+/** Ranks tunnel states. An agent that is replacing a relayed tunnel has two at one root proxy; the active one wins. */
 function rank(state: string): number {
   const order = ['claimed', 'provisional', 'draining', 'standby'].indexOf(state);
   return order === -1 ? Number.MAX_SAFE_INTEGER : order;
 }
 
-/** The same report arrives over several tunnels, at different times; dials only ever grow. */
+/** Orders pool reports by their dial counter, which only increases. Copies arrive over several tunnels, out of order. */
 function newer(report: tunnel.PoolReport | undefined, known: tunnel.PoolReport | undefined): boolean {
   if (report === undefined) return false;
   return known === undefined || report.dialsTotal >= known.dialsTotal;
@@ -166,7 +166,7 @@ function cellOf(agent: string, view: AgentView, proxy: string): Cell {
   };
 }
 
-/** undefined: nothing was said, or by a later version. */
+/** Returns undefined if the state is missing or was added in a later version. */
 function knownState(state: string | undefined, known: readonly CellState[]): CellState | undefined {
   return known.find((candidate) => candidate === state);
 }

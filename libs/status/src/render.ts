@@ -3,11 +3,11 @@ import { printable } from '@xylem/base';
 import type { Cell, CellState, LeafRows, Matrix, ProxyColumn } from './matrix.ts';
 
 export interface RenderOptions {
-  /** Colours and bold. */
+  /** Whether to use ANSI colours and bold text. */
   readonly color: boolean;
 }
 
-/** Users are told only of leaf clusters in which the policy gives them a node. */
+/** Shown when the site list is empty. Users see only the sites in which the policy grants them a node. */
 export const NO_LEAVES = 'no leaf cluster is there for you: no agent has joined, or the policy gives you no node';
 
 const COLUMN_GAP = '  ';
@@ -35,7 +35,7 @@ const LABELS: Readonly<Record<CellState, string>> = {
   unknown: '-',
 };
 
-/** The matrix as lines for a terminal: a heading, one row per agent, then what is missing and why. */
+/** Renders the matrix as terminal lines: a header, one row per agent, and a list of problems. */
 export function renderMatrix(matrix: Matrix, options: RenderOptions): string[] {
   const paint = (style: Parameters<typeof styleText>[0], text: string): string => {
     return options.color ? styleText(style, text, { validateStream: false }) : text;
@@ -85,7 +85,7 @@ function label(cell: Cell | undefined): string {
   return LABELS[cell.state] + via + open;
 }
 
-/** One line each for everything that keeps the matrix from being complete, or the one line that it is. */
+/** Returns one line per problem, or a single success line if there are none. */
 function notes(matrix: Matrix): { readonly text: string; readonly good: boolean }[] {
   const problems = [
     ...(matrix.registryConnected ? [] : [`${printable(matrix.answeredBy)} has no registry: membership may be old`]),
@@ -105,35 +105,11 @@ function notes(matrix: Matrix): { readonly text: string; readonly good: boolean 
   return [{ text: `every live root proxy is claimed by every leaf cluster`, good: true }];
 }
 
-/** Why no agent of a leaf cluster holds a root proxy: `p2: a1 refused, next dial in 2 s`. */
+/** Explains why no agent of a leaf cluster has claimed a root proxy, such as `p2: a1 is seeking`. */
 export function explainUnclaimed({ agents }: LeafRows, proxy: string): string {
   const views = agents.flatMap(({ cells }) => cells.filter((cell) => cell.proxy === proxy));
   const reasons = views.map(({ agent, state, why }) => {
     return `${printable(agent)} ${why === '' ? (state === 'unknown' ? 'has not heard of it' : `is ${state}`) : printable(why)}`;
   });
   return `${printable(proxy)}: ${reasons.join('; ')}`;
-}
-
-/** 12 ms, 3.4 s, 5 min, 7 h, 2 d */
-export function duration(ms: number): string {
-  if (ms < 1_000) return `${Math.max(0, Math.round(ms))} ms`;
-  if (ms < 10_000) return `${(ms / 1_000).toFixed(1)} s`;
-  if (ms < 120_000) return `${Math.round(ms / 1_000)} s`;
-  if (ms < 2 * 3_600_000) return `${Math.round(ms / 60_000)} min`;
-  if (ms < 48 * 3_600_000) return `${Math.round(ms / 3_600_000)} h`;
-  return `${Math.round(ms / 86_400_000)} d`;
-}
-
-/** Columns as wide as their widest cell, two spaces between; trailing spaces removed. Cells must be printable text. */
-export function table(rows: readonly (readonly string[])[]): string[] {
-  const widths: number[] = [];
-  for (const row of rows) {
-    for (const [column, cell] of row.entries()) widths[column] = Math.max(widths[column] ?? 0, cell.length);
-  }
-  return rows.map((row) =>
-    row
-      .map((cell, column) => cell.padEnd(widths[column] ?? 0))
-      .join('  ')
-      .trimEnd(),
-  );
 }

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { startTelemetry } from '@xylem/service';
-import { Outage } from './journal.ts';
+import { Outage } from './recorder.ts';
 
 test('an agent that reaches no root proxy says so once with a remedy, then with each tenfold count; and when it does, at every log level', async () => {
   const lines: string[] = [];

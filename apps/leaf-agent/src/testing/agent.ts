@@ -1,7 +1,7 @@
 import { createServer } from 'node:net';
 import type { Server, Socket } from 'node:net';
-import { start } from '../compose.ts';
-import type { AgentOverrides, RunningAgent } from '../compose.ts';
+import { start } from '../app.ts';
+import type { AgentOverrides, RunningAgent } from '../app.ts';
 import { loadAgentConfig } from '../config.ts';
 import type { AgentConfig } from '../config.ts';
 import { DOMAIN, Mailbox } from './root.ts';

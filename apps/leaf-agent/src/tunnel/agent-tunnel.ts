@@ -1,39 +1,50 @@
 import { Liveness, Pings } from '@xylem/control';
-import type { FenceMark, LeafCloseReason, PingHost, RootCloseReason } from '@xylem/control';
+import type { AgentRunner, FenceMark, LeafCloseReason, PingHost, RootCloseReason } from '@xylem/control';
 import type { Instant, TunnelId } from '@xylem/base';
 import { carry } from '@xylem/wire';
 import type { tunnel } from '@xylem/wire';
 import { randomBytes } from 'node:crypto';
 import { setTimeout as delay } from 'node:timers/promises';
 import { SYSTEM_CLOCK, SYSTEM_RANDOM } from '@xylem/service';
-import type { DiscoveryAgent } from '../discovery/agent.ts';
 import { Suspicion } from '../trust/gossip-admission.ts';
 import type { Attached } from './attach.ts';
-import { TunnelDials } from './dials.ts';
-import type { CarryingPorts } from './dials.ts';
+import { TunnelDials } from './dial-handler.ts';
+import type { CarryingPorts } from './dial-handler.ts';
 import type { Lanes } from './lanes.ts';
 
 export type ControlMessage = NonNullable<tunnel.AttachResponse['kind']>;
-/** What concerns discovery; liveness and dials are handled by the tunnel itself. */
+/** Control messages that are passed on to discovery. The tunnel handles liveness and lane requests itself. */
 export type DiscoveryMessage = Extract<
   ControlMessage,
   { $case: 'claimGranted' | 'claimRecorded' | 'claimHeld' | 'discoveryRequest' | 'drain' }
 >;
 
 export interface TunnelEnd {
-  /** A GOODBYE was said, by either side. */
+  /** Whether either side sent GOODBYE. */
   readonly graceful: boolean;
-  /** One line for a person. */
+  /** Human-readable reason, on one line. */
   readonly reason: string;
-  /** Of the root proxy's GOODBYE. */
+  /** Reason code in the root proxy's GOODBYE, if it sent one. */
   readonly said?: RootCloseReason | undefined;
+}
+
+/** Callbacks through which a tunnel reports to the agent that opened it. */
+export interface TunnelOwner {
+  readonly runner: Pick<AgentRunner, 'whyStale'>;
+  received(tunnel: AgentTunnel, message: DiscoveryMessage): void | Promise<void>;
+  rejected(tunnel: AgentTunnel, detail: string): void;
+  renewalDue(trustGeneration: number): void;
+  policyTold(tunnel: AgentTunnel, statement: string): Promise<void>;
+  pinged(roundTripMs: number): void;
+  silent(tunnel: AgentTunnel, silentMs: number): void;
+  ended(tunnel: AgentTunnel, end: TunnelEnd): void;
 }
 
 const { Reason } = carry;
 
-/** By so much a dial may be later than a message that was sent behind it on the control stream. */
+/** How long to wait for dials that were sent on a lane before a control message but arrive after it. */
 const LAST_DIALS_MS = 500;
-/** How long GOODBYE and resets may take to leave before the connection is closed. */
+/** Time allowed for GOODBYE and resets to be flushed before the connection is closed. */
 const GOODBYE_GRACE_MS = 1_000;
 
 const GOODBYE_REASON: Readonly<Record<LeafCloseReason, carry.Reason>> = {
@@ -46,22 +57,22 @@ const GOODBYE_REASON: Readonly<Record<LeafCloseReason, carry.Reason>> = {
 };
 
 /**
- * One tunnel from its welcome to its end: reads the control stream, answers and sends PINGs, carries connections, and
- * closes in order: drain announced, connections finished, GOODBYE last.
+ * An established tunnel to one root proxy. It reads the control stream, exchanges PINGs and tracks the tunnel's
+ * connections. A graceful close announces the drain, waits for connections to finish and then sends GOODBYE.
  */
 export class AgentTunnel implements PingHost {
   readonly id: TunnelId;
   readonly attached: Attached;
   readonly connections: TunnelDials;
   readonly pings: Pings;
-  /** Bound the cost of a root proxy that sends false statements. */
+  /** Backoff timers that limit the CPU time spent verifying invalid statements from this root proxy. */
   readonly suspicions = { gossip: new Suspicion(), policy: new Suspicion() };
-  readonly #agent: DiscoveryAgent;
+  readonly #agent: TunnelOwner;
   readonly #lanes: Lanes;
   #goodbye: TunnelEnd | undefined;
-  /** The PING whose PONG shows that the proxy has read everything before it. */
+  /** Outstanding barrier PING. Its PONG confirms that the root proxy has read all earlier messages. */
   #barrier: { readonly nonce: bigint; readonly passed: () => void } | undefined;
-  /** Resolves with the tunnel's end, so that nothing waits longer than it lives. */
+  /** Resolves when the tunnel closes, which cuts short any wait in a drain. */
   readonly #over = Promise.withResolvers<void>();
   /** The last keepalive PING, until it is answered. */
   #ping: { readonly nonce: bigint; readonly sentAt: number } | undefined;
@@ -69,7 +80,7 @@ export class AgentTunnel implements PingHost {
   #closing = false;
   #ended = false;
 
-  constructor(id: TunnelId, attached: Attached, carrying: CarryingPorts, agent: DiscoveryAgent) {
+  constructor(id: TunnelId, attached: Attached, carrying: CarryingPorts, agent: TunnelOwner) {
     this.id = id;
     this.attached = attached;
     this.connections = new TunnelDials(carrying, this);
@@ -94,7 +105,7 @@ export class AgentTunnel implements PingHost {
     this.#send({ $case: 'offer', value: { nodes } });
   }
 
-  /** Says GOODBYE and closes; with a deadline, open connections may finish first. Idempotent. */
+  /** Sends GOODBYE and closes the tunnel. Open connections have until `deadline`, if set, to finish. Idempotent. */
   close(reason: LeafCloseReason, deadline: Instant | undefined): void {
     if (this.#closing || this.#ended) return;
     this.#closing = true;
@@ -108,7 +119,7 @@ export class AgentTunnel implements PingHost {
     const late = Promise.withResolvers<void>();
     const timer = setTimeout(late.resolve, leftMs);
     await Promise.race([this.#proxyCaughtUp(), late.promise, this.#over.promise]);
-    // Dials that were on their way when the proxy read of the drain come on lanes, and its answer on the tunnel.
+    // The PONG arrives on the control stream, but dials sent before the drain may still be in flight on lanes.
     await Promise.race([this.#lanes.opened(this.attached.proxy), late.promise, this.#over.promise]);
     await Promise.race([delay(LAST_DIALS_MS), late.promise, this.#over.promise]);
     await Promise.race([this.connections.drained(), late.promise, this.#over.promise]);
@@ -117,7 +128,7 @@ export class AgentTunnel implements PingHost {
     this.#leave(reason);
   }
 
-  /** Resolves when the proxy has read everything that was sent so far, and everything it sent before that was read here. */
+  /** Resolves after a PING round trip, when each side has read everything that the other sent before it. */
   #proxyCaughtUp(): Promise<void> {
     return new Promise((passed) => {
       const nonce = randomBytes(8).readBigUInt64BE();
@@ -135,7 +146,7 @@ export class AgentTunnel implements PingHost {
     setTimeout(() => this.#end({ graceful: true, reason }), GOODBYE_GRACE_MS).unref();
   }
 
-  /** Ends at once, whatever the root proxy does: its certificate was revoked. */
+  /** Closes the tunnel without draining, because the root proxy's certificate was revoked. */
   disown(detail: string): void {
     if (this.#ended) return;
     this.connections.abortAll('tunnel-lost', `the root proxy is trusted no more: ${detail}`);
@@ -160,13 +171,13 @@ export class AgentTunnel implements PingHost {
     );
   }
 
-  /** Nothing more is read until this has resolved: gossip keeps its order. */
+  /** Handles one control message. The caller awaits the result before reading on, which keeps gossip in order. */
   #receive({ kind }: tunnel.AttachResponse): void | Promise<void> {
     if (kind?.$case === 'pong' && kind.value.nonce === this.#barrier?.nonce) return this.#barrier.passed();
     if (kind?.$case === 'pong') this.#measure(kind.value.nonce);
     if (kind?.$case === 'ping' || kind?.$case === 'pong') return this.pings.received(kind.$case, kind.value.nonce);
     this.pings.receivedOther();
-    // A kind of message that a later version knows.
+    // Ignore message types that were added in a later protocol version.
     if (kind === undefined) return;
     switch (kind.$case) {
       case 'laneWanted':
@@ -207,7 +218,7 @@ export class AgentTunnel implements PingHost {
     this.attached.stream.send({ kind });
   }
 
-  /** The one ending: everything that still ran on the connection is lost with it. */
+  /** Tears the tunnel down and aborts its remaining dials and lanes. Every close path ends here. */
   #end(end: TunnelEnd): void {
     if (this.#ended) return;
     this.#ended = true;

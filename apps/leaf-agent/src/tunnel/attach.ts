@@ -15,11 +15,11 @@ import { PROTOCOL_VERSIONS } from '../version.ts';
 
 export type ControlStream = MessageStream<tunnel.AttachRequest, tunnel.AttachResponse>;
 
-/** A tunnel that the proxy welcomed. */
+/** A tunnel connection whose hello/welcome handshake has completed. */
 export interface Attached {
   readonly channel: GrpcChannel;
   readonly stream: ControlStream;
-  /** What follows the welcome. */
+  /** Control messages that follow the welcome. */
   readonly messages: AsyncIterator<tunnel.AttachResponse>;
   readonly proxy: ProxyId;
   readonly incarnation: Incarnation;
@@ -35,33 +35,33 @@ export type AttachResult =
 export interface AttachOptions {
   /** The load balancer's host:port. */
   readonly root: string;
-  /** The way there. */
+  /** HTTP proxy through which to reach the load balancer, if any. */
   readonly proxy: HttpProxy | undefined;
   readonly domain: string;
   readonly tls: TlsSource;
-  /** The clock is read when it is said. */
+  /** The hello to send. `clockMs` is filled in at the time of sending. */
   readonly hello: Omit<tunnel.AgentHello, 'clockMs'>;
-  /** The reason to refuse the root proxy with this certificate; undefined when the agent may use it. */
+  /** Returns the reason to reject the root proxy's certificate, or undefined if it is acceptable. */
   readonly refusal: (peer: StreamPeer | undefined) => string | undefined;
-  /** The root proxy refuses this certificate. A newer certificate may help. */
+  /** Called when the root proxy rejects the agent's certificate, so that the agent can renew it. */
   readonly denied: () => void;
-  /** For everything up to the welcome. */
+  /** Timeout for the whole attempt, up to receiving the welcome. */
   readonly timeoutMs: number;
   readonly signal: AbortSignal;
 }
 
-/** gRPC's code. */
+/** gRPC status code. */
 const PERMISSION_DENIED = 7;
-/** Connecting takes at most this part of the whole; the proxy's answer gets the rest. */
+/** Fraction of the timeout allowed for connecting. The rest is left for the root proxy's welcome. */
 const CONNECT_SHARE = 0.75;
-/** Jittered up to twice as long. A busy root proxy has handshakes for 5 s in its line, and would send an earlier try away again. */
+/** Retry delay, jittered up to 2x. A busy root proxy has 5 s of handshakes queued and would reject an earlier retry. */
 const BUSY_RETRY_MS = 6_000;
-/** Pings outside of this are a mistake at the other end. */
+/** Accepted range for the ping interval and liveness timeout in a welcome. */
 const PING_LIMITS_MS = { min: 10, max: 600_000 } as const;
 
 /**
- * One discovery dial: exactly one TCP connection to the balancer, TLS with the target's name, hello, welcome. Never
- * rejects, and always answers within `timeoutMs`; on failure the connection is closed.
+ * Opens a tunnel: makes exactly one TCP connection to the load balancer, names the target root proxy in the TLS server
+ * name, sends the hello and reads the welcome. Resolves within `timeoutMs`, and closes the connection on failure.
  */
 export async function attach(options: AttachOptions): Promise<AttachResult> {
   const { wantedProxy } = options.hello;
@@ -69,7 +69,7 @@ export async function attach(options: AttachOptions): Promise<AttachResult> {
     address: options.root,
     proxy: options.proxy,
     tls: options.tls,
-    // A name server that is silent must not take the threads that files and keys need.
+    // This resolver avoids getaddrinfo, so a slow DNS server cannot block the thread pool used for file I/O and crypto.
     resolve: systemResolver,
     serverName: wantedProxy === '' ? options.domain : `${wantedProxy}.${options.domain}`,
     timeoutMs: Math.ceil(options.timeoutMs * CONNECT_SHARE),
@@ -116,7 +116,7 @@ async function handshake(
 
 type Welcome = Omit<Attached, 'channel' | 'stream' | 'messages'>;
 
-/** Checks the welcome against the verified certificate. Returns what is wrong as text. */
+/** Validates the welcome against the verified certificate. Returns an error message if it is invalid. */
 function readWelcome(welcome: tunnel.ProxyWelcome, identity: string): Welcome | string {
   const { version, proxy, incarnation, via, pingIntervalMs, deadAfterMs } = welcome;
   if (version < PROTOCOL_VERSIONS.min || version > PROTOCOL_VERSIONS.max) {
@@ -132,7 +132,7 @@ function readWelcome(welcome: tunnel.ProxyWelcome, identity: string): Welcome | 
   return { proxy, incarnation, via: via === '' ? undefined : via, pingIntervalMs, deadAfterMs };
 }
 
-/** The root proxy that the certificate speaks for, or a text that no proxy is named. */
+/** Returns the root proxy ID in the peer certificate, or a description of the identity if it is not a root proxy. */
 function identityOf(channel: GrpcChannel, domain: string): string {
   const identity = parseIdentity(channel.peer?.uris ?? [], domain);
   if (identity.kind === 'proxy') return identity.proxy;
@@ -161,7 +161,7 @@ function connectFailure(error: unknown): AttachResult {
   }
 }
 
-/** A root proxy that can begin no more handshakes says so by a TLS alert in the clear: no evidence of who was reached. */
+/** Detects the plaintext TLS alert that an overloaded root proxy sends. The alert does not authenticate the sender. */
 function isBusy(cause: unknown): boolean {
   return cause instanceof Error && 'code' in cause && cause.code === 'ERR_SSL_TLSV1_ALERT_INTERNAL_ERROR';
 }

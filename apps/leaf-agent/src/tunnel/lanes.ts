@@ -5,48 +5,52 @@ import type { Lane, StreamPeer } from '@xylem/connection';
 import type { HttpProxy } from '@xylem/net';
 import { parseIdentity } from '@xylem/trust/pki';
 import type { TlsSource } from '@xylem/trust/pki';
+import type { carry } from '@xylem/wire';
 import { systemResolver } from '../nodes/resolve.ts';
-import type { TunnelDials } from './dials.ts';
 
-type Dials = Pick<TunnelDials, 'dial'>;
+/** Serves the dials of one tunnel. */
+interface Dials {
+  /** Returns true if the lane now forwards a connection. */
+  dial(lane: Lane, open: carry.Open): Promise<boolean>;
+}
 
 export interface LanesOptions {
   /** The load balancer's host:port. */
   readonly root: string;
-  /** The way there. */
+  /** HTTP proxy through which to reach the load balancer, if any. */
   readonly proxy: HttpProxy | undefined;
   readonly domain: string;
   readonly tls: TlsSource;
-  /** The reason to refuse the root proxy with this certificate; undefined when the agent may use it. */
+  /** Returns the reason to reject the root proxy's certificate, or undefined if it is acceptable. */
   readonly refusal: (peer: StreamPeer | undefined) => string | undefined;
 }
 
-/** A root proxy with a tunnel of this agent. */
+/** Lane state for one root proxy to which this agent has a tunnel. */
 interface Reached {
-  /** By the agent's own name of each tunnel. */
+  /** Dial handlers, keyed by the tunnel ID that the agent assigned. */
   readonly tunnels: Map<string, Dials>;
-  /** Lanes without a connection. */
+  /** Idle lanes. */
   readonly free: Set<Lane>;
   readonly opening: Set<Promise<void>>;
-  /** Lanes that were asked for and are not being opened yet. */
+  /** Number of requested lanes that the agent has not started to open. */
   wanted: number;
 }
 
 const OPEN_TIMEOUT_MS = 5_000;
 const RETRY_MS = 200;
-/** Without a name, so many attempts may land elsewhere. */
+/** Attempt limit per lane. A connection without a server name may reach a different root proxy each time. */
 const MAX_ATTEMPTS = 32;
-/** Free lanes to one root proxy, those that are being opened included: whatever it asks for, they cost 15 MB. */
+/** Limit on idle and opening lanes per root proxy. It caps their memory at about 15 MB. */
 const MAX_FREE = 256;
 const WELCOME_MS = 2_000;
-/** The root proxy closes a lane that it does not need long before this. */
+/** Idle timeout for a lane. The root proxy normally closes unused lanes much sooner. */
 const QUIET_MS = 180_000;
 
-/** Opens a lane whenever a root proxy wants one, and serves the dials that come on it, one after the other. */
+/** Opens lanes when root proxies request them, and serves the dials on each lane one at a time. */
 export class Lanes {
   readonly #options: LanesOptions;
   readonly #reached = new Map<string, Reached>();
-  /** Emits the name of each new tunnel. */
+  /** Emits the ID of each new tunnel as an event name. */
   readonly #opened = new EventEmitter().setMaxListeners(MAX_FREE);
   #looksForDirect = false;
 
@@ -61,7 +65,7 @@ export class Lanes {
     this.#opened.emit(tunnelId);
   }
 
-  /** Free lanes go with the last tunnel to their root proxy. */
+  /** Removes a tunnel. If it was the last one to its root proxy, also closes that root proxy's idle lanes. */
   tunnelClosed(proxy: string, tunnelId: string): void {
     const reached = this.#reached.get(proxy);
     reached?.tunnels.delete(tunnelId);
@@ -70,7 +74,7 @@ export class Lanes {
     for (const lane of reached.free) lane.close();
   }
 
-  /** The root proxy has a dial and no free lane. */
+  /** Handles a root proxy's request for one more lane. */
   wanted(proxy: string): void {
     const reached = this.#reached.get(proxy);
     if (reached === undefined) return;
@@ -78,7 +82,7 @@ export class Lanes {
     this.#openWanted(proxy, reached);
   }
 
-  /** Resolves when the lanes that the root proxy wanted until now are open, or failed. */
+  /** Resolves when all lanes currently being opened to the root proxy have opened or failed. */
   async opened(proxy: string): Promise<void> {
     await Promise.all([...(this.#reached.get(proxy)?.opening ?? [])]);
   }
@@ -94,21 +98,21 @@ export class Lanes {
 
   async #open(proxy: string): Promise<void> {
     const isNamed = this.#reached.size > 1;
-    // A named lane gets there at once, but another root proxy may have to relay it.
+    // A lane with a server name always reaches its target but may be relayed, so also try for a direct one.
     if (isNamed) void this.#lookForDirect();
     const giveUpAt = performance.now() + OPEN_TIMEOUT_MS;
-    // Without a name the next attempt may reach another root proxy.
+    // Without a server name, the load balancer may pick another root proxy, so retry until it picks this one.
     for (let attempt = 0; attempt < MAX_ATTEMPTS && this.#reached.has(proxy); attempt += 1) {
       const leftMs = giveUpAt - performance.now();
       if (leftMs < 1) return;
       const reached = await this.#openOne(isNamed ? proxy : undefined, leftMs);
       if (reached === proxy) return;
-      // While root proxies are replaced, the balancer may have none for a moment.
+      // During a rolling replacement, the load balancer may briefly have no healthy backend.
       if (reached === undefined) await pause(RETRY_MS);
     }
   }
 
-  /** Opens one lane without a name, which no root proxy relays, for whichever root proxy it reaches. */
+  /** Opens one lane without a server name. It is never relayed, and serves whichever root proxy it reaches. */
   async #lookForDirect(): Promise<void> {
     if (this.#looksForDirect) return;
     this.#looksForDirect = true;
@@ -116,15 +120,15 @@ export class Lanes {
     this.#looksForDirect = false;
   }
 
-  /** Returns the root proxy that the lane has reached and now is served for; undefined when there is none. */
+  /** Opens a lane and starts serving it. Returns the ID of the root proxy that it reached, or undefined on failure. */
   async #openOne(named: string | undefined, timeoutMs: number): Promise<string | undefined> {
     const { root, proxy: httpProxy, domain, tls, refusal } = this.#options;
-    // The balancer may choose a frozen root proxy, and another one for the second attempt.
+    // List the address twice: if the load balancer picks an unresponsive root proxy, the second attempt may avoid it.
     const address = [root, root];
     const serverName = named === undefined ? domain : `${named}.${domain}`;
     const resolve = systemResolver;
     const options = { address, proxy: httpProxy, tls, serverName, resolve, timeoutMs: Math.ceil(timeoutMs) };
-    // The dial that waits for the lane tells of the failure.
+    // The error is dropped here because the dial that is waiting for the lane reports the failure.
     const opened = await openLane(options).catch(() => undefined);
     if (opened === undefined) return undefined;
     const { lane, peer } = opened;
@@ -152,7 +156,7 @@ export class Lanes {
     if (message.$case !== 'open') return lane.fail('protocol-error', 'a dial begins by open');
     this.#openWanted(proxy, reached);
     const { tunnelId = '' } = message.value.claim ?? {};
-    // A dial may be faster than the welcome of its tunnel, which comes on another connection.
+    // A dial can arrive before its tunnel's welcome, because the two use different connections.
     if (!reached.tunnels.has(tunnelId)) {
       await once(this.#opened, tunnelId, { signal: AbortSignal.timeout(WELCOME_MS) }).catch(() => undefined);
     }
@@ -164,7 +168,7 @@ export class Lanes {
     } else if (await dials.dial(lane, message.value)) {
       return done;
     }
-    // A turn of the event loop for each: thousands of dials that are refused at once fit into one read.
+    // Yield to the event loop after each rejected dial, because a single read can contain thousands of them.
     await turnOver();
   }
 }

@@ -1,7 +1,8 @@
 import { isProxyName } from '@xylem/base';
 import type { InstanceNonce, ProxyId } from '@xylem/base';
 import type { RegistryRefusal } from '../proxy/registry-types.ts';
-import { isAddress, isInstanceNonce } from './types.ts';
+import { isInstanceNonce } from './records.ts';
+import { isAddress } from './types.ts';
 import type { Hello, SessionIdentity } from './types.ts';
 
 /** Version of the session protocol spoken here. */

@@ -1,7 +1,6 @@
 import { isName, isProxyName } from '@xylem/base';
 import type { AgentId, InstanceNonce, LeafId, ProxyId } from '@xylem/base';
 import type { ClaimKey } from '../proxy/registry-types.ts';
-import { isInstanceNonce } from './types.ts';
 
 /** Who attends a root proxy: one session of one replica. */
 export interface Attendance {
@@ -109,4 +108,10 @@ export function parseKey(key: string): ParsedKey {
       return { kind: 'claim', claim: { leaf: leaf as LeafId, proxy: proxy as ProxyId } };
   }
   return { kind: 'foreign' };
+}
+
+const NONCE = /^[A-Za-z0-9._:-]{1,64}$/;
+
+export function isInstanceNonce(text: string): boolean {
+  return NONCE.test(text);
 }

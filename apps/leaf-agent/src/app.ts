@@ -27,7 +27,7 @@ import type { Resolver } from './nodes/resolve.ts';
 import { HostKeys } from './nodes/host-keys.ts';
 import { NodeList } from './nodes/list.ts';
 import { machineFingerprint } from './nodes/machine.ts';
-import { DialTelemetry } from './telemetry/dials.ts';
+import { DialTelemetry } from './telemetry/dial-telemetry.ts';
 import { DialAdmission } from './trust/dial-admission.ts';
 import { KnownPolicy } from './trust/leaf-policy.ts';
 import { Lanes } from './tunnel/lanes.ts';

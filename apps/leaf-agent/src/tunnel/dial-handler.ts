@@ -1,5 +1,6 @@
 import { Connection, outcomeToWire, SocketSide } from '@xylem/connection';
 import type { DialOutcome, Lane, LastingConnections, LastingSide, Side } from '@xylem/connection';
+import type { FenceMark, Pings } from '@xylem/control';
 import { signHostKey } from '@xylem/trust/pki';
 import type { TlsMaterial } from '@xylem/trust/pki';
 import { isPort, isUdp } from '@xylem/base';
@@ -9,12 +10,11 @@ import type { ConnectOptions, NodeRefusal } from '../nodes/connect.ts';
 import type { HostKeys } from '../nodes/host-keys.ts';
 import type { NodeList, NodeLookup } from '../nodes/list.ts';
 import type { Resolver } from '../nodes/resolve.ts';
-import type { DialRecord, DialTelemetry } from '../telemetry/dials.ts';
+import type { DialRecord, DialTelemetry } from '../telemetry/dial-telemetry.ts';
 import type { DialAdmission } from '../trust/dial-admission.ts';
-import type { AgentTunnel } from './agent-tunnel.ts';
 import type { Lanes } from './lanes.ts';
 
-/** What every tunnel of an agent shares for carrying connections. */
+/** Dependencies for serving dials, shared by all tunnels of an agent. */
 export interface CarryingPorts {
   readonly leaf: string;
   /** The agent's own name, for the outcome's `via`. */
@@ -23,40 +23,47 @@ export interface CarryingPorts {
   readonly admission: DialAdmission;
   readonly telemetry: DialTelemetry;
   readonly lanes: Lanes;
-  /** They outlive the tunnel. */
+  /** Resumable connections, which outlive any one tunnel. */
   readonly lasting: LastingConnections;
   readonly hostKeys: HostKeys;
-  /** The agent's own certificate and key, as they are now. */
+  /** Returns the agent's current certificate and key. */
   readonly own: () => TlsMaterial;
   readonly maxConnectionsPerTunnel: number;
-  /** Default: the system's. */
+  /** DNS resolver for node addresses. Defaults to the system resolver. */
   readonly resolve?: Resolver;
 }
 
-/** A node was reached for the owner of a dial, or is connected already. */
+/** The tunnel whose dials are being served. */
+interface ParentTunnel {
+  readonly attached: { readonly proxy: string };
+  readonly pings: Pings;
+  whyStale(mark: FenceMark): string | undefined;
+}
+
+/** A successful dial: either a new connection to the node or a resumed one. */
 type Reached =
   | { readonly kind: 'connected'; readonly side: Side; readonly owner: string; readonly id: string }
   | { readonly kind: 'resumed'; readonly side: LastingSide; readonly receivedBytes: number };
 
-/** Budget of a dial whose request names none, and the greatest one. */
+/** Connect timeout for a dial that does not specify one. */
 const DEFAULT_TIMEOUT_MS = 10_000;
 const MAX_TIMEOUT_MS = 60_000;
-/** For logs. */
+/** Valid connection IDs are printable ASCII, because they are written to logs. */
 const CONNECTION_ID = /^[\x21-\x7e]{1,128}$/;
 
-/** The dials of one tunnel, and the connections that its lanes carry. */
+/** Serves the dials of one tunnel and tracks the resulting connections. */
 export class TunnelDials {
   readonly #ports: CarryingPorts;
   readonly #proxy: string;
-  readonly #tunnel: AgentTunnel;
-  /** Dials without an outcome yet. */
+  readonly #tunnel: ParentTunnel;
+  /** Dials in progress. */
   readonly #dialling = new Set<AbortController>();
-  /** Lanes with a connection. */
+  /** Lanes that are forwarding a connection. */
   readonly #open = new Set<Lane>();
   #idle: (() => void)[] = [];
   #aborted = false;
 
-  constructor(ports: CarryingPorts, tunnel: AgentTunnel) {
+  constructor(ports: CarryingPorts, tunnel: ParentTunnel) {
     this.#ports = ports;
     this.#proxy = tunnel.attached.proxy;
     this.#tunnel = tunnel;
@@ -66,7 +73,7 @@ export class TunnelDials {
     return this.#dialling.size + this.#open.size;
   }
 
-  /** Makes the connection that the root proxy asks for on a lane. False: there is none, and the root proxy was told why. */
+  /** Serves a dial request received on a lane. Returns false if the dial was rejected, failed or was cancelled. */
   async dial(lane: Lane, open: carry.Open): Promise<boolean> {
     if (!CONNECTION_ID.test(open.claim?.connection ?? '')) {
       return this.#refuse(lane, refused('invalid', 'the dial has no name for logs'));
@@ -107,8 +114,8 @@ export class TunnelDials {
   }
 
   /**
-   * Gives up every dial, and refuses later ones. `tunnel-lost`: the connections wait for their users, who come back over another tunnel.
-   * `shutdown`: they are reset.
+   * Aborts all dials and rejects new ones. With `tunnel-lost`, open connections stay resumable over another tunnel. With
+   * `shutdown`, they are reset.
    */
   abortAll(reason: 'tunnel-lost' | 'shutdown', detail: string): void {
     this.#aborted = true;
@@ -135,7 +142,7 @@ export class TunnelDials {
     return refused('overloaded', `the agent carries ${limit} connections for this root proxy already`);
   }
 
-  /** The own list comes first: no policy makes it longer. */
+  /** Authorizes the dial and connects. The node list is checked first, so no policy can grant an unlisted target. */
   async #connect(open: carry.Open, record: DialRecord, signal: AbortSignal): Promise<Reached | NodeRefusal> {
     const { target, timeoutMs, userRequest, recorded, resume } = open;
     const { nodes, admission, resolve } = this.#ports;
@@ -155,7 +162,7 @@ export class TunnelDials {
       const isPassing = verdict.cause === 'full' || verdict.cause === 'no-policy';
       return refused(isPassing ? 'overloaded' : 'denied', verdict.detail);
     }
-    // The tunnel may be closed since, for a root proxy that was revoked.
+    // The tunnel may have closed during authorization, for example because the root proxy was revoked.
     if (signal.aborted) return refused('tunnel-lost', 'the dial was given up');
     const { owner } = verdict;
     const begunBy = resume?.connection ?? userRequest?.signature?.nonce;
@@ -187,7 +194,7 @@ export class TunnelDials {
     return { kind: 'resumed', ...taken };
   }
 
-  /** What the user's SSH client is to know before the server says anything. */
+  /** Returns the node's signed SSH host key, if the client requested it. It is sent before the server's first bytes. */
   async #hostKeyFor(
     { target, userRequest }: carry.Open,
     { port, address }: Extract<NodeLookup, { kind: 'listed' }>,
@@ -203,7 +210,7 @@ export class TunnelDials {
   }
 
   #carry(lane: Lane, { side: node, owner, id }: Extract<Reached, { kind: 'connected' }>, record: DialRecord): void {
-    // The user waits for the answer, and for nothing else.
+    // Send the outcome before any bookkeeping, because the user is waiting for it.
     this.#answer(lane, 'connected', '');
     record.outcome('connected', '');
     const { lasting } = this.#ports;
@@ -218,7 +225,7 @@ export class TunnelDials {
     });
   }
 
-  /** The lane counts as one of this tunnel's until it is free or closed. */
+  /** Counts the lane as in use by this tunnel until it becomes idle or closes. */
   #occupy(lane: Lane): void {
     this.#open.add(lane);
     void lane.done().then(() => {

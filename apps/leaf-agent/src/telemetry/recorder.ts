@@ -31,7 +31,7 @@ import type { ProxyId, TunnelId } from '@xylem/base';
 import type { AuditLog } from '@xylem/trust/audit';
 import { EVENT } from '@xylem/service';
 import type { LogFields, Telemetry, Log } from '@xylem/service';
-import { traceFields } from './dials.ts';
+import { traceFields } from './dial-telemetry.ts';
 import { DiscoveryMetrics } from './discovery-metrics.ts';
 
 type EventOf<Type extends LeafEvent['type']> = Extract<LeafEvent, { type: Type }>;
