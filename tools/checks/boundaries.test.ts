@@ -15,7 +15,7 @@ const BREACHES: readonly Breach[] = [
   {
     what: 'a library that depends on a later one',
     changes: { 'libs/pool/package.json': manifest('pool', ['@fixture/link']) },
-    reported: /^libs\/pool\/package\.json: @fixture\/link comes later in docs\/ARCHITECTURE\.md$/m,
+    reported: /^libs\/pool\/package\.json: @fixture\/link comes later in docs\/internals\/architecture\.md$/m,
   },
   {
     what: 'an import of a library that is not declared',
@@ -40,7 +40,7 @@ const BREACHES: readonly Breach[] = [
   {
     what: 'a library that the docs do not list',
     changes: { 'libs/new/package.json': manifest('new') },
-    reported: /^docs\/ARCHITECTURE\.md: the table "Projects" has to list libs\/new$/m,
+    reported: /^docs\/internals\/architecture\.md: the table "Projects" has to list libs\/new$/m,
   },
 ];
 

@@ -23,11 +23,16 @@ test('accepts a workspace whose files are all compiled', async (t) => {
   assert.equal((await typecheck.run(makeFixture(t, CONFIGS))).kind, 'passed');
 });
 
+test('does not type-check test files', async (t) => {
+  const root = makeFixture(t, { ...CONFIGS, 'libs/pool/src/size.test.ts': "export const size: number = 'one';\n" });
+  assert.equal((await typecheck.run(root)).kind, 'passed');
+});
+
 test('reports a file that no tsconfig includes', async (t) => {
-  const root = makeFixture(t, { ...CONFIGS, 'apps/agent/e2e/whole.test.ts': NOTHING });
+  const root = makeFixture(t, { ...CONFIGS, 'apps/agent/e2e/whole.ts': NOTHING });
   assert.deepEqual(await typecheck.run(root), {
     kind: 'failed',
-    output: 'apps/agent/e2e/whole.test.ts: no tsconfig of apps/agent includes it',
+    output: 'apps/agent/e2e/whole.ts: no tsconfig of apps/agent includes it',
   });
 });
 

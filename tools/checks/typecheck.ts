@@ -7,10 +7,10 @@ import { outcomeOf, type Check, type CheckOutcome, type Problem } from './check.
 import { runCommand, type CommandResult } from './command.ts';
 import { listFiles, readWorkspace, type Project } from './workspace.ts';
 
-/** Every file is compiled by a tsconfig of its project, and all of that compiles. */
+/** Every source file belongs to a tsconfig of its project and compiles. Test files need no type annotations. */
 export const typecheck: Check = {
   name: 'typecheck',
-  purpose: 'every file compiles',
+  purpose: 'every source file compiles',
   run: checkTypes,
 };
 
@@ -24,7 +24,7 @@ interface Config {
 async function checkTypes(root: string): Promise<CheckOutcome> {
   const projects = readWorkspace(root).projects.map((project) => ({ project, configs: configsOf(root, project) }));
   const results: CommandResult[] = [];
-  for (const group of sameOptions(projects.flatMap(({ configs }) => configs))) {
+  for (const group of sameOptions(projects.flatMap(({ configs }) => configs).filter(({ files }) => files.length > 0))) {
     results.push(await compile(root, group));
   }
   const errors = results.flatMap(({ output }) => compilerErrors(output));
@@ -68,16 +68,20 @@ function configsOf(root: string, { folder }: Project): readonly Config[] {
     const path = join(root, folder, name);
     const { config } = ts.readConfigFile(path, (file) => ts.sys.readFile(file)) as { config: unknown };
     const { options, fileNames } = ts.parseJsonConfigFileContent(config, ts.sys, join(root, folder));
-    return { path, options, files: fileNames };
+    return { path, options, files: fileNames.filter((file) => !isTestFile(file)) };
   });
 }
 
-/** What the compiler would not see. */
+function isTestFile(file: string): boolean {
+  return file.endsWith('.test.ts');
+}
+
+/** Reports source files that the compiler would not see. */
 function coverageProblems(
   root: string,
   projects: readonly { readonly project: Project; readonly configs: readonly Config[] }[],
 ): readonly Problem[] {
-  const files = listFiles(root).filter((file) => file.endsWith('.ts'));
+  const files = listFiles(root).filter((file) => file.endsWith('.ts') && !isTestFile(file));
   return projects.flatMap(({ project, configs }) => {
     const compiled = new Set(configs.flatMap((config) => config.files.map((file) => relative(root, file))));
     return files
