@@ -20,7 +20,7 @@ import { createGzip } from 'node:zlib';
 
 import { bundleProgram, type Program } from './shipping/bundle.ts';
 import { makeExecutable, PLATFORMS, type Platform } from './shipping/executable.ts';
-import { makeInstaller, makeNpmPackage, makeSystemPackages, type Release } from './shipping/packages.ts';
+import { makeInstaller, makeNpmPackage, makeSystemPackages, writeLicences, type Release } from './shipping/packages.ts';
 
 const root = dirname(import.meta.dirname);
 /** Of each file that is shipped. */
@@ -83,6 +83,7 @@ async function main(): Promise<void> {
   const checksums = files.map(checksum).join('');
   writeFileSync(join(made.folder, 'SHA256SUMS'), checksums);
   makeInstaller(made, checksums);
+  writeLicences(root, made.folder);
   list(made.folder);
 }
 

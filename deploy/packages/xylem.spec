@@ -15,6 +15,8 @@ The command xylem, and the services of a root cluster and of leaf clusters.
 
 %files
 /usr/bin/xylem
+/usr/share/doc/xylem/LICENSE
+/usr/share/doc/xylem/THIRD-PARTY-NOTICES
 /usr/lib/systemd/system/xylem-*.service
 /usr/lib/sysusers.d/xylem.conf
 %dir /etc/xylem

@@ -25,6 +25,8 @@ const SHIPPED = [
   '/usr/lib/systemd/system/xylem-registry.service',
   '/usr/lib/systemd/system/xylem-root-proxy.service',
   '/usr/lib/sysusers.d/xylem.conf',
+  '/usr/share/doc/xylem/LICENSE',
+  '/usr/share/doc/xylem/THIRD-PARTY-NOTICES',
 ];
 
 test('packages for Debian and Fedora hold the executable, the units and the system users', () => {

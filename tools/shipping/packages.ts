@@ -14,6 +14,7 @@ import { basename, join } from 'node:path';
 
 import type { Program } from './bundle.ts';
 import type { Platform } from './executable.ts';
+import { thirdPartyNotices } from './notices.ts';
 import { run } from './run.ts';
 
 const ARCHITECTURES = {
@@ -50,6 +51,14 @@ function layOut(root: string, files: string, executable: string): void {
   const systemd = join(root, 'deploy', 'systemd');
   for (const unit of globSync('*.service', { cwd: systemd })) copyFileSync(join(systemd, unit), join(units, unit));
   copyFileSync(join(systemd, 'xylem.sysusers.conf'), join(files, 'usr/lib/sysusers.d/xylem.conf'));
+  writeLicences(root, join(files, 'usr/share/doc/xylem'));
+}
+
+/** Writes Xylem's licence and the third-party notices into `directory`. */
+export function writeLicences(root: string, directory: string): void {
+  mkdirSync(directory, { recursive: true, mode: 0o755 });
+  copyFileSync(join(root, 'LICENSE'), join(directory, 'LICENSE'));
+  writeFileSync(join(directory, 'THIRD-PARTY-NOTICES'), thirdPartyNotices(root));
 }
 
 function makeRpm({ root, version, folder }: Release, architecture: string, scratch: string, files: string): string {
@@ -92,6 +101,7 @@ export function makeNpmPackage({ root, version, folder }: Release, program: Prog
     const { description, license, engines } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8')) as Manifest;
     const manifest = { name: 'xylem', version, description, license, engines, bin: 'xylem.js' };
     writeFileSync(join(scratch, 'package.json'), JSON.stringify(manifest, undefined, 2));
+    writeLicences(root, scratch);
     mkdirSync(join(scratch, 'program'));
     for (const [name, text] of program) writeFileSync(join(scratch, 'program', name), text);
     copyFileSync(join(import.meta.dirname, 'npm.cjs'), join(scratch, 'xylem.js'));

@@ -1,0 +1,25 @@
+name: CI
+
+on:
+  push:
+    branches: [main]
+  pull_request:
+
+permissions:
+  contents: read
+
+jobs:
+  verify:
+    runs-on: ubuntu-latest
+    timeout-minutes: 60
+    # The tests install Debian packages and create network namespaces.
+    container:
+      image: node:24-bookworm
+      options: --privileged
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          # The compatibility suite builds earlier releases from history.
+          fetch-depth: 0
+      - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
+      - run: .ci/run
