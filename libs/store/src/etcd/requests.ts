@@ -6,6 +6,9 @@ import type { Endpoint, EtcdTls } from './endpoints.ts';
 import { failureOf } from './outcome.ts';
 import { header, keyValue, txnRequest, txnResult } from './translate.ts';
 
+const FIRST_PAGE_KEYS = 100;
+const PAGE_BYTES = 1024 * 1024;
+
 /**
  * Unary calls through etcd3. Its fault handling is off, because it repeats transactions whose outcome is unknown and
  * holds calls back for 5 s after three failures; its client spans one endpoint each, because it picks hosts at random
@@ -16,6 +19,8 @@ export class StoreRequests {
   readonly endpointCount: number;
   readonly #clients: Promise<readonly Etcd3[]>;
   readonly #ring: EndpointRing;
+  /** Most keys per range request. etcd has no limit in bytes, so this follows the size of the records read last. */
+  #pageKeys = FIRST_PAGE_KEYS;
   #closed = false;
 
   constructor(endpoints: readonly Endpoint[], tls: EtcdTls | undefined) {
@@ -31,12 +36,19 @@ export class StoreRequests {
     if (client === undefined || this.#closed)
       return { status: 'failed', cause: 'unavailable', detail: 'the store client is closed' };
     try {
-      const done = await execute(client, operation, { deadline: Date.now() + timeoutMs });
+      const request =
+        operation.type === 'range' && operation.limit > this.#pageKeys
+          ? { ...operation, limit: this.#pageKeys }
+          : operation;
+      const done = await execute(client, request, { deadline: Date.now() + timeoutMs });
+      if (done.result.type === 'range') this.#pageKeys = nextPageKeys(done.result);
       return { status: 'done', ...done };
     } catch (error) {
-      // etcd limits a range by the number of keys only, so a page of large records can exceed the message limit.
-      if (operation.type === 'range' && operation.limit > 1 && messageOf(error).includes('message larger than max')) {
-        return this.run({ ...operation, limit: Math.ceil(operation.limit / 4) }, timeoutMs);
+      if (operation.type === 'range' && this.#pageKeys > 1) {
+        // The page may have been too large for the message limit or for the deadline.
+        this.#pageKeys = Math.ceil(Math.min(this.#pageKeys, Math.max(1, operation.limit)) / 4);
+        if (operation.limit > 1 && messageOf(error).includes('message larger than max'))
+          return this.run(operation, timeoutMs);
       }
       const failure = failureOf(error, current.url);
       if (failure.status === 'unknown' || failure.cause === 'unavailable') this.#ring.failed(index);
@@ -68,6 +80,13 @@ export class StoreRequests {
     this.#closed = true;
     void this.#clients.then((clients) => clients.forEach((client) => client.close()));
   }
+}
+
+/** Returns how many keys of this page's average size fill `PAGE_BYTES`. The next list starts with a small page again. */
+function nextPageKeys({ kvs, more }: Extract<StoreResult, { readonly type: 'range' }>): number {
+  if (!more) return FIRST_PAGE_KEYS;
+  const bytes = kvs.reduce((sum, { key, value }) => sum + key.length + value.length, 1);
+  return Math.max(1, Math.floor((PAGE_BYTES * kvs.length) / bytes));
 }
 
 async function connect(endpoints: readonly Endpoint[], tls: EtcdTls | undefined): Promise<readonly Etcd3[]> {
