@@ -34,6 +34,8 @@ const WORDING: Readonly<Partial<Record<string, Wording>>> = {
   'user.ssh-refused': { denied: 'was refused an SSH login to' },
   'policy.set': { done: 'set the', failed: 'failed to set the' },
   'authority.rotated': { done: 'moved the CA rotation from', failed: 'failed to move the CA rotation from' },
+  'backup.created': { done: 'created a backup at', failed: 'failed to create a backup at' },
+  'backup.restored': { done: 'restored the backup' },
   'claim.granted': { done: 'started serving root proxy' },
   'claim.released': { done: 'released its claim at root proxy' },
   'dial.allowed': { done: 'connected to', failed: 'could not connect to' },
