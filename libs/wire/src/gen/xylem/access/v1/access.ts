@@ -28,16 +28,16 @@ export const protobufPackage = "xylem.access.v1";
 export const protobufFileName = "xylem/access/v1/access.proto";
 
 export interface ListNodesRequest {
-  /** Only this leaf cluster; empty for all. */
+  /** Filters by leaf cluster. Empty lists all of them. */
   leaf: string;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
 export interface ListNodesResponse {
   leaves: LeafNodes[];
-  /** Agents that are away, with the nodes that only they list. */
+  /** Offline agents, with the nodes that no connected agent offers. */
   absent: KnownAgent[];
-  /** host:port of the public port of every root proxy, for a client whose own is gone. */
+  /** Public address (host:port) of every root proxy, so that clients can fail over. */
   rootProxies: string[];
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
@@ -54,7 +54,7 @@ export interface GetStatusRequest {
 
 export interface GetStatusResponse {
   answeredBy: string;
-  /** Of the newest membership that the answering proxy has; 0 for none. */
+  /** Store revision of the responding root proxy's membership list, or 0 if it has none. */
   revision: bigint;
   /** False while the answering proxy has no session with a registry. */
   registryConnected: boolean;
@@ -78,39 +78,39 @@ export interface Stamp {
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
-/** An agent that was attached once, or has joined. */
+/** An agent that has joined or was connected before. */
 export interface KnownAgent {
   leaf: string;
   agent: string;
   nodes: Node[];
-  /** Since it was last known to be attached; 0 while it is. */
+  /** Time since the agent was last connected, or 0 while it is connected. */
   absentMs: bigint;
-  /** The root proxy that saw it last; empty: it joined and was never attached. */
+  /** The root proxy that it was last connected to. Empty if it never connected. */
   lastProxy: string;
-  /** How its last tunnel ended, in a few words. */
+  /** Short description of why its last tunnel closed. */
   detail: string;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
-/** What stands behind the answering root proxy: a registry, and its store. */
+/** Health of the registry and the store behind the responding root proxy. */
 export interface ControlPlane {
-  /** The registry that answers; empty for none. */
+  /** Name of the connected registry. Empty if none is reachable. */
   registry: string;
-  /** Why none answers. */
+  /** Why no registry is reachable. */
   detail: string;
-  /** For how long no registry has answered, and the store has not answered the registry; 0 while all is well. */
+  /** How long the registry and the store have been unreachable. Each is 0 while healthy. */
   registrySilentMs: bigint;
   storeSilentMs: bigint;
-  /** How much longer agents take new dials if it stays so. */
+  /** How much longer agents accept new dials if the outage continues. */
   dialsForMs: bigint;
-  /** The registry's clock against the answering root proxy's. */
+  /** Offset of the registry's clock from the responding root proxy's clock. */
   clockAheadMs: bigint;
-  /** Of the registry that answers. */
+  /** Problems reported by the connected registry. */
   problems: HealthProblem[];
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
-/** Something that a service cannot write. */
+/** A write failure that a service reports. */
 export interface HealthProblem {
   /** store, audit or backup */
   component: string;
@@ -129,7 +129,7 @@ export interface ProxyStatus {
   tunnels: TunnelStatus[];
   openConnections: number;
   registryConnected: boolean;
-  /** Unix time at this proxy, and the end of its certificate. */
+  /** This root proxy's clock and the expiry of its certificate, in Unix milliseconds. */
   clockMs: bigint;
   notAfterMs: bigint;
   problems: HealthProblem[];
@@ -150,7 +150,7 @@ export interface TunnelStatus {
   pool?:
     | PoolReport
     | undefined;
-  /** The agent's clock against this root proxy's, and the end of the agent's certificate (Unix time). */
+  /** Offset of the agent's clock from this root proxy's clock, and the expiry of the agent's certificate (Unix milliseconds). */
   clockAheadMs: bigint;
   notAfterMs: bigint;
   /** Time since the agent's clock was read. If absent, it was read when the tunnel was opened. */
@@ -163,16 +163,16 @@ export interface ListConnectionsRequest {
 }
 
 export interface ListConnectionsResponse {
-  /** The newest first. */
+  /** Sorted newest first. */
   connections: LiveConnection[];
-  /** Older ones that one answer has no room for. */
+  /** Number of older connections omitted because of the response size limit. */
   leftOut: number;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
-/** Asked for twice, it tells the bytes a second: those in between, by the difference of `age_ms`. */
+/** An open connection. To compute its throughput, divide the byte difference of two samples by their `age_ms` difference. */
 export interface LiveConnection {
-  /** As in logs and audit lines. */
+  /** The connection ID used in logs and audit events. */
   id: string;
   /** The root proxy that the user is connected to. */
   proxy: string;
@@ -197,21 +197,21 @@ export interface EndConnectionResponse {
 }
 
 export interface SearchAuditRequest {
-  /** Each of them occurs in a line, in capitals or not. */
+  /** A line matches if it contains every word, ignoring case. */
   words: string[];
-  /** Only lines from before; milliseconds since 1970, 0 for all. */
+  /** Returns only lines older than this Unix time in milliseconds. 0 means no limit. */
   beforeMs: bigint;
-  /** Lines that are enough. */
+  /** The search may stop once it has found this many lines. */
   enough: number;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
 export interface SearchAuditResponse {
-  /** JSON as it was written, the newest first. */
+  /** The original JSON lines, newest first. */
   lines: string[];
-  /** From then on no line is left out; 0: none at all. */
+  /** The results are complete from this time on. 0 means that the whole log was searched. */
   sinceMs: bigint;
-  /** Services that keep no audit file or do not answer, each with why. */
+  /** Services that have no audit file or did not respond, each with the reason. */
   silent: string[];
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
@@ -2251,8 +2251,8 @@ export const SearchAuditResponse: MessageFns<SearchAuditResponse> = {
 export type AccessServiceService = typeof AccessServiceService;
 export const AccessServiceService = {
   /**
-   * One connection to a node. First frame: open; the answer's first frame: outcome. Without a connection the call's status says why, too.
-   * A client that ends its side of the call has sent everything, with or without the frame `end`.
+   * Opens one connection to a node. The first request frame is `open` and the first response frame is `outcome`. A failed dial also
+   * sets the call's status. Closing the request stream half-closes the connection, with or without an `end` frame.
    */
   dial: {
     path: "/xylem.access.v1.AccessService/Dial" as const,
@@ -2263,7 +2263,7 @@ export const AccessServiceService = {
     responseSerialize: (value: Frame): Buffer => Buffer.from(Frame.encode(value).finish()),
     responseDeserialize: (value: Buffer): Frame => Frame.decode(value),
   },
-  /** The nodes that can be dialled now. */
+  /** Lists the nodes that can be dialled now. */
   listNodes: {
     path: "/xylem.access.v1.AccessService/ListNodes" as const,
     requestStream: false as const,
@@ -2273,7 +2273,7 @@ export const AccessServiceService = {
     responseSerialize: (value: ListNodesResponse): Buffer => Buffer.from(ListNodesResponse.encode(value).finish()),
     responseDeserialize: (value: Buffer): ListNodesResponse => ListNodesResponse.decode(value),
   },
-  /** The whole deployment as this root proxy and its peers see it. */
+  /** Returns the state of the deployment, as seen by this root proxy and its peers. */
   getStatus: {
     path: "/xylem.access.v1.AccessService/GetStatus" as const,
     requestStream: false as const,
@@ -2283,7 +2283,7 @@ export const AccessServiceService = {
     responseSerialize: (value: GetStatusResponse): Buffer => Buffer.from(GetStatusResponse.encode(value).finish()),
     responseDeserialize: (value: Buffer): GetStatusResponse => GetStatusResponse.decode(value),
   },
-  /** The caller's open connections at all root proxies; administrators see those of all users. */
+  /** Lists the caller's open connections on all root proxies. Administrators see the connections of all users. */
   listConnections: {
     path: "/xylem.access.v1.AccessService/ListConnections" as const,
     requestStream: false as const,
@@ -2295,7 +2295,7 @@ export const AccessServiceService = {
       Buffer.from(ListConnectionsResponse.encode(value).finish()),
     responseDeserialize: (value: Buffer): ListConnectionsResponse => ListConnectionsResponse.decode(value),
   },
-  /** Resets a connection at both ends. NOT_FOUND when the caller has none of that id. */
+  /** Resets a connection at both ends. Fails with NOT_FOUND if the caller has no connection with that ID. */
   endConnection: {
     path: "/xylem.access.v1.AccessService/EndConnection" as const,
     requestStream: false as const,
@@ -2306,7 +2306,7 @@ export const AccessServiceService = {
       Buffer.from(EndConnectionResponse.encode(value).finish()),
     responseDeserialize: (value: Buffer): EndConnectionResponse => EndConnectionResponse.decode(value),
   },
-  /** Audit lines of all root proxies and their registries, for administrators. */
+  /** Searches the audit logs of all root proxies and their registries. Administrators only. */
   searchAudit: {
     path: "/xylem.access.v1.AccessService/SearchAudit" as const,
     requestStream: false as const,
@@ -2320,31 +2320,31 @@ export const AccessServiceService = {
 
 export interface AccessServiceServer extends UntypedServiceImplementation {
   /**
-   * One connection to a node. First frame: open; the answer's first frame: outcome. Without a connection the call's status says why, too.
-   * A client that ends its side of the call has sent everything, with or without the frame `end`.
+   * Opens one connection to a node. The first request frame is `open` and the first response frame is `outcome`. A failed dial also
+   * sets the call's status. Closing the request stream half-closes the connection, with or without an `end` frame.
    */
   dial: handleBidiStreamingCall<Frame, Frame>;
-  /** The nodes that can be dialled now. */
+  /** Lists the nodes that can be dialled now. */
   listNodes: handleUnaryCall<ListNodesRequest, ListNodesResponse>;
-  /** The whole deployment as this root proxy and its peers see it. */
+  /** Returns the state of the deployment, as seen by this root proxy and its peers. */
   getStatus: handleUnaryCall<GetStatusRequest, GetStatusResponse>;
-  /** The caller's open connections at all root proxies; administrators see those of all users. */
+  /** Lists the caller's open connections on all root proxies. Administrators see the connections of all users. */
   listConnections: handleUnaryCall<ListConnectionsRequest, ListConnectionsResponse>;
-  /** Resets a connection at both ends. NOT_FOUND when the caller has none of that id. */
+  /** Resets a connection at both ends. Fails with NOT_FOUND if the caller has no connection with that ID. */
   endConnection: handleUnaryCall<EndConnectionRequest, EndConnectionResponse>;
-  /** Audit lines of all root proxies and their registries, for administrators. */
+  /** Searches the audit logs of all root proxies and their registries. Administrators only. */
   searchAudit: handleUnaryCall<SearchAuditRequest, SearchAuditResponse>;
 }
 
 export interface AccessServiceClient extends Client {
   /**
-   * One connection to a node. First frame: open; the answer's first frame: outcome. Without a connection the call's status says why, too.
-   * A client that ends its side of the call has sent everything, with or without the frame `end`.
+   * Opens one connection to a node. The first request frame is `open` and the first response frame is `outcome`. A failed dial also
+   * sets the call's status. Closing the request stream half-closes the connection, with or without an `end` frame.
    */
   dial(): ClientDuplexStream<Frame, Frame>;
   dial(options: Partial<CallOptions>): ClientDuplexStream<Frame, Frame>;
   dial(metadata: Metadata, options?: Partial<CallOptions>): ClientDuplexStream<Frame, Frame>;
-  /** The nodes that can be dialled now. */
+  /** Lists the nodes that can be dialled now. */
   listNodes(
     request: ListNodesRequest,
     callback: (error: ServiceError | null, response: ListNodesResponse) => void,
@@ -2360,7 +2360,7 @@ export interface AccessServiceClient extends Client {
     options: Partial<CallOptions>,
     callback: (error: ServiceError | null, response: ListNodesResponse) => void,
   ): ClientUnaryCall;
-  /** The whole deployment as this root proxy and its peers see it. */
+  /** Returns the state of the deployment, as seen by this root proxy and its peers. */
   getStatus(
     request: GetStatusRequest,
     callback: (error: ServiceError | null, response: GetStatusResponse) => void,
@@ -2376,7 +2376,7 @@ export interface AccessServiceClient extends Client {
     options: Partial<CallOptions>,
     callback: (error: ServiceError | null, response: GetStatusResponse) => void,
   ): ClientUnaryCall;
-  /** The caller's open connections at all root proxies; administrators see those of all users. */
+  /** Lists the caller's open connections on all root proxies. Administrators see the connections of all users. */
   listConnections(
     request: ListConnectionsRequest,
     callback: (error: ServiceError | null, response: ListConnectionsResponse) => void,
@@ -2392,7 +2392,7 @@ export interface AccessServiceClient extends Client {
     options: Partial<CallOptions>,
     callback: (error: ServiceError | null, response: ListConnectionsResponse) => void,
   ): ClientUnaryCall;
-  /** Resets a connection at both ends. NOT_FOUND when the caller has none of that id. */
+  /** Resets a connection at both ends. Fails with NOT_FOUND if the caller has no connection with that ID. */
   endConnection(
     request: EndConnectionRequest,
     callback: (error: ServiceError | null, response: EndConnectionResponse) => void,
@@ -2408,7 +2408,7 @@ export interface AccessServiceClient extends Client {
     options: Partial<CallOptions>,
     callback: (error: ServiceError | null, response: EndConnectionResponse) => void,
   ): ClientUnaryCall;
-  /** Audit lines of all root proxies and their registries, for administrators. */
+  /** Searches the audit logs of all root proxies and their registries. Administrators only. */
   searchAudit(
     request: SearchAuditRequest,
     callback: (error: ServiceError | null, response: SearchAuditResponse) => void,

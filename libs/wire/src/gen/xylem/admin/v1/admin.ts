@@ -38,8 +38,8 @@ export namespace Role {
 export const RotationStep = {
   ROTATION_STEP_UNSPECIFIED: 0,
   /**
-   * ROTATION_STEP_FORWARD - steady > trusted: a new root is made, and both are trusted. trusted > signing: the new one signs.
-   * signing > steady: the old one is gone.
+   * ROTATION_STEP_FORWARD - From steady to trusted, a new CA is created and both are trusted. From trusted to signing, the new CA starts to sign.
+   * From signing to steady, the old CA is removed.
    */
   ROTATION_STEP_FORWARD: 1,
   /** ROTATION_STEP_BACK - One phase back, at any time before the old root is gone. */
@@ -58,9 +58,9 @@ export interface AddTokenRequest {
   role: Role;
   /** For agents: the leaf cluster. */
   leaf: string;
-  /** Only this agent, root proxy or registry may use it; empty for any name. */
+  /** Restricts the token to the agent or root proxy of this name. Empty allows any name. */
   name: string;
-  /** 0: ten minutes. At most 24 hours. */
+  /** Defaults to ten minutes. The maximum is 24 hours. */
   ttlSeconds: number;
   /** Absent: the token works from any address. Older registries ignore this field, so check the one in the response. */
   sourceRanges?: SourceRanges | undefined;
@@ -75,7 +75,7 @@ export interface SourceRanges {
 }
 
 export interface AddTokenResponse {
-  /** The line for `xylem join`: docs/reference/protocol.md, "Enrolment". */
+  /** The join token for `xylem join`. See docs/reference/protocol.md, "Enrolment". */
   token: string;
   expiresAtMs: bigint;
   /** First 8 hex digits of the hash: names the token in lists and audit lines. */
@@ -124,14 +124,14 @@ export interface RemoveTokenResponse {
 export interface PutUserRequest {
   name: string;
   groups: string[];
-  /** Empty: keep the one there is; a new user without one can only come through single sign-on. */
+  /** Empty keeps the current password. A new user without a password can only use single sign-on. */
   password: string;
   disabled: boolean;
-  /** False: fail with ALREADY_EXISTS when the user is there. */
+  /** If false, the call fails with ALREADY_EXISTS for an existing user. */
   replace: boolean;
   /** With `replace`: leave the groups as they are. */
   keepGroups: boolean;
-  /** Absent: those there are. */
+  /** If absent, the current keys are kept. */
   sshKeys?: SshKeys | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
@@ -144,9 +144,9 @@ export interface SshKeys {
 }
 
 export interface PutUserResponse {
-  /** `sha256:<hex>` of the root certificate in force, for the user's first login. */
+  /** Fingerprint of the active CA certificate (`sha256:<hex>`), for the user's first login. */
   pin: string;
-  /** host:port where users log in; empty when the registry was not told. */
+  /** Address (host:port) where users log in. Empty if it is not configured. */
   root: string;
   /** For the administrator, one line each: for example, that the policy already names a new user. */
   warnings: string[];
@@ -158,9 +158,9 @@ export interface User {
   groups: string[];
   hasPassword: boolean;
   disabled: boolean;
-  /** Groups that the last single sign-on brought along and that still hold. */
+  /** Unexpired groups from the last single sign-on. */
   externalGroups: string[];
-  /** The OpenID provider that answers for the user; empty for none. */
+  /** The user's OpenID provider. Empty for a local user. */
   issuer: string;
   /** As in `authorized_keys`. */
   sshKeys: string[];
@@ -197,13 +197,13 @@ export interface RemoveUserResponse {
 }
 
 export interface GetPolicyRequest {
-  /** 0: the one in force. Earlier ones are kept for a while: ListPolicies. */
+  /** 0 selects the active version. ListPolicies returns the earlier versions that are retained. */
   version: bigint;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
 export interface GetPolicyResponse {
-  /** 0: none was ever set, so everything is denied. */
+  /** 0 means that no policy was ever set, so every dial is denied. */
   version: bigint;
   yaml: string;
   setBy: string;
@@ -214,17 +214,17 @@ export interface GetPolicyResponse {
 export interface SetPolicyRequest {
   yaml: string;
   expectedVersion: bigint;
-  /** Only say what would be said; nothing is set. */
+  /** Validates the policy without applying it. */
   checkOnly: boolean;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
 export interface SetPolicyResponse {
-  /** 0: nothing was set. */
+  /** The new version, or 0 if the policy was not applied. */
   version: bigint;
-  /** What is odd but allowed, e.g. a rule that can never match. */
+  /** Valid but suspicious content, such as a rule that can never match. */
   warnings: string[];
-  /** Every problem of the text with its place; nothing was set when there is one. */
+  /** Validation errors with their positions. A policy with errors is not applied. */
   problems: string[];
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
@@ -241,7 +241,7 @@ export interface PolicyVersion {
 }
 
 export interface ListPoliciesResponse {
-  /** The newest first. */
+  /** Sorted newest first. */
   versions: PolicyVersion[];
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
@@ -251,7 +251,7 @@ export interface CheckPolicyRequest {
   leaf: string;
   node: string;
   port: number;
-  /** Groups besides those the registry knows of, as a single sign-on would bring them. */
+  /** Additional groups to assume, such as those that single sign-on would supply. */
   groups: string[];
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
@@ -260,7 +260,7 @@ export interface CheckPolicyResponse {
   allowed: boolean;
   /** The rule that decided; empty when none matched. */
   rule: string;
-  /** One line: why. */
+  /** One-line explanation of the decision. */
   reason: string;
   version: bigint;
   /** Names that the user may log in as by SSH certificate. */
@@ -292,7 +292,7 @@ export interface UnlockResponse {
 
 export interface IdentityRecord {
   identity: string;
-  /** Rises with each renewal. */
+  /** Incremented on each renewal. */
   generation: bigint;
   issuedAtMs: bigint;
   notAfterMs: bigint;
@@ -333,19 +333,19 @@ export interface GetAuthorityResponse {
   domain: string;
   /** steady, trusted, signing */
   phase: string;
-  /** Rises with each change of what is trusted or signs. */
+  /** Incremented whenever the trusted CAs or the signing CA change. */
   generation: bigint;
   roots: AuthorityRoot[];
-  /** Identities that have a certificate which does not yet follow the present phase, users last; a step forward waits for none. */
+  /** Identities whose certificates predate the current phase, with users last. A forward step requires this to be empty. */
   behind: string[];
-  /** When the last certificate of the users in `behind` has ended, whatever they do; 0 when none is. */
+  /** Expiry of the last user certificate in `behind`, or 0 if it lists no user. */
   usersUntilMs: bigint;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
 export interface RotateAuthorityRequest {
   step: RotationStep;
-  /** Go on although identities are behind and would be cut off. */
+  /** Proceeds even if identities with outdated certificates would lose access. */
   force: boolean;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
@@ -4012,12 +4012,12 @@ export const BackupResponse: MessageFns<BackupResponse> = {
 };
 
 /**
- * Served by registry replicas to administrators: the registry's own (its credentials lie beside its data, readable by the
- * registry's system user only) and users whom the policy lists as admins.
+ * Served by registries to administrators: the registry's local administrator, whose credentials are in its data directory and
+ * readable only by its system user, and the users that the policy lists under `admins`.
  */
 export type AdminServiceService = typeof AdminServiceService;
 export const AdminServiceService = {
-  /** A join token. It is shown once: only its hash is kept. */
+  /** Creates a join token. The token is returned only once, because the registry stores only its hash. */
   addToken: {
     path: "/xylem.admin.v1.AdminService/AddToken" as const,
     requestStream: false as const,
@@ -4081,7 +4081,7 @@ export const AdminServiceService = {
     responseSerialize: (value: GetPolicyResponse): Buffer => Buffer.from(GetPolicyResponse.encode(value).finish()),
     responseDeserialize: (value: Buffer): GetPolicyResponse => GetPolicyResponse.decode(value),
   },
-  /** Replaces the policy when `expected_version` is the one in force; ABORTED otherwise. */
+  /** Replaces the policy if `expected_version` is the active version. Fails with ABORTED otherwise. */
   setPolicy: {
     path: "/xylem.admin.v1.AdminService/SetPolicy" as const,
     requestStream: false as const,
@@ -4091,7 +4091,7 @@ export const AdminServiceService = {
     responseSerialize: (value: SetPolicyResponse): Buffer => Buffer.from(SetPolicyResponse.encode(value).finish()),
     responseDeserialize: (value: Buffer): SetPolicyResponse => SetPolicyResponse.decode(value),
   },
-  /** The version in force and those kept from before it, without their texts. */
+  /** Lists the active policy version and the retained earlier ones, without their text. */
   listPolicies: {
     path: "/xylem.admin.v1.AdminService/ListPolicies" as const,
     requestStream: false as const,
@@ -4102,7 +4102,7 @@ export const AdminServiceService = {
       Buffer.from(ListPoliciesResponse.encode(value).finish()),
     responseDeserialize: (value: Buffer): ListPoliciesResponse => ListPoliciesResponse.decode(value),
   },
-  /** What the policy says about one dial, and why. */
+  /** Evaluates the policy for one dial and explains the decision. */
   checkPolicy: {
     path: "/xylem.admin.v1.AdminService/CheckPolicy" as const,
     requestStream: false as const,
@@ -4113,8 +4113,8 @@ export const AdminServiceService = {
     responseDeserialize: (value: Buffer): CheckPolicyResponse => CheckPolicyResponse.decode(value),
   },
   /**
-   * Certificates of this identity count no longer; its connections are cut. A user may log in again, others join again with a
-   * token that names them.
+   * Revokes an identity's certificates and terminates its connections. A user can log in again. An agent or root proxy can join
+   * again with a token that names it.
    */
   revoke: {
     path: "/xylem.admin.v1.AdminService/Revoke" as const,
@@ -4156,7 +4156,7 @@ export const AdminServiceService = {
       Buffer.from(GetAuthorityResponse.encode(value).finish()),
     responseDeserialize: (value: Buffer): GetAuthorityResponse => GetAuthorityResponse.decode(value),
   },
-  /** One step of a CA rotation, forwards or back. */
+  /** Moves a CA rotation one step forward or back. */
   rotateAuthority: {
     path: "/xylem.admin.v1.AdminService/RotateAuthority" as const,
     requestStream: false as const,
@@ -4181,7 +4181,7 @@ export const AdminServiceService = {
 } as const;
 
 export interface AdminServiceServer extends UntypedServiceImplementation {
-  /** A join token. It is shown once: only its hash is kept. */
+  /** Creates a join token. The token is returned only once, because the registry stores only its hash. */
   addToken: handleUnaryCall<AddTokenRequest, AddTokenResponse>;
   listTokens: handleUnaryCall<ListTokensRequest, ListTokensResponse>;
   removeToken: handleUnaryCall<RemoveTokenRequest, RemoveTokenResponse>;
@@ -4189,29 +4189,29 @@ export interface AdminServiceServer extends UntypedServiceImplementation {
   listUsers: handleUnaryCall<ListUsersRequest, ListUsersResponse>;
   removeUser: handleUnaryCall<RemoveUserRequest, RemoveUserResponse>;
   getPolicy: handleUnaryCall<GetPolicyRequest, GetPolicyResponse>;
-  /** Replaces the policy when `expected_version` is the one in force; ABORTED otherwise. */
+  /** Replaces the policy if `expected_version` is the active version. Fails with ABORTED otherwise. */
   setPolicy: handleUnaryCall<SetPolicyRequest, SetPolicyResponse>;
-  /** The version in force and those kept from before it, without their texts. */
+  /** Lists the active policy version and the retained earlier ones, without their text. */
   listPolicies: handleUnaryCall<ListPoliciesRequest, ListPoliciesResponse>;
-  /** What the policy says about one dial, and why. */
+  /** Evaluates the policy for one dial and explains the decision. */
   checkPolicy: handleUnaryCall<CheckPolicyRequest, CheckPolicyResponse>;
   /**
-   * Certificates of this identity count no longer; its connections are cut. A user may log in again, others join again with a
-   * token that names them.
+   * Revokes an identity's certificates and terminates its connections. A user can log in again. An agent or root proxy can join
+   * again with a token that names it.
    */
   revoke: handleUnaryCall<RevokeRequest, RevokeResponse>;
   /** Kept for format 1 clients. Changes nothing: a token that names a revoked identity lets it join again. */
   unlock: handleUnaryCall<UnlockRequest, UnlockResponse>;
   listIdentities: handleUnaryCall<ListIdentitiesRequest, ListIdentitiesResponse>;
   getAuthority: handleUnaryCall<GetAuthorityRequest, GetAuthorityResponse>;
-  /** One step of a CA rotation, forwards or back. */
+  /** Moves a CA rotation one step forward or back. */
   rotateAuthority: handleUnaryCall<RotateAuthorityRequest, RotateAuthorityResponse>;
   /** A consistent backup of the store. It contains the CA key, so only the registry's own administrator may call this. */
   backup: handleBidiStreamingCall<BackupRequest, BackupResponse>;
 }
 
 export interface AdminServiceClient extends Client {
-  /** A join token. It is shown once: only its hash is kept. */
+  /** Creates a join token. The token is returned only once, because the registry stores only its hash. */
   addToken(
     request: AddTokenRequest,
     callback: (error: ServiceError | null, response: AddTokenResponse) => void,
@@ -4317,7 +4317,7 @@ export interface AdminServiceClient extends Client {
     options: Partial<CallOptions>,
     callback: (error: ServiceError | null, response: GetPolicyResponse) => void,
   ): ClientUnaryCall;
-  /** Replaces the policy when `expected_version` is the one in force; ABORTED otherwise. */
+  /** Replaces the policy if `expected_version` is the active version. Fails with ABORTED otherwise. */
   setPolicy(
     request: SetPolicyRequest,
     callback: (error: ServiceError | null, response: SetPolicyResponse) => void,
@@ -4333,7 +4333,7 @@ export interface AdminServiceClient extends Client {
     options: Partial<CallOptions>,
     callback: (error: ServiceError | null, response: SetPolicyResponse) => void,
   ): ClientUnaryCall;
-  /** The version in force and those kept from before it, without their texts. */
+  /** Lists the active policy version and the retained earlier ones, without their text. */
   listPolicies(
     request: ListPoliciesRequest,
     callback: (error: ServiceError | null, response: ListPoliciesResponse) => void,
@@ -4349,7 +4349,7 @@ export interface AdminServiceClient extends Client {
     options: Partial<CallOptions>,
     callback: (error: ServiceError | null, response: ListPoliciesResponse) => void,
   ): ClientUnaryCall;
-  /** What the policy says about one dial, and why. */
+  /** Evaluates the policy for one dial and explains the decision. */
   checkPolicy(
     request: CheckPolicyRequest,
     callback: (error: ServiceError | null, response: CheckPolicyResponse) => void,
@@ -4366,8 +4366,8 @@ export interface AdminServiceClient extends Client {
     callback: (error: ServiceError | null, response: CheckPolicyResponse) => void,
   ): ClientUnaryCall;
   /**
-   * Certificates of this identity count no longer; its connections are cut. A user may log in again, others join again with a
-   * token that names them.
+   * Revokes an identity's certificates and terminates its connections. A user can log in again. An agent or root proxy can join
+   * again with a token that names it.
    */
   revoke(
     request: RevokeRequest,
@@ -4430,7 +4430,7 @@ export interface AdminServiceClient extends Client {
     options: Partial<CallOptions>,
     callback: (error: ServiceError | null, response: GetAuthorityResponse) => void,
   ): ClientUnaryCall;
-  /** One step of a CA rotation, forwards or back. */
+  /** Moves a CA rotation one step forward or back. */
   rotateAuthority(
     request: RotateAuthorityRequest,
     callback: (error: ServiceError | null, response: RotateAuthorityResponse) => void,

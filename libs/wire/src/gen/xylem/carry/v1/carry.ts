@@ -73,7 +73,7 @@ export const Reason = {
   REASON_OVERLOADED: 7,
   /** REASON_TIMEOUT - The connection or tunnel was idle for too long, or its peer stopped answering. */
   REASON_TIMEOUT: 8,
-  /** REASON_CANCELLED - The requester gave up. */
+  /** REASON_CANCELLED - The requester cancelled. */
   REASON_CANCELLED: 9,
   /** REASON_CLAIM_HELD - Another agent of the leaf cluster holds the claim. */
   REASON_CLAIM_HELD: 10,
@@ -111,12 +111,12 @@ export namespace Reason {
 }
 
 /**
- * One message about a carried connection. On a lane (docs/reference/protocol.md) payload travels beside these messages, never in them;
- * AccessService.Dial, for programs without lanes, carries payload as `data`.
+ * A control message for one forwarded connection. On a lane (docs/reference/protocol.md), payload is sent between these messages.
+ * AccessService.Dial, for clients that do not use lanes, sends payload as `data`.
  *
- * The requester begins by `open`, and the answerer says `outcome` before any payload. Then each direction is payload and one
- * `end`, or a `reset`. Leaf agents open lanes as users and root proxies do, but are asked on them.
- * A lane or stream that ends before that has lost its connection: REASON_TUNNEL_LOST.
+ * The requester sends `open`, and the responder sends `outcome` before any payload. Each direction then consists of payload
+ * followed by one `end`, or a `reset`. Leaf agents open their lanes but act as the responder on them.
+ * If a lane or stream closes earlier, its connection fails with REASON_TUNNEL_LOST.
  */
 export interface Frame {
   kind?:
@@ -130,16 +130,16 @@ export interface Frame {
     /** The connection is over in both directions and the far end must see a TCP reset. */
     { $case: "reset"; value: Reset }
     | //
-    /** What became of the dial; exactly once, before any payload. */
+    /** The result of the dial. Sent exactly once, before any payload. */
     { $case: "outcome"; value: Outcome }
     | //
-    /** What to dial; exactly once, first. */
+    /** The dial request. Sent exactly once, as the first frame. */
     { $case: "open"; value: Open }
     | //
     /** Between root proxies, first on a lane: everything after it is the agent's TLS connection, byte for byte, or a browser's request. */
     { $case: "relay"; value: Relay }
     | //
-    /** How much of a connection has arrived at a far end. Root proxies pass it on. */
+    /** Acknowledges received payload end to end. Root proxies forward it. */
     { $case: "confirmed"; value: Confirmed }
     | //
     /** Heartbeat between a root proxy and a user's client, when nothing else was sent for some seconds. */
@@ -148,11 +148,11 @@ export interface Frame {
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
-/** What was sent can be forgotten: until then the sender keeps it, to send it again on another lane. */
+/** Acknowledges payload. Until it arrives, the sender buffers the payload so that it can resend it on another lane. */
 export interface Confirmed {
   /** Payload bytes of the whole connection, over all its lanes. */
   bytes: bigint;
-  /** All of them, and the `end` behind them. */
+  /** True if all payload and the final `end` were received. */
   end: boolean;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
@@ -161,26 +161,26 @@ export interface Alive {
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
-/** The connection is there already, and goes on over this lane. The signature is for this alone (docs/reference/protocol.md). */
+/** Resumes an existing connection on this lane. Each attempt has its own signature (docs/reference/protocol.md). */
 export interface Resume {
   /** Nonce of the signed dial that began the connection. */
   connection: Buffer;
-  /** The agent that has it. */
+  /** The agent that holds the connection. */
   agent: string;
-  /** Counts from 1. The agent takes no attempt that is older than the last one. */
+  /** Starts at 1. The agent rejects an attempt that is older than the last one. */
   attempt: number;
   /** Payload bytes that the user's end has received. */
   receivedBytes: bigint;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
-/** An agent's connection that was steered to another root proxy than the one it reached. */
+/** Relays an agent's connection to the root proxy that the agent asked for. */
 export interface Relay {
   /** The agent's address as the sender saw it. */
   source: string;
   /** The agent opens a lane, not a tunnel. */
   lane: boolean;
-  /** What follows is no agent's TLS but a browser's HTTP/1.1, which asks for the shells that this root proxy keeps. */
+  /** The relayed bytes are a browser's HTTP/1.1 request for a terminal session on this root proxy, not an agent's TLS connection. */
   page: boolean;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
@@ -197,7 +197,7 @@ export interface Open {
   timeoutMs: number;
   /** The user on whose behalf a peer forwards. Set by root proxies only; ignored from users. */
   user: string;
-  /** What the leaf agent will decide by. Users who send none show an access token in metadata `authorization`. */
+  /** The user's proof, which the leaf agent verifies. Users without one send an access token in the `authorization` metadata. */
   userRequest?:
     | UserRequest
     | undefined;
@@ -211,11 +211,11 @@ export interface Open {
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
-/** By which right a root proxy asks a leaf agent. */
+/** The claim under which a root proxy sends a dial to a leaf agent. */
 export interface Claim {
-  /** The agent's own name of the tunnel, from its hello. */
+  /** The tunnel ID from the agent's hello. */
   tunnelId: string;
-  /** Of the root proxy; 0 before it is registered. */
+  /** The root proxy's incarnation, or 0 before it is registered. */
   incarnation: bigint;
   /** Fencing token of the claim; 0 until it is recorded. An agent that has seen a greater one refuses. */
   token: bigint;
@@ -224,14 +224,14 @@ export interface Claim {
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
-/** Shows a leaf agent that a user asks for one dial. */
+/** Proves to a leaf agent that a user requested this dial. */
 export interface UserRequest {
   who?:
     | //
     /** DER of the user's certificate. */
     { $case: "certificate"; value: CertificateChain }
     | //
-    /** What a registry signed for the root proxy that the user is connected to (docs/reference/protocol.md). */
+    /** A session statement that a registry signed for the user's root proxy (docs/reference/protocol.md). */
     { $case: "session"; value: string }
     | undefined;
   signature?:
@@ -244,9 +244,9 @@ export interface UserRequest {
 
 /** An SSH host key as a leaf agent sees it inside its leaf cluster. */
 export interface SshHostKey {
-  /** As on the wire of SSH: type, then its fields. */
+  /** The key in SSH wire format. */
   key: Buffer;
-  /** Of the agent. */
+  /** The agent's certificate. */
   certificate?:
     | CertificateChain
     | undefined;
@@ -264,11 +264,11 @@ export interface CertificateChain {
 export interface DialSignature {
   /** The root proxy that the user is connected to. */
   entry: string;
-  /** As in the target that the user named: 0 for the node's only port. */
+  /** The port that the user requested. 0 selects the node's only port. */
   port: number;
-  /** Milliseconds since 1970. Good for 30 s. */
+  /** Unix time in milliseconds. The signature is valid for 30 s. */
   signedAtMs: bigint;
-  /** 16 random bytes: no agent takes the same twice. */
+  /** 16 random bytes. An agent accepts each nonce only once. */
   nonce: Buffer;
   /** ECDSA P-256 with SHA-256, DER. Empty on a lane of the root proxy that has the session. */
   signature: Buffer;
@@ -279,7 +279,7 @@ export interface DialSignature {
 export interface Target {
   leaf: string;
   node: string;
-  /** 1 to 65535 for TCP, 65536 more for UDP. 0 means the only TCP port of the node; a node with several ports answers OUTCOME_CODE_INVALID. */
+  /** 1 to 65535 for TCP; add 65536 for UDP. 0 selects the node's only TCP port, and fails with OUTCOME_CODE_INVALID if it has several. */
   port: number;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
@@ -292,7 +292,7 @@ export interface End {
 
 export interface Reset {
   reason: Reason;
-  /** One line for a person; never a secret, never an address inside the leaf cluster. */
+  /** One human-readable line. It never contains a secret or an address inside the leaf cluster. */
   detail: string;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
@@ -300,9 +300,9 @@ export interface Reset {
 export interface Outcome {
   code: OutcomeCode;
   detail: string;
-  /** The way the dial went, in order: root proxies, then the leaf agent. */
+  /** The route of the dial, in order: root proxies, then the leaf agent. */
   via: string[];
-  /** Of a connection that is resumed: payload bytes that the agent has received. */
+  /** For a resumed connection, the payload bytes that the agent has received. */
   receivedBytes?: bigint | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }

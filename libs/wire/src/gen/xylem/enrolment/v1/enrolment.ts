@@ -24,19 +24,19 @@ export const protobufPackage = "xylem.enrolment.v1";
 export const protobufFileName = "xylem/enrolment/v1/enrolment.proto";
 
 export interface RenewRequest {
-  /** JSON, as POSTed to /v1/renew: signed by the key that is renewed, so whoever passes it on can change nothing. */
+  /** The JSON body of POST /v1/renew. It is signed with the key being renewed, so a root proxy cannot alter it. */
   body: string;
-  /** Where the agent is, without the port, as the root proxy sees it; agents leave it empty. */
+  /** The agent's IP address, set by the root proxy. Agents leave it empty. */
   address: string;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
 export interface RenewResponse {
-  /** As of HTTP. */
+  /** HTTP status code. */
   status: number;
-  /** JSON, as answered there. */
+  /** The JSON body of the HTTP response. */
   body: string;
-  /** Seconds to wait before the next attempt; 0: no advice. */
+  /** Seconds to wait before retrying, or 0 if unspecified. */
   retryAfterS: number;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
@@ -220,8 +220,8 @@ export const RenewResponse: MessageFns<RenewResponse> = {
 };
 
 /**
- * Renewals over a connection that already stands, where strangers are in nobody's way. Root proxies serve it to their agents and
- * pass on what they are asked; registries serve it to root proxies.
+ * Renews certificates over an established connection, so that unauthenticated traffic cannot delay renewals. Root proxies serve
+ * it to their agents and forward the requests. Registries serve it to root proxies.
  */
 export type RenewalServiceService = typeof RenewalServiceService;
 export const RenewalServiceService = {

@@ -46,15 +46,15 @@ export interface ListConnectionsRequest {
 
 export interface EndConnectionRequest {
   id: string;
-  /** Who ends it. */
+  /** The user who terminates the connection. */
   user: string;
-  /** False: only a connection of that user. */
+  /** If false, the connection must belong to that user. */
   any: boolean;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
 export interface EndConnectionResponse {
-  /** False: there is no such connection here. */
+  /** False if this root proxy has no such connection. */
   ended: boolean;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }

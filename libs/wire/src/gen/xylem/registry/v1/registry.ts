@@ -131,7 +131,7 @@ export interface ProxyHello {
   minVersion: number;
   maxVersion: number;
   proxy: string;
-  /** Random, made at process start. */
+  /** Random value generated at process start. */
   instanceNonce: string;
   /** host:port where other root proxies reach this one's peer service. */
   peerAddress: string;
@@ -154,7 +154,7 @@ export interface RegistryWelcome {
   incarnation: bigint;
   leaseTtlMs: number;
   heartbeatIntervalMs: number;
-  /** Where the registry serves enrolment, on the host that this session was made to; 0 for nowhere. */
+  /** The registry's enrolment port, on the same host as this session. 0 if it serves no enrolment. */
   enrolPort: number;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
@@ -179,9 +179,9 @@ export interface Acquire {
   request: bigint;
   leaf: string;
   agent: string;
-  /** Unique to this grant: decides whose a claim is after an unknown outcome. */
+  /** Unique to this grant. It identifies the claim's owner after a write with an unknown outcome. */
   nonce: string;
-  /** W3C trace context of the attach that wants it; may be empty. */
+  /** W3C trace context of the attach that requests the claim. May be empty. */
   traceparent: string;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
@@ -191,7 +191,7 @@ export interface AcquireResult {
   code: AcquireCode;
   /** Set when granted. */
   token: bigint;
-  /** Set when held: what the record says. */
+  /** The existing claim, if the code is ACQUIRE_CODE_HELD. */
   holder?: Claim | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
@@ -255,7 +255,7 @@ export interface View {
   revision: bigint;
   members: Member[];
   claims: Claim[];
-  /** What the registry signs about the members as of `revision`, for agents (docs/reference/protocol.md); empty when nothing changed for them. */
+  /** The signed membership as of `revision`, for agents (docs/reference/protocol.md). Empty if the membership is unchanged. */
   statement: string;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
@@ -279,31 +279,28 @@ export interface ClaimKey {
 }
 
 export interface Security {
-  /** Order of these messages: the store's revision. */
+  /** The store revision, which orders these messages. */
   revision: bigint;
   policyVersion: bigint;
   /** The policy as YAML; empty while none was ever set, which denies everything. */
   policy: string;
-  /** Groups of users that the registry keeps, beside those of the policy. */
+  /** Group memberships from user records, in addition to those that the policy defines. */
   groups: UserGroups[];
   revocations: Revocation[];
-  /**
-   * PEM of every root that is trusted now. A change is a reason to renew at once; only an authenticated renewal changes
-   * what a process trusts.
-   */
+  /** PEM of every trusted CA. A change triggers an immediate renewal; only an authenticated renewal changes what a process trusts. */
   trust: string;
   trustGeneration: bigint;
-  /** What browsers are shown, where a registry gets it from an ACME authority. */
+  /** The web UI's TLS certificate, if a registry obtains it by ACME. */
   pageCertificate?: PageCertificate | undefined;
   browserKeys?:
     | BrowserKeys
     | undefined;
-  /** What people without a client may reach. */
+  /** Published ports and host names. */
   published: Published[];
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
-/** What a user has published: root proxies dial it in the user's name for whoever comes. */
+/** A published target. Root proxies dial it on the publishing user's behalf for any client. */
 export interface Published {
   /** `25565`, `5353/udp`: a port of every root proxy. `demo.apps.example`: a host name, for browsers. */
   at: string;
@@ -312,11 +309,11 @@ export interface Published {
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
-/** For what browsers keep, here and at apps. */
+/** Keys for the cookies and identity assertions of the web UI and web apps. */
 export interface BrowserKeys {
-  /** host:port of the page, where users sign in; empty while no registry knows it. */
+  /** Address (host:port) of the web UI. Empty if it is not configured. */
   page: string;
-  /** Seals it: 32 bytes. */
+  /** 32-byte key that encrypts cookies. */
   sealingKey: Buffer;
   /** JSON Web Key Set, by which apps verify who a user is. */
   keySet: string;
@@ -337,7 +334,7 @@ export interface UserGroups {
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
-/** Certificates of this identity issued before `before_ms` count no longer. */
+/** Revokes the certificates of this identity that were issued before `before_ms`. */
 export interface Revocation {
   /** As in certificates: `leaf/berlin/agent/a1`, `proxy/p1`, `user/alice`. */
   identity: string;
@@ -360,13 +357,13 @@ export interface GetLeafPolicyResponse {
 }
 
 export interface GetSessionRequest {
-  /** As the user showed it. */
+  /** The access token that the user presented. */
   accessToken: string;
   /** Public key that the root proxy signs this user's dials with: DER, SubjectPublicKeyInfo, P-256. */
   key: Buffer;
-  /** Host name of the app that the user is at; empty for everything else. */
+  /** Host name of the web app that the user is accessing. Empty otherwise. */
   app: string;
-  /** Where the visitor of something published is, in place of an access token: the session is good for that dial alone. */
+  /** The published port or host name, instead of an access token. The session is then valid only for that target. */
   published: string;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
@@ -375,7 +372,7 @@ export interface GetSessionResponse {
   /** Compact JWS (docs/reference/protocol.md). */
   statement: string;
   validMs: number;
-  /** Tells that app who the user is: a JWT, good as long as the statement. Empty without an app. */
+  /** A JWT that identifies the user to the web app and expires with the statement. Empty without an app. */
   assertion: string;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
@@ -398,7 +395,7 @@ export interface DescribeResponse {
   registry: string;
   /** Unix time at the registry. */
   clockMs: bigint;
-  /** For how long the store has not answered the registry; 0 while it does. */
+  /** How long the store has been unreachable, or 0 while it responds. */
   storeSilentMs: bigint;
   agents: KnownAgent[];
   problems: HealthProblem[];
@@ -406,25 +403,25 @@ export interface DescribeResponse {
 }
 
 export interface LogInRequest {
-  /** As of enrolment: `/v1/login` or a path below it. */
+  /** The enrolment route: `/v1/login` or a path below it. */
   path: string;
-  /** JSON, as POSTed there; empty for a GET. */
+  /** The JSON body of a POST. Empty for a GET. */
   body: string;
-  /** Where the browser is, without the port. */
+  /** The browser's IP address. */
   address: string;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
 export interface LogInResponse {
-  /** As of HTTP. */
+  /** HTTP status code. */
   status: number;
-  /** JSON, as answered there. */
+  /** The JSON body of the HTTP response. */
   body: string;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
 export interface GetSshCertificateRequest {
-  /** As the user showed it. */
+  /** The access token that the user presented. */
   accessToken: string;
   target?:
     | Target
@@ -451,19 +448,19 @@ export interface GetSshGatewayRequest {
 export interface GetSshGatewayResponse {
   /** PEM of the private host key (P-256), one for the whole root cluster. */
   hostKey: string;
-  /** host:port of the load balancer, where browsers find the page; empty: the registry was not told. */
+  /** Address (host:port) of the load balancer that serves the web UI. Empty if it is not configured. */
   root: string;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
 export interface LogInBySshRequest {
-  /** The public key, as on the wire of SSH. */
+  /** The public key in SSH wire format. */
   key: Buffer;
-  /** What the user signed (RFC 4252, 7); empty to ask whether the key would do. */
+  /** The data that the user signed (RFC 4252, section 7). Empty to ask whether the key is acceptable. */
   signed: Buffer;
-  /** As OpenSSL has it: DER for ECDSA. */
+  /** The signature in OpenSSL's format (DER for ECDSA). */
   signature: Buffer;
-  /** Where the user is, without the port. */
+  /** The client's IP address. */
   address: string;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
@@ -477,17 +474,17 @@ export interface LogInBySshResponse {
 }
 
 export interface AdministerRequest {
-  /** Of the administrator. */
+  /** The administrator's access token. */
   accessToken: string;
   /** `/xylem.admin.v1.AdminService/ListUsers` */
   method: string;
-  /** The method's own request. */
+  /** The encoded request of that method. */
   request: Buffer;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
 export interface AdministerResponse {
-  /** The method's own response. */
+  /** The encoded response of that method. */
   response: Buffer;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
@@ -5041,7 +5038,7 @@ export const RegistryServiceService = {
     responseSerialize: (value: SessionResponse): Buffer => Buffer.from(SessionResponse.encode(value).finish()),
     responseDeserialize: (value: Buffer): SessionResponse => SessionResponse.decode(value),
   },
-  /** What the agents of one leaf cluster decide by; root proxies pass it on. */
+  /** Returns the signed policy for one leaf cluster. Root proxies forward it to the agents. */
   getLeafPolicy: {
     path: "/xylem.registry.v1.RegistryService/GetLeafPolicy" as const,
     requestStream: false as const,
@@ -5052,7 +5049,7 @@ export const RegistryServiceService = {
       Buffer.from(GetLeafPolicyResponse.encode(value).finish()),
     responseDeserialize: (value: Buffer): GetLeafPolicyResponse => GetLeafPolicyResponse.decode(value),
   },
-  /** What shows agents that a user is connected to the asking root proxy, and wants it to dial. */
+  /** Returns a signed statement that a user is connected to the calling root proxy, which may dial on the user's behalf. */
   getSession: {
     path: "/xylem.registry.v1.RegistryService/GetSession" as const,
     requestStream: false as const,
@@ -5062,7 +5059,7 @@ export const RegistryServiceService = {
     responseSerialize: (value: GetSessionResponse): Buffer => Buffer.from(GetSessionResponse.encode(value).finish()),
     responseDeserialize: (value: Buffer): GetSessionResponse => GetSessionResponse.decode(value),
   },
-  /** Agents that came to the asking root proxy or went from it, so that one that is gone is not forgotten. */
+  /** Records the agents that connected to or left the calling root proxy, so that offline agents stay listed. */
   reportAgents: {
     path: "/xylem.registry.v1.RegistryService/ReportAgents" as const,
     requestStream: false as const,
@@ -5073,7 +5070,7 @@ export const RegistryServiceService = {
       Buffer.from(ReportAgentsResponse.encode(value).finish()),
     responseDeserialize: (value: Buffer): ReportAgentsResponse => ReportAgentsResponse.decode(value),
   },
-  /** How the registry and its store are, and which agents they remember. */
+  /** Returns the health of the registry and its store, and the known agents. */
   describe: {
     path: "/xylem.registry.v1.RegistryService/Describe" as const,
     requestStream: false as const,
@@ -5083,7 +5080,7 @@ export const RegistryServiceService = {
     responseSerialize: (value: DescribeResponse): Buffer => Buffer.from(DescribeResponse.encode(value).finish()),
     responseDeserialize: (value: Buffer): DescribeResponse => DescribeResponse.decode(value),
   },
-  /** A login at the page that the asking root proxy serves. */
+  /** Signs a user in to the web UI of the calling root proxy. */
   logIn: {
     path: "/xylem.registry.v1.RegistryService/LogIn" as const,
     requestStream: false as const,
@@ -5093,7 +5090,7 @@ export const RegistryServiceService = {
     responseSerialize: (value: LogInResponse): Buffer => Buffer.from(LogInResponse.encode(value).finish()),
     responseDeserialize: (value: Buffer): LogInResponse => LogInResponse.decode(value),
   },
-  /** A certificate with which the root proxy logs in at an SSH server for a user who is connected to it, such as a browser's. */
+  /** Issues an SSH certificate with which the root proxy logs in to a node on a user's behalf, as for the web terminal. */
   getSshCertificate: {
     path: "/xylem.registry.v1.RegistryService/GetSshCertificate" as const,
     requestStream: false as const,
@@ -5105,7 +5102,7 @@ export const RegistryServiceService = {
       Buffer.from(GetSshCertificateResponse.encode(value).finish()),
     responseDeserialize: (value: Buffer): GetSshCertificateResponse => GetSshCertificateResponse.decode(value),
   },
-  /** This registry's own audit lines. */
+  /** Searches this registry's audit log. */
   searchAudit: {
     path: "/xylem.registry.v1.RegistryService/SearchAudit" as const,
     requestStream: false as const,
@@ -5115,7 +5112,7 @@ export const RegistryServiceService = {
     responseSerialize: (value: SearchAuditResponse): Buffer => Buffer.from(SearchAuditResponse.encode(value).finish()),
     responseDeserialize: (value: Buffer): SearchAuditResponse => SearchAuditResponse.decode(value),
   },
-  /** What every root proxy shows to plain SSH clients. */
+  /** Returns the host key and address of the SSH gateway. */
   getSshGateway: {
     path: "/xylem.registry.v1.RegistryService/GetSshGateway" as const,
     requestStream: false as const,
@@ -5126,7 +5123,7 @@ export const RegistryServiceService = {
       Buffer.from(GetSshGatewayResponse.encode(value).finish()),
     responseDeserialize: (value: Buffer): GetSshGatewayResponse => GetSshGatewayResponse.decode(value),
   },
-  /** A login by plain SSH at the asking root proxy, with a key on the user's record. */
+  /** Authenticates a user of the SSH gateway by one of the user's public keys. */
   logInBySsh: {
     path: "/xylem.registry.v1.RegistryService/LogInBySsh" as const,
     requestStream: false as const,
@@ -5137,8 +5134,8 @@ export const RegistryServiceService = {
     responseDeserialize: (value: Buffer): LogInBySshResponse => LogInBySshResponse.decode(value),
   },
   /**
-   * Calls a method of AdminService for an administrator who is signed in at that page, with that user's rights. Changes need a login of at most 15
-   * minutes ago; join lines are for agents only.
+   * Calls an AdminService method on behalf of an administrator who is signed in to the web UI. Changes require a login within
+   * the last 15 minutes, and join tokens can be created only for agents.
    */
   administer: {
     path: "/xylem.registry.v1.RegistryService/Administer" as const,
@@ -5154,27 +5151,27 @@ export const RegistryServiceService = {
 export interface RegistryServiceServer extends UntypedServiceImplementation {
   /** One session per root proxy. First messages: hello, then welcome or refused. */
   session: handleBidiStreamingCall<SessionRequest, SessionResponse>;
-  /** What the agents of one leaf cluster decide by; root proxies pass it on. */
+  /** Returns the signed policy for one leaf cluster. Root proxies forward it to the agents. */
   getLeafPolicy: handleUnaryCall<GetLeafPolicyRequest, GetLeafPolicyResponse>;
-  /** What shows agents that a user is connected to the asking root proxy, and wants it to dial. */
+  /** Returns a signed statement that a user is connected to the calling root proxy, which may dial on the user's behalf. */
   getSession: handleUnaryCall<GetSessionRequest, GetSessionResponse>;
-  /** Agents that came to the asking root proxy or went from it, so that one that is gone is not forgotten. */
+  /** Records the agents that connected to or left the calling root proxy, so that offline agents stay listed. */
   reportAgents: handleUnaryCall<ReportAgentsRequest, ReportAgentsResponse>;
-  /** How the registry and its store are, and which agents they remember. */
+  /** Returns the health of the registry and its store, and the known agents. */
   describe: handleUnaryCall<DescribeRequest, DescribeResponse>;
-  /** A login at the page that the asking root proxy serves. */
+  /** Signs a user in to the web UI of the calling root proxy. */
   logIn: handleUnaryCall<LogInRequest, LogInResponse>;
-  /** A certificate with which the root proxy logs in at an SSH server for a user who is connected to it, such as a browser's. */
+  /** Issues an SSH certificate with which the root proxy logs in to a node on a user's behalf, as for the web terminal. */
   getSshCertificate: handleUnaryCall<GetSshCertificateRequest, GetSshCertificateResponse>;
-  /** This registry's own audit lines. */
+  /** Searches this registry's audit log. */
   searchAudit: handleUnaryCall<SearchAuditRequest, SearchAuditResponse>;
-  /** What every root proxy shows to plain SSH clients. */
+  /** Returns the host key and address of the SSH gateway. */
   getSshGateway: handleUnaryCall<GetSshGatewayRequest, GetSshGatewayResponse>;
-  /** A login by plain SSH at the asking root proxy, with a key on the user's record. */
+  /** Authenticates a user of the SSH gateway by one of the user's public keys. */
   logInBySsh: handleUnaryCall<LogInBySshRequest, LogInBySshResponse>;
   /**
-   * Calls a method of AdminService for an administrator who is signed in at that page, with that user's rights. Changes need a login of at most 15
-   * minutes ago; join lines are for agents only.
+   * Calls an AdminService method on behalf of an administrator who is signed in to the web UI. Changes require a login within
+   * the last 15 minutes, and join tokens can be created only for agents.
    */
   administer: handleUnaryCall<AdministerRequest, AdministerResponse>;
 }
@@ -5184,7 +5181,7 @@ export interface RegistryServiceClient extends Client {
   session(): ClientDuplexStream<SessionRequest, SessionResponse>;
   session(options: Partial<CallOptions>): ClientDuplexStream<SessionRequest, SessionResponse>;
   session(metadata: Metadata, options?: Partial<CallOptions>): ClientDuplexStream<SessionRequest, SessionResponse>;
-  /** What the agents of one leaf cluster decide by; root proxies pass it on. */
+  /** Returns the signed policy for one leaf cluster. Root proxies forward it to the agents. */
   getLeafPolicy(
     request: GetLeafPolicyRequest,
     callback: (error: ServiceError | null, response: GetLeafPolicyResponse) => void,
@@ -5200,7 +5197,7 @@ export interface RegistryServiceClient extends Client {
     options: Partial<CallOptions>,
     callback: (error: ServiceError | null, response: GetLeafPolicyResponse) => void,
   ): ClientUnaryCall;
-  /** What shows agents that a user is connected to the asking root proxy, and wants it to dial. */
+  /** Returns a signed statement that a user is connected to the calling root proxy, which may dial on the user's behalf. */
   getSession(
     request: GetSessionRequest,
     callback: (error: ServiceError | null, response: GetSessionResponse) => void,
@@ -5216,7 +5213,7 @@ export interface RegistryServiceClient extends Client {
     options: Partial<CallOptions>,
     callback: (error: ServiceError | null, response: GetSessionResponse) => void,
   ): ClientUnaryCall;
-  /** Agents that came to the asking root proxy or went from it, so that one that is gone is not forgotten. */
+  /** Records the agents that connected to or left the calling root proxy, so that offline agents stay listed. */
   reportAgents(
     request: ReportAgentsRequest,
     callback: (error: ServiceError | null, response: ReportAgentsResponse) => void,
@@ -5232,7 +5229,7 @@ export interface RegistryServiceClient extends Client {
     options: Partial<CallOptions>,
     callback: (error: ServiceError | null, response: ReportAgentsResponse) => void,
   ): ClientUnaryCall;
-  /** How the registry and its store are, and which agents they remember. */
+  /** Returns the health of the registry and its store, and the known agents. */
   describe(
     request: DescribeRequest,
     callback: (error: ServiceError | null, response: DescribeResponse) => void,
@@ -5248,7 +5245,7 @@ export interface RegistryServiceClient extends Client {
     options: Partial<CallOptions>,
     callback: (error: ServiceError | null, response: DescribeResponse) => void,
   ): ClientUnaryCall;
-  /** A login at the page that the asking root proxy serves. */
+  /** Signs a user in to the web UI of the calling root proxy. */
   logIn(
     request: LogInRequest,
     callback: (error: ServiceError | null, response: LogInResponse) => void,
@@ -5264,7 +5261,7 @@ export interface RegistryServiceClient extends Client {
     options: Partial<CallOptions>,
     callback: (error: ServiceError | null, response: LogInResponse) => void,
   ): ClientUnaryCall;
-  /** A certificate with which the root proxy logs in at an SSH server for a user who is connected to it, such as a browser's. */
+  /** Issues an SSH certificate with which the root proxy logs in to a node on a user's behalf, as for the web terminal. */
   getSshCertificate(
     request: GetSshCertificateRequest,
     callback: (error: ServiceError | null, response: GetSshCertificateResponse) => void,
@@ -5280,7 +5277,7 @@ export interface RegistryServiceClient extends Client {
     options: Partial<CallOptions>,
     callback: (error: ServiceError | null, response: GetSshCertificateResponse) => void,
   ): ClientUnaryCall;
-  /** This registry's own audit lines. */
+  /** Searches this registry's audit log. */
   searchAudit(
     request: SearchAuditRequest,
     callback: (error: ServiceError | null, response: SearchAuditResponse) => void,
@@ -5296,7 +5293,7 @@ export interface RegistryServiceClient extends Client {
     options: Partial<CallOptions>,
     callback: (error: ServiceError | null, response: SearchAuditResponse) => void,
   ): ClientUnaryCall;
-  /** What every root proxy shows to plain SSH clients. */
+  /** Returns the host key and address of the SSH gateway. */
   getSshGateway(
     request: GetSshGatewayRequest,
     callback: (error: ServiceError | null, response: GetSshGatewayResponse) => void,
@@ -5312,7 +5309,7 @@ export interface RegistryServiceClient extends Client {
     options: Partial<CallOptions>,
     callback: (error: ServiceError | null, response: GetSshGatewayResponse) => void,
   ): ClientUnaryCall;
-  /** A login by plain SSH at the asking root proxy, with a key on the user's record. */
+  /** Authenticates a user of the SSH gateway by one of the user's public keys. */
   logInBySsh(
     request: LogInBySshRequest,
     callback: (error: ServiceError | null, response: LogInBySshResponse) => void,
@@ -5329,8 +5326,8 @@ export interface RegistryServiceClient extends Client {
     callback: (error: ServiceError | null, response: LogInBySshResponse) => void,
   ): ClientUnaryCall;
   /**
-   * Calls a method of AdminService for an administrator who is signed in at that page, with that user's rights. Changes need a login of at most 15
-   * minutes ago; join lines are for agents only.
+   * Calls an AdminService method on behalf of an administrator who is signed in to the web UI. Changes require a login within
+   * the last 15 minutes, and join tokens can be created only for agents.
    */
   administer(
     request: AdministerRequest,

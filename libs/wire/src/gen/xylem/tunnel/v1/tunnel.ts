@@ -66,22 +66,22 @@ export interface AttachResponse {
     | { $case: "drain"; value: ProxyDrain }
     | { $case: "goodbye"; value: Goodbye }
     | //
-    /** What is trusted has changed: renew now. Without authority of its own: only the renewal says what is trusted. */
+    /** The trusted CAs have changed, so the agent should renew now. This is only a hint: the renewal response carries the new CAs. */
     { $case: "renewalDue"; value: RenewalDue }
     | //
-    /** What a registry signed for the agent's leaf cluster; after the welcome, every few minutes, and on change. */
+    /** The signed policy for the agent's leaf cluster. Sent after the welcome, every few minutes, and on each change. */
     { $case: "leafPolicy"; value: LeafPolicy }
     | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
 export interface AgentHello {
-  /** Protocol versions the agent speaks, lowest and highest. */
+  /** Lowest and highest protocol version that the agent supports. */
   minVersion: number;
   maxVersion: number;
   leaf: string;
   agent: string;
-  /** Random, made at process start: tells two instances with one id apart. */
+  /** Random value generated at process start. It distinguishes two instances with the same ID. */
   instanceNonce: string;
   /** The agent's own name of this tunnel, unique within the instance. */
   tunnelId: string;
@@ -92,7 +92,7 @@ export interface AgentHello {
   nodes: Node[];
   software: string;
   traceparent: string;
-  /** Unix time at the agent: one whose clock is off refuses dials. */
+  /** Unix time at the agent. An agent with a skewed clock refuses dials. */
   clockMs: bigint;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
@@ -103,8 +103,8 @@ export interface Node {
   /** As in xylem.carry.v1.Target. */
   ports: number[];
   /**
-   * Names the agent's machine where the node is that machine itself, and tells nothing else about it; empty otherwise. Two agents
-   * that offer their own machines by one name are seen by it.
+   * Opaque ID of the agent's machine if the node is that machine, and empty otherwise. It reveals when two agents offer
+   * different machines under the same node name.
    */
   machine: string;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
@@ -120,7 +120,7 @@ export interface ProxyWelcome {
   proxy: string;
   /** etcd create_revision of the proxy's member key; 0 while the proxy has never reached a registry. */
   incarnation: bigint;
-  /** Interval and patience for PING in both directions, stated here so that the two ends cannot disagree. */
+  /** Keepalive interval and timeout for both directions. The root proxy sets them so that both ends agree. */
   pingIntervalMs: number;
   deadAfterMs: number;
   /** The root proxy that relayed the TLS bytes; empty for a direct tunnel. */
@@ -158,7 +158,7 @@ export interface ClaimHeld {
 export interface DiscoveryRequest {
   revision: bigint;
   proxies: ProxyInfo[];
-  /** The registry's signature over both (docs/reference/protocol.md). */
+  /** The registry's signature over `revision` and `proxies` (docs/reference/protocol.md). */
   statement: string;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
@@ -170,7 +170,7 @@ export interface ProxyInfo {
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
-/** The agent opens one more lane to this root proxy. Dials are asked for on lanes (xylem.carry.v1.Open). */
+/** Asks the agent to open another lane to this root proxy. Dials are requested on lanes (xylem.carry.v1.Open). */
 export interface LaneWanted {
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
@@ -233,11 +233,11 @@ export interface RenewalDue {
 }
 
 /**
- * Who may reach what in the agent's leaf cluster, and which users, logins and root proxies are revoked. Every root proxy passes it
- * on, so that one that was revoked cannot keep it back.
+ * The access rules for the agent's leaf cluster, and the revoked users, logins and root proxies. Every root proxy forwards it,
+ * so a revoked root proxy cannot withhold it.
  */
 export interface LeafPolicy {
-  /** Compact JWS (docs/reference/protocol.md), good for 15 minutes. */
+  /** Compact JWS (docs/reference/protocol.md), valid for 15 minutes. */
   statement: string;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
