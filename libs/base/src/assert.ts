@@ -1,4 +1,4 @@
-/** Ends the process on our own bug. Never for what a peer, a user or the network did. */
+/** Throws if an internal invariant is violated. Do not use it to validate input from peers, users or the network. */
 export function assert(condition: boolean, message: string): asserts condition {
   if (!condition) throw new Error(`assertion failed: ${message}`);
 }

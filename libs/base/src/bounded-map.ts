@@ -1,9 +1,9 @@
-/** A map that keeps the entries used last. */
+/** A map of bounded size that evicts the least recently used entry. */
 export class BoundedMap<Key, Value> {
   readonly #limit: number;
   readonly #entries = new Map<Key, Value>();
 
-  /** @param limit Greatest number of entries. */
+  /** @param limit Maximum number of entries. */
   constructor(limit: number) {
     this.#limit = limit;
   }

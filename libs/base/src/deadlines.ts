@@ -11,8 +11,8 @@ function before<Key extends string>(a: Node<Key>, b: Node<Key>): boolean {
 }
 
 /**
- * All deadlines of one machine, by name: the earliest one is its `nextTimeout`. Setting and clearing cost O(log n);
- * replaced deadlines stay in the heap until they surface or outnumber the live ones.
+ * The named deadlines of a state machine; the earliest is its `nextTimeout`. Updates cost O(log n). Stale entries stay
+ * in the heap until they reach the top or outnumber the live ones.
  */
 export class Deadlines<Key extends string> {
   readonly #live = new Map<Key, Instant>();
@@ -38,7 +38,7 @@ export class Deadlines<Key extends string> {
     return this.#top()?.at;
   }
 
-  /** Removes and returns the earliest deadline that is due, ties by name; undefined when none is. */
+  /** Removes the earliest deadline that is due and returns its key, if any. Ties are broken by key. */
   takeDue(now: Instant): Key | undefined {
     const top = this.#top();
     if (top === undefined || top.at > now) return undefined;

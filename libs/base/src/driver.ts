@@ -12,8 +12,8 @@ export interface Core<Event, Effect> {
 }
 
 /**
- * Runs one core: feeds it, performs its effects in order, wakes it at its deadline. Events that come while effects are
- * performed wait their turn, so that the core never sees one in the middle of another.
+ * Runs a state machine: delivers events, performs its effects in order, and sends a timeout event at its deadline.
+ * Events raised while an effect runs are queued, so the state machine is never re-entered.
  */
 export class Driver<Event, Effect> {
   readonly #core: Core<Event, Effect>;
@@ -26,7 +26,7 @@ export class Driver<Event, Effect> {
   #busy = false;
   #stopped = false;
 
-  /** @param settled Called when every event that has come was handled, and every effect performed. */
+  /** @param settled Called once all queued events have been handled and all effects performed. */
   constructor(core: Core<Event, Effect>, clock: Clock, perform: (effect: Effect) => void, settled?: () => void) {
     this.#core = core;
     this.#clock = clock;
@@ -34,7 +34,7 @@ export class Driver<Event, Effect> {
     this.#settled = settled;
   }
 
-  /** Performs the effects that the core has from its beginning. */
+  /** Performs the state machine's initial effects. */
   start(): void {
     this.#run();
   }
@@ -45,7 +45,7 @@ export class Driver<Event, Effect> {
     if (!this.#busy) this.#run();
   }
 
-  /** No event is handled any more. */
+  /** Cancels the timer and ignores all further events. */
   stop(): void {
     this.#stopped = true;
     this.#cancelWake?.();

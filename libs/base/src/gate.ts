@@ -4,13 +4,13 @@ interface Place {
 }
 
 /**
- * Places for connections that have not yet said who they are. When all are taken, the newcomer gets the oldest place of the
- * source that holds the most. So a flood of silent connections displaces itself, and an honest client, which speaks
- * at once, is done before its turn comes, even behind the flood's own address.
+ * Limits the number of unauthenticated connections. At the limit, a new connection evicts the oldest one of the source
+ * that holds the most slots. A flood of idle connections therefore evicts itself, while a legitimate client
+ * authenticates before it becomes the oldest, even if it shares the flood's address.
  */
 export class Gate {
   readonly #limit: number;
-  /** By source; in each the oldest first. */
+  /** Slots by source, oldest first. */
   readonly #places = new Map<string, Set<Place>>();
   #taken = 0;
 
@@ -23,9 +23,11 @@ export class Gate {
   }
 
   /**
-   * @param source What places are counted by, such as the group of an address.
-   * @param evicted Called when the place goes to another one; has to close the connection.
-   * @returns Gives the place back; idempotent.
+   * Acquires a slot, evicting another connection if none is free.
+   *
+   * @param source The key that slots are counted by, such as an address prefix.
+   * @param evicted Called if this connection is evicted. It must close the connection.
+   * @returns An idempotent function that releases the slot.
    */
   enter(source: string, evicted: () => void): () => void {
     const places = this.#places.get(source) ?? new Set();

@@ -1,4 +1,4 @@
-/** A binary heap: the first of its items by `before` is found at once, and adding or taking one costs O(log n). */
+/** A binary heap ordered by `before`. Reading the first item costs O(1); `push` and `pop` cost O(log n). */
 export class Heap<Item> {
   readonly #before: (a: Item, b: Item) => boolean;
   readonly #items: Item[] = [];
@@ -28,7 +28,7 @@ export class Heap<Item> {
     items[index] = item;
   }
 
-  /** Takes the first one out. */
+  /** Removes the first item. */
   pop(): void {
     const items = this.#items;
     const last = items.pop();

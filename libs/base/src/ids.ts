@@ -5,11 +5,11 @@ type Brand<T, B extends string> = T & { readonly [brand]: B };
 export type ProxyId = Brand<string, 'ProxyId'>;
 export type LeafId = Brand<string, 'LeafId'>;
 export type AgentId = Brand<string, 'AgentId'>;
-/** Random, made at process start: tells two instances that use one id apart. 1 to 64 characters. */
+/** A random value of 1 to 64 characters, generated at startup, that distinguishes processes with the same ID. */
 export type InstanceNonce = Brand<string, 'InstanceNonce'>;
-/** Local name of one tunnel, unique within the process that made it. */
+/** Identifies a tunnel within the process that created it. */
 export type TunnelId = Brand<string, 'TunnelId'>;
-/** Local name of one dial attempt. */
+/** Identifies a dial attempt within one process. */
 export type DialId = Brand<number, 'DialId'>;
 /** etcd create_revision of a root proxy's member key; 0n while it has never been registered. */
 export type Incarnation = Brand<bigint, 'Incarnation'>;
@@ -18,7 +18,7 @@ export type FencingToken = Brand<bigint, 'FencingToken'>;
 
 const NAME = /^[a-z0-9](?:[a-z0-9-]{0,61}[a-z0-9])?$/;
 
-/** Whether `text` may name a root proxy, leaf cluster, agent or node (a DNS label, lower case: it appears in server names). */
+/** Whether `text` is a valid root proxy, leaf cluster, agent or node name: a lower-case DNS label, as SNI needs. */
 export function isName(text: string): boolean {
   return NAME.test(text);
 }
@@ -28,15 +28,15 @@ export function foldCase(text: string): string {
   return text.replace(/[A-Z]+/g, (letters) => letters.toLowerCase());
 }
 
-/** Server names below the domain that mean something else than a root proxy. */
+/** Subdomains of the trust domain that are reserved for services other than root proxies. */
 const RESERVED_PROXY_NAMES: ReadonlySet<string> = new Set(['enrol', 'join', 'registry']);
 
-/** Whether `text` may name a root proxy: a name that no other server name of the domain stands for. */
+/** Whether `text` is a valid name that is not reserved, and so may name a root proxy. */
 export function isProxyName(text: string): boolean {
   return isName(text) && !RESERVED_PROXY_NAMES.has(text);
 }
 
-/** Where plain values from configuration and wire become ids: each check narrows the type. */
+// These type guards convert values from configuration and from the wire into branded IDs.
 
 export function isProxyId(text: string): text is ProxyId {
   return isProxyName(text);

@@ -1,3 +1,9 @@
+/**
+ * Shared primitives with no dependencies or I/O: identifiers and name validation, ports and targets, clocks and
+ * deadlines, backoff, rate limits, small collections, and the driver that runs state machines. Runs in Node and in
+ * browsers.
+ */
+
 export { assert, unreachable } from './assert.ts';
 export { earliest, fullJitterMs, spreadMs } from './backoff.ts';
 export { BoundedMap } from './bounded-map.ts';

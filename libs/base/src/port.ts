@@ -1,6 +1,6 @@
 /**
- * Ports, one number each, so that a list, a rule and a signature name TCP and UDP alike: TCP port 53 is 53, and UDP port 53 is 65,536 + 53.
- * People write 53, 53/tcp and 53/udp.
+ * Offset of UDP ports. A port and its protocol are encoded as one number, so that lists, rules and signatures handle
+ * TCP and UDP alike: 53/tcp is 53, and 53/udp is 65,536 + 53.
  */
 const UDP = 65_536;
 const PORT = /^([1-9][0-9]{0,4})(?:\/tcp|(\/udp))?$/i;
@@ -20,12 +20,12 @@ export function isUdp(port: number): boolean {
   return port > UDP;
 }
 
-/** The UDP port with this number. */
+/** Encodes a UDP port number. */
 export function udpPort(number: number): number {
   return UDP + number;
 }
 
-/** As the network has it, without the protocol. */
+/** Returns the port number without the protocol offset. */
 export function numberOf(port: number): number {
   return port % UDP;
 }
@@ -55,7 +55,7 @@ export function formatPortRange({ from, to }: PortRange): string {
   return from === to ? String(portName(to)) : `${numberOf(from)}-${portName(to)}`;
 }
 
-/** As people read it: 53 or `53/udp`. */
+/** Formats a port for display: 53 or `53/udp`. */
 export function portName(port: number): number | string {
   return isUdp(port) ? `${numberOf(port)}/udp` : port;
 }

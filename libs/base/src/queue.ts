@@ -1,4 +1,4 @@
-/** First in, first out, both in constant time. Bounded by its user: effects are drained after every event. */
+/** A FIFO queue with constant-time operations. It is unbounded, so the caller must drain it regularly. */
 export class Queue<Item> {
   #items: (Item | undefined)[] = [];
   #head = 0;

@@ -1,18 +1,18 @@
 import type { Instant } from './time.ts';
 
-/** How often one key may have something. */
+/** The rate limit that applies to each key. */
 export interface RateLimits {
-  /** Permits that come back per second; more than 0. */
+  /** Refill rate in permits per second. Must be positive. */
   readonly perSecond: number;
-  /** Permits of a key that was idle; at least 1. */
+  /** Bucket capacity. Must be at least 1. */
   readonly burst: number;
 }
 
-/** An answer to who asks for one more. */
+/** The result of requesting one permit. */
 export type QuotaAnswer =
-  /** `waitMs`: until its turn; 0 unless the asker offered to wait. */
+  /** `waitMs` is the delay before the permit may be used. It is 0 unless the caller passed `maxWaitMs`. */
   | { readonly kind: 'granted'; readonly waitMs: number }
-  /** `retryAfterMs`: when there is one again, should nobody else take it; 0 where that depends on others. */
+  /** `retryAfterMs` is the earliest time at which a retry can succeed, or 0 if that is unknown. */
   | { readonly kind: 'refused'; readonly retryAfterMs: number };
 
 const MS_PER_SECOND = 1_000;
@@ -24,9 +24,9 @@ interface Bucket {
 }
 
 /**
- * A token bucket for every key. Keys come from outside, so their number is bounded: a key that has all its permits again is as
- * good as forgotten, and when none is, newcomers share one bucket until there is room. So a flood of names fills no
- * memory, and does not make anybody forget who was refused.
+ * A rate limiter with one token bucket per key. Keys are untrusted, so their number is bounded: a full bucket may be
+ * evicted, and if none can be, new keys share one overflow bucket. A flood of keys can therefore neither exhaust memory
+ * nor reset the limit of a throttled key.
  */
 export class RateQuota {
   readonly #limits: RateLimits;
@@ -43,15 +43,15 @@ export class RateQuota {
     this.#shared = { permits: limits.burst, at: 0 };
   }
 
-  /** Keys that are remembered. */
+  /** Number of tracked keys. */
   get size(): number {
     return this.#buckets.size;
   }
 
   /**
-   * Takes one permit of the key. `now` never goes backwards.
+   * Takes one permit for the key. `now` must never decrease.
    *
-   * @param maxWaitMs Grants a permit that comes back within this time, too.
+   * @param maxWaitMs Also grants a permit that becomes available within this time.
    */
   take(key: string, now: Instant, maxWaitMs = 0): QuotaAnswer {
     const bucket = this.#bucketOf(key, now);
@@ -75,7 +75,7 @@ export class RateQuota {
     return fresh;
   }
 
-  /** False while the key unused for longest has not all its permits back. */
+  /** Evicts the least recently used bucket if it is full. Returns whether it did. */
   #forgetIdlest(now: Instant): boolean {
     const idlest = this.#buckets.entries().next().value;
     if (idlest === undefined) return false;
@@ -91,7 +91,7 @@ export class RateQuota {
   }
 }
 
-/** How many a key may have at once. Keys without any are forgotten, so their number is bounded by what is held. */
+/** Limits the permits that each key may hold concurrently. Only keys that hold a permit use memory. */
 export class CountQuota {
   readonly #max: number;
   readonly #held = new Map<string, number>();
@@ -105,7 +105,7 @@ export class CountQuota {
     return this.#held.get(key) ?? 0;
   }
 
-  /** One more; whoever is granted it gives it back with `leave`, once. */
+  /** Acquires a permit. If it is granted, the caller must release it exactly once. */
   enter(key: string): QuotaAnswer {
     const held = this.held(key);
     if (held >= this.#max) return { kind: 'refused', retryAfterMs: 0 };
@@ -113,7 +113,7 @@ export class CountQuota {
     return GRANTED;
   }
 
-  /** Throws when the key has none: somebody gave back twice. */
+  /** Releases a permit. Throws if the key holds none, which indicates a double release. */
   leave(key: string): void {
     const held = this.held(key);
     if (held === 0) throw new Error(`assertion failed: ${key} gave back more than it had`);

@@ -1,11 +1,11 @@
 import { isName } from './ids.ts';
 import { parsePort, portName } from './port.ts';
 
-/** The port of a node that a dial is for. */
+/** The destination of a dial: a port on a node in a leaf cluster. */
 export interface Target {
   readonly node: string;
   readonly leaf: string;
-  /** See port.ts. 0 stands for the node's only port. */
+  /** Port and protocol, encoded as in port.ts. 0 selects the node's only port. */
   readonly port: number;
 }
 
@@ -18,10 +18,11 @@ export type TargetResult =
 const MAX_LENGTH = 63 + 1 + 63 + 1 + 5 + '/udp'.length;
 
 /**
- * Reads `<node>.<leaf>:<port>` or `<node>.<leaf>`, ports also as `22/tcp` or `53/udp`, and nothing else: no scheme, user, path, whitespace, control
- * character, address literal, trailing dot or leading zero. Upper case is folded, as in DNS.
+ * Parses `<node>.<leaf>:<port>` or `<node>.<leaf>`, case-insensitively. The port may have a protocol (`22/tcp`,
+ * `53/udp`). Rejects schemes, user names, paths, whitespace, control characters, IP literals, trailing dots and leading
+ * zeros.
  *
- * @param port `required` where the text comes from HTTP CONNECT (RFC 9110, 9.3.6), which has no UDP; `optional` where a person types it.
+ * @param port `required` for HTTP CONNECT (RFC 9110, 9.3.6), which also excludes UDP; `optional` for typed input.
  */
 export function parseTarget(text: string, port: 'required' | 'optional' = 'optional'): TargetResult {
   const form = port === 'required' ? '<node>.<leaf>:<port>' : '<node>.<leaf>, such as web.berlin';
@@ -58,7 +59,7 @@ export function parseTarget(text: string, port: 'required' | 'optional' = 'optio
   return { ok: true, target: { node, leaf, port: read } };
 }
 
-/** `dns.berlin:53/udp`; without a port where it is 0. */
+/** Formats a target, such as `dns.berlin:53/udp`. Port 0 is omitted. */
 export function addressOf({ node, leaf, port }: Target): string {
   return port === 0 ? `${node}.${leaf}` : `${node}.${leaf}:${portName(port)}`;
 }

@@ -1,18 +1,18 @@
-/** Longest text that is taken from another process: one line for a person. */
+/** Default length limit for text received from another process. */
 const MAX_TEXT = 256;
 
-/** What another process says, as it may be logged, audited and shown: one line of printable ASCII. */
+/** Truncates untrusted text and replaces everything but printable ASCII, so that it is safe to log and display. */
 export function plainText(text: string, limit = MAX_TEXT): string {
-  // Cut first: what is thrown away need not be looked at.
+  // Truncate first, so that discarded text is not scanned.
   return text.slice(0, limit).replaceAll(/[^\x20-\x7e]/g, '?');
 }
 
-/** Text from outside made safe for a terminal and for one line: everything but printable characters is escaped. */
+/** Escapes unprintable characters, so that untrusted text is safe to print on one terminal line. */
 export function printable(text: string): string {
   return text.replace(/[\p{C}\p{Zl}\p{Zp}]/gu, (character) => `\\u{${(character.codePointAt(0) ?? 0).toString(16)}}`);
 }
 
-/** The message of anything that was thrown. */
+/** Returns the message of an Error, or any other thrown value as a string. */
 export function messageOf(thrown: unknown): string {
   return thrown instanceof Error ? thrown.message : String(thrown);
 }

@@ -1,23 +1,23 @@
-/** Milliseconds on a monotonic clock whose zero means nothing. Never goes backwards; wall-clock jumps do not show in it. */
+/** Milliseconds on a monotonic clock with an arbitrary origin. Unaffected by wall-clock changes. */
 export type Instant = number;
 
-/** The time of one process: the system's, or the simulator's. */
+/** A monotonic clock, either real or simulated. */
 export interface Clock {
   now(): Instant;
-  /** Calls `ring` at that instant, and never within this call. Returns the way to cancel. */
+  /** Schedules a callback for the instant and returns a cancel function. Never calls it synchronously. */
   at(instant: Instant, ring: () => void): () => void;
 }
 
 /**
- * Chance as an argument. Every draw names its site, so that a simulator can key draws by (seed, entity, site, counter)
- * and removing one draw leaves the others as they were.
+ * An injectable source of randomness. Each draw names its call site, so that the simulator can key draws by (seed,
+ * entity, site, counter) and removing one draw does not change the others.
  */
 export interface Random {
   /** A number in [0, 1). */
   next(site: string): number;
 }
 
-/** The last of the instants that lie `stepMs` apart. Timers that end within one step then ring in one turn, which costs less for each. */
+/** Rounds an instant down to a multiple of `stepMs`, so that nearby timers fire together, which saves CPU time. */
 export function roundDown(at: Instant, stepMs: number): Instant {
   return Math.floor(at / stepMs) * stepMs;
 }

@@ -1,3 +1,8 @@
+/**
+ * The audit log: event types, a hash-chained append-only file with rotation, search across files and services, and
+ * verification of the chain.
+ */
+
 export { openAudit } from './audit/log.ts';
 export { mergeAnswers, searchAudit } from './audit/search.ts';
 export { AuditError } from './audit/types.ts';

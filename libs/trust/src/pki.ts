@@ -1,3 +1,12 @@
+/**
+ * Xylem's public key infrastructure.
+ *
+ * `certificates/` issues and verifies X.509 certificates with SPIFFE identities. `authority/` holds the CA's stored
+ * records and its I/O-free decisions on joining, renewal, revocation and root rotation. `joining/` is the enrolment
+ * client. `credentials/` stores, reloads and renews a process's own identity. `ssh/` issues SSH certificates and
+ * attests host keys.
+ */
+
 export { decideJoin, identityToJoin, joinPlan } from './authority/join.ts';
 export type { Grant, IssuedFacts, JoinAsk, Refusal, RefusalCode } from './authority/join.ts';
 export {

@@ -1,3 +1,8 @@
+/**
+ * The access policy. `policy-file/` parses and validates the YAML document and produces its canonical form. `policy/`
+ * decides whether a user may reach a target, and explains the decision. Nothing here performs I/O.
+ */
+
 export { canonicalPolicy } from './policy-file/canonical.ts';
 export { parseHostName, placeText } from './policy-file/grammar.ts';
 export { problemText, readCanonicalPolicy, readNewPolicy, readPolicy } from './policy-file/read-policy.ts';

@@ -1,3 +1,11 @@
+/**
+ * Signed statements and user authentication.
+ *
+ * `statements/` signs and verifies the JWTs that registries issue (access tokens, sessions, leaf policies and
+ * membership) and the signature that a user attaches to each dial. `users/` is the client side of login, logout, single
+ * sign-on, passkey approval and publishing, and also encrypts cookies.
+ */
+
 export { membershipDigest } from './statements/digest.ts';
 export { registryKeyOf } from './statements/registry-key.ts';
 export type { StatementKey } from './statements/registry-key.ts';

@@ -8,14 +8,14 @@ import type { ChainHead, ChainTail } from './chain.ts';
 import { AuditError } from './types.ts';
 
 const MODE = 0o600;
-/** Milliseconds since 1970. */
+/** Suffix of a rotated file: its rotation time in Unix milliseconds. */
 const ASIDE = /^\d{13}$/;
 /** Format 1 named rotated files by their last sequence number, and never deleted them. */
 const FORMAT_1_ASIDE = /^\d{12}$/;
-/** Of 64 MiB each. On a full disk no line could be written, and no machine join. */
+/** Number of rotated files (64 MiB each) to retain. A full disk would block audit writes, and therefore joins. */
 const MOST_ASIDES = 64;
 
-/** One audit file, open for appending. Every method rejects with the system's error; after one, `repair` comes first. */
+/** An audit file open for appending. Methods reject with the system error; call `repair` before writing again. */
 export class AuditFile {
   readonly path: string;
   #handle: FileHandle;
@@ -23,7 +23,7 @@ export class AuditFile {
   #head: ChainHead;
   /** Lines without a hash that the log ended with when it was opened. */
   readonly unchained: UnchainedRun;
-  /** What a failed append may have written a part of; empty while nothing has failed. */
+  /** The text of a failed append, which may be partly on disk. Empty if no append has failed. */
   #attempted = '';
 
   private constructor(path: string, handle: FileHandle, size: number, tail: ChainTail) {
@@ -34,7 +34,7 @@ export class AuditFile {
     this.unchained = tail.unchained;
   }
 
-  /** Opens or creates, and ends a torn line so that the next stands alone; rejects with an AuditError that names the remedy. */
+  /** Opens or creates the file and terminates a partial last line. Rejects with an AuditError. */
   static async open(path: string): Promise<AuditFile> {
     let handle: FileHandle | undefined;
     try {
@@ -61,7 +61,7 @@ export class AuditFile {
     return this.#head;
   }
 
-  /** Chains and appends JSON lines, and waits for the disk. All or nothing, as far as the next `repair` can make it so. */
+  /** Chains and appends JSON lines, then syncs the file. After a failure, `repair` removes any partial write. */
   async append(lines: readonly string[]): Promise<void> {
     let [head, text] = [this.#head, ''];
     for (const json of lines) {
@@ -82,7 +82,7 @@ export class AuditFile {
     this.#size += text.length;
   }
 
-  /** Takes back what a failed append may have written, and nothing that anybody else has: that stays, and is refused. */
+  /** Truncates what a failed append wrote. Data from another writer is left in place and causes an error. */
   async repair(): Promise<void> {
     if (this.#attempted !== '') {
       const tail = await this.#beyond(this.#attempted.length);
@@ -92,10 +92,10 @@ export class AuditFile {
     await this.#assertSoleWriter();
   }
 
-  /** Moves the file aside, named by the time, and goes on in a new one. As before when it fails. */
+  /** Renames the file with a timestamp suffix and starts a new one. If that fails, the current file stays in use. */
   async rotate(): Promise<void> {
     const before = (await asidesOf(this.path)).at(-1) ?? '.0';
-    // In order also when the clock is set back.
+    // Keep the suffixes increasing even if the clock is set back.
     const aside = `${this.path}.${Math.max(Date.now(), Number(before.slice(before.lastIndexOf('.') + 1)) + 1)}`;
     await rename(this.path, aside);
     let next: FileHandle;
@@ -116,7 +116,7 @@ export class AuditFile {
     await this.#handle.close();
   }
 
-  /** What the file holds after what was written here, up to one character more than `length`. */
+  /** Reads up to `length + 1` bytes that follow the last successful write. */
   async #beyond(length: number): Promise<string> {
     const { buffer, bytesRead } = await this.#handle.read(Buffer.alloc(length + 1), 0, length + 1, this.#size);
     return buffer.toString('latin1', 0, bytesRead);
@@ -133,7 +133,7 @@ export class AuditFile {
 }
 
 function openForAppending(path: string): Promise<FileHandle> {
-  // Not followed when it is a symbolic link: whoever can write to the folder could point it elsewhere.
+  // Do not follow symbolic links: anyone who can write to the directory could redirect the log.
   return open(path, constants.O_RDWR | constants.O_APPEND | constants.O_CREAT | constants.O_NOFOLLOW, MODE);
 }
 
@@ -145,7 +145,7 @@ async function tailOf(path: string, size: number): Promise<ChainTail> {
   return readChainTail(aside, (await stat(aside)).size);
 }
 
-/** Paths of the files that were moved aside, the oldest first. */
+/** Returns the paths of the rotated files, oldest first. */
 export async function asidesOf(path: string): Promise<readonly string[]> {
   return [...(await filesNamed(path, FORMAT_1_ASIDE)), ...(await filesNamed(path, ASIDE))];
 }

@@ -3,13 +3,13 @@ import type { AuditEntry } from './types.ts';
 const MAX_TEXT_CHARACTERS = 256;
 const MAX_DETAILS = 12;
 
-/** Which process writes. */
+/** Identifies the process that writes the log. */
 export interface AuditWriter {
   readonly service: string;
   readonly instance: string;
 }
 
-/** One line of JSON, without its line feed. */
+/** Formats an entry as one line of JSON, without a trailing newline. */
 export function auditLine(atMs: number, writer: AuditWriter, entry: AuditEntry): string {
   return asciiJson({
     time: new Date(atMs).toISOString(),
@@ -34,7 +34,7 @@ function cut(text: string): string {
   return text.length > MAX_TEXT_CHARACTERS ? `${text.slice(0, MAX_TEXT_CHARACTERS)}...` : text;
 }
 
-/** JSON in printable ASCII, so that no terminal or reader acts on what a name contains. */
+/** Serializes to JSON in printable ASCII, so that untrusted names cannot inject terminal escape sequences. */
 function asciiJson(value: unknown): string {
   return JSON.stringify(value).replace(
     /[^\x20-\x7e]/g,

@@ -8,20 +8,20 @@ import type { AuditEntry, AuditLog, AuditKind } from './types.ts';
 
 export interface AuditLogOptions {
   readonly path: string;
-  /** Which process writes; part of every line. */
+  /** Name of the writing service, included in every line. */
   readonly service: string;
   readonly instance: string;
-  /** Wall clock in milliseconds since 1970. Default Date.now. */
+  /** Returns the current Unix time in milliseconds. Defaults to Date.now. */
   readonly now?: () => number;
-  /** Size at which the file is moved aside. Default 64 MiB. */
+  /** Size at which the file is rotated. Defaults to 64 MiB. */
   readonly maxFileBytes?: number;
-  /** Lines kept while the file cannot be written. Default 10,000. */
+  /** Maximum number of lines buffered while the file is unwritable. Defaults to 10,000. */
   readonly ringLines?: number;
-  /** How long until a failed write is tried again. Default 1,000 ms. */
+  /** Delay before a failed write is retried. Defaults to 1,000 ms. */
   readonly retryMs?: number;
   /** Reports the chain's head on open, on close, and every 15 minutes if it changed. Stored elsewhere, it reveals truncation. */
   readonly onHead?: (head: ChainHead) => void;
-  /** An alarm: lines cannot be written or a full file not be moved aside, or (undefined) can be again. Called on change only. */
+  /** Called with an error when writing or rotation starts to fail, and with undefined when it recovers. */
   readonly onAlarm: (problem: AuditError | undefined) => void;
 }
 
@@ -29,14 +29,14 @@ const MAX_FILE_BYTES = 64 * 1024 * 1024;
 const RING_LINES = 10_000;
 const RETRY_MS = 1_000;
 const HEAD_INTERVAL_MS = 15 * 60_000;
-/** Entries in line for one write. Above what enrolment and administration take on at once. */
+/** Queue length at which `commit` rejects. Exceeds the concurrency limits of enrolment and administration. */
 const MAX_COMMITS = 20_000;
-/** Lines on the denials of one actor: without a bound they would push out the deeds of others. */
+/** Rate limit on denial entries per actor, so that one actor cannot push other entries out of the log. */
 const DENIALS = { perSecond: 1, burst: 1_000 } as const;
 const MAX_ACTORS = 10_000;
-/** Lines written with one wait for the disk. */
+/** Maximum number of lines per disk sync. */
 const BATCH_LINES = 512;
-/** Lines of this time leave as one write. A dial costs less processor time than a write of its own. */
+/** Lines recorded within this window share one write, because a write costs more CPU time than a dial. */
 const JOINED_MS = 100;
 
 interface Queued {
@@ -52,22 +52,22 @@ export async function openAuditLog(options: AuditLogOptions): Promise<AuditLog> 
   return log;
 }
 
-/** One write at a time; lines that come meanwhile share the next one and its wait for the disk. */
+/** Performs one write at a time. Lines that arrive during a write are batched into the next. */
 class FileAuditLog implements AuditLog {
   readonly #file: AuditFile;
   readonly #options: AuditLogOptions;
   readonly #now: () => number;
   readonly #queue: Queued[] = [];
   #writing: Promise<void> | undefined;
-  /** Set while lines wait for others to join them. */
+  /** Timer for the current batching window. */
   #soon: NodeJS.Timeout | undefined;
   #retry: NodeJS.Timeout | undefined;
   #problem: AuditError | undefined;
   #dropped = 0;
   readonly #denials = new RateQuota(DENIALS, MAX_ACTORS);
-  /** Entries that somebody waited for and that were refused since the last write. */
+  /** Number of commits rejected since the last successful write. */
   #refused = 0;
-  /** Monotonic; 0 while the last time went well. */
+  /** Monotonic time of the next rotation attempt, or 0 if the last one succeeded. */
   #rotateAgainAt = 0;
   #closed = false;
   readonly #headTimer: NodeJS.Timeout;
@@ -163,7 +163,7 @@ class FileAuditLog implements AuditLog {
     });
   }
 
-  /** Writes what waits now. */
+  /** Writes the lines that are currently queued. */
   async #drain(): Promise<void> {
     // The count of dropped lines needs a write even when nothing is queued.
     for (let left = this.#queue.length || Math.sign(this.#dropped); left > 0; left -= BATCH_LINES) {
@@ -188,7 +188,7 @@ class FileAuditLog implements AuditLog {
     this.#gapLine = undefined;
   }
 
-  /** What was written stays written: while the file cannot be moved aside it grows on, and that is an alarm. */
+  /** Rotates the file if it is full. If rotation fails, raises the alarm and keeps appending to the same file. */
   async #rotateWhenFull(): Promise<void> {
     if (this.#file.size < (this.#options.maxFileBytes ?? MAX_FILE_BYTES) || performance.now() < this.#rotateAgainAt)
       return;
@@ -203,14 +203,14 @@ class FileAuditLog implements AuditLog {
     }
   }
 
-  /** A line that the log itself has to say. */
+  /** Creates an entry about the log itself. */
   #own(kind: Extract<AuditKind, `log.${string}`>, details: Readonly<Record<string, number | string>>): Queued {
     const outcome = kind === 'log.dropped' ? 'failed' : 'done';
     const { service } = this.#options;
     return { atMs: this.#now(), entry: { kind, actor: service, subject: this.#file.path, outcome, details } };
   }
 
-  /** Lines that nobody waits for stay; those that somebody waits for are refused and must not appear later. */
+  /** Handles a write failure. Recorded lines stay queued; pending commits are rejected and never written. */
   #failed(cause: unknown): void {
     const problem = problemOf(cause, `cannot write the audit file ${this.#file.path}`);
     this.#rejectCommits(problem);
@@ -221,7 +221,7 @@ class FileAuditLog implements AuditLog {
     this.#retry.unref();
   }
 
-  /** Only a line that is on disk shows that lines can be written again: it says what was refused meanwhile. */
+  /** Retries after a failure. Writing `log.recovered`, with the number of rejected commits, proves recovery. */
   async #resume(): Promise<void> {
     try {
       await this.#file.repair();
@@ -258,7 +258,7 @@ function problemOf(cause: unknown, what: string): AuditError {
 }
 
 export interface AuditSettings {
-  /** undefined: no audit file; entries that no other log line tells of go to `onEntry`. */
+  /** Path of the audit file. Without one, entries that the service does not already log go to `onEntry`. */
   readonly file: string | undefined;
   readonly service: string;
   readonly instance: string;
@@ -267,7 +267,7 @@ export interface AuditSettings {
   readonly onAlarm: (problem: AuditError | undefined) => void;
 }
 
-/** Every service logs these as events of its own. */
+/** Kinds that services already write to their regular log. */
 const TOLD_ELSEWHERE: ReadonlySet<AuditKind> = new Set([
   'dial.allowed',
   'dial.denied',
@@ -276,7 +276,7 @@ const TOLD_ELSEWHERE: ReadonlySet<AuditKind> = new Set([
   'claim.released',
 ]);
 
-/** The audit log that a service's configuration asks for. Rejects with an AuditError when its file cannot be opened. */
+/** Opens a service's configured audit log. Rejects with an AuditError if the file cannot be opened. */
 export async function openAudit({ file, onEntry, ...settings }: AuditSettings): Promise<AuditLog> {
   if (file !== undefined) return withFormat1Kinds(await openAuditLog({ path: file, ...settings }));
   const write = (entry: AuditEntry): void => {

@@ -6,18 +6,18 @@ import { asidesOf } from './file.ts';
 type Asked = access.SearchAuditRequest;
 type Answer = access.SearchAuditResponse;
 
-/** So much text is enough, however few lines it is. */
+/** A search stops once its matches total this many characters, regardless of their number. */
 const ENOUGH_CHARACTERS = 1_000_000;
-/** Takes about half a second. */
+/** Maximum number of bytes scanned per search, which takes about half a second. */
 const MOST_LOOKED_AT_BYTES = 64 * 1024 * 1024;
 const CHUNK_BYTES = 512 * 1024;
 /** Lines of format 1 start with their sequence number. */
 const TIME = /^\{(?:"sequence":\d+,)?"time":"([^"]{24})"/;
 
 /**
- * Looks through a service's audit file and those that were moved aside, from the newest line back. Rejects with the system's error.
+ * Searches a service's current and rotated audit files, newest line first. Rejects with the system error.
  *
- * @param path undefined: the service keeps none.
+ * @param path The audit file, or undefined if the service has none.
  */
 export async function searchAudit(service: string, path: string | undefined, asked: Asked): Promise<Answer> {
   if (path === undefined) return answerOf([], 0, [`${service} keeps no audit file; set audit.file there`]);
@@ -27,7 +27,7 @@ export async function searchAudit(service: string, path: string | undefined, ask
   let [sinceMs, looked] = [beforeMs, 0];
   for await (const text of linesBackwards(path)) {
     const atMs = timeOf(text);
-    // What has no time was torn by a crash.
+    // A line without a timestamp was truncated by a crash.
     if (Number.isNaN(atMs) || atMs >= beforeMs) continue;
     if (atMs < sinceMs) {
       if (found.isEnough || looked > MOST_LOOKED_AT_BYTES) return answerOf(found.lines, sinceMs);
@@ -40,7 +40,7 @@ export async function searchAudit(service: string, path: string | undefined, ask
   return answerOf(found.lines, 0);
 }
 
-/** What several services have found, as one answer. Services may have answered through several others. */
+/** Merges the search results of several services, removing duplicates that arrived over different routes. */
 export function mergeAnswers(answers: readonly Answer[], enough: number): Answer {
   const silent = [...new Set(answers.flatMap((answer) => answer.silent))];
   const sinceMs = Math.max(0, ...answers.map((answer) => Number(answer.sinceMs)));
@@ -81,7 +81,7 @@ class Found {
   }
 }
 
-/** NaN for a text that is no audit line. */
+/** Returns the timestamp of an audit line, or NaN if the text is not one. */
 function timeOf(text: string): number {
   return Date.parse(TIME.exec(text)?.[1] ?? '');
 }

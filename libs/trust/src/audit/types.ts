@@ -1,76 +1,109 @@
-/** What happened. Closed list: docs/OPERATIONS.md explains each. */
+/** The kinds of audit event. */
 export type AuditKind =
+  /** An administrator created a join token. */
   | 'token.added'
+  /** An administrator removed a join token. */
   | 'token.removed'
+  /** An agent or root proxy joined and received its first certificate. */
   | 'identity.joined'
+  /** The registry rejected a join or renewal request. */
   | 'identity.refused'
+  /** An agent or root proxy renewed its certificate. */
   | 'identity.renewed'
-  /** Two machines hold keys of one identity. */
+  /** Two machines hold keys for the same identity. */
   | 'identity.rivals'
-  /** Format 1 name of `identity.rivals`. */
+  /** This is the format 1 name of `identity.rivals`, recorded as a copy of each such entry. */
   | 'identity.locked'
+  /** An administrator revoked an identity. */
   | 'identity.revoked'
-  /** A root proxy ended what a revoked identity had open there. */
+  /** A root proxy or agent terminated the open connections of a revoked identity. */
   | 'identity.cut'
+  /** A user was created or updated. */
   | 'user.put'
+  /** A user's passkeys changed. */
   | 'user.passkeys'
+  /** A user published a service or stopped publishing one. */
   | 'user.published'
+  /** An administrator removed a user. */
   | 'user.removed'
+  /** A user logged in. */
   | 'user.login'
+  /** A user's login was ended. */
   | 'user.logout'
+  /** The registry rejected a login attempt. */
   | 'user.login-refused'
-  /** A user got a certificate for an SSH server. */
+  /** The registry issued an SSH certificate to a user. */
   | 'user.ssh'
-  /** The policy, the SSH gateway or the node refused an SSH login. */
+  /** The policy, the SSH gateway or the node rejected an SSH login. */
   | 'user.ssh-refused'
+  /** An administrator stored a new version of the policy. */
   | 'policy.set'
+  /** A root CA rotation moved to another phase. */
   | 'authority.rotated'
+  /** A backup was downloaded or written on schedule. */
   | 'backup.created'
+  /** The store was restored from a backup. */
   | 'backup.restored'
+  /** A root proxy recorded an agent's claim for a leaf cluster. */
   | 'claim.granted'
+  /** A root proxy released an agent's claim for a leaf cluster. */
   | 'claim.released'
+  /** A user played or downloaded a session recording. */
   | 'recording.opened'
+  /** A root proxy deleted a session recording to make room for newer ones. */
   | 'recording.removed'
+  /** A user uploaded a file or directory through the web UI. */
   | 'file.uploaded'
+  /** A user downloaded a file or directory through the web UI. */
   | 'file.downloaded'
+  /** A dial was authorized; the outcome `failed` means that it did not connect. */
   | 'dial.allowed'
+  /** A dial was denied. */
   | 'dial.denied'
+  /** The connection of an authorized dial closed. */
   | 'dial.closed'
+  /** A caller used a method that its certificate's role does not permit. */
   | 'request.denied'
-  /** A root proxy asked an agent for a dial that no user is shown to want. */
+  /** An agent rejected a dial from a root proxy because it lacked valid proof that a user requested it. */
   | 'dial.unproven'
-  /** Format 1 name of `dial.unproven`. */
+  /** This is the format 1 name of `dial.unproven`, recorded as a copy of each such entry. */
   | 'grant.refused'
+  /** An agent rejected a member list that no registry had signed. */
   | 'gossip.refused'
-  /** Made by the log itself: lines that could not be kept, and the first one that could be again. */
+  /** The hash chain resumed after lines without a hash. */
   | 'log.chained'
+  /** Audit entries were dropped, for example while the file was unwritable. */
   | 'log.dropped'
+  /** The log resumed after a write failure, or after a crash left a partial line. */
   | 'log.recovered';
 
-/** One line. No field ever holds a secret: tokens appear by fingerprint only. */
+/** An audit event. Fields never contain secrets; tokens are identified by fingerprint. */
 export interface AuditEntry {
   readonly kind: AuditKind;
-  /** Who: an identity as in certificates, `anonymous`, or an address when nobody is known. */
+  /** Who acted: a certificate identity, `anonymous`, or the address of an unauthenticated client. */
   readonly actor: string;
-  /** What it was done to: an identity, a target such as `web.berlin:80`, a token's fingerprint. */
+  /** The object of the action: an identity, a target such as `web.berlin:80`, or a token fingerprint. */
   readonly subject: string;
   readonly outcome: 'done' | 'allowed' | 'denied' | 'failed';
-  /** More, in short texts and numbers. */
+  /** Additional context, specific to the kind. */
   readonly details?: Readonly<Record<string, string | number | boolean>>;
 }
 
-/** Where audit lines go. */
+/** A destination for audit events. */
 export interface AuditLog {
-  /** Never throws and never waits: a line that cannot be written now is kept in a bounded ring, and an alarm is raised. */
+  /**
+   * Queues an entry without blocking or throwing. If writing fails, it stays in a bounded buffer and an alarm is
+   * raised.
+   */
   record(entry: AuditEntry): void;
   /**
-   * Resolves when the line is on disk; rejects with an AuditError when it cannot be, and then it never will be. For what
-   * must not happen unrecorded: joins and administration.
+   * Resolves once the entry is on disk. If it rejects with an AuditError, the entry will never be written. Use it for
+   * actions that must not happen unaudited, such as joins and administration.
    */
   commit(entry: AuditEntry): Promise<void>;
   /** False while lines cannot be written. */
   readonly healthy: boolean;
-  /** Writes what is queued, if it can be written at once, and closes. */
+  /** Makes one attempt to flush queued entries, then closes the log. */
   close(): Promise<void>;
 }
 

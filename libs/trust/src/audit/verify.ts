@@ -5,7 +5,7 @@ import { AuditError } from './types.ts';
 
 interface Position {
   readonly path: string;
-  /** From 1. */
+  /** Line number, starting at 1. */
   readonly line: number;
 }
 
@@ -24,7 +24,7 @@ export interface AuditReport {
   readonly lost: number;
   /** Lines without a hash. Nothing proves that they were not changed before the chain resumed. */
   readonly unchained: number;
-  /** How often the chain starts over after unchained lines. A head vouches only for lines since the last restart. */
+  /** Number of times the chain restarts after unchained lines. A head covers only the lines since the last restart. */
   readonly restarts: number;
   readonly faults: readonly AuditFault[];
 }

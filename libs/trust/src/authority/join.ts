@@ -3,7 +3,7 @@ import { unchanged, encodeRecord } from './records.ts';
 import type { Plan, Read } from './records.ts';
 import type { IdentityRecord, JoinRole, TokenRecord } from './types.ts';
 
-/** Codes of docs/reference/protocol.md, "Enrolment". */
+/** Error codes of the enrolment protocol (docs/reference/protocol.md, "Enrolment"). */
 export type RefusalCode =
   | 'invalid'
   | 'token-refused'
@@ -13,22 +13,22 @@ export type RefusalCode =
   | 'absent'
   | 'name-taken';
 
-/** No certificate. `detail` and `remedy` hold nothing that the client sent. */
+/** A rejected certificate request. `detail` and `remedy` never echo unvalidated client input. */
 export interface Refusal {
   readonly kind: 'refused';
   readonly code: RefusalCode;
   readonly detail: string;
-  /** Empty when there is none. */
+  /** Suggested fix, or empty if there is none. */
   readonly remedy: string;
 }
 
-/** What somebody with a token asks for. Names were checked. */
+/** A request to join with a token. Its names have already been validated. */
 export interface JoinAsk {
   readonly role: JoinRole;
-  /** undefined: the token's. Only agents have one. */
+  /** The agent's leaf cluster. Defaults to that of the token. */
   readonly leaf: string | undefined;
   readonly name: string;
-  /** Fingerprint of the key that the certificate is to be for. */
+  /** Fingerprint of the key to certify. */
   readonly key: string;
 }
 
@@ -36,27 +36,27 @@ export interface Grant {
   readonly kind: 'granted';
   readonly identity: string;
   readonly generation: number;
-  /** The answer was given before, and may have been lost. */
+  /** Whether this is a retry of a granted request, whose response may have been lost. */
   readonly repeat: boolean;
 }
 
-/** The certificate that was signed for a grant. */
+/** Describes the certificate issued for a grant. */
 export interface IssuedFacts {
   readonly key: string;
   readonly issuedAtMs: number;
   readonly notAfterMs: number;
   readonly root: string;
-  /** Generation of the trust that goes with it. */
+  /** Generation of the trust bundle sent with the certificate. */
   readonly trust: number;
-  /** Where it was asked for from. */
+  /** Address of the requesting client. */
   readonly address: string;
 }
 
-/** Names of root proxies that would be taken for services of the registry in `<name>.<domain>`. */
+/** Root proxy names that would collide with the registry's own `<name>.<domain>` server names. */
 const RESERVED_PROXIES: ReadonlySet<string> = new Set(['enrol', 'registry', 'join']);
 const TOKEN_REMEDY = 'make a new token: xylem tokens add';
 
-/** Who the token and the ask make of somebody; undefined when they do not go together. */
+/** Returns the identity that a join would create, or undefined if the request does not match the token. */
 export function identityToJoin(token: TokenRecord, ask: JoinAsk): string | undefined {
   if (token.role !== ask.role) return undefined;
   if (token.name !== '' && token.name !== ask.name) return undefined;
@@ -65,10 +65,10 @@ export function identityToJoin(token: TokenRecord, ask: JoinAsk): string | undef
 }
 
 /**
- * Whether a token is good for what is asked.
+ * Decides whether a token authorizes a join request.
  *
- * @param token As read; absent when there is none with this hash.
- * @param identity The record of `identityToJoin`, as read.
+ * @param token The stored token. Its record is absent if the hash is unknown.
+ * @param identity The stored record of the identity that the join would create.
  */
 export function decideJoin(
   ask: JoinAsk,
@@ -79,7 +79,7 @@ export function decideJoin(
   const { record: good } = token;
   if (good === undefined || nowMs >= good.expiresAtMs) return tokenRefused();
   const name = identityToJoin(good, ask);
-  // Whoever shows a used token with another key learns no more than that it is no good.
+  // A used token presented with another key gets the generic error, which reveals nothing about the token.
   if (good.used !== undefined && (good.used.key !== ask.key || good.used.identity !== name)) return tokenRefused();
   if (name === undefined || identity === undefined) {
     const detail = 'the token is for another role, leaf cluster or name';
@@ -98,7 +98,7 @@ export function decideJoin(
   return { kind: 'granted', identity: name, generation: (record?.generation ?? 0) + 1, repeat: false };
 }
 
-/** What makes the grant true: the token is used up in the same transaction. */
+/** Builds the transaction that stores the new identity and marks the token as used. */
 export function joinPlan(
   grant: Grant,
   token: Read<TokenRecord>,
@@ -124,14 +124,14 @@ export function joinPlan(
   };
 }
 
-/** The record went on since: the answer that is asked for again did arrive. */
+/** Grants a retried join, unless the identity has since been renewed, replaced or revoked. */
 function repeat(identity: string, ask: JoinAsk, record: IdentityRecord | undefined): Grant | Refusal {
   if (record === undefined || record.key !== ask.key || record.previousKey !== '' || record.revoked !== undefined)
     return tokenRefused();
   return { kind: 'granted', identity, generation: record.generation, repeat: true };
 }
 
-/** Which of unknown, used and expired is not said: a guesser learns nothing. */
+/** Returns the same error for unknown, used and expired tokens, so that guessing reveals nothing. */
 function tokenRefused(): Refusal {
   return refused('token-refused', 'the token is unknown, used or expired', TOKEN_REMEDY);
 }

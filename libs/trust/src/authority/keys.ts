@@ -1,9 +1,9 @@
 import { escapeUserName } from '@xylem/base';
 
-/** Access tokens bear the name, in 128 characters. */
+/** Maximum length of the user name in a login ID, which must fit in a 128-character access token claim. */
 const MAX_LOGIN_NAME = 100;
 
-/** Everything about authority lives under this prefix; one watch covers it. */
+/** All CA state is stored under this prefix, so one watch covers it. */
 export const AUTHORITY_PREFIX = '/xylem/authority/v1/';
 /** First key after the prefix. */
 export const AUTHORITY_PREFIX_END = '/xylem/authority/v10';
@@ -14,12 +14,12 @@ export const TOKENS_PREFIX = `${AUTHORITY_PREFIX}tokens/`;
 export const IDENTITIES_PREFIX = `${AUTHORITY_PREFIX}identities/`;
 export const REVOCATIONS_PREFIX = `${AUTHORITY_PREFIX}revocations/`;
 export const USERS_PREFIX = `${AUTHORITY_PREFIX}users/`;
-/** Logins that count, by their users: for these to see. */
+/** Active logins, stored by user so that users can list their own. */
 export const LOGINS_PREFIX = `${AUTHORITY_PREFIX}logins/`;
-/** Agents that were attached, by identity. */
+/** Inventory of agents that have connected, by identity. */
 export const ROSTER_PREFIX = `${AUTHORITY_PREFIX}roster/`;
 
-/** The certificate that browsers are shown, and what getting it needs. */
+/** The web UI's TLS certificate and the state needed to obtain it. */
 export const PAGE_CERTIFICATE_PREFIX = `${AUTHORITY_PREFIX}page-certificate/`;
 
 /** @param hash SHA-256 of the token's secret, lower-case hex. */
@@ -39,12 +39,12 @@ export function revocationKey(identity: string): string {
   return `${REVOCATIONS_PREFIX}${identity}`;
 }
 
-/** Names one login of a user, certificate and access token: the second of its issue tells it from others. */
+/** Returns the ID shared by a login's certificate and access token: the issue time in seconds and the user name. */
 export function loginId(user: string, issuedAtMs: number): string {
   return `${Math.floor(issuedAtMs / 1_000)}-${user.slice(0, MAX_LOGIN_NAME)}`;
 }
 
-/** What a revocation names to end one login of `user/alice`, and no other. */
+/** Returns the name under which a single login of a user identity, such as `user/alice`, is revoked. */
 export function loginOf(identity: string, issuedAtMs: number): string {
   return `login/${loginId(identity.slice(identity.indexOf('/') + 1), issuedAtMs)}`;
 }
@@ -53,7 +53,7 @@ export function userKey(user: string): string {
   return `${USERS_PREFIX}${escapeUserName(user)}`;
 }
 
-/** First key behind all that start with `prefix`, which ends in `/`. */
+/** Returns the exclusive end of the key range for `prefix`, which must end in `/`. */
 export function endOfPrefix(prefix: string): string {
   return `${prefix.slice(0, -1)}0`;
 }

@@ -11,10 +11,8 @@ import type {
 } from './types.ts';
 import { loginOf } from './keys.ts';
 
-/**
- * Records as JSON texts. Reading is strict about what it needs and passes over what it does not know, so that an older
- * replica can read what a newer one wrote; undefined for a text that is no such record.
- */
+// Records are stored as JSON. Decoders validate the fields they need and ignore the rest, so that an older replica can
+// read a newer one's records. They return undefined for invalid input.
 
 export function encodeRecord(record: TokenRecord | IdentityRecord | RevocationRecord | TrustRecord): string {
   if (!('hash' in record) || record.sources === undefined) return JSON.stringify(record);
@@ -153,18 +151,18 @@ function revokedOf(value: unknown): IdentityRevocation | undefined | 'malformed'
 }
 
 /**
- * Which certificates count no longer, as the registry told last. Kept while no registry answers. Performs no I/O and
- * reads no clock: what counts is when a certificate was issued, against when its identity was revoked.
+ * The revocation list last received from a registry. It stays in effect while no registry is reachable. A lookup
+ * compares a certificate's issue time with the revocation time, so it needs no I/O or clock.
  */
 export class Revocations {
   #revision = -1n;
   #records: ReadonlyMap<string, RevocationRecord> = new Map();
 
   /**
-   * Takes over the whole list as of `revision`; an older one changes nothing. What bounds it is the message that it comes in: one that
-   * is left out would be somebody who is let in.
+   * Replaces the list, unless `revision` is older than the current one. Only the message size bounds the list, because
+   * dropping an entry would admit a revoked identity.
    *
-   * @returns What is new in it, in the order of identities: whatever those have open now has to go.
+   * @returns The new revocations, sorted by identity. The caller must close their connections.
    */
   replace(revision: bigint, records: readonly RevocationRecord[]): readonly RevocationRecord[] {
     if (revision < this.#revision) return [];
@@ -176,7 +174,7 @@ export class Revocations {
       .sort((a, b) => (a.identity < b.identity ? -1 : 1));
   }
 
-  /** Why a certificate of `identity` that was issued at `issuedAtMs` does not count; undefined when it does. */
+  /** Returns the revocation that covers a certificate issued to `identity` at `issuedAtMs`, if any. */
   find(identity: string, issuedAtMs: number): RevocationRecord | undefined {
     const record = this.#records.get(identity);
     if (record !== undefined && issuedAtMs < record.beforeMs) return record;
@@ -188,25 +186,25 @@ export class Revocations {
   }
 }
 
-/** A record as it was read, linearizably. An absent one has revision 0n. */
+/** The result of a linearizable read. An absent record has revision 0n. */
 export interface Read<Record> {
   readonly key: string;
   readonly record: Record | undefined;
   readonly modRevision: bigint;
-  /** 0n: none. */
+  /** Lease ID, or 0n if the key has no lease. */
   readonly lease: bigint;
 }
 
-/** One transaction: the steps are done when every key still has the revision it was read at, all of them or none. */
+/** An atomic transaction whose steps apply only if every compared key still has the revision that was read. */
 export interface Plan {
   readonly compares: readonly { readonly key: string; readonly modRevision: bigint }[];
   readonly steps: readonly PlanStep[];
 }
 
 export type PlanStep =
-  /** `lease`: that of the record as read, or 0n. */
+  /** Writes a key under its existing lease, or under none if `lease` is 0n. */
   | { readonly type: 'put'; readonly key: string; readonly value: string; readonly lease: bigint }
-  /** Under a lease of its own: gone after so long. */
+  /** Writes a key under a new lease that expires after `ttlMs`. */
   | { readonly type: 'putFor'; readonly key: string; readonly value: string; readonly ttlMs: number }
   | { readonly type: 'delete'; readonly key: string };
 

@@ -5,28 +5,28 @@ import { unchanged, encodeRecord } from './records.ts';
 import type { Plan, Read } from './records.ts';
 import type { IdentityRecord, RevocationRecord } from './types.ts';
 
-/** What the holder of a certificate asks for. */
+/** A request to renew a certificate. */
 export interface RenewAsk {
   readonly identity: string;
-  /** The certificate that was shown, genuine and perhaps over: fingerprint of its key, its issue and its end. */
+  /** Key fingerprint and validity of the presented certificate, which is authentic but may have expired. */
   readonly shown: { readonly key: string; readonly issuedAtMs: number; readonly notAfterMs: number };
   /** The certificate was signed by a format 1 intermediate CA, which is trusted only for the key on record. */
   readonly isFormat1?: boolean;
-  /** Fingerprint of the key that the new certificate is to be for. */
+  /** Fingerprint of the key to certify. */
   readonly key: string;
-  /** What the client says that the shown one has; only used to go on after a restore. */
+  /** The generation that the client reports for its certificate. Used only after a restore from backup. */
   readonly generation: number;
 }
 
-/** Bound on what a client may claim. */
+/** Upper bound on the generation that a client may report. */
 const MAX_CLAIMED_GENERATION = 2 ** 40;
 const REJOIN = 'make a token that names it (xylem tokens add --name) and join again';
 
 /**
- * Whether a certificate may be renewed. The key on record renews, as does one that is newer than a store restored from a backup. An
- * older key is `replaced`: the newer holder stays in.
+ * Decides whether a certificate may be renewed. The key on record may renew, and so may a newer one, which occurs after
+ * a restore from backup. An older key is rejected as `replaced`, and the newer key stays valid.
  *
- * @param absenceMs How long after its end a certificate still renews.
+ * @param absenceMs How long after expiry a certificate can still be renewed.
  */
 export function decideRenewal(
   ask: RenewAsk,
@@ -77,10 +77,10 @@ export function renewalPlan(grant: Grant, identity: Read<IdentityRecord>, shownK
 }
 
 /**
- * Takes an identity back, whether it has joined or not: its certificates count no longer and do not renew, and an agent is missed no
- * longer. A token that names it lets it join again.
+ * Builds the transaction that revokes an identity, whether or not it has joined. Its certificates become invalid and
+ * cannot be renewed, and an agent is removed from the inventory. It can rejoin with a token bound to its name.
  *
- * @param keepMs Longest life of a certificate: so long the revocation is told to those who check certificates.
+ * @param keepMs Maximum certificate lifetime. The revocation is distributed for at least this long.
  */
 export function revokePlan(
   name: string,
@@ -90,7 +90,7 @@ export function revokePlan(
   keepMs: number,
 ): Plan {
   const record = identity.record ?? neverJoined(name, nowMs);
-  // The replica that gave the newest certificate may have a clock that is ahead, or have given it for longer than is usual now.
+  // The replica that issued the newest certificate may have had a fast clock or a longer configured lifetime.
   const beforeMs = Math.max(nowMs, record.key === '' ? 0 : record.issuedAtMs + 1);
   const ttlMs = Math.max(keepMs, record.notAfterMs - nowMs);
   const revocation: RevocationRecord = { identity: name, beforeMs, reason };

@@ -1,25 +1,25 @@
 import type { IdentityRecord, RotationPhase, TrustRecord, TrustRoot } from './types.ts';
 
-/** A certificate that has ended keeps nobody waiting; clocks may differ by this much. */
+/** Allowed clock skew when deciding that a certificate has expired and cannot block a rotation. */
 const CLOCK_TOLERANCE_MS = 60_000;
 
 const USER_PREFIX = 'user/';
 
 export type NewRoot = Omit<TrustRoot, 'state'>;
 
-/** The trust of a domain that begins. */
+/** Returns the initial trust record of a new domain. */
 export function firstTrust(root: NewRoot): TrustRecord {
   return { phase: 'steady', generation: 1, roots: [{ ...root, state: 'active' }] };
 }
 
-/** The root that signs now. */
+/** Returns the root that currently signs certificates. */
 export function activeRoot(trust: TrustRecord): TrustRoot {
   const active = trust.roots.find(({ state }) => state === 'active');
   if (active === undefined) throw new Error('bug in authority: no root is active');
   return active;
 }
 
-/** What everybody trusts now, the active root first. */
+/** Returns all trusted roots, the active one first. */
 export function trustedRoots(trust: TrustRecord): readonly TrustRoot[] {
   const active = activeRoot(trust);
   return [active, ...trust.roots.filter((root) => root !== active)];
@@ -31,12 +31,12 @@ export function trustPem(trust: TrustRecord): string {
     .join('');
 }
 
-/** Whether the next step forward needs a new root to be made first. */
+/** Whether advancing the rotation requires a new root. */
 export function needsNewRoot(trust: TrustRecord): boolean {
   return trust.phase === 'steady';
 }
 
-/** One phase on. `made` is the new root where one is needed. */
+/** Advances the rotation by one phase. Starting a rotation requires the new root as the second argument. */
 export function stepForward(trust: TrustRecord, made: NewRoot | undefined): TrustRecord {
   const active = activeRoot(trust);
   switch (trust.phase) {
@@ -51,7 +51,7 @@ export function stepForward(trust: TrustRecord, made: NewRoot | undefined): Trus
   }
 }
 
-/** One phase back; undefined when there is nothing to take back. */
+/** Rolls the rotation back by one phase. Returns undefined if no rotation is in progress. */
 export function stepBack(trust: TrustRecord): TrustRecord | undefined {
   const active = activeRoot(trust);
   switch (trust.phase) {
@@ -64,22 +64,22 @@ export function stepBack(trust: TrustRecord): TrustRecord | undefined {
   }
 }
 
-/** What matters of a certificate that somebody has. Users have one for each login. */
+/** The fields of an issued certificate that affect rotation. A user has one certificate per login. */
 export type Follower = Pick<IdentityRecord, 'identity' | 'root' | 'trust' | 'notAfterMs' | 'revoked'>;
 
-/** Whom a step would cut off. */
+/** The identities that a rotation step would lock out. */
 export interface Behind {
-  /** Agents and root proxies, in order: they follow within half the life of a certificate, or are gone. */
+  /** Agents and root proxies, sorted. Those that are running renew within half a certificate lifetime. */
   readonly members: readonly string[];
-  /** Users, in order: they follow by logging in again, which nobody makes them do. */
+  /** Users, sorted. They catch up only when they next log in. */
   readonly users: readonly string[];
-  /** When the last of the users' certificates that are behind has ended, whatever they do; 0 when there is none. */
+  /** Time by which all affected user certificates will have expired, or 0 if there are none. */
   readonly usersUntilMs: number;
 }
 
 /**
- * Identities that a step in this direction would cut off: a certificate of theirs was issued before they could learn what is trusted
- * now, or leads to a root that the step takes away. Whoever has no certificate that is alive waits for none.
+ * Finds the identities that a rotation step would lock out: those whose certificate predates the current trust bundle
+ * or chains to a root that the step removes. Expired and revoked certificates are ignored.
  */
 export function behind(
   trust: TrustRecord,
@@ -115,7 +115,7 @@ export function behind(
   };
 }
 
-/** The other root signs from now on; both stay trusted. */
+/** Makes the other root active. Both remain trusted. */
 function swapped(trust: TrustRecord, phase: RotationPhase): TrustRecord {
   const other = phase === 'signing' ? 'previous' : 'next';
   const roots = trust.roots.map((root): TrustRoot => ({ ...root, state: root.state === 'active' ? other : 'active' }));

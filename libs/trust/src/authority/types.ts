@@ -1,26 +1,26 @@
-/** What an identity is for; users log in, the others join by token. */
+/** The roles that can join with a token. Users log in instead. */
 export type JoinRole = 'agent' | 'proxy';
 
-/** What is kept of a join token; the token itself is never kept. */
+/** The stored record of a join token. The secret itself is never stored. */
 export interface TokenRecord {
   /** SHA-256 of the secret, lower-case hex. */
   readonly hash: string;
   readonly role: JoinRole;
-  /** For agents; empty otherwise. */
+  /** The agent's leaf cluster. Empty for root proxy tokens. */
   readonly leaf: string;
-  /** Only this agent or root proxy; empty for any. */
+  /** The only agent or root proxy name that may use the token, or empty to allow any. */
   readonly name: string;
-  /** Milliseconds since 1970. */
+  /** Expiry time in Unix milliseconds. */
   readonly expiresAtMs: number;
   readonly createdBy: string;
-  /** Absent: the token works from any address. */
+  /** Allowed source addresses. If absent, the token works from any address. */
   readonly sources?: TokenSources;
-  /** Kept until the token would have expired, so that the one who used it may ask again for an answer that was lost. */
+  /** Set once the token is used. The record lasts until expiry, so that the client can retry after a lost response. */
   readonly used: TokenUse | undefined;
 }
 
 export interface TokenSources {
-  /** CIDR; at least one. */
+  /** One or more CIDR ranges. */
   readonly ranges: readonly string[];
   /** The address of a relaying root proxy matches too. Set for format 1 tokens, whose registries saw no other address. */
   readonly matchesRelay: boolean;
@@ -28,27 +28,27 @@ export interface TokenSources {
 
 export interface TokenUse {
   readonly identity: string;
-  /** Fingerprint of the key that it was used with. */
+  /** Fingerprint of the key that the token was used with. */
   readonly key: string;
 }
 
-/** What is kept of an identity that has joined or logged in. */
+/** The stored record of an identity that has joined or logged in. */
 export interface IdentityRecord {
-  /** As in certificates: `leaf/berlin/agent/a1`, `proxy/p1`, `user/alice`. */
+  /** The identity's SPIFFE path, such as `leaf/berlin/agent/a1`, `proxy/p1` or `user/alice`. */
   readonly identity: string;
-  /** Rises with each certificate for a new key. */
+  /** Incremented whenever a certificate is issued for a new key. */
   readonly generation: number;
-  /** SHA-256 of the newest certificate's public key: the one that renews, also after the certificate's end. */
+  /** SHA-256 of the newest certificate's public key. This key may renew, even after the certificate expires. */
   readonly key: string;
-  /** The key before, until its renewal is known to have been heard of; empty after a join. */
+  /** Fingerprint of the previous key, which may retry the last renewal. Empty after a join. */
   readonly previousKey: string;
   readonly issuedAtMs: number;
   readonly notAfterMs: number;
-  /** Fingerprint of the root that the newest certificate leads to. */
+  /** Fingerprint of the root that signed the newest certificate. */
   readonly root: string;
-  /** Generation of the trust that came with it. */
+  /** Generation of the trust bundle sent with the newest certificate. */
   readonly trust: number;
-  /** Where the newest certificate was asked for from; empty when that is not known. */
+  /** Client address that requested the newest certificate, or empty if unknown. */
   readonly address: string;
   /** Set by an administrator, cleared by joining again. */
   readonly revoked: IdentityRevocation | undefined;
@@ -59,33 +59,33 @@ export interface IdentityRevocation {
   readonly reason: string;
 }
 
-/** Certificates of the identity issued before `beforeMs` count no longer. */
+/** Revokes the certificates issued to an identity before `beforeMs`. */
 export interface RevocationRecord {
-  /** Or one login of a user, see `loginOf`. */
+  /** The revoked identity, or a single user login (see `loginRevocationName`). */
   readonly identity: string;
-  /** Milliseconds since 1970. */
+  /** Cutoff in Unix milliseconds. */
   readonly beforeMs: number;
   readonly reason: string;
 }
 
-/** Where the change to a new root stands; docs/OPERATIONS.md, "Rotating the root". */
+/** The phase of a root CA rotation: none in progress, new root trusted, or new root signing. */
 export type RotationPhase = 'steady' | 'trusted' | 'signing';
 
 export interface TrustRoot {
   /** SHA-256 of the certificate's DER, lower-case hex. */
   readonly fingerprint: string;
   readonly pem: string;
-  /** PKCS #8 PEM: signs every certificate under this root. */
+  /** The root's private key, as PKCS #8 PEM. */
   readonly key: string;
   readonly notAfterMs: number;
   readonly state: 'next' | 'active' | 'previous';
 }
 
-/** The roots of the domain. */
+/** The root CAs of the trust domain. */
 export interface TrustRecord {
   readonly phase: RotationPhase;
-  /** Rises with each change of what is trusted or signs. */
+  /** Incremented whenever the trusted roots or the active root change. */
   readonly generation: number;
-  /** One, or two during a rotation; exactly one is active. */
+  /** One root, or two during a rotation. Exactly one is active. */
   readonly roots: readonly TrustRoot[];
 }

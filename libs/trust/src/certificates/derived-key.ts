@@ -3,12 +3,12 @@ import type { KeyObject } from 'node:crypto';
 
 const SECRET_BYTES = 32;
 
-/** 32 bytes for one purpose, the same for everybody who has the secret. */
+/** Derives 32 bytes from a secret with HKDF-SHA256, using `purpose` as the label. */
 export function derivedSecret(secret: Uint8Array, purpose: string): Buffer {
   return Buffer.from(hkdfSync('sha256', secret, '', purpose, SECRET_BYTES));
 }
 
-/** The same as a key: P-256. */
+/** Deterministically derives a P-256 private key from a secret and a purpose. */
 export function derivedKey(secret: Uint8Array, purpose: string): KeyObject {
   const ecdh = createECDH('prime256v1');
   const d = derivedSecret(secret, purpose);

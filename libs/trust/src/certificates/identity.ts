@@ -1,13 +1,13 @@
 import { USER_NAME_RULE, isName, isProxyName, isUserName } from '@xylem/base';
 
-/** Who a certificate speaks for. Made from a verified certificate only, never from a message. */
+/** The subject of a certificate. Always taken from a verified certificate, never from a message. */
 export type Identity =
   | { readonly kind: 'agent'; readonly leaf: string; readonly agent: string }
   | { readonly kind: 'proxy'; readonly proxy: string }
   | { readonly kind: 'registry'; readonly registry: string }
   | { readonly kind: 'user'; readonly user: string };
 
-/** Why a list of URI SANs is not an identity. `detail` is one line and safe to log: foreign text is quoted and escaped. */
+/** Why a certificate has no valid identity. `detail` is one line with untrusted text escaped, so it is safe to log. */
 export interface IdentityProblem {
   readonly kind: 'problem';
   readonly detail: string;
@@ -15,20 +15,20 @@ export interface IdentityProblem {
   readonly isUntimely?: true;
 }
 
-/** RFC 1035 labels in lower case; the greatest length of a DNS name is 253. */
+/** Matches a DNS name of lower-case RFC 1035 labels, at most 253 characters long. */
 const DOMAIN = /^(?=.{1,253}$)[a-z0-9](?:[a-z0-9-]{0,61}[a-z0-9])?(?:\.[a-z0-9](?:[a-z0-9-]{0,61}[a-z0-9])?)*$/;
 const QUOTED_LENGTH_MAX = 120;
 
 export { isUserName };
 
-/** A trust domain: lower-case DNS name. */
+/** Whether `text` is a valid trust domain, that is, a lower-case DNS name. */
 export function isDomain(text: string): boolean {
   return DOMAIN.test(text);
 }
 
 /**
- * Reads an identity from all URI SANs of one verified certificate. Exactly one URI is demanded, and it is matched
- * character by character: no decoding, no case folding, no normalisation, so that two spellings never name one identity.
+ * Parses the identity from the URI SANs of a verified certificate, which must have exactly one. The URI is matched
+ * literally, without decoding, case folding or normalisation, so that each identity has only one spelling.
  */
 export function parseIdentity(uris: readonly string[], domain: string): Identity | IdentityProblem {
   const [uri, ...others] = uris;
@@ -53,7 +53,7 @@ function parsePath(path: string): Identity | undefined {
   return isName(first) && isName(last) ? { kind: 'agent', leaf: first, agent: last } : undefined;
 }
 
-/** The one URI SAN of an identity. Throws a RangeError that names the part which is not a valid name. */
+/** Returns the SPIFFE URI of an identity. Throws a RangeError if any component is invalid. */
 export function identityUri(identity: Identity, domain: string): string {
   if (!isDomain(domain)) throw new RangeError(`domain ${quote(domain)} is not a lower-case DNS name`);
   switch (identity.kind) {
@@ -73,7 +73,7 @@ export function identityUri(identity: Identity, domain: string): string {
   }
 }
 
-/** One short text for logs and messages, e.g. `agent berlin/a1`. */
+/** Formats an identity for logs and messages, such as `agent berlin/a1`. */
 export function describeIdentity(identity: Identity): string {
   switch (identity.kind) {
     case 'agent':
@@ -96,7 +96,7 @@ function problem(detail: string): IdentityProblem {
   return { kind: 'problem', detail };
 }
 
-/** JSON quoting escapes C0 controls; the rest that a terminal or reader may act on is escaped here. */
+/** Truncates and quotes untrusted text, escaping everything but printable ASCII. */
 function quote(text: string): string {
   const shown = text.length > QUOTED_LENGTH_MAX ? `${text.slice(0, QUOTED_LENGTH_MAX)}...` : text;
   return JSON.stringify(shown).replace(

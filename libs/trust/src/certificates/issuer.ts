@@ -8,15 +8,15 @@ import type { RootKey } from './root.ts';
 import type { Signer } from './x509.ts';
 import type { Secret } from '../credentials/secret.ts';
 
-/** A certificate signed for a key that its owner keeps. */
+/** An issued certificate, without its private key. */
 export interface SignedCertificate {
-  /** PEM. */
+  /** The certificate, as PEM. */
   readonly cert: string;
   /** PEM of the root certificates that verify it. */
   readonly ca: string;
-  /** The moment of signing; the certificate's validity starts some minutes earlier. Milliseconds since 1970. */
+  /** Signing time in Unix milliseconds. The validity period is backdated by a few minutes. */
   readonly issuedAtMs: number;
-  /** Milliseconds since 1970. */
+  /** Expiry time in Unix milliseconds. */
   readonly notAfterMs: number;
   /** SHA-256 of its key's SubjectPublicKeyInfo, lower-case hex. */
   readonly keyFingerprint: string;
@@ -24,7 +24,7 @@ export interface SignedCertificate {
   readonly root: string;
 }
 
-/** A certificate together with a key made for it. */
+/** A certificate with its newly generated private key. */
 export interface IssuedCertificate extends SignedCertificate {
   /** PKCS #8 PEM. */
   readonly key: Secret<string>;
@@ -33,18 +33,18 @@ export interface IssuedCertificate extends SignedCertificate {
 export interface IssuerOptions {
   readonly domain: string;
   readonly root: RootKey;
-  /** PEM of every root certificate that is trusted in the domain now. Default: this one. */
+  /** All trusted root certificates, as PEM. Defaults to `root`. */
   readonly ca?: string;
-  /** Wall clock in milliseconds since 1970. Default Date.now. */
+  /** Returns the current Unix time in milliseconds. Defaults to Date.now. */
   readonly now?: () => number;
 }
 
-/** Signs certificates for one trust domain, with exactly the names of docs/reference/protocol.md. */
+/** Issues certificates for one trust domain, with the SANs specified in docs/reference/protocol.md. */
 export class CertificateIssuer {
   readonly domain: string;
   /** PEM of every root certificate that is trusted in the domain now. */
   readonly ca: string;
-  /** Signs statements, too. */
+  /** The root's private key, which also signs statements. */
   readonly signingKey: KeyObject;
   readonly #root: RootKey;
   readonly #now: () => number;
@@ -58,7 +58,7 @@ export class CertificateIssuer {
     this.#now = now;
   }
 
-  /** Makes a key and a certificate for it. Rejects with a RangeError for names that are not valid. */
+  /** Generates a key and issues a certificate for it. Rejects with a RangeError if the identity is invalid. */
   async issue(identity: Identity, ttlMs: number): Promise<IssuedCertificate> {
     const key = makePrivateKey();
     return { ...(await this.#signKey(identity, publicKeyOf(key), ttlMs)), key };

@@ -3,11 +3,11 @@ import type { KeyObject } from 'node:crypto';
 import { Secret } from '../credentials/secret.ts';
 import { pemBlock } from './pem.ts';
 
-/** A key, and the proof of its possession that a registry signs a certificate for. */
+/** A private key and its certificate signing request (CSR). */
 export interface KeyWithRequest {
   /** PKCS #8 PEM. */
   readonly key: Secret<string>;
-  /** PKCS #10 PEM. It has no name: the token or the certificate shown says whose certificate it will be. */
+  /** The CSR, as PKCS #10 PEM. It has no subject: the join token or current certificate determines the identity. */
   readonly request: string;
 }
 
@@ -19,7 +19,7 @@ export class RequestError extends Error {
   }
 }
 
-/** The parts of a request (RFC 2986) that never differ, in DER. */
+/** DER encodings of the constant fields of a CSR (RFC 2986). */
 const VERSION = Buffer.from('020100', 'hex');
 const NO_SUBJECT = Buffer.from('3000', 'hex');
 const NO_ATTRIBUTES = Buffer.from('a000', 'hex');
@@ -27,13 +27,16 @@ const ECDSA_WITH_SHA256 = Buffer.from('300a06082a8648ce3d040302', 'hex');
 const SEQUENCE = 0x30;
 const BIT_STRING = 0x03;
 
-/** A new P-256 key, as PKCS #8 PEM. */
+/** Generates a P-256 private key, as PKCS #8 PEM. */
 export function makePrivateKey(): Secret<string> {
   const { privateKey } = generateKeyPairSync('ec', { namedCurve: 'P-256' });
   return new Secret(privateKey.export({ type: 'pkcs8', format: 'pem' }).toString());
 }
 
-/** The request for a key. Written here, so that an agent renews without loading `x509.ts`. Throws when the text is no P-256 key. */
+/**
+ * Creates a CSR for a key, and throws unless it is P-256. Encodes the DER directly, so that agents need not load
+ * `x509.ts`.
+ */
 export function requestFor(key: Secret<string>): KeyWithRequest {
   const publicKey = publicKeyOf(key);
   if (!isP256(publicKey)) throw new RequestError('needs an ECDSA P-256 key');
@@ -42,14 +45,14 @@ export function requestFor(key: Secret<string>): KeyWithRequest {
   return { key, request: pemBlock('CERTIFICATE REQUEST', element(SEQUENCE, signed, ECDSA_WITH_SHA256, signature)) };
 }
 
-/** DER, for less than 256 bytes of content. */
+/** Encodes a DER element. The content must be shorter than 256 bytes. */
 function element(tag: number, ...parts: readonly Buffer[]): Buffer {
   const content = Buffer.concat(parts);
   const length = content.length < 0x80 ? [content.length] : [0x81, content.length];
   return Buffer.concat([Buffer.of(tag, ...length), content]);
 }
 
-/** SHA-256 of the key of a request. Rejects with a RequestError when it is malformed, not signed by its own key, or not P-256. */
+/** Returns the fingerprint of a CSR's key. Rejects if the CSR is malformed, not self-signed or not P-256. */
 export async function requestedKeyFingerprint(request: string): Promise<string> {
   const { requestedKey } = await import('./x509.ts');
   return keyFingerprint(await requestedKey(request));

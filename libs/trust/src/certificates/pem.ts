@@ -1,12 +1,12 @@
 const CERTIFICATE = /-----BEGIN CERTIFICATE-----([A-Za-z0-9+/=\s]+)-----END CERTIFICATE-----/g;
 const LINE_LENGTH = 64;
 
-/** DER of each certificate in a PEM text, in its order; other blocks and text between them are passed over. */
+/** Returns the DER of each certificate in a PEM text, in order. Other blocks and surrounding text are ignored. */
 export function derOfPem(text: string): readonly Buffer[] {
   return [...text.matchAll(CERTIFICATE)].map(([, body = '']) => Buffer.from(body, 'base64'));
 }
 
-/** PEM of certificates, one after the other. */
+/** Encodes DER certificates as concatenated PEM blocks. */
 export function pemOfDer(...certificates: readonly Uint8Array[]): string {
   return certificates.map((der) => pemBlock('CERTIFICATE', der)).join('');
 }

@@ -2,7 +2,7 @@ import { isDomain } from './identity.ts';
 import { certificateFingerprint } from './keys.ts';
 import { pemOfDer } from './pem.ts';
 
-/** Signs every certificate of a domain. A copy of it is the certificate authority. */
+/** A root CA certificate and its private key. Anyone with a copy can issue certificates for the trust domain. */
 export interface RootKey {
   /** SHA-256 of the certificate's DER, lower-case hex. */
   readonly fingerprint: string;
@@ -10,7 +10,7 @@ export interface RootKey {
   readonly pem: string;
   /** PKCS #8 PEM. */
   readonly key: string;
-  /** Milliseconds since 1970. */
+  /** Expiry time in Unix milliseconds. */
   readonly notAfterMs: number;
 }
 
@@ -18,7 +18,7 @@ const DAY_MS = 24 * 60 * 60_000;
 /** Ten years: a root is replaced by rotation, not by expiry. */
 const ROOT_TTL_MS = 3_650 * DAY_MS;
 
-/** A new root with a new key. Throws a RangeError for a domain that is none. */
+/** Creates a root CA with a new key. Throws a RangeError if the domain is invalid. */
 export async function makeRoot(domain: string, nowMs = Date.now(), ttlMs = ROOT_TTL_MS): Promise<RootKey> {
   if (!isDomain(domain)) throw new RangeError(`domain ${JSON.stringify(domain)} is not a lower-case DNS name`);
   const { exportPrivateKey, generateKeyPair, makeRootCertificate, validity } = await import('./x509.ts');

@@ -1,6 +1,9 @@
 import type { X509Certificate } from 'node:crypto';
 
-/** The URI names of an end entity. None where they cannot be read, and none for an authority, whose certificate TLS accepts from clients too. */
+/**
+ * Returns the URI SANs of an end-entity certificate. Returns none if they are malformed, or for a CA certificate, which
+ * TLS would also accept from a client.
+ */
 export function urisOf(certificate: X509Certificate): readonly string[] {
   if (certificate.ca) return [];
   try {
@@ -12,10 +15,10 @@ export function urisOf(certificate: X509Certificate): readonly string[] {
 }
 
 /**
- * URI SANs out of Node's text form of a subjectAltName, e.g. `DNS:a, URI:spiffe://x/leaf/b`.
+ * Extracts the URI SANs from Node's subjectAltName string, such as `DNS:a, URI:spiffe://x/leaf/b`.
  *
- * A value that could be mistaken for several (comma, quote, backslash, non-printable) is a JSON string in that text since
- * CVE-2021-44532. Anything outside this grammar gives no URI at all: an identity is read whole or not at all.
+ * Since CVE-2021-44532, Node encodes ambiguous values (with commas, quotes, backslashes or unprintable characters) as
+ * JSON strings. Any syntax error yields an empty list, so that an identity is never partially parsed.
  */
 export function urisOfSubjectAltName(text: string): readonly string[] {
   const entry = /(?<type>[A-Za-z][A-Za-z0-9 ]*):(?<value>"(?:[^"\\]|\\.)*"|[^,"]*)(?:, |$)/uy;

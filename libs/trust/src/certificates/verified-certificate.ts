@@ -6,22 +6,22 @@ import { isP256 } from './keys.ts';
 import { derOfPem } from './pem.ts';
 import { urisOf } from './uris.ts';
 
-/** Certificates start this much in the past, for peers whose clock is behind. */
+/** Certificates are backdated by this much, to tolerate peers with slow clocks. */
 export const BACKDATE_MS = 5 * 60_000;
 
-/** What a certificate has to be good for. */
+/** The trust domain and extended key usage that a certificate must have. */
 export interface CertificatePurpose {
   readonly domain: string;
   readonly eku: 'client' | 'server';
 }
 
-/** Whose certificate it is. */
+/** The identity, validity and key of a verified certificate. */
 export interface VerifiedCertificate {
   readonly kind: 'verified';
   readonly identity: Identity;
-  /** When it was issued, milliseconds since 1970; its validity starts some minutes earlier. */
+  /** Issue time in Unix milliseconds. The validity period starts `BACKDATE_MS` earlier. */
   readonly issuedAtMs: number;
-  /** End of its validity, milliseconds since 1970. */
+  /** Expiry time in Unix milliseconds. */
   readonly notAfterMs: number;
   readonly publicKey: KeyObject;
 }
@@ -33,10 +33,10 @@ const AUTHORITY_IS_NOBODY = 'the certificate is that of an authority, which is n
 const USAGES = { client: '1.3.6.1.5.5.7.3.2', server: '1.3.6.1.5.5.7.3.1' } as const;
 
 /**
- * Verifies a certificate that was shown outside a TLS handshake: that a root in `trustPem` signed it, and all that `readVerifiedCertificate` checks.
+ * Verifies a certificate presented outside a TLS handshake: a root in `trustPem` must have signed it, and it must pass
+ * the checks of `readVerifiedCertificate`. Never throws on malformed input.
  *
- * @param der undefined: none was shown.
- * @returns Who it is, or what is wrong in one line that is safe to log. Never throws for what `der` holds.
+ * @param der The certificate, or undefined if none was presented.
  */
 export function verifyCertificate(
   der: Uint8Array | undefined,
@@ -53,7 +53,7 @@ export function verifyCertificate(
   return verified(certificate, nowMs, purpose);
 }
 
-/** Reads a certificate whose signature TLS has verified. What TLS leaves open is checked: times, key, usages, and exactly one identity. */
+/** Parses a certificate whose signature TLS has verified, and checks its validity period, key, usage and identity. */
 export function readVerifiedCertificate(
   der: Uint8Array,
   nowMs: number,
@@ -66,8 +66,8 @@ export function readVerifiedCertificate(
 }
 
 /**
- * The URI names of a certificate of one's own (PEM), whenever it is valid: who it speaks for is for `parseIdentity` to say. A certificate of an
- * authority names nobody.
+ * Returns the URI SANs of this process's own certificate (PEM), ignoring its validity period. CA certificates are
+ * rejected.
  */
 export function readOwnUris(pem: string): readonly string[] | IdentityProblem {
   const [der] = derOfPem(pem);
@@ -76,12 +76,12 @@ export function readOwnUris(pem: string): readonly string[] | IdentityProblem {
   return certificate.x509.ca ? problem(AUTHORITY_IS_NOBODY) : urisOf(certificate.x509);
 }
 
-/** Keys of the trusted roots. */
+/** Returns the public keys of the trusted roots. */
 export function trustedKeys(trustPem: string): readonly KeyObject[] {
   return rootsOf(trustPem).map(({ publicKey }) => publicKey);
 }
 
-/** With the fields whose getters throw when they are malformed. */
+/** A parsed certificate. Fields whose Node getters can throw are read up front. */
 interface Certificate {
   readonly x509: X509Certificate;
   readonly publicKey: KeyObject;
@@ -94,10 +94,10 @@ function readCertificate(der: Uint8Array): Certificate | undefined {
   if (der.length === 0 || der.length > MAX_CERTIFICATE_BYTES) return undefined;
   try {
     const x509 = new X509Certificate(der);
-    // OpenSSL takes PEM and trailing bytes too.
+    // OpenSSL also accepts PEM and trailing bytes, so require an exact DER match.
     if (!x509.raw.equals(der)) return undefined;
     const { publicKey, validFromDate, validToDate } = x509;
-    // Node's types do not say that it is undefined without the extension.
+    // Node's types omit that keyUsage is undefined when the extension is absent.
     const usages = (x509.keyUsage as readonly string[] | undefined) ?? [];
     const [notBeforeMs, notAfterMs] = [validFromDate.getTime(), validToDate.getTime()];
     return notBeforeMs <= notAfterMs ? { x509, publicKey, notBeforeMs, notAfterMs, usages } : undefined;
@@ -108,7 +108,7 @@ function readCertificate(der: Uint8Array): Certificate | undefined {
 
 let parsedRoots: { readonly pem: string; readonly roots: readonly Certificate[] } | undefined;
 
-/** The trusted roots; the last set is kept, because every dial asks for the same. */
+/** Parses the trusted roots. The last result is cached, because every dial uses the same bundle. */
 function rootsOf(trustPem: string): readonly Certificate[] {
   if (parsedRoots?.pem !== trustPem) {
     parsedRoots = { pem: trustPem, roots: derOfPem(trustPem).flatMap((der) => readCertificate(der) ?? []) };

@@ -1,5 +1,5 @@
-/** Makes certificates, and reads requests for them. Only registries load this file: its library takes 6 MB. */
-// Side effect, and first: @peculiar/x509 does not load without it.
+/** Creates certificates and parses CSRs. Only registries load this module, because its library uses 6 MB. */
+// This import must come first: @peculiar/x509 needs its side effect in order to load.
 import 'reflect-metadata';
 import { createPublicKey, KeyObject, webcrypto } from 'node:crypto';
 import {
@@ -26,10 +26,10 @@ import { BACKDATE_MS } from './verified-certificate.ts';
 
 cryptoProvider.set(webcrypto);
 
-/** ECDSA P-256 with SHA-256: what every TLS 1.3 stack speaks, with small certificates and cheap handshakes. */
+/** ECDSA P-256 with SHA-256, which every TLS 1.3 stack supports and which makes handshakes small and cheap. */
 export const KEY_ALGORITHM = { name: 'ECDSA', namedCurve: 'P-256', hash: 'SHA-256' } as const;
 
-/** X.509 counts whole seconds. */
+/** X.509 timestamps have a resolution of one second. */
 const SECOND_MS = 1_000;
 
 export type KeyPair = webcrypto.CryptoKeyPair;
@@ -38,7 +38,7 @@ export async function generateKeyPair(): Promise<KeyPair> {
   return webcrypto.subtle.generateKey(KEY_ALGORITHM, true, ['sign', 'verify']);
 }
 
-/** PKCS #8 PEM. */
+/** Exports a private key as PKCS #8 PEM. */
 export function exportPrivateKey(key: webcrypto.CryptoKey): string {
   return KeyObject.from(key).export({ type: 'pkcs8', format: 'pem' }).toString();
 }
@@ -49,7 +49,7 @@ export async function signerOf({ pem, key }: RootKey): Promise<Signer> {
   return { certificate: new X509Certificate(pem), privateKey };
 }
 
-/** The key of a PKCS #10 request (PEM). Rejects with a RequestError when it is malformed, not signed by its own key, or not P-256. */
+/** Returns the public key of a CSR (PEM). Rejects if the CSR is malformed, not self-signed or not P-256. */
 export async function requestedKey(text: string): Promise<KeyObject> {
   let request: Pkcs10CertificateRequest;
   let key: KeyObject;
@@ -65,7 +65,7 @@ export async function requestedKey(text: string): Promise<KeyObject> {
   return key;
 }
 
-/** DNS SANs of an identity: they only serve the TLS name check, never authorisation. */
+/** Returns the DNS SANs of an identity. They are used for TLS host name checks only, never for authorisation. */
 function dnsNames(identity: Identity, domain: string): readonly string[] {
   switch (identity.kind) {
     case 'proxy':
@@ -99,7 +99,7 @@ export interface Validity {
   readonly notAfter: Date;
 }
 
-/** From `BACKDATE_MS` before now to `ttlMs` after it, but never past the end of the signing certificate. */
+/** Returns the period from `now - BACKDATE_MS` to `now + ttlMs`, capped at `limit`, the issuer's expiry. */
 export function validity(now: number, ttlMs: number, limit?: Date): Validity {
   const notAfter = new Date(Math.ceil((now + ttlMs) / SECOND_MS) * SECOND_MS);
   return {
@@ -108,7 +108,7 @@ export function validity(now: number, ttlMs: number, limit?: Date): Validity {
   };
 }
 
-/** A root certificate, signed by itself. It signs end entities and no other authorities. */
+/** Creates a self-signed root certificate that cannot sign intermediate CAs. */
 export async function makeRootCertificate(
   subject: string,
   keys: KeyPair,
@@ -127,7 +127,7 @@ export async function makeRootCertificate(
   });
 }
 
-/** An end-entity certificate with exactly the names and usages of docs/reference/protocol.md, whatever a request asked for. */
+/** Creates an end-entity certificate with the SANs and usages of docs/reference/protocol.md, regardless of the CSR. */
 export async function makeIdentityCertificate(
   identity: Identity,
   domain: string,
@@ -142,7 +142,7 @@ export async function makeIdentityCertificate(
     ...dnsNames(identity, domain).map((value) => ({ type: 'dns' as const, value })),
   ];
   return X509CertificateGenerator.create({
-    // The subject stays empty of meaning: nothing may ever be read from it.
+    // The subject is a constant. Identity must only ever be read from the URI SAN.
     subject: [{ CN: ['xylem'] }],
     issuer: signer.certificate.subjectName,
     publicKey,

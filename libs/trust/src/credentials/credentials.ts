@@ -14,34 +14,34 @@ import { KeyFileError, readSecret } from './key-file.ts';
 import { Renewer } from './renewer.ts';
 import { readOwnUris } from '../certificates/verified-certificate.ts';
 
-/** What a service's credentials tell, beside what an identity that joined does. */
+/** Events of a service's credentials: the identity events, plus the outcome of joining. */
 export type CredentialNews =
   | IdentityNews
-  /** Joined at first start. */
+  /** The service joined at startup. */
   | { readonly kind: 'joined'; readonly facts: StoredIdentity['facts'] }
   | { readonly kind: 'join-failed'; readonly detail: string };
 
-/** The folder of an identity that joins by token and renews itself. */
+/** Settings for an identity that joins with a token and renews automatically. */
 export interface CredentialFolder {
   readonly directory: string;
-  /** Used when nobody has joined with the folder yet, or when what it holds has ended and may not renew. `-`: standard input. */
+  /** Path of the join token, or `-` for standard input. Read only if there is no identity or it cannot be renewed. */
   readonly tokenFile: string | undefined;
-  /** Asked each time. */
+  /** Returns the enrolment addresses. Called before each attempt. */
   readonly addresses: () => readonly EnrolmentAddress[];
-  /** For messages: how a person joins by hand. */
+  /** The command for joining manually, quoted in error messages. */
   readonly joinCommand: string;
 }
 
-/** Where a service's credentials are, and how it gets them. */
+/** Options for `openCredentials`. */
 export interface CredentialOptions {
   readonly domain: string;
-  /** Who the configuration says this process is. */
+  /** The identity that the configuration expects. */
   readonly identity: Identity;
   readonly folder: CredentialFolder;
   readonly onNews: (news: CredentialNews) => void;
 }
 
-/** Credentials cannot be had. The message is one line that names the thing and the remedy. */
+/** Credentials could not be obtained. The one-line message gives the cause and the remedy. */
 export class CredentialError extends Error {
   constructor(message: string, options?: ErrorOptions) {
     super(message, options);
@@ -49,17 +49,17 @@ export class CredentialError extends Error {
   }
 }
 
-/** Whether credentials cannot be had because of what is configured, or of the files it names: starting again does not help. */
+/** Whether the error is caused by the credential configuration or files, so that a restart will not fix it. */
 export function isCredentialProblem(error: unknown): boolean {
   return error instanceof CredentialError || error instanceof KeyFileError;
 }
 
-/** After power has come back a registry takes seconds to start: waits stay short against what has passed already. */
+/** Backoff grows slowly, because after a power failure the registry is usually only seconds from being ready. */
 const RETRY = { minMs: 500, growth: 1.5, maxMs: 10_000 } as const;
 
 /**
- * Opens a service's credentials. Where it has to join first and no registry answers, it tries again until one does. Rejects with a
- * CredentialError or KeyFileError when trying again cannot help, or when the files are somebody else's.
+ * Opens a service's credentials, joining first if necessary and retrying until a registry responds. Rejects with a
+ * CredentialError or KeyFileError on a permanent failure, or if the files belong to another identity.
  */
 export async function openCredentials(options: CredentialOptions): Promise<IdentityKeeper> {
   const { folder } = options;
@@ -79,7 +79,7 @@ export async function openCredentials(options: CredentialOptions): Promise<Ident
   return keeper;
 }
 
-/** Everybody would refuse a process whose certificate names somebody else: better said here, with the remedy. */
+/** Returns an error message if the certificate is not for the configured identity, since peers would reject it. */
 function mismatch(cert: string, { domain, identity: wanted }: CredentialOptions, subject: string): string | undefined {
   const uris = readOwnUris(cert);
   const found = 'kind' in uris ? uris : parseIdentity(uris, domain);
@@ -120,7 +120,7 @@ async function joinIfNeeded(options: CredentialOptions, renewer: Renewer): Promi
   }
 }
 
-/** Renews an identity that ended while its service was off, as soon as a registry answers. False when that is refused for good. */
+/** Renews an identity that expired while the service was down, with retries. Returns false on permanent rejection. */
 async function cameBack({ onNews, folder }: CredentialOptions, renewer: Renewer): Promise<boolean> {
   for (let failures = 0; ; failures += 1) {
     try {
@@ -148,7 +148,7 @@ function endOf(directory: string): string | undefined {
   return isFormat1Certificate(material.cert) ? 'is from format 1 and the registry refused to renew it' : undefined;
 }
 
-/** The text of a failure after which trying again may help; otherwise it is thrown. */
+/** Returns the message of a retryable join failure. Throws for any other failure. */
 function joinFailure(error: unknown, what: string): string {
   if (!(error instanceof EnrolmentError)) throw error;
   const detail = error.remedy === '' ? error.message : `${error.message}; ${error.remedy}`;

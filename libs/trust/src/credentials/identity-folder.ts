@@ -24,14 +24,14 @@ import { readStable, verifiedMaterial } from './tls-material.ts';
 import type { TlsMaterial } from './tls-material.ts';
 
 /**
- * The folder of an identity that joined by token:
+ * Layout of an identity directory:
  *
- *     ca.pem cert.pem key.pem identity.json    links into `current`, for every tool that takes PEM files
- *     current                                  link to the version in force; renaming it is the one step of a renewal
- *     v<generation>-<random>/                  the four files of one version, never changed once `current` leads there
- *     next-key.pem                             the key of a request that is on its way, so that it can be repeated
+ *     ca.pem cert.pem key.pem identity.json    symlinks into `current`, for tools that read PEM files
+ *     current                                  symlink to the active version, replaced atomically on renewal
+ *     v<generation>-<random>/                  the four files of one version, immutable once active
+ *     next-key.pem                             the key of a pending request, stored so that it can be retried
  *
- * A reader that follows `current` once sees one whole version, and a crash at any point leaves the old one or the new one.
+ * A reader that resolves `current` once sees a consistent version. A crash leaves either the old or the new version.
  */
 const CURRENT = 'current';
 const NEXT_KEY = 'next-key.pem';
@@ -54,30 +54,27 @@ const facts = z.object({
   enrol: z.array(address).min(1),
 });
 
-/** Where enrolment is served: a registry, or the load balancer in front of root proxies that relay to one. */
+/** The address of a registry's enrolment listener, or of a load balancer for root proxies that relay to one. */
 export interface EnrolmentAddress extends Readonly<z.output<typeof address>> {
-  /** The way there; never written down. */
+  /** HTTP proxy to connect through. Never persisted. */
   readonly via?: HttpProxy | undefined;
 }
 
-/** What is known of an identity beside its certificate; none of it is secret. */
+/** Non-secret metadata about an identity, stored in identity.json. */
 export type IdentityFacts = Readonly<z.output<typeof facts>>;
 
-/** One version of an identity, as kept in its folder. */
+/** One version of an identity, as stored in its directory. */
 export interface StoredIdentity {
   readonly facts: IdentityFacts;
   readonly material: TlsMaterial;
 }
 
-/** Whether somebody has joined with this folder. */
+/** Whether the directory contains an identity. */
 export function hasIdentity(directory: string): boolean {
   return isLink(join(directory, CURRENT));
 }
 
-/**
- * Reads the version in force. Throws a KeyFileError when there is none, or when it is unusable; the message names the
- * file and the remedy.
- */
+/** Reads the active version of an identity. Throws a KeyFileError if it is missing or unusable. */
 export function readIdentityFolder(directory: string): StoredIdentity {
   if (!hasIdentity(directory)) {
     throw new KeyFileError(directory, 'holds no identity that joined by token');
@@ -94,7 +91,7 @@ function readVersion(version: string): StoredIdentity {
   return { material, facts: readFacts(join(version, FACTS)) };
 }
 
-/** What is known of the identity in force, without its key; undefined when nobody joined with this folder. */
+/** Reads the active identity's metadata without its key. Returns undefined if the directory has no identity. */
 export function readIdentityFacts(directory: string): IdentityFacts | undefined {
   if (!hasIdentity(directory)) return undefined;
   const current = (): string => readlinkSync(join(directory, CURRENT));
@@ -110,7 +107,7 @@ function readFacts(path: string): IdentityFacts {
   }
 }
 
-/** Makes the folder. Throws a KeyFileError when it holds files of another origin, which a join would hide. */
+/** Creates the directory. Throws a KeyFileError if it contains unmanaged files that joining would replace. */
 export function prepareIdentityFolder(directory: string): void {
   makePrivateDirectory(directory);
   const foreign = FILES.find((name) => existsSync(join(directory, name)) && !isLink(join(directory, name)));
@@ -119,7 +116,7 @@ export function prepareIdentityFolder(directory: string): void {
   throw new KeyFileError(join(directory, foreign), `was put there by hand and would be replaced; ${remedy}`);
 }
 
-/** Puts a new version in force: all of it or, after a crash, nothing of it. */
+/** Atomically installs a new version of the identity and makes it active. */
 export function installIdentity(directory: string, { facts: known, material }: StoredIdentity): void {
   prepareIdentityFolder(directory);
   const name = `v${known.generation}-${randomBytes(4).toString('hex')}`;
@@ -144,7 +141,7 @@ export function installIdentity(directory: string, { facts: known, material }: S
   forgetCrashes(directory);
 }
 
-/** As `installIdentity`, for a certificate that its issuer hands out without being asked. */
+/** Like `installIdentity`, for a certificate issued locally rather than through enrolment. */
 export function installIssued(
   directory: string,
   identity: Identity,
@@ -158,7 +155,7 @@ export function installIssued(
   });
 }
 
-/** Removes every version with its key, and the key of a request on its way. False when there was nothing. */
+/** Deletes all versions of the identity and any pending key. Returns whether anything was deleted. */
 export function forgetIdentity(directory: string): boolean {
   const names = new Set<string>([CURRENT, NEXT_KEY, ...FILES]);
   const found = (existsSync(directory) ? readdirSync(directory) : []).filter(
@@ -168,29 +165,29 @@ export function forgetIdentity(directory: string): boolean {
   return found.length > 0;
 }
 
-/** What a renewal begins with. */
+/** The current identity and the new key for a renewal. */
 export interface RenewalStart {
   readonly stored: StoredIdentity;
   readonly key: Secret<string>;
 }
 
 /**
- * What a renewal is asked for with: the version in force, and the key for the one after it. Another process that renews with the same
- * folder at the same time gets the same, so that neither is taken for a thief. Rejects with a KeyFileError.
+ * Returns the active version and the key for the next one. Processes that renew the same directory concurrently get the
+ * same pair, so the registry does not mistake one for a stolen copy. Rejects with a KeyFileError.
  */
 export async function beginRenewal(directory: string): Promise<RenewalStart> {
   for (let attempt = 1; ; attempt += 1) {
     const stored = readIdentityFolder(directory);
     const key = await nextKey(directory);
-    // Otherwise the key may be one for the version after the next.
+    // If another process renewed in between, the key may belong to a later version.
     const isInForce = readIdentityFolder(directory).material.cert === stored.material.cert;
     if (isInForce || attempt === START_ATTEMPTS) return { stored, key };
   }
 }
 
 /**
- * The key for the next request: the one that is on its way when there is such, otherwise a new one, on disk before this
- * returns. A request whose answer was lost can so be repeated with the same key, by the next process, too.
+ * Returns the pending key, or generates and persists a new one. A request whose response was lost can then be retried
+ * with the same key, even after a restart.
  */
 export async function nextKey(directory: string): Promise<Secret<string>> {
   const path = join(directory, NEXT_KEY);
@@ -208,7 +205,7 @@ function readIfThere(path: string): Secret<string> | undefined {
   try {
     return new Secret(readKeyFile(path));
   } catch (error) {
-    // Not whether it is there now: another process may have put one there since.
+    // Check the error rather than the file system: another process may have created the file since.
     if (error instanceof KeyFileError && isMissing(error.cause)) return undefined;
     throw error;
   }
@@ -218,13 +215,13 @@ function isMissing(error: unknown): boolean {
   return error instanceof Error && 'code' in error && error.code === 'ENOENT';
 }
 
-/** Only that key: another one is that of somebody's request. */
+/** Deletes the pending key only if it equals `key`. A different key belongs to another process's request. */
 function forgetNextKey(directory: string, key: string): void {
   const path = join(directory, NEXT_KEY);
   if (readIfThere(path)?.reveal() === key) rmSync(path, { force: true });
 }
 
-/** After a crash between the last two steps of an installation the key in force is still there as the next. */
+/** Whether the pending key is already the active key, which happens after a crash during installation. */
 function isCurrentKey(directory: string, key: Secret<string>, path: string): boolean {
   let next: KeyObject;
   try {
@@ -252,7 +249,7 @@ function isLink(path: string): boolean {
   return lstatSync(path, { throwIfNoEntry: false })?.isSymbolicLink() === true;
 }
 
-/** What a process that was killed was writing; younger ones may be somebody's who is at it. */
+/** Deletes temporary files left by a crash. Recent ones are skipped, because another process may be writing them. */
 function forgetCrashes(directory: string): void {
   for (const name of readdirSync(directory)) {
     const path = join(directory, name);
@@ -262,8 +259,8 @@ function forgetCrashes(directory: string): void {
 }
 
 /**
- * The version before stays for whoever is reading it, and so do young ones of this and the last generation: another process that
- * renews with the same folder may just be putting one in force.
+ * Deletes old versions. Retains the previous version for concurrent readers, and recent versions of the last two
+ * generations, which another process may be installing.
  */
 function forgetOldVersions(directory: string, current: string): void {
   const generation = generationOf(current);

@@ -8,39 +8,41 @@ import { Renewer } from './renewer.ts';
 import type { TlsMaterial } from './tls-material.ts';
 import type { TlsSource } from './tls-source.ts';
 
-/** What happens to an identity in use, for logs and metrics. `detail` is one line without secrets. */
+/** Lifecycle events of an identity, for logs and metrics. `detail` is one line and contains no secrets. */
 export type IdentityNews =
   | { readonly kind: 'renewed'; readonly facts: IdentityFacts }
-  /** Somebody put another version into the folder, by joining again for instance. */
+  /** Another process installed a new version in the directory, for example by rejoining. */
   | { readonly kind: 'replaced'; readonly facts: IdentityFacts }
   | { readonly kind: 'renewal-failed'; readonly detail: string }
-  /** Revoked or replaced: it ends with its certificate. */
+  /** The identity was revoked or replaced, and stops working when its certificate expires. */
   | { readonly kind: 'renewal-refused'; readonly detail: string }
   /** The renewal is overdue or was refused. Reported once per certificate. */
   | { readonly kind: 'alarm-raised'; readonly detail: string; readonly remainingMs: number }
   | { readonly kind: 'alarm-cleared' }
   | { readonly kind: 'expired' }
-  /** The renewed certificate is in use but could not be written to the folder; `saved` follows when it could. */
+  /** The renewed certificate is in use but could not be written to disk. A `saved` event follows once it is. */
   | { readonly kind: 'unsaved'; readonly detail: string }
   | { readonly kind: 'saved' }
-  /** What is in the folder now cannot be used; the version before goes on. */
+  /** The directory's contents are unusable. The previous version stays in use. */
   | { readonly kind: 'folder-broken'; readonly detail: string };
 
 export interface IdentityKeeperOptions {
-  /** An identity folder that somebody has joined with. */
+  /** A directory that contains an identity. */
   readonly directory: string;
-  /** Where renewals are asked for, in turn; asked each time. */
+  /** Returns the enrolment addresses to try, in order. Called before each renewal. */
   readonly addresses: () => readonly EnrolmentAddress[];
   readonly onNews: (news: IdentityNews) => void;
-  /** Continues with one that has already renewed this folder. */
+  /** An existing renewer for this directory, whose in-memory state is reused. */
   readonly renewer?: Renewer;
 }
 
-/** The certificate in use. Moments are on the monotonic clock. */
+/** State of the current certificate. Times are on the monotonic clock. */
 interface Life {
   readonly lifetimeMs: number;
   readonly takenAt: number;
-  /** Comes earlier when the wall clock is set on, and no later when it is set back: for all others the certificate ends when it would have. */
+  /**
+   * Expiry time. Moves earlier if the wall clock jumps forward, but never later, since peers' clocks are unaffected.
+   */
   endsAt: number;
   isOver: boolean;
   isAlarmed: boolean;
@@ -48,34 +50,40 @@ interface Life {
   failure: string | undefined;
 }
 
-/** Renewals come at half life, within this share of the life. */
+/** Renewal happens at half the lifetime, within a random window of this fraction of the lifetime. */
 const JITTER = 0.1;
 /** The alarm is raised when this share of the lifetime is left. */
 const ALARM_SHARE = 1 / 3;
 /** A service that starts with an old certificate has this long to renew it before the alarm. */
 const ALARM_GRACE_MS = 10_000;
-/** After a failure; doubles from the first to the last. */
+/** Initial and maximum delay of the exponential backoff after a failed renewal. */
 const RETRY_MS = { first: 500, last: 30_000 } as const;
-/** From one renewal to the next that news of a registry or root proxy brings, and the time over which those are spread: a liar cannot keep us busy. */
+/**
+ * Minimum interval and jitter for renewals triggered by a trust change, so that a malicious peer cannot force constant
+ * renewals.
+ */
 const ADVICE_MS = { rest: 10_000, spread: 5_000 } as const;
-/** Bound on every pause, as a share of the life: certificates of a minute are not retried every half minute. */
+/** Caps every delay at this fraction of the lifetime, so that short-lived certificates are retried in time. */
 const PAUSE_SHARE = 1 / 10;
-/** Looks at the folder and the wall clock at least this often. */
+/** Maximum interval between checks of the directory and the wall clock. */
 const LOOK_INTERVAL_MS = 2_000;
 
-/** Keeps an identity that joined by token alive, and is the TlsSource of its service. Throws a KeyFileError at once when the folder cannot be used. */
+/**
+ * Renews a joined identity automatically and serves as its service's TlsSource. The constructor throws a KeyFileError
+ * if the directory is unusable.
+ */
 export class IdentityKeeper implements TlsSource {
   readonly #options: IdentityKeeperOptions;
   readonly #listeners = new Set<(material: TlsMaterial) => void>();
   readonly #renewer: Renewer;
   #stored: StoredIdentity;
   #life: Life;
-  /** undefined while a renewal is under way, and after one was refused for good. */
+  /** Time of the next renewal. Undefined during a renewal and after a permanent rejection. */
   #renewAt: number | undefined;
   #isRenewing = false;
-  /** Advice came during a renewal, whose answer may be older than the advice. */
+  /** Whether a trust change was reported during a renewal, whose response may predate the change. */
   #isAdvised = false;
-  /** In a row, for this certificate. */
+  /** Number of consecutive failed renewals of this certificate. */
   #failures = 0;
   #timer: NodeJS.Timeout | undefined;
   #standing: StandingWay | undefined;
@@ -114,30 +122,30 @@ export class IdentityKeeper implements TlsSource {
     return this.#life.isAlarmed;
   }
 
-  /** Renewals go this way first from now on. */
+  /** Sets a transport over an existing connection, which renewals try before the enrolment addresses. */
   renewThrough(standing: StandingWay): void {
     this.#standing = standing;
   }
 
-  /** What is trusted, or who signs, has changed to this generation: the renewal comes soon, when it is news. */
+  /** Schedules an early renewal if `generation` is newer than the stored trust bundle. */
   trustChanged(generation: number): void {
     if (generation <= this.#stored.facts.trustGeneration) return;
     if (this.#isRenewing) this.#isAdvised = true;
     else this.#hurry();
   }
 
-  /** Idempotent. A renewal on its way is finished by whoever opens the folder next. */
+  /** Stops renewing. Idempotent. The next process to open the directory completes any pending renewal. */
   close(): void {
     this.#closed = true;
     clearTimeout(this.#timer);
   }
 
-  /** The life of the certificate that is stored now, and when it is renewed. */
+  /** Schedules the renewal of the stored certificate and returns its initial state. */
   #begin(): Life {
     const { issuedAtMs, notAfterMs } = this.#stored.facts;
     const lifetimeMs = Math.max(1, notAfterMs - issuedAtMs);
     const takenAt = performance.now();
-    // More is left than there ever was where a clock is off.
+    // With clock skew, the remaining time could otherwise exceed the lifetime.
     const endsAt = takenAt + Math.min(Math.max(0, notAfterMs - Date.now()), lifetimeMs);
     const share = 0.5 + JITTER * (Math.random() - 0.5);
     this.#renewAt = endsAt - lifetimeMs * share;
@@ -153,7 +161,7 @@ export class IdentityKeeper implements TlsSource {
     for (const listener of [...this.#listeners]) listener(this.#stored.material);
   }
 
-  /** Does every step that is due by now, and comes back for the next one. */
+  /** Runs everything that is due and schedules the next check. */
   readonly #look = (): void => {
     if (this.#closed) return;
     if (!this.#isRenewing) {
@@ -193,7 +201,7 @@ export class IdentityKeeper implements TlsSource {
     if (this.#renewAt !== undefined && this.#failures === 0) this.#renewAt -= earlierMs;
   }
 
-  /** Renews soon. After a failure the next attempt is near anyway, and its pause is what the registry asked for. */
+  /** Brings the renewal forward, unless a retry is already scheduled, whose delay the registry may have requested. */
   #hurry(): void {
     if (this.#renewAt === undefined || this.#failures > 0) return;
     const spreadMs = this.#pause(ADVICE_MS.spread) * Math.random();
@@ -223,7 +231,7 @@ export class IdentityKeeper implements TlsSource {
     this.#taken('renewed');
     this.#reportUnsaved();
     if (wasUnsaved && this.#renewer.unsaved === undefined) onNews({ kind: 'saved' });
-    // By a wall clock that is wrong the new certificate may have ended already.
+    // Enforce a minimum delay: with a wrong wall clock, the new certificate may already appear expired.
     this.#renewAt = Math.max(this.#renewAt ?? 0, performance.now() + this.#pause(RETRY_MS.last));
     if (this.#isAdvised) this.#hurry();
     this.#isAdvised = false;
@@ -248,7 +256,7 @@ export class IdentityKeeper implements TlsSource {
     } else {
       onNews({ kind: 'renewal-failed', detail });
       const ceilingMs = Math.min(this.#pause(RETRY_MS.last), RETRY_MS.first * 2 ** this.#failures);
-      // Half of the ceiling for certain, so that a refusal that comes at once cannot make a busy loop.
+      // Wait at least half the ceiling, so that immediate failures cannot cause a busy loop.
       const pauseMs = ceilingMs * (0.5 + 0.5 * Math.random());
       const askedMs = error instanceof EnrolmentError ? this.#pause(Math.min(error.retryAfterMs, RETRY_MS.last)) : 0;
       this.#renewAt = performance.now() + Math.max(pauseMs, askedMs);

@@ -43,15 +43,15 @@ export function readCertificateFile(path: string): string {
 }
 
 /**
- * Reads a private key and refuses one that others can read. As PostgreSQL does, a key owned by root may be readable by
- * the group when this process is not root: that is how orchestrators mount secrets. A secret that Docker,
- * Kubernetes or systemd has mounted may be readable by all.
+ * Reads a private key, rejecting a file that other users can access. As in PostgreSQL, a root-owned key may be
+ * group-readable if this process is not root, because orchestrators mount secrets like that. A secret mounted by
+ * Docker, Kubernetes or systemd may be world-readable.
  */
 export function readKeyFile(path: string): string {
   return readSecretText(path, 'private key');
 }
 
-/** As `readKeyFile`, for any text that only this user may read. `what` is for the message. */
+/** Like `readKeyFile`, for any secret. `what` names the secret in error messages. */
 function readSecretText(path: string, what: string, maxBytes?: number): string {
   const { text, stats } = read(path, maxBytes);
   const { mode, uid } = stats;
@@ -67,7 +67,7 @@ function readSecretText(path: string, what: string, maxBytes?: number): string {
   return text;
 }
 
-/** Throws a KeyFileError that says what to do when others than this user and root may enter a directory. */
+/** Throws a KeyFileError if users other than the current user and root can access the directory. */
 export function assertPrivateDirectory(path: string): void {
   if (process.platform === 'win32') return;
   const { mode, uid } = statSync(path);
@@ -77,7 +77,7 @@ export function assertPrivateDirectory(path: string): void {
   throw new KeyFileError(path, `is accessible to other users (mode ${octal}). Run: chmod 700 ${path}`);
 }
 
-/** Makes a directory that only this user can enter, or takes the one there is, unless it is another user's. Throws a KeyFileError. */
+/** Creates a directory with mode 0700, or restricts an existing one. Throws a KeyFileError if another user owns it. */
 export function makePrivateDirectory(path: string): void {
   try {
     mkdirSync(path, { recursive: true, mode: DIRECTORY_MODE });
@@ -89,7 +89,7 @@ export function makePrivateDirectory(path: string): void {
   }
 }
 
-/** Whoever owns a directory reads and replaces what is in it, whatever its mode. */
+/** Rejects a directory owned by another user, who could read and replace its contents regardless of its mode. */
 function assertOwner(path: string, uid: number): void {
   const own = process.getuid?.();
   if (own === undefined || uid === own || uid === 0) return;
@@ -115,9 +115,7 @@ function read(path: string, maxBytes?: number): { readonly text: string; readonl
   }
 }
 
-/**
- * Writes a key with mode 0600 unless there is a file already, of another process that was first: false, and that one stays.
- */
+/** Creates a key file with mode 0600. If the file already exists, leaves it unchanged and returns false. */
 export function createKeyFile(path: string, pem: string): boolean {
   return write(path, pem, KEY_MODE, (temporary) => {
     try {
@@ -132,7 +130,7 @@ export function createKeyFile(path: string, pem: string): boolean {
   });
 }
 
-/** What was renamed and made in a directory survives a loss of power from here on. */
+/** Syncs a directory, so that files created or renamed in it survive a power failure. */
 export function syncDirectory(path: string): void {
   const descriptor = openSync(path, 'r');
   try {
@@ -142,13 +140,13 @@ export function syncDirectory(path: string): void {
   }
 }
 
-/** On disk when this returns: a root that the store names must not be gone after a loss of power. */
+/** Writes a file atomically and durably. A root CA that the store refers to must survive a power failure. */
 function write(path: string, text: string, mode: number, publish = replacing(path)): boolean {
   const temporary = `${path}.${randomUUID()}.tmp`;
   try {
     const descriptor = openSync(temporary, 'wx', mode);
     try {
-      // All of it, or an error: a disk that is nearly full takes a part.
+      // Unlike writeSync, this throws rather than writing partially when the disk is nearly full.
       writeFileSync(descriptor, text);
       fsyncSync(descriptor);
     } finally {
@@ -174,7 +172,7 @@ function discard(temporary: string): void {
   try {
     rmSync(temporary, { force: true });
   } catch {
-    // What went wrong before is what is told.
+    // Ignore this error, so that the caller reports the original one.
   }
 }
 
@@ -202,17 +200,17 @@ function reasonOf(error: unknown): string {
   }
 }
 
-/** Tokens and passwords are short: whatever is longer is the wrong file. */
+/** Maximum size of a token or password. Anything larger is almost certainly the wrong file. */
 const MAX_BYTES = 4_096;
 /** Leaves room for UTF-16 and surrounding white space. */
 const MAX_FILE_BYTES = 4 * MAX_BYTES;
 
 /**
- * Reads a token or password from a file, or from standard input when `source` is `-`: never from an argument or the
- * environment, which other users of the machine can see. White space at the ends is dropped. Rejects with a KeyFileError when the file is
+ * Reads and trims a token or password from a file, or from standard input if `source` is `-`. Arguments and environment
+ * variables are not supported, because other local users can see them. Rejects with a KeyFileError if the file is
  * missing, empty, too long, neither UTF-8 nor UTF-16, or readable by other users.
  *
- * @param what For messages: `join token`, `password`.
+ * @param what Names the secret in error messages, such as `join token` or `password`.
  */
 export async function readSecret(
   source: string,

@@ -44,7 +44,7 @@ export class Renewer {
     return this.#unsaved;
   }
 
-  /** Rejects as `renewIdentity`, except that a directory which cannot be written is no error. */
+  /** Renews the identity. Rejects like `renewIdentity`, except that an unwritable directory is not an error. */
   async renew(
     addresses: readonly EnrolmentAddress[],
     expected?: Pick<IdentityFacts, 'identity' | 'domain'>,
@@ -72,7 +72,7 @@ export class Renewer {
     return true;
   }
 
-  /** The directory has received another identity, which takes precedence. */
+  /** Discards the unsaved identity, because another one was installed in the directory. */
   discard(): void {
     this.#unsaved = undefined;
   }

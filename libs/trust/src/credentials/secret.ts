@@ -4,7 +4,7 @@ const REDACTED = '[redacted]';
 
 /**
  * A value that must not reach logs, errors or JSON by accident: string conversion, `util.inspect` and `JSON.stringify`
- * all print `[redacted]`. Whoever needs the value says so with `reveal()`.
+ * all print `[redacted]`. Call `reveal()` to get the value.
  */
 export class Secret<T> {
   readonly #value: T;

@@ -2,7 +2,7 @@ import { X509Certificate, createPrivateKey } from 'node:crypto';
 import type { KeyObject } from 'node:crypto';
 import { KeyFileError } from './key-file.ts';
 
-/** PEM texts of one process's credentials. Never logged. */
+/** A process's CA bundle, certificate and private key, as PEM. Must never be logged. */
 export interface TlsMaterial {
   readonly ca: string;
   readonly cert: string;
@@ -15,16 +15,18 @@ export interface TlsFiles {
   readonly key: string;
 }
 
-/** Material that was found to belong together. */
+/** TLS material whose certificate and key are known to match. */
 export interface VerifiedMaterial {
   readonly material: TlsMaterial;
-  /** End of validity of the certificate, milliseconds since 1970. */
+  /** Certificate expiry in Unix milliseconds. */
   readonly notAfterMs: number;
 }
 
 const LOAD_ATTEMPTS = 5;
 
-/** Checks that each text is what it claims to be, and that the certificate is the key's. `names` are for messages; a KeyFileError has them. */
+/**
+ * Checks that the PEM texts parse and that the key matches the certificate. Throws a KeyFileError that cites `names`.
+ */
 export function verifiedMaterial(material: TlsMaterial, names: TlsFiles): VerifiedMaterial {
   parseCertificate(material.ca, names.ca);
   const certificate = parseCertificate(material.cert, names.cert);
@@ -47,12 +49,12 @@ function parseKey(text: string, name: string): KeyObject {
   try {
     return createPrivateKey(text);
   } catch {
-    // Without the cause: OpenSSL's errors may quote the input.
+    // Omit the cause, because OpenSSL errors may quote the key.
     throw new KeyFileError(name, 'is not an unencrypted private key in PEM');
   }
 }
 
-/** Reads again when `version` changed during the reading: what it came to, a failure included, says nothing then. */
+/** Calls `read`, and retries if `version` changed meanwhile, since the result or error may then be inconsistent. */
 export function readStable<T>(version: () => string, read: () => T): T {
   for (let attempt = 1; ; attempt += 1) {
     const before = version();

@@ -6,28 +6,28 @@ import type { TlsFiles, TlsMaterial, VerifiedMaterial } from './tls-material.ts'
 /** Credentials that may be renewed while in use. Same shape as the type that @xylem/grpc takes. */
 export interface TlsSource {
   current(): TlsMaterial;
-  /** Calls back after each renewal; returns the way to stop. */
+  /** Registers a listener for renewals. Returns a function that unsubscribes it. */
   onChange(listener: (material: TlsMaterial) => void): () => void;
 }
 
 export interface FileTlsOptions {
-  /** Told once per new kind of trouble; the last good material stays in use meanwhile. Default: ignored. */
+  /** Called when a reload fails with a new error. The last valid material stays in use. */
   readonly onProblem?: (problem: KeyFileError) => void;
 }
 
 export interface FileTlsSource extends TlsSource {
-  /** End of validity of the certificate in use, milliseconds since 1970. */
+  /** Returns the current certificate's expiry in Unix milliseconds. */
   notAfterMs(): number;
-  /** Looks at the files now. Returns true when new material is in use. */
+  /** Reloads the files immediately. Returns whether new material was loaded. */
   reload(): boolean;
-  /** Looks no more. Idempotent. */
+  /** Stops polling the files. Idempotent. */
   close(): void;
 }
 
-/** Whoever has logged in again does not wait for long, and a look takes less than a millisecond. */
+/** Short enough to pick up a new login promptly. Each poll takes less than a millisecond. */
 const LOOK_INTERVAL_MS = 2_000;
 
-/** Material that only changes when `replace` is called. */
+/** Returns a TlsSource whose material changes only when `replace` is called. */
 export function memoryTlsSource(material: TlsMaterial): TlsSource & { replace(material: TlsMaterial): void } {
   let current = verifiedMaterial(material, { ca: 'ca', cert: 'cert', key: 'key' }).material;
   const listeners = new Set<(material: TlsMaterial) => void>();
@@ -42,9 +42,9 @@ export function memoryTlsSource(material: TlsMaterial): TlsSource & { replace(ma
 }
 
 /**
- * Material kept in three PEM files, taken up again when they change. The switch is atomic: as long as certificate and
- * key do not belong together, or a file is broken, the last good material stays. Throws a KeyFileError at once when the
- * files are unusable at the start.
+ * Returns a TlsSource that loads three PEM files and reloads them when they change. While a file is invalid or the key
+ * does not match the certificate, the last valid material stays in use. Throws a KeyFileError if the initial load
+ * fails.
  */
 export function fileTlsSource(files: TlsFiles, options: FileTlsOptions = {}): FileTlsSource {
   let loaded = load(files);
@@ -80,7 +80,7 @@ export function fileTlsSource(files: TlsFiles, options: FileTlsOptions = {}): Fi
   };
 }
 
-/** An identity folder switches its three files at once, by a link: they are read again when that happened meanwhile. */
+/** Loads the three files, retrying if an identity directory switched versions during the read. */
 function load(files: TlsFiles): VerifiedMaterial {
   return readStable(
     () => [files.ca, files.cert, files.key].map(realPath).join('\n'),
@@ -105,7 +105,7 @@ function sameMaterial(a: TlsMaterial, b: TlsMaterial): boolean {
 }
 
 function subscribe<T>(listeners: Set<(value: T) => void>, listener: (value: T) => void): () => void {
-  // A wrapper of its own, so that one function subscribed twice is called twice and stopped separately.
+  // Wrap the listener, so that subscribing the same function twice creates independent subscriptions.
   const entry = (value: T): void => listener(value);
   listeners.add(entry);
   return () => void listeners.delete(entry);

@@ -7,20 +7,20 @@ import { describeIdentity } from '../certificates/identity.ts';
 import { pinOf } from './join-token.ts';
 import { readVerifiedCertificate } from '../certificates/verified-certificate.ts';
 
-/** For names, TCP and TLS together; then the next address is tried. */
+/** Combined timeout for DNS, TCP and TLS, after which the next address is tried. */
 const TIMEOUT_MS = 10_000;
 
-/** Where a pin came from, and how to get the right one. */
+/** Error text for a pin mismatch, by the source of the pin. */
 const OTHER_ROOT = {
   token: { which: 'that the token pins', remedy: 'make a new token' },
   person: { which: 'with this pin', remedy: 'ask an administrator for the pin' },
 } as const;
 
 /**
- * Connects to a registry's enrolment listener, directly or relayed. Resolves when the chain leads to a trusted root and names a registry of
- * the domain. Rejects with an EnrolmentError.
+ * Connects to a registry's enrolment listener, directly or through a relay. Rejects with an EnrolmentError unless the
+ * server's certificate chains to a trusted root and identifies a registry of the domain.
  *
- * @param ca PEM of the roots that are trusted.
+ * @param ca The trusted roots, as PEM.
  */
 export function connectVerified(target: EnrolmentAddress, domain: string, ca: string): Promise<TLSSocket> {
   return connect(target, domain, {
@@ -30,17 +30,18 @@ export function connectVerified(target: EnrolmentAddress, domain: string, ca: st
   });
 }
 
-/** Pins of roots, and whose word they are. */
+/** Root CA pins and their source. */
 interface Pinned {
   readonly pins: readonly string[];
   readonly by: keyof typeof OTHER_ROOT;
 }
 
 /**
- * PEM of the root that a registry shows at an address. The connection is closed without a byte sent on it. Rejects with an EnrolmentError.
+ * Fetches the root certificate (PEM) that a registry presents, without sending any application data. Rejects with an
+ * EnrolmentError.
  *
- * @param pinned The root has to have one of these. undefined: nothing says that it is the right one; a person has to compare its pin with what
- * an administrator said.
+ * @param pinned The root must match one of these pins. If undefined, the root is unverified and the user must confirm
+ * its pin.
  */
 export async function fetchRoot(target: EnrolmentAddress, domain: string, pinned: Pinned | undefined): Promise<string> {
   const socket = await connect(target, domain, { rejectUnauthorized: false });
@@ -63,7 +64,7 @@ export async function fetchRoot(target: EnrolmentAddress, domain: string, pinned
   }
 }
 
-/** Only a registry may hear tokens and answer renewals; a root proxy's certificate has the same root. */
+/** Returns an error unless the peer is a registry. Root proxies share its root CA but must not receive tokens. */
 function notARegistry(der: Uint8Array | undefined, domain: string): EnrolmentError | undefined {
   const verified = readVerifiedCertificate(der ?? new Uint8Array(), Date.now(), { domain, eku: 'server' });
   const identity = verified.kind === 'problem' ? verified : verified.identity;
@@ -110,7 +111,7 @@ function remedyOf(detail: string): string {
   return detail === SERVER_CLOSED ? 'a root proxy does that while it reaches no registry' : '';
 }
 
-/** The same failure with the address in front. */
+/** Prefixes the message of an EnrolmentError with the address. */
 function at(target: EnrolmentAddress, error: unknown): unknown {
   if (!(error instanceof EnrolmentError)) return error;
   const { stage, code, remedy, final, cause } = error;

@@ -1,18 +1,18 @@
 import type { ConnectStage } from '@xylem/net';
 
-/** How far an exchange with an enrolment listener came. `answer`: the registry said so itself. */
+/** The stage at which an enrolment request failed. `answer` means that the registry returned an error. */
 export type EnrolmentStage = ConnectStage | 'http' | 'answer';
 
-/** An exchange failed. The message is one line, names the address and holds no secret. */
+/** An enrolment request failed. The message is one line, includes the address and contains no secrets. */
 export class EnrolmentError extends Error {
   readonly stage: EnrolmentStage;
-  /** The code of docs/reference/protocol.md, "Enrolment"; empty when the registry did not answer. */
+  /** The protocol error code (docs/reference/protocol.md, "Enrolment"), or empty if the registry did not respond. */
   readonly code: string;
-  /** One line; may be empty. */
+  /** Suggested fix, on one line. May be empty. */
   readonly remedy: string;
-  /** Trying again, here or at another address, cannot help. */
+  /** Whether the failure is permanent, so that retrying at any address is pointless. */
   readonly final: boolean;
-  /** The registry asked to wait so long; 0 when it did not. */
+  /** The retry delay that the registry requested, or 0. */
   readonly retryAfterMs: number;
 
   constructor(

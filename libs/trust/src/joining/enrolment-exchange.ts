@@ -4,11 +4,11 @@ import type { TLSSocket } from 'node:tls';
 import * as z from 'zod';
 import { EnrolmentError } from './enrolment-error.ts';
 
-/** The registry answers within 5 s of the handshake; its store may take most of that. */
+/** The registry responds within 5 s of the handshake, even when its store is slow. */
 const ANSWER_TIMEOUT_MS = 6_000;
 const MAX_ANSWER_BYTES = 64 * 1_024;
 const MAX_HEADER_BYTES = 8 * 1_024;
-/** Lines of a registry are shown to people: nothing that a terminal acts on. */
+/** Registry messages are displayed to users, so they are limited to printable ASCII. */
 const LINE = /^[\x20-\x7e]{0,300}$/;
 
 const granted = z.object({
@@ -20,7 +20,7 @@ const granted = z.object({
   notAfterMs: z.int(),
   trust: z.string(),
   trustGeneration: z.int().nonnegative(),
-  /** For a root proxy that joins: the port of the registry's service, on the host where it joined. */
+  /** Port of the registry's gRPC service on the enrolment host. Sent to joining root proxies. */
   registryPort: z.int().nonnegative().max(65_535).optional(),
 });
 
@@ -35,7 +35,7 @@ const waysIn = z.object({
       scopes: z.array(z.string().max(128)).max(16),
     })
     .optional(),
-  /** For browsers: base64url, and the host name of the page. */
+  /** The WebAuthn challenge (base64url) and relying party ID, which is the web UI's host name. */
   passkey: z.object({ challenge: z.string().max(256), rpId: z.string().max(253) }).optional(),
 });
 
@@ -45,21 +45,21 @@ const refused = z.object({
   remedy: z.string().regex(LINE).default(''),
 });
 
-/** What a registry answers to a join or renewal that it grants. */
+/** The registry's response to a successful join or renewal. */
 export type Granted = z.output<typeof granted>;
 
-/** What a registry answers to a login. */
+/** The registry's response to a successful login. */
 export type LoginAnswer = z.output<typeof loggedIn>;
 
-/** How users may log in. */
+/** The login methods that a registry offers. */
 export type WaysIn = z.output<typeof waysIn>;
 
-/** What an answer with 200 has to look like. */
+/** Schemas of successful (HTTP 200) responses. */
 export const ANSWERS = { granted, loggedIn, waysIn, done: z.object({}) } as const;
 
 /**
- * Sends one request (GET without a body, else POST) on a verified connection and ends it. Rejects with an EnrolmentError: what the registry said (`stage` answer), or
- * that it said nothing usable in time.
+ * Sends one request (POST with a body, otherwise GET) on a verified connection, then closes it. Rejects with an
+ * EnrolmentError if the registry returns an error or no valid response arrives in time.
  */
 export async function exchange<Answer>(
   socket: TLSSocket,
@@ -87,7 +87,7 @@ export async function exchange<Answer>(
   }
 }
 
-/** An answer as it came, by whatever way. */
+/** An unparsed response, from either HTTP or gRPC. */
 interface RawAnswer {
   readonly status: number;
   readonly retryAfterMs: number;
@@ -116,7 +116,7 @@ function send(socket: TLSSocket, path: string, host: string, body: string | unde
   });
 }
 
-/** With TLS 1.3 the server refuses a client certificate after the client's handshake is over: it is seen here. */
+/** Describes a connection error. In TLS 1.3, rejection of a client certificate surfaces here, after the handshake. */
 function lossText(error: Error): string {
   const code = 'code' in error ? String(error.code) : '';
   if (code.startsWith('ERR_SSL') && code.includes('ALERT')) return 'the registry refused the certificate';
@@ -138,7 +138,7 @@ async function readBody(response: IncomingMessage): Promise<RawAnswer> {
   return { status, retryAfterMs, text: Buffer.concat(chunks).toString('utf8') };
 }
 
-/** Throws an EnrolmentError for every answer that is no grant of this shape. */
+/** Parses a response. Throws an EnrolmentError unless it has status 200 and matches the schema. */
 export function readAnswer<Answer>({ status, retryAfterMs, text }: RawAnswer, shape: z.ZodType<Answer>): Answer {
   const json = parse(text);
   if (status === 200) {
@@ -160,7 +160,7 @@ function parse(text: string): unknown {
   }
 }
 
-/** docs/reference/protocol.md, "Enrolment": these may be answered otherwise by another registry, or later. */
+/** Error codes for which a retry, later or at another registry, may succeed (docs/reference/protocol.md, "Enrolment"). */
 const PASSING: ReadonlySet<string> = new Set(['generation', 'certificate-refused']);
 
 function isFinal(status: number, code: string): boolean {

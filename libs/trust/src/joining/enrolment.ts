@@ -18,32 +18,32 @@ import type { JoinToken } from './join-token.ts';
 import { derOfPem } from '../certificates/pem.ts';
 import { verifyCertificate } from '../certificates/verified-certificate.ts';
 
-/** Where the holder of a certificate asks for the next one. */
+/** HTTP path for certificate renewal. */
 export const RENEW_PATH = '/v1/renew';
 
-/** Who somebody wants to be. The leaf cluster of an agent is the token's where it is not given. */
+/** The identity requested in a join. An agent's leaf cluster defaults to that of the token. */
 export type JoinAs =
   | { readonly role: 'agent'; readonly leaf?: string; readonly name: string }
   | { readonly role: 'proxy'; readonly name: string };
 
 export interface JoinOptions {
-  /** Made when missing. What it holds of an earlier join is replaced when the new one succeeds. */
+  /** The identity directory, created if missing. An existing identity is replaced only if the join succeeds. */
   readonly directory: string;
-  /** Tried in turn. */
+  /** Enrolment addresses, tried in order. */
   readonly addresses: readonly EnrolmentAddress[];
   readonly domain: string;
   readonly token: JoinToken;
   readonly as: JoinAs;
 }
 
-/** An identity, and for a root proxy the port of the registry's service on the host where it joined. */
+/** The new identity and, for a root proxy, the registry's gRPC port on the enrolment host. */
 export interface Joined extends StoredIdentity {
   readonly registryPort: number | undefined;
 }
 
 /**
- * Exchanges a join token for an identity and keeps it in the folder. May be repeated after a failure: the key stays the same, so that an
- * answer that was lost is given again. Rejects with an EnrolmentError, or a KeyFileError when the folder cannot be used.
+ * Exchanges a join token for an identity and stores it in the directory. Safe to retry: the key is reused, so the
+ * registry repeats a lost response. Rejects with an EnrolmentError, or a KeyFileError if the directory is unusable.
  */
 export async function joinByToken(options: JoinOptions): Promise<Joined> {
   const { directory, addresses, domain, token, as } = options;
@@ -59,17 +59,17 @@ export async function joinByToken(options: JoinOptions): Promise<Joined> {
   return { ...keepGranted(directory, addresses, granted, made), registryPort: granted.registryPort };
 }
 
-/** Hands a renewal (JSON) to a registry over a connection that stands, as RenewalService says. Rejects where there is none. */
+/** Sends a renewal request (JSON) to RenewalService over an existing connection. Rejects if there is none. */
 export type StandingWay = (
   body: string,
 ) => Promise<{ readonly status: number; readonly body: string; readonly retryAfterS: number }>;
 
 /**
- * Renews the identity in a folder with a new key. Safe to repeat after any failure that is not final, by another process, too. Rejects
- * as `joinByToken`; a final error means that the identity ends with its present certificate.
+ * Renews the identity in a directory with a new key. Safe to retry, even from another process, unless the error is
+ * final; the identity then expires with its current certificate. Rejects like `joinByToken`.
  *
- * @param expected Whose it has to be; a KeyFileError otherwise. Default: whoever joined with the folder.
- * @param standing Tried before the addresses, where strangers may be in the way.
+ * @param expected If set, rejects with a KeyFileError when the directory contains a different identity.
+ * @param standing Tried before the addresses, whose listeners unauthenticated clients may overload.
  */
 export async function renewIdentity(
   directory: string,
@@ -101,7 +101,7 @@ export async function requestRenewal(
   return identityOf(facts.enrol, granted, made);
 }
 
-/** Throws a KeyFileError when the folder holds another identity than before: whoever runs as that one goes on as it. */
+/** Throws a KeyFileError if the directory now contains another identity. A running process never changes identity. */
 export function assertSame(
   directory: string,
   found: Pick<IdentityFacts, 'identity' | 'domain'>,
@@ -114,10 +114,10 @@ export function assertSame(
   );
 }
 
-/** The HTTP proxy on the way to an address (host:port), if there is one. */
+/** Returns the HTTP proxy to use for an address (host:port), if any. */
 export type ProxyFor = (address: string) => HttpProxy | undefined;
 
-/** Asks a registry for something in the name of an identity, where that was given. `text` is signed. Rejects with an EnrolmentError. */
+/** Sends `text`, signed by the identity, to the addresses where it enrolled. Rejects with an EnrolmentError. */
 export function askAs<Answer>(
   { facts: { domain, enrol }, material }: StoredIdentity,
   path: string,
@@ -132,7 +132,7 @@ export function askAs<Answer>(
   });
 }
 
-/** The first answer counts; where there is none, or one that may be another elsewhere, the next address is tried. */
+/** Tries each address in order until one succeeds or fails permanently. */
 export async function inTurn<T>(
   addresses: readonly EnrolmentAddress[],
   attempt: (address: EnrolmentAddress) => Promise<T>,
@@ -149,7 +149,7 @@ export async function inTurn<T>(
   throw failure;
 }
 
-/** undefined: no answer that counts; another way may bring one. */
+/** Requests a renewal over an existing connection. Returns undefined on a retryable failure. */
 async function askStanding(standing: StandingWay, body: object): Promise<Granted | undefined> {
   try {
     const { status, body: text, retryAfterS } = await standing(JSON.stringify(body));
@@ -171,7 +171,7 @@ async function ask(
   return exchange(socket, path, `enrol.${domain}`, body, ANSWERS.granted);
 }
 
-/** A registry that gives out what cannot work is noticed before anything is replaced by it. */
+/** Validates an issued certificate before it replaces the stored one, and returns its identity. */
 export function checkedGrant(granted: Granted, made: KeyWithRequest, domain: string): Identity {
   if (granted.domain !== domain) throw unusable(`it is of the domain ${JSON.stringify(granted.domain)}`);
   const [der] = derOfPem(granted.certificate);
@@ -200,7 +200,7 @@ function unusable(why: string): EnrolmentError {
   return new EnrolmentError(`the registry's answer cannot be used: ${why}`, { stage: 'http' });
 }
 
-/** Puts what was granted in force in the folder. */
+/** Installs a granted certificate as the directory's active identity. */
 export function keepGranted(
   directory: string,
   enrol: readonly EnrolmentAddress[],

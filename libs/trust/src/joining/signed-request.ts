@@ -6,23 +6,23 @@ import type { TlsMaterial } from '../credentials/tls-material.ts';
 import { verifyCertificate } from '../certificates/verified-certificate.ts';
 import type { VerifiedCertificate } from '../certificates/verified-certificate.ts';
 
-/** What a holder of a certificate asks a registry for, by whatever way: docs/reference/protocol.md, "Enrolment". */
+/** A request to a registry, signed with the client certificate's key (docs/reference/protocol.md, "Enrolment"). */
 export interface SignedRequest {
-  /** PEM. */
+  /** The client certificate, as PEM. */
   readonly certificate: string;
-  /** PKCS #10 PEM of the key that the answer is for; empty where none is asked for. */
+  /** The signed payload, such as a CSR in PEM. May be empty. */
   readonly request: string;
-  /** Base64, by the certificate's key. */
+  /** Signature by the certificate's key, in base64. */
   readonly signature: string;
 }
 
-/** A certificate that was shown by the holder of its key. It is genuine, and may be over. */
+/** An authentic certificate whose holder proved possession of the key. It may have expired. */
 export interface ShownCertificate extends VerifiedCertificate {
   /** SHA-256 of its public key, lower-case hex. */
   readonly key: string;
 }
 
-/** `path` keeps a signature for one purpose from serving another. No other text that our keys sign begins like this one. */
+/** Builds the signed bytes. The unique prefix and `path` prevent reuse of a signature for another purpose. */
 function signedText(path: string, certificate: string, request: string): Buffer {
   return Buffer.from(`xylem-enrolment-v1\n${path}\n${certificate}\n${request}`);
 }
@@ -33,9 +33,10 @@ export function signRequest(path: string, { cert, key }: TlsMaterial, request: s
 }
 
 /**
- * Whose certificate was shown. One that is over is checked as of its last moment: how long it still counts for is the caller's to say.
+ * Verifies a signed request and returns its certificate. An expired certificate is verified as of its expiry time; the
+ * caller decides whether to accept it.
  *
- * @param trust PEM of the roots that are trusted now.
+ * @param trust The trusted roots, as PEM.
  */
 export function verifySignedRequest(
   path: string,

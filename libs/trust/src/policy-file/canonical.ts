@@ -3,8 +3,8 @@ import type { Policy } from '../policy/types.ts';
 import { appText, placeText, subjectText, targetText } from './grammar.ts';
 
 /**
- * A policy as JSON that depends on its meaning only, not on how or in which order it was written: equal texts, equal
- * decisions. Valid as a policy document, too. For comparing, signing and hashing.
+ * Serializes a policy as canonical JSON for comparing, signing and hashing. The result is independent of the source's
+ * formatting and order, and is itself a valid policy document.
  */
 export function canonicalPolicy(policy: Policy): string {
   const rules = [...policy.rules].sort((a, b) => order(a.name, b.name));
@@ -36,7 +36,7 @@ function byKey([a]: readonly [string, unknown], [b]: readonly [string, unknown])
   return order(a, b);
 }
 
-/** By code units, the same on every machine. */
+/** Compares by UTF-16 code units, independently of the locale. */
 function order(a: string, b: string): number {
   return a < b ? -1 : a > b ? 1 : 0;
 }

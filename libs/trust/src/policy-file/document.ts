@@ -3,27 +3,27 @@ import { isAlias, isMap, isScalar, isSeq, LineCounter, parseAllDocuments } from 
 import type { Pair } from 'yaml';
 import { quoted } from './grammar.ts';
 
-/** What is wrong, and where; lines and columns count from 1. */
+/** An error in a policy document. Lines and columns start at 1. */
 export interface PolicyProblem {
   readonly line: number;
   readonly column: number;
-  /** One line with the remedy. */
+  /** One line that describes the error and its remedy. */
   readonly message: string;
 }
 
-/** Plain values of a document: every scalar is a string, every mapping an object without prototype. */
+/** A parsed YAML value. Scalars are strings, and mappings are objects without a prototype. */
 export type Plain = string | readonly Plain[] | { readonly [key: string]: Plain };
 
 export type PlainPath = readonly PropertyKey[];
 
-/** Deeper than a policy ever nests. */
+/** Maximum nesting depth, which exceeds that of any valid policy. */
 const MAX_DEPTH = 8;
 
-/** A YAML text as plain values, with the places they come from. Never throws for what the text holds. */
+/** A parsed YAML document with source positions. Invalid input is reported in `problems`, never thrown. */
 export class PolicyDocument {
   readonly #lines = new LineCounter();
   readonly #root: unknown;
-  /** What YAML itself has against the text, and what it could but a policy may not have. */
+  /** YAML syntax errors, and uses of YAML features that policies do not allow. */
   readonly problems: PolicyProblem[] = [];
 
   constructor(text: string) {
@@ -35,7 +35,7 @@ export class PolicyDocument {
     return this.#root === null ? noKeys() : this.#plainOf(this.#root, 0);
   }
 
-  /** The place of a value, of a key for `isKey`, or of the nearest thing around it. */
+  /** Returns the position of the value at `path`, or of its nearest existing ancestor. */
   placeOf(path: PlainPath): { readonly line: number; readonly column: number } {
     let node = this.#root;
     for (const step of path) {
@@ -46,7 +46,7 @@ export class PolicyDocument {
     return this.#place(node);
   }
 
-  /** Whether the document has something at this path. */
+  /** Whether the document has a value at this path. */
   has(path: PlainPath): boolean {
     let node = this.#root;
     for (const step of path) {
@@ -56,7 +56,7 @@ export class PolicyDocument {
     return true;
   }
 
-  /** The place of a key itself. */
+  /** Returns the position of a mapping key. */
   placeOfKey(path: PlainPath, key: string): { readonly line: number; readonly column: number } {
     let node = this.#root;
     for (const step of path) node = inside(node, step);
@@ -67,10 +67,10 @@ export class PolicyDocument {
   #parse(text: string): unknown {
     try {
       const [document, ...more] = parseAllDocuments(text, {
-        // Every scalar is text: a name that looks like a number or a truth value stays the name it is.
+        // Parse every scalar as a string, so that names that look like numbers or booleans are preserved.
         schema: 'failsafe',
         merge: false,
-        // Looked for by `plain`, in linear time.
+        // `plain` detects duplicate keys in linear time.
         uniqueKeys: false,
         prettyErrors: false,
         logLevel: 'silent',
@@ -111,7 +111,7 @@ export class PolicyDocument {
     return values;
   }
 
-  /** Anchors, aliases and tags make a short text mean a long one; a policy says what it means. */
+  /** Reports anchors, aliases and tags. They are not allowed, because they hide what a policy means. */
   #refuseExtras(node: unknown): void {
     if (isAlias(node)) {
       const text = printable(`*${node.source}`);
@@ -145,12 +145,12 @@ export class PolicyDocument {
   }
 }
 
-/** The pairs of a mapping in order, as the schema reads `groups`; anything else as it is. */
+/** Converts a mapping to a list of entries, as the schema expects for `groups`. Other values are unchanged. */
 export function pairsOf(value: Plain): Plain {
   return typeof value === 'object' && !Array.isArray(value) ? Object.entries(value) : value;
 }
 
-/** A number leads into a list, or to a pair of a mapping; behind a pair, 0 is its key and 1 its value. */
+/** Returns a child node. A number indexes a list or a mapping's entries; in an entry, 0 is the key and 1 the value. */
 function inside(node: unknown, step: PropertyKey): unknown {
   if (isSeq(node)) return typeof step === 'number' ? node.items[step] : undefined;
   if (isMap(node)) {

@@ -12,20 +12,20 @@ import {
 import { normalizePorts, portSpecText } from '../policy/ports.ts';
 import type { Pattern, Place, PortSpec, Subject, TargetPattern } from '../policy/types.ts';
 
-/** What a text means, or what is wrong with it: one line with the remedy. */
+/** A parsed value, or a one-line error message that includes the remedy. */
 export type Parsed<Value> = { readonly ok: true; readonly value: Value } | { readonly ok: false; readonly why: string };
 
-/** Ports that one target may list. */
+/** Maximum number of ports that one target may list. */
 const MAX_PORTS = 256;
 const MAX_PATTERN_LENGTH = 63;
 const RULE_NAME = /^[A-Za-z0-9](?:[A-Za-z0-9._-]{0,61}[A-Za-z0-9])?$/;
 /** Local and directory accounts, such as `jürgen`, `CORP\bob`, `CORP+bob`, `Jane Doe` or `host$`. Never an option or a shell command. */
 const LOGIN = /^(?=.{1,128}$)[\p{L}\p{N}_.](?:[\p{L}\p{M}\p{N}._@+'#\\ -]*[\p{L}\p{M}\p{N}._@+-])?\$?$/u;
-/** With a dot at least: browsers keep cookies apart by it. */
+/** Requires at least one dot, which browsers need in order to scope cookies. */
 const HOST_NAME = /^(?=.{1,253}$)(?:[a-z0-9](?:[a-z0-9-]{0,61}[a-z0-9])?\.)+[a-z](?:[a-z0-9-]*[a-z0-9])$/;
 const APP = /^([a-z0-9](?:[a-z0-9-]{0,61}[a-z0-9])?)\.([a-z0-9](?:[a-z0-9-]{0,61}[a-z0-9])?):([1-9][0-9]{0,4})$/;
 const SHOWN = 60;
-/** Words with a meaning of their own, or that had one. */
+/** Current and former keywords, which cannot be user names. */
 const RESERVED: ReadonlySet<string> = new Set(['anonymous', 'everyone']);
 
 export function parseGroupName(text: string): Parsed<string> {
@@ -47,7 +47,7 @@ export function parseRuleName(text: string): Parsed<string> {
     : bad(`${quoted(text)} is no name of a rule; use 1 to 63 of A-Z a-z 0-9 . _ -`);
 }
 
-/** `user:alice` or `alice`, `group:dba`, `everyone`. */
+/** Parses `user:alice`, `alice`, `group:dba` or `everyone`. */
 function parseSubject(text: string): Parsed<Subject> {
   const lower = lowerCase(text);
   if (lower === 'everyone') return good({ kind: lower });
@@ -66,7 +66,7 @@ export function parseRuleSubject(text: string): Parsed<Subject | undefined> {
   return lowerCase(text) === 'anonymous' ? good(undefined) : parseSubject(text);
 }
 
-/** As `parseSubject`, without `everyone`. */
+/** Like `parseSubject`, but rejects `everyone`. */
 export function parseAdmin(text: string): Parsed<Subject> {
   if (text === 'anonymous') return bad(`${text} cannot administer; list users and groups`);
   const subject = parseSubject(text);
@@ -74,7 +74,7 @@ export function parseAdmin(text: string): Parsed<Subject> {
   return bad(`${text} cannot administer; list users and groups`);
 }
 
-/** A name of a leaf cluster or node with `*` in it, or without. */
+/** Parses a leaf cluster or node name that may contain `*` wildcards. */
 export function parsePattern(written: string): Parsed<Pattern> {
   const text = lowerCase(written);
   if (text.length > MAX_PATTERN_LENGTH || !/^[a-z0-9*-]+$/.test(text)) {
@@ -86,7 +86,7 @@ export function parsePattern(written: string): Parsed<Pattern> {
   return good(text);
 }
 
-/** `db-*:5432`, `web:80,443,8000-8100`, `bastion` for every port. */
+/** Parses a target such as `db-*:5432` or `web:80,443,8000-8100`. A node without ports matches every port. */
 export function parseTarget(text: string): Parsed<TargetPattern> {
   const [node = '', list, ...more] = text.split(':');
   if (more.length > 0) return bad(`${quoted(text)} has more than one colon; write NODE or NODE:PORT,PORT`);
@@ -108,14 +108,14 @@ export function parseTarget(text: string): Parsed<TargetPattern> {
   return good({ node: pattern.value, ports: normalizePorts(ports) });
 }
 
-/** A name on the node, or `{user}`. */
+/** Parses an account name on the node, or the placeholder `{user}`. */
 export function parseLogin(text: string): Parsed<string> {
   return text === '{user}' || LOGIN.test(text)
     ? good(text)
     : bad(`${quoted(text)} is no login name; write a name as on the node, or '{user}' for the user's own`);
 }
 
-/** Where something may be published: `25565`, `20000-20099`, `5353/udp`, `20000-20099/udp`, or host names such as `*.apps.example`. */
+/** Parses a publish location: ports (`25565`, `20000-20099`, `5353/udp`) or a host pattern (`*.apps.example`). */
 export function parsePlace(text: string): Parsed<Place> {
   const range = parsePortRange(text);
   if (range !== undefined) return good(range);
@@ -124,19 +124,19 @@ export function parsePlace(text: string): Parsed<Place> {
   return bad(`${quoted(text)} is no place to publish at; write ports such as 20000-20099 or 53/udp, or *.apps.example`);
 }
 
-/** The opposite of `parsePlace`. */
+/** Formats a publish location as it is written in a policy. */
 export function placeText(place: Place): string {
   return typeof place === 'string' ? place : formatPortRange(place);
 }
 
-/** The host name of an app, as browsers show it: `grafana-berlin.apps.example`. */
+/** Parses the public host name of an app, such as `grafana-berlin.apps.example`. */
 export function parseHostName(text: string): Parsed<string> {
   return HOST_NAME.test(lowerCase(text))
     ? good(lowerCase(text))
     : bad(`${quoted(text)} is no host name; write one without a port, such as grafana.apps.example`);
 }
 
-/** `grafana.berlin:3000` */
+/** Parses an app's target, such as `grafana.berlin:3000`. */
 export function parseApp(text: string): Parsed<Target> {
   const [, node = '', leaf = '', port = ''] = APP.exec(lowerCase(text).replace(/\/tcp$/, '')) ?? [];
   return node !== '' && Number(port) <= 65_535
@@ -144,12 +144,12 @@ export function parseApp(text: string): Parsed<Target> {
     : bad(`${quoted(text)} is no app; write NODE.LEAF:PORT, such as grafana.berlin:3000`);
 }
 
-/** The opposite of `parseApp`. */
+/** Formats an app's target as it is written in a policy. */
 export function appText({ node, leaf, port }: Target): string {
   return `${node}.${leaf}:${port}`;
 }
 
-/** The opposite of `parseSubject`, with user names spelled so that format 2 can read them. */
+/** Formats a subject, escaping user names so that format 2 can read them. */
 export function subjectText(subject: Subject): string {
   switch (subject.kind) {
     case 'user':
@@ -161,12 +161,12 @@ export function subjectText(subject: Subject): string {
   }
 }
 
-/** The opposite of `parseTarget`. */
+/** Formats a target pattern as it is written in a policy. */
 export function targetText({ node, ports }: TargetPattern): string {
   return ports === undefined ? node : `${node}:${ports.map(portSpecText).join(',')}`;
 }
 
-/** Foreign text in messages: short, and only printable ASCII. */
+/** Truncates and quotes untrusted text for a message, escaping everything but printable ASCII. */
 export function quoted(text: string): string {
   const shown = text.length > SHOWN ? `${text.slice(0, SHOWN)}...` : text;
   return JSON.stringify(shown).replace(

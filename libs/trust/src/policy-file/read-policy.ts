@@ -12,26 +12,26 @@ export type PolicyOutcome =
   | {
       readonly ok: true;
       readonly policy: Policy;
-      /** What is odd but allowed, one line each. */
+      /** Likely mistakes that do not invalidate the policy, one line each. */
       readonly warnings: readonly string[];
-      /** The warnings about text that no longer means what it did. Worth logging when a stored policy is loaded. */
+      /** The warnings about syntax whose meaning has changed. Log these when loading a stored policy. */
       readonly notices: readonly string[];
     }
-  /** In the order of the text; at most `MAX_PROBLEMS`. */
+  /** Errors in document order, truncated after `MAX_PROBLEMS`. */
   | { readonly ok: false; readonly problems: readonly PolicyProblem[] };
 
-/** More than anybody reads; the rest is counted. */
+/** Maximum number of errors listed. The rest are only counted. */
 const MAX_PROBLEMS = 50;
 /** Keys whose values are mappings from names that the author chooses. */
 const MAPPINGS: ReadonlySet<string> = new Set(['groups', 'apps']);
 
 /**
- * Reads a policy document. All problems are found at once. A text is taken only when it means the same to every reader: no
- * anchors, merge keys, tags or duplicate keys, and every scalar is text.
+ * Parses and validates a policy document, reporting all errors together. To keep it unambiguous, anchors, merge keys,
+ * tags and duplicate keys are rejected, and every scalar is a string.
  *
  * Accepts everything that an earlier release stored. Where such a text is ambiguous, a deny rule covers both readings.
  *
- * @param known Of the registry's records, for warnings.
+ * @param known Names from the registry's records, used for warnings.
  */
 export function readPolicy(text: string, known?: KnownNames): PolicyOutcome {
   return read(text, known, false);
@@ -50,7 +50,7 @@ function read(text: string, known: KnownNames | undefined, isNew: boolean): Poli
   const document = new PolicyDocument(text);
   const isYaml = document.problems.length === 0;
   const plain = document.plain();
-  // Keys that seem to be missing then would only mislead.
+  // After a syntax error, schema errors such as missing keys would be misleading.
   if (!isYaml) return { ok: false, problems: ordered(document.problems) };
   const problems = [...document.problems];
   const parsed = policySchema.safeParse(withPairs(plain));
@@ -65,8 +65,8 @@ function read(text: string, known: KnownNames | undefined, isNew: boolean): Poli
 }
 
 /**
- * Reads what `canonicalPolicy` wrote, much faster than YAML. undefined for anything else: the text has to be canonical to
- * the letter, so that nothing in it can be read in two ways.
+ * Parses the output of `canonicalPolicy`, much faster than YAML. Returns undefined unless the text is exactly
+ * canonical, which rules out ambiguous input.
  */
 export function readCanonicalPolicy(text: string): Policy | undefined {
   let plain: unknown;
@@ -80,7 +80,7 @@ export function readCanonicalPolicy(text: string): Policy | undefined {
   return parsed.success && canonicalPolicy(parsed.data) === text ? parsed.data : undefined;
 }
 
-/** One line for people: `line 4, column 9: ...`. */
+/** Formats an error as `line 4, column 9: ...`. */
 export function problemText({ line, column, message }: PolicyProblem): string {
   return `line ${line}, column ${column}: ${message}`;
 }
@@ -102,7 +102,7 @@ function problemOf(issue: z.core.$ZodIssue, document: PolicyDocument): PolicyPro
   return { ...place, message: `${pathText(path)}${issueText(issue)}` };
 }
 
-/** `rules[2].leaves: `; counts from 1, as people do. */
+/** Formats a path as a message prefix, such as `rules[2].leaves: `. Indexes start at 1. */
 function pathText(path: readonly PropertyKey[]): string {
   if (path.length === 0) return '';
   const [first] = path;

@@ -16,18 +16,18 @@ import {
 } from './grammar.ts';
 import type { Parsed } from './grammar.ts';
 
-/** Bounds of a policy document; docs/reference/limits.md. */
+/** Size limits of a policy document (docs/reference/limits.md). */
 export const POLICY_LIMITS = {
   bytes: 1_048_576,
   rules: 10_000,
-  /** Names in one list of a rule. */
+  /** Maximum entries in each list of a rule. */
   names: 256,
-  /** Members of one group, groups, administrators. */
+  /** Maximum number of groups, of members per group, and of administrators. */
   members: 10_000,
   apps: 1_000,
 } as const;
 
-/** Every scalar arrives as text (YAML's failsafe schema), so that `no`, `1e3` or `0755` are names and nothing else. */
+/** Wraps a string parser as a schema. With YAML's failsafe schema, even `no`, `1e3` and `0755` arrive as strings. */
 function parsed<Value>(parse: (text: string) => Parsed<Value>) {
   return z.string().transform((text, context): Value => {
     const outcome = parse(text);
@@ -42,7 +42,7 @@ function names<Value>(parse: (text: string) => Parsed<Value>) {
 }
 
 const EFFECTS = ['allow', 'deny', 'record'] as const;
-/** Only shells are recorded: a rule that records a node without a port closes none of its other services. */
+/** Default port of a record rule. Only shells are recorded, so the rule must not block a node's other services. */
 const SSH_PORT = 22;
 
 const rule = z
@@ -92,7 +92,7 @@ function mergeGroups(entries: readonly (readonly [string, readonly string[]])[])
   return groups;
 }
 
-/** From the plain values of the document to a policy. `groups` and `apps` arrive as pairs. */
+/** Converts a parsed document to a policy. `groups` and `apps` must be lists of entries. */
 export const policySchema = z
   .strictObject({
     groups: z
@@ -116,7 +116,7 @@ export const policySchema = z
     cutOpenConnections: cutOpenConnections ?? true,
   }));
 
-/** From canonical JSON, where a truth value is one, to what `policySchema` takes. */
+/** Converts canonical JSON, which has real booleans and objects, to the input of `policySchema`. */
 export const canonicalSchema = z
   .looseObject({
     groups: z.record(z.string(), z.unknown()),
@@ -133,7 +133,7 @@ export const canonicalSchema = z
 const KEYS = ['groups', 'admins', 'rules', 'apps', 'cutOpenConnections'];
 const RULE_KEYS = ['name', 'allow', 'deny', 'record', 'leaves', 'nodes', 'logins', 'publish'];
 
-/** What is said about one issue, without the place. */
+/** Formats a schema issue, without its position. */
 export function issueText(issue: z.core.$ZodIssue): string {
   switch (issue.code) {
     case 'unrecognized_keys': {

@@ -3,22 +3,22 @@ import { firstPortOutside } from '../policy/ports.ts';
 import type { Policy, Rule, Subject, TargetPattern } from '../policy/types.ts';
 import { subjectText } from './grammar.ts';
 
-/** What exists outside the policy. */
+/** Names known to the registry, against which a policy is checked for likely mistakes. */
 export interface KnownNames {
   readonly users: ReadonlySet<string>;
   readonly groups: ReadonlySet<string>;
   /** Users who have logged in and have been removed since. */
   readonly removedUsers?: ReadonlySet<string>;
-  /** Leaf clusters of which an agent has joined. */
+  /** Leaf clusters that at least one agent has joined. */
   readonly leaves: ReadonlySet<string>;
 }
 
-/** Beyond these nobody reads on. */
+/** Maximum number of warnings listed. The rest are only counted. */
 const MAX_WARNINGS = 50;
-/** Pairs of rules that are compared; a policy with more gets fewer of these warnings, not a slower answer. */
+/** Maximum number of rule pairs compared when looking for shadowed rules. Larger policies are checked partially. */
 const MAX_COMPARISONS = 200_000;
 
-/** What is odd in a valid policy; one line each, in the policy's order. */
+/** Returns one-line warnings about likely mistakes in a valid policy. */
 export function warningsOf(
   policy: Policy,
   known: KnownNames | undefined,
@@ -119,7 +119,7 @@ function oddSubject(
   return `${where}: no user is in group ${subject.group} yet`;
 }
 
-/** A pattern may be meant for leaf clusters to come. */
+/** Warns about unknown leaf clusters. Wildcard patterns are skipped, because they may match future ones. */
 function leafWarnings(rules: readonly Rule[], known: ReadonlySet<string>): readonly string[] {
   return rules.flatMap(({ name, leaves }) => {
     const unknown = leaves.filter((leaf) => !leaf.includes('*') && !known.has(leaf));
@@ -127,7 +127,7 @@ function leafWarnings(rules: readonly Rule[], known: ReadonlySet<string>): reado
   });
 }
 
-/** Allow rules that one deny rule covers whole, and so never decide. */
+/** Warns about allow rules that a single deny rule shadows completely. */
 function shadowWarnings(rules: readonly Rule[]): readonly string[] {
   const denies = rules.filter(({ effect }) => effect === 'deny');
   const warnings: string[] = [];
@@ -142,7 +142,7 @@ function shadowWarnings(rules: readonly Rule[]): readonly string[] {
   return warnings;
 }
 
-/** A pattern covers another when it matches it as a text: the other's `*` then lies within one of its own. */
+/** Whether `deny` matches everything that `allow` does. A pattern covers another if it matches the other's text. */
 function covers(deny: Rule, allow: Rule): boolean {
   return (
     allow.leaves.every((leaf) => deny.leaves.some((pattern) => matchesPattern(pattern, leaf))) &&

@@ -7,16 +7,15 @@ import { candidates } from './rule-index.ts';
 import type { Decision, DialQuestion, Policy, PortSpec, Rule, TargetPattern, Place } from './types.ts';
 
 const TCP_PORTS = [{ from: 1, to: 65_535 }];
-/** Among the logins of a rule: the name of the user who asks. */
+/** Placeholder in a rule's `logins` for the requesting user's name. */
 const OWN_NAME = '{user}';
 
 /**
- * Whether one dial is allowed. A matching rule that denies wins; else a matching rule that allows; else it is denied.
- * The order of the rules has no influence, not even on the reason: of several rules that decide alike, the one whose name
- * sorts first is named.
+ * Decides whether a dial is allowed. Deny rules take precedence over allow rules, and the default is to deny. Rule
+ * order is irrelevant: if several rules apply equally, the one whose name sorts first is reported.
  *
- * Pure and total: any policy and any question have exactly one answer. Looks only at rules that speak of the leaf cluster or of the
- * person, whichever are fewer; the reason, which may need all of them, is found when it is read.
+ * The function is pure. It examines only the rules indexed under the leaf cluster or under the user, whichever are
+ * fewer. The reason may need all rules, so it is computed lazily.
  */
 export function decide(policy: Policy, question: DialQuestion): Decision {
   const principals = principalsOf(policy, question.user, question.groups);
@@ -33,10 +32,8 @@ export function decide(policy: Policy, question: DialQuestion): Decision {
 }
 
 /**
- * As `decide` for a node whose port is not known yet: allowed when there is a port that would be. Takes as long as one decision,
- * whatever ports the policy lists.
- *
- * @param question Its port is not looked at.
+ * Like `decide`, for a node whose port is not yet known: allows the dial if any port would be allowed. It costs about
+ * one decision, however many ports the policy lists.
  */
 export function decideSomePort(policy: Policy, question: Omit<DialQuestion, 'port'>): Decision {
   const principals = principalsOf(policy, question.user, question.groups);
@@ -46,12 +43,14 @@ export function decideSomePort(policy: Policy, question: Omit<DialQuestion, 'por
   const denied = portsOf(rules, 'deny', question);
   const allowed = portsOf(rules, 'allow', question);
   const port = denied === 'every' ? undefined : firstPortOutside(allowed === 'every' ? TCP_PORTS : allowed, denied);
-  // Where none is allowed, the rule that denies is named, if one does so for every port.
+  // If no port is allowed, test an unlisted one, so that a deny rule is reported only if it covers every port.
   const listed = [denied, allowed].flatMap((ports) => (ports === 'every' ? [] : ports));
   return decide(policy, { ...question, port: port ?? firstPortOutside(TCP_PORTS, listed) ?? 1 });
 }
 
-/** The names that a user may log in as on a node, the own one first: those of all rules that allow the dial; none where it is denied. */
+/**
+ * Returns the SSH logins granted by all rules that allow the dial, the user's own name first. Empty if it is denied.
+ */
 export function loginsFor(policy: Policy, question: DialQuestion): readonly string[] {
   if (!decide(policy, question).allowed) return [];
   const logins = rulesFor(policy, question)
@@ -62,7 +61,7 @@ export function loginsFor(policy: Policy, question: DialQuestion): readonly stri
   return [...new Set(logins)].sort((a, b) => isOwn(a) - isOwn(b) || (a < b ? -1 : 1));
 }
 
-/** The rules that speak of this dial. */
+/** Returns the rules that match a dial. */
 function rulesFor(policy: Policy, question: DialQuestion): readonly Rule[] {
   const principals = principalsOf(policy, question.user, question.groups);
   return candidates(policy, subjectKeysOf(principals), question.leaf)
@@ -122,7 +121,7 @@ function hasPort(port: number): (target: TargetPattern) => boolean {
   return (target) => includesPort(target, port);
 }
 
-/** The ports of a node that rules with this effect speak of. */
+/** Returns the ports of a node that rules with this effect match. */
 function portsOf(
   rules: readonly Rule[],
   effect: Rule['effect'],
@@ -144,22 +143,22 @@ function firstOf(found: Rule | undefined, rule: Rule): Rule {
 }
 
 /**
- * Whether the user may publish what the question dials at this port or host name of the root cluster: some rule that allows the dial names the
- * place. A shell that has to be recorded cannot be published, and nothing takes the place of an app.
+ * Whether the user may publish the target at a port or host name of the root cluster. A rule that allows the dial must
+ * list that location. Targets that require recording, and the host names of apps, cannot be published.
  */
 export function mayPublish(policy: Policy, question: DialQuestion, at: number | string): boolean {
   const isTaken = typeof at === 'string' && policy.apps?.has(at) === true;
   return !isTaken && placesFor(policy, question).some((place) => isAt(place, at));
 }
 
-/** Where the user may publish this. */
+/** Returns the locations at which the user may publish the target. */
 export function placesFor(policy: Policy, question: DialQuestion): readonly Place[] {
   const { allowed, recordedBy } = decide(policy, question);
   if (!allowed || recordedBy !== undefined) return [];
   return rulesFor(policy, question).flatMap(({ effect, publish = [] }) => (effect === 'allow' ? publish : []));
 }
 
-/** Whether a port or host name is within the place. */
+/** Whether a port or host name matches a publish location. */
 export function isAt(place: Place, at: number | string): boolean {
   if (typeof place === 'string') return typeof at === 'string' && matchesPattern(place, at);
   return typeof at === 'number' && place.from <= at && at <= place.to;

@@ -1,14 +1,13 @@
 import type { Pattern } from './types.ts';
 
 /**
- * Whether a name fits a pattern in which `*` stands for any run of characters, the empty one included. Everything else
- * stands for itself. Never backtracks beyond the last `*`, so the work is at most `pattern.length * name.length`
- * whatever the pattern; no regular expression is made from foreign text.
+ * Whether a name matches a pattern in which `*` matches zero or more characters. It backtracks only to the last `*` and
+ * builds no regular expression, so even an untrusted pattern costs at most `pattern.length * name.length` steps.
  */
 export function matchesPattern(pattern: Pattern, name: string): boolean {
   let inPattern = 0;
   let inName = 0;
-  /** Where to go on when what follows the last `*` does not fit: the `*` then takes one character more. */
+  /** Position of the last `*`. After a mismatch, matching resumes there with the `*` consuming one more character. */
   let star = -1;
   let starEnd = 0;
   while (inName < name.length) {

@@ -1,27 +1,26 @@
 import { indexOf, subjectKey } from './rule-index.ts';
 import type { Policy, Subject } from './types.ts';
 
-/** Everything a person can be addressed as in a policy. */
+/** A user and all of the user's groups. */
 export interface Principals {
   readonly user: string;
   readonly groups: ReadonlySet<string>;
 }
 
 /**
- * Who somebody is to a policy: the user, the groups that list the user, and those known from elsewhere (the registry's
- * records, single sign-on). Groups add up and never nest.
+ * Combines the policy's groups for a user with external ones (from the registry or single sign-on). Groups do not nest.
  */
 export function principalsOf(policy: Policy, user: string, groups: readonly string[]): Principals {
   return { user, groups: new Set([...groups, ...(indexOf(policy).groupsOfUser.get(user) ?? [])]) };
 }
 
-/** Everything that rules call this person: the keys of `candidates`. */
+/** Returns the rule index keys of every subject that matches the user. */
 export function subjectKeysOf({ user, groups }: Principals): readonly string[] {
   const named = [...groups].map((group) => subjectKey({ kind: 'group', group }));
   return [subjectKey({ kind: 'everyone' }), subjectKey({ kind: 'user', user }), ...named];
 }
 
-/** Whether a rule's subject speaks of this person. */
+/** Whether a rule's subject matches the user. */
 export function isSubject(subject: Subject, principals: Principals): boolean {
   switch (subject.kind) {
     case 'everyone':
@@ -33,10 +32,7 @@ export function isSubject(subject: Subject, principals: Principals): boolean {
   }
 }
 
-/**
- * Whether this user administers the deployment. `everyone` makes nobody an administrator, even should a
- * policy that was built by hand list it.
- */
+/** Whether the user is an administrator. `everyone` is ignored, even if a programmatically built policy lists it. */
 export function isAdmin(policy: Policy, user: string, groups: readonly string[]): boolean {
   const principals = principalsOf(policy, user, groups);
   return policy.admins.some(

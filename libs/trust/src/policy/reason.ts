@@ -6,15 +6,15 @@ import type { Principals } from './principals.ts';
 import { subjectKey } from './rule-index.ts';
 import type { DialQuestion, Rule, TargetPattern, Decision } from './types.ts';
 
-/** Where a shell is recorded. Root proxies take SSH at the port that serves the web page. */
+/** Describes how to open a recorded session. Root proxies accept SSH on the web UI's port. */
 function recordedWays({ node, leaf }: Pick<DialQuestion, 'node' | 'leaf'>): string {
   return `the web terminal, or ssh -t ${node}.${leaf}@HOST -p PORT, with the host and port of the web page`;
 }
 
-/** Lists in reasons are cut after so many: a reason is one line. */
+/** Maximum number of list items in a reason, which must fit on one line. */
 const SHOWN = 4;
 
-/** `rule databases allows group:dba to reach db-1.berlin:5432`. */
+/** Explains an allowed dial, such as `rule databases allows group:dba to reach db-1.berlin:5432`. */
 export function allowedBy(
   rule: Rule,
   recording: Rule | undefined,
@@ -26,7 +26,7 @@ export function allowedBy(
   return `${allowed}, but only by a recorded shell, as rule ${recording.name} demands: ${recordedWays(question)}`;
 }
 
-/** Names the rule that denies, and the one that would have allowed. */
+/** Explains a denial by naming the deny rule and any allow rule that it overrides. */
 export function deniedBy(
   rule: Rule,
   allowing: Rule | undefined,
@@ -37,13 +37,13 @@ export function deniedBy(
   return allowing === undefined ? denied : `${denied}; it wins over rule ${allowing.name}, which allows it`;
 }
 
-/** What is said when no rule comes near. */
+/** Explains a denial when no rule comes close to matching. */
 export function noneAllows(rules: readonly Rule[], principals: Principals, question: DialQuestion): string {
   if (!rules.some((rule) => rule.effect === 'allow')) return 'no rule of the policy allows anything, so all is denied';
   return `no rule allows ${personText(principals)} to reach ${addressOf(question)}`;
 }
 
-/** How far one allow rule came. */
+/** A partial match of an allow rule. */
 interface Miss {
   readonly rule: Rule;
   readonly who: boolean;
@@ -53,8 +53,8 @@ interface Miss {
 }
 
 /**
- * The allow rule that missed by one thing only, or by node and port for somebody it speaks of; undefined when there is
- * none. Of several the one that fits in more, then the one whose name sorts first.
+ * Explains a denial by the closest allow rule: one that matches two of subject, leaf cluster and target. The best score
+ * wins, then the first name. Returns undefined if there is no such rule.
  */
 export function nearestMiss(
   rules: readonly Rule[],
@@ -79,7 +79,7 @@ function missOf(rule: Rule, principals: Principals, question: DialQuestion): Mis
   const node = targets.length > 0;
   const port = targets.some((target) => includesPort(target, question.port));
   if ([who, leaf, port].filter(Boolean).length < 2) return undefined;
-  // A rule that speaks of the person is of more use to them than one that speaks of the same node.
+  // A rule that matches the user is more helpful than one that matches only the node.
   return { rule, who, leaf, node, score: (who ? 4 : 0) + (leaf ? 2 : 0) + (node ? 1 : 0) + (port ? 1 : 0) };
 }
 
@@ -100,7 +100,7 @@ function missText(miss: Miss, principals: Principals, question: DialQuestion): s
   return `${onLeaf} ${listed(near)}, not port ${portName(question.port)}`;
 }
 
-/** As which the rule speaks of the person: the user before a group, a group before everyone. */
+/** Returns the rule's most specific subject that matches: the user, then a group, then everyone. */
 function subjectText(rule: Rule, principals: Principals): string {
   const names = rule.subjects.filter((subject) => isSubject(subject, principals)).map(subjectKey);
   const rank = (name: string): number => (name.startsWith('user:') ? 0 : name.startsWith('group:') ? 1 : 2);
@@ -128,14 +128,18 @@ function listed(items: readonly string[], separator = ', '): string {
   return `${items.slice(0, SHOWN).join(separator)} and ${items.length - SHOWN} more`;
 }
 
-/** Whether a decision leaves a way open. @param isRecorded The way leads to a shell that a root proxy records. */
+/**
+ * Whether a decision permits a connection.
+ *
+ * @param isRecorded Whether the connection is a shell session that a root proxy records.
+ */
 export function isOpenWay({ allowed, recordedBy }: Decision, isRecorded: boolean): boolean {
   return allowed && (isRecorded || recordedBy === undefined);
 }
 
 /**
- * What somebody whose dial was denied may be told: the rule that denies, if one does, and whom to ask; where shells are recorded, the ways that
- * are open. Nothing about what the policy allows to others, nor whether there is such a node: `Decision.reason` is for administrators.
+ * Returns the denial message for the user: the deny rule, if any, and the remedy. It reveals neither what others may
+ * access nor whether the node exists. `Decision.reason` has those details, for administrators.
  */
 export function denialText(
   { allowed, rule, recordedBy }: Decision,

@@ -1,23 +1,23 @@
 import { matchesPattern } from './pattern.ts';
 import type { Policy, Rule, Subject } from './types.ts';
 
-/** The rules of a policy by whom and where they speak of, and the groups of each user. */
+/** A policy's rules indexed by leaf cluster and by subject, and its groups indexed by user. */
 export interface RuleIndex {
   readonly groupsOfUser: ReadonlyMap<string, readonly string[]>;
-  /** Rules that name their leaf clusters in full, by each of them. */
+  /** Rules without leaf cluster wildcards, by leaf cluster. */
   readonly byLeaf: ReadonlyMap<string, readonly Rule[]>;
-  /** The others: some pattern of theirs has a `*`. */
+  /** Rules with a wildcard in at least one leaf cluster pattern. */
   readonly anyLeaf: readonly Rule[];
-  /** By `subjectKey`. */
+  /** Rules by `subjectKey`. */
   readonly bySubject: ReadonlyMap<string, readonly Rule[]>;
   readonly positions: ReadonlyMap<Rule, number>;
 }
 
-/** Policies never change, so that what was made of one stays true as long as somebody has it. */
+/** Index cache. Policies are immutable, so an index stays valid for the lifetime of its policy. */
 const indexes = new WeakMap<Policy, RuleIndex>();
 const NONE: readonly Rule[] = [];
 
-/** Made with the first question about a policy: some 10 ms for 10,000 rules. */
+/** Returns a policy's index, building it on first use (about 10 ms for 10,000 rules). */
 export function indexOf(policy: Policy): RuleIndex {
   const known = indexes.get(policy);
   if (known !== undefined) return known;
@@ -26,7 +26,7 @@ export function indexOf(policy: Policy): RuleIndex {
   return made;
 }
 
-/** `user:alice`, `group:dba`, `everyone`. */
+/** Returns a subject's index key: `user:alice`, `group:dba` or `everyone`. */
 export function subjectKey(subject: Subject): string {
   switch (subject.kind) {
     case 'user':
@@ -39,9 +39,9 @@ export function subjectKey(subject: Subject): string {
 }
 
 /**
- * Rules among which are all that speak of one of these subjects and of this leaf cluster; others may be among them, and some twice.
+ * Returns a superset of the rules that match both the leaf cluster and one of the subjects, possibly with duplicates.
  *
- * @param keys Every `subjectKey` that a person answers to.
+ * @param keys The `subjectKey` of every subject that matches the user.
  */
 export function candidates(policy: Policy, keys: readonly string[], leaf: string): readonly Rule[] {
   const { byLeaf, anyLeaf, bySubject } = indexOf(policy);
@@ -51,7 +51,7 @@ export function candidates(policy: Policy, keys: readonly string[], leaf: string
   return there.length + anyLeaf.length <= theirCount ? [...there, ...anyLeaf] : theirs.flat();
 }
 
-/** The rules that speak of a leaf cluster, in the policy's order. */
+/** Returns the rules that match a leaf cluster, in policy order. */
 function rulesOf(policy: Policy, leaf: string): readonly Rule[] {
   const { byLeaf, anyLeaf, positions } = indexOf(policy);
   const matching = anyLeaf.filter(({ leaves }) => leaves.some((pattern) => matchesPattern(pattern, leaf)));
@@ -81,8 +81,8 @@ function append<Value>(lists: Map<string, Value[]>, key: string, value: Value): 
 }
 
 /**
- * The part of a policy that decides about one leaf cluster, for its agents: it decides every question about that
- * leaf cluster as the whole does (same answer, same rule), denies all others, and tells nothing about them. Without admins.
+ * Returns the subset of a policy that a leaf cluster's agents need. It makes the same decisions for that leaf cluster,
+ * denies everything else, and reveals neither other leaf clusters nor the administrators.
  */
 export function sliceFor(policy: Policy, leaf: string): Policy {
   const rules = rulesOf(policy, leaf).map((rule) => ({ ...rule, leaves: [leaf] }));
@@ -93,9 +93,9 @@ export function sliceFor(policy: Policy, leaf: string): Policy {
 }
 
 /**
- * The policy with groups from elsewhere written into it, so that it decides alone: questions about it need no `groups`.
+ * Returns the policy with external group memberships merged in, so that queries need no `groups`.
  *
- * @param groupsByUser The registry's records.
+ * @param groupsByUser Memberships from the registry's user records.
  */
 export function withMembers(policy: Policy, groupsByUser: ReadonlyMap<string, readonly string[]>): Policy {
   const groups = new Map<string, Set<string>>();

@@ -7,39 +7,39 @@ import { askAs } from '../joining/enrolment.ts';
 import type { ProxyFor } from '../joining/enrolment.ts';
 import { readIdentityFolder } from '../credentials/identity-folder.ts';
 
-/** What a certificate says. */
+/** The contents of an SSH user certificate. */
 export interface SshGrant {
-  /** Of the user: P-256 or Ed25519. */
+  /** The user's public key, P-256 or Ed25519. */
   readonly key: KeyObject;
-  /** For the server's log. */
+  /** User name for the key ID, which the SSH server logs. */
   readonly user: string;
-  /** Names that the user may log in as; at least one, because a server takes none for all. */
+  /** Accounts that the user may log in to. Must not be empty, because an empty list is valid for every account. */
   readonly logins: readonly string[];
-  /** Milliseconds since 1970. */
+  /** Start of validity in Unix milliseconds. */
   readonly notBeforeMs: number;
   readonly notAfterMs: number;
 }
 
 const SECRET_BYTES = 32;
 const USER_CERTIFICATE = 1;
-/** PKCS #8 of an Ed25519 key up to its 32 bytes (RFC 8410, 7). */
+/** The PKCS #8 prefix that precedes the 32-byte seed of an Ed25519 key (RFC 8410, 7). */
 const ED25519_HEADER = Buffer.from('302e020100300506032b657004220420', 'hex');
 const EXTENSIONS = ['X11-forwarding', 'agent-forwarding', 'port-forwarding', 'pty', 'user-rc'];
 
-/** The host key that all root proxies show to plain SSH clients: PEM (SEC 1) of a P-256 key. */
+/** Derives the P-256 host key (SEC 1 PEM) that all root proxies present to plain SSH clients. */
 export function sshGatewayKey(secret: Uint8Array): string {
   return derivedKey(secret, 'xylem-ssh-gateway').export({ type: 'sec1', format: 'pem' }).toString();
 }
 
 /**
- * The SSH certificate authority of one node. A certificate that is good at one node is good at no other, because an SSH server has no
- * other way to know for which server it was given.
+ * The SSH CA of one node. Each node has its own CA, because an SSH user certificate cannot otherwise be restricted to
+ * one server.
  */
 export class SshNodeAuthority {
   readonly #key: KeyObject;
   readonly #name: string;
 
-  /** @param node `web.berlin` */
+  /** @param node The node's full name, such as `web.berlin`. */
   constructor(secret: Uint8Array, node: string) {
     const seed = derivedSecret(secret, `xylem-ssh-node ${node}`);
     this.#key = createPrivateKey({ key: Buffer.concat([ED25519_HEADER, seed]), format: 'der', type: 'pkcs8' });
@@ -51,7 +51,7 @@ export class SshNodeAuthority {
     return sshKeyLine(sshPublicKey(createPublicKey(this.#key)), `xylem-${this.#name}`);
   }
 
-  /** One line as in `id_ecdsa-cert.pub` (OpenSSH's PROTOCOL.certkeys). */
+  /** Issues a certificate in the one-line format of `id_ecdsa-cert.pub` (OpenSSH's PROTOCOL.certkeys). */
   certify({ key, user, logins, notBeforeMs, notAfterMs }: SshGrant): string {
     if (logins.length === 0) throw new RangeError('an SSH certificate without logins is good for all');
     const { type, fields } = sshKeyFields(key);
@@ -81,7 +81,7 @@ function uint64(value: bigint): Buffer {
   return bytes;
 }
 
-/** Where users ask for certificates that SSH servers take. */
+/** HTTP path for requesting SSH certificates. */
 export const SSH_PATH = '/v1/ssh';
 
 const LINE = /^[\x20-\x7e]{0,4000}$/;
@@ -93,13 +93,14 @@ const answer = z.object({
   denial: z.string().regex(LINE),
 });
 
-/** What a registry says of a user's logins at one node. */
+/** The registry's response to an SSH certificate request for one node. */
 export type SshLogin = z.output<typeof answer>;
 
 /**
- * Asks for a certificate for the key of the login in this folder. Rejects with an EnrolmentError, or a KeyFileError when there is no login.
+ * Requests an SSH certificate for the login key in `directory`. Rejects with an EnrolmentError, or with a KeyFileError
+ * if the user is not logged in.
  *
- * @param target `web.berlin:22`
+ * @param target The SSH server, such as `web.berlin:22`.
  */
 export async function askForSshCertificate(
   directory: string,

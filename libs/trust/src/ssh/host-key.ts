@@ -5,13 +5,17 @@ import { derOfPem } from '../certificates/pem.ts';
 import type { TlsMaterial } from '../credentials/tls-material.ts';
 import { verifyCertificate } from '../certificates/verified-certificate.ts';
 
-/** The dial that a host key is vouched for. */
+/** The dial for which an agent attests a host key. */
 export interface VouchedDial extends Target {
-  /** Of the user's signature, so that the agent's answer is good for this dial alone. */
+  /** The nonce of the user's dial signature, which binds the attestation to this dial. */
   readonly nonce: Uint8Array;
 }
 
-/** What a leaf agent says ahead of the node's bytes. @param own The agent's. */
+/**
+ * Builds the signed, length-prefixed host key message that an agent sends before the node's data.
+ *
+ * @param own The agent's credentials.
+ */
 export function signHostKey(own: TlsMaterial, key: Uint8Array, dial: VouchedDial): Buffer {
   const message = carry.SshHostKey.encode({
     key: Buffer.from(key),
@@ -24,10 +28,10 @@ export function signHostKey(own: TlsMaterial, key: Uint8Array, dial: VouchedDial
 }
 
 /**
- * The node's host key, as an agent of its leaf cluster sees it; or one line on why this is no such thing.
+ * Returns the node's host key if an agent of its leaf cluster signed it, otherwise a one-line error message.
  *
- * @param message Without its length.
- * @param trust PEM of the roots that are trusted.
+ * @param message The host key message without its length prefix.
+ * @param trust The trusted roots, as PEM.
  */
 export function verifyHostKey(message: Uint8Array, trust: string, domain: string, dial: VouchedDial): Buffer | string {
   const { key, certificate, signature } = decode(message);
@@ -47,7 +51,7 @@ function decode(message: Uint8Array): carry.SshHostKey {
   }
 }
 
-/** docs/reference/protocol.md */
+/** Builds the signed bytes, as specified in docs/reference/protocol.md. */
 function signedText(key: Uint8Array, { leaf, node, port, nonce }: VouchedDial): Buffer {
   const fields = ['xylem-host-key-1', leaf, node, port, Buffer.from(nonce).toString('hex')];
   return Buffer.from([...fields, Buffer.from(key).toString('base64')].join('\n'));

@@ -3,7 +3,7 @@ import type { KeyObject } from 'node:crypto';
 const CURVE = 'nistp256';
 const P256_TYPE = `ecdsa-sha2-${CURVE}`;
 
-/** A string of the SSH protocol: length and bytes (RFC 4251, 5). */
+/** Encodes a length-prefixed SSH string (RFC 4251, 5). */
 export function sshString(value: string | Uint8Array): Buffer {
   const bytes = Buffer.from(value);
   const length = Buffer.alloc(4);
@@ -11,7 +11,10 @@ export function sshString(value: string | Uint8Array): Buffer {
   return Buffer.concat([length, bytes]);
 }
 
-/** A public key as its type and the fields behind it (RFC 5656, 3.1; RFC 8709, 4). Throws for keys other than P-256 and Ed25519. */
+/**
+ * Returns the SSH type and encoded fields of a P-256 or Ed25519 key (RFC 5656, 3.1; RFC 8709, 4). Throws for other
+ * keys.
+ */
 export function sshKeyFields(key: KeyObject): { readonly type: string; readonly fields: Buffer } {
   const { crv, x = '', y = '' } = key.export({ format: 'jwk' });
   const [first, second] = [Buffer.from(x, 'base64url'), Buffer.from(y, 'base64url')];
@@ -21,13 +24,13 @@ export function sshKeyFields(key: KeyObject): { readonly type: string; readonly 
   return { type: P256_TYPE, fields: Buffer.concat([sshString(CURVE), sshString(point)]) };
 }
 
-/** The blob of a public key. */
+/** Encodes a public key in SSH wire format. */
 export function sshPublicKey(key: KeyObject): Buffer {
   const { type, fields } = sshKeyFields(key);
   return Buffer.concat([sshString(type), fields]);
 }
 
-/** One line as in `authorized_keys`. */
+/** Formats an encoded key as a line of `authorized_keys`. */
 export function sshKeyLine(blob: Buffer, comment: string): string {
   return `${blob.subarray(4, 4 + blob.readUInt32BE(0)).toString('latin1')} ${blob.toString('base64')} ${comment}`;
 }

@@ -8,15 +8,15 @@ import { readCanonicalPolicy } from '../policy-file/read-policy.ts';
 import { POLICY_LIMITS } from '../policy-file/schema.ts';
 import type { AccessToken, LeafPolicy, MembershipStatement, Session } from './types.ts';
 
-/** What every statement says of itself. Times in whole seconds since 1970 (RFC 7519 4.1). */
+/** The issue and expiry times of a statement, in Unix seconds (RFC 7519, 4.1). */
 export interface Frame {
   readonly iat: number;
   readonly exp: number;
 }
 
-/** One of P-256 takes 124. */
+/** A P-256 public key takes 124 characters in base64. */
 const MAX_KEY_CHARACTERS = 256;
-/** Two names and a port. */
+/** Long enough for a node name, a leaf cluster name and a port. */
 const MAX_TARGET_CHARACTERS = 140;
 const MS_PER_SECOND = 1_000;
 const MAX_UINT64 = 2n ** 64n - 1n;
@@ -54,7 +54,7 @@ const membershipClaims = z
     content: { revision: claims.revision, sha256: claims.sha256 } satisfies MembershipStatement,
   }));
 
-/** Names repeat in policies, so that a third of the length is left. */
+/** A deflated, base64-encoded string. Policies are repetitive and compress to about a third. */
 const packed = z.base64().transform((value, context): string => {
   try {
     const options = { maxOutputLength: 2 * POLICY_LIMITS.bytes };
@@ -125,7 +125,7 @@ const sessionClaims = z
     } satisfies Session,
   }));
 
-/** From claims to content. Strict: a claim that is missing, malformed or not known refuses the whole. */
+/** Schemas that parse JWT claims into statement content. Any missing, malformed or unknown claim is an error. */
 export const CLAIMS = {
   membership: membershipClaims,
   access: accessClaims,
@@ -133,7 +133,7 @@ export const CLAIMS = {
   session: sessionClaims,
 } as const;
 
-/** From content to claims. */
+/** Functions that convert statement content to JWT claims. */
 export const TO_CLAIMS = {
   membership: ({ revision, sha256 }: MembershipStatement) => ({
     revision: revision.toString(),

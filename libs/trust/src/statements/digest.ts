@@ -1,10 +1,9 @@
 import { createHash } from 'node:crypto';
 
 /**
- * What a membership statement signs of a member list.
+ * Returns the digest of a member list that a membership statement signs: SHA-256 in lower-case hex.
  *
- * @param canonical `canonicalText` of the list (@xylem/control; docs/reference/protocol.md gives it byte by byte).
- * @returns SHA-256 in lower-case hex.
+ * @param canonical The list's canonical text, from @xylem/control (specified in docs/reference/protocol.md).
  */
 export function membershipDigest(canonical: string): string {
   return createHash('sha256').update(canonical, 'utf8').digest('hex');

@@ -7,24 +7,28 @@ import { derOfPem } from '../certificates/pem.ts';
 import type { TlsMaterial } from '../credentials/tls-material.ts';
 import { readOwnUris } from '../certificates/verified-certificate.ts';
 
-/** The connection, by the nonce of the dial that began it, and which try to go on with it this is. */
+/** Identifies a resume attempt: the nonce of the connection's original dial, and the attempt number. */
 type ResumedDial = Pick<carry.Resume, 'connection' | 'attempt'>;
 
-/** What a user asks for. */
+/** A dial that a user requests. */
 export interface WantedDial extends Target {
   readonly user: string;
-  /** The connection is there already, and goes on. */
+  /** Set if the dial resumes an existing connection. */
   readonly resumes?: ResumedDial | undefined;
 }
 
-/** A signed dial counts for so long after it was signed, and CLOCK_TOLERANCE_MS earlier and later. */
+/** How long a dial signature is valid. Verifiers also allow CLOCK_TOLERANCE_MS of skew in each direction. */
 export const SIGNED_DIAL_MS = 30_000;
 const NONCE_BYTES = 16;
 
-/** Of a dial that a root proxy asks for on its own lane, by a session of its own. */
+/** The empty signature, used when a root proxy dials over its own lane with its own session. */
 const NOT_SIGNED = Buffer.alloc(0);
 
-/** What names one dial, without a signature. @param entry The root proxy that the user is connected to. */
+/**
+ * Creates the nonce and timestamp of a dial, without a signature.
+ *
+ * @param entry The root proxy that the user is connected to.
+ */
 export function unsignedDial(entry: string, port: number, nowMs = Date.now()): carry.DialSignature {
   return { entry, port, signedAtMs: BigInt(nowMs), nonce: randomBytes(NONCE_BYTES), signature: NOT_SIGNED };
 }
@@ -34,18 +38,18 @@ export function isUnsigned({ signature }: carry.DialSignature): boolean {
 }
 
 /**
- * Signs for one dial, so that root proxies on the way can show the leaf agent that it is wanted, and nothing else. Takes 35 us.
+ * Signs one dial, so that root proxies can prove to the leaf agent that the user requested it. Takes about 35 µs.
  *
- * @param key P-256: of the user's certificate or session.
+ * @param key The P-256 key of the user's certificate or session.
  */
 export function signDial(key: KeyObject, unsigned: carry.DialSignature, dial: WantedDial): carry.DialSignature {
   return { ...unsigned, signature: sign('sha256', signedText(unsigned, dial), key) };
 }
 
 /**
- * Whether this key signed for this dial. When it was signed, and whether for the first time, is for the caller to check. Takes 90 us.
+ * Whether `key` signed this dial. The caller must check the timestamp and detect replays. Takes about 90 µs.
  *
- * @param dial As it is to be made: a signature that names no port counts for the node's only one.
+ * @param dial The resolved dial. A signature with port 0 is valid for the node's only port.
  */
 export function isSignedDial(signature: carry.DialSignature, key: KeyObject, dial: WantedDial): boolean {
   if (signature.nonce.length !== NONCE_BYTES) return false;
@@ -53,7 +57,7 @@ export function isSignedDial(signature: carry.DialSignature, key: KeyObject, dia
   return verify('sha256', signedText(signature, dial), key, signature.signature);
 }
 
-/** docs/reference/protocol.md. Names hold no line feed, so that no two dials have the same text. */
+/** Builds the signed bytes (docs/reference/protocol.md). Names cannot contain newlines, so the encoding is unambiguous. */
 function signedText(
   { entry, port, signedAtMs, nonce }: Omit<carry.DialSignature, 'signature'>,
   { user, leaf, node, resumes }: WantedDial,
@@ -71,13 +75,12 @@ interface Signer {
   readonly certificates: readonly Buffer[];
 }
 
-/** Reading them takes longer than all else of a dial. */
+/** Caches parsed credentials, because parsing costs more than the rest of a dial. */
 const signers = new WeakMap<TlsMaterial, Signer>();
 
 /**
- * What a user's client sends with a dial: its certificates and its signature.
- *
- * @returns One line on why this certificate cannot ask for dials, instead.
+ * Builds the certificates and signature that a client sends with a dial. Returns a one-line error message if the
+ * certificate cannot sign dials.
  */
 export function askForDial(
   own: TlsMaterial,
@@ -96,7 +99,7 @@ export function askForDial(
   };
 }
 
-/** Returns what is wrong when they are no user's. */
+/** Parses a user's credentials. Returns an error message if they are not a user's. */
 function readSigner(own: TlsMaterial, domain: string): Signer | string {
   const uris = readOwnUris(own.cert);
   const identity = 'kind' in uris ? uris : parseIdentity(uris, domain);

@@ -12,13 +12,13 @@ import {
 import type { AccessToken, LeafPolicy, MembershipStatement, Session, StatementKind } from './types.ts';
 
 export interface SignerOptions {
-  /** As it is now: it changes with the root. */
+  /** Returns the current signing key, which changes when the root is rotated. */
   readonly issuer: () => StatementKey;
-  /** Wall clock, milliseconds since 1970. Default Date.now. */
+  /** Returns the current Unix time in milliseconds. Defaults to Date.now. */
   readonly now?: () => number;
 }
 
-/** A statement cannot be made. The message is one line for logs. */
+/** A statement could not be signed. The message is one line, suitable for logs. */
 export class StatementError extends Error {
   constructor(message: string, options?: ErrorOptions) {
     super(message, options);
@@ -29,8 +29,8 @@ export class StatementError extends Error {
 const MS_PER_SECOND = 1_000;
 
 /**
- * Signs statements with the key of the root, as registries sign certificates. Every method throws a StatementError. Signing does not
- * wait (about 0.1 ms), so that messages which carry statements keep their order.
+ * Signs statements (JWTs) with the registry's signing key. Methods throw a StatementError on failure. Signing is
+ * synchronous (about 0.1 ms), so that messages that carry statements stay in order.
  */
 export class StatementSigner {
   readonly #options: SignerOptions;
@@ -44,7 +44,10 @@ export class StatementSigner {
     return this.#sign('session', TO_CLAIMS.session(session), bounded(lifetimeMs, MAX_SESSION_LIFETIME_MS));
   }
 
-  /** @param lifetimeMs At most 30 days. @param issuedAtMs By the wall clock. Default now. */
+  /**
+   * @param lifetimeMs At most 30 days.
+   * @param issuedAtMs Issue time in Unix milliseconds. Defaults to now.
+   */
   accessToken(token: AccessToken, lifetimeMs: number, issuedAtMs?: number): string {
     return this.#sign('access', TO_CLAIMS.access(token), bounded(lifetimeMs, MAX_ACCESS_LIFETIME_MS), issuedAtMs);
   }
@@ -77,7 +80,7 @@ function bounded(lifetimeMs: number, mostMs: number): number {
   throw new StatementError(`a lifetime of ${lifetimeMs} ms is not between 1 and ${mostMs} ms`);
 }
 
-/** A compact JWS by ES256 (RFC 7515, RFC 7518 3.4). Does not wait: about 0.1 ms. @param key P-256. */
+/** Signs a compact JWS with ES256 (RFC 7515; RFC 7518, 3.4). The key must be P-256. */
 function compactJws(header: object, claims: object, key: KeyObject): string {
   const signed = `${base64url(header)}.${base64url(claims)}`;
   const signature = sign('sha256', Buffer.from(signed), { key, dsaEncoding: 'ieee-p1363' });

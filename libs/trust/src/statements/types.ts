@@ -1,6 +1,6 @@
 import type { Policy } from '../policy/types.ts';
 
-/** JWS header `typ` of each kind of statement: a statement of one kind is never taken for another. */
+/** The JWS `typ` header of each kind of statement, which prevents one kind from being accepted as another. */
 export const STATEMENT_TYPE = {
   membership: 'xylem-membership+jwt',
   access: 'xylem-access+jwt',
@@ -10,65 +10,69 @@ export const STATEMENT_TYPE = {
 
 export type StatementKind = keyof typeof STATEMENT_TYPE;
 
-/** A leaf policy lives this long at most, whatever its signer says: so long may a root proxy keep a change back from an agent with no other tunnel. */
+/**
+ * Maximum lifetime of a leaf policy. It bounds how long a root proxy can withhold a change from an agent that has no
+ * other tunnel.
+ */
 export const MAX_POLICY_LIFETIME_MS = 15 * 60_000;
-/** The same for sessions. */
+/** Maximum lifetime of a session. */
 export const MAX_SESSION_LIFETIME_MS = 15 * 60_000;
-/** The same for access tokens and membership: as long as a certificate may live. */
+/** Maximum lifetime of access tokens and membership statements, equal to that of a certificate. */
 export const MAX_ACCESS_LIFETIME_MS = 30 * 24 * 3_600_000;
 /**
- * How far the clocks of signer and verifier may be apart: every statement counts this much earlier and longer. Devices at the edge
- * have no better clocks; one that is further off is told so. Replays within that time are found by other means.
+ * Allowed clock skew between signer and verifier, applied to both ends of a statement's validity. Edge devices often
+ * have inaccurate clocks; larger skew is reported as an error. Replays within this window are detected separately.
  */
 export const CLOCK_TOLERANCE_MS = 60_000;
-/** Longest statement that is made or read, in characters: it fits into one control message of 128 KiB. */
+/** Maximum length of a statement, chosen to fit in one 128 KiB control message. */
 export const MAX_STATEMENT_CHARACTERS = 120 * 1_024;
 
-/** What a registry tells agents about membership. */
+/** A registry's attestation of the root proxy member list, which agents verify. */
 export interface MembershipStatement {
   readonly revision: bigint;
-  /** Of the member list in its canonical form (docs/reference/protocol.md), lower-case hex. */
+  /** SHA-256 of the canonical member list (docs/reference/protocol.md), in lower-case hex. */
   readonly sha256: string;
 }
 
-/** What the agents of one leaf cluster decide by. */
+/** The policy and revocations that the agents of one leaf cluster enforce. */
 export interface LeafPolicy {
   readonly leaf: string;
-  /** Of the store: a greater one is newer. */
+  /** Store revision. Higher is newer. */
   readonly revision: bigint;
   readonly policyVersion: number;
-  /** The part of the policy that concerns the leaf cluster, groups complete. */
+  /** The subset of the policy for this leaf cluster, with all group memberships merged in. */
   readonly policy: Policy;
   /**
-   * By `proxy/p1`, `user/alice` or `login/<id>`: what was issued before that moment counts no longer, milliseconds since 1970.
+   * Revocation times in Unix milliseconds, keyed by `proxy/p1`, `user/alice` or `login/<id>`. Credentials issued before
+   * that time are invalid.
    */
   readonly revoked: ReadonlyMap<string, number>;
 }
 
 /**
- * A login, for tools that cannot show a certificate. Says who somebody is and nothing of what they may do: groups are
- * those of the registry's records at the moment of each decision.
+ * A bearer token for tools that cannot present a client certificate. It carries identity but no permissions: groups are
+ * looked up in the registry's records for each decision.
  */
 export interface AccessToken {
   readonly user: string;
   readonly domain: string;
-  /** Names the login, to revoke it and in audit lines. */
+  /** Login ID, used for revocation and in the audit log. */
   readonly login: string;
-  /** Set when the user has proven an SSH key to a root proxy, which may have kept the proof. */
+  /** Set if the user authenticated with an SSH key to a root proxy, which could have retained the proof. */
   readonly by?: 'ssh-key' | undefined;
 }
 
-/** A user who is connected to a root proxy and cannot sign: the root proxy signs for the user's dials, with a key of its own. */
+/** Authorizes a root proxy to sign dials with its own key on behalf of a connected user who cannot sign. */
 export interface Session {
   readonly user: string;
   readonly proxy: string;
-  /** Of the access token that the user showed. */
+  /** Login ID of the access token that the user presented. */
   readonly login: string;
-  /** When that was issued, milliseconds since 1970. */
+  /** Issue time of that access token, in Unix milliseconds. */
   readonly loginAtMs: number;
-  /** DER, SubjectPublicKeyInfo, P-256. */
+  /** The root proxy's P-256 signing key, as SubjectPublicKeyInfo in DER. */
   readonly key: Buffer;
-  /** `web.berlin:80`: good for this dial alone, which the user has published. */
+  /** Restricts the session to one target that the user has published, such as `web.berlin:80`. */
   readonly only?: string | undefined;
 }
 
@@ -76,13 +80,13 @@ export interface Session {
 export interface VerifiedStatement<Content> {
   readonly kind: 'verified';
   readonly content: Content;
-  /** Milliseconds since 1970, by the signer's clock. */
+  /** Issue time in Unix milliseconds, by the signer's clock. */
   readonly issuedAtMs: number;
-  /** The same. */
+  /** Expiry time in Unix milliseconds, by the signer's clock. */
   readonly expiresAtMs: number;
 }
 
-/** Why a statement says nothing. One line that is safe to log. */
+/** A statement that failed verification. `detail` is one line and safe to log. */
 export interface RefusedStatement {
   readonly kind: 'refused';
   readonly detail: string;

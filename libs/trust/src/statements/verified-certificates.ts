@@ -8,18 +8,21 @@ interface Known {
   readonly trust: string;
 }
 
-/** Certificates that are shown again and again, each verified once: that takes a millisecond. */
+/** Caches certificate verification, which takes about a millisecond per certificate. */
 export class VerifiedCertificates {
   readonly #purpose: CertificatePurpose;
   readonly #known: BoundedMap<string, Known>;
 
-  /** @param limit Greatest number of certificates that are remembered, some 2 KiB each. */
+  /** @param limit Maximum number of cached certificates, about 2 KiB each. */
   constructor(purpose: CertificatePurpose, limit: number) {
     this.#purpose = purpose;
     this.#known = new BoundedMap(limit);
   }
 
-  /** As `verifyCertificate`. What was verified counts under exactly this trust, and not beyond the certificate's end. */
+  /**
+   * Like `verifyCertificate`. A cached result is used only with the same trust bundle and until the certificate
+   * expires.
+   */
   verify(der: Uint8Array | undefined, trust: string, nowMs: number): VerifiedCertificate | IdentityProblem {
     const key = Buffer.from(der ?? []).toString('latin1');
     const known = this.#known.get(key);

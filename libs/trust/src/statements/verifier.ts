@@ -30,18 +30,18 @@ export interface VerifierOptions {
   readonly trust: () => string;
   /** Also accepts statements that a registry signed with its own certificate's key. Default false. */
   readonly hasExternalCa?: boolean;
-  /** Wall clock, milliseconds since 1970. Default Date.now. */
+  /** Returns the current Unix time in milliseconds. Defaults to Date.now. */
   readonly now?: () => number;
 }
 
-/** What a statement says, apart from whether its times count now. */
+/** A parsed statement whose validity period has not been checked. */
 interface Parsed<Content> {
   readonly frame: Frame;
   readonly content: Content;
 }
 
 interface Repeated<Content> extends Parsed<Content> {
-  /** Under which the signature was good. */
+  /** The trust bundle against which the signature was verified. */
   readonly trust: string;
 }
 
@@ -49,13 +49,13 @@ interface Kind<Content> {
   readonly name: StatementKind;
   readonly maxLifetimeMs: number;
   readonly parse: (claims: unknown) => Parsed<Content> | undefined;
-  /** Those whose signature was good, by their text; undefined where none comes twice. */
+  /** Cache of verified statements by text. Undefined for kinds that are never presented twice. */
   readonly repeated: BoundedMap<string, Repeated<Content>> | undefined;
 }
 
-/** One per registry and revision. */
+/** Cache size for membership statements, of which there is one per registry and revision. */
 const MAX_REPEATED = 128;
-/** Access tokens in use at one root proxy; one that was put out is verified again. */
+/** Cache size for access tokens. An evicted token is verified again on its next use. */
 const MAX_TOKENS = 1_024;
 const MS_PER_SECOND = 1_000;
 
@@ -66,8 +66,8 @@ const header = z.strictObject({ alg: z.literal('ES256'), typ: z.string(), x5c: z
 const BAD_HEADER = 'its header is not exactly alg ES256 and typ';
 
 /**
- * Verifies what registries sign: kind, algorithm, that a root that is trusted now signed it, every claim, and the times. Never rejects:
- * whatever is wrong refuses the whole statement.
+ * Verifies statements that registries sign: type, algorithm, signature by a trusted root, claims and validity period.
+ * Failures are returned as results, never thrown.
  */
 export class StatementVerifier {
   readonly #options: VerifierOptions;
@@ -113,7 +113,10 @@ export class StatementVerifier {
     return this.#verify(this.#policy, text);
   }
 
-  /** That the user is neither disabled nor revoked since is for the caller to check: `issuedAtMs` against the revocations. */
+  /**
+   * Verifies an access token. The caller must check that the user is not disabled, and `issuedAtMs` against
+   * revocations.
+   */
   async accessToken(text: string): Promise<VerifiedStatement<AccessToken> | RefusedStatement> {
     const outcome = await this.#verify(this.#access, text);
     if (outcome.kind === 'refused' || outcome.content.domain === this.#options.domain) return outcome;
@@ -147,7 +150,7 @@ export class StatementVerifier {
 /** The keys that may have signed a statement with this `x5c` header, or the reason why there are none. */
 type SigningKeys = (x5c: string | undefined) => readonly KeyObject[] | string;
 
-/** The claims when header and signature are good, else what is wrong. ES256 (RFC 7518 3.4): r and s, 32 bytes each. */
+/** Verifies the header and the ES256 signature (RFC 7518, 3.4). Returns the parsed claims or an error message. */
 function signed<Content>(
   text: string,
   type: string,
@@ -167,7 +170,7 @@ function signed<Content>(
   return parse(jsonOf(text.slice(text.indexOf('.') + 1, end))) ?? 'its claims are not what they have to be';
 }
 
-/** undefined: it is no JSON. */
+/** Decodes base64url JSON. Returns undefined if it is malformed. */
 function jsonOf(part: string): unknown {
   try {
     return JSON.parse(Buffer.from(part, 'base64url').toString('utf8'));

@@ -1,7 +1,7 @@
 import fc from 'fast-check';
 import type { DialQuestion, Policy, Rule, Subject, TargetPattern } from '../policy/types.ts';
 
-// Few names, so that rules and questions meet often.
+// Use few names, so that generated rules often match generated queries.
 const user = fc.constantFrom('alice', 'bob', 'carol');
 const group = fc.constantFrom('dba', 'ops', 'web');
 const leaf = fc.constantFrom('berlin', 'tokyo', 'edge-1', 'edge-2');
@@ -24,7 +24,7 @@ const rule: fc.Arbitrary<Omit<Rule, 'name'>> = fc.record({
   targets: fc.array(target, { minLength: 1, maxLength: 3 }),
 });
 
-/** Policies over few names; rule names are `r0`, `r1`, ... */
+/** Generates policies whose rules are named `r0`, `r1` and so on. */
 export const policies: fc.Arbitrary<Policy> = fc.record({
   groups: fc
     .dictionary(group, fc.uniqueArray(user, { maxLength: 2 }), { noNullPrototype: true })
@@ -34,7 +34,7 @@ export const policies: fc.Arbitrary<Policy> = fc.record({
   cutOpenConnections: fc.boolean(),
 });
 
-/** Questions over the same names. */
+/** Generates dial queries that use the same names as the policies. */
 export const questions: fc.Arbitrary<DialQuestion> = fc.record({
   user,
   groups: fc.uniqueArray(group, { maxLength: 2 }),

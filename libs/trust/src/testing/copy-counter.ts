@@ -1,6 +1,6 @@
 import type { EnrolmentStandIn } from './enrolment-stand-in.ts';
 
-/** What the registry's record would say of renewals: docs/reference/protocol.md, "Enrolment". */
+/** Models the registry's record of an identity's keys (docs/reference/protocol.md, "Enrolment"). */
 class Record {
   #newest: string;
   #previous = '';
@@ -9,7 +9,7 @@ class Record {
     this.#newest = key;
   }
 
-  /** Whether a registry would take the renewal for one with a copied key. */
+  /** Whether a registry would treat this renewal as coming from a copied key. */
   isCopied(shown: string, requested: string): boolean {
     const isRepeat = shown === this.#previous && requested === this.#newest;
     if (shown !== this.#newest && !isRepeat) return true;
@@ -18,7 +18,7 @@ class Record {
   }
 }
 
-/** Counts renewals that would be taken for those of a copied key, from the join that was just made on. */
+/** Counts the renewals since the latest join that a registry would treat as coming from a copied key. */
 export function countCopies(registry: EnrolmentStandIn): () => number {
   const record = new Record(registry.seen.at(-1)?.requestedKey ?? '');
   let copied = 0;

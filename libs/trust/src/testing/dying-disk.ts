@@ -1,7 +1,7 @@
 import fs from 'node:fs';
 import { syncBuiltinESMExports } from 'node:module';
 
-/** What changes something on disk. */
+/** File system functions that modify the disk. */
 const OPERATIONS = [
   'openSync',
   'writeFileSync',
@@ -15,17 +15,16 @@ const OPERATIONS = [
 ] as const;
 
 /**
- * Runs something while the disk takes so many changes, as if the process were killed before the next one: whatever is tried
- * afterwards, tidying up included, changes nothing.
+ * Simulates a crash: calls `run` and makes every disk modification after the first `changes` fail, including cleanup.
  *
- * @returns Whether it was killed.
+ * @returns Whether the simulated crash occurred.
  */
 export async function withDiskThatDies(changes: number, run: () => unknown): Promise<boolean> {
   let left = changes;
   const originals = OPERATIONS.map((name) => [name, Reflect.get(fs, name)] as const);
   for (const [name, original] of originals) {
     Reflect.set(fs, name, (...args: unknown[]): unknown => {
-      // Reading is no change.
+      // Opening a file for reading does not modify the disk.
       if (name === 'openSync' && (args[1] ?? 'r') === 'r') return Reflect.apply(original, fs, args);
       left -= 1;
       if (left < 0) throw new Error('killed');

@@ -27,13 +27,13 @@ const body = z.object({
   signature: z.string().optional(),
 });
 
-/** One request as it came. */
+/** A request that the fake server received. */
 export interface Seen {
   readonly path: string;
   readonly body: z.output<typeof body>;
   /** URI of the identity whose key signed the request; empty without one. */
   readonly client: string;
-  /** Fingerprints of the key that signed, empty without one, and of the one asked for. */
+  /** Fingerprint of the signing key, or empty if the request was unsigned. */
   readonly shownKey: string;
   readonly requestedKey: string;
 }
@@ -44,18 +44,18 @@ export interface Reply {
 }
 
 interface Options {
-  /** Whose certificate is shown. */
+  /** The identity in the server's certificate. */
   readonly as?: Identity;
   readonly authority?: CertificateIssuer;
 }
 
-/** Speaks the enrolment protocol, grants everything and remembers it; tests say what else it should do. */
+/** A fake enrolment server that records requests and grants them all, unless a test sets `reply`. */
 export class EnrolmentStandIn {
   readonly seen: Seen[] = [];
   readonly authority: CertificateIssuer;
   generation = 1;
   ttlMs = 3_600_000;
-  /** What to answer instead; `destroy` closes the connection when everything was read and granted. */
+  /** Overrides the response. `destroy` closes the connection after the request has been granted. */
   reply: ((granted: Record<string, unknown>) => Reply | 'destroy') | undefined;
   readonly #server: Server;
 

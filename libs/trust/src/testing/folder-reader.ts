@@ -3,7 +3,7 @@ import { readIdentityFolder } from '../credentials/identity-folder.ts';
 import { fileTlsSource } from '../credentials/tls-source.ts';
 import { join } from 'node:path';
 
-/** Reads a folder without pause, as a whole and as three files, until told to stop; reports what it saw. */
+/** Child process that reads an identity directory in a loop until it receives a message, then reports the results. */
 const [, , directory = ''] = process.argv;
 const files = { ca: join(directory, 'ca.pem'), cert: join(directory, 'cert.pem'), key: join(directory, 'key.pem') };
 const problems: string[] = [];

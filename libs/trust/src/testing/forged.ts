@@ -1,4 +1,4 @@
-// Side effect, and first: @peculiar/x509 does not load without it.
+// This import must come first: @peculiar/x509 needs its side effect in order to load.
 import 'reflect-metadata';
 import {
   BasicConstraintsExtension,
@@ -22,7 +22,7 @@ import { DOMAIN } from './enrolment-stand-in.ts';
 
 const HOUR_MS = 3_600_000;
 
-/** What the certificate is to say; each default is what the product gives to an agent. */
+/** Certificate fields to override. The defaults match a real agent certificate. */
 export interface Wish {
   readonly names?: JsonGeneralNames;
   readonly ca?: boolean;
@@ -37,7 +37,7 @@ export interface Forged {
   readonly key: string;
 }
 
-/** An end entity as somebody with an authority's key could make it. */
+/** Creates an arbitrary end-entity certificate, as anyone with the CA key could. */
 export async function forge(signer: Signer, wish: Wish = {}): Promise<Forged> {
   const keys = await generateKeyPair();
   const now = Date.now();
@@ -61,7 +61,7 @@ export async function forge(signer: Signer, wish: Wish = {}): Promise<Forged> {
   return { der: new Uint8Array(certificate.rawData), key: exportPrivateKey(keys.privateKey) };
 }
 
-/** A root of some hours. */
+/** Creates a root CA that is valid for ten hours. */
 export async function forgeRoot(): Promise<Signer> {
   const keys = await generateKeyPair();
   const certificate = await makeRootCertificate('root', keys, validity(Date.now(), 10 * HOUR_MS));

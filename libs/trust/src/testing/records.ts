@@ -3,7 +3,7 @@ import { identityKey, revocationKey, tokenKey } from '../authority/keys.ts';
 import type { Plan, Read } from '../authority/records.ts';
 import type { IdentityRecord, RevocationRecord, TokenRecord } from '../authority/types.ts';
 
-/** A store as far as plans need one: revisions and all-or-nothing. */
+/** A minimal in-memory store with revisions and atomic transactions. */
 export class Records {
   readonly #kvs = new Map<string, { readonly value: string; readonly modRevision: bigint; readonly lease: bigint }>();
   #revision = 1n;
@@ -20,7 +20,7 @@ export class Records {
     return this.#read(revocationKey(name), decodeRevocation).record;
   }
 
-  /** Whether the plan was carried out. */
+  /** Applies a transaction. Returns whether its comparisons held. */
   commit(plan: Plan): boolean {
     const holds = plan.compares.every(
       ({ key, modRevision }) => (this.#kvs.get(key)?.modRevision ?? 0n) === modRevision,
@@ -41,7 +41,7 @@ export class Records {
     this.commit({ compares: [], steps: [{ type: 'putFor', key, value, ttlMs: 1 }] });
   }
 
-  /** What is there now, to go back to. */
+  /** Takes a snapshot and returns a function that restores it. */
   backup(): () => void {
     const kept = new Map(this.#kvs);
     return () => {

@@ -1,7 +1,7 @@
 import { renewIdentity } from '../joining/enrolment.ts';
 import { readIdentityFolder } from '../credentials/identity-folder.ts';
 
-/** Renews the identity in a folder again and again until it is killed. */
+/** Child process that renews the identity in a directory in a loop until it is killed. */
 const [, , directory = ''] = process.argv;
 const { enrol } = readIdentityFolder(directory).facts;
 process.send?.('renewing');

@@ -1,7 +1,7 @@
 import { renewIdentity } from '../joining/enrolment.ts';
 import { readIdentityFolder } from '../credentials/identity-folder.ts';
 
-/** Renews the identity in a folder once for each message, and says how it went. */
+/** Child process that renews the identity in a directory once per message and reports the outcome. */
 const [, , directory = ''] = process.argv;
 const { enrol } = readIdentityFolder(directory).facts;
 process.on('message', () => {

@@ -23,19 +23,19 @@ import { derOfPem } from '../certificates/pem.ts';
 import type { Secret } from '../credentials/secret.ts';
 import { signRequest } from '../joining/signed-request.ts';
 
-/** File of an identity folder with the access token, 0600. */
+/** Name of the access token file (mode 0600) in an identity directory. */
 export const ACCESS_TOKEN_FILE = 'access-token';
 
-/** How somebody says who they are. */
+/** The credentials that a user logs in with. */
 export type LoginProof =
   | { readonly kind: 'password'; readonly user: string; readonly password: Secret<string> }
-  /** Fetches an ID token that bears the nonce. */
+  /** `fetch` obtains an OIDC ID token that contains the nonce. */
   | { readonly kind: 'idToken'; readonly fetch: (nonce: string) => Promise<Secret<string>> };
 
 export interface LoginOptions {
-  /** Made when missing. */
+  /** The identity directory, created if missing. */
   readonly directory: string;
-  /** Load balancers in front of root proxies, or registries; tried in turn. */
+  /** Addresses of registries or of load balancers for root proxies, tried in order. */
   readonly addresses: readonly EnrolmentAddress[];
   readonly domain: string;
   /** PEM of the roots that are trusted; see `trustByPin`. */
@@ -43,40 +43,40 @@ export interface LoginOptions {
   readonly proof: LoginProof;
 }
 
-/** A login that worked. */
+/** The result of a successful login. */
 export interface StoredLogin extends StoredIdentity {
   readonly user: string;
-  /** Milliseconds since 1970. */
+  /** Access token expiry in Unix milliseconds. */
   readonly accessTokenNotAfterMs: number;
 }
 
-/** Where a login with a password is asked for; a device that has logged in before signs it. */
+/** HTTP path for password login. A device that has logged in before also signs the request. */
 export const LOGIN_PATH = '/v1/login';
 export const LOGOUT_PATH = '/v1/logout';
 export const PASSKEY_PATH = '/v1/login/passkey';
-/** Lists, adds and removes the passkeys of a user. */
+/** HTTP path for listing, adding and removing a user's passkeys. */
 export const PASSKEYS_PATH = '/v1/passkeys';
-/** Lists the logins of a user, and ends one. */
+/** HTTP path for listing and revoking a user's logins. */
 export const LOGINS_PATH = '/v1/logins';
 
 /** Also matches what OpenSSL and browsers show: upper case, with colons or spaces between the bytes. */
 const PIN = /^\s*(?:sha-?256:)?((?:[0-9a-f]{2}[: ]?){31}[0-9a-f]{2})\s*$/i;
 
-/** The pin of a root certificate as people are told it: `sha256:` and the fingerprint in hex. */
+/** Formats the pin of a root certificate for display: `sha256:` followed by the fingerprint in hex. */
 export function userPinOf(rootPem: string): string {
   const [der] = derOfPem(rootPem);
   return der === undefined ? '' : `sha256:${certificateFingerprint(der)}`;
 }
 
-/** Whether a text has the form of such a pin. */
+/** Whether `text` is a well-formed CA pin. */
 export function isUserPin(text: string): boolean {
   return PIN.test(text);
 }
 
 /**
- * PEM of the root that is shown at one of the addresses and has this pin. Rejects with an EnrolmentError when another one is.
+ * Fetches the root certificate (PEM) and checks it against a pin. Rejects with an EnrolmentError on a mismatch.
  *
- * @param pin `sha256:<hex>`.
+ * @param pin The expected pin, as `sha256:<hex>`.
  */
 export function trustByPin(addresses: readonly EnrolmentAddress[], domain: string, pin: string): Promise<string> {
   const [, hex = ''] = PIN.exec(pin) ?? [];
@@ -84,12 +84,12 @@ export function trustByPin(addresses: readonly EnrolmentAddress[], domain: strin
   return inTurn(addresses, (address) => fetchRoot(address, domain, { pins, by: 'person' }));
 }
 
-/** PEM of the root that is shown, whoever shows it: for a person to compare its pin before it is trusted. */
+/** Fetches the root certificate (PEM) without verifying it. The user must confirm its pin before it is trusted. */
 export function shownRoot(addresses: readonly EnrolmentAddress[], domain: string): Promise<string> {
   return inTurn(addresses, (address) => fetchRoot(address, domain, undefined));
 }
 
-/** How users may log in there. Rejects with an EnrolmentError. */
+/** Fetches the login methods that the registry offers. Rejects with an EnrolmentError. */
 export function waysToLogIn(addresses: readonly EnrolmentAddress[], domain: string, trust: string): Promise<WaysIn> {
   return inTurn(addresses, async (address) => {
     const socket = await connectVerified(address, domain, trust);
@@ -98,8 +98,8 @@ export function waysToLogIn(addresses: readonly EnrolmentAddress[], domain: stri
 }
 
 /**
- * Logs in with a new key and keeps certificate and access token in the folder. Rejects with an EnrolmentError, or a
- * KeyFileError when the folder cannot be used; what it held stays then.
+ * Logs in with a new key, and stores the certificate and access token in the directory. Rejects with an EnrolmentError,
+ * or with a KeyFileError if the directory is unusable; any previous login is then preserved.
  */
 export async function logIn(options: LoginOptions): Promise<StoredLogin> {
   const { directory, addresses, domain, trust } = options;
@@ -113,15 +113,15 @@ export async function logIn(options: LoginOptions): Promise<StoredLogin> {
   return keep(options, answer, made);
 }
 
-/** What became of a login. */
+/** The result of logging out. */
 export type LoggedOut =
   | { readonly kind: 'nobody' }
-  /** It counts nowhere any more. */
+  /** The login is invalid everywhere. */
   | { readonly kind: 'ended' }
-  /** No registry was told: whoever has copied the keys can use them until then. `detail`: one line on why. */
+  /** No registry confirmed the logout, so copies of the keys work until `notAfterMs`. `detail` gives the cause. */
   | { readonly kind: 'untold'; readonly identity: string; readonly notAfterMs: number; readonly detail: string };
 
-/** Ends the login at the root cluster, and removes every key of it from the folder in any case. */
+/** Revokes the login at the root cluster, and deletes its keys from the directory even if that fails. */
 export async function logOut(directory: string, proxyFor: ProxyFor = () => undefined): Promise<LoggedOut> {
   const stored = readLogin(directory);
   const untold = stored === undefined ? undefined : await endLogin(stored, proxyFor);
@@ -130,7 +130,7 @@ export async function logOut(directory: string, proxyFor: ProxyFor = () => undef
   return untold ?? { kind: wasThere ? 'ended' : 'nobody' };
 }
 
-/** undefined where there is none that could be used. */
+/** Returns the stored login, or undefined if it is missing or unusable. */
 function readLogin(directory: string): StoredIdentity | undefined {
   try {
     return hasIdentity(directory) ? readIdentityFolder(directory) : undefined;
@@ -153,11 +153,10 @@ async function endLogin(stored: StoredIdentity, proxyFor: ProxyFor): Promise<Log
 }
 
 /**
- * The nonce of an ID token that is good for one key only: an ID token that was seen somewhere is of no use to anybody who has
- * not the key that the login is for.
+ * Returns the OIDC nonce that binds an ID token to one key, so that a leaked token is useless without that key.
  *
- * @param key SHA-256 of the key's SubjectPublicKeyInfo, lower-case hex.
- * @param salt 43 characters of base64url, random.
+ * @param key SHA-256 of the key's SubjectPublicKeyInfo, in lower-case hex.
+ * @param salt 43 random base64url characters.
  */
 export function loginNonce(key: string, salt: string): string {
   return createHash('sha256').update(`xylem-login ${key} ${salt}`).digest('base64url');
@@ -178,7 +177,7 @@ async function bodyOf(
   return { path: '/v1/login/oidc', body: { idToken: idToken.reveal(), salt, request } };
 }
 
-/** What shows that this device has logged in before; nothing where it has not. */
+/** Returns proof that this device has logged in before, or an empty object if it has not. */
 function deviceOf(directory: string, request: string): object {
   if (!hasIdentity(directory)) return {};
   const { certificate, signature } = signRequest(LOGIN_PATH, readIdentityFolder(directory).material, request);

@@ -3,17 +3,17 @@ import { askAs } from '../joining/enrolment.ts';
 import type { ProxyFor } from '../joining/enrolment.ts';
 import { readIdentityFolder } from '../credentials/identity-folder.ts';
 
-/** Where users say what they publish. */
+/** HTTP path for listing and changing published services. */
 export const PUBLISH_PATH = '/v1/publish';
 
-/** Names the login of those who come there, as an access token names its own. */
+/** Returns the login ID used for connections to the service published at `at`. */
 export function publishedLogin(at: string): string {
   return `published ${at}`;
 }
 
-/** What a user wants: nothing but the list, or one change before it. Signed as JSON. */
+/** A request to publish a service, unpublish one, or only list them. It is signed as JSON. */
 export const publishWish = z.union([
-  /** `at`: `25565`, `5353/udp` or `demo.apps.example`; empty for a free port. `to`: `game.berlin:25565`. */
+  /** `at` is `25565`, `5353/udp`, `demo.apps.example`, or empty for a free port. `to` is the target to publish. */
   z.strictObject({ at: z.string().max(100), to: z.string().max(200) }),
   z.strictObject({ remove: z.string().max(100) }),
   z.strictObject({}),
@@ -22,16 +22,19 @@ export type PublishWish = z.output<typeof publishWish>;
 
 const line = z.string().regex(/^[\x20-\x7e]{0,300}$/);
 const answer = z.object({
-  /** Host name of the root cluster; empty where no registry was told. */
+  /** Public host name of the root cluster, or empty if none is configured. */
   root: line,
-  /** Where it is published now; empty unless that was asked for. */
+  /** Where the service was published. Empty for other requests. */
   at: line,
-  /** The user's own; all of them for administrators. */
+  /** The user's published services. Administrators get those of all users. */
   published: z.array(z.object({ at: line, to: line, user: line })),
 });
 export type PublishAnswer = z.output<typeof answer>;
 
-/** Asks a registry, in the name of the login in this folder. Rejects with an EnrolmentError, or a KeyFileError when there is no login. */
+/**
+ * Sends a publish request, signed with the login in `directory`. Rejects with an EnrolmentError, or with a KeyFileError
+ * if the user is not logged in.
+ */
 export async function askToPublish(
   directory: string,
   wish: PublishWish,

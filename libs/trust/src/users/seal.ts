@@ -4,10 +4,12 @@ import { deflateRawSync, inflateRawSync } from 'node:zlib';
 const CIPHER = 'aes-256-gcm';
 const NONCE_BYTES = 12;
 const TAG_BYTES = 16;
-/** Of what is sealed; browsers keep less. */
+/** Maximum plaintext size, which exceeds what browsers store in a cookie. */
 const MAX_BYTES = 8_192;
 
-/** Hides texts that browsers keep for this root proxy, or for all that have the key. One for a certain purpose serves no other. */
+/**
+ * Encrypts and authenticates cookie values with AES-256-GCM. A value can be decrypted only for its original purpose.
+ */
 export class Seal {
   readonly #key: Uint8Array;
 
@@ -16,7 +18,7 @@ export class Seal {
     this.#key = key;
   }
 
-  /** Letters, digits, `-` and `_`. Shorter than most tokens, because browsers drop cookies above 4 KB. */
+  /** Compresses and encrypts text as base64url. Compression matters because browsers drop cookies over 4 KB. */
   close(text: string, purpose: string): string {
     const nonce = randomBytes(NONCE_BYTES);
     const cipher = createCipheriv(CIPHER, this.#key, nonce).setAAD(Buffer.from(purpose));
@@ -24,7 +26,7 @@ export class Seal {
     return Buffer.concat([nonce, cipher.getAuthTag(), hidden]).toString('base64url');
   }
 
-  /** undefined for what was not sealed with this key, or for another purpose. */
+  /** Decrypts a value. Returns undefined if it was altered, or encrypted with another key or purpose. */
   open(sealed: string, purpose: string): string | undefined {
     const bytes = Buffer.from(sealed, 'base64url');
     if (bytes.length <= NONCE_BYTES + TAG_BYTES) return undefined;

@@ -6,14 +6,14 @@ export interface SignOnOptions {
   readonly ways: NonNullable<WaysIn['oidc']>;
   /** Binds the ID token to the key of the login. */
   readonly nonce: string;
-  /** Where the provider sends the browser back to. */
+  /** The OAuth redirect URI. */
   readonly redirect: string;
   readonly state: string;
 }
 
-/** One single sign-on by the authorization code flow with PKCE, between its two ends in a browser. */
+/** One OIDC single sign-on attempt, using the authorization code flow with PKCE. */
 export class SignOn {
-  /** Where the user signs in. Holds nothing secret: the code that comes back is worth nothing without the verifier in here. */
+  /** The authorization URL. It is not secret, because the returned code is useless without the PKCE verifier. */
   readonly address: string;
   readonly #config: Configuration;
   readonly #checks: {
@@ -28,15 +28,15 @@ export class SignOn {
     this.#checks = { pkceCodeVerifier: verifier, expectedNonce: nonce, expectedState: state };
   }
 
-  /** Rejects when the provider cannot be used. */
+  /** Discovers the provider and starts the flow. Rejects if discovery fails. */
   static async start(options: SignOnOptions): Promise<SignOn> {
     const { ways, nonce, redirect, state } = options;
-    // Most processes with this library sign nobody on.
+    // Load the library lazily, because most processes never use single sign-on.
     const oidc = await import('openid-client');
     const url = new URL(ways.issuer);
-    // A registry takes http issuers on loopback only; somebody else's word for it is not enough.
+    // Registries allow http issuers only on loopback. Check again here instead of trusting the response.
     const isLocal = url.protocol === 'http:' && ['127.0.0.1', 'localhost', '[::1]'].includes(url.hostname);
-    // Deprecated by its authors to make it stand out, for just this use.
+    // The library marks this option as deprecated only to make its use conspicuous.
     // oxlint-disable-next-line typescript/no-deprecated
     const execute = isLocal ? { execute: [oidc.allowInsecureRequests] } : {};
     const config = await oidc.discovery(url, ways.clientId, undefined, oidc.None(), execute);
@@ -52,7 +52,11 @@ export class SignOn {
     return new SignOn(href, config, verifier, options);
   }
 
-  /** The ID token. Rejects when the provider gives none. @param returned The address that the browser came back with. */
+  /**
+   * Exchanges the authorization code for an ID token. Rejects if the provider returns none.
+   *
+   * @param returned The URL that the browser was redirected to.
+   */
   async finish(returned: URL): Promise<Secret<string>> {
     const { authorizationCodeGrant } = await import('openid-client');
     const checks = { ...this.#checks, idTokenExpected: true };
