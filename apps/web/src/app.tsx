@@ -1,14 +1,14 @@
 import { useEffect } from 'preact/hooks';
 import { ConnectionsScreen } from './connections/connections.tsx';
 import { FilesScreen } from './files/screen.tsx';
-import { Sending } from './files/sending.tsx';
+import { UploadStatus } from './files/sending.tsx';
 import { isLive, sites } from './live.ts';
 import { MeshScreen } from './mesh/mesh.tsx';
 import { OpenScreen } from './open/open.tsx';
 import { RecordingsScreen } from './recordings/screen.tsx';
 import { followLink, screen } from './route.ts';
-import { reason, Refused, restore, session, signOut } from './session.ts';
-import type { Session } from './session.ts';
+import { signInError, RequestFailedError, loadSession, session, signOut } from './session.ts';
+import type { WebSession } from './session.ts';
 import { SignInScreen } from './sign-in/sign-in.tsx';
 import { SshCodeScreen } from './ssh/code.tsx';
 import { SitesScreen } from './sites/screen.tsx';
@@ -17,18 +17,18 @@ import { TerminalsScreen } from './terminals/terminals.tsx';
 import { WatchScreen } from './terminals/watch.tsx';
 import { Icon } from './ui/icon.tsx';
 import type { IconName } from './ui/icon.tsx';
-import { Late } from './ui/late.tsx';
+import { LazyScreen } from './ui/late.tsx';
 import { Logo } from './ui/logo.tsx';
 
 const SIGNED_OUT = 401;
 
 async function enter(): Promise<void> {
   try {
-    await restore();
+    await loadSession();
   } catch (error) {
-    const isUsual = error instanceof Refused && error.status === SIGNED_OUT;
+    const isUsual = error instanceof RequestFailedError && error.status === SIGNED_OUT;
     const wasLink = error instanceof Error && error.message.includes('link');
-    reason.value = error instanceof Error && (!isUsual || wasLink) ? error.message : '';
+    signInError.value = error instanceof Error && (!isUsual || wasLink) ? error.message : '';
     session.value ??= null;
   }
 }
@@ -38,7 +38,7 @@ export function App() {
     document.addEventListener('click', followLink);
     void enter();
   }, []);
-  // One round trip: an empty page is calmer than a frame that goes away.
+  // Render nothing during the session request, so that the layout does not flash before the sign-in screen.
   if (session.value === undefined) return null;
   if (session.value === null) return <SignInScreen />;
   if (screen.value === 'open') return <OpenScreen />;
@@ -49,7 +49,7 @@ export function App() {
       </a>
       <Navigation session={session.value} />
       <CurrentScreen />
-      <Sending />
+      <UploadStatus />
     </div>
   );
 }
@@ -65,11 +65,11 @@ function CurrentScreen() {
     case 'terminals':
       return <TerminalsScreen />;
     case 'administration':
-      return <Late load={loadAdministration} />;
+      return <LazyScreen load={loadAdministration} />;
     case 'account':
-      return <Late load={loadAccount} />;
+      return <LazyScreen load={loadAccount} />;
     case 'audit':
-      return <Late load={loadAudit} />;
+      return <LazyScreen load={loadAudit} />;
     case 'ssh':
       return <SshCodeScreen />;
     case 'connections':
@@ -85,7 +85,7 @@ function CurrentScreen() {
   }
 }
 
-function Navigation({ session: { user, proxy, isAdmin } }: { readonly session: Session }) {
+function Navigation({ session: { user, proxy, isAdmin } }: { readonly session: WebSession }) {
   const away = sites.value?.filter(({ held }) => held === 0).length ?? 0;
   return (
     <nav aria-label="Screens">
@@ -129,12 +129,12 @@ interface EntryProps {
   readonly to: string;
   readonly icon: IconName;
   readonly name: string;
-  /** Things that want attention. */
+  /** Number shown as a badge. 0 hides it. */
   readonly count: number;
 }
 
 function Entry({ to, icon, name, count }: EntryProps) {
-  // Files belong to a node of a site.
+  // The file browser belongs to Sites, and watching a session belongs to Terminals.
   const current = { files: '', watch: 'terminals' }[screen.value] ?? screen.value;
   return (
     <a href={`/${to}`} aria-current={current === to ? 'page' : undefined}>

@@ -5,7 +5,7 @@ import { gzip } from 'node:zlib';
 import { build } from 'esbuild';
 import type { Plugin } from 'esbuild';
 
-/** One file that browsers get. */
+/** One static file of the web UI. */
 export interface PageFile {
   readonly type: string;
   readonly gzipped: Buffer;
@@ -18,10 +18,10 @@ const TYPES: Readonly<Record<string, string>> = {
   '.css': 'text/css; charset=utf-8',
   '.svg': 'image/svg+xml',
 };
-/** What shared code imports and browsers have not. */
+/** Replaces the Node-only modules that shared code imports. */
 const NOT_HERE = join(FOLDER, 'not-in-browsers.ts');
 
-/** The stubs of generated code go, and with them every message that the page does not use. */
+/** Removes the generated gRPC stubs, so that unused messages can be tree-shaken. */
 const WITHOUT_STUBS: Plugin = {
   name: 'without-stubs',
   setup(bundler) {
@@ -32,7 +32,7 @@ const WITHOUT_STUBS: Plugin = {
   },
 };
 
-/** Bundles the page for browsers: `/index.html`, and files below `/assets/` whose names change with their content. */
+/** Bundles the web UI into `/index.html` and content-hashed files under `/assets/`. */
 export async function buildPage(): Promise<ReadonlyMap<string, PageFile>> {
   const { outputFiles, metafile } = await build({
     entryPoints: { page: join(FOLDER, 'main.tsx') },
@@ -59,7 +59,7 @@ export async function buildPage(): Promise<ReadonlyMap<string, PageFile>> {
   const main = (extension: string): string =>
     assets.find(([path]) => path.startsWith('/assets/page-') && path.endsWith(extension))?.[0] ?? '';
   const document = await readFile(join(FOLDER, 'index.html'), 'utf8');
-  // All at once: a phone would wait a second for what the script turns out to import.
+  // Preload all imports; discovering them one by one costs about a second on a mobile network.
   const scripts = new Set(Object.keys(metafile.outputs).filter((path) => path.endsWith(main('.js'))));
   for (const path of scripts) {
     const { imports = [] } = metafile.outputs[path] ?? {};

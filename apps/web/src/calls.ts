@@ -1,21 +1,21 @@
-import { ask } from './session.ts';
+import { apiRequest } from './session.ts';
 
-/** A unary method of the generated services, as far as the page needs it. */
+/** The part of a generated unary method definition that the web UI needs. */
 export interface Method<Request, Response> {
   readonly path: string;
   readonly requestSerialize: (value: Request) => Uint8Array;
   readonly responseDeserialize: (bytes: Buffer) => Response;
 }
 
-/** Calls a method of the root proxy in the name of the signed-in user. Rejects with Refused. */
+/** Calls a root proxy method as the signed-in user. Rejects with a RequestFailedError. */
 export async function call<Request, Response>(method: Method<Request, Response>, request: Request): Promise<Response> {
-  // Messages are encoded into memory of their own, which `fetch` asks for.
+  // `fetch` needs a body with its own ArrayBuffer.
   const body = new Uint8Array(method.requestSerialize(request));
-  const response = await ask('POST', `/rpc${method.path}`, body);
+  const response = await apiRequest('POST', `/rpc${method.path}`, body);
   return decode(method, await response.arrayBuffer());
 }
 
-/** The generated code reads any array of bytes, and says so for Node only. */
+/** Decodes a response. The generated code accepts any Uint8Array, although its type requires a Buffer. */
 export function decode<Response>(method: Method<never, Response>, bytes: ArrayBuffer): Response {
   return method.responseDeserialize(new Uint8Array(bytes) as Buffer);
 }

@@ -1,4 +1,4 @@
-/** `Chrome on Linux`: enough to tell one's own devices apart. */
+/** Returns a short device description, such as `Chrome on Linux`. */
 export function deviceName(): string {
   const { userAgent } = navigator;
   const browser = /Edg|Firefox|Chrome|Safari/.exec(userAgent)?.[0].replace('Edg', 'Edge') ?? 'A browser';

@@ -1,17 +1,21 @@
-import { ask } from './session.ts';
+import { apiRequest } from './session.ts';
 
-/** What one root proxy answered. */
-export interface Told<Answer> {
+/** The response of one root proxy. */
+export interface ProxyResponse<Answer> {
   readonly proxy: string;
-  /** undefined: it gave none. */
+  /** Undefined if the request failed. */
   readonly answer: Answer | undefined;
 }
 
-/** Asks each root proxy for what only it knows. @param proxies Names, with spaces between. @param until As of `ask`. */
-export function askEach<Answer>(proxies: string, path: string, until?: AbortSignal): Promise<readonly Told<Answer>[]> {
+/** Sends the same request to every root proxy. `proxies` is a space-separated list of names. */
+export function requestFromAllProxies<Answer>(
+  proxies: string,
+  path: string,
+  until?: AbortSignal,
+): Promise<readonly ProxyResponse<Answer>[]> {
   return Promise.all(
     proxies.split(' ').map(async (proxy) => {
-      const response = await ask('GET', `/at/${proxy}${path}`, undefined, until).catch(() => undefined);
+      const response = await apiRequest('GET', `/at/${proxy}${path}`, undefined, until).catch(() => undefined);
       return { proxy, answer: response && ((await response.json()) as Answer) };
     }),
   );

@@ -6,12 +6,12 @@ export type { FoundLine, FoundText, KeptRecording } from './recordings/messages.
 export type { OwnProgram } from './sites/messages.ts';
 export type { FromBrowser, FromRootProxy, KeptShell, Leg, WatchedShell } from './terminals/messages.ts';
 
-/** Written in by the bundler: each file's path, type, and content, gzipped and in Base64. Missing where Node runs the sources. */
+/** Injected by the bundler: the path, type and gzipped Base64 content of each file. Undefined when running from source. */
 declare const XYLEM_PAGE: readonly (readonly [path: string, type: string, content: string])[] | undefined;
 
 let files: Promise<ReadonlyMap<string, PageFile>> | undefined;
 
-/** Everything that a browser gets, by its path. From a checkout it is built when it is first asked for. */
+/** Returns the web UI's static files by path. In a checkout they are built on first use. */
 export function pageFiles(): Promise<ReadonlyMap<string, PageFile>> {
   files ??= load();
   return files;

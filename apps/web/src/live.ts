@@ -5,26 +5,27 @@ import type { access } from '@xylem/wire/access';
 import { buildMatrix } from '@xylem/status';
 import { decode } from './calls.ts';
 import type { Method } from './calls.ts';
-import { atHome, restore, session } from './session.ts';
-import { sitesOf } from './sites/sites.ts';
+import { sessionUrl, loadSession, session } from './session.ts';
+import { buildSites } from './sites/sites.ts';
 
 const FIRST_RETRY_MS = 500;
 const LONGEST_RETRY_MS = 15_000;
 
-/** Whether what is shown is what is true now. */
+/** False while the live connection is down and the displayed data may be stale. */
 export const isLive = signal(true);
 
-/**
- * Keeps a signal at the newest answer of a method that takes an empty request, while the page can be seen. Returns the way to stop.
- */
-export function follow<Response>(method: Method<never, Response>, into: Signal<Response | undefined>): () => void {
+/** Keeps a signal updated with the latest response of a method while the tab is visible. Returns a function that unsubscribes. */
+export function subscribeToMethod<Response>(
+  method: Method<never, Response>,
+  into: Signal<Response | undefined>,
+): () => void {
   let socket: WebSocket | undefined;
   let timer = 0;
   let retryMs = FIRST_RETRY_MS;
   const open = (): void => {
     clearTimeout(timer);
     if (socket !== undefined || document.hidden) return;
-    const opened = new WebSocket(atHome(`/live${method.path}`));
+    const opened = new WebSocket(sessionUrl(`/live${method.path}`));
     socket = opened;
     opened.binaryType = 'arraybuffer';
     opened.onmessage = ({ data }: MessageEvent<ArrayBuffer>) => {
@@ -41,10 +42,10 @@ export function follow<Response>(method: Method<never, Response>, into: Signal<R
       retryMs = Math.min(2 * retryMs, LONGEST_RETRY_MS);
     };
   };
-  /** The root proxy may have gone, or the session be over. */
+  /** Checks the session first, because it may have expired or its root proxy may have stopped. */
   const openAgain = async (): Promise<void> => {
     const during = timer;
-    await restore().catch(() => undefined);
+    await loadSession().catch(() => undefined);
     if (timer === during) open();
   };
   const stop = (): void => {
@@ -67,13 +68,13 @@ export function follow<Response>(method: Method<never, Response>, into: Signal<R
 
 const status = signal<access.GetStatusResponse | undefined>(undefined);
 
-/** Who holds which claim; undefined until the first answer. */
+/** The claims of all agents, or undefined until the first response. */
 export const matrix = computed(() => status.value && buildMatrix(status.value));
 
-/** What the user may reach; undefined until the first answer. */
-export const sites = computed(() => status.value && sitesOf(status.value));
+/** The sites that the user can reach, or undefined until the first response. */
+export const sites = computed(() => status.value && buildSites(status.value));
 
-/** Names of the root proxies that answer, with spaces between. Changes when one comes or goes. */
+/** Space-separated names of the reachable root proxies. As a string, it notifies subscribers only when the set changes. */
 export const proxyNames = computed(() =>
   (status.value?.proxies ?? []).flatMap(({ answered, proxy }) => (answered && proxy ? [proxy.id] : [])).join(' '),
 );
@@ -83,5 +84,5 @@ effect(() => {
     status.value = undefined;
     return undefined;
   }
-  return follow(AccessService.getStatus, status);
+  return subscribeToMethod(AccessService.getStatus, status);
 });

@@ -1,4 +1,4 @@
-/** In place of @grpc/grpc-js and node:util, which generated and shared code imports for other programs. */
+/** Browser stubs for @grpc/grpc-js and node:util, which generated and shared code import. */
 export function makeGenericClientConstructor(): undefined {
   return undefined;
 }

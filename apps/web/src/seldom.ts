@@ -1,4 +1,4 @@
-/** What most users never open. One file: browsers fetch six at a time, and each file that shares code with the first screen splits that, too. */
+/** Rarely used screens, loaded on demand. They share one chunk because each extra chunk also splits the code of the first screen. */
 export { AccountScreen } from './account/screen.tsx';
 export { AdministrationScreen } from './administration/screen.tsx';
 export { AuditScreen } from './audit/audit.tsx';

@@ -1,26 +1,26 @@
 import { signal } from '@preact/signals';
 import { deviceName } from './device-name.ts';
 
-/** The user whom the root proxy knows. */
-export interface Session {
+/** The signed-in user. */
+export interface WebSession {
   readonly user: string;
   /** Milliseconds since 1970. */
   readonly notAfterMs: number;
-  /** The root proxy that answered. */
+  /** Name of the root proxy that holds the session. */
   readonly proxy: string;
   readonly isAdmin: boolean;
-  /** What the user may open, by host name: `grafana.berlin:3000`. */
+  /** The web apps that the user may open, each with its host name and target, such as `grafana.berlin:3000`. */
   readonly apps: readonly { readonly host: string; readonly address: string }[];
 }
 
-/** undefined: not known yet. null: a user has to sign in. */
-export const session = signal<Session | null | undefined>(undefined);
+/** The current session. It is undefined while loading and null when the user is signed out. */
+export const session = signal<WebSession | null | undefined>(undefined);
 
-/** Why the last way in did not work, or ended; empty for none. The screen for signing in shows it. */
-export const reason = signal('');
+/** Why the last sign-in failed or the session ended. The sign-in screen shows it. */
+export const signInError = signal('');
 
-/** What the root proxy answered instead of doing what was asked. The message is for the user. */
-export class Refused extends Error {
+/** A request to the root proxy failed. The message is written for the user. */
+export class RequestFailedError extends Error {
   readonly status: number;
 
   constructor(status: number, message: string) {
@@ -31,36 +31,37 @@ export class Refused extends Error {
 
 const TIMEOUT_MS = 15_000;
 const SIGNED_OUT = 401;
-/** Names the root proxy where the user of this browser signed in; all tabs share it. */
+/** The localStorage key for the name of the root proxy where the user signed in. All tabs share it. */
 const HOME = 'xylem-home';
 const RETURN = '/signed-in';
 
 /**
- * Where to ask for a path: the root proxy where the user signed in knows the user, and the load balancer leads to any of them. Links and WebSockets to what
- * needs the user take it as well.
+ * Prefixes a path so that it is routed to the root proxy that holds the session, whichever one the load balancer picks.
+ * Authenticated links and WebSockets need the prefix too.
  */
-export function atHome(path: string): string {
+export function sessionUrl(path: string): string {
   const home = localStorage.getItem(HOME);
   return home === null ? path : `/at/${home}${path}`;
 }
 
-/** Asks in the name of the user. Rejects with Refused. @param until Gives up; by default after 15 seconds. */
-export async function ask(
+/** Sends an authenticated request, by default with a 15-second timeout. Rejects with a RequestFailedError. */
+export async function apiRequest(
   method: 'GET' | 'POST',
   path: string,
   body?: BodyInit,
   until = AbortSignal.timeout(TIMEOUT_MS),
 ): Promise<Response> {
-  const url = atHome(path);
+  const url = sessionUrl(path);
   const first = await request(method, url, body, until);
   const gone = first.headers.get('xylem-gone');
-  if (first.status !== SIGNED_OUT && (gone === null || gone !== localStorage.getItem(HOME))) return answered(first);
-  // The root proxy where the user signed in has gone, or was started again.
-  const isBack = await signOnAgain(url, path).catch(() => false);
-  const response = isBack ? await request(method, atHome(path), body, until) : first;
-  if (response.ok || response.status !== SIGNED_OUT) return answered(response);
-  return answered(response).catch((error: Error) => {
-    if (session.value) reason.value = error.message;
+  if (first.status !== SIGNED_OUT && (gone === null || gone !== localStorage.getItem(HOME)))
+    return checkResponse(first);
+  // The root proxy that held the session has stopped or restarted.
+  const isBack = await reauthenticate(url, path).catch(() => false);
+  const response = isBack ? await request(method, sessionUrl(path), body, until) : first;
+  if (response.ok || response.status !== SIGNED_OUT) return checkResponse(response);
+  return checkResponse(response).catch((error: Error) => {
+    if (session.value) signInError.value = error.message;
     session.value = null;
     throw error;
   });
@@ -68,117 +69,117 @@ export async function ask(
 
 async function request(method: 'GET' | 'POST', url: string, body: BodyInit | undefined, until: AbortSignal) {
   return fetch(url, { method, signal: until, ...(body === undefined ? {} : { body }) }).catch(() => {
-    throw new Refused(0, 'The root proxy does not answer. Check your network, then try again.');
+    throw new RequestFailedError(0, 'The root proxy does not answer. Check your network, then try again.');
   });
 }
 
-/** Rejects with Refused for anything but success. */
-async function answered(response: Response): Promise<Response> {
+/** Returns a successful response, and rejects with a RequestFailedError otherwise. */
+async function checkResponse(response: Response): Promise<Response> {
   if (response.ok) return response;
   const said: unknown = await response.json().catch(() => undefined);
   const detail = typeof said === 'object' && said !== null && 'error' in said ? String(said.error) : undefined;
-  throw new Refused(response.status, detail ?? `The root proxy answered with status ${response.status}.`);
+  throw new RequestFailedError(response.status, detail ?? `The root proxy answered with status ${response.status}.`);
 }
 
 /**
- * Signs on at a root proxy that answers, by the key that this browser has kept. Resolves with whether to ask once more.
+ * Signs in again on any reachable root proxy, using the browser's stored key. Resolves with true if the request should be retried.
  *
- * @param tried What was asked for: another tab may have signed on meanwhile.
+ * @param tried The URL that failed. If the URL is different now, another tab has already signed in again.
  */
-async function signOnAgain(tried: string, path: string): Promise<boolean> {
+async function reauthenticate(tried: string, path: string): Promise<boolean> {
   return navigator.locks.request(HOME, async () => {
-    if (atHome(path) !== tried) return true;
+    if (sessionUrl(path) !== tried) return true;
     const until = AbortSignal.timeout(TIMEOUT_MS);
-    const asked = await answered(await request('GET', '/api/challenge', undefined, until));
+    const asked = await checkResponse(await request('GET', '/api/challenge', undefined, until));
     const { proxy, challenge } = (await asked.json()) as { readonly proxy: string; readonly challenge: string };
-    const proof = await prove(proxy, challenge);
+    const proof = await signChallenge(proxy, challenge);
     if (proof === undefined) return false;
-    await answered(await request('POST', `/at/${proxy}/api/sign-in`, JSON.stringify(proof), until));
+    await checkResponse(await request('POST', `/at/${proxy}/api/sign-in`, JSON.stringify(proof), until));
     localStorage.setItem(HOME, proxy);
     return true;
   });
 }
 
-/** Rejects with Refused. @param shown What the user shows. */
-async function enter(url: string, shown: object): Promise<void> {
+/** Signs in with the given credentials and stores a new browser key. Rejects with a RequestFailedError. */
+async function submitCredentials(url: string, shown: object): Promise<void> {
   const made = await makeKey();
   const body = JSON.stringify({ ...shown, key: made?.shown ?? '', client: deviceName() });
-  const answer = await answered(await request('POST', url, body, AbortSignal.timeout(TIMEOUT_MS)));
+  const answer = await checkResponse(await request('POST', url, body, AbortSignal.timeout(TIMEOUT_MS)));
   const { proxy, pass } = (await answer.json()) as { readonly proxy: string; readonly pass: string };
   localStorage.setItem(HOME, proxy);
-  await keep(made && { key: made.key, pass }).catch(() => undefined);
+  await storeBrowserKey(made && { key: made.key, pass }).catch(() => undefined);
 }
 
-/** Asks who is signed in. A one-time link in the address is used for that, and leaves the address. */
-export async function restore(): Promise<void> {
-  if (location.pathname === RETURN) await comeBack();
+/** Loads the session. A one-time sign-in link in the URL is redeemed and removed from the address bar. */
+export async function loadSession(): Promise<void> {
+  if (location.pathname === RETURN) await completeSingleSignOn();
   const link = /^#link=(([^.]+)\..+)$/.exec(location.hash);
   if (link !== null) {
     history.replaceState(undefined, '', location.pathname);
     const [, code, proxy = ''] = link;
-    // A stranger may send a link of an own account, to look at what the user then opens there.
-    const isSignedIn = await ask('GET', '/api/session').then(
+    // Never replace an existing session: an attacker could send a link to their own account and watch what the user opens.
+    const isSignedIn = await apiRequest('GET', '/api/session').then(
       () => true,
       () => false,
     );
-    if (!isSignedIn) await enter(`/at/${encodeURIComponent(proxy)}/api/sign-in`, { link: code });
+    if (!isSignedIn) await submitCredentials(`/at/${encodeURIComponent(proxy)}/api/sign-in`, { link: code });
   }
-  // A browser where no user has signed in shows so without a question.
+  // A browser that has never signed in needs no request to find that out.
   if (localStorage.getItem(HOME) === null) {
     session.value = null;
     return;
   }
-  session.value = (await (await ask('GET', '/api/session')).json()) as Session;
-  reason.value = '';
+  session.value = (await (await apiRequest('GET', '/api/session')).json()) as WebSession;
+  signInError.value = '';
 }
 
-/** Rejects with Refused. @param shown Name and password, or the answer of a passkey. */
+/** Signs in with a user name and password, or with a passkey response. Rejects with a RequestFailedError. */
 export async function signIn(shown: object): Promise<void> {
-  await enter('/api/sign-in', shown);
-  await restore();
+  await submitCredentials('/api/sign-in', shown);
+  await loadSession();
 }
 
-/** Ways to sign in beside a password. */
-export interface WaysIn {
+/** The sign-in methods that are available besides a password. */
+export interface SignInMethods {
   readonly oidc?: { readonly issuer: string };
   readonly passkey?: { readonly challenge: string; readonly rpId: string };
 }
 
-export async function waysIn(): Promise<WaysIn> {
-  const answer = await answered(await request('GET', '/api/ways', undefined, AbortSignal.timeout(TIMEOUT_MS)));
-  return (await answer.json()) as WaysIn;
+export async function fetchSignInMethods(): Promise<SignInMethods> {
+  const answer = await checkResponse(await request('GET', '/api/ways', undefined, AbortSignal.timeout(TIMEOUT_MS)));
+  return (await answer.json()) as SignInMethods;
 }
 
-/** Goes to the OpenID provider, which leads back to `RETURN`. */
-export async function leave(): Promise<void> {
-  const answer = await answered(await request('POST', '/api/leave', undefined, AbortSignal.timeout(TIMEOUT_MS)));
+/** Redirects to the OpenID provider, which redirects back to `RETURN`. */
+export async function startSingleSignOn(): Promise<void> {
+  const answer = await checkResponse(await request('POST', '/api/leave', undefined, AbortSignal.timeout(TIMEOUT_MS)));
   const { address } = (await answer.json()) as { readonly address: string };
   const state = new URL(address).searchParams.get('state') ?? '';
   sessionStorage.setItem(state, location.pathname + location.hash);
   location.assign(address);
 }
 
-/** The user comes back from the OpenID provider. Only a browser that has left for it may sign in so. */
-async function comeBack(): Promise<void> {
+/** Completes single sign-on. The state must have been stored by this browser, which prevents login CSRF. */
+async function completeSingleSignOn(): Promise<void> {
   const state = new URLSearchParams(location.search).get('state') ?? '';
   const from = sessionStorage.getItem(state);
   sessionStorage.removeItem(state);
   const returned = location.href;
   history.replaceState(undefined, '', '/');
-  if (from === null) throw new Refused(0, 'Sign in again: this browser did not ask for that.');
-  await enter(`/at/${encodeURIComponent(state.split('.')[0] ?? '')}/api/sign-in`, { returned });
+  if (from === null) throw new RequestFailedError(0, 'Sign in again: this browser did not ask for that.');
+  await submitCredentials(`/at/${encodeURIComponent(state.split('.')[0] ?? '')}/api/sign-in`, { returned });
   location.replace(from);
 }
 
 export async function signOut(): Promise<void> {
-  await ask('POST', '/api/sign-out').catch(() => undefined);
-  await keep(undefined).catch(() => undefined);
+  await apiRequest('POST', '/api/sign-out').catch(() => undefined);
+  await storeBrowserKey(undefined).catch(() => undefined);
   localStorage.removeItem(HOME);
   session.value = null;
 }
 
-/** What lets this browser in again without a password. The key cannot leave the browser. */
-interface Kept {
+/** Lets this browser sign in again without a password. The key is not extractable. */
+interface StoredBrowserKey {
   readonly key: CryptoKey;
   readonly pass: string;
 }
@@ -187,7 +188,7 @@ const DATABASE = 'xylem';
 const STORE = 'sign-in';
 const ALGORITHM = { name: 'ECDSA', namedCurve: 'P-256', hash: 'SHA-256' } as const;
 
-/** A new key, and its public half for the root proxy; undefined where the browser has no place for keys. */
+/** Generates a key pair and exports its public key. Returns undefined if Web Crypto is unavailable. */
 async function makeKey(): Promise<{ readonly key: CryptoKey; readonly shown: string } | undefined> {
   try {
     const { privateKey, publicKey } = await crypto.subtle.generateKey(ALGORITHM, false, ['sign', 'verify']);
@@ -197,14 +198,16 @@ async function makeKey(): Promise<{ readonly key: CryptoKey; readonly shown: str
   }
 }
 
-/** Rejects where the browser keeps nothing, such as in some private windows. */
-async function keep(kept: Kept | undefined): Promise<void> {
+/** Stores or clears the browser key. Rejects if storage is unavailable, as in some private windows. */
+async function storeBrowserKey(kept: StoredBrowserKey | undefined): Promise<void> {
   await inStore('readwrite', (store) => (kept === undefined ? store.clear() : store.put(kept, 0)));
 }
 
-/** Answers a root proxy's challenge; undefined where nobody has signed in. */
-async function prove(proxy: string, challenge: string): Promise<object | undefined> {
-  const kept = (await inStore('readonly', (store) => store.get(0)).catch(() => undefined)) as Kept | undefined;
+/** Signs a root proxy's challenge. Returns undefined if the browser has no stored key. */
+async function signChallenge(proxy: string, challenge: string): Promise<object | undefined> {
+  const kept = (await inStore('readonly', (store) => store.get(0)).catch(() => undefined)) as
+    | StoredBrowserKey
+    | undefined;
   if (kept === undefined) return undefined;
   const text = new TextEncoder().encode(`xylem-browser\n${proxy}\n${challenge}`);
   const signature = toBase64(await crypto.subtle.sign(ALGORITHM, kept.key, text));

@@ -1,9 +1,9 @@
-import { Answer, Shown } from '../administration/answer.tsx';
-import { ask } from '../session.ts';
+import { Query, QueryResult } from '../administration/answer.tsx';
+import { apiRequest } from '../session.ts';
 import { ConfirmButton } from '../ui/confirm.tsx';
 
 interface Login {
-  /** Names it. */
+  /** The time of issue, which also identifies the login. */
   readonly issuedAtMs: number;
   readonly by: string;
   readonly address: string;
@@ -11,21 +11,21 @@ interface Login {
 }
 
 interface Logins {
-  /** The one of this browser. */
+  /** The `issuedAtMs` of this browser's login. */
   readonly current: number;
   readonly logins: readonly Login[];
 }
 
-const logins = new Answer(() => change({}));
+const logins = new Query(() => change({}));
 
 async function change(wanted: object): Promise<Logins> {
-  return (await ask('POST', '/api/logins', JSON.stringify(wanted))).json() as Promise<Logins>;
+  return (await apiRequest('POST', '/api/logins', JSON.stringify(wanted))).json() as Promise<Logins>;
 }
 
-/** Where the user is signed in: browsers, and machines with `xylem`. */
+/** Lists the user's active logins, from browsers and from the CLI. */
 export function LoginsCard() {
   return (
-    <Shown answer={logins} what="where you are signed in">
+    <QueryResult answer={logins} what="where you are signed in">
       {({ current, logins: all }) => (
         <section class="card" aria-labelledby="logins">
           <header>
@@ -38,7 +38,7 @@ export function LoginsCard() {
           </ul>
         </section>
       )}
-    </Shown>
+    </QueryResult>
   );
 }
 
@@ -50,7 +50,7 @@ function LoginRow({ login, isCurrent }: { readonly login: Login; readonly isCurr
     <li>
       <b>{name}</b>
       <span class="ports">
-        by {by} from {address}, {dateOf(issuedAtMs)}
+        by {by} from {address}, {formatDateTime(issuedAtMs)}
       </span>
       {isCurrent ? (
         <span class="dim">This browser</span>
@@ -71,6 +71,6 @@ function LoginRow({ login, isCurrent }: { readonly login: Login; readonly isCurr
   );
 }
 
-export function dateOf(ms: number): string {
+export function formatDateTime(ms: number): string {
   return new Date(ms).toLocaleString(undefined, { dateStyle: 'medium', timeStyle: 'short' });
 }

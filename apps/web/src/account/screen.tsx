@@ -1,40 +1,40 @@
 import { startRegistration } from '@simplewebauthn/browser';
 import { useSignal } from '@preact/signals';
-import { Answer, Shown } from '../administration/answer.tsx';
+import { Query, QueryResult } from '../administration/answer.tsx';
 import { deviceName } from '../device-name.ts';
-import { ask, Refused, session } from '../session.ts';
+import { apiRequest, RequestFailedError, session } from '../session.ts';
 import { Copyable } from '../ui/copy.tsx';
 import { Screen } from '../ui/screen.tsx';
 import { ConfirmButton } from '../ui/confirm.tsx';
-import { dateOf, LoginsCard } from './logins.tsx';
+import { formatDateTime, LoginsCard } from './logins.tsx';
 
 interface Passkeys {
   readonly user: string;
   readonly passkeys: readonly { readonly id: string; readonly name: string; readonly addedAtMs: number }[];
   /** Identifies a passkey that awaits approval on the command line. */
   readonly pendingCode?: string;
-  /** undefined where the page has no host name, which passkeys are for. */
+  /** The WebAuthn challenge. Absent if the web UI has no host name, which passkeys require. */
   readonly question?: { readonly challenge: string; readonly rpId: string };
 }
 
-/** Ed25519, P-256 and RSA, as COSE numbers them. */
+/** COSE identifiers of Ed25519, P-256 and RSA. */
 const ALGORITHMS = [-8, -7, -257].map((alg) => ({ type: 'public-key' as const, alg }));
 
 const APPROVAL_REQUIRED = 428;
 
-const passkeys = new Answer(() => change({}));
+const passkeys = new Query(() => change({}));
 
 async function change(wanted: object): Promise<Passkeys> {
-  return (await ask('POST', '/api/passkeys', JSON.stringify(wanted))).json() as Promise<Passkeys>;
+  return (await apiRequest('POST', '/api/passkeys', JSON.stringify(wanted))).json() as Promise<Passkeys>;
 }
 
-/** What belongs to the user who is signed in. */
+/** The account settings of the signed-in user. */
 export function AccountScreen() {
   return (
     <Screen title="Your account" note={session.value?.user}>
-      <Shown answer={passkeys} what="your passkeys">
+      <QueryResult answer={passkeys} what="your passkeys">
         {(known) => <PasskeysCard known={known} />}
-      </Shown>
+      </QueryResult>
       <LoginsCard />
     </Screen>
   );
@@ -60,7 +60,7 @@ function PasskeysCard({ known }: { readonly known: Passkeys }) {
         {known.passkeys.map(({ id, name, addedAtMs }) => (
           <li key={id}>
             <b>{name}</b>
-            <span class="ports">added {dateOf(addedAtMs)}</span>
+            <span class="ports">added {formatDateTime(addedAtMs)}</span>
             <ConfirmButton
               confirmation={{
                 title: `Remove the passkey ${name}?`,
@@ -103,7 +103,7 @@ function AddPasskey({ known }: { readonly known: Passkeys }) {
   }
   const press = (): void => {
     isBusy.value = true;
-    // What went wrong stands above.
+    // The error is already displayed above the card.
     passkeys
       .change(() => add(known))
       .catch(() => undefined)
@@ -117,7 +117,7 @@ function AddPasskey({ known }: { readonly known: Passkeys }) {
 }
 
 async function add({ user, passkeys: earlier }: Passkeys): Promise<void> {
-  // The question may have grown old while the screen was open.
+  // Fetch a new challenge, because the first may have expired while the screen was open.
   const { question } = await change({});
   if (question === undefined) return;
   const { challenge, rpId } = question;
@@ -133,6 +133,6 @@ async function add({ user, passkeys: earlier }: Passkeys): Promise<void> {
     },
   });
   await change({ add: { name: deviceName(), response } }).catch((error: unknown) => {
-    if (!(error instanceof Refused && error.status === APPROVAL_REQUIRED)) throw error;
+    if (!(error instanceof RequestFailedError && error.status === APPROVAL_REQUIRED)) throw error;
   });
 }

@@ -3,12 +3,12 @@ import type { Signal } from '@preact/signals';
 import type { ComponentChildren } from 'preact';
 import { useEffect } from 'preact/hooks';
 import { messageOf } from '@xylem/base';
-import { Waiting } from '../ui/screen.tsx';
+import { LoadingIndicator } from '../ui/screen.tsx';
 
-/** What a registry has answered last. It is kept, so that a part that is opened again shows it at once. */
-export class Answer<Value> {
+/** Caches the last response of a request, so that a reopened tab renders immediately. */
+export class Query<Value> {
   readonly value: Signal<Value | undefined> = signal(undefined);
-  /** Why the last question or change failed; empty when it did not. */
+  /** The error of the last request or change. Empty if it succeeded. */
   readonly problem = signal('');
   readonly #ask: () => Promise<Value>;
 
@@ -18,16 +18,16 @@ export class Answer<Value> {
 
   /** Never rejects. */
   async refresh(): Promise<void> {
-    await this.tell(async () => (this.value.value = await this.#ask()));
+    await this.reportErrors(async () => (this.value.value = await this.#ask()));
   }
 
-  /** Changes something and asks again. Rejects as `change`, and says why. */
+  /** Applies a change and refreshes the value. If the change fails, records the error and rethrows it. */
   async change(change: () => Promise<unknown>): Promise<void> {
-    await this.tell(change, true);
+    await this.reportErrors(change, true);
     await this.refresh();
   }
 
-  async tell(act: () => Promise<unknown>, isThrown = false): Promise<void> {
+  async reportErrors(act: () => Promise<unknown>, isThrown = false): Promise<void> {
     try {
       await act();
       this.problem.value = '';
@@ -38,14 +38,14 @@ export class Answer<Value> {
   }
 }
 
-interface ShownProps<Value> {
-  readonly answer: Answer<Value>;
+interface QueryResultProps<Value> {
+  readonly answer: Query<Value>;
   readonly what: string;
   readonly children: (value: Value) => ComponentChildren;
 }
 
-/** Asks when it is opened, and shows the answer or why there is none. */
-export function Shown<Value>({ answer, what, children }: ShownProps<Value>) {
+/** Refreshes the query on mount and renders its result or error. */
+export function QueryResult<Value>({ answer, what, children }: QueryResultProps<Value>) {
   useEffect(() => void answer.refresh(), [answer]);
   const { value, problem } = answer;
   return (
@@ -56,7 +56,7 @@ export function Shown<Value>({ answer, what, children }: ShownProps<Value>) {
         </p>
       )}
       {value.value !== undefined && children(value.value)}
-      {value.value === undefined && problem.value === '' && <Waiting what={what} />}
+      {value.value === undefined && problem.value === '' && <LoadingIndicator what={what} />}
     </>
   );
 }

@@ -4,23 +4,23 @@ import type { admin } from '@xylem/wire/admin';
 import { call } from '../calls.ts';
 import { Copyable } from '../ui/copy.tsx';
 import { State } from '../ui/state.tsx';
-import { Answer, Shown } from './answer.tsx';
+import { Query, QueryResult } from './answer.tsx';
 
-const authority = new Answer(() => call(AdminService.getAuthority, {}));
+const authority = new Query(() => call(AdminService.getAuthority, {}));
 
-/** What a phase of a rotation means, and what the next step does. */
+/** The meaning of each rotation phase, and the effect of the next step. */
 const PHASES: Readonly<Record<string, readonly [meaning: string, next: string]>> = {
   steady: ['One root is trusted and signs.', 'makes a second root, and lets all trust both'],
   trusted: ['Both roots are trusted. The old one signs.', 'lets the new one sign'],
   signing: ['Both roots are trusted. The new one signs.', 'ends the trust in the old one, for good'],
 };
 
-/** The certificate authority, and how far a rotation of its root is. */
-export function AuthorityPart() {
+/** Shows the CA and the progress of its rotation. */
+export function AuthorityTab() {
   return (
-    <Shown answer={authority} what="the authority">
+    <QueryResult answer={authority} what="the authority">
       {(now) => <Phase authority={now} />}
-    </Shown>
+    </QueryResult>
   );
 }
 

@@ -1,21 +1,21 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { revocationOf, userChangeOf } from './consequences.ts';
+import { revocationConfirmation, userChangeConfirmation } from './consequences.ts';
 
 test('a revocation warns about the only running root proxy and about your own identity', () => {
-  assert.match(revocationOf('proxy/p1', ['p1'], 'ann').warning ?? '', /^This is the only root proxy/);
-  assert.equal(revocationOf('proxy/p1', ['p1', 'p2'], 'ann').warning, undefined);
-  assert.equal(revocationOf('proxy/stopped', ['p1'], 'ann').warning, undefined);
-  assert.match(revocationOf('user/ann', ['p1'], 'ann').warning ?? '', /your own identity/);
-  assert.equal(revocationOf('user/bob', ['p1'], 'ann').warning, undefined);
-  assert.match(revocationOf('leaf/berlin/agent/a1', [], 'ann').command ?? '', /--leaf berlin --name a1$/);
+  assert.match(revocationConfirmation('proxy/p1', ['p1'], 'ann').warning ?? '', /^This is the only root proxy/);
+  assert.equal(revocationConfirmation('proxy/p1', ['p1', 'p2'], 'ann').warning, undefined);
+  assert.equal(revocationConfirmation('proxy/stopped', ['p1'], 'ann').warning, undefined);
+  assert.match(revocationConfirmation('user/ann', ['p1'], 'ann').warning ?? '', /your own identity/);
+  assert.equal(revocationConfirmation('user/bob', ['p1'], 'ann').warning, undefined);
+  assert.match(revocationConfirmation('leaf/berlin/agent/a1', [], 'ann').command ?? '', /--leaf berlin --name a1$/);
 });
 
 test('only a user change that takes something away needs confirmation', () => {
   const bob = { name: 'bob', disabled: false, groups: ['ops'], sshKeys: ['key'], hasPassword: true };
   const same = { disabled: false, groups: ['ops'], sshKeys: { lines: ['key'] }, password: '' };
   const textOf = (change: Partial<typeof same>) =>
-    userChangeOf(bob, { ...same, ...change }, 'ann')?.consequences.join();
+    userChangeConfirmation(bob, { ...same, ...change }, 'ann')?.consequences.join();
   assert.equal(textOf({ groups: ['ops', 'dba'], sshKeys: { lines: ['key', 'new'] } }), undefined);
   assert.match(textOf({ disabled: true }) ?? '', /^bob is locked out/);
   assert.match(textOf({ password: 'new' }) ?? '', /removes their passkeys.*connections end/);

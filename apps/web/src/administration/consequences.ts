@@ -5,7 +5,11 @@ import type { Confirmation } from '../ui/confirm.tsx';
  * @param runningProxies Names of the root proxies that answer now.
  * @param self The user who is signed in.
  */
-export function revocationOf(identity: string, runningProxies: readonly string[], self: string): Confirmation {
+export function revocationConfirmation(
+  identity: string,
+  runningProxies: readonly string[],
+  self: string,
+): Confirmation {
   const [kind, name = '', , agent = ''] = identity.split('/');
   const base = { title: `Revoke ${identity}?`, verb: 'Revoke' };
   if (kind === 'proxy') {
@@ -42,7 +46,7 @@ export function revocationOf(identity: string, runningProxies: readonly string[]
   };
 }
 
-export function userRemovalOf(name: string, self: string): Confirmation {
+export function userRemovalConfirmation(name: string, self: string): Confirmation {
   return {
     title: `Remove ${name}?`,
     verb: 'Remove',
@@ -55,7 +59,7 @@ export function userRemovalOf(name: string, self: string): Confirmation {
 }
 
 /** Returns undefined if the change ends no login and deletes nothing. */
-export function userChangeOf(
+export function userChangeConfirmation(
   before: Pick<admin.User, 'name' | 'disabled' | 'groups' | 'sshKeys' | 'hasPassword'>,
   after: Pick<admin.PutUserRequest, 'disabled' | 'groups' | 'sshKeys' | 'password'>,
   self: string,
@@ -80,7 +84,7 @@ export function userChangeOf(
   return { title: `Change ${name}?`, verb: 'Change', warning, consequences };
 }
 
-export function policyChangeOf(activeVersion: bigint, warnings: readonly string[]): Confirmation {
+export function policyChangeConfirmation(activeVersion: bigint, warnings: readonly string[]): Confirmation {
   return {
     title: 'Replace the active policy?',
     verb: 'Replace',

@@ -7,36 +7,36 @@ import { session } from '../session.ts';
 import { Search } from '../ui/search.tsx';
 import { State } from '../ui/state.tsx';
 import { ConfirmButton } from '../ui/confirm.tsx';
-import { Answer, Shown } from './answer.tsx';
-import { revocationOf } from './consequences.ts';
+import { Query, QueryResult } from './answer.tsx';
+import { revocationConfirmation } from './consequences.ts';
 import { Table } from '../ui/table.tsx';
 
-const identities = new Answer(async () => {
+const identities = new Query(async () => {
   const pages = await fetchAllPages((page) => call(AdminService.listIdentities, page));
   return pages.flatMap((page) => page.identities);
 });
-const tokens = new Answer(async () => {
+const tokens = new Query(async () => {
   const pages = await fetchAllPages((page) => call(AdminService.listTokens, page));
   return pages.flatMap((page) => page.tokens);
 });
 const wanted = signal('');
 
-/** A browser draws this many without a pause; the search finds the others. */
-const MOST_SHOWN = 300;
+/** Limits the rendered rows to keep the list responsive. Search finds the rest. */
+const MAX_ROWS = 300;
 
-/** Who has joined, and who still may. */
-export function MembersPart() {
+/** Lists identities and unused join tokens. */
+export function MachinesTab() {
   return (
     <>
-      <Shown answer={tokens} what="join lines">
+      <QueryResult answer={tokens} what="join lines">
         {(open) => open.length > 0 && <Tokens open={open} />}
-      </Shown>
+      </QueryResult>
       <div class="remark">
         <Search label="Search machines and users" text={wanted} />
       </div>
-      <Shown answer={identities} what="machines">
+      <QueryResult answer={identities} what="machines">
         {(all) => <Identities found={all.filter(({ identity }) => identity.includes(wanted.value.trim()))} />}
-      </Shown>
+      </QueryResult>
     </>
   );
 }
@@ -48,11 +48,11 @@ function Identities({ found }: { readonly found: readonly admin.IdentityRecord[]
         label="Machines and users"
         headings={['Identity', 'State', { extra: 'Certificate' }, { unseen: 'Revoke' }]}
       >
-        {found.slice(0, MOST_SHOWN).map((record) => (
+        {found.slice(0, MAX_ROWS).map((record) => (
           <Identity key={record.identity} record={record} />
         ))}
       </Table>
-      {found.length > MOST_SHOWN && <p class="more">{found.length - MOST_SHOWN} more: search for them.</p>}
+      {found.length > MAX_ROWS && <p class="more">{found.length - MAX_ROWS} more: search for them.</p>}
     </>
   );
 }
@@ -60,7 +60,11 @@ function Identities({ found }: { readonly found: readonly admin.IdentityRecord[]
 function Identity({ record: { identity, state, detail, notAfterMs } }: { readonly record: admin.IdentityRecord }) {
   const leftMs = Number(notAfterMs) - Date.now();
   const revoke = (): Promise<void> => identities.change(() => call(AdminService.revoke, { identity, reason: '' }));
-  const confirmation = revocationOf(identity, proxyNames.value.split(' ').filter(Boolean), session.value?.user ?? '');
+  const confirmation = revocationConfirmation(
+    identity,
+    proxyNames.value.split(' ').filter(Boolean),
+    session.value?.user ?? '',
+  );
   return (
     <tr>
       <th scope="row">{identity}</th>

@@ -4,27 +4,27 @@ import { duration } from '@xylem/status';
 import { AdminService } from '@xylem/wire/admin';
 import type { admin } from '@xylem/wire/admin';
 import { call } from '../calls.ts';
-import { restore } from '../session.ts';
+import { loadSession } from '../session.ts';
 import { askToConfirm } from '../ui/confirm.tsx';
 import { Field } from '../ui/field.tsx';
 import { State } from '../ui/state.tsx';
-import { Answer, Shown } from './answer.tsx';
-import { policyChangeOf } from './consequences.ts';
+import { Query, QueryResult } from './answer.tsx';
+import { policyChangeConfirmation } from './consequences.ts';
 
 interface Known {
   readonly inForce: admin.GetPolicyResponse;
-  /** The newest first. */
+  /** Sorted newest first. */
   readonly versions: readonly admin.PolicyVersion[];
 }
 
-const known = new Answer(async (): Promise<Known> => {
+const known = new Query(async (): Promise<Known> => {
   const [inForce, { versions }] = await Promise.all([
     call(AdminService.getPolicy, { version: 0n }),
     call(AdminService.listPolicies, {}),
   ]);
   return { inForce, versions };
 });
-/** What is being typed; undefined: what is in force. It outlives a new login in the middle. */
+/** Unsaved edits, or undefined if there are none. They survive signing in again. */
 const draft = signal<string | undefined>(undefined);
 const remarks = signal<Pick<admin.SetPolicyResponse, 'problems' | 'warnings'>>({ problems: [], warnings: [] });
 
@@ -37,16 +37,16 @@ async function mayDiscardDraft(): Promise<boolean> {
   return askToConfirm({ title: 'Discard your edits?', verb: 'Discard', consequences });
 }
 
-export function PolicyPart() {
+export function PolicyTab() {
   return (
-    <Shown answer={known} what="the policy">
+    <QueryResult answer={known} what="the policy">
       {(now) => (
         <div class="policy">
           <Editor known={now} />
-          <Trial />
+          <AccessCheck />
         </div>
       )}
-    </Shown>
+    </QueryResult>
   );
 }
 
@@ -57,22 +57,22 @@ function Editor({ known: { inForce, versions } }: { readonly known: Known }) {
     draft.value = typed === inForce.yaml ? undefined : typed;
     remarks.value = { problems: [], warnings: [] };
   };
-  /** Warnings are read before anything is set: a policy can lock its administrators out. */
+  /** Validates the policy and shows its warnings before applying it, because a policy can lock its administrators out. */
   const save = (): Promise<void> =>
     known.change(async () => {
       const asked = { yaml: text, expectedVersion: inForce.version };
       remarks.value = await call(AdminService.setPolicy, { ...asked, checkOnly: true });
       if (remarks.value.problems.length > 0) return;
-      if (!(await askToConfirm(policyChangeOf(inForce.version, remarks.value.warnings)))) return;
+      if (!(await askToConfirm(policyChangeConfirmation(inForce.version, remarks.value.warnings)))) return;
       remarks.value = await call(AdminService.setPolicy, { ...asked, checkOnly: false });
       if (remarks.value.problems.length > 0) return;
       draft.value = undefined;
       remarks.value = { problems: [], warnings: [] };
-      // The policy names the apps.
-      await restore();
+      // The policy defines the web apps that the session lists.
+      await loadSession();
     });
   const load = async (version: bigint): Promise<void> =>
-    known.tell(async () => {
+    known.reportErrors(async () => {
       if (!(await mayDiscardDraft())) return;
       loadedText = (await call(AdminService.getPolicy, { version })).yaml;
       type(loadedText);
@@ -124,8 +124,8 @@ function Editor({ known: { inForce, versions } }: { readonly known: Known }) {
 
 const SSH_PORT = 22;
 
-/** What the policy in force says about one connection, and why. */
-function Trial() {
+/** Evaluates the active policy for one connection and explains the decision. */
+function AccessCheck() {
   const user = useSignal('');
   const target = useSignal('');
   const verdict = useSignal<admin.CheckPolicyResponse | string | undefined>(undefined);

@@ -1,22 +1,22 @@
 import type { ComponentType } from 'preact';
 import { path } from '../route.ts';
 import { Screen } from '../ui/screen.tsx';
-import { AuthorityPart } from './authority.tsx';
-import { MembersPart } from './members.tsx';
-import { PolicyPart } from './policy.tsx';
-import { UsersPart } from './users.tsx';
+import { AuthorityTab } from './authority.tsx';
+import { MachinesTab } from './members.tsx';
+import { PolicyTab } from './policy.tsx';
+import { UsersTab } from './users.tsx';
 
 const PARTS: readonly (readonly [part: string, name: string, Part: ComponentType])[] = [
-  ['users', 'Users', UsersPart],
-  ['policy', 'Policy', PolicyPart],
-  ['members', 'Machines', MembersPart],
-  ['authority', 'Authority', AuthorityPart],
+  ['users', 'Users', UsersTab],
+  ['policy', 'Policy', PolicyTab],
+  ['members', 'Machines', MachinesTab],
+  ['authority', 'Authority', AuthorityTab],
 ];
 
-/** What `xylem users`, `policy`, `tokens`, `identities` and `ca` do. */
+/** The web counterpart of `xylem users`, `policy`, `tokens`, `identities` and `ca`. */
 export function AdministrationScreen() {
   const [, , wanted] = path.value.split('/');
-  const [shown, , Part = UsersPart] = PARTS.find(([part]) => part === wanted) ?? PARTS[0] ?? [];
+  const [shown, , Part = UsersTab] = PARTS.find(([part]) => part === wanted) ?? PARTS[0] ?? [];
   return (
     <Screen title="Administration">
       <ul class="parts" aria-label="Parts">

@@ -10,29 +10,29 @@ import { Dialog } from '../ui/dialog.tsx';
 import { State } from '../ui/state.tsx';
 import { Field } from '../ui/field.tsx';
 import { askToConfirm, ConfirmButton } from '../ui/confirm.tsx';
-import type { Answer } from './answer.tsx';
-import { userChangeOf, userRemovalOf } from './consequences.ts';
+import type { Query } from './answer.tsx';
+import { userChangeConfirmation, userRemovalConfirmation } from './consequences.ts';
 
-/** What is being typed about a user. */
-export interface Draft {
+/** The unsaved contents of the user form. */
+export interface UserDraft {
   readonly isNew: boolean;
   readonly name: string;
   /** As `parseGroupList` reads it. */
   readonly groups: string;
-  /** One a line. */
+  /** One key per line. */
   readonly sshKeys: string;
   readonly isDisabled: boolean;
 }
 
 interface DialogProps {
-  readonly draft: Signal<Draft | undefined>;
-  readonly users: Answer<readonly admin.User[]>;
+  readonly draft: Signal<UserDraft | undefined>;
+  readonly users: Query<readonly admin.User[]>;
   readonly warnings: Signal<readonly string[]>;
 }
 
 export function UserDialog({ draft, users, warnings }: DialogProps) {
   const password = useSignal('');
-  /** Of a user who was added. */
+  /** The login command for a newly added user. */
   const command = useSignal('');
   const close = (): void => void (draft.value = undefined);
   const known = draft.value;
@@ -42,7 +42,7 @@ export function UserDialog({ draft, users, warnings }: DialogProps) {
   const save = async (): Promise<void> => {
     const request = requestOf(known, password.value);
     const before = isNew ? undefined : users.value.value?.find((user) => user.name === name);
-    const confirmation = before && userChangeOf(before, request, self);
+    const confirmation = before && userChangeConfirmation(before, request, self);
     if (confirmation !== undefined && !(await askToConfirm(confirmation))) return;
     await users.change(async () => {
       const { root, pin, warnings: found } = await call(AdminService.putUser, request);
@@ -73,7 +73,7 @@ export function UserDialog({ draft, users, warnings }: DialogProps) {
           {users.problem.value}
         </p>
         <footer>
-          {!isNew && <ConfirmButton confirmation={userRemovalOf(name, self)} name={name} act={remove} />}
+          {!isNew && <ConfirmButton confirmation={userRemovalConfirmation(name, self)} name={name} act={remove} />}
           <button type="submit" class="main">
             {isNew ? 'Add' : 'Save'}
           </button>
@@ -84,9 +84,9 @@ export function UserDialog({ draft, users, warnings }: DialogProps) {
 }
 
 interface FieldsProps {
-  readonly known: Draft;
+  readonly known: UserDraft;
   readonly password: Signal<string>;
-  readonly set: (change: Partial<Draft>) => void;
+  readonly set: (change: Partial<UserDraft>) => void;
 }
 
 function Fields({ known: { isNew, name, groups, sshKeys, isDisabled }, password, set }: FieldsProps) {
@@ -131,7 +131,7 @@ function Fields({ known: { isNew, name, groups, sshKeys, isDisabled }, password,
   );
 }
 
-function requestOf({ isNew, name, groups, sshKeys, isDisabled }: Draft, password: string): admin.PutUserRequest {
+function requestOf({ isNew, name, groups, sshKeys, isDisabled }: UserDraft, password: string): admin.PutUserRequest {
   return {
     name: normalizeUserName(name) ?? name,
     groups: parseGroupList(groups),

@@ -6,23 +6,23 @@ import { call } from '../calls.ts';
 import { Icon } from '../ui/icon.tsx';
 import { Empty } from '../ui/screen.tsx';
 import { State } from '../ui/state.tsx';
-import { Answer, Shown } from './answer.tsx';
+import { Query, QueryResult } from './answer.tsx';
 import { UserDialog } from './user-dialog.tsx';
-import type { Draft } from './user-dialog.tsx';
+import type { UserDraft } from './user-dialog.tsx';
 import { Table } from '../ui/table.tsx';
 
-const users = new Answer(async () => {
+const users = new Query(async () => {
   const pages = await fetchAllPages((page) => call(AdminService.listUsers, { ...page, name: '' }));
   return pages.flatMap((page) => page.users);
 });
-/** Outlives a new login in the middle. */
-const draft = signal<Draft | undefined>(undefined);
+/** Kept outside the component so that it survives signing in again. */
+const draft = signal<UserDraft | undefined>(undefined);
 /** The registry's warnings about the last change. */
 const warnings = signal<readonly string[]>([]);
 
-const NOBODY: Draft = { isNew: true, name: '', groups: '', sshKeys: '', isDisabled: false };
+const NOBODY: UserDraft = { isNew: true, name: '', groups: '', sshKeys: '', isDisabled: false };
 
-export function UsersPart() {
+export function UsersTab() {
   return (
     <>
       <p class="remark">
@@ -37,9 +37,9 @@ export function UsersPart() {
           <State mood="partly">{warning}</State>
         </p>
       ))}
-      <Shown answer={users} what="users">
+      <QueryResult answer={users} what="users">
         {(all) => (all.length === 0 ? <Empty title="There are no users yet"> </Empty> : <List all={all} />)}
-      </Shown>
+      </QueryResult>
       {draft.value !== undefined && <UserDialog draft={draft} users={users} warnings={warnings} />}
     </>
   );

@@ -3,7 +3,7 @@ import type { Signal } from '@preact/signals';
 import { messageOf } from '@xylem/base';
 import type { access } from '@xylem/wire/access';
 import { useEffect } from 'preact/hooks';
-import { Empty, Screen, Waiting } from '../ui/screen.tsx';
+import { Empty, Screen, LoadingIndicator } from '../ui/screen.tsx';
 import { Search } from '../ui/search.tsx';
 import { State } from '../ui/state.tsx';
 import { searchAudit } from './lines.ts';
@@ -74,7 +74,7 @@ export function AuditScreen() {
           {problem.value}
         </p>
       )}
-      {found.value === undefined ? <Waiting what="the audit log" /> : <Found found={found.value} />}
+      {found.value === undefined ? <LoadingIndicator what="the audit log" /> : <Found found={found.value} />}
       {found.value !== undefined && found.value.sinceMs > 0n && (
         <button type="button" onClick={() => void search(() => true, found.value)}>
           Show older

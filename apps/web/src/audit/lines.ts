@@ -2,7 +2,7 @@ import type { access } from '@xylem/wire/access';
 import { AccessService } from '@xylem/wire/access';
 import { call } from '../calls.ts';
 
-/** The newest lines before an instant that have every word. Rejects with Refused. @param beforeMs 0: the newest of all. */
+/** Returns the newest audit lines that contain every word and precede `beforeMs` (0 for no limit). */
 export function searchAudit(
   words: readonly string[],
   beforeMs: bigint,

@@ -4,12 +4,12 @@ import { duration } from '@xylem/status';
 import { AccessService } from '@xylem/wire/access';
 import type { access } from '@xylem/wire/access';
 import { call } from '../calls.ts';
-import { follow } from '../live.ts';
+import { subscribeToMethod } from '../live.ts';
 import { session } from '../session.ts';
-import { Empty, Screen, Waiting } from '../ui/screen.tsx';
+import { Empty, Screen, LoadingIndicator } from '../ui/screen.tsx';
 import { Search } from '../ui/search.tsx';
 import { ConfirmButton } from '../ui/confirm.tsx';
-import { ratesOf, size } from './rates.ts';
+import { computeRates, formatSize } from './rates.ts';
 import type { LiveConnection, Rates } from './rates.ts';
 import { Table } from '../ui/table.tsx';
 
@@ -23,10 +23,10 @@ export function ConnectionsScreen() {
   useSignalEffect(() => {
     let before: readonly LiveConnection[] = [];
     const stopRates = answer.subscribe((now) => {
-      rates.value = ratesOf(now?.connections ?? [], before);
+      rates.value = computeRates(now?.connections ?? [], before);
       before = now?.connections ?? [];
     });
-    const stop = follow(AccessService.listConnections, answer);
+    const stop = subscribeToMethod(AccessService.listConnections, answer);
     return () => {
       stop();
       stopRates();
@@ -43,7 +43,7 @@ export function ConnectionsScreen() {
           {problem.value}
         </p>
       )}
-      {found === undefined && <Waiting what="connections" />}
+      {found === undefined && <LoadingIndicator what="connections" />}
       {found?.length === 0 &&
         (all?.length === 0 ? <None /> : <Empty title={`Nothing fits “${wanted.value}”`}> </Empty>)}
       {found !== undefined && found.length > 0 && <List connections={found} rates={rates.value} />}
@@ -112,9 +112,9 @@ function Row({ connection, rate }: { readonly connection: LiveConnection; readon
         {source} at {proxy}
       </td>
       <td class="extra">{duration(Number(ageMs))}</td>
-      <td class="extra">{size(Number(upBytes))}</td>
-      <td class="extra">{size(Number(downBytes))}</td>
-      <td>{rate < 1 ? <span class="dim">idle</span> : `${size(rate)}/s`}</td>
+      <td class="extra">{formatSize(Number(upBytes))}</td>
+      <td class="extra">{formatSize(Number(downBytes))}</td>
+      <td>{rate < 1 ? <span class="dim">idle</span> : `${formatSize(rate)}/s`}</td>
       <td>
         <ConfirmButton confirmation={confirmation} name={targetOf(target)} act={end} />
       </td>

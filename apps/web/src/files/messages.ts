@@ -1,8 +1,8 @@
-/** What a root proxy says of the files on a node, as JSON. */
+/** JSON messages of the file browser API. */
 
 export interface RemoteEntry {
   readonly name: string;
-  /** Of what it leads to, for a link. */
+  /** For a symbolic link, the kind of its target. */
   readonly kind: 'folder' | 'file' | 'other';
   readonly isLink: boolean;
   readonly bytes: number;
@@ -11,22 +11,22 @@ export interface RemoteEntry {
 }
 
 export interface Listing {
-  /** Absolute. */
+  /** Absolute path. */
   readonly path: string;
   readonly entries: readonly RemoteEntry[];
-  /** The folder has more entries than these. */
+  /** True if the listing was truncated. */
   readonly isCut: boolean;
 }
 
 export type FilesLogin =
   | { readonly kind: 'open'; readonly login: string }
-  /** The node takes no certificate, and wants a password or a key. As in a terminal. */
+  /** The node rejected the certificate and requires a password or key. */
   | { readonly kind: 'login'; readonly login: string; readonly problem: string };
 
-/** A file that is on its way to a node: the browser sends it piece by piece, and goes on where it stopped. */
+/** The state of a chunked, resumable upload. */
 export interface UploadState {
-  /** So many bytes are there. */
+  /** Bytes that the node has received. */
   readonly bytes: number;
-  /** All of it is, under its own name. */
+  /** True once the file is complete and has its final name. */
   readonly isDone: boolean;
 }

@@ -2,32 +2,37 @@ import { computed } from '@preact/signals';
 import { path } from '../route.ts';
 import { session } from '../session.ts';
 
-/** A folder of a node, as the address of the page names it: `/files/p1/web.berlin:22/var/log`. */
-export interface Place {
-  /** The root proxy that keeps the connection to the node. */
+/** A directory on a node, as encoded in a URL such as `/files/p1/web.berlin:22/var/log`. */
+export interface RemoteDirectory {
+  /** The root proxy that holds the SFTP connection. */
   readonly proxy: string;
   /** `web.berlin:22` */
   readonly address: string;
-  /** Absolute; empty for the user's own. */
+  /** Absolute path. Empty for the user's home directory. */
   readonly folder: string;
 }
 
-export const place = computed<Place>(() => {
+export const place = computed<RemoteDirectory>(() => {
   const [, , proxy = '', address = '', ...folder] = path.value.split('/');
   return { proxy, address, folder: folder.map((name) => `/${decodeURIComponent(name)}`).join('') };
 });
 
-export function linkTo({ proxy, address, folder }: Place): string {
+export function linkTo({ proxy, address, folder }: RemoteDirectory): string {
   return `/files/${proxy}/${address}${folder.split('/').map(encodeURIComponent).join('/')}`;
 }
 
-/** The files of a node that the user begins to look at. */
+/** Returns the link to the user's home directory on a node. */
 export function linkToFiles(address: string): string {
   return linkTo({ proxy: session.value?.proxy ?? '', address, folder: '' });
 }
 
-/** Where the root proxy answers. @param about What is asked for beside the path. */
-export function urlOf(at: Place, verb: string, file = at.folder, about: Readonly<Record<string, string>> = {}): string {
+/** Returns the API URL for a file operation. `about` holds additional query parameters. */
+export function fileApiUrl(
+  at: RemoteDirectory,
+  verb: string,
+  file = at.folder,
+  about: Readonly<Record<string, string>> = {},
+): string {
   const query = new URLSearchParams({ path: file, ...about });
   return `/at/${at.proxy}/api/files/${at.address}/${verb}?${query.toString()}`;
 }

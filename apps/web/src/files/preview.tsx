@@ -1,7 +1,7 @@
 import { useSignal } from '@preact/signals';
 import { useEffect } from 'preact/hooks';
 import { messageOf } from '@xylem/base';
-import { ask, atHome } from '../session.ts';
+import { apiRequest, sessionUrl } from '../session.ts';
 import { Dialog } from '../ui/dialog.tsx';
 
 interface PreviewProps {
@@ -10,10 +10,10 @@ interface PreviewProps {
   readonly onClose: () => void;
 }
 
-/** Nobody reads more of a file in a dialog. */
+/** Maximum size of a preview. */
 const MOST_BYTES = 262_144;
 
-/** The beginning of a text file; other files are offered for download. */
+/** Previews the start of a text file, and offers other files for download. */
 export function Preview({ name, url, onClose }: PreviewProps) {
   const text = useSignal<string | undefined>(undefined);
   const note = useSignal('Loading…');
@@ -39,7 +39,7 @@ export function Preview({ name, url, onClose }: PreviewProps) {
         <p class="dim" role="status">
           {note}
         </p>
-        <a class="button" href={atHome(url)} download="">
+        <a class="button" href={sessionUrl(url)} download="">
           Download
         </a>
       </footer>
@@ -47,9 +47,9 @@ export function Preview({ name, url, onClose }: PreviewProps) {
   );
 }
 
-/** undefined: it is no text. */
+/** Returns undefined if the file is not text. */
 async function readText(url: string, until: AbortSignal) {
-  const { body } = await ask('GET', url, undefined, until);
+  const { body } = await apiRequest('GET', url, undefined, until);
   const reader = body?.getReader();
   const pieces: Uint8Array<ArrayBuffer>[] = [];
   let [bytes, isWhole] = [0, false];
@@ -64,7 +64,7 @@ async function readText(url: string, until: AbortSignal) {
   const all = new Uint8Array(await new Blob(pieces).arrayBuffer());
   if (all.includes(0)) return undefined;
   try {
-    // The last letter may be cut in two.
+    // The preview may end in the middle of a UTF-8 sequence.
     return { text: new TextDecoder('utf-8', { fatal: true }).decode(all, { stream: true }), isWhole };
   } catch {
     return undefined;

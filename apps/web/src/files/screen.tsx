@@ -1,26 +1,26 @@
 import { signal, useSignal } from '@preact/signals';
 import { messageOf, printable } from '@xylem/base';
 import { useEffect, useRef } from 'preact/hooks';
-import { size } from '../connections/rates.ts';
-import { atHome, ask, Refused, session } from '../session.ts';
+import { formatSize } from '../connections/rates.ts';
+import { sessionUrl, apiRequest, RequestFailedError, session } from '../session.ts';
 import { LoginForm } from '../terminals/login-form.tsx';
 import { ConfirmDialog } from '../ui/confirm.tsx';
 import { Icon } from '../ui/icon.tsx';
-import { Empty, Waiting } from '../ui/screen.tsx';
+import { Empty, LoadingIndicator } from '../ui/screen.tsx';
 import type { Listing, RemoteEntry, FilesLogin } from './messages.ts';
-import { join, linkTo, place, urlOf } from './place.ts';
-import type { Place } from './place.ts';
+import { join, linkTo, place, fileApiUrl } from './place.ts';
+import type { RemoteDirectory } from './place.ts';
 import { Preview } from './preview.tsx';
-import { dropped, send } from './uploads.ts';
-import type { Chosen } from './uploads.ts';
+import { readDroppedFiles, startUploads } from './uploads.ts';
+import type { PendingUpload } from './uploads.ts';
 import './files.css';
-import { go } from '../route.ts';
+import { navigate } from '../route.ts';
 import { lastLogin } from '../terminals/logins.ts';
-import type { Proof } from '../terminals/tab.ts';
+import type { NodeCredentials } from '../terminals/tab.ts';
 import { Table } from '../ui/table.tsx';
 
-/** Files that would take the place of others, until the user has decided. */
-const doubtful = signal<readonly Chosen[]>([]);
+/** Uploads that would overwrite files and await confirmation. */
+const doubtful = signal<readonly PendingUpload[]>([]);
 
 export function FilesScreen() {
   const at = place.value;
@@ -46,10 +46,10 @@ export function FilesScreen() {
       return (
         <main id="main" tabIndex={-1}>
           <header class="heading">
-            <Trail at={at} />
+            <Breadcrumbs at={at} />
           </header>
           {now.kind === 'loading' ? (
-            <Waiting what="files" />
+            <LoadingIndicator what="files" />
           ) : (
             <Empty title={now.detail}>
               <button type="button" onClick={() => void open(at)}>
@@ -62,17 +62,17 @@ export function FilesScreen() {
   }
 }
 
-function Folder({ at, listing }: { readonly at: Place; readonly listing: Listing }) {
+function Folder({ at, listing }: { readonly at: RemoteDirectory; readonly listing: Listing }) {
   const isOver = useSignal(false);
   const refresh = (): void => {
     if (linkTo(place.value) === linkTo(here)) void open(here);
   };
   const here = place.value;
-  const take = (chosen: readonly Chosen[]): void => {
+  const take = (chosen: readonly PendingUpload[]): void => {
     const names = new Set(listing.entries.map(({ name }) => name));
     const replacing = chosen.filter(({ name }) => names.has(name.split('/', 1)[0] ?? ''));
     doubtful.value = replacing;
-    send(
+    startUploads(
       chosen.filter((one) => !replacing.includes(one)),
       at,
       refresh,
@@ -81,7 +81,7 @@ function Folder({ at, listing }: { readonly at: Place; readonly listing: Listing
   const drop = (event: DragEvent): void => {
     event.preventDefault();
     isOver.value = false;
-    if (event.dataTransfer !== null) void dropped(event.dataTransfer.items).then(take);
+    if (event.dataTransfer !== null) void readDroppedFiles(event.dataTransfer.items).then(take);
   };
   const over = (event: DragEvent): void => {
     event.preventDefault();
@@ -97,9 +97,9 @@ function Folder({ at, listing }: { readonly at: Place; readonly listing: Listing
       onDrop={drop}
     >
       <header class="heading">
-        <Trail at={at} />
+        <Breadcrumbs at={at} />
         <div class="tools">
-          <a class="button" href={atHome(urlOf(at, 'archive'))} download="">
+          <a class="button" href={sessionUrl(fileApiUrl(at, 'archive'))} download="">
             Download all
           </a>
           <UploadButton onChosen={take} />
@@ -113,14 +113,14 @@ function Folder({ at, listing }: { readonly at: Place; readonly listing: Listing
         <Entries at={at} listing={listing} />
       )}
       {doubtful.value.length > 0 && (
-        <Replace files={doubtful.value} onReplace={() => send(doubtful.value, at, refresh)} />
+        <Replace files={doubtful.value} onReplace={() => startUploads(doubtful.value, at, refresh)} />
       )}
     </main>
   );
 }
 
-/** Each folder above leads there. */
-function Trail({ at }: { readonly at: Place }) {
+/** Breadcrumb links to each parent directory. */
+function Breadcrumbs({ at }: { readonly at: RemoteDirectory }) {
   const names = at.folder.split('/').filter((name) => name !== '');
   const host = at.address.replace(/:22$/, '');
   return (
@@ -136,7 +136,7 @@ function Trail({ at }: { readonly at: Place }) {
   );
 }
 
-function UploadButton({ onChosen }: { readonly onChosen: (chosen: readonly Chosen[]) => void }) {
+function UploadButton({ onChosen }: { readonly onChosen: (chosen: readonly PendingUpload[]) => void }) {
   const input = useRef<HTMLInputElement>(null);
   return (
     <>
@@ -157,7 +157,7 @@ function UploadButton({ onChosen }: { readonly onChosen: (chosen: readonly Chose
   );
 }
 
-function Replace({ files, onReplace }: { readonly files: readonly Chosen[]; readonly onReplace: () => void }) {
+function Replace({ files, onReplace }: { readonly files: readonly PendingUpload[]; readonly onReplace: () => void }) {
   const [first] = files;
   const isOne = files.length === 1;
   const confirmation = {
@@ -176,7 +176,7 @@ function Replace({ files, onReplace }: { readonly files: readonly Chosen[]; read
 
 const KINDS = { folder: 0, file: 1, other: 1 } as const;
 
-function Entries({ at, listing: { entries, isCut } }: { readonly at: Place; readonly listing: Listing }) {
+function Entries({ at, listing: { entries, isCut } }: { readonly at: RemoteDirectory; readonly listing: Listing }) {
   const read = useSignal('');
   const sorted = entries.toSorted(
     (a, b) => KINDS[a.kind] - KINDS[b.kind] || a.name.localeCompare(b.name, undefined, { numeric: true }),
@@ -191,7 +191,7 @@ function Entries({ at, listing: { entries, isCut } }: { readonly at: Place; read
       {read.value !== '' && (
         <Preview
           name={printable(read.value)}
-          url={urlOf(at, 'file', join(at.folder, read.value))}
+          url={fileApiUrl(at, 'file', join(at.folder, read.value))}
           onClose={() => (read.value = '')}
         />
       )}
@@ -201,7 +201,7 @@ function Entries({ at, listing: { entries, isCut } }: { readonly at: Place; read
 }
 
 interface RowProps {
-  readonly at: Place;
+  readonly at: RemoteDirectory;
   readonly entry: RemoteEntry;
   readonly onRead: () => void;
 }
@@ -210,10 +210,10 @@ function Row({ at, entry, onRead }: RowProps) {
   const { name, kind, bytes, modifiedMs } = entry;
   const path = join(at.folder, name);
   const text = printable(name);
-  const file = atHome(urlOf(at, kind === 'folder' ? 'archive' : 'file', path));
+  const file = sessionUrl(fileApiUrl(at, kind === 'folder' ? 'archive' : 'file', path));
   const dragOut = ({ dataTransfer }: DragEvent): void => {
     const saved = kind === 'folder' ? `${text}.zip` : text;
-    // Chromium downloads what is dropped on the desktop.
+    // Chromium downloads an entry that is dragged to the desktop.
     dataTransfer?.setData('DownloadURL', `application/octet-stream:${saved}:${new URL(file, location.href).href}`);
   };
   return (
@@ -238,7 +238,7 @@ function Row({ at, entry, onRead }: RowProps) {
           </button>
         )}
       </th>
-      <td>{kind === 'file' ? size(bytes) : ''}</td>
+      <td>{kind === 'file' ? formatSize(bytes) : ''}</td>
       <td class="dim">{new Date(modifiedMs).toLocaleString(undefined, { dateStyle: 'medium', timeStyle: 'short' })}</td>
       <td>
         {kind !== 'other' && (
@@ -257,31 +257,31 @@ type Shown =
   | { readonly kind: 'failed'; readonly detail: string }
   | { readonly kind: 'listed'; readonly listing: Listing };
 
-/** What the screen shows of the place that the address names. */
+/** The view state for the directory in the URL. */
 const shown = signal<Shown>({ kind: 'loading' });
 
 const GATEWAY_FAILED = 502;
-/** A person waits for a node behind two dials. */
+/** Long enough for the two dials that a login may need. */
 const LOGIN_MS = 60_000;
 
-/** Logs in where it is necessary, and lists the folder. */
-async function open(at: Place, login = lastLogin(at.address), proof?: Proof): Promise<void> {
+/** Logs in to the node if necessary and lists the directory. */
+async function open(at: RemoteDirectory, login = lastLogin(at.address), proof?: NodeCredentials): Promise<void> {
   try {
     const said = JSON.stringify({ login, ...(proof === undefined ? {} : { proof }) });
-    const answer = await ask('POST', urlOf(at, 'log-in'), said, AbortSignal.timeout(LOGIN_MS));
+    const answer = await apiRequest('POST', fileApiUrl(at, 'log-in'), said, AbortSignal.timeout(LOGIN_MS));
     const outcome = (await answer.json()) as FilesLogin;
     if (outcome.kind === 'login') shown.value = outcome;
     else await list(at);
   } catch (error) {
     const own = session.value?.proxy ?? '';
-    const isGone = error instanceof Refused && error.status === GATEWAY_FAILED;
-    // Another root proxy leads there as well.
-    if (isGone && own !== at.proxy) return go(linkTo({ ...at, proxy: own }));
+    const isGone = error instanceof RequestFailedError && error.status === GATEWAY_FAILED;
+    // The root proxy in the URL is gone, but the session's root proxy can reach the node too.
+    if (isGone && own !== at.proxy) return navigate(linkTo({ ...at, proxy: own }));
     shown.value = { kind: 'failed', detail: messageOf(error) };
   }
 }
 
-async function list(at: Place): Promise<void> {
-  const listing = (await (await ask('GET', urlOf(at, 'list'))).json()) as Listing;
+async function list(at: RemoteDirectory): Promise<void> {
+  const listing = (await (await apiRequest('GET', fileApiUrl(at, 'list'))).json()) as Listing;
   shown.value = { kind: 'listed', listing };
 }

@@ -1,14 +1,14 @@
 import { duration } from '@xylem/status';
 import { useEffect } from 'preact/hooks';
-import { size } from '../connections/rates.ts';
+import { formatSize } from '../connections/rates.ts';
 import { screen } from '../route.ts';
-import { stopSending, uploads } from './uploads.ts';
+import { cancelUploads, uploads } from './uploads.ts';
 import type { Progress } from './uploads.ts';
 
 const MS_PER_SECOND = 1_000;
 
-/** How far the uploads are, on every screen. Stays when one has failed, until the user has read why. */
-export function Sending() {
+/** Shows upload progress on every screen. A failure stays visible until the user dismisses it. */
+export function UploadStatus() {
   const now = uploads.value;
   const isOver = now === undefined || now.done + now.problems.length === now.files;
   useEffect(() => {
@@ -16,7 +16,7 @@ export function Sending() {
     if (!isOver) window.addEventListener('beforeunload', ask);
     return () => window.removeEventListener('beforeunload', ask);
   }, [isOver]);
-  // On other screens there is nothing to say about files that have arrived.
+  // Completed uploads are shown only in the file browser.
   if (now === undefined || (now.done === now.files && screen.value !== 'files')) return null;
   const { files, done, bytes, sent, problems } = now;
   return (
@@ -32,7 +32,7 @@ export function Sending() {
           ))}
         </ul>
       )}
-      <button type="button" class="quiet" onClick={stopSending}>
+      <button type="button" class="quiet" onClick={cancelUploads}>
         {isOver ? 'Close' : 'Stop'}
       </button>
     </section>
@@ -43,6 +43,6 @@ function stateOf({ files, done, bytes, sent, moved, movingSinceMs, isWaiting }: 
   if (isWaiting) return 'Interrupted. Goes on by itself…';
   const which = files === 1 ? 'Sending' : `Sending ${done + 1} of ${files}`;
   const rate = (moved * MS_PER_SECOND) / (performance.now() - movingSinceMs);
-  if (moved === 0) return `${which}: ${size(bytes)}`;
-  return `${which}: ${size(sent)} of ${size(bytes)}, ${size(rate)}/s, ${duration(((bytes - sent) / rate) * MS_PER_SECOND)} left`;
+  if (moved === 0) return `${which}: ${formatSize(bytes)}`;
+  return `${which}: ${formatSize(sent)} of ${formatSize(bytes)}, ${formatSize(rate)}/s, ${duration(((bytes - sent) / rate) * MS_PER_SECOND)} left`;
 }

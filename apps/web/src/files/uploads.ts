@@ -1,12 +1,12 @@
 import { signal } from '@preact/signals';
 import { messageOf } from '@xylem/base';
-import { ask, Refused } from '../session.ts';
+import { apiRequest, RequestFailedError } from '../session.ts';
 import type { UploadState } from './messages.ts';
-import { join, urlOf } from './place.ts';
-import type { Place } from './place.ts';
+import { join, fileApiUrl } from './place.ts';
+import type { RemoteDirectory } from './place.ts';
 
-/** A file of this computer, and where it belongs below the folder that is shown. */
-export interface Chosen {
+/** A local file and its destination, relative to the current directory. */
+export interface PendingUpload {
   readonly file: File;
   readonly name: string;
 }
@@ -15,37 +15,37 @@ export interface Progress {
   readonly files: number;
   readonly done: number;
   readonly bytes: number;
-  /** Of them, those that are there. */
+  /** Bytes that the node has. */
   readonly sent: number;
-  /** Bytes that have travelled since then. Some were there before. */
+  /** Bytes transferred since `movingSinceMs`, excluding those that an earlier attempt uploaded. */
   readonly moved: number;
   readonly movingSinceMs: number;
-  /** The way to the node is interrupted. */
+  /** True while the connection to the node is down. */
   readonly isWaiting: boolean;
-  /** Why files are not there, one line each. */
+  /** One error message for each failed file. */
   readonly problems: readonly string[];
 }
 
 const AT_ONCE = 3;
-/** A piece takes about so long, so that little is sent twice and progress is seen. */
+/** Target duration of one chunk. Short chunks keep retries cheap and progress smooth. */
 const PIECE_SECONDS = 1;
 const SMALLEST_PIECE = 262_144;
 const GREATEST_PIECE = 33_554_432;
 const PIECE_TIMEOUT_MS = 120_000;
 const RETRY_MS = 2_000;
 const MS_PER_SECOND = 1_000;
-/** No answer at all, or one of a root proxy that leads nowhere at this moment. */
+/** Statuses of transient failures. 0 means that there was no response. */
 const PASSING: readonly number[] = [0, 502, 503];
 
-/** undefined: nothing was sent yet, or the user has seen that it is done. */
+/** Upload progress. Undefined before the first upload and after the user dismisses it. */
 export const uploads = signal<Progress | undefined>(undefined);
 
 let stopping = new AbortController();
 let waiting: (() => Promise<void>)[] = [];
 let running = 0;
 
-/** Sends files to a folder of a node, and goes on by itself after an interruption. `onDone` is told when the last one has arrived. */
-export function send(chosen: readonly Chosen[], at: Place, onDone: () => void): void {
+/** Uploads files to a directory on a node, resuming after interruptions. Calls `onDone` after the last file. */
+export function startUploads(chosen: readonly PendingUpload[], at: RemoteDirectory, onDone: () => void): void {
   const bytes = chosen.reduce((total, { file }) => total + file.size, 0);
   change(({ files, bytes: more }) => ({ files: files + chosen.length, bytes: bytes + more }));
   const folders = new Map<string, Promise<void>>();
@@ -53,8 +53,8 @@ export function send(chosen: readonly Chosen[], at: Place, onDone: () => void): 
   while (running < AT_ONCE && waiting.length > running) void work(onDone);
 }
 
-/** Gives up what has not arrived. What a node has got of a file stays there, and is not sent again when the user comes back with it. */
-export function stopSending(): void {
+/** Cancels the pending uploads. Partial files stay on the node, so uploading them again resumes. */
+export function cancelUploads(): void {
   stopping.abort();
   stopping = new AbortController();
   waiting = [];
@@ -69,8 +69,8 @@ async function work(onDone: () => void): Promise<void> {
 }
 
 async function sendOne(
-  { file, name }: Chosen,
-  at: Place,
+  { file, name }: PendingUpload,
+  at: RemoteDirectory,
   folders: Map<string, Promise<void>>,
   stop: AbortSignal,
 ): Promise<void> {
@@ -81,17 +81,17 @@ async function sendOne(
     try {
       if (there === undefined) {
         await makeFolders(name, at, folders);
-        there = await stateOf(ask('GET', urlOf(at, 'upload', path, about)));
+        there = await stateOf(apiRequest('GET', fileApiUrl(at, 'upload', path, about)));
         const { bytes: known } = there;
         change(({ sent }) => ({ sent: sent + known }));
       }
       if (there.isDone) break;
       const { bytes } = there;
       const piece = Math.min(GREATEST_PIECE, Math.max(SMALLEST_PIECE, rate * PIECE_SECONDS));
-      const url = urlOf(at, 'upload', path, { ...about, at: String(bytes) });
+      const url = fileApiUrl(at, 'upload', path, { ...about, at: String(bytes) });
       const began = performance.now();
       const until = AbortSignal.any([stop, AbortSignal.timeout(PIECE_TIMEOUT_MS)]);
-      there = await stateOf(ask('POST', url, file.slice(bytes, bytes + piece), until));
+      there = await stateOf(apiRequest('POST', url, file.slice(bytes, bytes + piece), until));
       const more = there.bytes - bytes;
       rate = (more * MS_PER_SECOND) / (performance.now() - began);
       change(({ sent, moved }) => ({ sent: sent + more, moved: moved + more, isWaiting: false }));
@@ -100,7 +100,7 @@ async function sendOne(
       const known = there?.bytes ?? 0;
       there = undefined;
       change(({ sent }) => ({ sent: sent - known }));
-      const isPassing = error instanceof Refused && PASSING.includes(error.status);
+      const isPassing = error instanceof RequestFailedError && PASSING.includes(error.status);
       const detail = `${name}: ${messageOf(error)}`;
       if (!isPassing) return change(({ problems }) => ({ problems: [...problems, detail] }));
       change(() => ({ isWaiting: true, moved: 0, movingSinceMs: performance.now() + RETRY_MS }));
@@ -110,12 +110,13 @@ async function sendOne(
   if (!stop.aborted) change(({ done }) => ({ done: done + 1 }));
 }
 
-/** Each folder once, its own folder first. */
-async function makeFolders(name: string, at: Place, made: Map<string, Promise<void>>): Promise<void> {
+/** Creates each parent directory once, outermost first. */
+async function makeFolders(name: string, at: RemoteDirectory, made: Map<string, Promise<void>>): Promise<void> {
   const parents = name.split('/').slice(0, -1);
   for (let depth = 1; depth <= parents.length; depth += 1) {
     const folder = parents.slice(0, depth).join('/');
-    const making = made.get(folder) ?? ask('POST', urlOf(at, 'folder', join(at.folder, folder))).then(() => undefined);
+    const making =
+      made.get(folder) ?? apiRequest('POST', fileApiUrl(at, 'folder', join(at.folder, folder))).then(() => undefined);
     made.set(folder, making);
     await making.catch((error: unknown) => {
       made.delete(folder);
@@ -142,14 +143,14 @@ function change(how: (now: Progress) => Partial<Progress>): void {
   uploads.value = { ...now, ...how(now) };
 }
 
-/** What was dropped on the page, with all that is in its folders. */
-export async function dropped(items: DataTransferItemList): Promise<readonly Chosen[]> {
-  // The list is empty after the first wait.
+/** Returns the dropped files, including the contents of dropped directories. */
+export async function readDroppedFiles(items: DataTransferItemList): Promise<readonly PendingUpload[]> {
+  // The browser clears the list at the first await.
   const entries = [...items].map((item) => item.webkitGetAsEntry()).filter((entry) => entry !== null);
   return (await Promise.all(entries.map((entry) => filesIn(entry, '')))).flat();
 }
 
-/** Chromium has no classes of these names. */
+/** Chromium does not expose the entry classes, so `instanceof` cannot be used. */
 function isFile(entry: FileSystemEntry): entry is FileSystemFileEntry {
   return entry.isFile;
 }
@@ -158,7 +159,7 @@ function isFolder(entry: FileSystemEntry): entry is FileSystemDirectoryEntry {
   return entry.isDirectory;
 }
 
-async function filesIn(entry: FileSystemEntry, above: string): Promise<readonly Chosen[]> {
+async function filesIn(entry: FileSystemEntry, above: string): Promise<readonly PendingUpload[]> {
   const name = above + entry.name;
   if (isFile(entry)) {
     const file = await new Promise<File>((resolve, reject) => entry.file(resolve, reject));
@@ -166,9 +167,9 @@ async function filesIn(entry: FileSystemEntry, above: string): Promise<readonly 
   }
   if (!isFolder(entry)) return [];
   const reader = entry.createReader();
-  const found: Chosen[] = [];
+  const found: PendingUpload[] = [];
   for (;;) {
-    // A browser tells a hundred at a time.
+    // readEntries returns at most 100 entries per call.
     const some = await new Promise<FileSystemEntry[]>((resolve, reject) => reader.readEntries(resolve, reject));
     if (some.length === 0) return found;
     for (const one of some) found.push(...(await filesIn(one, `${name}/`)));

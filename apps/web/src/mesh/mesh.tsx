@@ -3,23 +3,23 @@ import { duration } from '@xylem/status';
 import type { AgentRow, Cell, LeafRows, Matrix, ProxyColumn, CellState } from '@xylem/status';
 import { matrix, sites } from '../live.ts';
 import type { Site } from '../sites/sites.ts';
-import { Empty, Screen, Waiting } from '../ui/screen.tsx';
+import { Empty, Screen, LoadingIndicator } from '../ui/screen.tsx';
 import { State } from '../ui/state.tsx';
-import type { Mood } from '../ui/state.tsx';
+import type { Severity } from '../ui/state.tsx';
 
-/** The cell whose story is told: leaf cluster, agent and root proxy. */
+/** The selected cell, identified by leaf cluster, agent and root proxy. */
 const chosen = signal('');
 
 export function MeshScreen() {
   const known = matrix.value;
   return (
     <Screen title="Mesh" note={sites.value?.length ? known && <Whole matrix={known} /> : ''}>
-      {known === undefined ? <Waiting what="the mesh" /> : <Grid matrix={known} />}
+      {known === undefined ? <LoadingIndicator what="the mesh" /> : <Grid matrix={known} />}
     </Screen>
   );
 }
 
-/** Sites without an agent that is connected. */
+/** Returns the sites that have no connected agent. */
 function awaySites(): readonly Site[] {
   return sites.value?.filter(({ absence }) => absence !== undefined) ?? [];
 }
@@ -143,7 +143,7 @@ function Story({ leaves }: { readonly leaves: readonly LeafRows[] }) {
           <h2>
             {leaf.leaf} / {cell.agent} and {cell.proxy}
           </h2>
-          {storyOf(leaf, cell).map((sentence) => (
+          {describeCell(leaf, cell).map((sentence) => (
             <p key={sentence}>{sentence}</p>
           ))}
         </>
@@ -152,7 +152,7 @@ function Story({ leaves }: { readonly leaves: readonly LeafRows[] }) {
   );
 }
 
-/** Arrow keys lead from cell to cell, as in any grid. */
+/** Moves the focus between cells with the arrow keys. */
 function moveFocus(event: KeyboardEvent): void {
   const steps: Readonly<Record<string, readonly [number, number]>> = {
     ArrowLeft: [0, -1],
@@ -169,8 +169,8 @@ function moveFocus(event: KeyboardEvent): void {
   rows[rows.indexOf(row) + step[0]]?.cells[from.cellIndex + step[1]]?.querySelector('button')?.focus();
 }
 
-/** What a cell of the matrix says at a glance. */
-const LOOK: Readonly<Record<CellState, { readonly word: string; readonly mood: Mood }>> = {
+/** The label and colour of each cell state. */
+const LOOK: Readonly<Record<CellState, { readonly word: string; readonly mood: Severity }>> = {
   claimed: { word: 'Serves', mood: 'good' },
   provisional: { word: 'Serves', mood: 'good' },
   standby: { word: 'Stands by', mood: 'none' },
@@ -181,8 +181,8 @@ const LOOK: Readonly<Record<CellState, { readonly word: string; readonly mood: M
   unknown: { word: 'Not heard of it', mood: 'none' },
 };
 
-/** One sentence for each thing that is known about an agent at a root proxy. */
-function storyOf({ leaf, unclaimed }: LeafRows, cell: Cell): readonly string[] {
+/** Describes an agent's state at one root proxy, one sentence per fact. */
+function describeCell({ leaf, unclaimed }: LeafRows, cell: Cell): readonly string[] {
   const { agent, proxy, via, why, openConnections, ageMs, state } = cell;
   const since = ageMs > 0 ? ` for ${duration(ageMs)}` : '';
   return [

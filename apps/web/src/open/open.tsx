@@ -2,14 +2,14 @@ import { useSignal } from '@preact/signals';
 import { useEffect } from 'preact/hooks';
 import { messageOf } from '@xylem/base';
 import { path } from '../route.ts';
-import { ask } from '../session.ts';
+import { apiRequest } from '../session.ts';
 import { Logo } from '../ui/logo.tsx';
 
-/** A browser that comes back so soon keeps no cookie for the app. */
+/** A redirect back within this time means that the browser rejected the app's cookie. */
 const AT_ONCE_MS = 5_000;
 const ENTRANCE = '/.xylem/enter';
 
-/** Leads a signed-in user to the app that the address names: `/open/<host>#<path of the app>`. Apps have the port of this page. */
+/** Redirects a signed-in user from `/open/<host>#<path>` to that web app. Apps share the web UI's port. */
 export function OpenScreen() {
   const problem = useSignal('');
   const host = path.value.slice('/open/'.length);
@@ -44,7 +44,7 @@ async function open(host: string, wanted: string): Promise<void> {
     sessionStorage.removeItem(key);
     throw new Error('Your browser keeps no cookie for this address. Allow cookies for it, then try again.');
   }
-  const answer = await ask('POST', '/api/app', JSON.stringify({ host }));
+  const answer = await apiRequest('POST', '/api/app', JSON.stringify({ host }));
   const { pass } = (await answer.json()) as { readonly pass: string };
   sessionStorage.setItem(key, String(Date.now()));
   const form = document.createElement('form');

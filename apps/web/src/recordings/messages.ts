@@ -1,4 +1,4 @@
-/** What a root proxy says of the shells that were recorded there, as JSON. */
+/** JSON messages of the session recording API. */
 
 export interface KeptRecording {
   readonly id: string;
@@ -14,15 +14,15 @@ export interface KeptRecording {
   readonly isRunning: boolean;
 }
 
-/** A line that a shell has shown. */
+/** A line of session output that matches a search. */
 export interface FoundLine {
-  /** Since the recording began. */
+  /** Offset from the start of the recording. */
   readonly seconds: number;
   readonly text: string;
 }
 
 export interface FoundText {
   readonly recordings: readonly { readonly id: string; readonly lines: readonly FoundLine[] }[];
-  /** False: the root proxy gave up before the oldest. */
+  /** False if the search stopped before it reached the oldest recording. */
   readonly isComplete: boolean;
 }

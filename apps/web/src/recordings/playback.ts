@@ -1,25 +1,25 @@
 import { signal } from '@preact/signals';
 import { FixedScreen } from '../terminals/fixed-screen.ts';
 
-/** A line of an asciicast file: output (o), another size (r), a mark (m). */
+/** An asciicast event: output (o), resize (r) or marker (m). */
 type Entry = readonly [seconds: number, kind: string, text: string];
 
 export interface Cast {
   readonly columns: number;
   readonly rows: number;
   readonly entries: readonly Entry[];
-  /** The recording is longer than what a browser can hold. */
+  /** True if the recording was truncated to fit in browser memory. */
   readonly isCut: boolean;
 }
 
 const MOST_CHARACTERS = 67_108_864;
-/** Drawn in one frame, so that the page stays quick. */
+/** Maximum output drawn per animation frame, which keeps the UI responsive. */
 const MOST_OF_FRAME = 262_144;
-/** Where nobody typed and nothing was printed, the film goes on after so many seconds. */
+/** Idle periods are shortened to this many seconds. */
 const LONGEST_PAUSE = 1;
 const MS_PER_SECOND = 1_000;
 
-/** Reads a recording in asciicast v2. Rejects when it is none. */
+/** Reads an asciicast v2 recording. Rejects if the format is invalid. */
 export async function readCast({ body }: Response): Promise<Cast> {
   const reader = body?.pipeThrough(new TextDecoderStream()).getReader();
   const entries: Entry[] = [];
@@ -39,7 +39,7 @@ export async function readCast({ body }: Response): Promise<Cast> {
   return { columns: width, rows: height, entries, isCut };
 }
 
-/** Shows a recorded shell as it was printed. */
+/** Replays a recorded session with its original timing. */
 export class Playback {
   readonly position = signal(0);
   readonly isPlaying = signal(false);
@@ -48,7 +48,7 @@ export class Playback {
   readonly length: number;
   readonly #cast: Cast;
   readonly #screen: FixedScreen;
-  /** Of the entry that is drawn next. */
+  /** Index of the next event to draw. */
   #next = 0;
   #isRewound = false;
   #isDrawing = false;
@@ -60,7 +60,7 @@ export class Playback {
     this.#screen = new FixedScreen(element, cast.columns, cast.rows);
   }
 
-  /** From the beginning, when it is over. */
+  /** Starts playback, from the beginning if it has finished. */
   play(): void {
     if (this.position.value >= this.length) this.seek(0);
     this.isPlaying.value = true;
@@ -83,7 +83,7 @@ export class Playback {
     this.#screen.close();
   }
 
-  /** Frame by frame, until the position is reached and nothing plays. */
+  /** Draws frames until the output has caught up with the position and playback is paused. */
   async #draw(): Promise<void> {
     if (this.#isDrawing) return;
     this.#isDrawing = true;

@@ -1,15 +1,15 @@
 import { useSignal } from '@preact/signals';
 import { useEffect, useRef } from 'preact/hooks';
 import { messageOf } from '@xylem/base';
-import { ask, atHome } from '../session.ts';
+import { apiRequest, sessionUrl } from '../session.ts';
 import { Icon } from '../ui/icon.tsx';
 import type { Playback } from './playback.ts';
-import { clock } from './recordings.ts';
+import { formatPlaybackTime } from './recordings.ts';
 import type { Recording } from './recordings.ts';
 
 interface PlayerProps {
   readonly recording: Recording;
-  /** Seconds since its beginning. */
+  /** Start position in seconds. */
   readonly from: number;
 }
 
@@ -25,7 +25,10 @@ export function Player({ recording, from }: PlayerProps) {
     document.title = `${address} · Recordings · Xylem`;
     const gone = new AbortController();
     const start = async (): Promise<void> => {
-      const [loaded, answer] = await Promise.all([import('./playback.ts'), ask('GET', file, undefined, gone.signal)]);
+      const [loaded, answer] = await Promise.all([
+        import('./playback.ts'),
+        apiRequest('GET', file, undefined, gone.signal),
+      ]);
       const cast = await loaded.readCast(answer);
       if (gone.signal.aborted || element.current === null) return;
       note.value = cast.isCut ? 'Only the first part fits here; download the recording for the rest.' : '';
@@ -52,7 +55,7 @@ export function Player({ recording, from }: PlayerProps) {
           {user}, {new Date(startedAtMs).toLocaleString(undefined, { dateStyle: 'medium', timeStyle: 'short' })}
         </p>
         <div class="tools">
-          <a class="button" href={atHome(file)} download="">
+          <a class="button" href={sessionUrl(file)} download="">
             Download
           </a>
         </div>
@@ -87,7 +90,7 @@ function Controls({ playback }: { readonly playback: Playback }) {
       <input
         type="range"
         aria-label="Position"
-        aria-valuetext={`${clock(at)} of ${clock(length)}`}
+        aria-valuetext={`${formatPlaybackTime(at)} of ${formatPlaybackTime(length)}`}
         min={0}
         max={length}
         step="any"
@@ -95,7 +98,7 @@ function Controls({ playback }: { readonly playback: Playback }) {
         onInput={({ currentTarget }) => playback.seek(currentTarget.valueAsNumber)}
       />
       <time>
-        {clock(at)} / {clock(length)}
+        {formatPlaybackTime(at)} / {formatPlaybackTime(length)}
       </time>
       <select
         aria-label="Speed"

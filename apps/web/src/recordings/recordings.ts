@@ -1,36 +1,36 @@
 import { effect, signal } from '@preact/signals';
-import { askEach } from '../everywhere.ts';
+import { requestFromAllProxies } from '../everywhere.ts';
 import { proxyNames } from '../live.ts';
 import type { FoundLine, FoundText, KeptRecording } from './messages.ts';
 
-/** With the root proxy that keeps it. */
+/** A recording and the root proxy that stores it. */
 export interface Recording extends KeptRecording {
   readonly proxy: string;
 }
 
-/** Those of all root proxies that answer, the newest first; undefined until they have. */
+/** Recordings from all reachable root proxies, newest first. Undefined while loading. */
 export const recordings = signal<readonly Recording[] | undefined>(undefined);
-/** Root proxies whose recordings are missing. */
-export const silent = signal<readonly string[]>([]);
-export const wanted = signal('');
-/** Lines with the wanted text, by the recording's id. */
-export const found = signal<ReadonlyMap<string, readonly FoundLine[]>>(new Map());
-/** `done`: all recordings were searched. */
-export const search = signal<'idle' | 'busy' | 'done' | 'cut'>('idle');
+/** Root proxies that did not respond. */
+export const unreachableProxies = signal<readonly string[]>([]);
+export const recordingQuery = signal('');
+/** Matching lines by recording ID. */
+export const recordingMatches = signal<ReadonlyMap<string, readonly FoundLine[]>>(new Map());
+/** The state of the search. `cut` means that the oldest recordings were not searched. */
+export const recordingSearchState = signal<'idle' | 'busy' | 'done' | 'cut'>('idle');
 
 const TYPING_MS = 250;
 const SEARCH_MS = 20_000;
 
-/** Keeps the list and the search up to date. Returns the way to stop. */
+/** Keeps the list and the search results current. Returns a function that stops the updates. */
 export function followRecordings(): () => void {
   const stopList = effect(() => {
     if (proxyNames.value !== '') void load(proxyNames.value);
   });
   const stopSearch = effect(() => {
-    const [text, proxies] = [wanted.value.trim(), proxyNames.value];
+    const [text, proxies] = [recordingQuery.value.trim(), proxyNames.value];
     const gone = new AbortController();
-    found.value = new Map();
-    search.value = text === '' ? 'idle' : 'busy';
+    recordingMatches.value = new Map();
+    recordingSearchState.value = text === '' ? 'idle' : 'busy';
     const timer = text === '' ? 0 : setTimeout(() => void find(text, proxies, gone.signal), TYPING_MS);
     return () => {
       clearTimeout(timer);
@@ -44,8 +44,8 @@ export function followRecordings(): () => void {
 }
 
 async function load(proxies: string): Promise<void> {
-  const told = await askEach<readonly KeptRecording[]>(proxies, '/api/recordings');
-  silent.value = told.filter(({ answer }) => answer === undefined).map(({ proxy }) => proxy);
+  const told = await requestFromAllProxies<readonly KeptRecording[]>(proxies, '/api/recordings');
+  unreachableProxies.value = told.filter(({ answer }) => answer === undefined).map(({ proxy }) => proxy);
   recordings.value = told
     .flatMap(({ proxy, answer = [] }) => answer.map((recording) => ({ ...recording, proxy })))
     .toSorted((a, b) => b.startedAtMs - a.startedAtMs);
@@ -54,15 +54,15 @@ async function load(proxies: string): Promise<void> {
 async function find(text: string, proxies: string, gone: AbortSignal): Promise<void> {
   const until = AbortSignal.any([gone, AbortSignal.timeout(SEARCH_MS)]);
   const path = `/api/recordings/search?text=${encodeURIComponent(text)}`;
-  const told = await askEach<FoundText>(proxies, path, until);
+  const told = await requestFromAllProxies<FoundText>(proxies, path, until);
   if (gone.aborted) return;
   const all = told.flatMap(({ answer }) => answer?.recordings ?? []);
-  found.value = new Map(all.map(({ id, lines }) => [id, lines]));
-  search.value = told.every(({ answer }) => answer?.isComplete) ? 'done' : 'cut';
+  recordingMatches.value = new Map(all.map(({ id, lines }) => [id, lines]));
+  recordingSearchState.value = told.every(({ answer }) => answer?.isComplete) ? 'done' : 'cut';
 }
 
-/** `1:02:03` */
-export function clock(seconds: number): string {
+/** Formats a duration, such as `1:02:03`. */
+export function formatPlaybackTime(seconds: number): string {
   const parts = [Math.floor(seconds / 3_600), Math.floor(seconds / 60) % 60, Math.floor(seconds) % 60];
   const shown = parts[0] === 0 ? parts.slice(1) : parts;
   return shown.map((part, index) => String(part).padStart(index === 0 ? 1 : 2, '0')).join(':');

@@ -1,32 +1,40 @@
 import { useSignalEffect } from '@preact/signals';
 import { duration } from '@xylem/status';
-import { size } from '../connections/rates.ts';
+import { formatSize } from '../connections/rates.ts';
 import { matrix } from '../live.ts';
 import { path } from '../route.ts';
 import { session } from '../session.ts';
-import { Empty, Screen, Waiting } from '../ui/screen.tsx';
+import { Empty, Screen, LoadingIndicator } from '../ui/screen.tsx';
 import { Search } from '../ui/search.tsx';
 import type { FoundLine } from './messages.ts';
 import { Player } from './player.tsx';
-import { clock, followRecordings, found, recordings, search, silent, wanted } from './recordings.ts';
+import {
+  formatPlaybackTime,
+  followRecordings,
+  recordingMatches,
+  recordings,
+  recordingSearchState,
+  unreachableProxies,
+  recordingQuery,
+} from './recordings.ts';
 import type { Recording } from './recordings.ts';
 import './recordings.css';
 import { Table } from '../ui/table.tsx';
 
-/** A browser draws this many without a pause; the search finds the others. */
-const MOST_SHOWN = 200;
+/** Limits the rendered rows to keep the list responsive. Search finds the rest. */
+const MAX_ROWS = 200;
 
 export function RecordingsScreen() {
   useSignalEffect(followRecordings);
   const all = recordings.value;
   const [, , , id, seconds = '0'] = path.value.split('/');
-  if (all === undefined) return <Screen title="Recordings">{<Waiting what="recordings" />}</Screen>;
+  if (all === undefined) return <Screen title="Recordings">{<LoadingIndicator what="recordings" />}</Screen>;
   const played = all.find((recording) => recording.id === id);
   if (played !== undefined) return <Player key={played.id} recording={played} from={Number(seconds)} />;
-  const text = wanted.value.toLowerCase().trim();
-  const shown = all.filter((recording) => about(recording).includes(text) || found.value.has(recording.id));
+  const text = recordingQuery.value.toLowerCase().trim();
+  const shown = all.filter((recording) => about(recording).includes(text) || recordingMatches.value.has(recording.id));
   return (
-    <Screen title="Recordings" note={<Note />} tools={<Search label="Search names and output" text={wanted} />}>
+    <Screen title="Recordings" note={<Note />} tools={<Search label="Search names and output" text={recordingQuery} />}>
       {id !== undefined && <p class="more">That recording is not there any more.</p>}
       {shown.length > 0 && <List recordings={shown} />}
       {shown.length === 0 && (all.length === 0 ? <None /> : <NotFound />)}
@@ -40,10 +48,11 @@ function about({ user, login, address }: Recording): string {
 
 function Note() {
   const quiet = matrix.value?.proxies.filter(({ silence }) => silence !== '').map(({ proxy }) => proxy) ?? [];
-  const missing = [...new Set([...quiet, ...silent.value])];
+  const missing = [...new Set([...quiet, ...unreachableProxies.value])];
   if (missing.length > 0) return <>Without those of {missing.join(', ')}, which does not answer</>;
-  if (search.value === 'busy') return <span role="status">Searching…</span>;
-  if (search.value === 'cut') return <span role="status">The oldest were not searched; ask for something rarer</span>;
+  if (recordingSearchState.value === 'busy') return <span role="status">Searching…</span>;
+  if (recordingSearchState.value === 'cut')
+    return <span role="status">The oldest were not searched; ask for something rarer</span>;
   return null;
 }
 
@@ -60,9 +69,9 @@ function None() {
 }
 
 function NotFound() {
-  if (search.value === 'busy') return <Waiting what="what is found" />;
+  if (recordingSearchState.value === 'busy') return <LoadingIndicator what="what is found" />;
   return (
-    <Empty title={`No shell has shown “${wanted.value.trim()}”`}>
+    <Empty title={`No shell has shown “${recordingQuery.value.trim()}”`}>
       <p>The search looks at names, nodes, and every line that was printed.</p>
     </Empty>
   );
@@ -76,11 +85,11 @@ function List({ recordings: shown }: { readonly recordings: readonly Recording[]
         headings={['Shell', 'User', 'Began', 'Length', 'Size', 'Kept at']}
         kind="recordings"
       >
-        {shown.slice(0, MOST_SHOWN).map((recording) => (
-          <Row key={recording.id} recording={recording} lines={found.value.get(recording.id) ?? []} />
+        {shown.slice(0, MAX_ROWS).map((recording) => (
+          <Row key={recording.id} recording={recording} lines={recordingMatches.value.get(recording.id) ?? []} />
         ))}
       </Table>
-      {shown.length > MOST_SHOWN && <p class="more">{shown.length - MOST_SHOWN} older ones: search for them.</p>}
+      {shown.length > MAX_ROWS && <p class="more">{shown.length - MAX_ROWS} older ones: search for them.</p>}
     </>
   );
 }
@@ -104,7 +113,7 @@ function Row({ recording, lines }: RowProps) {
         <td>{user}</td>
         <td>{new Date(startedAtMs).toLocaleString(undefined, { dateStyle: 'medium', timeStyle: 'short' })}</td>
         <td>{isRunning ? 'still open' : duration(durationMs)}</td>
-        <td>{size(bytes)}</td>
+        <td>{formatSize(bytes)}</td>
         <td class="dim">{proxy}</td>
       </tr>
       {lines.length > 0 && (
@@ -112,7 +121,7 @@ function Row({ recording, lines }: RowProps) {
           <td colSpan={6}>
             {lines.map(({ seconds, text }) => (
               <a key={seconds} href={`${to}/${Math.floor(seconds)}`}>
-                <time>{clock(seconds)}</time>
+                <time>{formatPlaybackTime(seconds)}</time>
                 <code>{text}</code>
               </a>
             ))}

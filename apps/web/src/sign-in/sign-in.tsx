@@ -1,8 +1,8 @@
 import { useSignal, signal } from '@preact/signals';
 import { useEffect } from 'preact/hooks';
 import { messageOf } from '@xylem/base';
-import { leave, reason, signIn, waysIn } from '../session.ts';
-import type { WaysIn } from '../session.ts';
+import { startSingleSignOn, signInError, signIn, fetchSignInMethods } from '../session.ts';
+import type { SignInMethods } from '../session.ts';
 import { Logo } from '../ui/logo.tsx';
 
 export function SignInScreen() {
@@ -16,7 +16,7 @@ export function SignInScreen() {
     try {
       await signIn({ user: said('user').trim(), password: said('password') });
     } catch (error) {
-      reason.value = messageOf(error);
+      signInError.value = messageOf(error);
       form.querySelector<HTMLInputElement>('[name=password]')?.select();
     } finally {
       isBusy.value = false;
@@ -36,24 +36,24 @@ export function SignInScreen() {
           <input name="password" type="password" autocomplete="current-password" required />
         </label>
         <p id="problem" class="problem" role="alert">
-          {reason}
+          {signInError}
         </p>
         <button class="main" type="submit" aria-disabled={isBusy.value}>
           {isBusy.value ? 'Signing in…' : 'Sign in'}
         </button>
-        <OtherWays onProblem={(text) => (reason.value = text)} />
+        <OtherWays onProblem={(text) => (signInError.value = text)} />
       </form>
     </main>
   );
 }
 
-const ways = signal<WaysIn>({});
+const ways = signal<SignInMethods>({});
 
-/** Ways in beside the password, where there are any. @param onProblem Told in words for the user; empty: a new try begins. */
+/** Buttons for passkeys and single sign-on. `onProblem` receives an error message, or '' when a new attempt starts. */
 function OtherWays({ onProblem }: { readonly onProblem: (problem: string) => void }) {
   const isBusy = useSignal(false);
   useEffect(() => {
-    waysIn()
+    fetchSignInMethods()
       .then((known) => (ways.value = known))
       .catch(() => undefined);
   }, []);
@@ -73,7 +73,7 @@ function OtherWays({ onProblem }: { readonly onProblem: (problem: string) => voi
         </button>
       )}
       {oidc !== undefined && (
-        <button type="button" onClick={() => start(leave)} aria-disabled={isBusy.value}>
+        <button type="button" onClick={() => start(startSingleSignOn)} aria-disabled={isBusy.value}>
           Continue with {new URL(oidc.issuer).host}
         </button>
       )}
@@ -82,8 +82,11 @@ function OtherWays({ onProblem }: { readonly onProblem: (problem: string) => voi
 }
 
 async function byPasskey(): Promise<void> {
-  // The question may have grown old while the page was open.
-  const [{ startAuthentication }, { passkey }] = await Promise.all([import('@simplewebauthn/browser'), waysIn()]);
+  // Fetch a new challenge, because the first may have expired while the screen was open.
+  const [{ startAuthentication }, { passkey }] = await Promise.all([
+    import('@simplewebauthn/browser'),
+    fetchSignInMethods(),
+  ]);
   if (passkey === undefined) return;
   const optionsJSON = { ...passkey, userVerification: 'required' as const };
   await signIn({ passkey: await startAuthentication({ optionsJSON }) });

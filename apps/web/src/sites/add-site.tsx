@@ -4,17 +4,17 @@ import { AdminService, admin } from '@xylem/wire/admin';
 import { useEffect } from 'preact/hooks';
 import { call } from '../calls.ts';
 import { sites } from '../live.ts';
-import { ask, session } from '../session.ts';
+import { apiRequest, session } from '../session.ts';
 import { Copyable } from '../ui/copy.tsx';
 import { Dialog } from '../ui/dialog.tsx';
 import { Field } from '../ui/field.tsx';
 import { State } from '../ui/state.tsx';
 import type { OwnProgram } from './messages.ts';
 
-/** The machine is set up while the page waits. */
+/** Lifetime of the join token. */
 const TTL_SECONDS = 3_600;
 
-/** Gives the one line that makes a machine the agent of a new site, and waits for it. */
+/** Shows the join command for a new site and waits for its agent to connect. */
 export function AddSiteDialog({ onClose }: { readonly onClose: () => void }) {
   const name = useSignal('');
   const line = useSignal('');
@@ -63,7 +63,7 @@ function Line({ site, line, onClose }: LineProps) {
   const isThere = sites.value?.some(({ name, held }) => name === site && held > 0) === true;
   const program = useSignal<OwnProgram | null | undefined>(undefined);
   useEffect(() => {
-    ask('GET', '/api/program')
+    apiRequest('GET', '/api/program')
       .then(async (answer) => (program.value = ((await answer.json()) as { program: OwnProgram | null }).program))
       .catch(() => (program.value = null));
   }, []);
@@ -90,7 +90,7 @@ function Line({ site, line, onClose }: LineProps) {
   );
 }
 
-/** The hash vouches for the file: not every machine trusts the certificate of this page. */
+/** Returns a download command that verifies the hash, because the machine may not trust the web UI's certificate. */
 function fetching({ path, sha256 }: OwnProgram): string {
   const from = `${location.origin}/at/${session.value?.proxy}${path}`;
   return `curl -fko xylem ${from} && echo '${sha256}  xylem' | sha256sum -c && chmod +x xylem`;

@@ -1,4 +1,4 @@
-/** Where a root proxy gives its own executable to machines that have none. */
+/** Describes the executable that a root proxy offers for download. */
 export interface OwnProgram {
   readonly path: string;
   /** `linux-x64` */

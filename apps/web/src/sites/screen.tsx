@@ -5,27 +5,27 @@ import { sites } from '../live.ts';
 import { session } from '../session.ts';
 import { openTab } from '../terminals/tabs.ts';
 import { Icon } from '../ui/icon.tsx';
-import { Empty, Screen, Waiting } from '../ui/screen.tsx';
+import { Empty, Screen, LoadingIndicator } from '../ui/screen.tsx';
 import { Search } from '../ui/search.tsx';
 import { State } from '../ui/state.tsx';
 import type { AddSiteDialog } from './add-site.tsx';
-import { search, serviceAt } from './sites.ts';
+import { filterSites, wellKnownService } from './sites.ts';
 import type { Site, SiteNode } from './sites.ts';
 import { Copyable } from '../ui/copy.tsx';
 import { Dialog } from '../ui/dialog.tsx';
 
 const wanted = signal('');
-/** The dialog, while it is open. It has a file of its own, which most users never need. */
+/** The "Add a site" dialog while it is open. It is loaded on demand because most users never need it. */
 const Adding = signal<typeof AddSiteDialog | undefined>(undefined);
 
-/** A browser draws this many without a pause; the search finds the others. */
-const MOST_SHOWN = 100;
+/** Limits the rendered rows to keep the list responsive. Search finds the rest. */
+const MAX_ROWS = 100;
 const SSH_PORT = 22;
 const HTTPS_PORT = 443;
 
 export function SitesScreen() {
   const all = sites.value;
-  const found = all && search(all, wanted.value);
+  const found = all && filterSites(all, wanted.value);
   return (
     <Screen
       title="Sites"
@@ -39,7 +39,7 @@ export function SitesScreen() {
         )
       }
     >
-      {found === undefined ? <Waiting what="sites" /> : <List all={all ?? []} found={found} />}
+      {found === undefined ? <LoadingIndicator what="sites" /> : <List all={all ?? []} found={found} />}
       {Adding.value && <Adding.value onClose={() => (Adding.value = undefined)} />}
     </Screen>
   );
@@ -47,7 +47,7 @@ export function SitesScreen() {
 
 function AddButton() {
   const open = (): void => {
-    // A root proxy that was updated has the file under another name.
+    // After a root proxy upgrade the chunk has a new name, so reload.
     import('../seldom.ts').then((file) => (Adding.value = file.AddSiteDialog)).catch(() => location.reload());
   };
   return (
@@ -84,10 +84,10 @@ function List({ all, found }: { readonly all: readonly Site[]; readonly found: r
   }
   return (
     <>
-      {found.slice(0, MOST_SHOWN).map((site) => (
+      {found.slice(0, MAX_ROWS).map((site) => (
         <SiteCard key={site.name} site={site} />
       ))}
-      {found.length > MOST_SHOWN && <p class="more">{found.length - MOST_SHOWN} more sites: search for them.</p>}
+      {found.length > MAX_ROWS && <p class="more">{found.length - MAX_ROWS} more sites: search for them.</p>}
     </>
   );
 }
@@ -132,14 +132,14 @@ interface NodeProps {
 
 function NodeRow({ site, node, isAway }: NodeProps) {
   const isOpen = useSignal(false);
-  const shell = node.ports.find((port) => serviceAt(port) === 'ssh');
+  const shell = node.ports.find((port) => wellKnownService(port) === 'ssh');
   return (
     <li>
       <b>{node.name}</b>
       <span class="ports">
         {node.ports.map((port) => (
           <span key={port} class="port">
-            {portName(port)} <i>{serviceAt(port)}</i>
+            {portName(port)} <i>{wellKnownService(port)}</i>
           </span>
         ))}
       </span>
@@ -190,12 +190,12 @@ function NodeRow({ site, node, isAway }: NodeProps) {
   );
 }
 
-/** Host names of the apps on a node. */
+/** Returns the host names of the web apps on a node. */
 function appsAt(node: string): readonly string[] {
   return (session.value?.apps ?? []).flatMap(({ host, address }) => (address.startsWith(`${node}:`) ? [host] : []));
 }
 
-/** Apps come by the way of the page. */
+/** Returns an app's URL. Apps use the same scheme and port as the web UI. */
 function addressOf(host: string): string {
   return `${location.protocol}//${host}${location.port === '' ? '' : `:${location.port}`}`;
 }
@@ -211,7 +211,7 @@ interface ReachProps {
   readonly onClose: () => void;
 }
 
-/** Lines for a terminal of the user's own, one for each port. */
+/** Shows the CLI command for each port of a node. */
 function ReachDialog({ site, node, onClose }: ReachProps) {
   const host = `${node.name}.${site}`;
   return (
@@ -234,5 +234,5 @@ function ReachDialog({ site, node, onClose }: ReachProps) {
 }
 
 function lineFor(host: string, port: number): string {
-  return serviceAt(port) === 'ssh' ? `xylem ssh ${host}` : `xylem forward ${host}:${portName(port)}`;
+  return wellKnownService(port) === 'ssh' ? `xylem ssh ${host}` : `xylem forward ${host}:${portName(port)}`;
 }

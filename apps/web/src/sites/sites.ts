@@ -7,28 +7,28 @@ export interface SiteNode {
   readonly ports: readonly number[];
 }
 
-/** A leaf cluster as its users see it. */
+/** A leaf cluster, which the web UI calls a site. */
 export interface Site {
   readonly name: string;
   readonly agents: number;
-  /** Root proxies with a tunnel to the site, of those that are there. */
+  /** Number of root proxies that have a tunnel to the site, out of `proxies`. */
   readonly held: number;
   readonly proxies: number;
   readonly openConnections: number;
   readonly nodes: readonly SiteNode[];
-  /** undefined while an agent is there. */
-  readonly absence: Absence | undefined;
+  /** Undefined while an agent is connected. */
+  readonly absence: OfflineStatus | undefined;
 }
 
-/** Why a site cannot be reached, in words for its users. */
-export interface Absence {
+/** A user-facing explanation of why a site is unreachable. */
+export interface OfflineStatus {
   /** `Offline for 3 h` */
   readonly state: string;
   readonly detail: string;
 }
 
-/** Everything that the status says about each site, sorted by name. */
-export function sitesOf(status: access.GetStatusResponse): readonly Site[] {
+/** Returns the sites in a status response, sorted by name. */
+export function buildSites(status: access.GetStatusResponse): readonly Site[] {
   const { leaves, proxies } = buildMatrix(status);
   const live = proxies.filter(({ draining }) => !draining).length;
   const tunnels = status.proxies.flatMap((proxy) => proxy.tunnels);
@@ -53,7 +53,7 @@ export function sitesOf(status: access.GetStatusResponse): readonly Site[] {
   return [...present, ...absent].toSorted(byName);
 }
 
-/** A site that is gone is shown as gone. */
+/** Builds the entry for an offline site, which stays in the list. */
 function absentSite(name: string, agents: readonly access.KnownAgent[], proxies: number): Site {
   const [last] = agents.toSorted((a, b) => Number(a.absentMs - b.absentMs));
   const time = duration(Number(last?.absentMs ?? 0n));
@@ -72,7 +72,7 @@ function byName(a: { readonly name: string }, b: { readonly name: string }): num
   return a.name.localeCompare(b.name, 'en', { numeric: true });
 }
 
-/** Agents of one site may list different nodes. */
+/** Merges the node lists of a site's agents, which may differ. */
 function nodesOf(tunnels: readonly Pick<access.TunnelStatus, 'nodes'>[]): readonly SiteNode[] {
   const ports = new Map<string, Set<number>>();
   for (const node of tunnels.flatMap(({ nodes }) => nodes)) {
@@ -81,8 +81,8 @@ function nodesOf(tunnels: readonly Pick<access.TunnelStatus, 'nodes'>[]): readon
   return [...ports].map(([name, own]) => ({ name, ports: [...own].toSorted((a, b) => a - b) })).toSorted(byName);
 }
 
-/** The sites with what fits a search: words that must all appear in a site's name, a node's name, or its ports. */
-export function search(sites: readonly Site[], text: string): readonly Site[] {
+/** Filters sites and nodes. Every search word must occur in the site name, the node name or a port. */
+export function filterSites(sites: readonly Site[], text: string): readonly Site[] {
   const words = text
     .toLowerCase()
     .split(/[\s.:]+/)
@@ -90,7 +90,11 @@ export function search(sites: readonly Site[], text: string): readonly Site[] {
   if (words.length === 0) return sites;
   return sites.flatMap((site) => {
     const nodes = site.nodes.filter((node) => {
-      const about = [site.name, node.name, ...node.ports.flatMap((port) => [String(portName(port)), serviceAt(port)])];
+      const about = [
+        site.name,
+        node.name,
+        ...node.ports.flatMap((port) => [String(portName(port)), wellKnownService(port)]),
+      ];
       return words.every((word) => about.some((part) => part.includes(word)));
     });
     const isMeant = words.every((word) => site.name.includes(word));
@@ -127,7 +131,7 @@ const SERVICES: ReadonlyMap<number, string> = new Map([
   [udpPort(5060), 'sip'],
 ]);
 
-/** What usually listens at a port; empty where nothing is usual. */
-export function serviceAt(port: number): string {
+/** Returns the name of the well-known service on a port, or an empty string. */
+export function wellKnownService(port: number): string {
   return SERVICES.get(port) ?? '';
 }

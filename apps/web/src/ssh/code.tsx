@@ -2,17 +2,17 @@ import { useSignal } from '@preact/signals';
 import { useEffect } from 'preact/hooks';
 import { messageOf } from '@xylem/base';
 import { path } from '../route.ts';
-import { ask, session } from '../session.ts';
+import { apiRequest, session } from '../session.ts';
 import { Copyable } from '../ui/copy.tsx';
 import { Screen } from '../ui/screen.tsx';
 
-/** Gives the code that signs in an SSH client of the root proxy that the address names. */
+/** Shows the one-time code that authenticates an SSH client at the root proxy named in the URL. */
 export function SshCodeScreen() {
   const code = useSignal('');
   const problem = useSignal('');
   const [, , proxy = ''] = path.value.split('/');
   useEffect(() => {
-    ask('POST', `/at/${encodeURIComponent(proxy)}/api/link`)
+    apiRequest('POST', `/at/${encodeURIComponent(proxy)}/api/link`)
       .then(async (answer) => (code.value = ((await answer.json()) as { readonly link: string }).link))
       .catch((error: unknown) => (problem.value = messageOf(error)));
   }, [proxy]);

@@ -1,24 +1,24 @@
 import { FitAddon } from '@xterm/addon-fit';
 import { Terminal } from '@xterm/xterm';
-import { LOOK } from './look.ts';
+import { TERMINAL_OPTIONS } from './look.ts';
 
 const SMALLEST_FONT = 5;
 const GREATEST_FONT = 15;
 
-/** A terminal whose size somebody else has decided: all of it is shown, as large as the element allows. Takes no keys. */
+/** A read-only terminal with a fixed number of rows and columns, scaled to fit its element. */
 export class FixedScreen {
   readonly #terminal: Terminal;
   readonly #fit = new FitAddon();
   readonly #observer = new ResizeObserver(() => this.#scale());
 
   constructor(element: HTMLElement, columns: number, rows: number) {
-    this.#terminal = new Terminal({ ...LOOK, cols: columns, rows, disableStdin: true, scrollback: 1_000 });
+    this.#terminal = new Terminal({ ...TERMINAL_OPTIONS, cols: columns, rows, disableStdin: true, scrollback: 1_000 });
     this.#terminal.loadAddon(this.#fit);
     this.#terminal.open(element);
     this.#observer.observe(element);
   }
 
-  /** Resolves when it is drawn. */
+  /** Resolves once the text has been rendered. */
   write(text: string | Uint8Array): Promise<void> {
     return new Promise((resolve) => this.#terminal.write(text, resolve));
   }
@@ -41,7 +41,7 @@ export class FixedScreen {
     const room = this.#fit.proposeDimensions();
     const { cols, rows, options } = this.#terminal;
     if (room === undefined || Number.isNaN(room.cols)) return;
-    const size = (options.fontSize ?? LOOK.fontSize) * Math.min(room.cols / cols, room.rows / rows);
+    const size = (options.fontSize ?? TERMINAL_OPTIONS.fontSize) * Math.min(room.cols / cols, room.rows / rows);
     options.fontSize = Math.min(GREATEST_FONT, Math.max(SMALLEST_FONT, Math.floor(size)));
   }
 }

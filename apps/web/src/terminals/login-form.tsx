@@ -1,18 +1,18 @@
 import { useSignal } from '@preact/signals';
 import { rememberLogin } from './logins.ts';
-import type { Proof } from './tab.ts';
+import type { NodeCredentials } from './tab.ts';
 
 interface LoginFormProps {
   /** `web.berlin:22` */
   readonly address: string;
-  /** The name that is proposed. */
+  /** The suggested account name. */
   readonly login: string;
-  /** Why the last proof was not taken. */
+  /** Why the last credentials were rejected. */
   readonly problem: string;
-  readonly onLogin: (login: string, proof: Proof) => void;
+  readonly onLogin: (login: string, proof: NodeCredentials) => void;
 }
 
-/** Asks by which name and proof the user logs in to a node. Neither is kept but the name. */
+/** Prompts for the account and credentials on a node. Only the account name is remembered. */
 export function LoginForm({ address, login: proposed, problem, onLogin }: LoginFormProps) {
   const isByKey = useSignal(false);
   const username = useSignal(proposed);

@@ -1,6 +1,6 @@
 const KEY = 'login ';
 
-/** The name that the user had on a node the last time; empty for none. */
+/** Returns the account that the user last used on a node, or an empty string. */
 export function lastLogin(address: string): string {
   return localStorage.getItem(KEY + address) ?? '';
 }

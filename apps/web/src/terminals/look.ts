@@ -23,8 +23,8 @@ const THEME = {
   brightWhite: '#f5f7f1',
 };
 
-/** Of every terminal, as xterm.js takes it. */
-export const LOOK = {
+/** The xterm.js options shared by all terminals. */
+export const TERMINAL_OPTIONS = {
   theme: THEME,
   fontFamily: "ui-monospace, 'SF Mono', 'Cascadia Mono', 'DejaVu Sans Mono', monospace",
   fontSize: 13,

@@ -1,46 +1,46 @@
 /**
- * What a browser and a root proxy say to each other about one terminal, over a WebSocket: JSON in text messages. Binary messages are what
- * the user types, and what the shell prints.
+ * The WebSocket protocol of a web terminal. Text messages are the JSON control messages below. Binary messages are terminal
+ * input and output.
  */
 
 export type FromBrowser =
-  /** First, for a new shell or a known one. `login`: the user's name on the node; empty for the one that the policy gives. */
+  /** The first message, for a new or existing session. An empty `login` selects the account from the policy. */
   | { readonly kind: 'start'; readonly login: string; readonly columns: number; readonly rows: number }
-  /** Answer `login`. */
+  /** A response to the `login` message. */
   | { readonly kind: 'password'; readonly password: string }
   | { readonly kind: 'key'; readonly key: string; readonly passphrase: string }
   | { readonly kind: 'size'; readonly columns: number; readonly rows: number }
-  /** The user has closed the terminal: its shell ends. */
+  /** The user closed the terminal, which terminates its shell. */
   | { readonly kind: 'end' }
-  /** Lets other users watch the shell, or no more. */
+  /** Starts or stops sharing the session with viewers. */
   | { readonly kind: 'share'; readonly isShared: boolean }
-  /** So many bytes of output have been drawn. */
+  /** Acknowledges rendered output, for flow control. */
   | { readonly kind: 'drawn'; readonly bytes: number };
 
 export type FromRootProxy =
-  /** The node takes no certificate, and wants a password or a key. `problem`: why what was given before did not do; empty at first. */
+  /** The node requires a password or key. `problem` explains why the previous attempt failed, if there was one. */
   | { readonly kind: 'login'; readonly login: string; readonly problem: string }
-  /** The shell is there. `proxy` keeps it, under this name, also while no browser looks. */
+  /** The session is open. The root proxy keeps it running while no browser is attached. */
   | ({ readonly kind: 'open' } & KeptShell)
-  /** How long a key takes on each leg of its way. */
+  /** Round-trip latency of each hop. */
   | { readonly kind: 'delay'; readonly legs: readonly Leg[] }
-  /** For the shell's user. `code` belongs into the link for others, and is empty while nobody may watch; `watchers` are names. */
+  /** Sent to the session's owner. `code` is part of the sharing link and is empty while sharing is off. */
   | { readonly kind: 'shared'; readonly code: string; readonly watchers: readonly string[] }
-  /** For who watches. `isAnew`: all that is to be seen follows. */
+  /** Sent to viewers. If `isAnew` is set, the full screen content follows. */
   | ({ readonly kind: 'watching'; readonly isAnew: boolean } & WatchedShell)
-  /** The shell, or the way to it, is over. One line for the user. */
+  /** The shell exited or its connection closed. `detail` is shown to the user. */
   | { readonly kind: 'ended'; readonly detail: string }
-  /** The same user has opened the shell elsewhere; it goes on there. */
+  /** The same user attached to the session in another window. */
   | { readonly kind: 'moved' };
 
-/** From the station before, or from the browser. */
+/** One hop, measured from the previous hop or from the browser. */
 export interface Leg {
   readonly to: string;
-  /** There and back. */
+  /** Round-trip time. */
   readonly ms: number;
 }
 
-/** A shell that a root proxy keeps. */
+/** A terminal session that a root proxy holds. */
 export interface KeptShell {
   readonly proxy: string;
   readonly id: string;
@@ -51,7 +51,7 @@ export interface KeptShell {
   readonly ageMs: number;
 }
 
-/** A shell that its user shares. */
+/** A terminal session that its owner shares. */
 export interface WatchedShell {
   readonly user: string;
   readonly login: string;

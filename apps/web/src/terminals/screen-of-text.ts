@@ -1,7 +1,7 @@
 import { FitAddon } from '@xterm/addon-fit';
 import { WebLinksAddon } from '@xterm/addon-web-links';
 import { Terminal } from '@xterm/xterm';
-import { LOOK } from './look.ts';
+import { TERMINAL_OPTIONS } from './look.ts';
 
 Terminal.strings.promptLabel = 'Terminal input. Ctrl+F6 leaves the terminal.';
 
@@ -11,9 +11,9 @@ export interface TextScreenListener {
   titled(title: string): void;
 }
 
-/** The drawn part of a terminal. Loaded when the first one opens. */
+/** The xterm.js view of a terminal. It is loaded when the first terminal opens. */
 export class TextScreen {
-  readonly #terminal = new Terminal({ ...LOOK, scrollback: 10_000, cursorBlink: true });
+  readonly #terminal = new Terminal({ ...TERMINAL_OPTIONS, scrollback: 10_000, cursorBlink: true });
   readonly #fit = new FitAddon();
   readonly #observer = new ResizeObserver(() => this.#fit.fit());
 
@@ -31,7 +31,7 @@ export class TextScreen {
     return { columns: this.#terminal.cols, rows: this.#terminal.rows };
   }
 
-  /** Draws into the element, which has to be on the page, and follows its size. */
+  /** Renders into an element that is attached to the document, and tracks its size. */
   attach(element: HTMLElement): void {
     if (this.#terminal.element === undefined) this.#terminal.open(element);
     else element.append(this.#terminal.element);
@@ -54,7 +54,7 @@ export class TextScreen {
     this.#terminal.dispose();
   }
 
-  /** Shells need the Tab key, so another one leads out of a terminal. */
+  /** Ctrl+F6 moves the focus out of the terminal, because the shell needs the Tab key. */
   #leaves({ type, ctrlKey, key }: KeyboardEvent): boolean {
     const isMeant = ctrlKey && key === 'F6';
     if (isMeant && type === 'keydown') document.querySelector<HTMLElement>('nav [aria-current]')?.focus();

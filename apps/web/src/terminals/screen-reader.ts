@@ -1,14 +1,14 @@
 const KEY = 'screen-reader';
 
 /**
- * Whether terminals are drawn for screen readers, too. Not by default: xterm.js then takes twice as long, and loses text that comes
- * without a key, such as emoji and dictation.
+ * Reports whether screen reader mode is on. It is off by default because it halves the speed of xterm.js and drops input that has
+ * no key event, such as emoji and dictation.
  */
 export function isForScreenReaders(): boolean {
   return localStorage.getItem(KEY) !== null;
 }
 
-/** Terminals that are open are found again. */
+/** Toggles screen reader mode. Open terminals are reattached. */
 export function switchScreenReaders(): void {
   if (isForScreenReaders()) localStorage.removeItem(KEY);
   else localStorage.setItem(KEY, '');

@@ -1,23 +1,23 @@
 import { signal } from '@preact/signals';
-import { atHome } from '../session.ts';
+import { sessionUrl } from '../session.ts';
 import type { FromBrowser, FromRootProxy } from './messages.ts';
 import type { TextScreen } from './screen-of-text.ts';
 
-/** How the user shows the node who they are. */
-export type Proof = Extract<FromBrowser, { readonly kind: 'password' | 'key' }>;
+/** The credentials for logging in to a node. */
+export type NodeCredentials = Extract<FromBrowser, { readonly kind: 'password' | 'key' }>;
 
 export type Phase =
-  /** The user says by which name and proof. */
+  /** Waiting for the user to enter an account and credentials. */
   | { readonly kind: 'asking'; readonly problem: string }
   | { readonly kind: 'connecting' }
   | { readonly kind: 'open' }
-  /** The way to the root proxy is lost; the shell goes on, and is looked for. */
+  /** The connection to the root proxy was lost. The shell keeps running while the tab reconnects. */
   | { readonly kind: 'lost' }
   | { readonly kind: 'moved' }
   | { readonly kind: 'ended'; readonly detail: string };
 
-/** Where a shell is kept while no browser shows it. */
-export interface Place {
+/** Identifies a detached session on its root proxy. */
+export interface SessionLocation {
   readonly proxy: string;
   readonly id: string;
   readonly isRecorded: boolean;
@@ -25,15 +25,15 @@ export interface Place {
 
 const FIRST_RETRY_MS = 300;
 const LONGEST_RETRY_MS = 10_000;
-/** Told in steps, so that fast output costs few messages. */
+/** Output is acknowledged in batches of this size, to limit the number of messages. */
 const DRAWN_STEP_BYTES = 65_536;
-/** A long text that is pasted leaves in pieces, as fast as the node takes it. */
+/** Long pastes are sent in chunks, at the rate that the node accepts them. */
 const PIECE_CHARACTERS = 16_384;
 const MOST_WAITING_BYTES = 262_144;
 const LOOK_AGAIN_MS = 20;
 
-/** Tells the root proxy in steps how much was drawn. */
-export function countDrawn(say: (said: FromBrowser) => void): (bytes: number) => void {
+/** Returns a function that counts rendered bytes and acknowledges them in batches. */
+export function createOutputAcknowledger(say: (said: FromBrowser) => void): (bytes: number) => void {
   let drawn = 0;
   return (bytes) => {
     drawn += bytes;
@@ -45,26 +45,26 @@ export function countDrawn(say: (said: FromBrowser) => void): (bytes: number) =>
 
 type Said<Kind extends FromRootProxy['kind']> = Omit<Extract<FromRootProxy, { readonly kind: Kind }>, 'kind'>;
 
-/** One terminal: what is drawn, and the WebSocket to the shell. */
+/** One terminal tab: its view and its WebSocket. */
 export class Tab {
   readonly address: string;
   readonly phase = signal<Phase>({ kind: 'asking', problem: '' });
   readonly title = signal('');
-  readonly place = signal<Place | undefined>(undefined);
+  readonly place = signal<SessionLocation | undefined>(undefined);
   readonly delay = signal<Said<'delay'> | undefined>(undefined);
   readonly sharing = signal<Said<'shared'>>({ code: '', watchers: [] });
-  /** Opened before this page was: by the page before a reload, or in another browser. */
+  /** True if the session was opened before a reload or in another browser. */
   readonly isFound: boolean;
   login: string;
-  #proof: Proof | undefined;
+  #proof: NodeCredentials | undefined;
   #socket: WebSocket | undefined;
   #screen: TextScreen | undefined;
-  #drawn = countDrawn((said) => this.#say(said));
+  #drawn = createOutputAcknowledger((said) => this.#say(said));
   #retryMs = FIRST_RETRY_MS;
   #sending = Promise.resolve();
 
-  /** @param place Where the shell is kept; undefined for a new one. */
-  constructor(address: string, login: string, place?: Place) {
+  /** @param place The existing session to attach to. Undefined starts a new one. */
+  constructor(address: string, login: string, place?: SessionLocation) {
     this.address = address;
     this.login = login;
     this.place.value = place;
@@ -72,20 +72,20 @@ export class Tab {
     if (place !== undefined) this.phase.value = { kind: 'moved' };
   }
 
-  /** Opens the shell that the tab is for. @param proof Where the node takes no certificate. */
-  async connect(login = this.login, proof?: Proof): Promise<void> {
+  /** Opens the session. `proof` is needed if the node does not accept certificates. */
+  async connect(login = this.login, proof?: NodeCredentials): Promise<void> {
     this.login = login;
     this.#proof = proof;
     await this.#start(`/terminals/open/${this.address}`);
   }
 
-  /** Shows the shell here, wherever it was shown before. */
+  /** Attaches the session to this tab, detaching it from any other window. */
   async resume(): Promise<void> {
     const place = this.place.value;
     if (place !== undefined) await this.#start(`/at/${place.proxy}/terminals/resume/${place.id}`);
   }
 
-  /** A new shell in place of the one that has ended. */
+  /** Starts a new session after the previous one has exited. */
   again(): void {
     this.place.value = undefined;
     void this.connect();
@@ -95,12 +95,12 @@ export class Tab {
     this.#screen?.attach(element);
   }
 
-  /** Lets other users watch, or no more. */
+  /** Starts or stops sharing the session with viewers. */
   share(isShared: boolean): void {
     this.#say({ kind: 'share', isShared });
   }
 
-  /** Ends the shell, if there is one. */
+  /** Terminates the session, if there is one. */
   close(): void {
     const socket = this.#socket;
     this.#socket = undefined;
@@ -112,7 +112,7 @@ export class Tab {
   async #start(path: string): Promise<void> {
     if (this.phase.value.kind !== 'lost') this.phase.value = { kind: 'connecting' };
     this.#screen ??= await this.#makeScreen();
-    const socket = new WebSocket(atHome(path));
+    const socket = new WebSocket(sessionUrl(path));
     this.#socket = socket;
     socket.binaryType = 'arraybuffer';
     socket.onopen = () =>
@@ -147,7 +147,7 @@ export class Tab {
       }
       case 'open':
         this.#retryMs = FIRST_RETRY_MS;
-        this.#drawn = countDrawn((told) => this.#say(told));
+        this.#drawn = createOutputAcknowledger((told) => this.#say(told));
         this.#screen?.clear();
         this.place.value = said;
         this.login = said.login;
@@ -162,7 +162,7 @@ export class Tab {
         this.sharing.value = said;
         return;
       case 'watching':
-        // Only those hear it who watch.
+        // Only viewers receive this message.
         return;
       case 'moved':
         return this.#finish({ kind: 'moved' });

@@ -1,23 +1,23 @@
 import { computed, effect, signal } from '@preact/signals';
-import { askEach } from '../everywhere.ts';
+import { requestFromAllProxies } from '../everywhere.ts';
 import { isLive, proxyNames } from '../live.ts';
-import { go, path } from '../route.ts';
+import { navigate, path } from '../route.ts';
 import { session } from '../session.ts';
 import { lastLogin } from './logins.ts';
 import type { KeptShell } from './messages.ts';
 import { Tab } from './tab.ts';
 
 export const tabs = signal<readonly Tab[]>([]);
-/** undefined: the user chooses a node for the next one. */
-export const current = signal<Tab | undefined>(undefined);
+/** The active tab. Undefined shows the node picker. */
+export const activeTab = signal<Tab | undefined>(undefined);
 
-/** `/terminals/p1/<id>`, so that a reload finds the same shell. */
+/** The session in the URL (`/terminals/p1/<id>`), so that a reload reattaches to it. */
 const addressed = computed(() => {
   const [, screen, proxy, id] = path.value.split('/');
   return screen === 'terminals' && proxy !== undefined && id !== undefined ? { proxy, id } : undefined;
 });
 
-/** A terminal for a node, `web.berlin:22`. */
+/** Opens a terminal to a target such as `web.berlin:22`. */
 export function openTab(address: string): void {
   const tab = new Tab(address, lastLogin(address));
   tabs.value = [...tabs.value, tab];
@@ -26,9 +26,9 @@ export function openTab(address: string): void {
 }
 
 export function select(tab: Tab | undefined): void {
-  current.value = tab;
+  activeTab.value = tab;
   const place = tab?.place.value;
-  go(place === undefined ? '/terminals' : `/terminals/${place.proxy}/${place.id}`);
+  navigate(place === undefined ? '/terminals' : `/terminals/${place.proxy}/${place.id}`);
 }
 
 export function closeTab(tab: Tab): void {
@@ -36,29 +36,29 @@ export function closeTab(tab: Tab): void {
   const left = tabs.value.filter((other) => other !== tab);
   const next = left[Math.min(tabs.value.indexOf(tab), left.length - 1)];
   tabs.value = left;
-  if (current.value === tab) select(next);
+  if (activeTab.value === tab) select(next);
 }
 
-/** Shells that the user has left open: in this browser before a reload, or in another one. */
+/** Finds the sessions that the user left open, before a reload or in another browser. */
 async function findKept(proxies: string): Promise<void> {
-  const told = await askEach<readonly KeptShell[]>(proxies, '/api/terminals');
+  const told = await requestFromAllProxies<readonly KeptShell[]>(proxies, '/api/terminals');
   const known = new Set(tabs.value.map((tab) => tab.place.value?.id));
   const found = told.flatMap(({ answer = [] }) => answer).filter(({ id }) => !known.has(id));
   const more = found.map((shell) => new Tab(shell.address, shell.login, shell));
   tabs.value = [...tabs.value, ...more];
   const wanted = addressed.value;
-  // It is shown as soon as the user comes to the terminals.
-  current.value ??= wanted === undefined ? more.at(-1) : more.find(({ place }) => place.value?.id === wanted.id);
+  // Select a tab now, so that it is visible when the user opens Terminals.
+  activeTab.value ??= wanted === undefined ? more.at(-1) : more.find(({ place }) => place.value?.id === wanted.id);
 }
 
-/** Looks once for each sign-in, as soon as the root proxies are known. */
+/** Searches once per sign-in, as soon as the root proxies are known. */
 effect(() => {
   const proxies = proxyNames.value;
   if (session.value && isLive.value && proxies !== '') void findKept(proxies);
 });
 
-/** The address follows the terminal that is shown, from the moment that its shell has a name. */
+/** Keeps the URL in sync with the active tab once its session has an ID. */
 effect(() => {
-  const place = current.value?.place.value;
-  if (place !== undefined && path.peek() === '/terminals') go(`/terminals/${place.proxy}/${place.id}`);
+  const place = activeTab.value?.place.value;
+  if (place !== undefined && path.peek() === '/terminals') navigate(`/terminals/${place.proxy}/${place.id}`);
 });

@@ -1,21 +1,21 @@
 import { useSignalEffect, useSignal } from '@preact/signals';
 import { useEffect, useRef } from 'preact/hooks';
 import { sites } from '../live.ts';
-import { serviceAt } from '../sites/sites.ts';
+import { wellKnownService } from '../sites/sites.ts';
 import { askToConfirm } from '../ui/confirm.tsx';
 import { Icon } from '../ui/icon.tsx';
-import { Empty, Waiting } from '../ui/screen.tsx';
+import { Empty, LoadingIndicator } from '../ui/screen.tsx';
 import { LoginForm } from './login-form.tsx';
 import { isForScreenReaders, switchScreenReaders } from './screen-reader.ts';
 import type { Tab } from './tab.ts';
-import { closeTab, current, openTab, select, tabs } from './tabs.ts';
+import { closeTab, activeTab, openTab, select, tabs } from './tabs.ts';
 import { Copyable } from '../ui/copy.tsx';
 import { Dialog } from '../ui/dialog.tsx';
 
 export function TerminalsScreen() {
-  const shown = current.value;
+  const shown = activeTab.value;
   useSignalEffect(() => {
-    const name = current.value === undefined ? 'Terminals' : current.value.title.value || current.value.address;
+    const name = activeTab.value === undefined ? 'Terminals' : activeTab.value.title.value || activeTab.value.address;
     document.title = `${name} · Xylem`;
   });
   return (
@@ -75,18 +75,18 @@ async function closeAfterConfirming(tab: Tab, host: string): Promise<void> {
   closeTab(tab);
 }
 
-/** Whether the tab shows what a shell has printed, and no question. */
+/** Reports whether the tab shows terminal output rather than a prompt. */
 function isText(tab: Tab): boolean {
   return ['open', 'lost', 'ended'].includes(tab.phase.value.kind);
 }
 
-/** Nodes that a shell can be opened on. */
+/** Lists the nodes that offer SSH. */
 function Chooser() {
   const known = sites.value;
-  if (known === undefined) return <Waiting what="nodes" />;
+  if (known === undefined) return <LoadingIndicator what="nodes" />;
   const hosts = known.flatMap((site) =>
     site.nodes.flatMap(({ name, ports }) =>
-      ports.filter((port) => serviceAt(port) === 'ssh').map((port) => `${name}.${site.name}:${port}`),
+      ports.filter((port) => wellKnownService(port) === 'ssh').map((port) => `${name}.${site.name}:${port}`),
     ),
   );
   if (hosts.length === 0) {
@@ -115,7 +115,7 @@ function Chooser() {
 function Panel({ tab }: { readonly tab: Tab }) {
   const phase = tab.phase.value;
   useEffect(() => {
-    // A shell that was found is shown as soon as its tab is.
+    // Attach to a recovered session as soon as its tab is shown.
     if (phase.kind === 'moved' && tab.isFound) void tab.resume();
   }, []);
   switch (phase.kind) {
@@ -181,7 +181,7 @@ function Text({ tab, note }: { readonly tab: Tab; readonly note: string }) {
   );
 }
 
-/** How long a key takes, and who else looks at the shell. */
+/** Shows the latency and the viewers of a session. */
 function Status({ tab }: { readonly tab: Tab }) {
   const isOpen = useSignal(false);
   const place = tab.place.value;

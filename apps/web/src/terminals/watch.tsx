@@ -1,12 +1,12 @@
 import { useSignal } from '@preact/signals';
 import { useEffect, useRef } from 'preact/hooks';
 import { path } from '../route.ts';
-import { atHome } from '../session.ts';
+import { sessionUrl } from '../session.ts';
 import type { FixedScreen } from './fixed-screen.ts';
 import type { FromBrowser, FromRootProxy } from './messages.ts';
-import { countDrawn } from './tab.ts';
+import { createOutputAcknowledger } from './tab.ts';
 
-/** Somebody else's shell, as its user sees it: `/watch/p1/<code>`. */
+/** A read-only view of another user's session, at `/watch/p1/<code>`. */
 export function WatchScreen() {
   const [, , proxy, code] = path.value.split('/');
   const element = useRef<HTMLDivElement>(null);
@@ -14,10 +14,10 @@ export function WatchScreen() {
   const note = useSignal('Connecting…');
   useEffect(() => {
     let screen: FixedScreen | undefined;
-    const socket = new WebSocket(atHome(`/at/${proxy}/terminals/watch/${code}`));
+    const socket = new WebSocket(sessionUrl(`/at/${proxy}/terminals/watch/${code}`));
     socket.binaryType = 'arraybuffer';
     const say = (said: FromBrowser): void => socket.send(JSON.stringify(said));
-    const drawn = countDrawn(say);
+    const drawn = createOutputAcknowledger(say);
     const hear = async (said: FromRootProxy): Promise<void> => {
       if (said.kind === 'ended') note.value = said.detail;
       if (said.kind !== 'watching' || element.current === null) return;
@@ -29,7 +29,7 @@ export function WatchScreen() {
       screen.resize(columns, rows);
       if (said.isAnew) screen.clear();
     };
-    // In the order in which it came, also while the screen is loaded.
+    // Chain the messages to keep their order while the terminal code is still loading.
     let heard = Promise.resolve();
     socket.onopen = () => say({ kind: 'start', login: '', columns: 80, rows: 24 });
     socket.onmessage = ({ data }: MessageEvent<ArrayBuffer | string>) => {

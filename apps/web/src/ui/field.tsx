@@ -9,7 +9,7 @@ interface FieldProps {
   readonly autofocus?: boolean;
 }
 
-/** One line to type, which is no prose: a name, an address, a password. */
+/** A single-line input for names, addresses and passwords. */
 export function Field({ label, value, onType, ...rest }: FieldProps) {
   return (
     <label>

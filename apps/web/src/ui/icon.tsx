@@ -1,4 +1,4 @@
-/** Strokes on a grid of 16, in the colour of the text. */
+/** Icon paths on a 16 by 16 grid, stroked in the text colour. */
 const PATHS = {
   sites: 'M2.5 3.5h11v3.5h-11zM2.5 9h11v3.5h-11zM5 5.25h.01M5 10.75h.01',
   mesh: 'M3 3h4v4H3zM9 3h4v4H9zM3 9h4v4H3zM9 9h4v4H9z',
@@ -25,7 +25,7 @@ const PATHS = {
 
 export type IconName = keyof typeof PATHS;
 
-/** Says nothing to screen readers: text beside it, or the button's label, does. */
+/** A decorative icon. It is hidden from screen readers, so it needs adjacent text or a button label. */
 export function Icon({ name }: { readonly name: IconName }) {
   return (
     <svg class="icon" viewBox="0 0 16 16" aria-hidden="true">

@@ -1,10 +1,10 @@
 import { useSignal } from '@preact/signals';
 import type { ComponentType } from 'preact';
 import { useEffect } from 'preact/hooks';
-import { Empty, Waiting } from './screen.tsx';
+import { Empty, LoadingIndicator } from './screen.tsx';
 
-/** A screen of its own file, which browsers load when it is first opened. */
-export function Late({ load }: { readonly load: () => Promise<ComponentType> }) {
+/** Loads a screen's code when it is first opened. */
+export function LazyScreen({ load }: { readonly load: () => Promise<ComponentType> }) {
   const state = useSignal<{ readonly Loaded?: ComponentType; readonly isMissing?: boolean }>({});
   useEffect(() => {
     load()
@@ -20,7 +20,7 @@ export function Late({ load }: { readonly load: () => Promise<ComponentType> }) 
           <p>Reload the page: the root proxy may have been updated.</p>
         </Empty>
       ) : (
-        <Waiting what="the screen" />
+        <LoadingIndicator what="the screen" />
       )}
     </main>
   );

@@ -27,7 +27,7 @@ export function Screen({ title, note, tools, children }: ScreenProps) {
   );
 }
 
-/** What to do where there is nothing yet. */
+/** An empty state with guidance. */
 export function Empty({ title, children }: { readonly title: string; readonly children: ComponentChildren }) {
   return (
     <section class="empty">
@@ -37,8 +37,8 @@ export function Empty({ title, children }: { readonly title: string; readonly ch
   );
 }
 
-/** Holds the place of what is on its way. */
-export function Waiting({ what }: { readonly what: string }) {
+/** A loading placeholder. */
+export function LoadingIndicator({ what }: { readonly what: string }) {
   return (
     <div class="waiting" role="status" aria-label={`Loading ${what}`}>
       <i />

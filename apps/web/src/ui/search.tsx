@@ -2,7 +2,7 @@ import type { Signal } from '@preact/signals';
 import { useEffect, useRef } from 'preact/hooks';
 import { Icon } from './icon.tsx';
 
-/** Filters as the user types. The key `/` leads here from anywhere on the screen. */
+/** A search box that filters as the user types. The `/` key focuses it. */
 export function Search({ label, text }: { readonly label: string; readonly text: Signal<string> }) {
   const input = useRef<HTMLInputElement>(null);
   useEffect(() => {

@@ -1,6 +1,6 @@
 import type { ComponentChildren } from 'preact';
 
-/** The heading of a column. `extra`: left out on narrow screens. `unseen`: for screen readers only. */
+/** A column heading. An `extra` column is hidden on narrow screens, and an `unseen` heading is only for screen readers. */
 type Heading = string | { readonly extra: string } | { readonly unseen: string };
 
 interface TableProps {
