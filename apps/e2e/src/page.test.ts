@@ -143,7 +143,7 @@ describe('a user at a browser', { timeout: 360_000 }, () => {
     await page.getByRole('button', { name: 'Terminal on web.berlin' }).click();
     // The server does not know the root cluster yet, so the user's own key has to do. The name is the one that the policy gives.
     assert.equal(await page.getByLabel('Name on the node').inputValue(), ME);
-    await page.getByText('It is not your Xylem password.').waitFor();
+    await page.getByText('not your Xylem password').waitFor();
     await page.getByRole('button', { name: 'Use a private key' }).click();
     await page.getByLabel('Private key, pasted').fill(userKey);
     await assertAccessible(page, 'logging in to a node');
@@ -265,7 +265,7 @@ describe('a user at a browser', { timeout: 360_000 }, () => {
     await page.route(/\/upload\?.*&at=[1-9]/, (route) => route.abort(), { times: 1 });
     await page.locator('input[type=file]').setInputFiles(large);
     await page.getByRole('link', { name: 'Mesh' }).click();
-    await page.getByText('Interrupted. Goes on by itself…').waitFor();
+    await page.getByText('Interrupted. Resuming automatically…').waitFor();
     await page.goBack();
     await page.getByText('1 of 1 file has arrived').waitFor({ timeout: 60_000 });
     assert.ok(readFileSync(join(folder, 'large.bin')).equals(content));
@@ -353,7 +353,7 @@ describe('a user at a browser', { timeout: 360_000 }, () => {
       const [fetched = ''] = (fetching ?? '').split(' && echo xylem-join');
       const { stdout } = await run('sh', ['-c', `${fetched} && ./xylem --version`], { cwd: deployment.folder });
       assert.match(stdout, /^xylem: OK\n\d+\.\d+/);
-    } else await page.getByText('copying it there is enough').waitFor();
+    } else await page.getByText('Copy it there first').waitFor();
     const line = page.getByText(/^echo xylem-join\.\S+ \| xylem join$/);
     await line.waitFor();
     await page.getByText('Waiting for lisbon…').waitFor();
@@ -398,19 +398,19 @@ describe('a user at a browser', { timeout: 360_000 }, () => {
     await page.getByRole('link', { name: 'Policy' }).click();
     await page.getByLabel('User').fill('carol');
     await page.getByLabel('Node').fill('web.berlin');
-    await press('Ask the policy');
+    await press('Check access');
     await page.getByText('Allowed').waitFor();
     const policy = page.getByRole('textbox', { name: 'Policy' });
     const rule = "  - { name: not-carol, deny: [carol], leaves: ['*'], nodes: [web] }\n";
     await policy.fill(`${POLICY}${rule}  - nonsense\n`);
-    await press('Put in force');
+    await press('Apply policy');
     await page.getByText(/^line \d+/).waitFor();
     await policy.fill(POLICY.replace('apps: {', "apps: { notes.localhost: 'wiki.berlin:80',") + rule);
-    await press('Put in force');
+    await press('Apply policy');
     await page.getByText('Version 1 stays in the history').waitFor();
     await confirm('Replace');
     await page.getByRole('option', { name: /^Version 2, tester/ }).waitFor({ state: 'attached' });
-    await press('Ask the policy');
+    await press('Check access');
     await page.getByText(/rule not-carol denies/).waitFor();
     await assertAccessible(page, 'the policy');
     await page.getByRole('link', { name: 'Sites' }).click();
@@ -420,9 +420,9 @@ describe('a user at a browser', { timeout: 360_000 }, () => {
     await deployment.token('--leaf', 'oslo');
     await page.getByRole('link', { name: 'Machines' }).click();
     await page.getByRole('rowheader', { name: 'proxy/p1' }).waitFor();
-    await page.getByRole('button', { name: /^Take back: / }).click();
-    await confirm('Take back');
-    await page.getByText('Join lines that nobody has used yet').waitFor({ state: 'detached' });
+    await page.getByRole('button', { name: /^Delete: / }).click();
+    await confirm('Delete');
+    await page.getByText('Unused join tokens').waitFor({ state: 'detached' });
     await assertAccessible(page, 'machines');
     await page.getByRole('link', { name: 'Authority' }).click();
     await page.getByText('One root is trusted and signs.').waitFor();

@@ -105,7 +105,7 @@ function Navigation({ session: { user, proxy, isAdmin } }: { readonly session: W
         </>
       )}
       <footer>
-        <p role="status">{isLive.value ? '' : 'Connecting again…'}</p>
+        <p role="status">{isLive.value ? '' : 'Reconnecting…'}</p>
         <a href="/account" title="Your account" aria-current={screen.value === 'account' ? 'page' : undefined}>
           <Icon name="person" />
           <b>{user}</b>

@@ -69,7 +69,7 @@ export async function apiRequest(
 
 async function request(method: 'GET' | 'POST', url: string, body: BodyInit | undefined, until: AbortSignal) {
   return fetch(url, { method, signal: until, ...(body === undefined ? {} : { body }) }).catch(() => {
-    throw new RequestFailedError(0, 'The root proxy does not answer. Check your network, then try again.');
+    throw new RequestFailedError(0, 'Cannot reach the root proxy. Check your network, then try again.');
   });
 }
 
@@ -166,7 +166,7 @@ async function completeSingleSignOn(): Promise<void> {
   sessionStorage.removeItem(state);
   const returned = location.href;
   history.replaceState(undefined, '', '/');
-  if (from === null) throw new RequestFailedError(0, 'Sign in again: this browser did not ask for that.');
+  if (from === null) throw new RequestFailedError(0, 'This sign-in was not started in this browser. Sign in again.');
   await submitCredentials(`/at/${encodeURIComponent(state.split('.')[0] ?? '')}/api/sign-in`, { returned });
   location.replace(from);
 }
@@ -218,11 +218,11 @@ function inStore(mode: IDBTransactionMode, work: (store: IDBObjectStore) => IDBR
   return new Promise((resolve, reject) => {
     const opening = indexedDB.open(DATABASE);
     opening.onupgradeneeded = () => opening.result.createObjectStore(STORE);
-    opening.onerror = () => reject(opening.error ?? new Error('This browser keeps nothing.'));
+    opening.onerror = () => reject(opening.error ?? new Error('Browser storage is unavailable.'));
     opening.onsuccess = () => {
       const database = opening.result;
       const asked = work(database.transaction(STORE, mode).objectStore(STORE));
-      asked.onerror = () => reject(asked.error ?? new Error('This browser keeps nothing.'));
+      asked.onerror = () => reject(asked.error ?? new Error('Browser storage is unavailable.'));
       asked.onsuccess = () => {
         database.close();
         resolve(asked.result);

@@ -99,12 +99,12 @@ export class Pictures {
     await page.getByRole('link', { name: 'Policy' }).click();
     await page.getByLabel('User').fill('carol');
     await page.getByLabel('Node').fill('web.berlin');
-    await this.#press('Ask the policy');
+    await this.#press('Check access');
     await page.getByText(/^(Allowed|Denied)$/).waitFor();
     await this.take('policy');
     const policy = page.getByRole('textbox', { name: 'Policy' });
     await policy.fill(`${await policy.inputValue()}\n# edited\n`);
-    await this.#confirmation('Put in force', 'confirm-policy');
+    await this.#confirmation('Apply policy', 'confirm-policy');
     await this.#confirmation('Undo', 'confirm-discard');
     await page.getByRole('link', { name: 'Machines' }).click();
     await page.getByRole('rowheader', { name: 'proxy/p1' }).waitFor();

@@ -99,7 +99,7 @@ function Approval({ code }: { readonly code: string }) {
 function AddPasskey({ known }: { readonly known: Passkeys }) {
   const isBusy = useSignal(false);
   if (known.question === undefined) {
-    return <p class="dim">Passkeys need a page with a host name: an administrator sets root at the registries.</p>;
+    return <p class="dim">Passkeys require a host name. Ask an administrator to set the registry's root key to one.</p>;
   }
   const press = (): void => {
     isBusy.value = true;
@@ -111,7 +111,7 @@ function AddPasskey({ known }: { readonly known: Passkeys }) {
   };
   return (
     <button type="button" class="main" onClick={press} aria-disabled={isBusy.value}>
-      {isBusy.value ? 'Look at your device…' : 'Add a passkey'}
+      {isBusy.value ? 'Waiting for your device…' : 'Add a passkey'}
     </button>
   );
 }

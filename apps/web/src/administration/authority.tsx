@@ -10,9 +10,9 @@ const authority = new Query(() => call(AdminService.getAuthority, {}));
 
 /** The meaning of each rotation phase, and the effect of the next step. */
 const PHASES: Readonly<Record<string, readonly [meaning: string, next: string]>> = {
-  steady: ['One root is trusted and signs.', 'makes a second root, and lets all trust both'],
-  trusted: ['Both roots are trusted. The old one signs.', 'lets the new one sign'],
-  signing: ['Both roots are trusted. The new one signs.', 'ends the trust in the old one, for good'],
+  steady: ['One root is trusted and signs.', 'creates a second root and distributes both'],
+  trusted: ['Both roots are trusted. The old one signs.', 'makes the new root sign certificates'],
+  signing: ['Both roots are trusted. The new one signs.', 'permanently removes the old root'],
 };
 
 /** Shows the CA and the progress of its rotation. */
@@ -25,7 +25,7 @@ export function AuthorityTab() {
 }
 
 function Phase({ authority: { domain, phase, roots, behind } }: { readonly authority: admin.GetAuthorityResponse }) {
-  const [meaning, next] = PHASES[phase] ?? ['This page does not know this phase.', 'is not known either'];
+  const [meaning, next] = PHASES[phase] ?? ['Unknown rotation phase.', 'is unknown'];
   return (
     <section class="authority">
       <p>
@@ -34,18 +34,18 @@ function Phase({ authority: { domain, phase, roots, behind } }: { readonly autho
       <ul>
         {roots.map(({ fingerprint, state, notAfterMs }) => (
           <li key={fingerprint}>
-            <code>{fingerprint.slice(0, 16)}</code> {state}, ends in {duration(Number(notAfterMs) - Date.now())}
+            <code>{fingerprint.slice(0, 16)}</code> {state}, expires in {duration(Number(notAfterMs) - Date.now())}
           </li>
         ))}
       </ul>
       {behind.length === 0 ? (
-        <State mood="good">Every certificate follows this phase</State>
+        <State mood="good">All certificates are up to date</State>
       ) : (
-        <State mood="partly">{`${behind.length} certificates are behind: ${behind.slice(0, 20).join(', ')}`}</State>
+        <State mood="partly">{`${behind.length} certificates are not yet renewed: ${behind.slice(0, 20).join(', ')}`}</State>
       )}
       <p class="dim">
-        Who holds the root can speak for every machine and user, so a step is made on the machine of a registry only.
-        The next one {next}:
+        The CA key can impersonate any machine or user, so rotation runs only on a registry's host. The next step {next}
+        :
       </p>
       <Copyable label="the command" text="xylem ca rotate" />
       {phase !== 'steady' && <Copyable label="the command for a step back" text="xylem ca rollback" />}

@@ -28,7 +28,7 @@ const MAX_ROWS = 300;
 export function MachinesTab() {
   return (
     <>
-      <QueryResult answer={tokens} what="join lines">
+      <QueryResult answer={tokens} what="join tokens">
         {(open) => open.length > 0 && <Tokens open={open} />}
       </QueryResult>
       <div class="remark">
@@ -69,7 +69,7 @@ function Identity({ record: { identity, state, detail, notAfterMs } }: { readonl
     <tr>
       <th scope="row">{identity}</th>
       <td>{state === 'active' ? <span class="dim">active</span> : <State mood="bad">{`${state} ${detail}`}</State>}</td>
-      <td class="dim extra">{leftMs > 0 ? `ends in ${duration(leftMs)}` : `ended ${duration(-leftMs)} ago`}</td>
+      <td class="dim extra">{leftMs > 0 ? `expires in ${duration(leftMs)}` : `expired ${duration(-leftMs)} ago`}</td>
       <td>{state === 'active' && <ConfirmButton confirmation={confirmation} name={identity} act={revoke} />}</td>
     </tr>
   );
@@ -84,7 +84,7 @@ function Tokens({ open }: { readonly open: readonly admin.Token[] }) {
   return (
     <section class="card">
       <header>
-        <h2>Join lines that nobody has used yet</h2>
+        <h2>Unused join tokens</h2>
       </header>
       <ul class="rows">
         {open.map(({ fingerprint, role, leaf, name, createdBy, expiresAtMs }) => (
@@ -92,12 +92,12 @@ function Tokens({ open }: { readonly open: readonly admin.Token[] }) {
             <b>{fingerprint}</b>
             <span class="ports">
               {`${ROLES[role] ?? ''} ${[leaf, name].filter((part) => part !== '').join('/')}, by ${createdBy.replace(/^user\//, '')}, `}
-              {`ends in ${duration(Math.max(0, Number(expiresAtMs) - Date.now()))}`}
+              {`expires in ${duration(Math.max(0, Number(expiresAtMs) - Date.now()))}`}
             </span>
             <ConfirmButton
               confirmation={{
-                title: `Take back join token ${fingerprint}?`,
-                verb: 'Take back',
+                title: `Delete join token ${fingerprint}?`,
+                verb: 'Delete',
                 consequences: [
                   'No machine can join with this token any more. Machines that have already joined are not affected.',
                 ],

@@ -115,7 +115,7 @@ function Editor({ known: { inForce, versions } }: { readonly known: Known }) {
           Undo
         </button>
         <button type="submit" class="main" disabled={draft.value === undefined}>
-          Put in force
+          Apply policy
         </button>
       </footer>
     </form>
@@ -148,7 +148,7 @@ function AccessCheck() {
         void check();
       }}
     >
-      <h2>Who may reach what?</h2>
+      <h2>Test the policy</h2>
       <Field label="User" value={user.value} onType={(typed) => (user.value = typed)} required />
       <Field
         label="Node"
@@ -158,7 +158,7 @@ function AccessCheck() {
         required
       />
       <footer>
-        <button type="submit">Ask the policy</button>
+        <button type="submit">Check access</button>
       </footer>
       <div role="status">
         <Verdict verdict={verdict.value} />

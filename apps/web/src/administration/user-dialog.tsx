@@ -108,7 +108,7 @@ function Fields({ known: { isNew, name, groups, sshKeys, isDisabled }, password,
         autocomplete="new-password"
       />
       <label>
-        Public SSH keys, one a line
+        SSH public keys, one per line
         <textarea
           rows={3}
           value={sshKeys}
@@ -124,7 +124,7 @@ function Fields({ known: { isNew, name, groups, sshKeys, isDisabled }, password,
             checked={isDisabled}
             onChange={({ currentTarget }) => set({ isDisabled: currentTarget.checked })}
           />
-          Locked out: what the user has open ends at once
+          Locked out: closes the user's connections immediately
         </label>
       )}
     </>
@@ -153,7 +153,7 @@ interface AddedProps {
 function Added({ name, command, warnings, onClose }: AddedProps) {
   return (
     <Dialog title={`${name} is added`} onClose={onClose}>
-      <p class="dim">The user can sign in at this page now. For the command line, send this:</p>
+      <p class="dim">The user can now sign in to the web UI. For the CLI, send them this command:</p>
       <Copyable label="the command" text={command} />
       {warnings.map((warning) => (
         <State key={warning} mood="partly">

@@ -26,7 +26,7 @@ export function UsersTab() {
   return (
     <>
       <p class="remark">
-        The policy says what users and groups may reach.
+        The policy controls what users and groups can access.
         <button type="button" class="main end" onClick={() => (draft.value = NOBODY)}>
           <Icon name="plus" />
           Add a user

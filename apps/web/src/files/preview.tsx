@@ -22,7 +22,8 @@ export function Preview({ name, url, onClose }: PreviewProps) {
     readText(url, gone.signal).then(
       (read) => {
         text.value = read?.text;
-        note.value = read === undefined ? 'This is no text.' : read.isWhole ? '' : 'Only the beginning is shown.';
+        note.value =
+          read === undefined ? 'This is not a text file.' : read.isWhole ? '' : 'Only the beginning is shown.';
       },
       (error: unknown) => (note.value = messageOf(error)),
     );

@@ -40,7 +40,7 @@ export function UploadStatus() {
 }
 
 function stateOf({ files, done, bytes, sent, moved, movingSinceMs, isWaiting }: Progress): string {
-  if (isWaiting) return 'Interrupted. Goes on by itself…';
+  if (isWaiting) return 'Interrupted. Resuming automatically…';
   const which = files === 1 ? 'Sending' : `Sending ${done + 1} of ${files}`;
   const rate = (moved * MS_PER_SECOND) / (performance.now() - movingSinceMs);
   if (moved === 0) return `${which}: ${formatSize(bytes)}`;

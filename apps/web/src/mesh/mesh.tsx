@@ -36,7 +36,7 @@ function Whole({ matrix: { complete, leaves, proxies } }: { readonly matrix: Mat
     return (
       <State mood="bad">{away.length === 1 ? `${first.name} is offline` : `${away.length} sites are offline`}</State>
     );
-  return <State mood="partly">{gaps === 1 ? 'One way is missing' : `${gaps} ways are missing`}</State>;
+  return <State mood="partly">{gaps === 1 ? 'One tunnel is missing' : `${gaps} tunnels are missing`}</State>;
 }
 
 function Grid({ matrix: { leaves, proxies } }: { readonly matrix: Matrix }) {
@@ -178,7 +178,7 @@ const LOOK: Readonly<Record<CellState, { readonly word: string; readonly mood: S
   seeking: { word: 'Looking for it', mood: 'partly' },
   backoff: { word: 'Tries again', mood: 'bad' },
   gone: { word: 'Gone', mood: 'none' },
-  unknown: { word: 'Not heard of it', mood: 'none' },
+  unknown: { word: 'Not discovered', mood: 'none' },
 };
 
 /** Describes an agent's state at one root proxy, one sentence per fact. */
@@ -189,12 +189,12 @@ function describeCell({ leaf, unclaimed }: LeafRows, cell: Cell): readonly strin
     meaning(state, agent, proxy, leaf, since),
     via === ''
       ? ''
-      : `The tunnel runs by way of ${via}, which the load balancer chose; ${agent} replaces it by a direct one when it can.`,
+      : `The tunnel is relayed through ${via}, which the load balancer chose. ${agent} switches to a direct tunnel when it can.`,
     why === '' ? '' : `${agent} says: ${why}.`,
     openConnections === 0
       ? ''
       : `It carries ${openConnections} open ${openConnections === 1 ? 'connection' : 'connections'}.`,
-    unclaimed.includes(proxy) ? `Users who come to ${proxy} still reach ${leaf}, by way of another root proxy.` : '',
+    unclaimed.includes(proxy) ? `Users connected to ${proxy} still reach ${leaf} through another root proxy.` : '',
   ].filter((sentence) => sentence !== '');
 }
 
@@ -206,14 +206,14 @@ function meaning(state: CellState, agent: string, proxy: string, leaf: string, s
     case 'standby':
       return `${agent} has had a tunnel to ${proxy}${since}, and takes over when the agent that serves ${leaf} there is lost.`;
     case 'draining':
-      return `${agent} finishes what is open at ${proxy}, and takes nothing new.`;
+      return `${agent} is draining at ${proxy} and accepts no new connections.`;
     case 'seeking':
-      return `${agent} has heard of ${proxy} and dials until the load balancer leads there.`;
+      return `${agent} has discovered ${proxy} and is connecting to it.`;
     case 'backoff':
-      return `${agent} did not get through to ${proxy}, and tries again by itself.`;
+      return `${agent} could not connect to ${proxy} and will retry.`;
     case 'gone':
       return `${proxy} has left the root cluster.`;
     case 'unknown':
-      return `${agent} has not heard of ${proxy} yet; the next message from any root proxy tells it.`;
+      return `${agent} has not discovered ${proxy} yet. It will with the next membership update.`;
   }
 }

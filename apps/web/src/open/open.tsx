@@ -42,7 +42,7 @@ async function open(host: string, wanted: string): Promise<void> {
   const earlier = Number(sessionStorage.getItem(key));
   if (Date.now() - earlier < AT_ONCE_MS) {
     sessionStorage.removeItem(key);
-    throw new Error('Your browser keeps no cookie for this address. Allow cookies for it, then try again.');
+    throw new Error('Your browser blocks cookies for this address. Allow cookies for it, then try again.');
   }
   const answer = await apiRequest('POST', '/api/app', JSON.stringify({ host }));
   const { pass } = (await answer.json()) as { readonly pass: string };

@@ -35,7 +35,7 @@ export function RecordingsScreen() {
   const shown = all.filter((recording) => about(recording).includes(text) || recordingMatches.value.has(recording.id));
   return (
     <Screen title="Recordings" note={<Note />} tools={<Search label="Search names and output" text={recordingQuery} />}>
-      {id !== undefined && <p class="more">That recording is not there any more.</p>}
+      {id !== undefined && <p class="more">That recording no longer exists.</p>}
       {shown.length > 0 && <List recordings={shown} />}
       {shown.length === 0 && (all.length === 0 ? <None /> : <NotFound />)}
     </Screen>
@@ -49,10 +49,10 @@ function about({ user, login, address }: Recording): string {
 function Note() {
   const quiet = matrix.value?.proxies.filter(({ silence }) => silence !== '').map(({ proxy }) => proxy) ?? [];
   const missing = [...new Set([...quiet, ...unreachableProxies.value])];
-  if (missing.length > 0) return <>Without those of {missing.join(', ')}, which does not answer</>;
+  if (missing.length > 0) return <>Missing recordings from unreachable root proxies: {missing.join(', ')}</>;
   if (recordingSearchState.value === 'busy') return <span role="status">Searching…</span>;
   if (recordingSearchState.value === 'cut')
-    return <span role="status">The oldest were not searched; ask for something rarer</span>;
+    return <span role="status">Older recordings were not searched. Use a more specific search.</span>;
   return null;
 }
 

@@ -69,14 +69,14 @@ function Line({ site, line, onClose }: LineProps) {
   }, []);
   return (
     <Dialog title={`Add ${site}`} onClose={onClose}>
-      <p class="dim">Run this on a machine at {site} that reaches its servers. The line works once, within an hour.</p>
+      <p class="dim">
+        Run this on a machine at {site} that reaches its servers. The command works once and expires in an hour.
+      </p>
       <Copyable label="the line" text={`echo ${line} | xylem join`} />
-      {program.value === null && (
-        <p class="dim">The machine needs xylem, which is one file: copying it there is enough.</p>
-      )}
+      {program.value === null && <p class="dim">The machine needs the xylem executable. Copy it there first.</p>}
       {program.value && (
         <>
-          <p class="dim">Where there is no xylem yet ({program.value.platform}):</p>
+          <p class="dim">If xylem is not installed yet ({program.value.platform}):</p>
           <Copyable
             label="the line that fetches xylem"
             text={`${fetching(program.value)} && echo ${line} | ./xylem join`}

@@ -68,8 +68,8 @@ function List({ all, found }: { readonly all: readonly Site[]; readonly found: r
     return (
       <Empty title="No site is connected yet">
         <p>
-          A site is a network whose servers you want to reach. One pasted line on one of its machines connects it
-          {session.value?.isAdmin ? '.' : '; ask an administrator for that line.'}
+          A site is a network whose servers you want to reach. Connect it by running one command on one of its machines
+          {session.value?.isAdmin ? '.' : '; ask an administrator for the command.'}
         </p>
         {session.value?.isAdmin && <AddButton />}
       </Empty>

@@ -60,10 +60,13 @@ function absentSite(name: string, agents: readonly access.KnownAgent[], proxies:
   const { lastProxy = '', detail = '', agent = '' } = last ?? {};
   const absence =
     lastProxy === ''
-      ? { state: 'Never connected', detail: `Agent ${agent} joined ${time} ago. Is it running, and may it dial out?` }
+      ? {
+          state: 'Never connected',
+          detail: `Agent ${agent} joined ${time} ago. Check that it is running and can make outbound connections.`,
+        }
       : {
           state: `Offline for ${time}`,
-          detail: `Last seen at ${lastProxy}${detail === '' ? '' : `: ${detail}`}. It comes back by itself.`,
+          detail: `Last seen at ${lastProxy}${detail === '' ? '' : `: ${detail}`}. It reconnects automatically.`,
         };
   return { name, agents: agents.length, held: 0, proxies, openConnections: 0, nodes: nodesOf(agents), absence };
 }

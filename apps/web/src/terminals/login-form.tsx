@@ -31,9 +31,7 @@ export function LoginForm({ address, login: proposed, problem, onLogin }: LoginF
   return (
     <form class="question" onSubmit={submit}>
       <h2>Log in to {address.replace(/:22$/, '')}</h2>
-      <p class="dim">
-        The node wants an account of its own, and that account's password or key. It is not your Xylem password.
-      </p>
+      <p class="dim">Enter an account on this node and its password or key, not your Xylem password.</p>
       <label>
         Name on the node
         <input

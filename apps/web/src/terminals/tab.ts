@@ -179,7 +179,10 @@ export class Tab {
   #lost(reason: string): void {
     this.#socket = undefined;
     if (this.place.value === undefined) {
-      this.phase.value = { kind: 'asking', problem: reason === '' ? 'The root proxy went away. Try again.' : reason };
+      this.phase.value = {
+        kind: 'asking',
+        problem: reason === '' ? 'The connection to the root proxy was lost. Try again.' : reason,
+      };
       return;
     }
     this.phase.value = { kind: 'lost' };

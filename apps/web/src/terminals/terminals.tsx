@@ -147,7 +147,7 @@ function Panel({ tab }: { readonly tab: Tab }) {
 }
 
 function noteOf(phase: Tab['phase']['value']): string {
-  if (phase.kind === 'lost') return 'Connection lost. The shell goes on; looking for it…';
+  if (phase.kind === 'lost') return 'Connection lost. The shell is still running. Reconnecting…';
   return phase.kind === 'ended' ? phase.detail : '';
 }
 
@@ -199,9 +199,9 @@ function Status({ tab }: { readonly tab: Tab }) {
   const label = watchers.length > 0 ? `${watchers.join(', ')} watching` : code === '' ? 'Share' : 'Shared';
   return (
     <div class="status">
-      {place.isRecorded && <span title="The policy wants the shells of this node recorded">Recorded</span>}
+      {place.isRecorded && <span title="The policy requires session recording on this node">Recorded</span>}
       {delay.value !== undefined && (
-        <p title="How long a key takes there and back, leg by leg: to the root proxy, to the agent, to the node">
+        <p title="Round-trip time of each hop: to the root proxy, the agent and the node">
           {delay.value.legs.map(({ to, ms }, index) => (
             <>
               {index > 0 && <i> › </i>}
