@@ -1,6 +1,8 @@
 import { writeSync } from 'node:fs';
 import { VERSION } from '@xylem/service/version';
-import { SERVICES, startService } from './services.ts';
+import { clearProgress } from './terminal/progress.ts';
+import { SERVICES, startService } from './host/services.ts';
+import { canRedraw } from './terminal/terminal.ts';
 
 void run(process.argv.slice(2));
 
@@ -9,14 +11,14 @@ async function run([command = '', ...rest]: readonly string[]): Promise<void> {
   if (command === '--version') return print(`${VERSION}\n`);
   // `xylem root-proxy join` and `xylem registry join` are CLI commands; all other arguments go to the service.
   if (SERVICES.has(command) && (rest[0] !== 'join' || command === 'leaf-agent')) return startService(command, rest);
-  const [{ createProgram, explain }, { canRedraw }] = await Promise.all([
-    import('./program.ts'),
-    import('./config.ts'),
-  ]);
+  const { createProgram, explain } = await import('./commands/program.ts');
   try {
     await createProgram({
       out: print,
-      note: (text) => process.stderr.write(text),
+      note(text) {
+        clearProgress();
+        process.stderr.write(text);
+      },
       color: process.env['NO_COLOR'] === undefined && canRedraw(1),
       // process.stdout is opened by its first use: `connect` has standard output for itself.
       get rows() {
@@ -34,6 +36,7 @@ async function run([command = '', ...rest]: readonly string[]): Promise<void> {
 
 /** Not before there is something to say: `connect` has standard output for itself. */
 function print(text: string): void {
+  clearProgress();
   if (process.stdout.listenerCount('error') === 0) process.stdout.on('error', unwritable);
   process.stdout.write(text);
 }

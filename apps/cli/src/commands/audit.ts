@@ -2,18 +2,18 @@ import { printable } from '@xylem/base';
 import { AuditError, verifyAudit } from '@xylem/trust/audit';
 import type { AuditReport } from '@xylem/trust/audit';
 import type { Command } from 'commander';
-import { CommandError, STATUS } from '../exit.ts';
-import type { Terminal } from '../options.ts';
+import { CommandError, STATUS } from '../terminal/exit.ts';
+import type { Terminal } from '../terminal/terminal.ts';
 
 export function addAuditCommands(program: Command, terminal: Terminal): void {
   program
     .command('audit')
-    .description('check the audit files of registries, root proxies and leaf agents')
+    .description('verify the audit logs of registries, root proxies and leaf agents')
     .helpCommand(false)
     .command('verify <file...>')
-    .description('verify the hash chain through the files of one service, oldest first')
-    .option('--expect <chain>', 'hash of an earlier head that must occur in the files')
-    .option('--json', 'as JSON')
+    .description('verify the hash chain of one service; list its audit files oldest first')
+    .option('--expect <chain>', 'require the chain to contain this previously recorded head hash')
+    .option('--json', 'print as JSON')
     .action(async (files: readonly string[], options: { json?: boolean; expect?: string }) => {
       const report = await verifyAudit(files, options.expect?.trim().toLowerCase()).catch((error: unknown) => {
         throw error instanceof AuditError ? new CommandError(STATUS.usage, error.message, { cause: error }) : error;

@@ -4,8 +4,8 @@ import { mkdtempSync, readFileSync, readdirSync, rmSync, writeFileSync } from 'n
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import { keepNames } from '../names.ts';
-import { createProgram } from '../program.ts';
+import { keepNames } from '../client/name-cache.ts';
+import { createProgram } from './program.ts';
 import { SHELLS, completionScript } from './completion.ts';
 
 const INVALID = ['$(touch ran).x', '`touch ran`.x', 'a.b;touch ran', '${HOME}.x', '*', '{a,b}.x', '-x.y', 'a.b\0c'];

@@ -1,4 +1,6 @@
+import { Argument } from 'commander';
 import type { Command } from 'commander';
+import type { Terminal } from '../terminal/terminal.ts';
 
 export const SHELLS = ['bash', 'zsh', 'fish'] as const;
 export type Shell = (typeof SHELLS)[number];
@@ -54,7 +56,7 @@ function entryOf(command: Command): Entry {
   const own = visibleCommands(command).map((sub) => sub.name());
   const options = command.options.flatMap(({ long, hidden }) => (hidden ? [] : (long ?? [])));
   const operands = [command, ...command.commands].flatMap(({ registeredArguments }) => registeredArguments);
-  const takesNodes = operands.some((argument) => argument.name().includes('node.leaf'));
+  const takesNodes = operands.some((argument) => argument.name().includes('node.site'));
   return { name: command.name(), words: [...own, ...options, '--help'], takesNodes };
 }
 
@@ -85,4 +87,13 @@ complete -c xylem -f
 complete -c xylem -n __fish_use_subcommand -a '${entries.map(({ name }) => name).join(' ')}'
 ${lines.join('\n')}
 `;
+}
+
+/** Registers `xylem completion`. */
+export function addCompletionCommand(program: Command, terminal: Terminal): void {
+  program
+    .command('completion')
+    .description('print a shell completion script; load it with: source <(xylem completion bash)')
+    .addArgument(new Argument('<shell>', 'shell to print the script for').choices(SHELLS))
+    .action((shell: Shell) => terminal.out(completionScript(shell, program)));
 }

@@ -1,20 +1,22 @@
+import { once } from 'node:events';
 import { constants } from 'node:os';
 import type { Duplex } from 'node:stream';
+import { addressOf, isUdp, printable } from '@xylem/base';
 import type { Target } from '@xylem/base';
 import type { Connection } from '@xylem/connection';
-import { addressOf, isUdp, parseTarget, printable } from '@xylem/base';
-import { Dialler, SIGNALS } from '../dialler.ts';
-import type { ClientConfig } from '../config.ts';
-import { CommandError, STATUS } from '../exit.ts';
+import type { Command } from 'commander';
+import { loadClientConfig, sshWrapperPid } from '../client/config.ts';
+import type { ClientConfig } from '../client/config.ts';
+import { Dialler, SIGNALS } from '../client/dialler.ts';
+import { CommandError, STATUS } from '../terminal/exit.ts';
+import { addClientCommand, flagsOf } from './options.ts';
+import { readTarget } from '../terminal/parse-target.ts';
+import { StdioDuplex } from '../terminal/stdio.ts';
+import type { Terminal } from '../terminal/terminal.ts';
+import { DIAL_FAILED_SIGNAL, keepHostKey } from './ssh.ts';
 
 const LAST_WORDS_MS = 1_000;
-
-/** Reads `<node>.<leaf>[:port]`. Throws a CommandError with the remedy. */
-export function readTarget(text: string): Target {
-  const parsed = parseTarget(text, 'optional');
-  if (parsed.ok) return parsed.target;
-  throw new CommandError(STATUS.usage, parsed.problem);
-}
+const SSH_EXIT_TIMEOUT_MS = 2_000;
 
 /**
  * Carries `socket` to the node and resolves when both directions have ended in order. Rejects with a CommandError when the
@@ -33,7 +35,12 @@ export async function connectTo(
     throw new CommandError(STATUS.usage, `xylem connect carries no datagrams; use xylem forward ${addressOf(target)}`);
   const dialler = new Dialler(config, note);
   try {
-    const connection = dialler.carry(await dialler.dial(target, takeHostKey), socket);
+    const dialled = await dialler.dial(target, takeHostKey).catch((error: unknown) => {
+      const wrapperPid = takeHostKey === undefined ? undefined : sshWrapperPid();
+      if (wrapperPid === undefined || !(error instanceof CommandError)) throw error;
+      return stopSsh(wrapperPid, error, socket, note);
+    });
+    const connection = dialler.carry(dialled, socket);
     const release = onSignal(connection);
     const end = await connection.closed;
     release();
@@ -66,4 +73,40 @@ function onSignal(connection: Connection): () => void {
     return () => process.off(signal, listener);
   });
   return () => listeners.forEach((off) => off());
+}
+
+/** Registers `xylem connect`. */
+export function addConnectCommand(program: Command, terminal: Terminal): void {
+  addClientCommand(
+    program,
+    'connect <node.site[:port]>',
+    'connect standard input and output to a node, for example as an SSH ProxyCommand',
+  )
+    .option('--ssh', "also save the node's SSH host key for ssh to verify (used by xylem ssh-config)")
+    .action(async (address: string, options: { ssh?: boolean }, self: Command) => {
+      const [target, config] = [readTarget(address), loadClientConfig(flagsOf(self))];
+      const note = (text: string): void => terminal.note(text);
+      const onHostKey = options.ssh === true ? (key: Buffer): void => keepHostKey(config, address, key) : undefined;
+      await connectTo(config, target, new StdioDuplex(), note, onHostKey);
+    });
+}
+
+/**
+ * Prints a dial failure and has `xylem ssh` stop ssh. Standard output stays open until ssh has exited, because ssh would
+ * otherwise follow the message with its own complaints about the closed connection.
+ */
+async function stopSsh(
+  wrapperPid: number,
+  error: CommandError,
+  socket: Duplex,
+  note: (text: string) => void,
+): Promise<never> {
+  note(`xylem: ${error.message}\n`);
+  try {
+    process.kill(wrapperPid, DIAL_FAILED_SIGNAL);
+    await once(socket.resume(), 'end', { signal: AbortSignal.timeout(SSH_EXIT_TIMEOUT_MS) });
+  } catch {
+    // The wrapper is gone or did not react. Exiting closes the connection, which also stops ssh.
+  }
+  throw new CommandError(error.status, '', { cause: error });
 }

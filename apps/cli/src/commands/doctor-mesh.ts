@@ -3,8 +3,8 @@ import { NO_LEAVES, buildMatrix, duration, explainUnclaimed } from '@xylem/statu
 import type { Matrix } from '@xylem/status';
 import type { access } from '@xylem/wire/access';
 import { checkClocks } from './doctor-clocks.ts';
-import type { Finding } from './doctor.ts';
 import { writeFindings } from './doctor-writes.ts';
+import type { Finding } from './doctor-finding.ts';
 
 type Found = (finding: Finding) => void;
 

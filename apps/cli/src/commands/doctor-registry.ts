@@ -2,10 +2,10 @@ import { printable } from '@xylem/base';
 import { duration } from '@xylem/status';
 import { AdminService } from '@xylem/wire/admin';
 import type { admin } from '@xylem/wire/admin';
-import { hasExternalCa } from '../admin-client.ts';
-import type { Registry } from '../admin-client.ts';
-import { fetchIdentities } from '../admin-lists.ts';
-import type { Finding } from './doctor.ts';
+import { hasExternalCa } from '../client/admin-client.ts';
+import type { Registry } from '../client/admin-client.ts';
+import { fetchIdentities } from '../client/admin-lists.ts';
+import type { Finding } from './doctor-finding.ts';
 
 /** Services renew at half of a certificate's lifetime, so two thirds means that renewal is failing. */
 const OVERDUE_SHARE = 2 / 3;

@@ -1,6 +1,6 @@
 import { printable } from '@xylem/base';
 import type { access } from '@xylem/wire/access';
-import type { Finding } from './doctor.ts';
+import type { Finding } from './doctor-finding.ts';
 
 const CONSEQUENCE = 'until then logins, joins, renewals and revocations fail';
 

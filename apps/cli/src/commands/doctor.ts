@@ -1,24 +1,25 @@
 import { X509Certificate } from 'node:crypto';
 import { printable } from '@xylem/base';
+import { StatusError, GrpcChannel } from '@xylem/grpc';
+import { ConnectError } from '@xylem/net';
+import { duration } from '@xylem/status';
+import { KeyFileError, describeIdentity, fileTlsSource, parseIdentity, readOwnUris } from '@xylem/trust/pki';
+import type { FileTlsSource } from '@xylem/trust/pki';
 import { MAX_ANSWER_BYTES } from '@xylem/wire';
 import { AccessService } from '@xylem/wire/access';
 import type { access } from '@xylem/wire/access';
-import { ConnectError } from '@xylem/net';
-import { StatusError, GrpcChannel } from '@xylem/grpc';
-import { KeyFileError, describeIdentity, fileTlsSource, parseIdentity, readOwnUris } from '@xylem/trust/pki';
-import type { FileTlsSource } from '@xylem/trust/pki';
-import { duration } from '@xylem/status';
-import { identityFiles, remedyOf, proxyTo } from '../client.ts';
-import type { ClientConfig } from '../config.ts';
-import { refusal } from '../status-error.ts';
+import type { Command } from 'commander';
+import { withRegistry } from '../client/admin-client.ts';
+import { identityFiles, remedyOf, proxyTo } from '../client/root-proxy-client.ts';
+import { loadClientConfig } from '../client/config.ts';
+import type { ClientConfig } from '../client/config.ts';
+import { CommandError, STATUS } from '../terminal/exit.ts';
+import { addClientCommand, adminFlags, flagsOf, withAdminOptions } from './options.ts';
+import { refusal } from '../client/status-error.ts';
+import type { Terminal } from '../terminal/terminal.ts';
 import { diagnoseMesh } from './doctor-mesh.ts';
-
-/** One line of `xylem doctor`. */
-export interface Finding {
-  readonly state: 'ok' | 'warn' | 'fail';
-  readonly what: string;
-  readonly text: string;
-}
+import { diagnoseRegistry } from './doctor-registry.ts';
+import type { Finding } from './doctor-finding.ts';
 
 /** A user notices an hour before, a certificate of 90 days a week before. */
 const EXPIRY_WARNING_RATIO = 0.1;
@@ -157,4 +158,28 @@ async function checkBalancer(
   if (failures.length === 0) return found({ state: 'ok', what, text: `${attempts} connections reached ${names}` });
   const text = `${failures.length} of ${attempts} connections failed (${printable(failures[0] ?? '')}), the others reached ${names}; does it check its root proxies?`;
   found({ state: 'warn', what, text });
+}
+
+/** Registers `xylem doctor`. */
+export function addDoctorCommand(program: Command, terminal: Terminal): void {
+  withAdminOptions(addClientCommand(program, 'doctor', 'diagnose connectivity and configuration problems'))
+    .addHelpText(
+      'after',
+      '\nWith --admin-dir, checks the registry instead: revocations, overdue renewals and CA rotation.',
+    )
+    .action(async (_: unknown, self: Command) => {
+      let failures = 0;
+      const found = (finding: Finding): void => {
+        if (finding.state === 'fail') failures += 1;
+        terminal.out(findingLine(finding));
+      };
+      const admin = adminFlags(self);
+      if (admin.adminDir === undefined) await diagnose(loadClientConfig(flagsOf(self)), Date.now(), found);
+      else await withRegistry(admin, (registry) => diagnoseRegistry(registry, Date.now(), found));
+      if (failures > 0) throw new CommandError(STATUS.failed, `${failures} of the checks failed`);
+    });
+}
+
+function findingLine({ state, what, text }: Finding): string {
+  return `${state.padEnd(4)}  ${what}: ${text}\n`;
 }

@@ -5,15 +5,20 @@ import { messageOf, addressOf, isUdp, printable } from '@xylem/base';
 import type { Target } from '@xylem/base';
 import { DatagramSide, resetSocket } from '@xylem/connection';
 import { expandHome } from '@xylem/trust/pki';
-import { Dialler } from '../dialler.ts';
-import type { ClientConfig } from '../config.ts';
-import { CommandError, STATUS } from '../exit.ts';
-import { LOOPBACK, listenAtFile, listenForDatagrams, listenLocally } from '../local-port.ts';
-import type { LocalEnd } from '../local-port.ts';
-import type { LocalUsers } from '../local-users.ts';
-import type { Terminal } from '../options.ts';
-import { Pending } from '../pending.ts';
-import { readTarget } from './connect.ts';
+import type { Command } from 'commander';
+import { loadClientConfig } from '../client/config.ts';
+import type { ClientConfig } from '../client/config.ts';
+import { Dialler } from '../client/dialler.ts';
+import { CommandError, STATUS } from '../terminal/exit.ts';
+import { LOOPBACK, listenAtFile, listenForDatagrams, listenLocally } from '../local/local-port.ts';
+import type { LocalEnd } from '../local/local-port.ts';
+import { LocalUsers, readLocalUsers } from '../local/local-users.ts';
+import { addClientCommand, flagsOf } from './options.ts';
+import { readTarget } from '../terminal/parse-target.ts';
+import { Pending } from '../local/pending-tasks.ts';
+import type { Terminal } from '../terminal/terminal.ts';
+import { LOCAL_USERS, LOCAL_USERS_HELP } from './local-port-options.ts';
+import type { LocalPortFlags } from './local-port-options.ts';
 
 export interface Forward {
   /** A port, 0 for a free one; or the path of a socket file. */
@@ -132,4 +137,30 @@ async function run([command = '', ...args]: readonly string[]): Promise<number> 
   } finally {
     process.off('SIGINT', ignore).off('SIGTERM', pass).off('SIGHUP', pass);
   }
+}
+
+const FORWARD_EXAMPLES = `
+Examples:
+  xylem forward db.berlin:5432                              listen on a free port and print it
+  xylem forward 15432:db.berlin:5432 8080:web.berlin:80     listen on the given ports
+  xylem forward 5353:dns.berlin:53/udp                      forward UDP; try dig -p 5353 @127.0.0.1 example.com
+  xylem forward /tmp/docker.sock:docker.berlin              listen on a Unix socket, for docker -H unix:///tmp/docker.sock
+  xylem forward db.berlin:5432 -- psql -h {host} -p {port}  run a command and stop forwarding when it exits
+
+${LOCAL_USERS_HELP}
+A Unix socket accepts only your account, in every mode.`;
+
+/** Registers `xylem forward`. */
+export function addForwardCommand(program: Command, terminal: Terminal): void {
+  addClientCommand(program, 'forward <[port|file:]node.site[:port]...>', 'forward local ports or Unix sockets to nodes')
+    .option(...LOCAL_USERS)
+    .addHelpText('after', FORWARD_EXAMPLES)
+    .action(async (operands: readonly string[], options: LocalPortFlags, self: Command) => {
+      const users = new LocalUsers(readLocalUsers(options.localUsers));
+      // Commander appends the arguments after -- to the operands.
+      const dashes = process.argv.indexOf('--');
+      const started = dashes === -1 ? [] : process.argv.slice(dashes + 1);
+      const forwards = operands.slice(0, operands.length - started.length).map(readForward);
+      await forward(loadClientConfig(flagsOf(self)), forwards, users, started, terminal);
+    });
 }

@@ -1,11 +1,14 @@
 import { normalizeUserName, printable } from '@xylem/base';
 import { duration, table } from '@xylem/status';
 import { AdminService } from '@xylem/wire/admin';
-import { hasExternalCa } from '../admin-client.ts';
-import type { Registry } from '../admin-client.ts';
-import { fetchIdentities, fetchUsers } from '../admin-lists.ts';
-import { CommandError, STATUS } from '../exit.ts';
-import { offer } from '../names.ts';
+import type { Command } from 'commander';
+import { hasExternalCa } from '../client/admin-client.ts';
+import type { Registry } from '../client/admin-client.ts';
+import { fetchIdentities, fetchUsers } from '../client/admin-lists.ts';
+import { CommandError, STATUS } from '../terminal/exit.ts';
+import { offer } from '../client/name-cache.ts';
+import { addCommandGroup, printFromRegistry, withAdminOptions } from './options.ts';
+import type { Terminal } from '../terminal/terminal.ts';
 
 const IDENTITY = /^(?:leaf\/[a-z0-9-]{1,63}\/agent\/[a-z0-9-]{1,63}|proxy\/[a-z0-9-]{1,63})$/;
 
@@ -67,4 +70,28 @@ export function readIdentity(identity: string): string {
   if (user !== undefined) return `user/${user}`;
   const remedy = 'write leaf/berlin/agent/a1, proxy/p1 or user/alice';
   throw new CommandError(STATUS.usage, `${JSON.stringify(identity)} is not an identity; ${remedy}`);
+}
+
+/** Registers `xylem identities`. */
+export function addIdentitiesCommand(program: Command, terminal: Terminal): void {
+  const identities = addCommandGroup(
+    program,
+    'identities',
+    'list and revoke the identities of agents, root proxies and users',
+  );
+  withAdminOptions(identities.command('ls'))
+    .description('list identities with their generation, expiry and revocation status')
+    .option('--json', 'print as JSON')
+    .action(async (options: { json?: boolean }, self: Command) => {
+      await printFromRegistry(terminal, self, (registry) =>
+        listIdentities(registry, options.json === true, Date.now()),
+      );
+    });
+  withAdminOptions(identities.command('revoke <identity>'))
+    .description('revoke an identity immediately, such as leaf/berlin/agent/a1, proxy/p1 or user/alice')
+    .option('--reason <text>', 'reason to show in the audit log and in listings', '')
+    .action(async (identity: string, { reason }: { reason: string }, self: Command) => {
+      const known = readIdentity(identity);
+      await printFromRegistry(terminal, self, (registry) => revokeIdentity(registry, known, reason));
+    });
 }

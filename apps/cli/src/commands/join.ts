@@ -1,5 +1,8 @@
 import { existsSync } from 'node:fs';
 import { dirname, join, resolve } from 'node:path';
+import { isName, isProxyName } from '@xylem/base';
+import { parseHostPort, formatHostPort } from '@xylem/net';
+import { httpProxyUrlFor, MAX_CONFIG_BYTES, reachableHost, readYamlDocument } from '@xylem/service';
 import {
   EnrolmentError,
   KeyFileError,
@@ -9,24 +12,25 @@ import {
   writeKeyFile,
 } from '@xylem/trust/pki';
 import type { EnrolmentAddress, JoinLine } from '@xylem/trust/pki';
-import { isName, isProxyName } from '@xylem/base';
-import { parseHostPort, formatHostPort } from '@xylem/net';
-import { httpProxyUrlFor, MAX_CONFIG_BYTES, reachableHost, readYamlDocument } from '@xylem/service';
-import { proxyTo, waitFor } from '../client.ts';
-import { stateDirectory } from '../config.ts';
-import { CommandError, STATUS } from '../exit.ts';
-import { awaitReady } from '../machine/connected.ts';
-import { asOwner, loopbackAddress, writeConfig } from '../machine/folder.ts';
-import { listeningPorts, offerOf, ownName, ownNode, readNodes, readPorts } from '../machine/nodes.ts';
-import type { NodeEntry } from '../machine/nodes.ts';
-import { chooseRunner } from '../machine/runner.ts';
-import type { Runner } from '../machine/runner.ts';
-import { offerSshLogins } from '../machine/ssh-server.ts';
-import { hasUnit, startUnit, unitName } from '../machine/unit.ts';
-import { askLine, askSecret, canAsk, canAskSecret, secretFrom } from '../prompt.ts';
-import { shellCommand } from '../quoting.ts';
-import { startService } from '../services.ts';
-import { readTextFile } from '../text-file.ts';
+import type { Command } from 'commander';
+import { proxyTo } from '../client/root-proxy-client.ts';
+import { stateDirectory } from '../client/config.ts';
+import { CommandError, STATUS } from '../terminal/exit.ts';
+import { awaitReady } from '../host/readiness.ts';
+import { asOwner, loopbackAddress, writeConfig } from '../host/service-directory.ts';
+import { listeningPorts, offerOf, ownName, ownNode, readNodes, readPorts } from '../host/nodes.ts';
+import type { NodeEntry } from '../host/nodes.ts';
+import { chooseRunner } from '../host/run-mode.ts';
+import type { Runner } from '../host/run-mode.ts';
+import { offerSshLogins } from '../host/ssh-server.ts';
+import { hasUnit, startUnit, unitName } from '../host/systemd.ts';
+import { append } from './options.ts';
+import { disableProgress, withProgress } from '../terminal/progress.ts';
+import { askLine, askSecret, canAsk, canAskSecret, secretFrom } from '../terminal/prompt.ts';
+import { shellCommand } from '../terminal/quoting.ts';
+import { startService } from '../host/services.ts';
+import type { Terminal } from '../terminal/terminal.ts';
+import { readTextFile } from '../terminal/text-file.ts';
 
 export interface JoinFlags {
   /** `web=127.0.0.1:22` */
@@ -92,7 +96,7 @@ async function becomeMember(plan: JoinPlan, { ssh }: JoinFlags, note: Note): Pro
   const { line, folder, name, nodes } = plan;
   const { token, role, domain } = line;
   const joining = joinByToken({ directory: folder, addresses: [plan.address], domain, token, as: { role, name } });
-  const joined = await waitFor(`joining at ${formatHostPort(plan.address)}`, joining);
+  const joined = await withProgress(`joining at ${formatHostPort(plan.address)}`, joining);
   note(`joined ${domain} as ${joined.facts.identity}\n`);
   const file = join(folder, `${SERVICES[role]}.yaml`);
   const before = configBefore(file);
@@ -248,12 +252,13 @@ async function start({ role, file, ops }: Member, { runner, folder }: JoinPlan, 
     return connected();
   }
   note(`to start it again: xylem ${shellCommand(args)}\n`);
+  disableProgress();
   void connected();
   await startService(service, args.slice(1));
 }
 
 async function readyText(role: Member['role'], ops: string): Promise<string> {
-  const lacking = await waitFor('connecting', awaitReady(ops, READY_DEADLINE_MS));
+  const lacking = await withProgress('connecting', awaitReady(ops, READY_DEADLINE_MS));
   const [service, then] = READY[role];
   return lacking === undefined
     ? `${service} is ready, and ${then}\n`
@@ -273,4 +278,29 @@ function explained(error: unknown, before: string): unknown {
   const text = `${error.remedy === '' ? error.message : `${error.message}; ${error.remedy}`}${again}`;
   const status = error.stage !== 'answer' ? STATUS.unavailable : error.final ? STATUS.denied : STATUS.temporary;
   return new CommandError(status, text, { cause: error });
+}
+
+/** Registers `xylem join`, which enrols leaf agents and root proxies. */
+export function addJoinCommand(program: Command, terminal: Terminal): void {
+  program
+    .command('join')
+    .description('join this machine to a root cluster, using a join token from standard input')
+    .allowExcessArguments()
+    .option(
+      '--node <name=host:port>',
+      'expose a service as a node, such as web=127.0.0.1:22 or docker=unix:/run/docker.sock (repeatable)',
+      append,
+    )
+    .option('--name <name>', 'name of this agent or root proxy (default: the host name)')
+    .option(
+      '--dir <directory>',
+      'directory for the key and configuration (default: under /var/lib/xylem or ~/.local/state/xylem)',
+    )
+    .option('--root <host:port>', 'override the address in the join token', append)
+    .option('--yes', 'install a systemd service that starts at boot, without prompting')
+    .option('--ssh', "configure this machine's SSH server to accept Xylem logins, without prompting")
+    .option('--no-start', 'join and write the configuration, but do not start the service')
+    .action(async (_: unknown, self: Command) => {
+      await joinCluster(self.args, self.optsWithGlobals<JoinFlags>(), (text) => terminal.note(text));
+    });
 }

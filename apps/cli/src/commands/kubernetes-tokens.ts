@@ -2,12 +2,15 @@ import { readFileSync } from 'node:fs';
 import { request } from 'node:https';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
-import * as z from 'zod';
 import { messageOf } from '@xylem/base';
-import { withRegistry } from '../admin-client.ts';
-import type { AdminFlags } from '../admin-client.ts';
-import { kubernetesEnvironment } from '../config.ts';
-import { CommandError, STATUS } from '../exit.ts';
+import type { Command } from 'commander';
+import * as z from 'zod';
+import { withRegistry } from '../client/admin-client.ts';
+import type { AdminFlags } from '../client/admin-client.ts';
+import { kubernetesEnvironment } from '../client/config.ts';
+import { CommandError, STATUS } from '../terminal/exit.ts';
+import { adminFlags, withAdminOptions } from './options.ts';
+import type { Terminal } from '../terminal/terminal.ts';
 import { addToken, tokenRequest } from './tokens.ts';
 
 const ROUND_MS = 5_000;
@@ -164,4 +167,15 @@ function openKubernetes(): Kubernetes {
       else await demand('PATCH', `/secrets/${name}`, { data });
     },
   };
+}
+
+/** Registers `xylem tokens kubernetes`. */
+export function addKubernetesTokensCommand(tokens: Command, terminal: Terminal): void {
+  withAdminOptions(tokens.command('kubernetes'))
+    .description('maintain a Kubernetes Secret with join tokens for new root proxies (runs in a pod)')
+    .requiredOption('--secret <name>', 'name of the Secret, which gets one key per pod')
+    .requiredOption('--selector <labels>', 'label selector for the root proxy pods')
+    .action(async (options: HandOut, self: Command) => {
+      await handOutTokens(adminFlags(self), options, (text) => terminal.note(text));
+    });
 }

@@ -1,5 +1,9 @@
 import { readFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';
+import { parseHostPort } from '@xylem/net';
+import { duration } from '@xylem/status';
+import { EnrolmentError, KeyFileError, hasIdentity, readIdentityFolder } from '@xylem/trust/pki';
+import type { EnrolmentAddress, Secret, WaysIn } from '@xylem/trust/pki';
 import {
   ACCESS_TOKEN_FILE,
   isUserPin,
@@ -11,13 +15,18 @@ import {
   waysToLogIn,
 } from '@xylem/trust/tokens';
 import type { LoginProof } from '@xylem/trust/tokens';
-import { EnrolmentError, KeyFileError, hasIdentity, readIdentityFolder } from '@xylem/trust/pki';
-import type { EnrolmentAddress, Secret, WaysIn } from '@xylem/trust/pki';
-import { duration } from '@xylem/status';
-import { parseHostPort } from '@xylem/net';
-import { writeClientFile } from '../client-file.ts';
-import { learnNames, proxyTo, waitFor } from '../client.ts';
-import { CommandError, STATUS } from '../exit.ts';
+import { Option } from 'commander';
+import type { Command } from 'commander';
+import { writeClientFile, readClientFile } from '../client/client-file.ts';
+import { learnNames, proxyTo } from '../client/root-proxy-client.ts';
+import { configDirectory } from '../client/config.ts';
+import { CommandError, STATUS } from '../terminal/exit.ts';
+import { DEFAULT_DOMAIN, append } from './options.ts';
+import { withProgress } from '../terminal/progress.ts';
+import { askSecret, askYes, canAsk, canAskSecret, secretFrom } from '../terminal/prompt.ts';
+import type { Terminal } from '../terminal/terminal.ts';
+import { fetchIdToken } from './single-sign-on.ts';
+import { readUserName } from './users.ts';
 
 export interface LoginOptions {
   /** Load balancers in front of root proxies, or root proxies; tried in turn. Later commands talk to them, too. */
@@ -54,7 +63,7 @@ export async function loginUser(options: LoginOptions, ports: LoginPorts): Promi
   try {
     const trust = await trustOf(options, addresses, directory, ports);
     const proof = await proofOf(options, addresses, trust, ports);
-    const login = await waitFor('logging in', logIn({ directory, addresses, domain, trust, proof }));
+    const login = await withProgress('logging in', logIn({ directory, addresses, domain, trust, proof }));
     const { user, access: root = options.root } = options;
     writeClientFile(directory, { root, domain, user, oidc: user === undefined, pin: userPinOf(trust) });
     const { notAfterMs } = login.facts;
@@ -168,4 +177,94 @@ function explained(error: unknown): unknown {
   const text = error.remedy === '' ? error.message : `${error.message}; ${error.remedy}`;
   const status = error.stage !== 'answer' ? STATUS.unavailable : error.final ? STATUS.denied : STATUS.temporary;
   return new CommandError(status, text, { cause: error });
+}
+
+interface LoginFlags {
+  readonly root?: readonly string[];
+  readonly access?: readonly string[];
+  readonly user?: string;
+  readonly oidc?: boolean;
+  readonly browser: boolean;
+  readonly pin?: string;
+  readonly passwordFile?: string;
+  readonly identityDir?: string;
+  readonly domain?: string;
+  readonly printToken?: boolean;
+}
+
+/** Registers `xylem login` and `xylem logout`. */
+export function addLoginCommands(program: Command, terminal: Terminal): void {
+  const note = (text: string): void => terminal.note(text);
+  program
+    .command('login')
+    .description('log in to a root cluster; options default to those of your last login')
+    .option(
+      '--root <host:port>',
+      'address of a root proxy or its load balancer (port 7200); repeat to add fallbacks',
+      append,
+    )
+    .addOption(new Option('--access <host:port>', 'address for later commands').argParser(append).hideHelp())
+    .option('--user <name>', 'log in as this user with a password')
+    .option('--oidc', 'log in with single sign-on')
+    .option('--no-browser', 'print the single sign-on URL instead of opening a browser')
+    .option('--pin <pin>', 'CA pin (sha256:...) printed by xylem users add; required only for the first login')
+    .option('--password-file <file>', 'read the password from a file with mode 0600, or - for standard input')
+    .option('--identity-dir <directory>', 'directory in which to store your credentials (default: ~/.config/xylem)')
+    .option('--domain <name>', `trust domain (default: ${DEFAULT_DOMAIN})`)
+    .option('--print-token', 'print the access token of the current login and exit')
+    .action(async (_: unknown, self: Command) => {
+      const flags = self.optsWithGlobals<LoginFlags>();
+      const directory = flags.identityDir ?? configDirectory();
+      if (flags.printToken === true) return terminal.out(readAccessToken(directory));
+      const { user, ...where } = asLastTime(flags, directory);
+      const done = await loginUser(
+        { ...where, user, directory, access: flags.access },
+        {
+          note,
+          password: () => ownPassword(flags, user ?? '', note),
+          idToken: (ways, nonce) => fetchIdToken({ ways, nonce, note, browser: flags.browser }),
+          confirmPin: canAsk() ? () => askYes('is it the one that an administrator told you?', note) : undefined,
+        },
+      );
+      terminal.note(done);
+    });
+  program
+    .command('logout')
+    .description('revoke your login and delete its certificate, keys and access token')
+    .option('--identity-dir <directory>', 'directory that contains your credentials (default: ~/.config/xylem)')
+    .action(async (_: unknown, self: Command) => {
+      terminal.note(await logOutUser(self.optsWithGlobals<LoginFlags>().identityDir ?? configDirectory()));
+    });
+}
+
+/** What the command line leaves out is as it was at the last login. Throws a CommandError when there was none. */
+function asLastTime(flags: LoginFlags, directory: string): Omit<LoginOptions, 'directory'> {
+  const last = readClientFile(directory);
+  if ((flags.root ?? last.root).length === 0) {
+    const line = 'xylem login --root HOST:7200 --user NAME --pin sha256:...';
+    throw new CommandError(STATUS.usage, `the first login takes the line that xylem users add has printed: ${line}`);
+  }
+  const isOidc = flags.oidc ?? (flags.user === undefined && last.oidc);
+  const name = flags.user ?? (isOidc ? undefined : last.user);
+  if ((name === undefined) !== isOidc) {
+    throw new CommandError(STATUS.usage, 'how to log in: either --user NAME or --oidc');
+  }
+  // The folder's certificates are newer than the pin, which the root cluster may have outlived.
+  const lastPin = flags.root === undefined && !hasIdentity(directory) ? last.pin : undefined;
+  return {
+    root: flags.root ?? last.root,
+    domain: flags.domain ?? last.domain ?? DEFAULT_DOMAIN,
+    pin: flags.pin ?? lastPin,
+    user: name === undefined ? undefined : readUserName(name),
+  };
+}
+
+async function ownPassword(
+  { passwordFile }: LoginFlags,
+  user: string,
+  note: (text: string) => void,
+): Promise<Secret<string>> {
+  if (passwordFile !== undefined) return secretFrom(passwordFile);
+  if (canAskSecret()) return askSecret(`password of ${user}`, note);
+  throw new CommandError(STATUS.usage, 'there is no terminal to ask for the password; add --password-file');
 }

@@ -1,20 +1,20 @@
-import type { Command } from 'commander';
 import { printable } from '@xylem/base';
 import { approvePasskey } from '@xylem/trust/tokens';
-import { proxyTo } from '../client.ts';
-import { configDirectory } from '../config.ts';
-import { CommandError, STATUS } from '../exit.ts';
-import type { Terminal } from '../options.ts';
+import type { Command } from 'commander';
+import { proxyTo } from '../client/root-proxy-client.ts';
+import { configDirectory } from '../client/config.ts';
+import { CommandError, STATUS } from '../terminal/exit.ts';
+import type { Terminal } from '../terminal/terminal.ts';
 import { explained } from './ssh.ts';
 
 export function addPasskeyCommands(program: Command, terminal: Terminal): void {
   program
     .command('passkeys')
-    .description('passkeys for the web UI')
+    .description('manage passkeys for the web UI')
     .helpCommand(false)
     .command('approve <code>')
     .description('activate the passkey that you have just added in the web UI')
-    .option('--identity-dir <folder>', 'where your login is (default ~/.config/xylem)')
+    .option('--identity-dir <directory>', 'directory that contains your credentials (default: ~/.config/xylem)')
     .action(async (code: string, _: unknown, self: Command) => {
       if (!/^[0-9a-f-]{20,24}$/i.test(code)) {
         throw new CommandError(STATUS.usage, `invalid code ${JSON.stringify(code)}; copy it from the web UI`);

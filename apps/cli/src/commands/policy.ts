@@ -1,11 +1,17 @@
 import { readFileSync, statSync, writeFileSync } from 'node:fs';
-import { table } from '@xylem/status';
 import { decodeText, portName, parseTarget, printable } from '@xylem/base';
+import { table } from '@xylem/status';
 import { expandHome } from '@xylem/trust/pki';
 import { AdminService } from '@xylem/wire/admin';
-import type { Registry } from '../admin-client.ts';
-import { CommandError, STATUS } from '../exit.ts';
-import { lineDiff } from '../line-diff.ts';
+import type { Command } from 'commander';
+import { withRegistry } from '../client/admin-client.ts';
+import type { Registry } from '../client/admin-client.ts';
+import { CommandError, STATUS } from '../terminal/exit.ts';
+import { lineDiff } from '../terminal/line-diff.ts';
+import { adminFlags, append, printFromRegistry, withAdminOptions } from './options.ts';
+import type { Terminal } from '../terminal/terminal.ts';
+import { readTextFile } from '../terminal/text-file.ts';
+import { readUserName } from './users.ts';
 
 /** A policy as `xylem policy get` prints it knows which version it replaces. */
 const HEADER = /^# xylem policy version ([0-9]{1,15})\b.*(?:\r?\n|$)/;
@@ -142,4 +148,71 @@ export async function diffPolicy({ channel, deadlineMs }: Registry, text: string
   const lines = lineDiff(yaml, text.replace(HEADER, ''));
   if (lines.length === 0) return '';
   return `--- version ${version}, in force\n+++ file\n${lines.map((line) => `${printable(line)}\n`).join('')}`;
+}
+
+const POLICY_EXAMPLE = `
+Examples:
+  Save the active policy, add a rule such as the one below, and apply the file.
+
+  xylem policy get > policy.yaml
+
+  - name: carol-web-access
+    allow: [carol]
+    leaves: [tokyo]
+    nodes: ['web:22,80']
+
+  xylem policy set policy.yaml`;
+
+/** Registers `xylem policy`. */
+export function addPolicyCommand(program: Command, terminal: Terminal): void {
+  const policy = program
+    .command('policy')
+    .description('manage the access policy')
+    .helpCommand(false)
+    .addHelpText('after', POLICY_EXAMPLE);
+  withAdminOptions(policy.command('get'))
+    .description('print the active policy as editable YAML')
+    .option('--version-number <number>', 'print an earlier version (see xylem policy history)', readVersion)
+    .action(async ({ versionNumber = 0 }: { versionNumber?: number }, self: Command) => {
+      await printFromRegistry(terminal, self, (registry) => getPolicy(registry, versionNumber));
+    });
+  withAdminOptions(policy.command('set <file>'))
+    .description('apply a policy from a file, or - for standard input')
+    .option('--expect <version>', 'fail unless this is the active version', readVersion)
+    .option('--check', 'report errors and warnings without applying the policy')
+    .action(async (file: string, options: { expect?: number; check?: boolean }, self: Command) => {
+      const text = readTextFile(file);
+      const { expect: expected, check: checkOnly = false } = options;
+      const from = file === '-' ? {} : { file };
+      await printFromRegistry(terminal, self, (registry) =>
+        setPolicy(registry, { text, ...from, expected, checkOnly }),
+      );
+    });
+  withAdminOptions(policy.command('check <user> <node.site[:port]>'))
+    .description('explain whether a user may connect to a node, even an offline one; exits with 77 if denied')
+    .option('--group <name>', 'assume that single sign-on provides this group (repeatable)', append)
+    .option('--json', 'print as JSON')
+    .action(async (user: string, target: string, options: CheckFlags, self: Command) => {
+      const { group: groups = [], json = false } = options;
+      const asked = { user: readUserName(user), target, groups, json };
+      const { text, allowed } = await withRegistry(adminFlags(self), (registry) => checkPolicy(registry, asked));
+      terminal.out(text);
+      if (!allowed) process.exitCode = STATUS.denied;
+    });
+  withAdminOptions(policy.command('history'))
+    .description('list stored policy versions')
+    .option('--json', 'print as JSON')
+    .action(async (options: { json?: boolean }, self: Command) => {
+      await printFromRegistry(terminal, self, (registry) => policyHistory(registry, options.json === true));
+    });
+}
+
+interface CheckFlags {
+  readonly group?: readonly string[];
+  readonly json?: boolean;
+}
+
+function readVersion(text: string): number {
+  if (/^[0-9]{1,15}$/.test(text)) return Number(text);
+  throw new CommandError(STATUS.usage, `${JSON.stringify(text)} is not a version; see: xylem policy history`);
 }

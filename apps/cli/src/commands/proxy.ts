@@ -1,14 +1,22 @@
 import { once } from 'node:events';
 import type { Socket } from 'node:net';
 import { messageOf } from '@xylem/base';
-import type { ClientConfig } from '../config.ts';
-import { Dialler } from '../dialler.ts';
-import { LOOPBACK, listenLocally } from '../local-port.ts';
-import type { Terminal } from '../options.ts';
-import type { ProxyAccess } from '../proxy/access.ts';
-import { httpProxy } from '../proxy/http.ts';
-import { Leaves } from '../proxy/leaves.ts';
-import { VERSION, serveSocks } from '../proxy/socks.ts';
+import type { Command } from 'commander';
+import { loadClientConfig } from '../client/config.ts';
+import type { ClientConfig } from '../client/config.ts';
+import { Dialler } from '../client/dialler.ts';
+import { LOOPBACK, listenLocally } from '../local/local-port.ts';
+import { LocalUsers, readLocalUsers } from '../local/local-users.ts';
+import { addClientCommand, append, flagsOf } from './options.ts';
+import { secretFrom } from '../terminal/prompt.ts';
+import type { ProxyAccess } from '../local/proxy/access.ts';
+import { httpProxy } from '../local/proxy/http.ts';
+import { Leaves } from '../local/proxy/site-cache.ts';
+import { VERSION, serveSocks } from '../local/proxy/socks.ts';
+import type { Terminal } from '../terminal/terminal.ts';
+import { readPort } from './forward.ts';
+import { LOCAL_USERS, LOCAL_USERS_HELP } from './local-port-options.ts';
+import type { LocalPortFlags } from './local-port-options.ts';
 
 /** For a program that connects, before it has asked for a node. Browsers connect early. */
 const SILENT_MS = 60_000;
@@ -60,4 +68,36 @@ function onceInARow(note: (text: string) => void): (error: unknown) => void {
     if (text !== last) note(text);
     last = text;
   };
+}
+
+const PROXY_PORT = 7280;
+
+interface ProxyFlags extends LocalPortFlags {
+  readonly port: string;
+  readonly passwordFile?: string;
+  readonly allowOrigin?: readonly string[];
+}
+
+/** Registers `xylem proxy`. */
+export function addProxyCommand(program: Command, terminal: Terminal): void {
+  addClientCommand(
+    program,
+    'proxy',
+    'run a local SOCKS5 and HTTP proxy, so that browsers, curl and git can reach nodes by name',
+  )
+    .option('--port <number>', 'port to listen on at 127.0.0.1, or 0 for any free port', String(PROXY_PORT))
+    .option('--password-file <file>', 'require the password in this file (mode 0600), or - for standard input')
+    .option(
+      '--allow-origin <origin>',
+      'allow web pages from this origin to send requests to nodes (repeatable)',
+      append,
+    )
+    .option(...LOCAL_USERS)
+    .addHelpText('after', `\n${LOCAL_USERS_HELP}`)
+    .action(async (options: ProxyFlags, self: Command) => {
+      const users = new LocalUsers(readLocalUsers(options.localUsers));
+      const { port, passwordFile, allowOrigin: origins = [] } = options;
+      const password = passwordFile === undefined ? undefined : await secretFrom(passwordFile);
+      await serveProxy(loadClientConfig(flagsOf(self)), readPort(port), { users, password, origins }, terminal);
+    });
 }

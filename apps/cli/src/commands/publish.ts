@@ -1,11 +1,15 @@
+import { addressOf, foldCase, isUdp, parsePort, portName, printable } from '@xylem/base';
+import { table } from '@xylem/status';
 import { askToPublish } from '@xylem/trust/tokens';
 import type { PublishAnswer, PublishWish } from '@xylem/trust/tokens';
-import { table } from '@xylem/status';
-import { addressOf, foldCase, isUdp, parsePort, portName, printable } from '@xylem/base';
-import { proxyTo } from '../client.ts';
-import type { ClientConfig } from '../config.ts';
-import { CommandError, STATUS } from '../exit.ts';
-import { readTarget } from './connect.ts';
+import type { Command, CommandOptions } from 'commander';
+import { proxyTo } from '../client/root-proxy-client.ts';
+import { loadClientConfig } from '../client/config.ts';
+import type { ClientConfig } from '../client/config.ts';
+import { CommandError, STATUS } from '../terminal/exit.ts';
+import { flagsOf, withConnectionOptions } from './options.ts';
+import { readTarget } from '../terminal/parse-target.ts';
+import type { Terminal } from '../terminal/terminal.ts';
 import { explained } from './ssh.ts';
 
 /** Reads `[port|host name:]<node>.<leaf>:<port>`. Throws a CommandError. */
@@ -54,4 +58,38 @@ async function ask(config: ClientConfig, wish: PublishWish): Promise<PublishAnsw
   } catch (error) {
     throw explained(error);
   }
+}
+
+const PUBLISH_EXAMPLES = `
+Examples:
+  xylem publish game.berlin:25565                  publish on a free port of the root cluster and print it
+  xylem publish 20053:dns.berlin:53/udp            publish on UDP port 20053
+  xylem publish demo.apps.example:web.berlin:80    publish a website that needs no sign-in
+  xylem publish rm 20053                           stop publishing port 20053`;
+
+/** Registers `xylem publish`. */
+export function addPublishCommand(program: Command, terminal: Terminal): void {
+  const group = program
+    .command('publish')
+    .description('expose a node publicly, to people without the xylem client')
+    .helpCommand(false)
+    .addHelpText('after', PUBLISH_EXAMPLES);
+  const command = (name: string, description: string, options?: CommandOptions): Command => {
+    return withConnectionOptions(group.command(name, options)).description(description);
+  };
+  command('add <[port|host:]node.site:port>', 'publish a port of a node until you remove it (default subcommand)', {
+    isDefault: true,
+  }).action(async (what: string, _: unknown, self: Command) => {
+    terminal.out(await publish(loadClientConfig(flagsOf(self)), what));
+  });
+  command('ls', 'list your published ports and hosts; administrators see those of all users')
+    .option('--json', 'print as JSON')
+    .action(async (options: { json?: boolean }, self: Command) => {
+      terminal.out(await listPublished(loadClientConfig(flagsOf(self)), options.json === true));
+    });
+  command('rm <port|host>', 'stop publishing a port or host and close its connections').action(
+    async (at: string, _: unknown, self: Command) => {
+      terminal.out(await unpublish(loadClientConfig(flagsOf(self)), at));
+    },
+  );
 }

@@ -5,7 +5,7 @@ import type { Server } from 'node:http';
 import { messageOf, printable } from '@xylem/base';
 import { SignOn } from '@xylem/trust/tokens';
 import type { Secret, WaysIn } from '@xylem/trust/pki';
-import { CommandError, STATUS } from '../exit.ts';
+import { CommandError, STATUS } from '../terminal/exit.ts';
 
 export interface SignOnOptions {
   readonly ways: NonNullable<WaysIn['oidc']>;

@@ -1,5 +1,14 @@
 import { spawn, spawnSync } from 'node:child_process';
-import { existsSync, readFileSync, renameSync, statSync, symlinkSync, writeFileSync } from 'node:fs';
+import {
+  accessSync,
+  constants as fileModes,
+  existsSync,
+  readFileSync,
+  renameSync,
+  statSync,
+  symlinkSync,
+  writeFileSync,
+} from 'node:fs';
 import { constants, homedir, userInfo } from 'node:os';
 import { join, resolve as resolvePath } from 'node:path';
 import { printable } from '@xylem/base';
@@ -14,12 +23,17 @@ import {
   writeKeyFile,
 } from '@xylem/trust/pki';
 import type { SshLogin } from '@xylem/trust/pki';
+import type { Command } from 'commander';
 import * as z from 'zod';
-import { openIdentity, proxyTo } from '../client.ts';
-import type { ClientConfig } from '../config.ts';
-import { CommandError, STATUS } from '../exit.ts';
-import { shellCommand, sshConfigPath, sshProxyCommand } from '../quoting.ts';
-import { readTarget } from './connect.ts';
+import { openIdentity, proxyTo } from '../client/root-proxy-client.ts';
+import { flagArguments, loadClientConfig, searchPath, sshEnvironment } from '../client/config.ts';
+import type { ClientConfig } from '../client/config.ts';
+import { CommandError, STATUS } from '../terminal/exit.ts';
+import { program as ownProgram } from '../host/systemd.ts';
+import { flagsOf, withConnectionOptions } from './options.ts';
+import { readTarget } from '../terminal/parse-target.ts';
+import { shellCommand, sshConfigPath, sshProxyCommand } from '../terminal/quoting.ts';
+import type { Terminal } from '../terminal/terminal.ts';
 
 /** How OpenSSH is told to go through Xylem. */
 export interface SshSetup {
@@ -27,6 +41,9 @@ export interface SshSetup {
   /** `xylem`, as ssh is to start it, with the flags that it needs; not quoted. */
   readonly xylem: readonly string[];
 }
+
+/** Sent by `xylem connect` to `xylem ssh` after it has reported a failed dial. */
+export const DIAL_FAILED_SIGNAL = 'SIGALRM';
 
 const SSH_PORT = 22;
 /** A certificate that ends sooner is renewed first: a login takes seconds. */
@@ -119,13 +136,21 @@ export async function runScp({ config, xylem }: SshSetup, args: readonly string[
 
 /** Resolves with the exit status, as a shell has it. */
 async function runProgram(program: string, args: readonly string[]): Promise<number> {
-  const child = spawn(program, args, { stdio: 'inherit' });
+  const child = spawn(program, args, { stdio: 'inherit', env: sshEnvironment() });
+  let hasDialFailed = false;
+  process.on(DIAL_FAILED_SIGNAL, () => {
+    hasDialFailed = true;
+    // ssh has not changed any terminal settings yet, so there is nothing for it to clean up.
+    child.kill('SIGKILL');
+  });
   // A terminal sends them to the program, too, which knows what to do.
   for (const signal of ['SIGINT', 'SIGQUIT'] as const) process.on(signal, () => undefined);
   for (const signal of ['SIGTERM', 'SIGHUP'] as const) process.on(signal, () => child.kill(signal));
   return new Promise<number>((resolve, reject) => {
     child.once('error', reject);
-    child.once('exit', (code, signal) => resolve(code ?? 128 + (signal === null ? 0 : constants.signals[signal])));
+    child.once('exit', (code, signal) => {
+      resolve(hasDialFailed ? SSH_FAILED : (code ?? 128 + (signal === null ? 0 : constants.signals[signal])));
+    });
   });
 }
 
@@ -268,4 +293,73 @@ function fileOf({ identityDir }: Pick<ClientConfig, 'identityDir'>, target: stri
 /** Changes when `xylem connect` has reached the node. */
 function knownSince({ config }: SshSetup, target: string): number {
   return statSync(fileOf(config, target, '.known_hosts'), { throwIfNoEntry: false })?.mtimeMs ?? 0;
+}
+
+/** Registers `xylem ssh` and `xylem scp`, and the hidden `xylem ssh-login` that generated SSH configuration calls. */
+export function addSshCommands(program: Command, terminal: Terminal): void {
+  const note = (text: string): void => terminal.note(text);
+  program
+    .command('ssh')
+    .usage('[ssh options] [user@]<node.site> [command]')
+    .description('open an SSH session to a node')
+    .addHelpText('after', SSH_EXAMPLES)
+    .argument('<[user@]node.site...>')
+    .allowUnknownOption()
+    .passThroughOptions()
+    .action(async (args: readonly string[], _: unknown, self: Command) => {
+      process.exitCode = await runSsh(setupOf(self), args, note);
+    });
+  program
+    .command('scp')
+    .usage('[scp options] <source...> <destination>')
+    .description('copy files to or from a node')
+    .addHelpText('after', SCP_EXAMPLES)
+    .argument('<file...>')
+    .allowUnknownOption()
+    .passThroughOptions()
+    .action(async (args: readonly string[], _: unknown, self: Command) => {
+      process.exitCode = await runScp(setupOf(self), args);
+    });
+  withConnectionOptions(program.command('ssh-login <user@node.site:port>', { hidden: true })).action(
+    async (login: string, _: unknown, self: Command) => prepareLogin(loadClientConfig(flagsOf(self)), login, note),
+  );
+}
+
+const SSH_EXAMPLES = `
+Runs the system's ssh with a short-lived certificate. Options after "ssh" are passed to ssh; put xylem options before it.
+
+Examples:
+  xylem ssh web.berlin                   open a shell on node "web" at site "berlin"
+  xylem ssh root@web.berlin uptime       run a command as root
+  xylem --timeout 30s ssh -v web.berlin  pass --timeout to xylem and -v to ssh`;
+
+const SCP_EXAMPLES = `
+Runs the system's scp. Options after "scp" are passed to scp; put xylem options before it.
+
+Examples:
+  xylem scp report.pdf web.berlin:       upload a file to your home directory
+  xylem scp -r web.berlin:/var/log .     download a directory`;
+
+export function setupOf(self: Command): SshSetup {
+  const flags = flagsOf(self);
+  const xylem = [...ownCommand(), ...flagArguments(flags)];
+  return { config: loadClientConfig(flags), xylem };
+}
+
+/** How another program starts this one: by its name where PATH has it, so that an update changes nothing. */
+function ownCommand(): readonly string[] {
+  const found = searchPath()
+    .map((folder) => join(folder, 'xylem'))
+    .find(isExecutable);
+  if (found !== undefined) return [found];
+  return ownProgram();
+}
+
+function isExecutable(file: string): boolean {
+  try {
+    accessSync(file, fileModes.X_OK);
+    return true;
+  } catch {
+    return false;
+  }
 }

@@ -3,7 +3,12 @@ import type { GrpcChannel } from '@xylem/grpc';
 import { buildMatrix, renderMatrix } from '@xylem/status';
 import type { Matrix } from '@xylem/status';
 import { AccessService } from '@xylem/wire/access';
-import { withFormat1Fields } from '../legacy/status-json.ts';
+import type { Command } from 'commander';
+import { withRootProxy } from '../client/root-proxy-client.ts';
+import { loadClientConfig } from '../client/config.ts';
+import { withFormat1Fields } from './legacy/status-json.ts';
+import { addClientCommand, flagsOf } from './options.ts';
+import type { Terminal } from '../terminal/terminal.ts';
 
 export interface StatusOptions {
   readonly json: boolean;
@@ -26,4 +31,17 @@ function statusText(matrix: Matrix, color: boolean): string {
   const registry = matrix.registryConnected ? 'registry connected' : 'no registry';
   const heading = `${printable(matrix.answeredBy)} answers: ${registry}, membership of revision ${matrix.revision}`;
   return `${[heading, '', ...renderMatrix(matrix, { color })].join('\n')}\n`;
+}
+
+/** Registers `xylem status`. */
+export function addStatusCommand(program: Command, terminal: Terminal): void {
+  addClientCommand(program, 'status', 'show which agents are connected to which root proxies')
+    .option('--json', 'print as JSON')
+    .action(async (options: { json?: boolean }, self: Command) => {
+      const config = loadClientConfig(flagsOf(self));
+      const json = options.json === true;
+      terminal.out(
+        await withRootProxy(config, (root) => showStatus(root, config.timeoutMs, { json, color: terminal.color })),
+      );
+    });
 }

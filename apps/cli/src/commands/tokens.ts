@@ -1,9 +1,14 @@
 import { isName, isProxyName, parseDuration, printable } from '@xylem/base';
 import { duration, table } from '@xylem/status';
 import { admin, AdminService } from '@xylem/wire/admin';
-import type { Registry } from '../admin-client.ts';
-import { fetchTokens } from '../admin-lists.ts';
-import { CommandError, STATUS } from '../exit.ts';
+import type { Command } from 'commander';
+import { withRegistry } from '../client/admin-client.ts';
+import type { Registry } from '../client/admin-client.ts';
+import { fetchTokens } from '../client/admin-lists.ts';
+import { CommandError, STATUS } from '../terminal/exit.ts';
+import { printRegistryToken } from './legacy/registry-token.ts';
+import { addCommandGroup, adminFlags, append, printFromRegistry, withAdminOptions } from './options.ts';
+import type { Terminal } from '../terminal/terminal.ts';
 
 interface AddTokenOptions {
   readonly role: string;
@@ -110,4 +115,53 @@ function readLifetime(text: string): number {
   // The request holds seconds in 32 bits; the registry applies its own, lower limit.
   if (ms > 0) return Math.min(ms, 2 ** 31 * 1_000);
   throw new CommandError(STATUS.usage, `${JSON.stringify(text)} is not a lifetime; write for example 90d, 12h or 30m`);
+}
+
+const DEFAULT_TOKEN_TTL = '10m';
+
+/** Registers `xylem tokens` and returns it. */
+export function addTokensCommand(program: Command, terminal: Terminal): Command {
+  const tokens = addCommandGroup(program, 'tokens', 'manage join tokens');
+  withAdminOptions(tokens.command('add'))
+    .description('create a single-use join token for an agent or root proxy and print it to standard output')
+    .option('--leaf <name>', 'site that the agent joins')
+    .option('--role <role>', 'role to join as: agent or proxy', 'agent')
+    .option('--name <name>', 'restrict the token to this name; required to replace an active identity')
+    .option('--ttl <lifetime>', 'token lifetime, such as 10m or 2h; at most 24h', DEFAULT_TOKEN_TTL)
+    .option('--source <cidr>', 'accept the token only from this IP address or network (repeatable)', append)
+    .option('--json', 'print as JSON, including the token')
+    .action(async (options: TokenFlags, self: Command) => {
+      const { json, ...rest } = options;
+      if (options.role === 'registry') return printRegistryToken(terminal, json === true);
+      const request = tokenRequest(rest);
+      const added = await withRegistry(adminFlags(self), (registry) => addToken(registry, request));
+      const { token, fingerprint, expiresAtMs, explanation } = added;
+      if (json === true) {
+        const expiresAt = new Date(expiresAtMs).toISOString();
+        return terminal.out(`${JSON.stringify({ token, fingerprint, expiresAt }, null, 2)}\n`);
+      }
+      terminal.out(`${token}\n`);
+      terminal.note(explanation);
+    });
+  withAdminOptions(tokens.command('ls'))
+    .description('list unused join tokens')
+    .option('--json', 'print as JSON')
+    .action(async (options: { json?: boolean }, self: Command) => {
+      await printFromRegistry(terminal, self, (registry) => listTokens(registry, options.json === true, Date.now()));
+    });
+  withAdminOptions(tokens.command('rm <token>'))
+    .description('revoke a join token by its fingerprint')
+    .action(async (fingerprint: string, _: unknown, self: Command) => {
+      await printFromRegistry(terminal, self, (registry) => removeToken(registry, fingerprint));
+    });
+  return tokens;
+}
+
+interface TokenFlags {
+  readonly source?: readonly string[];
+  readonly role: string;
+  readonly leaf?: string;
+  readonly name?: string;
+  readonly ttl: string;
+  readonly json?: boolean;
 }

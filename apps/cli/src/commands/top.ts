@@ -1,11 +1,15 @@
 import { setTimeout as sleep } from 'node:timers/promises';
+import { addressOf, portName, printable } from '@xylem/base';
 import type { GrpcChannel } from '@xylem/grpc';
 import { duration, table } from '@xylem/status';
-import { addressOf, portName, printable } from '@xylem/base';
 import { AccessService } from '@xylem/wire/access';
 import type { access } from '@xylem/wire/access';
-import { CommandError, STATUS } from '../exit.ts';
-import type { Terminal } from '../options.ts';
+import type { Command } from 'commander';
+import { withRootProxy } from '../client/root-proxy-client.ts';
+import { loadClientConfig } from '../client/config.ts';
+import { CommandError, STATUS } from '../terminal/exit.ts';
+import { addClientCommand, flagsOf } from './options.ts';
+import type { Terminal } from '../terminal/terminal.ts';
 
 const EVERY_MS = 2_000;
 /** Of an id: enough to tell some thousand connections apart. */
@@ -108,4 +112,24 @@ function asJson({ connections, leftOut }: access.ListConnectionsResponse): strin
     };
   });
   return `${JSON.stringify({ connections: plain, leftOut }, null, 2)}\n`;
+}
+
+/** Registers `xylem top` and `xylem kill`. */
+export function addTopCommands(program: Command, terminal: Terminal): void {
+  addClientCommand(program, 'top', 'show your open connections; administrators see those of all users')
+    .option('--json', 'print as JSON')
+    .action(async (options: { json?: boolean }, self: Command) => {
+      const config = loadClientConfig(flagsOf(self));
+      await withRootProxy(config, (root) => showConnections(root, config.timeoutMs, terminal, options.json === true));
+    });
+  addClientCommand(
+    program,
+    'kill <connection...>',
+    'close connections by ID or ID prefix, as shown by xylem top',
+  ).action(async (ids: readonly string[], _: unknown, self: Command) => {
+    const config = loadClientConfig(flagsOf(self));
+    await withRootProxy(config, async (root) => {
+      for (const id of ids) terminal.note(await endConnection(root, config.timeoutMs, id));
+    });
+  });
 }

@@ -1,11 +1,17 @@
 import { USER_NAME_RULE, formatGroupList, normalizeUserName, printable } from '@xylem/base';
-import type { Secret } from '@xylem/trust/pki';
 import { table } from '@xylem/status';
+import type { Secret } from '@xylem/trust/pki';
 import { AdminService } from '@xylem/wire/admin';
 import type { admin } from '@xylem/wire/admin';
-import type { Registry } from '../admin-client.ts';
-import { fetchUser, fetchUsers } from '../admin-lists.ts';
-import { CommandError, STATUS } from '../exit.ts';
+import type { Command } from 'commander';
+import { withRegistry } from '../client/admin-client.ts';
+import type { Registry } from '../client/admin-client.ts';
+import { fetchUser, fetchUsers } from '../client/admin-lists.ts';
+import { CommandError, STATUS } from '../terminal/exit.ts';
+import { addCommandGroup, adminFlags, append, printFromRegistry, withAdminOptions } from './options.ts';
+import { askSecret, canAskSecret, secretFrom } from '../terminal/prompt.ts';
+import { readPublicKeys } from '../terminal/public-keys.ts';
+import type { Terminal } from '../terminal/terminal.ts';
 
 export interface AddUserOptions {
   readonly name: string;
@@ -106,4 +112,84 @@ export async function setDisabled(registry: Registry, name: string, disabled: bo
   return disabled
     ? `user ${name} is disabled: connections are cut, certificate and access token count no longer\n`
     : `user ${name} may log in again\n`;
+}
+
+interface AddUserFlags {
+  readonly group?: readonly string[];
+  readonly passwordFile?: string;
+  readonly password: boolean;
+  readonly replace?: boolean;
+  readonly sshKey?: readonly string[];
+}
+
+/** Registers `xylem users`. */
+export function addUsersCommand(program: Command, terminal: Terminal): void {
+  const users = addCommandGroup(program, 'users', 'manage users');
+  withAdminOptions(users.command('add <name>'))
+    .description('add a user, prompting for a password')
+    .option('--group <name>', 'add the user to a group that policy rules can refer to (repeatable)', append)
+    .option('--password-file <file>', 'read the password from a file with mode 0600, or - for standard input')
+    .option('--no-password', 'create the user without a password, for single sign-on')
+    .option(
+      '--ssh-key <file>',
+      'public key for SSH access without the xylem client, such as ~/.ssh/id_ed25519.pub (repeatable)',
+      append,
+    )
+    .option('--replace', 'update an existing user: replace the given groups or keys, or else the password')
+    .action(async (name: string, options: AddUserFlags, self: Command) => {
+      const known = readUserName(name);
+      const { group: groups, replace = false } = options;
+      // Also finds out before the question whether this user may administer at all.
+      if (!replace) await withRegistry(adminFlags(self), (registry) => assertNew(registry, known));
+      const password = await newPassword(options, known, terminal);
+      const sshKeys = options.sshKey?.flatMap(readPublicKeys);
+      await printFromRegistry(terminal, self, (registry) =>
+        addUser(registry, { name: known, groups, password, sshKeys, replace }),
+      );
+    });
+  withAdminOptions(users.command('ls'))
+    .description('list users')
+    .option('--json', 'print as JSON')
+    .action(async (options: { json?: boolean }, self: Command) => {
+      await printFromRegistry(terminal, self, (registry) => listUsers(registry, options.json === true));
+    });
+  withAdminOptions(users.command('rm <name>'))
+    .description('remove a user and close their connections')
+    .action(async (name: string, _: unknown, self: Command) => {
+      await printFromRegistry(terminal, self, (registry) => removeUser(registry, readUserName(name)));
+    });
+  for (const [command, disabled] of [
+    ['disable', true],
+    ['enable', false],
+  ] as const) {
+    withAdminOptions(users.command(`${command} <name>`))
+      .description(disabled ? 'disable a user and close their connections' : 're-enable a disabled user')
+      .action(async (name: string, _: unknown, self: Command) => {
+        await printFromRegistry(terminal, self, (registry) => setDisabled(registry, readUserName(name), disabled));
+      });
+  }
+}
+
+async function newPassword(
+  { passwordFile, password, replace, group, sshKey }: AddUserFlags,
+  name: string,
+  terminal: Terminal,
+): Promise<Secret<string> | undefined> {
+  if (!password) {
+    if (passwordFile === undefined) return undefined;
+    throw new CommandError(STATUS.usage, '--password-file and --no-password exclude each other; leave one out');
+  }
+  if (passwordFile !== undefined) return secretFrom(passwordFile);
+  if (replace === true && (group ?? sshKey) !== undefined) return undefined;
+  if (!canAskSecret()) {
+    throw new CommandError(
+      STATUS.usage,
+      'there is no terminal to ask for the password; add --password-file or --no-password',
+    );
+  }
+  const note = (text: string): void => terminal.note(text);
+  const first = await askSecret(`password for ${name}`, note);
+  const second = await askSecret('the same again', note);
+  if (first.reveal() === second.reveal()) return first;
+  throw new CommandError(STATUS.usage, 'the two differ; try again');
 }

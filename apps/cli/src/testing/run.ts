@@ -4,7 +4,7 @@ import { once } from 'node:events';
 import type { Readable, Writable } from 'node:stream';
 import { text } from 'node:stream/consumers';
 import { fileURLToPath } from 'node:url';
-import { createProgram, explain } from '../program.ts';
+import { createProgram, explain } from '../commands/program.ts';
 
 export const BIN = fileURLToPath(new URL('../../bin/xylem.js', import.meta.url));
 

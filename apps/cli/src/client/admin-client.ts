@@ -1,0 +1,157 @@
+import { existsSync, readdirSync } from 'node:fs';
+import { join } from 'node:path';
+import { StatusError, GrpcChannel } from '@xylem/grpc';
+import { ConnectError, parseHostPort } from '@xylem/net';
+import { KeyFileError, fileTlsSource, readIdentityFacts } from '@xylem/trust/pki';
+import type { FileTlsSource } from '@xylem/trust/pki';
+import { MAX_ANSWER_BYTES } from '@xylem/wire';
+import { AdminService } from '@xylem/wire/admin';
+import { parseDocument } from 'yaml';
+import { identityFiles } from './root-proxy-client.ts';
+import { SYSTEM_STATE, adminEnvironment, stateDirectory } from './config.ts';
+import { CommandError, STATUS } from '../terminal/exit.ts';
+import { withProgress } from '../terminal/progress.ts';
+import { refusal } from './status-error.ts';
+import { readTextFile } from '../terminal/text-file.ts';
+
+/** Options that every command which administers a registry has. */
+export interface AdminFlags {
+  readonly adminDir?: string;
+  readonly registry?: readonly string[];
+  readonly domain?: string;
+  readonly timeoutMs?: string;
+}
+
+/** A registry, and a call to it with a deadline. */
+export interface Registry {
+  readonly channel: GrpcChannel;
+  readonly deadlineMs: number;
+}
+
+const DEFAULT_REGISTRY = '127.0.0.1:7100';
+const DEFAULT_DOMAIN = 'xylem.internal';
+const DEFAULT_TIMEOUT_MS = 10_000;
+
+/** gRPC's codes. */
+const PERMISSION_DENIED = 7;
+const UNIMPLEMENTED = 12;
+
+/** Connects to a registry as an administrator, runs, and closes. Rejects with a CommandError that says the remedy. */
+export async function withRegistry<T>(flags: AdminFlags, run: (registry: Registry) => Promise<T>): Promise<T> {
+  const deadlineMs = timeoutOf(flags);
+  const directory = adminDirectory(flags);
+  const tls = openAdmin(directory);
+  const domain = flags.domain ?? readIdentityFacts(directory)?.domain ?? DEFAULT_DOMAIN;
+  const channel = new GrpcChannel({
+    address: registriesOf(flags, directory),
+    tls,
+    serverName: `registry.${domain}`,
+    timeoutMs: deadlineMs,
+    maxMessageBytes: MAX_ANSWER_BYTES,
+  });
+  try {
+    await withProgress('connecting to a registry', channel.connect());
+    return await withProgress('waiting for a registry', run({ channel, deadlineMs }));
+  } catch (error) {
+    throw explained(error, directory);
+  } finally {
+    channel.close();
+    tls.close();
+  }
+}
+
+/** Whether the registry uses certificates from an external CA (`tls.*`), and so has no record of who holds one. */
+export async function hasExternalCa({ channel, deadlineMs }: Registry): Promise<boolean> {
+  try {
+    await channel.unary(AdminService.getAuthority, {}, deadlineMs);
+    return false;
+  } catch (error) {
+    if (error instanceof StatusError && error.code === UNIMPLEMENTED) return true;
+    throw error;
+  }
+}
+
+function timeoutOf({ timeoutMs }: AdminFlags): number {
+  if (timeoutMs === undefined) return DEFAULT_TIMEOUT_MS;
+  const parsed = Number(timeoutMs);
+  if (Number.isInteger(parsed) && parsed > 0 && parsed <= 600_000) return parsed;
+  const quoted = JSON.stringify(timeoutMs);
+  throw new CommandError(STATUS.usage, `--timeout-ms ${quoted} is not a number of milliseconds from 1 to 600000`);
+}
+
+function registriesOf({ registry }: AdminFlags, directory: string): readonly string[] {
+  const said = registry ?? adminEnvironment().registries ?? [registryBeside(directory) ?? DEFAULT_REGISTRY];
+  const wrong = said.find((text) => (parseHostPort(text)?.port ?? 0) === 0);
+  if (wrong === undefined) return said;
+  const example = `write host:port, for example ${DEFAULT_REGISTRY}`;
+  throw new CommandError(STATUS.usage, `--registry ${JSON.stringify(wrong)} is not an address; ${example}`);
+}
+
+/** Where the registry listens whose configuration lies beside its administrator's folder, as `xylem server` puts it. */
+function registryBeside(directory: string): string | undefined {
+  const file = join(directory, '..', 'registry.yaml');
+  if (!existsSync(file)) return undefined;
+  const listen: unknown = parseDocument(readTextFile(file)).get('listen');
+  const port = typeof listen === 'string' ? /:(\d+)$/.exec(listen)?.[1] : undefined;
+  return port === undefined ? undefined : `127.0.0.1:${port}`;
+}
+
+/** The folder that a registry keeps for its administrator: said, or the only one on this machine. */
+function adminDirectory({ adminDir }: AdminFlags): string {
+  const said = adminDir ?? adminEnvironment().adminDir;
+  if (said !== undefined) return said;
+  // A registry that runs as its own system user keeps its data below SYSTEM_STATE, not in that user's home.
+  const folder =
+    [stateDirectory(), SYSTEM_STATE].find((state) => localAdminDirectories(state).length > 0) ?? stateDirectory();
+  const [found, ...others] = localAdminDirectories(folder);
+  if (found !== undefined && others.length === 0) return found;
+  const problem =
+    found === undefined
+      ? `no administrator's credentials below ${folder} that this user may read`
+      : `${others.length + 1} registries keep credentials below ${folder}`;
+  const remedy =
+    "type this where xylem server or a registry runs, as root; or name the folder 'admin' of its data directory with --admin-dir";
+  throw new CommandError(STATUS.usage, `${problem}; ${remedy}`);
+}
+
+function localAdminDirectories(state: string): readonly string[] {
+  try {
+    const folders = readdirSync(state).map((name) => join(state, name, 'admin'));
+    return folders.filter((folder) => existsSync(join(folder, 'cert.pem')));
+  } catch {
+    return [];
+  }
+}
+
+function openAdmin(directory: string): FileTlsSource {
+  try {
+    return fileTlsSource(identityFiles(directory));
+  } catch (error) {
+    if (!(error instanceof KeyFileError)) throw error;
+    const remedy = 'run this as the system user of the registry, or name its folder with --admin-dir';
+    throw new CommandError(STATUS.usage, `administrator: ${error.message}; ${remedy}`, { cause: error });
+  }
+}
+
+function explained(error: unknown, directory: string): unknown {
+  if (error instanceof ConnectError) {
+    const remedy =
+      registryBeside(directory) === undefined
+        ? 'a registry serves administrators at port 7100 by default; name it with --registry'
+        : 'xylem server, or the registry of this machine, has to run for this';
+    return new CommandError(STATUS.unavailable, `${error.message}; ${remedy}`, { cause: error });
+  }
+  if (!(error instanceof StatusError)) return error;
+  switch (error.code) {
+    case UNIMPLEMENTED:
+      return refusal(
+        'the registry',
+        error,
+        'that is a root proxy, an older version, or a registry that uses an external CA (tls.*)',
+      );
+    case PERMISSION_DENIED:
+      return refusal('the registry', error, `the credentials are those of ${directory}`);
+    default:
+      return refusal('the registry', error);
+  }
+}

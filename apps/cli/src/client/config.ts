@@ -1,0 +1,181 @@
+import { existsSync } from 'node:fs';
+import { homedir, userInfo } from 'node:os';
+import { delimiter, isAbsolute, join, resolve } from 'node:path';
+import { address, domainName, durationMs, loadConfig } from '@xylem/service';
+import { VERSION } from '@xylem/service/version';
+import { expandHome } from '@xylem/trust/pki';
+import * as z from 'zod';
+import { CommandError, STATUS } from '../terminal/exit.ts';
+import { normalizeAddress, REGISTRY_PORT } from '../terminal/normalize-input.ts';
+
+/** Options that every command which talks to a root proxy has. */
+export interface ConnectionFlags {
+  readonly config?: string;
+  readonly root?: readonly string[];
+  readonly identityDir?: string;
+  readonly domain?: string;
+  readonly timeoutMs?: string;
+}
+
+/** Where services keep what they have when root runs them; systemd calls it a state directory. */
+export const SYSTEM_STATE = '/var/lib/xylem';
+
+const NO_LOGIN_YET =
+  'you have not logged in yet; type the line "xylem login --root ..." that xylem server or xylem users add printed';
+const ROOT_LIMIT = 16;
+const CONNECT_TIMEOUT_MS = 10_000;
+
+const schema = z.strictObject({
+  root: z
+    .array(address({ example: 'root.example:7200' }))
+    .min(1)
+    .max(ROOT_LIMIT)
+    .describe('root proxies or the load balancer in front of them, tried in turn'),
+  identityDir: z.string().min(1).optional().describe('folder with ca.pem, cert.pem and key.pem'),
+  domain: domainName().default('xylem.internal').describe('trust domain of the root cluster'),
+  timeoutMs: durationMs({ max: 600_000 })
+    .default(CONNECT_TIMEOUT_MS)
+    .describe('deadline for reaching a root proxy and for a dial'),
+  user: z.string().optional().describe('who logged in last; xylem login writes this and what follows'),
+  oidc: z.boolean().optional().describe('the last login was single sign-on'),
+  pin: z.string().optional().describe('of the root cluster, as an administrator told it'),
+});
+
+/** The keys of client.yaml. */
+export const CLIENT_CONFIG = { service: 'xylem', version: VERSION, summary: 'client', schema };
+
+/** How to reach the root cluster, and as whom. */
+export interface ClientConfig {
+  readonly root: readonly string[];
+  /** By `--root`: no other root proxy is asked. */
+  readonly isRootGiven: boolean;
+  readonly domain: string;
+  readonly timeoutMs: number;
+  readonly identityDir: string;
+}
+
+/** An empty variable counts as unset, because Compose and Helm pass unset values on as empty ones. */
+function variable(name: string): string | undefined {
+  const value = process.env[name];
+  return value?.trim() === '' ? undefined : value;
+}
+
+function pathVariable(name: string): string | undefined {
+  const value = variable(name);
+  return value === undefined ? undefined : expandHome(value);
+}
+
+/** `$XDG_CONFIG_HOME/xylem`, by default `~/.config/xylem`. */
+export function configDirectory(): string {
+  return join(pathVariable('XDG_CONFIG_HOME') ?? join(homedir(), '.config'), 'xylem');
+}
+
+/** Where services of this user keep what they have: /var/lib/xylem for root, else `$XDG_STATE_HOME/xylem`, by default `~/.local/state/xylem`. */
+export function stateDirectory(): string {
+  if (process.getuid?.() === 0) return SYSTEM_STATE;
+  return join(pathVariable('XDG_STATE_HOME') ?? join(homedir(), '.local', 'state'), 'xylem');
+}
+
+/** The login name of the person at the terminal, also behind sudo. */
+export function ownUserName(): string {
+  return variable('SUDO_USER') ?? userInfo().username;
+}
+
+/**
+ * Settings from client.yaml (or --config), then XYLEM_*, then flags. Throws a CommandError that lists every problem.
+ * `identityDir` defaults to the folder of client.yaml.
+ */
+export function loadClientConfig(flags: ConnectionFlags): ClientConfig {
+  const folder = configDirectory();
+  const standard = join(folder, 'client.yaml');
+  const file = flags.config ?? pathVariable('XYLEM_CONFIG') ?? (existsSync(standard) ? standard : undefined);
+  // Where administrators type, the environment says how to reach a registry as well.
+  const env = { ...process.env, XYLEM_ADMIN_DIR: undefined, XYLEM_REGISTRY: undefined };
+  const outcome = loadConfig(CLIENT_CONFIG, { argv: toArguments(flags, file), env });
+  switch (outcome.kind) {
+    case 'loaded':
+      return {
+        ...outcome.config,
+        identityDir: outcome.config.identityDir ?? folder,
+        isRootGiven: flags.root !== undefined,
+      };
+    case 'invalid':
+      if (file === undefined && (flags.root ?? variable('XYLEM_ROOT')) === undefined) {
+        throw new CommandError(STATUS.usage, NO_LOGIN_YET);
+      }
+      throw new CommandError(
+        STATUS.usage,
+        `${outcome.text.replace(/^xylem: /, '').trimEnd()}${file === undefined ? '' : `\nSettings come from ${file}.`}`,
+      );
+    case 'shown':
+      throw new CommandError(STATUS.usage, outcome.text);
+  }
+}
+
+/** The folders that programs are looked for in. */
+export function searchPath(): readonly string[] {
+  return (process.env['PATH'] ?? '').split(delimiter).filter((folder) => isAbsolute(folder));
+}
+
+/** The same flags for another `xylem`, wherever it is started. */
+export function flagArguments({ config, identityDir, ...flags }: ConnectionFlags): readonly string[] {
+  const folder = identityDir === undefined ? {} : { identityDir: resolve(identityDir) };
+  return toArguments({ ...flags, ...folder }, config && resolve(config));
+}
+
+function toArguments(flags: ConnectionFlags, file: string | undefined): string[] {
+  return [
+    ...(file === undefined ? [] : [`--config=${file}`]),
+    ...(flags.root ?? []).map((value) => `--root=${value}`),
+    ...(flags.identityDir === undefined ? [] : [`--identity-dir=${flags.identityDir}`]),
+    ...(flags.domain === undefined ? [] : [`--domain=${flags.domain}`]),
+    ...(flags.timeoutMs === undefined ? [] : [`--timeout-ms=${flags.timeoutMs}`]),
+  ];
+}
+
+/** What the environment says about administering a registry: XYLEM_ADMIN_DIR, and XYLEM_REGISTRY with commas between. */
+export function adminEnvironment(): {
+  readonly adminDir: string | undefined;
+  readonly registries: readonly string[] | undefined;
+} {
+  const registries = variable('XYLEM_REGISTRY')
+    ?.split(',')
+    .filter((text) => text.trim() !== '');
+  return {
+    adminDir: pathVariable('XYLEM_ADMIN_DIR'),
+    registries: registries?.map((text) => normalizeAddress(text, REGISTRY_PORT)),
+  };
+}
+
+/** What Kubernetes tells a pod about itself: where its API is, and the folder of the pod's service account. */
+export function kubernetesEnvironment():
+  | { readonly host: string; readonly port: string; readonly account: string }
+  | undefined {
+  const [host, port = '443'] = [variable('KUBERNETES_SERVICE_HOST'), variable('KUBERNETES_SERVICE_PORT')];
+  const account = variable('KUBERNETES_SERVICE_ACCOUNT_DIR') ?? '/var/run/secrets/kubernetes.io/serviceaccount';
+  return host === undefined ? undefined : { host, port, account };
+}
+
+/** Where a service in the same environment has its /readyz; see `ops.listen`. */
+export function opsEnvironment(): string | undefined {
+  return variable('XYLEM_OPS_LISTEN');
+}
+
+/** The environment as a service would read it, for a command that loads a service's configuration. */
+export function serviceEnvironment(): NodeJS.ProcessEnv {
+  return process.env;
+}
+
+/** Internal variable through which `xylem ssh` passes its process ID to its ProxyCommand. */
+const SSH_WRAPPER_PID = '_XYLEM_SSH_PID';
+
+/** Returns the environment for the ssh process that `xylem ssh` starts. */
+export function sshEnvironment(): NodeJS.ProcessEnv {
+  return { ...process.env, [SSH_WRAPPER_PID]: String(process.pid) };
+}
+
+/** Returns the process ID of the `xylem ssh` whose ProxyCommand this process is, if there is one. */
+export function sshWrapperPid(): number | undefined {
+  const pid = Number(variable(SSH_WRAPPER_PID));
+  return Number.isInteger(pid) && pid > 1 ? pid : undefined;
+}

@@ -1,0 +1,51 @@
+import assert from 'node:assert/strict';
+import { execFileSync } from 'node:child_process';
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { test } from 'node:test';
+import { completionScript } from '../commands/completion.ts';
+import { knownNames, keepNames, nearest } from './name-cache.ts';
+import { createProgram } from '../commands/program.ts';
+
+const KNOWN = ['web.berlin', 'db.berlin', 'web.tokyo', 'build-7.tokyo'];
+
+test('a mistyped name is told the nearest ones, and a strange one none', () => {
+  assert.deepEqual(nearest('wbe.berlin', KNOWN), ['web.berlin']);
+  assert.deepEqual(nearest('web.tokio', KNOWN), ['web.tokyo']);
+  assert.deepEqual(nearest('bulid7.tokyo', KNOWN), ['build-7.tokyo']);
+  assert.deepEqual(nearest('printer.lisbon', KNOWN), []);
+});
+
+test('names are kept, those of nodes that are away included', (t) => {
+  const directory = mkdtempSync(join(tmpdir(), 'xylem-names-'));
+  t.after(() => rmSync(directory, { recursive: true }));
+  assert.deepEqual(knownNames(directory), { nodes: [], ports: new Map(), rootProxies: [] });
+  const nodes = [{ name: 'web', ports: [80], machine: '' }];
+  const away = { leaf: 'tokyo', agent: 'a1', nodes, absentMs: 5n, lastProxy: '', detail: '' };
+  const answer = { leaves: [{ leaf: 'berlin', nodes }], absent: [away], rootProxies: ['10.0.0.1:7200'] };
+  const { ports, ...names } = keepNames(directory, answer);
+  assert.deepEqual(ports.get('web.tokyo'), [80]);
+  assert.deepEqual(names, { nodes: ['web.berlin', 'web.tokyo'], rootProxies: ['10.0.0.1:7200'] });
+  assert.deepEqual(knownNames(directory), { ...names, ports: new Map() });
+});
+
+test('bash completes commands, options and names of nodes without starting xylem', (t) => {
+  const directory = mkdtempSync(join(tmpdir(), 'xylem-names-'));
+  t.after(() => rmSync(directory, { recursive: true }));
+  writeFileSync(join(directory, 'nodes'), KNOWN.map((name) => `${name}\n`).join(''));
+  const script = completionScript(
+    'bash',
+    createProgram({ out: () => {}, note: () => {}, color: false, rows: undefined }),
+  );
+  const complete = (...words: readonly string[]): string => {
+    const typed = `COMP_WORDS=(${words.join(' ')}); COMP_CWORD=${words.length - 1}; _xylem; echo "\${COMPREPLY[@]}"`;
+    const env = { PATH: '/usr/bin:/bin', XYLEM_IDENTITY_DIR: directory };
+    return execFileSync('bash', ['--norc', '-c', `${script}\n${typed}`], { env, encoding: 'utf8' }).trim();
+  };
+  assert.equal(complete('xylem', 'forw'), 'forward');
+  for (const command of ['connect', 'ssh']) {
+    assert.equal(complete('xylem', command, 'web'), 'web.berlin web.tokyo');
+  }
+  assert.equal(complete('xylem', 'top', '--js'), '--json');
+});

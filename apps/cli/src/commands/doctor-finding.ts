@@ -1,0 +1,6 @@
+/** One line of `xylem doctor`. */
+export interface Finding {
+  readonly state: 'ok' | 'warn' | 'fail';
+  readonly what: string;
+  readonly text: string;
+}

@@ -1,0 +1,31 @@
+import { VERSION } from '@xylem/service/version';
+import type { Command } from 'commander';
+import { CommandError, STATUS } from '../terminal/exit.ts';
+import { SERVICES, startService } from '../host/services.ts';
+import type { Terminal } from '../terminal/terminal.ts';
+
+/** Registers `xylem help` and `xylem version`. */
+export function addHelpCommands(program: Command, terminal: Terminal): void {
+  program
+    .command('help [command...]')
+    .description('show help for a command')
+    .action(async (path: readonly string[]) => {
+      const [first = ''] = path;
+      if (path.length === 1 && SERVICES.has(first)) return startService(first, ['--help']);
+      const command = path.reduce<Command | undefined>(
+        (parent, name) => parent?.commands.find((child) => child.name() === name),
+        program,
+      );
+      if (command === undefined) {
+        throw new CommandError(
+          STATUS.usage,
+          `unknown command ${JSON.stringify(path.join(' '))}; run xylem help to list the commands`,
+        );
+      }
+      command.outputHelp();
+    });
+  program
+    .command('version')
+    .description('print the version')
+    .action(() => terminal.out(`${VERSION}\n`));
+}

@@ -1,0 +1,111 @@
+import { VERSION } from '@xylem/service/version';
+import { CommanderError, Option } from 'commander';
+import type { Command } from 'commander';
+import { withRegistry } from '../../client/admin-client.ts';
+import { readIdentity } from '../identities.ts';
+import { diffPolicy } from '../policy.ts';
+import { CommandError, STATUS } from '../../terminal/exit.ts';
+import { adminFlags, append, withAdminOptions } from '../options.ts';
+import type { Terminal } from '../../terminal/terminal.ts';
+import { readTextFile } from '../../terminal/text-file.ts';
+import { explainUnlock } from './identities.ts';
+import { joinService, skipRegistryJoin } from './join.ts';
+import type { LegacyJoinFlags } from './join.ts';
+import { FORMAT_1_COMMANDS, GLOBAL_OPTIONS, LEGACY_COMMANDS } from './names.ts';
+
+/** Registers the hidden commands and options of format 1. Call it after all current commands are registered. */
+export function addLegacyCommands(program: Command, terminal: Terminal): void {
+  program.command('agent', { hidden: true }).description('deprecated; use xylem join');
+  addJoinCommands(program, terminal);
+  addAdminCommands(program, terminal);
+  refuseRegistryRevocation(commandAt(program, 'identities revoke'));
+  for (const command of program.commands) {
+    for (const each of [command, ...command.commands]) {
+      const path = each === command ? command.name() : `${command.name()} ${each.name()}`;
+      if (FORMAT_1_COMMANDS.some((name) => name === path || name === command.name())) addGlobalOptions(each, terminal);
+    }
+  }
+}
+
+function addJoinCommands(program: Command, terminal: Terminal): void {
+  const note = (text: string): void => terminal.note(text);
+  const join = (parent: 'agent' | 'root-proxy' | 'registry'): Command =>
+    addHidden(program, terminal, `${parent} join`)
+      .requiredOption('--token-file <file>', 'read the join token from a file with mode 0600, or - for standard input')
+      .option('--identity-dir <directory>', 'identity directory (default /var/lib/xylem/<name>)')
+      .option('--domain <name>', 'trust domain (default: the one in the token, or xylem.internal)');
+  const joinAtRegistry = (parent: 'root-proxy' | 'registry'): Command =>
+    join(parent)
+      .requiredOption('--registry <host:port>', 'enrolment address of a registry (port 7101); repeatable', append)
+      .option('--name <name>', 'name to join as (default: the host name)');
+  join('agent')
+    .option('--root <host:port>', 'load balancer in front of the root proxies; repeatable', append)
+    .option('--agent <name>', 'name to join as (default: the host name)')
+    .action(async (_: unknown, self: Command) => {
+      terminal.out(await joinService('agent', self.optsWithGlobals<LegacyJoinFlags>(), note));
+    });
+  joinAtRegistry('root-proxy').action(async (_: unknown, self: Command) => {
+    terminal.out(await joinService('proxy', self.optsWithGlobals<LegacyJoinFlags>(), note));
+  });
+  joinAtRegistry('registry').action(async (_: unknown, self: Command) => {
+    terminal.out(await skipRegistryJoin(self.optsWithGlobals<LegacyJoinFlags>()));
+  });
+}
+
+function addAdminCommands(program: Command, terminal: Terminal): void {
+  withAdminOptions(addHidden(program, terminal, 'identities unlock'))
+    .argument('<identity>')
+    .action(async (text: string, _: unknown, self: Command) => {
+      const identity = text.startsWith('registry/') ? text : readIdentity(text);
+      terminal.out(await withRegistry(adminFlags(self), (registry) => explainUnlock(registry, identity)));
+    });
+  withAdminOptions(addHidden(program, terminal, 'policy diff'))
+    .argument('<file>')
+    .action(async (file: string, _: unknown, self: Command) => {
+      const text = readTextFile(file);
+      const difference = await withRegistry(adminFlags(self), (registry) => diffPolicy(registry, text));
+      terminal.out(difference);
+      if (difference !== '') process.exitCode = STATUS.failed;
+    });
+}
+
+/** Reporting success would be wrong: a registry can issue itself a new certificate. */
+function refuseRegistryRevocation(revoke: Command): void {
+  revoke.hook('preAction', ({ args: [identity = ''] }) => {
+    if (!identity.startsWith('registry/')) return;
+    throw new CommandError(
+      STATUS.usage,
+      `cannot revoke ${JSON.stringify(identity)}: a registry holds the CA key; remove its access to the store, then run xylem ca rotate`,
+    );
+  });
+}
+
+function addHidden(program: Command, terminal: Terminal, path: keyof typeof LEGACY_COMMANDS): Command {
+  const [parent = '', name = ''] = path.split(' ');
+  const warning = `xylem ${path} ${LEGACY_COMMANDS[path]}`;
+  return commandAt(program, parent)
+    .helpCommand(false)
+    .command(name, { hidden: true })
+    .description(warning)
+    .hook('preAction', () => terminal.note(`warning: ${warning}\n`));
+}
+
+function addGlobalOptions(command: Command, terminal: Terminal): void {
+  for (const { flags, repeatable } of GLOBAL_OPTIONS) {
+    const option = new Option(flags).hideHelp();
+    if (command.options.some(({ long }) => long === option.long)) continue;
+    command.addOption(repeatable ? option.argParser(append) : option);
+  }
+  command.addOption(new Option('--version').hideHelp()).on('option:version', () => {
+    terminal.out(`${VERSION}\n`);
+    throw new CommanderError(STATUS.ok, 'commander.version', VERSION);
+  });
+}
+
+function commandAt(program: Command, path: string): Command {
+  return path.split(' ').reduce((parent, name) => {
+    const found = parent.commands.find((command) => command.name() === name);
+    if (found === undefined) throw new Error(`assertion failed: there is no command ${path}`);
+    return found;
+  }, program);
+}

@@ -1,0 +1,111 @@
+import { join, resolve } from 'node:path';
+import { text as readAll } from 'node:stream/consumers';
+import { isName, isProxyName } from '@xylem/base';
+import { parseHostPort } from '@xylem/net';
+import {
+  EnrolmentError,
+  KeyFileError,
+  joinByToken,
+  parseJoinLine,
+  parseJoinToken,
+  readIdentityFacts,
+} from '@xylem/trust/pki';
+import type { EnrolmentAddress, StoredIdentity } from '@xylem/trust/pki';
+import { proxyTo } from '../../client/root-proxy-client.ts';
+import { SYSTEM_STATE } from '../../client/config.ts';
+import { CommandError, STATUS } from '../../terminal/exit.ts';
+import { ownName } from '../../host/nodes.ts';
+import { DEFAULT_DOMAIN } from '../options.ts';
+import { secretFrom } from '../../terminal/prompt.ts';
+
+/** Flags of `agent join`, `root-proxy join` and `registry join`. */
+export interface LegacyJoinFlags {
+  readonly tokenFile: string;
+  readonly root?: readonly string[];
+  readonly registry?: readonly string[];
+  readonly agent?: string;
+  readonly name?: string;
+  readonly identityDir?: string;
+  readonly domain?: string;
+}
+
+type Role = 'agent' | 'proxy';
+
+/**
+ * Exchanges a token for an identity and returns the configuration keys that use it. Unlike `xylem join` it writes no
+ * configuration and starts nothing. Rejects with a CommandError.
+ */
+export async function joinService(role: Role, flags: LegacyJoinFlags, note: (text: string) => void): Promise<string> {
+  const addresses = (role === 'agent' ? flags.root : flags.registry)?.map(readAddress);
+  if (addresses === undefined) {
+    throw new CommandError(STATUS.usage, 'no address to join at; add --root <load balancer>:7200');
+  }
+  const name = readName(role, role === 'agent' ? flags.agent : flags.name);
+  const directory = resolve(flags.identityDir ?? join(SYSTEM_STATE, name));
+  if (flags.tokenFile === '-' && process.stdin.isTTY) note('paste the join token, then press Enter and Ctrl-D\n');
+  const text = (await secretFrom(flags.tokenFile, 'join token')).reveal();
+  const token = parseJoinToken(text);
+  if (token === undefined) {
+    const source = flags.tokenFile === '-' ? 'standard input' : flags.tokenFile;
+    const remedy = 'tokens start with xylem-join. and come from xylem tokens add';
+    throw new CommandError(STATUS.usage, `${source} does not contain a join token; ${remedy}`);
+  }
+  const domain = flags.domain ?? parseJoinLine(text)?.domain ?? DEFAULT_DOMAIN;
+  try {
+    assertDirectoryIsOwn(directory, role, name);
+    return joinedText(await joinByToken({ directory, addresses, domain, token, as: { role, name } }), directory);
+  } catch (error) {
+    throw toCommandError(error);
+  }
+}
+
+/** Returns the configuration of an additional registry. Drains a piped token so that its writer does not get EPIPE. */
+export async function skipRegistryJoin({ tokenFile, name }: LegacyJoinFlags): Promise<string> {
+  if (tokenFile === '-' && !process.stdin.isTTY) await readAll(process.stdin);
+  return `a registry does not need to join\n\nid: ${name ?? ownName()}\n`;
+}
+
+function readName(role: Role, given: string | undefined): string {
+  const name = given ?? ownName();
+  if (role === 'proxy' ? isProxyName(name) : isName(name)) return name;
+  const rule = 'use 1 to 63 of a-z 0-9 -, with no - at the ends, and not enrol, join or registry for a root proxy';
+  throw new CommandError(
+    STATUS.usage,
+    `invalid ${role === 'agent' ? '--agent' : '--name'} ${JSON.stringify(name)}; ${rule}`,
+  );
+}
+
+function readAddress(text: string): EnrolmentAddress {
+  const parsed = parseHostPort(text);
+  if (parsed !== undefined && parsed.port > 0) return { ...parsed, via: proxyTo(text) };
+  throw new CommandError(STATUS.usage, `invalid address ${JSON.stringify(text)}; write host:port`);
+}
+
+/** Protects another identity's key, before the token is spent. */
+function assertDirectoryIsOwn(directory: string, role: Role, name: string): void {
+  const existing = readIdentityFacts(directory)?.identity;
+  if (existing === undefined) return;
+  if (existing.startsWith(role === 'agent' ? 'leaf/' : 'proxy/') && existing.endsWith(`/${name}`)) return;
+  const remedy = 'choose another directory with --identity-dir, or remove this one';
+  throw new CommandError(STATUS.usage, `${directory} holds the identity of ${existing}; ${remedy}`);
+}
+
+/** Scripts append the lines after the blank one to a configuration file. */
+function joinedText({ facts }: StoredIdentity, directory: string): string {
+  const until = new Date(facts.notAfterMs).toISOString();
+  const [kind, first = '', , last = ''] = facts.identity.split('/');
+  const names = kind === 'leaf' ? `leaf: ${first}\nagent: ${last}` : `id: ${first}`;
+  const summary = `joined ${facts.domain} as ${facts.identity}; certificate until ${until}, renewed by the service`;
+  return `${summary}\n\n${names}\nidentity: { dir: ${JSON.stringify(directory)} }\n`;
+}
+
+function toCommandError(error: unknown): unknown {
+  if (error instanceof KeyFileError) {
+    const text = `${error.message}; choose the directory with --identity-dir`;
+    return new CommandError(STATUS.usage, text, { cause: error });
+  }
+  if (!(error instanceof EnrolmentError)) return error;
+  const text = error.remedy === '' ? error.message : `${error.message}; ${error.remedy}`;
+  const status = error.stage !== 'answer' ? STATUS.unavailable : error.final ? STATUS.denied : STATUS.temporary;
+  return new CommandError(status, text, { cause: error });
+}

@@ -1,0 +1,11 @@
+export interface LocalPortFlags {
+  readonly localUsers: string;
+}
+
+/** The `--local-users` option of the commands that listen on a local port. */
+export const LOCAL_USERS = ['--local-users <me|any>', 'local accounts that may use the port', 'auto'] as const;
+
+export const LOCAL_USERS_HELP = `Values of --local-users:
+  me     only your account and root (Linux); rejects a program that closes its socket right after writing
+  any    every account on this machine, with your access rights
+  auto   "me" while another regular account is running a process on this Linux machine, otherwise "any"`;

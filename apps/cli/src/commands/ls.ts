@@ -1,0 +1,75 @@
+import { portName, printable } from '@xylem/base';
+import type { GrpcChannel } from '@xylem/grpc';
+import { duration, table } from '@xylem/status';
+import type { tunnel } from '@xylem/wire';
+import { AccessService } from '@xylem/wire/access';
+import type { access } from '@xylem/wire/access';
+import type { Command } from 'commander';
+import { withRootProxy } from '../client/root-proxy-client.ts';
+import { loadClientConfig } from '../client/config.ts';
+import type { ClientConfig } from '../client/config.ts';
+import { keepNames } from '../client/name-cache.ts';
+import { addClientCommand, flagsOf } from './options.ts';
+import type { Terminal } from '../terminal/terminal.ts';
+
+export interface ListOptions {
+  /** Only this leaf cluster; empty for all. */
+  readonly leaf: string;
+  readonly json: boolean;
+}
+
+/** The text of `xylem ls`: one line for each node, also for those whose agents are away. */
+export async function listNodes(
+  channel: GrpcChannel,
+  { identityDir, timeoutMs }: ClientConfig,
+  options: ListOptions,
+): Promise<string> {
+  const response = await channel.unary(AccessService.listNodes, { leaf: options.leaf }, timeoutMs);
+  if (options.leaf === '') keepNames(identityDir, response);
+  return options.json ? listJson(response) : listText(response, options.leaf);
+}
+
+function listJson(response: access.ListNodesResponse): string {
+  const leaves = response.leaves.map(({ leaf, nodes }) => ({
+    leaf,
+    nodes: nodes.map(({ name, ports }) => ({ name, ports: ports.map(portName) })),
+  }));
+  const offline = response.absent.map(({ leaf, agent, nodes, absentMs }) => ({
+    leaf,
+    agent,
+    nodes: nodes.map(({ name, ports }) => ({ name, ports: ports.map(portName) })),
+    absentMs: Number(absentMs),
+  }));
+  return `${JSON.stringify({ leaves, offline }, null, 2)}\n`;
+}
+
+function listText(response: access.ListNodesResponse, wanted: string): string {
+  const row = (leaf: string, { name, ports }: tunnel.Node, state: string): string[] => [
+    printable(`${name}.${leaf}`),
+    ports.map(portName).join(' '),
+    state,
+  ];
+  const rows = [
+    ...response.leaves.flatMap(({ leaf, nodes }) => nodes.map((node) => row(leaf, node, ''))),
+    ...response.absent.flatMap(({ leaf, nodes, absentMs }) =>
+      nodes.map((node) => row(leaf, node, `OFFLINE for ${duration(Number(absentMs))}`)),
+    ),
+  ].toSorted(([a = ''], [b = '']) => a.localeCompare(b, 'en', { numeric: true }));
+  if (rows.length === 0) {
+    return wanted === ''
+      ? 'no node is there for you: no agent is attached, or the policy gives you none\n'
+      : `no node of ${printable(wanted)} is there for you: no agent of such a leaf cluster is attached, or the policy gives you none\n`;
+  }
+  return `${table([['NODE', 'PORTS'], ...rows]).join('\n')}\n`;
+}
+
+/** Registers `xylem ls`. */
+export function addListCommand(program: Command, terminal: Terminal): void {
+  addClientCommand(program, 'ls [site]', 'list the nodes that you can connect to')
+    .option('--json', 'print as JSON')
+    .action(async (leaf: string | undefined, options: { json?: boolean }, self: Command) => {
+      const config = loadClientConfig(flagsOf(self));
+      const json = options.json === true;
+      terminal.out(await withRootProxy(config, (root) => listNodes(root, config, { leaf: leaf ?? '', json })));
+    });
+}

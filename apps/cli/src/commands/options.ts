@@ -1,0 +1,65 @@
+import type { Command } from 'commander';
+import { withRegistry } from '../client/admin-client.ts';
+import type { AdminFlags, Registry } from '../client/admin-client.ts';
+import type { ConnectionFlags } from '../client/config.ts';
+import type { Terminal } from '../terminal/terminal.ts';
+
+export const DEFAULT_DOMAIN = 'xylem.internal';
+
+/** Collects the values of a repeatable option. */
+export function append(value: string, earlier: readonly string[] | undefined): readonly string[] {
+  return [...(earlier ?? []), value];
+}
+
+/** Adds the options shared by all commands that connect to a root proxy. */
+export function withConnectionOptions(command: Command): Command {
+  return command
+    .option('--root <host:port>', 'address of a root proxy or its load balancer; repeat to add fallbacks', append)
+    .option('--identity-dir <directory>', 'directory that contains ca.pem, cert.pem and key.pem')
+    .option('--domain <name>', `trust domain (default: ${DEFAULT_DOMAIN})`)
+    .option('--timeout-ms <number>', 'timeout for connecting to a root proxy and to a node (default: 10000)')
+    .option('--config <file>', 'client configuration file (default: ~/.config/xylem/client.yaml)');
+}
+
+/** Adds a subcommand that connects to a root proxy. */
+export function addClientCommand(parent: Command, usage: string, description: string): Command {
+  return withConnectionOptions(parent.command(usage)).description(description);
+}
+
+/** Adds a subcommand that only groups other subcommands. */
+export function addCommandGroup(parent: Command, name: string, description: string): Command {
+  return parent.command(name).description(description).helpCommand(false);
+}
+
+/** Returns the connection options of a command. An option after the command name overrides the same one before it. */
+export function flagsOf(command: Command): ConnectionFlags {
+  return { ...(command.parent && flagsOf(command.parent)), ...command.opts<ConnectionFlags>() };
+}
+
+/** Adds the options shared by all commands that administer a registry. */
+export function withAdminOptions(command: Command): Command {
+  return command
+    .option(
+      '--admin-dir <directory>',
+      'directory with the administrator credentials (default: found under /var/lib/xylem)',
+    )
+    .option(
+      '--registry <host:port>',
+      'gRPC address of a registry; repeat to add fallbacks (default: 127.0.0.1:7100)',
+      append,
+    );
+}
+
+/** Returns the administration options of a command, whether they come before or after its name. */
+export function adminFlags(command: Command): AdminFlags {
+  return command.optsWithGlobals<AdminFlags>();
+}
+
+/** Connects to the registry that the command's options select, and prints the text that `run` returns. */
+export async function printFromRegistry(
+  terminal: Terminal,
+  command: Command,
+  run: (registry: Registry) => Promise<string>,
+): Promise<void> {
+  terminal.out(await withRegistry(adminFlags(command), run));
+}

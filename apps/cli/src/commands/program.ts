@@ -1,0 +1,151 @@
+import { VERSION } from '@xylem/service/version';
+import { Command, CommanderError } from 'commander';
+import { addAuditCommands } from './audit.ts';
+import { addCaCommand } from './ca.ts';
+import { addBackupCommand } from './backup.ts';
+import { addCompletionCommand } from './completion.ts';
+import { addConnectCommand } from './connect.ts';
+import { addDoctorCommand } from './doctor.ts';
+import { addForwardCommand } from './forward.ts';
+import { addHelpCommands } from './help.ts';
+import { addIdentitiesCommand } from './identities.ts';
+import { addJoinCommand } from './join.ts';
+import { addKubernetesTokensCommand } from './kubernetes-tokens.ts';
+import { addListCommand } from './ls.ts';
+import { addLoginCommands } from './login.ts';
+import { addPasskeyCommands } from './passkeys.ts';
+import { addPolicyCommand } from './policy.ts';
+import { addProxyCommand } from './proxy.ts';
+import { addPublishCommand } from './publish.ts';
+import { addReadyCommand } from './ready.ts';
+import { addRestoreCommand } from './restore.ts';
+import { addServerCommand } from './server.ts';
+import { addSshAuthorityCommand } from './ssh-authority.ts';
+import { addSshConfigCommand } from './ssh-config.ts';
+import { addSshCommands } from './ssh.ts';
+import { addStatusCommand } from './status.ts';
+import { addTokensCommand } from './tokens.ts';
+import { addTopCommands } from './top.ts';
+import { addUsersCommand } from './users.ts';
+import { CommandError, STATUS } from '../terminal/exit.ts';
+import { addLegacyCommands } from './legacy/commands.ts';
+import { normalizeInput } from '../terminal/normalize-input.ts';
+import { withConnectionOptions } from './options.ts';
+import { SERVICES } from '../host/services.ts';
+import type { Terminal } from '../terminal/terminal.ts';
+
+const HELP_FOOTER = `
+Examples:
+  xylem server            start a root cluster and print the join and login commands for other machines
+  xylem ssh web.berlin    open an SSH session to node "web" at site "berlin"
+  xylem status            show which agents are connected, and why any are not
+  xylem doctor            diagnose a problem
+
+A site (also called a leaf cluster) is a private network that runs leaf agents. A node is a service at a site.
+
+--root and --identity-dir default to XYLEM_ROOT and XYLEM_IDENTITY_DIR, or to the values that xylem login saves in
+~/.config/xylem/client.yaml.
+
+Exit status:
+  0 success, 1 failure, 2 invalid arguments or configuration, 68 unknown node or user, 69 unavailable,
+  70 internal error, 75 temporary failure, 76 protocol error, 77 permission denied`;
+
+/** Help headings and their commands, in the order in which a new user needs them. */
+const GROUPS = new Map([
+  ['Setup:', ['server', 'join', 'login', 'logout', 'passkeys', 'completion']],
+  ['Access:', ['ls', 'ssh', 'scp', 'forward', 'proxy', 'connect', 'publish', 'ssh-config', 'ssh-authority']],
+  ['Monitoring and troubleshooting:', ['doctor', 'status', 'ready', 'top', 'kill']],
+  [
+    'Administration (run on the server or a registry host):',
+    ['tokens', 'users', 'policy', 'identities', 'ca', 'backup', 'restore', 'audit'],
+  ],
+  ['Services:', ['registry', 'root-proxy', 'leaf-agent']],
+  ['Other:', ['help', 'version']],
+]);
+
+const COMMANDS: readonly ((program: Command, terminal: Terminal) => void)[] = [
+  addAuditCommands,
+  addBackupCommand,
+  addCaCommand,
+  addCompletionCommand,
+  addConnectCommand,
+  addDoctorCommand,
+  addForwardCommand,
+  addHelpCommands,
+  addIdentitiesCommand,
+  addJoinCommand,
+  addListCommand,
+  addLoginCommands,
+  addPasskeyCommands,
+  addPolicyCommand,
+  addProxyCommand,
+  addPublishCommand,
+  addReadyCommand,
+  addRestoreCommand,
+  addServerCommand,
+  addSshAuthorityCommand,
+  addSshCommands,
+  addSshConfigCommand,
+  addStatusCommand,
+  addTopCommands,
+  addUsersCommand,
+];
+
+/** Builds the `xylem` command tree. Its actions reject with a CommandError on failure. */
+export function createProgram(terminal: Terminal): Command {
+  const program = withConnectionOptions(new Command('xylem'))
+    .description('Secure access to servers behind firewalls and NAT.')
+    .version(VERSION, '--version', 'print the version')
+    .helpOption('-h, --help', 'show help')
+    .helpCommand(false)
+    .showSuggestionAfterError()
+    .configureOutput({
+      writeOut: (text) => terminal.out(text),
+      writeErr: (text) => terminal.note(text),
+      outputError: (text, write) => write(text.replace(/^error: /, 'xylem: ')),
+    })
+    .addHelpText('after', HELP_FOOTER)
+    .enablePositionalOptions()
+    .exitOverride();
+  for (const addCommand of COMMANDS) addCommand(program, terminal);
+  addKubernetesTokensCommand(addTokensCommand(program, terminal), terminal);
+  for (const [name, description] of SERVICES) {
+    program
+      .command(name)
+      .description(`${description} (see xylem ${name} --help)`)
+      .allowExcessArguments()
+      .allowUnknownOption();
+  }
+  addLegacyCommands(program, terminal);
+  normalizeInput(program);
+  pointToHelp(program, 'xylem');
+  return inGroups(program);
+}
+
+/** Makes usage errors suggest the help of the command at `path`, such as "xylem tokens add". */
+function pointToHelp(command: Command, path: string): void {
+  command.showHelpAfterError(`Try: ${path} --help`);
+  for (const each of command.commands) pointToHelp(each, `${path} ${each.name()}`);
+}
+
+function inGroups(program: Command): Command {
+  const order = [...GROUPS.values()].flat();
+  // Help follows the order of this list, which commander types as read-only.
+  const commands = program.commands as Command[];
+  commands.sort((a, b) => order.indexOf(a.name()) - order.indexOf(b.name()));
+  for (const [heading, names] of GROUPS) {
+    for (const command of commands) if (names.includes(command.name())) command.helpGroup(heading);
+  }
+  return program;
+}
+
+/** Maps a command's error to an exit status and a message for standard error, which is empty if already printed. */
+export function explain(error: unknown): { readonly status: number; readonly text: string } {
+  if (error instanceof CommanderError) return { status: error.exitCode === 0 ? STATUS.ok : STATUS.usage, text: '' };
+  if (error instanceof CommandError) {
+    return { status: error.status, text: error.message === '' ? '' : `xylem: ${error.message}\n` };
+  }
+  const isBug = !(error instanceof Error) || error instanceof TypeError || error instanceof ReferenceError;
+  const text = error instanceof Error ? (isBug ? (error.stack ?? error.message) : error.message) : String(error);
+  return { status: isBug ? STATUS.internal : STATUS.failed, text: `xylem: ${text}\n` };
+}

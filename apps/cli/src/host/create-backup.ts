@@ -1,0 +1,111 @@
+import { statSync } from 'node:fs';
+import { dirname, join } from 'node:path';
+import { printable } from '@xylem/base';
+import { StatusError } from '@xylem/grpc';
+import { backupFileName, decodeBackup, encrypt, writeBackupFile } from '@xylem/registry/backup';
+import type { Backup } from '@xylem/registry/backup';
+import type { Secret } from '@xylem/trust/pki';
+import { AdminService } from '@xylem/wire/admin';
+import { withRegistry } from '../client/admin-client.ts';
+import type { AdminFlags, Registry } from '../client/admin-client.ts';
+import { CommandError, STATUS } from '../terminal/exit.ts';
+import { askSecret, canAskSecret, secretFrom } from '../terminal/prompt.ts';
+import type { Terminal } from '../terminal/terminal.ts';
+
+export interface BackupFlags extends AdminFlags {
+  readonly encrypt?: boolean;
+  readonly passphraseFile?: string;
+  readonly force?: boolean;
+}
+
+/** The registry reads and compresses the whole store before it sends the first byte. */
+const SILENCE_LIMIT_MS = 5 * 60_000;
+/** gRPC's DEADLINE_EXCEEDED. */
+const DEADLINE_EXCEEDED = 4;
+
+/** Downloads a backup, verifies it, and only then writes it. Rejects with a one-line error. */
+export async function runBackup(target: string | undefined, flags: BackupFlags, terminal: Terminal): Promise<void> {
+  const isDirectory = checkTarget(target ?? '.', flags);
+  const passphrase = await newPassphrase(flags, terminal);
+  const plain = await withRegistry(flags, download);
+  const backup = await decodeBackup(plain, 'the backup from the registry');
+  const bytes = passphrase === undefined ? plain : await encrypt(plain, passphrase);
+  const name = backupFileName(backup.registry, backup.createdAtMs, passphrase !== undefined);
+  const path = isDirectory || target === undefined ? join(target ?? '.', name) : target;
+  if (path === '-') {
+    await new Promise<void>((resolve, reject) => {
+      process.stdout.write(bytes, (error) => (error ? reject(error) : resolve()));
+    });
+    terminal.note(`wrote a ${describeBackup(backup)}\n`);
+  } else {
+    await writeBackupFile(path, bytes);
+    terminal.out(`${path}: ${describeBackup(backup)}\n`);
+  }
+  if (passphrase === undefined)
+    terminal.note('the backup contains the CA key and is not encrypted; keep it secret, or use --encrypt\n');
+}
+
+export function describeBackup({ domain, createdAtMs, records, storeFormat }: Backup): string {
+  const taken = new Date(createdAtMs).toISOString().replace(/\.\d+/, '');
+  return `backup of ${printable(domain)} taken ${taken}, ${records.length} records, store format ${storeFormat}`;
+}
+
+/** Returns whether the target is a directory. Throws a CommandError when it cannot be used. */
+function checkTarget(target: string, { force }: BackupFlags): boolean {
+  if (target === '-') {
+    if (!process.stdout.isTTY) return false;
+    throw new CommandError(
+      STATUS.usage,
+      'refusing to write a backup to a terminal; redirect the output, or name a file',
+    );
+  }
+  const found = statSync(target, { throwIfNoEntry: false });
+  if (found?.isDirectory() === true) return true;
+  if (found === undefined) {
+    const directory = target.endsWith('/') ? target : dirname(target);
+    if (statSync(directory, { throwIfNoEntry: false })?.isDirectory() === true) return false;
+    throw new CommandError(
+      STATUS.usage,
+      `cannot write ${target}: the directory ${directory} does not exist; create it`,
+    );
+  }
+  if (!found.isFile())
+    throw new CommandError(STATUS.usage, `${target} is not a regular file; use - for standard output`);
+  if (force === true) return false;
+  throw new CommandError(STATUS.usage, `${target} already exists; choose another name, or add --force to replace it`);
+}
+
+async function newPassphrase(flags: BackupFlags, terminal: Terminal): Promise<Secret<string> | undefined> {
+  if (flags.passphraseFile !== undefined) return secretFrom(flags.passphraseFile, 'passphrase');
+  if (flags.encrypt !== true) return undefined;
+  if (!canAskSecret())
+    throw new CommandError(STATUS.usage, '--encrypt needs a terminal to prompt at; use --passphrase-file');
+  const note = (text: string): void => terminal.note(text);
+  const passphrase = await askSecret('passphrase', note);
+  const again = await askSecret('passphrase again', note);
+  const text = passphrase.reveal();
+  if (again.reveal() !== text) throw new CommandError(STATUS.usage, 'the passphrases differ; nothing was written');
+  // Such a passphrase could not be given in a file later.
+  if (text.trim() !== text)
+    throw new CommandError(STATUS.usage, 'the passphrase starts or ends with a space; choose another');
+  return passphrase;
+}
+
+async function download({ channel, deadlineMs }: Registry): Promise<Buffer> {
+  const stream = channel.stream(AdminService.backup);
+  const limitMs = Math.max(deadlineMs, SILENCE_LIMIT_MS);
+  const silence = setTimeout(() => stream.cancel(`no data within ${limitMs} ms`, DEADLINE_EXCEEDED), limitMs);
+  const chunks: Uint8Array[] = [];
+  try {
+    stream.send({});
+    for await (const { chunk } of stream) {
+      chunks.push(chunk);
+      silence.refresh();
+    }
+    const end = await stream.closed;
+    if (end.kind !== 'ended') throw new StatusError(end.kind === 'failed' ? end.code : DEADLINE_EXCEEDED, end.detail);
+  } finally {
+    clearTimeout(silence);
+  }
+  return Buffer.concat(chunks);
+}

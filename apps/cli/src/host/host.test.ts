@@ -1,0 +1,123 @@
+import assert from 'node:assert/strict';
+import { execFile } from 'node:child_process';
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { test } from 'node:test';
+import { promisify } from 'node:util';
+import { portProblem, writeConfig } from './service-directory.ts';
+import { listeningPorts, offerOf, readNodes, readPorts } from './nodes.ts';
+import { reloadServer } from './ssh-server.ts';
+import { unitText } from './systemd.ts';
+
+const run = promisify(execFile);
+
+const hasSystemd = await run('systemd-analyze', ['--version']).then(
+  () => true,
+  () => false,
+);
+
+test(
+  'systemd understands each unit, and finds little that it could do beside its work',
+  { skip: !hasSystemd },
+  async (t) => {
+    const folder = mkdtempSync(join(tmpdir(), 'xylem-unit-'));
+    t.after(() => rmSync(folder, { recursive: true, force: true }));
+    for (const needsLowPort of [false, true]) {
+      const file = join(folder, `xylem-server-${String(needsLowPort)}.service`);
+      const unit = { args: ['server', '--dir', '/var/lib/xylem/server'], description: 'Xylem server', needsLowPort };
+      writeFileSync(file, unitText({ ...unit, folder: '/var/lib/xylem/server' }, [process.execPath, '/a b/100%.js']));
+      const { stderr } = await run('systemd-analyze', ['verify', '--man=no', '--recursive-errors=no', file]);
+      assert.equal(stderr, '');
+      const judged = await run('systemd-analyze', ['security', '--offline=true', '--threshold=30', '--no-pager', file]);
+      assert.match(judged.stdout, /Overall exposure level for .*: [0-2]\.\d OK/);
+    }
+  },
+);
+
+test('nodes are read with every port, and what is none is named', () => {
+  assert.deepEqual(readNodes(['web=127.0.0.1:22', 'web:80=10.0.0.5:8080']), [
+    {
+      name: 'web',
+      ports: [
+        { port: 22, address: '127.0.0.1:22' },
+        { port: 80, address: '10.0.0.5:8080' },
+      ],
+    },
+  ]);
+  const others = readNodes(['dns=127.0.0.1:53/udp', 'docker=unix:/run/docker.sock', 'db=unix:/run/.s.PGSQL.5432']);
+  assert.deepEqual(
+    others.flatMap(({ ports }) => ports),
+    [
+      { port: '53/udp', address: '127.0.0.1:53' },
+      { port: 80, address: 'unix:/run/docker.sock' },
+      { port: 5_432, address: 'unix:/run/.s.PGSQL.5432' },
+    ],
+  );
+  const forms = ['Web=A.lan:22/tcp', 'web:80=http://[::1]:8080/', 'web=a:30-39/udp', 'web:53/udp=a', 'web:1-2=a:3-4'];
+  assert.deepEqual(readNodes(forms), [
+    {
+      name: 'web',
+      ports: [
+        { port: 22, address: 'a.lan:22' },
+        { port: 80, address: '[::1]:8080' },
+        { port: '30-39/udp', address: 'a:30-39' },
+        { port: '53/udp', address: 'a' },
+        { port: '1-2', address: 'a:3-4' },
+      ],
+    },
+  ]);
+  for (const wrong of ['web', 'web=22', 'w_b=a:1', 'web=a', 'web:53/tcp=a:53/udp', 'web=a:0', 'web:x=a:1']) {
+    assert.throws(() => readNodes([wrong]), { message: /write name=host:port/ });
+  }
+});
+
+test('offers what listens on this machine, and ssh first', () => {
+  const header = '  sl  local_address rem_address   st\n';
+  const socket = (port: number, state: string): string =>
+    `   0: 00000000:${port.toString(16).toUpperCase().padStart(4, '0')} 00000000:0000 ${state} 00000000:00000000\n`;
+  const ports = listeningPorts((path) =>
+    path.endsWith('6') ? header + socket(22, '0A') : header + socket(5432, '0A') + socket(22, '0A') + socket(9, '01'),
+  );
+  assert.deepEqual(ports, [22, 5432]);
+  assert.match(offerOf(ports).text, /22 \(ssh\), 5432 \(postgres\)\n.*Enter for 22$/);
+  assert.deepEqual(offerOf([80]).usual, []);
+  assert.match(offerOf([]).text, /^no program .*\nwhich may users reach\? ports$/);
+  assert.deepEqual(readPorts(' 22, 80 22'), [22, 80]);
+  assert.deepEqual(readPorts('22/tcp 8000-8002'), [22, 8_000, 8_001, 8_002]);
+  for (const wrong of ['', 'ssh', '70000']) assert.throws(() => readPorts(wrong), { message: /add --node/ });
+});
+
+test('an SSH server reads its configuration again without systemd, too', async (t) => {
+  const folder = mkdtempSync(join(tmpdir(), 'xylem-service-'));
+  const path = process.env['PATH'];
+  t.after(() => {
+    process.env['PATH'] = path;
+    rmSync(folder, { recursive: true, force: true });
+  });
+  process.env['PATH'] = folder;
+  assert.equal(await reloadServer(), false);
+  writeFileSync(join(folder, 'service'), `#!/bin/sh\necho "$*" >> ${folder}/asked\n`, { mode: 0o755 });
+  assert.equal(await reloadServer(), true);
+  assert.equal(readFileSync(join(folder, 'asked'), 'utf8'), 'ssh reload\n');
+});
+
+const FIRST_OPEN_PORT = '/proc/sys/net/ipv4/ip_unprivileged_port_start';
+const mayBindAll = process.getuid?.() !== 0 || Number(readFileSync(FIRST_OPEN_PORT, 'utf8')) < 2;
+
+test('a port that only root may take is not called taken', { skip: mayBindAll }, async (t) => {
+  t.after(() => process.seteuid?.(0));
+  process.seteuid?.(65_534);
+  assert.match((await portProblem(1)) ?? '', /^only root may listen on port 1;/);
+});
+
+test('a configuration says where its keys are explained', (t) => {
+  const folder = mkdtempSync(join(tmpdir(), 'xylem-config-'));
+  t.after(() => rmSync(folder, { recursive: true, force: true }));
+  const file = join(folder, 'leaf-agent.yaml');
+  writeConfig(file, 'xylem join', { leaf: 'berlin' });
+  assert.match(
+    readFileSync(file, 'utf8'),
+    /^# Written by xylem join; .* xylem leaf-agent --help [^]*\nleaf: berlin\n$/,
+  );
+});

@@ -1,0 +1,137 @@
+import { createReadStream, existsSync } from 'node:fs';
+import { join, resolve } from 'node:path';
+import { messageOf } from '@xylem/base';
+import {
+  BackupError,
+  decodeBackup,
+  decrypt,
+  isEncrypted,
+  restoreBackup,
+  rootCertificateOf,
+} from '@xylem/registry/backup';
+import type { Backup } from '@xylem/registry/backup';
+import { dataDirOf, loadRegistryConfig } from '@xylem/registry/config';
+import type { RegistrySettings } from '@xylem/registry/config';
+import type { Secret } from '@xylem/trust/pki';
+import { serviceEnvironment, stateDirectory } from '../client/config.ts';
+import { CommandError, STATUS } from '../terminal/exit.ts';
+import { asOwner } from './service-directory.ts';
+import { askSecret, canAskSecret, secretFrom } from '../terminal/prompt.ts';
+import { serverFiles } from './server/files.ts';
+import { restoreServerFiles } from './server/restore-files.ts';
+import type { Terminal } from '../terminal/terminal.ts';
+import { describeBackup } from './create-backup.ts';
+
+export interface RestoreFlags {
+  readonly dir?: string;
+  readonly config?: string;
+  readonly passphraseFile?: string;
+  readonly force?: boolean;
+  readonly check?: boolean;
+}
+
+interface Restored {
+  /** The file with the records that were replaced. */
+  readonly kept: string | undefined;
+  readonly notes: readonly string[];
+}
+
+/** Compressed; several times what the largest etcd gives. */
+const MAX_FILE_BYTES = 2 * 1024 ** 3;
+
+/** Verifies the whole backup before it changes anything. Rejects with a one-line error. */
+export async function runRestore(file: string, flags: RestoreFlags, terminal: Terminal): Promise<void> {
+  if (flags.dir !== undefined && flags.config !== undefined) {
+    throw new CommandError(
+      STATUS.usage,
+      '--dir and --config exclude each other; use --dir for xylem server, --config for a registry',
+    );
+  }
+  const name = file === '-' ? 'standard input' : resolve(file);
+  try {
+    const backup = await readBackup(file, name, flags, terminal);
+    rootCertificateOf(backup, name);
+    if (flags.check === true) return terminal.out(`${name}: valid ${describeBackup(backup)}\n`);
+    const { kept, notes } = await (flags.config === undefined
+      ? toServer(backup, name, flags)
+      : toRegistry(backup, name, flags.config, flags));
+    const lines = [
+      `restored the ${describeBackup(backup)}`,
+      ...(kept === undefined ? [] : [`the replaced records are in ${kept}`]),
+      'changes made after the backup are lost, revocations included; repeat them',
+      ...notes,
+    ];
+    terminal.out(`${lines.join('\n')}\n`);
+  } catch (error) {
+    throw error instanceof BackupError ? new CommandError(STATUS.usage, error.message, { cause: error }) : error;
+  }
+}
+
+async function toRegistry(backup: Backup, name: string, config: string, flags: RestoreFlags): Promise<Restored> {
+  const target = registrySettings(config, serviceEnvironment());
+  const directory = target.store.kind === 'embedded' ? target.store.dataDir : dataDirOf(target);
+  const kept = await asOwner(directory, () => restoreBackup(backup, { ...optionsOf(name, flags), target }));
+  return { kept, notes: [`next, start the registries: xylem registry --config ${config}`] };
+}
+
+async function toServer(backup: Backup, name: string, flags: RestoreFlags): Promise<Restored> {
+  const directory = resolve(flags.dir ?? join(stateDirectory(), 'server'));
+  const files = serverFiles(directory);
+  const isConfigured = existsSync(files.registry);
+  if (!isConfigured && backup.server === undefined) {
+    const problem = `${name} is a backup of a standalone registry, and ${directory} holds no server`;
+    throw new CommandError(STATUS.usage, `${problem}; name the registry's configuration with --config`);
+  }
+  const target = isConfigured ? registrySettings(files.registry, {}) : { directory };
+  return asOwner(directory, async () => {
+    const kept = await restoreBackup(backup, { ...optionsOf(name, flags), target });
+    const notes = restoreServerFiles(files, backup.server, rootCertificateOf(backup, name));
+    const start = `xylem server${flags.dir === undefined ? '' : ` --dir ${directory}`}`;
+    return { kept, notes: [...notes, `next, start the server: ${start} (add --yes to install it as a service)`] };
+  });
+}
+
+function optionsOf(file: string, { force }: RestoreFlags): { file: string; force: boolean; actor: string } {
+  return { file, force: force === true, actor: `uid/${process.getuid?.() ?? 'unknown'}` };
+}
+
+function registrySettings(file: string, env: Parameters<typeof loadRegistryConfig>[0]['env']): RegistrySettings {
+  const outcome = loadRegistryConfig({ argv: ['--config', file], env });
+  if (outcome.kind === 'loaded') return outcome.config;
+  throw new CommandError(STATUS.usage, outcome.text.trimEnd());
+}
+
+async function readBackup(file: string, name: string, flags: RestoreFlags, terminal: Terminal): Promise<Backup> {
+  const bytes = await readBytes(file, name);
+  if (!isEncrypted(bytes)) {
+    // Otherwise anybody who can write the file could pass off a backup of their own as the encrypted one.
+    if (flags.passphraseFile === undefined) return decodeBackup(bytes, name);
+    throw new CommandError(
+      STATUS.usage,
+      `${name} is not an encrypted backup; check the file, or leave out --passphrase-file`,
+    );
+  }
+  return decodeBackup(await decrypt(bytes, await passphraseFor(name, flags, terminal), name), name);
+}
+
+async function readBytes(file: string, name: string): Promise<Buffer> {
+  const input: AsyncIterable<Buffer> = file === '-' ? process.stdin : createReadStream(file);
+  const chunks: Buffer[] = [];
+  let size = 0;
+  try {
+    for await (const chunk of input) {
+      size += chunk.length;
+      if (size > MAX_FILE_BYTES) throw new Error('it is larger than 2 GiB');
+      chunks.push(chunk);
+    }
+  } catch (error) {
+    throw new CommandError(STATUS.usage, `cannot read ${name}: ${messageOf(error).split(',', 1)[0]}`, { cause: error });
+  }
+  return Buffer.concat(chunks);
+}
+
+function passphraseFor(name: string, { passphraseFile }: RestoreFlags, terminal: Terminal): Promise<Secret<string>> {
+  if (passphraseFile !== undefined) return secretFrom(passphraseFile, 'passphrase');
+  if (canAskSecret()) return askSecret('passphrase', (text) => terminal.note(text));
+  throw new CommandError(STATUS.usage, `${name} is encrypted; give its passphrase with --passphrase-file`);
+}

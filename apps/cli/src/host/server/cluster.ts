@@ -1,0 +1,93 @@
+import { hasIdentity, joinByToken, parseJoinLine } from '@xylem/trust/pki';
+import { start as startRegistry } from '@xylem/registry';
+import { loadRegistryConfig } from '@xylem/registry/config';
+import type { RegistrySettings } from '@xylem/registry/config';
+import { readConfig } from '@xylem/root-proxy/config';
+import type { ProxyConfig } from '@xylem/root-proxy/config';
+import { parseHostPort } from '@xylem/net';
+import type { ConfigOutcome, RunningService } from '@xylem/service';
+import { AdminService, admin } from '@xylem/wire/admin';
+import { withRegistry } from '../../client/admin-client.ts';
+import type { AdminFlags } from '../../client/admin-client.ts';
+import { fetchIdentities } from '../../client/admin-lists.ts';
+import { CommandError, STATUS } from '../../terminal/exit.ts';
+import type { ServerFiles } from './files.ts';
+import { runOwnProxy } from './own-proxy.ts';
+
+/** The two configurations of `xylem server`. */
+export interface ServerSettings {
+  readonly registry: RegistrySettings;
+  readonly proxy: ProxyConfig;
+}
+
+const TOKEN_TTL_S = 60;
+
+/** Reads both files, as the services themselves would. */
+export function loadServer(files: ServerFiles): ConfigOutcome<ServerSettings> {
+  const registry = loadRegistryConfig({ argv: ['--config', files.registry], env: {} });
+  if (registry.kind !== 'loaded') return registry;
+  const proxy = readConfig({ argv: ['--config', files.proxy], env: {} });
+  if (proxy.kind !== 'loaded') return proxy;
+  const warnings = [...(registry.warnings ?? []), ...(proxy.warnings ?? [])];
+  return {
+    kind: 'loaded',
+    config: { registry: registry.config, proxy: proxy.config },
+    exitOnStdinEnd: false,
+    warnings,
+  };
+}
+
+/** Starts registry and root proxy in this process. Rejects with one clear line. */
+export async function startCluster(
+  settings: ServerSettings,
+  files: ServerFiles,
+  note: (text: string) => void,
+): Promise<RunningService> {
+  const registry = await startRegistry(settings.registry);
+  try {
+    await registry.ready();
+    if (!hasIdentity(files.proxyIdentity)) await joinProxy(settings, files);
+    const proxy = await runOwnProxy({
+      config: settings.proxy,
+      isRevoked: () => isProxyRevoked(settings, files),
+      enrol: () => joinProxy(settings, files),
+      note,
+    });
+    return {
+      async stop() {
+        await proxy.stop();
+        await registry.stop();
+      },
+    };
+  } catch (error) {
+    await registry.kill();
+    throw error;
+  }
+}
+
+/** For commands of an administrator on this machine. */
+export function ownAdmin({ registry }: ServerSettings, files: ServerFiles): AdminFlags {
+  const port = parseHostPort(registry.listen)?.port ?? 0;
+  return { adminDir: files.admin, registry: [`127.0.0.1:${port}`], domain: registry.domain };
+}
+
+async function isProxyRevoked(settings: ServerSettings, files: ServerFiles): Promise<boolean> {
+  const identities = await withRegistry(ownAdmin(settings, files), fetchIdentities);
+  return identities.some(({ identity, state }) => identity === `proxy/${settings.proxy.id}` && state === 'revoked');
+}
+
+async function joinProxy(settings: ServerSettings, files: ServerFiles): Promise<void> {
+  const { domain, enrol } = settings.registry;
+  const name = settings.proxy.id;
+  const { token: text } = await withRegistry(ownAdmin(settings, files), ({ channel, deadlineMs }) => {
+    const wish = { role: admin.Role.ROLE_PROXY, leaf: '', name, ttlSeconds: TOKEN_TTL_S };
+    return channel.unary(AdminService.addToken, wish, deadlineMs);
+  });
+  const token = parseJoinLine(text)?.token;
+  const port = parseHostPort(enrol.listen)?.port;
+  if (token === undefined || port === undefined) {
+    throw new CommandError(STATUS.internal, 'the registry gave no join line for its own root proxy');
+  }
+  const addresses = [{ host: '127.0.0.1', port }];
+  await joinByToken({ directory: files.proxyIdentity, addresses, domain, token, as: { role: 'proxy', name } });
+}

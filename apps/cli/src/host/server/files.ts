@@ -1,0 +1,157 @@
+import { existsSync } from 'node:fs';
+import { join } from 'node:path';
+import { writeKeyFile } from '@xylem/trust/pki';
+import { formatHostPort, parseAddress, parseHostPort } from '@xylem/net';
+import { parsePort, isUdp } from '@xylem/base';
+import { reachableHost } from '@xylem/service';
+import { parseDocument } from 'yaml';
+import { CommandError, STATUS } from '../../terminal/exit.ts';
+import { loopbackAddress, makeFolder, portProblem, writeConfig } from '../service-directory.ts';
+import { readTextFile } from '../../terminal/text-file.ts';
+
+/**
+ * The folder of `xylem server`: what a registry and a root proxy of their own would have, so that they can take over.
+ *
+ *     registry.yaml  root-proxy.yaml     configuration of each
+ *     store.db  admin/                   the registry's
+ *     p1/                                the root proxy's identity
+ */
+export interface ServerFiles {
+  readonly folder: string;
+  readonly registry: string;
+  readonly proxy: string;
+  readonly admin: string;
+  readonly proxyIdentity: string;
+}
+
+export interface ServerAddresses {
+  /** As others reach this machine. */
+  readonly address?: string;
+  /** The public port. */
+  readonly port?: string;
+  /** Where root proxies on other machines reach this one. */
+  readonly private?: string;
+  /** Mail address for an ACME authority. */
+  readonly acme?: string;
+}
+
+const PUBLIC_PORT = 7_200;
+const PORTS = { registry: 7_100, enrol: 7_101, peer: 7_201, registryOps: 9_100, proxyOps: 9_101 } as const;
+
+export function serverFiles(folder: string): ServerFiles {
+  return {
+    folder,
+    registry: join(folder, 'registry.yaml'),
+    proxy: join(folder, 'root-proxy.yaml'),
+    admin: join(folder, 'admin'),
+    proxyIdentity: join(folder, 'p1'),
+  };
+}
+
+/** Writes the configuration of a new server, or changes that of an earlier one where flags say so. Rejects with a CommandError. */
+export async function prepareFiles(files: ServerFiles, flags: ServerAddresses): Promise<'new' | 'changed' | 'none'> {
+  const { host: publicHost, port } = readPublicAddress(flags);
+  const isFirst = !existsSync(files.registry);
+  if (isFirst) await writeFirst(files, port ?? PUBLIC_PORT);
+  const root = readText(files.registry, ['root']);
+  const known = parseAddress(root, PUBLIC_PORT);
+  if (flags.address !== undefined || port !== undefined) {
+    const host = publicHost ?? known?.host ?? reachableHost('0.0.0.0:0');
+    change(files.registry, { root: hostPort(host, port ?? known?.port ?? PUBLIC_PORT) });
+  }
+  if (port !== undefined) change(files.proxy, { listen: `0.0.0.0:${port}` });
+  if (flags.acme !== undefined) change(files.registry, { acme: { contact: flags.acme } });
+  if (flags.private !== undefined) openToOthers(files, readPrivateHost(flags.private));
+  if (isFirst) return 'new';
+  return flags.address === undefined && port === undefined && flags.private === undefined ? 'none' : 'changed';
+}
+
+async function writeFirst(files: ServerFiles, port: number): Promise<void> {
+  const problem = await portProblem(port);
+  if (problem !== undefined) throw new CommandError(STATUS.failed, problem);
+  makeFolder(files.folder);
+  const listen = await loopbackAddress(PORTS.registry);
+  writeConfig(files.proxy, 'xylem server', {
+    id: 'p1',
+    registries: [listen],
+    listen: `0.0.0.0:${port}`,
+    peer: { listen: await loopbackAddress(PORTS.peer) },
+    identity: { dir: files.proxyIdentity },
+    ops: { listen: await loopbackAddress(PORTS.proxyOps) },
+    audit: { file: join(files.folder, 'root-proxy.audit') },
+    log: { level: 'warn' },
+  });
+  // Last: it says that the folder is a server's.
+  writeConfig(files.registry, 'xylem server', {
+    id: 'r1',
+    root: hostPort(reachableHost('0.0.0.0:0'), port),
+    listen,
+    enrol: { listen: await loopbackAddress(PORTS.enrol) },
+    dataDir: files.folder,
+    store: { kind: 'embedded', dataDir: files.folder },
+    ops: { listen: await loopbackAddress(PORTS.registryOps) },
+    audit: { file: join(files.folder, 'registry.audit') },
+    log: { level: 'warn' },
+  });
+}
+
+/** Lets root proxies on other machines in: by mutual TLS, as with services of their own. */
+function openToOthers({ registry, proxy }: ServerFiles, host: string): void {
+  const everywhere = (file: string, path: readonly string[]): string =>
+    `0.0.0.0:${/:(\d+)$/.exec(readText(file, path))?.[1] ?? 0}`;
+  const enrol = everywhere(registry, ['enrol', 'listen']);
+  const peer = everywhere(proxy, ['peer', 'listen']);
+  const at = (listen: string): string => hostPort(host, parseHostPort(listen)?.port ?? 0);
+  change(registry, { listen: everywhere(registry, ['listen']), enrol: { listen: enrol, advertise: at(enrol) } });
+  change(proxy, { peer: { listen: peer, advertise: at(peer) } });
+}
+
+function readText(file: string, path: readonly string[]): string {
+  const value: unknown = parseDocument(readTextFile(file)).getIn(path);
+  return typeof value === 'string' ? value : '';
+}
+
+/** Keeps comments and whatever else a person wrote. */
+function change(file: string, keys: Readonly<Record<string, unknown>>): void {
+  const document = parseDocument(readTextFile(file));
+  for (const [key, value] of Object.entries(keys)) document.set(key, document.createNode(value));
+  writeKeyFile(file, String(document));
+}
+
+/** `--address` may include the port, as `root.example:443` and `https://root.example/` do. */
+function readPublicAddress(flags: ServerAddresses): { readonly host?: string; readonly port?: number | undefined } {
+  const port = flags.port === undefined ? undefined : readPort(flags.port);
+  if (flags.address === undefined) return { port };
+  const { host, port: own } = readHost(flags.address, '--address');
+  if (own !== 0 && port !== undefined && own !== port)
+    throw new CommandError(STATUS.usage, `--address has port ${own}, but --port is ${port}; give only one of them`);
+  return { host, port: own === 0 ? port : own };
+}
+
+function readPrivateHost(text: string): string {
+  const { host, port } = readHost(text, '--private');
+  if (port === 0) return host;
+  throw new CommandError(STATUS.usage, `invalid --private ${JSON.stringify(text)}; write the host without a port`);
+}
+
+/** Port 0 means that the text has none. */
+function readHost(text: string, flag: string): { readonly host: string; readonly port: number } {
+  const address = parseAddress(text, 0);
+  if (address !== undefined) return address;
+  throw new CommandError(STATUS.usage, `invalid ${flag} ${JSON.stringify(text)}; write a host name or an IP address`);
+}
+
+function readPort(text: string): number {
+  const port = parsePort(text.replace(/^0+/, ''));
+  if (port !== undefined && !isUdp(port)) return port;
+  throw new CommandError(STATUS.usage, `--port ${JSON.stringify(text)} is not a port; write for example 443`);
+}
+
+function hostPort(host: string, port: number): string {
+  const text = formatHostPort({ host, port });
+  if (parseHostPort(text) !== undefined) return text;
+  throw new CommandError(
+    STATUS.usage,
+    `${JSON.stringify(host)} is not the name or address of a machine, without a port`,
+  );
+}

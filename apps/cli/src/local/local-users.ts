@@ -1,0 +1,94 @@
+import { existsSync, readdirSync, readFileSync, statSync } from 'node:fs';
+import type { Socket } from 'node:net';
+import { CommandError, STATUS } from '../terminal/exit.ts';
+import { CLOSED, tcpOwner, udpOwners } from './socket-owner.ts';
+
+/** `auto` acts as `me` while another regular account is in use on this machine, and as `any` otherwise. */
+export type LocalUsersMode = 'me' | 'any' | 'auto';
+
+const ROOT = 0;
+const DEFAULT_UID_MIN = 1_000;
+/** systemd's dynamic service accounts, and `nobody`. Directory services assign regular accounts above this range. */
+const SERVICE_UIDS = { from: 61_184, to: 65_535 } as const;
+const SCAN_VALID_MS = 1_000;
+
+/** Parses `--local-users`. Throws a CommandError. */
+export function readLocalUsers(text: string, platform: string = process.platform): LocalUsersMode {
+  const mode = text.toLowerCase();
+  if (mode !== 'me' && mode !== 'any' && mode !== 'auto')
+    throw new CommandError(STATUS.usage, `invalid --local-users ${JSON.stringify(text)}: use me, any or auto`);
+  if (mode === 'me' && platform !== 'linux') {
+    const remedy = 'forward to a socket file, or give xylem proxy a --password-file';
+    throw new CommandError(STATUS.usage, `--local-users me needs Linux to identify a socket's owner; ${remedy}`);
+  }
+  return mode;
+}
+
+/** Decides which local accounts may use a loopback port, and so act in the user's name. */
+export class LocalUsers {
+  readonly #mode: LocalUsersMode;
+  readonly #findOther: () => string | undefined;
+  #scan: { readonly at: number; readonly other: string | undefined } | undefined;
+
+  constructor(mode: LocalUsersMode, findOther: () => string | undefined = otherAccountInUse) {
+    this.#mode = mode;
+    this.#findOther = findOther;
+  }
+
+  /** Resolves with the reason to reject this connection, or undefined to accept it. */
+  async checkConnection(socket: Socket): Promise<string | undefined> {
+    const why = this.#whyChecked();
+    return why === undefined ? undefined : rejection([await tcpOwner(socket)], why);
+  }
+
+  /** As `checkConnection`, for the sender of a datagram. Sockets can share a UDP port; all must pass. */
+  async checkSender(address: string, port: number): Promise<string | undefined> {
+    const why = this.#whyChecked();
+    return why === undefined ? undefined : rejection(await udpOwners(address, port), why);
+  }
+
+  #whyChecked(): string | undefined {
+    if (this.#mode === 'any') return undefined;
+    if (this.#mode === 'me') return '--local-users is me';
+    const now = performance.now();
+    if (this.#scan === undefined || now - this.#scan.at > SCAN_VALID_MS)
+      this.#scan = { at: now, other: this.#findOther() };
+    return this.#scan.other;
+  }
+}
+
+function rejection(owners: readonly number[], why: string): string | undefined {
+  const other = owners.find((uid) => uid !== ROOT && uid !== process.getuid?.());
+  if (other === undefined) return undefined;
+  const cause =
+    other === CLOSED
+      ? 'the program closed its socket before its account could be identified'
+      : `it belongs to another account (uid ${other})`;
+  return `${cause}. Only your account is accepted because ${why}; to accept every local account, use --local-users any`;
+}
+
+/** Describes the evidence that another regular account runs a process; undefined if none does, or this is not Linux. */
+export function otherAccountInUse(proc = '/proc', loginDefs = '/etc/login.defs'): string | undefined {
+  if (process.platform !== 'linux') return undefined;
+  if (!existsSync(`${proc}/1`)) return 'the processes of other accounts are hidden (hidepid)';
+  const uidMin = uidMinOf(loginDefs);
+  try {
+    for (const name of readdirSync(proc)) {
+      if (!/^\d+$/.test(name)) continue;
+      const uid = statSync(`${proc}/${name}`, { throwIfNoEntry: false })?.uid ?? ROOT;
+      const isService = uid === ROOT || uid < uidMin || (uid >= SERVICE_UIDS.from && uid <= SERVICE_UIDS.to);
+      if (!isService && uid !== process.getuid?.()) return `another account (uid ${uid}) is in use on this machine`;
+    }
+  } catch {
+    return 'the list of processes cannot be read';
+  }
+  return undefined;
+}
+
+function uidMinOf(loginDefs: string): number {
+  try {
+    return Number(/^\s*UID_MIN\s+(\d+)/m.exec(readFileSync(loginDefs, 'latin1'))?.[1] ?? DEFAULT_UID_MIN);
+  } catch {
+    return DEFAULT_UID_MIN;
+  }
+}

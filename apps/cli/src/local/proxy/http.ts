@@ -1,0 +1,177 @@
+import { createServer, request as ask } from 'node:http';
+import type { IncomingMessage, RequestOptions, Server, ServerResponse } from 'node:http';
+import type { Socket } from 'node:net';
+import { pipeline } from 'node:stream/promises';
+import { messageOf, addressOf } from '@xylem/base';
+import { failWhenCut, KeptConnections, OF_CONNECTION } from '@xylem/connection';
+import { CommandError, STATUS } from '../../terminal/exit.ts';
+import { isPassword, isStranger, shownPassword } from './access.ts';
+import type { ProxyAccess } from './access.ts';
+import { carryForPrograms, refuseStranger } from './shared.ts';
+import type { ProxyParts } from './shared.ts';
+import { nodeAt } from './target.ts';
+
+const ASK_PASSWORD = ['Proxy-Authenticate', 'Basic realm="xylem proxy"'] as const;
+
+/** Serves CONNECT, requests for `http://` addresses, and the PAC file. It listens nowhere: connections are given to it. */
+export function httpProxy(parts: ProxyParts): Server {
+  const { failed } = parts;
+  const agent = new KeptConnections();
+  const serve = (request: IncomingMessage, response: ServerResponse): void => {
+    const { url = '' } = request;
+    const served = url.startsWith('http://') ? passOn(request, response, agent, parts) : page(request, response, parts);
+    served.catch((error: unknown) => {
+      if (response.headersSent || response.destroyed) return void response.destroy();
+      failed(error);
+      const { status, headers, text } = refusalOf(error);
+      response.writeHead(status, headers).end(text);
+    });
+  };
+  const server = createServer(serve).on('checkContinue', serve);
+  server.on('connect', (request: IncomingMessage, socket: Socket, head: Buffer) => {
+    socket.on('error', () => undefined);
+    connect(request, socket, head, parts).catch((error: unknown) => {
+      failed(error);
+      const { status, headers, text } = refusalOf(error);
+      const lines = Object.entries(headers).map(([name, value]) => `${name}: ${value}\r\n`);
+      socket.end(`HTTP/1.1 ${status} Refused\r\n${lines.join('')}Connection: close\r\n\r\n${text}`);
+    });
+  });
+  return server;
+}
+
+async function connect(request: IncomingMessage, socket: Socket, head: Buffer, parts: ProxyParts): Promise<void> {
+  assertPassword(request, parts.access);
+  const target = await nodeAt(request.url ?? '', parts.leaves);
+  const lane = await parts.dialler.dial(target);
+  socket.write('HTTP/1.1 200 Connection established\r\n\r\n');
+  if (head.length > 0) socket.unshift(head);
+  carryForPrograms(socket, lane, addressOf(target), { ...parts, by: 'CONNECT' });
+}
+
+/** Asks the node for what the client asks the proxy for. */
+async function passOn(
+  request: IncomingMessage,
+  response: ServerResponse,
+  agent: KeptConnections,
+  { access, leaves, dialler }: ProxyParts,
+): Promise<void> {
+  assertPassword(request, access);
+  const { origin, 'transfer-encoding': encoding } = request.headers;
+  const wanted = new URL(request.url ?? '');
+  const target = await nodeAt(`${wanted.hostname}:${wanted.port || 80}`, leaves);
+  if (origin !== undefined && isStranger(access, origin, await leaves.all())) {
+    throw refuseStranger(origin, wanted.hostname);
+  }
+  const headers = ['Host', wanted.host, ...passedOn(request.rawHeaders, 'host')];
+  if (encoding !== undefined) headers.push('Transfer-Encoding', 'chunked');
+  if (asksFirst(request)) headers.push('Expect', '100-continue');
+  const { method } = request;
+  const path = `${wanted.pathname}${wanted.search}`;
+  const way = { name: addressOf(target), dial: () => dialler.open(target) };
+  const options = { agent, way, method, path, headers };
+  const answer = await answerTo(request, response, options);
+  response.writeHead(answer.statusCode ?? 502, answer.statusMessage, passedOn(answer.rawHeaders));
+  await pipeline(answer, response);
+}
+
+async function answerTo(
+  request: IncomingMessage,
+  response: ServerResponse,
+  options: RequestOptions,
+): Promise<IncomingMessage> {
+  const { 'content-length': length, 'transfer-encoding': encoding } = request.headers;
+  const isRepeatable = request.method === 'GET' && length === undefined && encoding === undefined;
+  for (;;) {
+    const { promise, resolve, reject } = Promise.withResolvers<IncomingMessage>();
+    const asked = ask(options).on('error', reject);
+    asked.once('response', (answer) => resolve(failWhenCut(asked, answer)));
+    let isBodyHeld = asksFirst(request);
+    asked.once('continue', () => {
+      isBodyHeld = false;
+      response.writeContinue();
+    });
+    response.once('close', () => {
+      if (!response.writableFinished || isBodyHeld) asked.destroy();
+    });
+    if (isBodyHeld) asked.flushHeaders();
+    request.pipe(asked);
+    try {
+      return await promise;
+    } catch (error) {
+      // The node closed a free connection just when it was used again.
+      if (!asked.reusedSocket || !isRepeatable || response.destroyed) throw error;
+    }
+  }
+}
+
+/** Whether the client sends its body only when the node wants it. */
+function asksFirst({ headers, httpVersion }: IncomingMessage): boolean {
+  return headers.expect !== undefined && httpVersion === '1.1';
+}
+
+/** What the proxy has to say itself. Only for requests to its own address: the name of a stranger may lead here, too. */
+async function page(request: IncomingMessage, response: ServerResponse, { leaves }: ProxyParts): Promise<void> {
+  const { localPort } = request.socket;
+  const address = `127.0.0.1:${localPort}`;
+  const isOwn = [address, `localhost:${localPort}`].includes(request.headers.host ?? '');
+  if (!isOwn || request.method !== 'GET' || request.url !== '/proxy.pac') {
+    throw new CommandError(STATUS.noHost, `this is a proxy; browsers find its settings at http://${address}/proxy.pac`);
+  }
+  const headers = {
+    'Content-Type': 'application/x-ns-proxy-autoconfig',
+    // No page may run it as a script, to learn names.
+    'X-Content-Type-Options': 'nosniff',
+    'Cross-Origin-Resource-Policy': 'same-origin',
+  };
+  response.writeHead(200, headers).end(pacFile(await leaves.all(), address));
+}
+
+function assertPassword(request: IncomingMessage, access: ProxyAccess): void {
+  if (!isPassword(access, shownPassword(request))) throw new PasswordError();
+}
+
+class PasswordError extends CommandError {
+  constructor() {
+    super(STATUS.denied, 'this proxy asks for its password; any user name will do');
+  }
+}
+
+/** Names and values in turn, without those of the connection they came on. */
+function passedOn(rawHeaders: readonly string[], ...others: readonly string[]): string[] {
+  const named = new Set(others);
+  for (let index = 0; index < rawHeaders.length; index += 2) {
+    if (rawHeaders[index]?.toLowerCase() !== 'connection') continue;
+    for (const name of rawHeaders[index + 1]?.split(',') ?? []) named.add(name.trim().toLowerCase());
+  }
+  return rawHeaders.filter((_, index) => {
+    const name = rawHeaders[index - (index % 2)]?.toLowerCase() ?? '';
+    return !OF_CONNECTION.has(name) && !named.has(name);
+  });
+}
+
+const HTTP_STATUS: ReadonlyMap<number, number> = new Map([
+  [STATUS.usage, 400],
+  [STATUS.denied, 403],
+  [STATUS.noHost, 404],
+  [STATUS.temporary, 504],
+]);
+
+function refusalOf(error: unknown) {
+  const text = `xylem: ${messageOf(error)}\n`;
+  const status = error instanceof CommandError ? (HTTP_STATUS.get(error.status) ?? 502) : 502;
+  const headers = { 'Content-Type': 'text/plain; charset=utf-8', 'Content-Length': Buffer.byteLength(text) };
+  if (!(error instanceof PasswordError)) return { status, headers, text };
+  const [name, value] = ASK_PASSWORD;
+  return { status: 407, headers: { ...headers, [name]: value }, text };
+}
+
+/** A proxy auto-configuration file: only names of these leaf clusters go through the proxy. */
+function pacFile(leaves: ReadonlySet<string>, proxy: string): string {
+  return `var leaves = ${JSON.stringify([...leaves])};
+function FindProxyForURL(url, host) {
+  var parts = host.toLowerCase().split('.');
+  return parts.length === 2 && leaves.indexOf(parts[1]) !== -1 ? 'PROXY ${proxy}' : 'DIRECT';
+}
+`;
+}

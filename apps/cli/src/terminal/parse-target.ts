@@ -1,0 +1,10 @@
+import { parseTarget } from '@xylem/base';
+import type { Target } from '@xylem/base';
+import { CommandError, STATUS } from './exit.ts';
+
+/** Reads `<node>.<leaf>[:port]`. Throws a CommandError with the remedy. */
+export function readTarget(text: string): Target {
+  const parsed = parseTarget(text, 'optional');
+  if (parsed.ok) return parsed.target;
+  throw new CommandError(STATUS.usage, parsed.problem);
+}

@@ -1,0 +1,17 @@
+import { isatty } from 'node:tty';
+
+/** The output streams of a command. Tests supply their own implementation. */
+export interface Terminal {
+  /** Writes a result to standard output. */
+  out(text: string): void;
+  /** Writes a diagnostic to standard error, so that piped output stays clean. */
+  note(text: string): void;
+  readonly color: boolean;
+  /** Terminal height in lines, or undefined if standard output is a file or a pipe. */
+  readonly rows: number | undefined;
+}
+
+/** Reports whether a file descriptor is a terminal that supports cursor movement. */
+export function canRedraw(descriptor: number): boolean {
+  return isatty(descriptor) && process.env['TERM'] !== 'dumb';
+}
