@@ -107,6 +107,12 @@ describe('with a login and no keys', { timeout: 300_000 }, () => {
     );
   });
 
+  test('xylem ssh prints a single message when it cannot connect to the node', async () => {
+    const failed = await xylem('ssh', '-p', '2299', 'web.berlin', 'true');
+    assert.equal(failed.status, 255, failed.err);
+    assert.match(failed.err, /^xylem: web\.berlin:2299 [^\n]*\n$/);
+  });
+
   test('xylem scp copies files to a node and back, and rsync takes xylem ssh', async () => {
     const [from, there, back] = ['from', 'scp there', 'back'].map((name) => join(deployment.folder, name));
     writeFileSync(from ?? '', 'a file\n');
