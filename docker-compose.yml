@@ -1,5 +1,5 @@
 # A whole deployment on one machine: etcd, a registry, three root proxies behind HAProxy, two leaf clusters on networks of their
-# own that nothing of the root cluster can reach, and Jaeger. How to use and upgrade it: docs/OPERATIONS.md, "With Docker".
+# own that nothing of the root cluster can reach, and Jaeger. See docs/operate/docker.md.
 #
 #   docker-compose up --build -d
 #   docker-compose run --rm user ssh web.berlin hostname

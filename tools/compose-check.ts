@@ -1,5 +1,5 @@
 /**
- * Proves docker-compose.yml with the lines of docs/OPERATIONS.md: builds it on base images made from Debian's packages, starts it, reaches
+ * Proves docker-compose.yml with the lines of docs/operate/docker.md: builds it on base images made from Debian's packages, starts it, reaches
  * nodes through the root cluster that the root cluster itself cannot reach, checks the trace of such a connection, replaces every service
  * under load, and takes everything down.
  *
@@ -44,9 +44,9 @@ function localImages(): NodeJS.ProcessEnv {
   return Object.fromEntries(lines.map((line) => line.split('=')).map(([name = '', value = '']) => [name, value]));
 }
 
-/** The lines with docker-compose that docs/OPERATIONS.md has below a heading, block by block. */
-function documented(heading: string): readonly string[] {
-  const text = readFileSync(join(ROOT, 'docs', 'OPERATIONS.md'), 'utf8');
+/** Returns the docker-compose code blocks under a heading of a page in docs/operate. */
+function documented(page: string, heading: string): readonly string[] {
+  const text = readFileSync(join(ROOT, 'docs', 'operate', page), 'utf8');
   const [, section = ''] = text.split(`\n${heading}\n`);
   const blocks = [
     ...section
@@ -55,7 +55,7 @@ function documented(heading: string): readonly string[] {
       .matchAll(/^```sh\n(.*?)^```/gms),
   ].map(([, block = '']) => block);
   const found = blocks.filter((block) => block.includes('docker-compose'));
-  if (found.length === 0) throw new Error(`docs/OPERATIONS.md has no docker-compose lines below '${heading}'`);
+  if (found.length === 0) throw new Error(`docs/operate/${page} has no docker-compose lines below '${heading}'`);
   return found;
 }
 
@@ -247,7 +247,7 @@ async function proveDeployment(): Promise<void> {
   demand('sh', ['deploy/local-images.sh'], BUILD_LIMIT_MS);
   say('building the images');
   compose(['--profile', 'tools', 'build', '-q'], BUILD_LIMIT_MS);
-  const [start = ''] = documented('### With Docker');
+  const [start = ''] = documented('docker.md', '## Start');
   const started = performance.now();
   type(start, BUILD_LIMIT_MS);
   await until('every root proxy claimed by both leaf clusters', READY_LIMIT_MS, allClaimed);
@@ -314,7 +314,7 @@ const LOAD = `
   echo "$dials new connections, $failed failed; 4 open ones, $lost lost, $agents ended with their own leaf agent"`;
 
 async function expectUpgradeWithoutGap(): Promise<void> {
-  const [upgrade = ''] = documented('## Upgrade');
+  const [upgrade = ''] = documented('upgrade.md', '## Docker and Kubernetes');
   const load = compose(['run', '-d', '-T', 'user', 'bash', '-c', LOAD]).trim();
   await until('connections for the upgrade', READY_LIMIT_MS, () =>
     run('docker', ['exec', load, 'test', '-e', '/tmp/warm']).status === 0 ? true : undefined,

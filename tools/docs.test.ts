@@ -41,8 +41,8 @@ test('every section of a page that a file names exists', () => {
 
 test('every kind of audit line is explained, and no other', () => {
   const kinds = read('libs/trust/src/audit/types.ts').matchAll(/^ {2}\| '([a-z.-]+)'/gm);
-  const page = read('docs/OPERATIONS.md');
-  const table = /\n### Audit\n(.*?)\n## /s.exec(page)?.[1] ?? '';
+  const page = read('docs/reference/audit-events.md');
+  const table = /\n## Events\n(.*?)\n## /s.exec(page)?.[1] ?? '';
   const explained = [...table.matchAll(/^\| (`[^|]*`) \|/gm)].flatMap(([, cell = '']) =>
     [...cell.matchAll(/`([^`]+)`/g)].map(([, kind]) => kind),
   );

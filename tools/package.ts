@@ -79,7 +79,7 @@ async function main(): Promise<void> {
   const files = [makeNpmPackage(made, program)];
   for (const platform of platforms) files.push(...(await shipFor(made, platform, program)));
   const large = files.find((file) => statSync(file).size > MOST_BYTES);
-  if (large !== undefined) throw new Error(`${basename(large)} is larger than docs/OPERATIONS.md promises.`);
+  if (large !== undefined) throw new Error(`${basename(large)} is larger than docs/operate/install.md promises.`);
   const checksums = files.map(checksum).join('');
   writeFileSync(join(made.folder, 'SHA256SUMS'), checksums);
   makeInstaller(made, checksums);

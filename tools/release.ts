@@ -14,7 +14,7 @@ import { run } from './shipping/run.ts';
 const root = dirname(import.meta.dirname);
 const CHANGELOG = join(root, 'CHANGELOG.md');
 /** Beside package.json, for git. */
-const NAMING = ['libs/service/src/version.ts', 'docs/OPERATIONS.md', 'deploy/charts/*/Chart.yaml'];
+const NAMING = ['libs/service/src/version.ts', 'docs/operate/install.md', 'deploy/charts/*/Chart.yaml'];
 /** Parts of the repository that are no part of a release. */
 const INSIDE = /^(tests?|tools|docs|sim|bench|lint|comments|less)\b/;
 

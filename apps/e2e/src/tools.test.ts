@@ -83,10 +83,10 @@ describe('curl', () => {
 });
 
 describe('buf curl', () => {
-  /** What docs/OPERATIONS.md says to type, on this deployment. */
+  /** Returns the commands from docs/use/proxy.md, adapted to this deployment. */
   const documented = (): string => {
-    const text = readFileSync(new URL('../../../docs/OPERATIONS.md', import.meta.url), 'utf8');
-    const [, lines = ''] = /^### gRPC$.*?^```sh\n(.*?)^```/ms.exec(text) ?? [];
+    const text = readFileSync(new URL('../../../docs/use/proxy.md', import.meta.url), 'utf8');
+    const [, lines = ''] = /^## Use the gRPC API$.*?^```sh\n(.*?)^```/ms.exec(text) ?? [];
     return lines
       .replace('~/.config/xylem', join(demo.directory, 'you'))
       .replace('root.example:7200', demo.proxy('p1').addresses.public)

@@ -7,7 +7,7 @@ image:
   pullPolicy: IfNotPresent
   pullSecrets: []
 
-# The first policy, as in docs/OPERATIONS.md. From then on: xylem policy set.
+# The first policy, as in docs/operate/policy.md. From then on: xylem policy set.
 policy: {}
 
 service:

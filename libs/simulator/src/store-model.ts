@@ -12,7 +12,7 @@ const MAX_DELAY_MS = 4;
 /** How long a request of unknown outcome may be on its way: well beyond its deadline. */
 const LATE_MS = 6_000;
 const CLUSTER = 7n;
-/** What OPERATIONS.md tells people to give to `--bump-revision`, cut to what a trace shows well. */
+/** The documented `--bump-revision` value for an etcd restore, scaled down to keep traces readable. */
 const REVISION_BUMP = 1_000n;
 /** Of somebody else who uses the same store. */
 const FOREIGN_KEY = '/elsewhere';
