@@ -1,5 +1,6 @@
-/** `npm run generate`: regenerates the code for proto/, and adds new public names to the surface snapshot. */
-import { dirname } from 'node:path';
+/** `npm run generate`: regenerates the code for proto/ and the reference pages, and adds new public names to the surface snapshot. */
+import { writeFileSync } from 'node:fs';
+import { dirname, join } from 'node:path';
 
 import { generated } from './checks/proto.ts';
 import { extendSnapshot } from './compatibility/snapshot.ts';
@@ -10,7 +11,9 @@ if (outcome?.kind === 'failed') {
   console.error(outcome.output);
   process.exit(1);
 }
-// Imported late because it loads the code that was just generated.
+// These are imported late because they load the code that was just generated.
 const { currentSurface } = await import('./compatibility/surface.ts');
 extendSnapshot(root, currentSurface(root));
+const { referencePages } = await import('./reference/pages.ts');
+for (const [path, text] of referencePages(root)) writeFileSync(join(root, path), text);
 process.exit(0);
