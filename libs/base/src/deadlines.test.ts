@@ -41,7 +41,7 @@ test('stays small while a deadline is moved a million times', () => {
   assert.ok(performance.now() - started < 5_000);
 });
 
-test('a queue gives back what was put in, in order', () => {
+test('a queue returns items in insertion order', () => {
   const queue = new Queue<number>();
   for (let round = 0; round < 3; round += 1) {
     for (let item = 0; item < 100; item += 1) queue.push(item);

@@ -2,18 +2,18 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { Gate } from './gate.ts';
 
-/** Enters a gate for each of these sources in turn; answers with the names of those that were evicted, in order. */
+/** Acquires a slot for each source in order, and returns the names of the evicted connections. */
 function evictions(gate: Gate, sources: readonly string[]): string[] {
   const evicted: string[] = [];
   sources.forEach((source, index) => gate.enter(source, () => evicted.push(`${source} ${index}`)));
   return evicted;
 }
 
-test('a full gate takes the oldest place of the source that holds the most', () => {
+test('a full limiter evicts the oldest connection of the source that holds the most slots', () => {
   assert.deepEqual(evictions(new Gate(4), ['a', 'b', 'b', 'b', 'c', 'b']), ['b 1', 'b 2']);
 });
 
-test('a place that was given back is free, once', () => {
+test('releasing a slot frees it exactly once', () => {
   const gate = new Gate(2);
   const leave = gate.enter('a', () => assert.fail('it had left'));
   leave();

@@ -3,7 +3,7 @@ import { test } from 'node:test';
 import fc from 'fast-check';
 import { CountQuota, RateQuota } from './quotas.ts';
 
-test('gives the burst at once, then as much as comes back, and says when', () => {
+test('grants the burst immediately, then the refill rate, and reports the retry delay', () => {
   const quota = new RateQuota({ perSecond: 10, burst: 3 }, 8);
   for (let index = 0; index < 3; index += 1) assert.equal(quota.take('a', 0).kind, 'granted');
   assert.deepEqual(quota.take('a', 0), { kind: 'refused', retryAfterMs: 100 });
@@ -12,7 +12,7 @@ test('gives the burst at once, then as much as comes back, and says when', () =>
   assert.equal(quota.take('b', 100).kind, 'granted', 'another key has its own');
 });
 
-test('in no span of time a key gets more than burst and rate allow, and a refusal says when to come back', () => {
+test('never exceeds burst and rate in any interval, and rejections include a retry delay', () => {
   const arrivals = fc.array(fc.record({ key: fc.constantFrom('a', 'b'), after: fc.nat(400) }), { maxLength: 200 });
   fc.assert(
     fc.property(
@@ -43,7 +43,7 @@ test('in no span of time a key gets more than burst and rate allow, and a refusa
   );
 });
 
-test('a flood of names is bounded, shares one allowance, and does not free who was refused', () => {
+test('a flood of keys uses bounded memory, shares one bucket and does not reset a throttled key', () => {
   const quota = new RateQuota({ perSecond: 1, burst: 2 }, 4);
   quota.take('greedy', 0);
   quota.take('greedy', 0);
@@ -56,7 +56,7 @@ test('a flood of names is bounded, shares one allowance, and does not free who w
   assert.equal(quota.size, 4);
 });
 
-test('counts what is held, and a key with nothing is forgotten', () => {
+test('counts held permits and drops keys that hold none', () => {
   const quota = new CountQuota(2);
   assert.equal(quota.enter('a').kind, 'granted');
   assert.equal(quota.enter('a').kind, 'granted');
@@ -66,10 +66,10 @@ test('counts what is held, and a key with nothing is forgotten', () => {
   assert.equal(quota.held('a'), 1);
   assert.equal(quota.enter('a').kind, 'granted');
   quota.leave('b');
-  assert.throws(() => quota.leave('b'), /gave back more/);
+  assert.throws(() => quota.leave('b'), /released more permits/);
 });
 
-test('refuses limits that make no sense', () => {
+test('rejects invalid limits', () => {
   assert.throws(() => new RateQuota({ perSecond: 0, burst: 1 }, 1), RangeError);
   assert.throws(() => new RateQuota({ perSecond: 1, burst: 0 }, 1), RangeError);
   assert.throws(() => new CountQuota(0), RangeError);

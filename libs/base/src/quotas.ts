@@ -36,7 +36,7 @@ export class RateQuota {
   readonly #shared: Bucket;
 
   constructor(limits: RateLimits, maxKeys: number) {
-    if (!(limits.perSecond > 0)) throw new RangeError(`perSecond ${limits.perSecond} is not more than 0`);
+    if (!(limits.perSecond > 0)) throw new RangeError(`perSecond must be greater than 0, got ${limits.perSecond}`);
     if (!(limits.burst >= 1)) throw new RangeError(`burst ${limits.burst} is less than 1`);
     this.#limits = limits;
     this.#maxKeys = maxKeys;
@@ -116,7 +116,7 @@ export class CountQuota {
   /** Releases a permit. Throws if the key holds none, which indicates a double release. */
   leave(key: string): void {
     const held = this.held(key);
-    if (held === 0) throw new Error(`assertion failed: ${key} gave back more than it had`);
+    if (held === 0) throw new Error(`assertion failed: ${key} released more permits than it held`);
     if (held === 1) this.#held.delete(key);
     else this.#held.set(key, held - 1);
   }

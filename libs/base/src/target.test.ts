@@ -5,7 +5,7 @@ import { parseTarget } from './target.ts';
 
 const label = fc.stringMatching(/^[a-z0-9]([a-z0-9-]{0,20}[a-z0-9])?$/);
 
-test('reads every node, leaf cluster and port back', () => {
+test('parses every formatted node, leaf cluster and port', () => {
   fc.assert(
     fc.property(label, label, fc.integer({ min: 1, max: 65_535 }), (node, leaf, port) => {
       assert.deepEqual(parseTarget(`${node}.${leaf}:${port}`), { ok: true, target: { node, leaf, port } });
@@ -20,38 +20,38 @@ test('folds upper case, as DNS does', () => {
 
 for (const [text, problem] of [
   ['', /is empty/],
-  ['web', /is no name of a node/],
-  ['web:22', /is no name of a node/],
-  ['web.berlin.example:22', /is no name of a node/],
-  ['10.0.0.1:22', /is no name of a node/],
-  ['web.berlin.:22', /is no name of a node/],
-  ['.berlin:22', /"" cannot name a node/],
-  ['web.:22', /"" cannot name a leaf cluster/],
-  ['-web.berlin:22', /"-web" cannot name a node/],
-  ['web.berlin-:22', /"berlin-" cannot name a leaf cluster/],
-  [`${'a'.repeat(64)}.berlin:22`, /cannot name a node/],
-  ['web.berlin:', /"" is not a port/],
-  ['web.berlin:0', /"0" is not a port/],
-  ['web.berlin:65536', /"65536" is not a port/],
-  ['web.berlin:022', /"022" is not a port/],
-  ['web.berlin:2e1', /"2e1" is not a port/],
-  ['web.berlin:+22', /holds "\+"/],
-  ['web.berlin:22 ', /holds " "/],
-  [' web.berlin:22', /holds " "/],
-  ['user@web.berlin:22', /holds "@"/],
-  ['user:pw@web.berlin:22', /holds "@"/],
-  ['http://web.berlin', /holds "\/"/],
-  ['web.berlin:22/path', /holds "\/"/],
-  ['web.berlin:22\r\nHost: x', /holds "\\r"/],
-  ['web.berlin\0:22', /holds "\\u0000"/],
-  ['wéb.berlin:22', /holds "é"/],
-  ['web_1.berlin:22', /holds "_"/],
-  ['[::1]:22', /holds "\["/],
+  ['web', /invalid node address/],
+  ['web:22', /invalid node address/],
+  ['web.berlin.example:22', /invalid node address/],
+  ['10.0.0.1:22', /invalid node address/],
+  ['web.berlin.:22', /invalid node address/],
+  ['.berlin:22', /invalid node name ""/],
+  ['web.:22', /invalid site name ""/],
+  ['-web.berlin:22', /invalid node name "-web"/],
+  ['web.berlin-:22', /invalid site name "berlin-"/],
+  [`${'a'.repeat(64)}.berlin:22`, /invalid node name/],
+  ['web.berlin:', /invalid port ""/],
+  ['web.berlin:0', /invalid port "0"/],
+  ['web.berlin:65536', /invalid port "65536"/],
+  ['web.berlin:022', /invalid port "022"/],
+  ['web.berlin:2e1', /invalid port "2e1"/],
+  ['web.berlin:+22', /invalid character "\+"/],
+  ['web.berlin:22 ', /invalid character " "/],
+  [' web.berlin:22', /invalid character " "/],
+  ['user@web.berlin:22', /invalid character "@"/],
+  ['user:pw@web.berlin:22', /invalid character "@"/],
+  ['http://web.berlin', /invalid character "\/"/],
+  ['web.berlin:22/path', /invalid character "\/"/],
+  ['web.berlin:22\r\nHost: x', /invalid character "\\r"/],
+  ['web.berlin\0:22', /invalid character "\\u0000"/],
+  ['wéb.berlin:22', /invalid character "é"/],
+  ['web_1.berlin:22', /invalid character "_"/],
+  ['[::1]:22', /invalid character "\["/],
   ['::1', /more than one ":"/],
   ['web.berlin:22:23', /more than one ":"/],
   [`web.berlin:${'1'.repeat(200)}`, /characters long/],
 ] as const) {
-  test(`refuses ${JSON.stringify(text.slice(0, 40))} and says why`, () => {
+  test(`rejects ${JSON.stringify(text.slice(0, 40))} with a reason`, () => {
     const result = parseTarget(text);
     assert.equal(result.ok, false);
     assert.match(result.ok ? '' : result.problem, problem);
@@ -59,12 +59,12 @@ for (const [text, problem] of [
   });
 }
 
-test('demands a port where it must be named', () => {
+test('rejects a missing port when one is required', () => {
   const result = parseTarget('web.berlin', 'required');
-  assert.match(result.ok ? '' : result.problem, /names no port/);
+  assert.match(result.ok ? '' : result.problem, /has no port/);
 });
 
-test('never throws, and accepts only what it would print the same way', () => {
+test('never throws, and accepts only input that round-trips', () => {
   fc.assert(
     fc.property(fc.string({ unit: 'binary', maxLength: 40 }), (text) => {
       const result = parseTarget(text);

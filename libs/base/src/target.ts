@@ -25,37 +25,36 @@ const MAX_LENGTH = 63 + 1 + 63 + 1 + 5 + '/udp'.length;
  * @param port `required` for HTTP CONNECT (RFC 9110, 9.3.6), which also excludes UDP; `optional` for typed input.
  */
 export function parseTarget(text: string, port: 'required' | 'optional' = 'optional'): TargetResult {
-  const form = port === 'required' ? '<node>.<leaf>:<port>' : '<node>.<leaf>, such as web.berlin';
+  const form = port === 'required' ? '<node>.<site>:<port>' : '<node>.<site>, such as web.berlin';
   const problem = (what: string): TargetResult => ({ ok: false, problem: `${what}; write ${form}` });
   if (text.length === 0) return problem('the address is empty');
   if (text.length > MAX_LENGTH)
     return problem(`the address is ${text.length} characters long, at most ${MAX_LENGTH} can be valid`);
   const stray = /[^A-Za-z0-9.:-]/.exec(port === 'required' ? text : text.replace(/\/(?:tcp|udp)$/i, ''));
-  if (stray !== null)
-    return problem(`the address holds ${JSON.stringify(stray[0])}, which no node name or port contains`);
+  if (stray !== null) return problem(`the address contains the invalid character ${JSON.stringify(stray[0])}`);
   const colon = text.indexOf(':');
   if (colon !== text.lastIndexOf(':'))
-    return problem('the address holds more than one ":", and address literals are not accepted');
-  if (colon === -1 && port === 'required') return problem('the address names no port');
+    return problem('the address contains more than one ":" (IP addresses are not supported)');
+  if (colon === -1 && port === 'required') return problem('the address has no port');
   const labels = (colon === -1 ? text : text.slice(0, colon)).toLowerCase().split('.');
   const [node, leaf] = labels;
   if (node === undefined || leaf === undefined || labels.length !== 2) {
-    return problem(`${JSON.stringify(labels.join('.'))} is no name of a node`);
+    return problem(`invalid node address ${JSON.stringify(labels.join('.'))}`);
   }
   for (const [what, label] of [
     ['node', node],
-    ['leaf cluster', leaf],
+    ['site', leaf],
   ] as const) {
     if (!isName(label)) {
       return problem(
-        `${JSON.stringify(label)} cannot name a ${what}: 1 to 63 of a-z, 0-9 and "-", not starting or ending with "-"`,
+        `invalid ${what} name ${JSON.stringify(label)}: must be 1 to 63 characters of a-z, 0-9 and "-", not starting or ending with "-"`,
       );
     }
   }
   if (colon === -1) return { ok: true, target: { node, leaf, port: 0 } };
   const named = text.slice(colon + 1);
   const read = parsePort(named);
-  if (read === undefined) return problem(`${JSON.stringify(named)} is not a port: 1 to 65535 in plain digits`);
+  if (read === undefined) return problem(`invalid port ${JSON.stringify(named)}: must be a number from 1 to 65535`);
   return { ok: true, target: { node, leaf, port: read } };
 }
 

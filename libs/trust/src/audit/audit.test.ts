@@ -49,7 +49,7 @@ async function written(count: number, changes: Partial<AuditLogOptions> = {}): P
 }
 
 const lines = (): string[] => readFileSync(path, 'utf8').trimEnd().split('\n');
-/** What the lines are about, the oldest first, across files that were moved aside. */
+/** Returns the subjects of all lines, oldest first, including rotated files. */
 const subjects = (): string[] =>
   [
     ...readdirSync(folder)
@@ -61,7 +61,7 @@ const subjects = (): string[] =>
     .filter((line) => line !== '')
     .map((line) => (JSON.parse(line) as AuditEntry).subject);
 
-test('is gone on with after a restart, and only its user can read it', async () => {
+test('appends to the same file after a restart, and only its owner can read it', async () => {
   await written(3);
   await written(1);
   assert.equal(lines().length, 4);
@@ -80,7 +80,7 @@ test('is gone on with after a restart, and only its user can read it', async () 
   ]);
 });
 
-test('a line torn by a crash stands alone', async () => {
+test('a partial line left by a crash is terminated before the next write', async () => {
   await written(3);
   truncateSync(path, statSync(path).size - 20);
   await written(1);
@@ -90,7 +90,7 @@ test('a line torn by a crash stands alone', async () => {
   assert.equal(JSON.parse(lines()[4] ?? '').subject, 'web-0.berlin:80');
 });
 
-test('goes on in a new file when one is full, and of those moved aside the newest stay', async () => {
+test('rotates a full file and retains only the newest rotated files', async () => {
   const log = await opened({ maxFileBytes: 1 });
   for (let index = 0; index < 70; index += 1) await log.commit(dial(`web-${index}.berlin:80`));
   await log.close();
@@ -100,7 +100,7 @@ test('goes on in a new file when one is full, and of those moved aside the newes
   );
 });
 
-test('while it cannot write it refuses commits, keeps records within a bound, says so, and catches up', async () => {
+test('while unwritable, rejects commits, buffers a bounded number of records, raises an alarm and catches up', async () => {
   const alarms: (AuditError | undefined)[] = [];
   const recovered = Promise.withResolvers<void>();
   const log = await opened({
@@ -114,7 +114,7 @@ test('while it cannot write it refuses commits, keeps records within a bound, sa
   await log.commit(dial('before.berlin:1'));
   const own = readFileSync(path);
   appendFileSync(path, 'somebody else\n');
-  await assert.rejects(log.commit(dial('refused.berlin:1')), /changed by somebody else; give every service/);
+  await assert.rejects(log.commit(dial('refused.berlin:1')), /modified by another process; give each service/);
   assert.equal(log.healthy, false);
   await assert.rejects(log.commit(dial('refused.berlin:2')), AuditError);
   for (let index = 0; index < 5; index += 1) log.record(dial(`kept-${index}.berlin:1`));
@@ -134,13 +134,13 @@ test('while it cannot write it refuses commits, keeps records within a bound, sa
   assert.equal(alarms.length, 2);
 });
 
-test('is not well again before a line is on disk, and never takes away what somebody else wrote', async () => {
+test('stays unhealthy until a write succeeds, and never truncates data from another writer', async () => {
   let alarms = 0;
   const log = await opened({ retryMs: 1, onAlarm: () => (alarms += 1) });
   await log.commit(dial('before.berlin:1'));
   appendFileSync(path, 'somebody else\n');
   await assert.rejects(log.commit(dial('refused.berlin:1')), AuditError);
-  // Nothing waits to be written; many more attempts than one come by.
+  // Nothing is queued. Wait long enough for several retries.
   const until = performance.now() + 100;
   while (performance.now() < until) {
     assert.equal(log.healthy, false);
@@ -151,7 +151,7 @@ test('is not well again before a line is on disk, and never takes away what some
   await log.close();
 });
 
-test('of two writers on one file neither takes away what the other has committed', async () => {
+test('two writers on one file never remove lines that the other committed', async () => {
   const [a, b] = [await opened({ retryMs: 1 }), await opened({ retryMs: 1 })];
   const committed: string[] = [];
   for (let index = 0; index < 10; index += 1) {
@@ -174,24 +174,24 @@ test('of two writers on one file neither takes away what the other has committed
   for (const subject of committed) assert.ok(text.includes(subject), `${subject} is gone`);
 });
 
-test('a full file that cannot be moved aside grows on, with an alarm, and loses nothing', async () => {
+test('keeps appending to a full file and raises an alarm if rotation fails', async () => {
   const alarms: (AuditError | undefined)[] = [];
-  // The next name is that of a folder.
+  // A directory occupies the next rotation name.
   writeFileSync(`${path}.9999999999999`, '');
   mkdirSync(`${path}.10000000000000`);
   const log = await opened({ maxFileBytes: 1, retryMs: 1, onAlarm: (problem) => alarms.push(problem) });
   await log.commit(dial('one.berlin:1'));
   await log.commit(dial('two.berlin:1'));
   await log.close();
-  assert.match(alarms[0]?.message ?? '', /^cannot move the full audit file .* aside/);
+  assert.match(alarms[0]?.message ?? '', /^cannot rotate the audit file .*: /);
   assert.equal(lines().length, 2);
 });
 
-test('says what to do when the file cannot be opened', async () => {
-  await assert.rejects(opened({ path: join(folder, 'none', 'audit.log') }), /make its folder writable/);
+test('reports a remedy when the file cannot be opened', async () => {
+  await assert.rejects(opened({ path: join(folder, 'none', 'audit.log') }), /make its directory writable/);
 });
 
-test('whatever an entry holds, the line is printable ASCII, one line, bounded, and reads back', () => {
+test('formats any entry as one bounded, parseable line of printable ASCII', () => {
   const text = fc.string({ unit: 'binary', maxLength: 2_000 });
   fc.assert(
     fc.property(text, text, fc.dictionary(text, text, { maxKeys: 40 }), (actor, subject, details) => {
@@ -204,7 +204,7 @@ test('whatever an entry holds, the line is printable ASCII, one line, bounded, a
   );
 });
 
-test('is searched from the newest line back, across files that were moved aside, and leaves out none of a page', async () => {
+test('searches newest first across rotated files, without gaps between pages', async () => {
   let atMs = 0;
   await written(500, { maxFileBytes: 10_000, now: () => Math.floor((atMs += 0.3)) });
   const seen: string[] = [];
@@ -219,7 +219,7 @@ test('is searched from the newest line back, across files that were moved aside,
   assert.deepEqual(seen, expected.toReversed());
 });
 
-test('answers of several services become one, in which every line since its moment is there once', async () => {
+test('merges results from several services without gaps or duplicates', async () => {
   const line = (atMs: number, subject: string): string =>
     auditLine(atMs, { service: 'x', instance: 'y' }, dial(subject));
   const [a, b, c, d] = [line(40, 'a'), line(30, 'b'), line(20, 'c'), line(10, 'd')];
@@ -231,7 +231,7 @@ test('answers of several services become one, in which every line since its mome
   assert.deepEqual(mergeAnswers(answers, 2), { lines: [a, b], sinceMs: 30n, silent: ['r1 is away'] });
 });
 
-test('A52: an actor who is denied again and again pushes nobody else out, and is counted', async () => {
+test('A52: repeated denials of one actor are counted and do not displace other entries', async () => {
   const log = await opened();
   const denied = { kind: 'request.denied', actor: 'user/mallory', subject: 'x', outcome: 'denied' } as const;
   for (let count = 0; count < 5_000; count += 1) log.record(denied);

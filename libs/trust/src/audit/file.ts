@@ -47,9 +47,12 @@ export class AuditFile {
     } catch (error) {
       await handle?.close();
       const detail = messageOf(error);
-      throw new AuditError(`cannot open the audit file ${path}: ${detail}; make its folder writable for this service`, {
-        cause: error,
-      });
+      throw new AuditError(
+        `cannot open the audit file ${path}: ${detail}; make its directory writable for this service`,
+        {
+          cause: error,
+        },
+      );
     }
   }
 
@@ -128,7 +131,7 @@ export class AuditFile {
       throw new AuditError(`${this.path} was moved or removed while in use; put it back, or restart the service`);
     }
     if (size === this.#size) return;
-    throw new AuditError(`${this.path} was changed by somebody else; give every service an audit file of its own`);
+    throw new AuditError(`${this.path} was modified by another process; give each service its own audit file`);
   }
 }
 

@@ -114,7 +114,7 @@ class FileAuditLog implements AuditLog {
       return Promise.reject(this.#problem);
     }
     if (this.#queue.length >= MAX_COMMITS) {
-      return Promise.reject(new AuditError(`the audit file ${this.#file.path} is written too slowly; try again`));
+      return Promise.reject(new AuditError(`the audit file ${this.#file.path} has too many pending writes; try again`));
     }
     const committed = Promise.withResolvers<void>();
     this.#queue.push({ atMs: this.#now(), entry, committed });
@@ -198,7 +198,7 @@ class FileAuditLog implements AuditLog {
       this.#rotateAgainAt = 0;
     } catch (error) {
       if (this.#rotateAgainAt === 0)
-        this.#options.onAlarm(problemOf(error, `cannot move the full audit file ${this.#file.path} aside`));
+        this.#options.onAlarm(problemOf(error, `cannot rotate the audit file ${this.#file.path}`));
       this.#rotateAgainAt = performance.now() + (this.#options.retryMs ?? RETRY_MS);
     }
   }
@@ -254,7 +254,7 @@ class FileAuditLog implements AuditLog {
 function problemOf(cause: unknown, what: string): AuditError {
   if (cause instanceof AuditError) return cause;
   const detail = messageOf(cause);
-  return new AuditError(`${what}: ${detail}; make room or mend the disk`, { cause });
+  return new AuditError(`${what}: ${detail}; free disk space or repair the disk`, { cause });
 }
 
 export interface AuditSettings {

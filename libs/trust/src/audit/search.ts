@@ -20,7 +20,7 @@ const TIME = /^\{(?:"sequence":\d+,)?"time":"([^"]{24})"/;
  * @param path The audit file, or undefined if the service has none.
  */
 export async function searchAudit(service: string, path: string | undefined, asked: Asked): Promise<Answer> {
-  if (path === undefined) return answerOf([], 0, [`${service} keeps no audit file; set audit.file there`]);
+  if (path === undefined) return answerOf([], 0, [`${service} has no audit file; set audit.file in its configuration`]);
   const words = asked.words.map((word) => word.toLowerCase());
   const beforeMs = asked.beforeMs === 0n ? Infinity : Number(asked.beforeMs);
   const found = new Found(asked.enough);

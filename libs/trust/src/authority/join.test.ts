@@ -36,7 +36,7 @@ function decide(records: Records, ask: JoinAsk, nowMs = NOW): Grant | Refusal {
   return decideJoin(ask, token, identity, nowMs);
 }
 
-/** Reads, decides and writes in one go; the answer, or why there is none. */
+/** Reads, decides and commits a join. Returns the result or the reason for rejection. */
 function join(records: Records, ask: JoinAsk, nowMs = NOW): Grant | Refusal | 'conflict' {
   const decision = decide(records, ask, nowMs);
   if (decision.kind === 'refused') return decision;
@@ -49,7 +49,7 @@ function codeOf(decision: Grant | Refusal | 'conflict'): string {
   return decision === 'conflict' ? decision : decision.kind === 'refused' ? decision.code : 'granted';
 }
 
-test('A4: a token gives the identity it was made for, once', () => {
+test('A4: a token grants its intended identity only once', () => {
   const records = withToken();
   assert.deepEqual(join(records, ASK), {
     kind: 'granted',
@@ -62,7 +62,7 @@ test('A4: a token gives the identity it was made for, once', () => {
   assert.equal(records.identity('leaf/berlin/agent/a1').record?.key, 'k1');
 });
 
-test('A4: whoever used it may ask again with the same key, until it would have expired', () => {
+test('A4: a used token can be retried with the same key until it expires', () => {
   const records = withToken();
   join(records, ASK);
   assert.deepEqual(join(records, ASK), {
@@ -74,7 +74,7 @@ test('A4: whoever used it may ask again with the same key, until it would have e
   assert.equal(codeOf(decide(records, ASK, TOKEN.expiresAtMs)), 'token-refused');
 });
 
-test('A4: is refused when unknown, expired, or for another role, leaf cluster, name or address', () => {
+test('A4: rejects a token that is unknown, expired, or for another role, leaf cluster, name or address', () => {
   assert.equal(codeOf(decide(new Records(), ASK)), 'token-refused');
   assert.equal(codeOf(decide(withToken(), ASK, TOKEN.expiresAtMs)), 'token-refused');
   assert.equal(codeOf(decide(withToken(), { ...ASK, leaf: 'tokyo' })), 'token-mismatch');
@@ -86,13 +86,13 @@ test('A4: is refused when unknown, expired, or for another role, leaf cluster, n
   }
 });
 
-test('a token that does not fit stays good for who it was made for', () => {
+test('a mismatched request does not consume the token', () => {
   const records = withToken();
   assert.equal(codeOf(join(records, { ...ASK, leaf: 'tokyo' })), 'token-mismatch');
   assert.equal(codeOf(join(records, ASK)), 'granted');
 });
 
-test('a name in use is given again only for a token that names it, or when its certificate has ended', () => {
+test('a name in use can be reused only with a token bound to it, or after its certificate expires', () => {
   const records = withToken();
   join(records, ASK);
   const again = { ...ASK, key: 'k2' };
@@ -106,7 +106,7 @@ test('a name in use is given again only for a token that names it, or when its c
   assert.equal(decision.generation, 2);
 });
 
-test('a revoked identity joins again only with a token that names it', () => {
+test('a revoked identity can rejoin only with a token bound to its name', () => {
   const records = withToken();
   join(records, ASK);
   const name = 'leaf/berlin/agent/a1';
@@ -121,7 +121,7 @@ test('a revoked identity joins again only with a token that names it', () => {
   assert.equal(records.identity(name).record?.revoked, undefined);
 });
 
-test('A4: of any number of uses in any order of their steps exactly one succeeds', () => {
+test('A4: exactly one of any number of interleaved uses of a token succeeds', () => {
   const uses = fc.array(fc.record({ name: fc.constantFrom('a1', 'a2', 'a3'), key: fc.uuid() }), {
     minLength: 2,
     maxLength: 12,
@@ -148,7 +148,7 @@ test('A4: of any number of uses in any order of their steps exactly one succeeds
   );
 });
 
-/** As the shell does it: whatever was read may have changed when it is compared. */
+/** Mirrors the registry: records may change between the read and the commit. */
 function* stepsOf(records: Records, ask: JoinAsk): Generator<void, Grant | Refusal> {
   for (;;) {
     const token = records.token(TOKEN.hash);

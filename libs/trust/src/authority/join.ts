@@ -54,7 +54,7 @@ export interface IssuedFacts {
 
 /** Root proxy names that would collide with the registry's own `<name>.<domain>` server names. */
 const RESERVED_PROXIES: ReadonlySet<string> = new Set(['enrol', 'registry', 'join']);
-const TOKEN_REMEDY = 'make a new token: xylem tokens add';
+const TOKEN_REMEDY = 'create a new token: xylem tokens add';
 
 /** Returns the identity that a join would create, or undefined if the request does not match the token. */
 export function identityToJoin(token: TokenRecord, ask: JoinAsk): string | undefined {
@@ -82,17 +82,17 @@ export function decideJoin(
   // A used token presented with another key gets the generic error, which reveals nothing about the token.
   if (good.used !== undefined && (good.used.key !== ask.key || good.used.identity !== name)) return tokenRefused();
   if (name === undefined || identity === undefined) {
-    const detail = 'the token is for another role, leaf cluster or name';
-    return refused('token-mismatch', detail, 'check what it was made for: xylem tokens ls');
+    const detail = 'the token is for another role, site or name';
+    return refused('token-mismatch', detail, 'check its role, site and name: xylem tokens ls');
   }
   if (ask.role === 'proxy' && RESERVED_PROXIES.has(ask.name)) {
-    return refused('invalid', 'enrol, registry and join are no names for root proxies', 'choose another name');
+    return refused('invalid', 'the root proxy names enrol, registry and join are reserved', 'choose another name');
   }
   const { record } = identity;
   if (good.used !== undefined) return repeat(name, ask, record);
   const isFree = record === undefined || (record.notAfterMs <= nowMs && record.revoked === undefined);
   if (!isFree && good.name === '') {
-    const remedy = `choose another with --name, or make a token for this one: xylem tokens add --name ${ask.name}`;
+    const remedy = `choose another with --name, or create a token for this name: xylem tokens add --name ${ask.name}`;
     return refused('name-taken', `the name ${ask.name} is in use or was revoked`, remedy);
   }
   return { kind: 'granted', identity: name, generation: (record?.generation ?? 0) + 1, repeat: false };
@@ -106,7 +106,7 @@ export function joinPlan(
   issued: IssuedFacts,
 ): Plan {
   const { record } = token;
-  if (record === undefined) throw new Error('bug in authority: a grant without a token');
+  if (record === undefined) throw new Error('assertion failed: join granted without a token');
   const used: TokenRecord = { ...record, used: { identity: grant.identity, key: issued.key } };
   const joined: IdentityRecord = {
     identity: grant.identity,

@@ -39,7 +39,7 @@ function joined(): { readonly records: Records; readonly holder: Holder } {
   return { records, holder: { key: 'k1', issuedAtMs: NOW, generation: 1 } };
 }
 
-/** One renewal as the shell does it; the holder has what was answered unless the answer is lost. */
+/** Performs one renewal as the registry does. The holder is updated unless the response is lost. */
 function renew(records: Records, holder: Holder, key: string, nowMs: number, lost = false): string {
   const { issuedAtMs, generation } = holder;
   const shown = { key: holder.key, issuedAtMs, notAfterMs: issuedAtMs + HOUR_MS };
@@ -59,19 +59,19 @@ test('each renewal raises the generation', () => {
   assert.equal(renew(records, holder, 'k3', NOW + 2), 'generation 3');
 });
 
-test('an answer that was lost is given again for the same key', () => {
+test('a retry with the same key repeats a lost response', () => {
   const { records, holder } = joined();
   assert.equal(renew(records, holder, 'k2', NOW + 1, true), 'generation 2');
   assert.equal(renew(records, holder, 'k2', NOW + 2), 'generation 2');
   assert.equal(renew(records, holder, 'k3', NOW + 3), 'generation 3');
 });
 
-test('a request for the key of the shown certificate is refused', () => {
+test('rejects a request that reuses the key of the presented certificate', () => {
   const { records, holder } = joined();
   assert.equal(renew(records, holder, 'k1', NOW + 1), 'invalid');
 });
 
-test('A6: an old key does not renew, whatever its holder claims, and the newer holder stays in', () => {
+test('A6: an old key cannot renew, whatever generation it claims, and the newer key stays valid', () => {
   for (const claimed of [0, 1, 2, 3, 2 ** 50]) {
     const { records, holder } = joined();
     const thief = { ...holder, generation: claimed };
@@ -83,7 +83,7 @@ test('A6: an old key does not renew, whatever its holder claims, and the newer h
   }
 });
 
-test('a service that was off renews with its old key for as long as it may be absent, unless it was revoked', () => {
+test('an expired certificate renews within the grace period unless it was revoked', () => {
   const { records, holder } = joined();
   assert.equal(renew(records, { ...holder }, 'k2', NOW + HOUR_MS + ABSENCE_MS + 1), 'absent');
   assert.equal(renew(records, holder, 'k2', NOW + HOUR_MS + ABSENCE_MS), 'generation 2');
@@ -94,7 +94,7 @@ test('a service that was off renews with its old key for as long as it may be ab
   assert.equal(renew(gone.records, gone.holder, 'k2', NOW + 10 * DAY_MS), 'revoked');
 });
 
-test('a revocation reaches the newest certificate, given by a clock that is ahead or for longer than is usual now', () => {
+test('a revocation covers the newest certificate despite a fast clock or a longer lifetime', () => {
   const { records } = joined();
   const identity = records.identity(NAME);
   assert.ok(identity.record !== undefined);
@@ -106,7 +106,7 @@ test('a revocation reaches the newest certificate, given by a clock that is ahea
   assert.equal(step.ttlMs, 5 * HOUR_MS);
 });
 
-test('goes on after the store was restored from an older backup, and an older key is still refused', () => {
+test('renews after a restore from an older backup, and still rejects an older key', () => {
   const { records, holder } = joined();
   const thief = { ...holder };
   const restore = records.backup();
@@ -117,7 +117,7 @@ test('goes on after the store was restored from an older backup, and an older ke
   assert.equal(renew(records, thief, 't2', NOW + 3 * HALF_LIFE_MS + 1), 'replaced');
 });
 
-test('an honest holder always renews, whatever answers are lost; of two holders of one key only the first does', () => {
+test('a legitimate holder always renews despite lost responses; of two holders of one key, only the first does', () => {
   const step = fc.record({ who: fc.constantFrom('holder', 'thief'), lost: fc.boolean() });
   fc.assert(
     fc.property(fc.array(step, { maxLength: 20 }), fc.boolean(), (steps, stolen) => {
@@ -130,7 +130,7 @@ test('an honest holder always renews, whatever answers are lost; of two holders 
         if (who === 'thief' && !stolen) continue;
         now += HALF_LIFE_MS;
         const self = who === 'holder' ? holder : thief;
-        // As IdentityFolder keeps it: the key of a request stays the same until it was answered.
+        // As in the identity directory, the pending key is reused until a response arrives.
         const key = next.get(who) ?? `${who}-${index}`;
         next.set(who, key);
         const result = renew(records, self, key, now, lost);

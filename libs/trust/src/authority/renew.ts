@@ -20,7 +20,7 @@ export interface RenewAsk {
 
 /** Upper bound on the generation that a client may report. */
 const MAX_CLAIMED_GENERATION = 2 ** 40;
-const REJOIN = 'make a token that names it (xylem tokens add --name) and join again';
+const REJOIN = 'create a token for this name (xylem tokens add --name) and join again';
 
 /**
  * Decides whether a certificate may be renewed. The key on record may renew, and so may a newer one, which occurs after
@@ -41,7 +41,7 @@ export function decideRenewal(
     return refused('revoked', 'the identity was revoked by an administrator', REJOIN);
   }
   if (ask.key === shown.key) {
-    return refused('invalid', 'the request is for the key of the certificate that was shown', 'use a new key');
+    return refused('invalid', 'the renewal request reuses the key of the current certificate', 'use a new key');
   }
   if (record !== undefined && shown.key === record.previousKey && ask.key === record.key) {
     return granted(ask, record.generation, true);
@@ -52,10 +52,10 @@ export function decideRenewal(
   const isNewest = record === undefined || shown.key === record.key || shown.issuedAtMs > record.issuedAtMs;
   if (!isNewest) {
     const detail = 'another machine has a newer certificate of this identity';
-    return refused('replaced', detail, `stop one of the two; to go on here, ${REJOIN}`);
+    return refused('replaced', detail, `stop one of the two; to keep using this machine, ${REJOIN}`);
   }
   if (nowMs > shown.notAfterMs + absenceMs) {
-    return refused('absent', 'the certificate ended too long ago', REJOIN);
+    return refused('absent', 'the certificate expired too long ago to be renewed', REJOIN);
   }
   if (shown.key === record?.key) return granted(ask, record.generation + 1, false);
   const known = Math.max(record?.generation ?? 0, Math.min(ask.generation, MAX_CLAIMED_GENERATION));

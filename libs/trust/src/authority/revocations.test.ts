@@ -9,7 +9,7 @@ function revoked(identity: string, beforeMs: number): RevocationRecord {
   return { identity, beforeMs, reason: 'key lost' };
 }
 
-test('certificates issued before the revocation count no longer, later ones do', () => {
+test('revokes certificates issued before the revocation, but not later ones', () => {
   const revocations = new Revocations();
   revocations.replace(1n, [revoked('user/alice', 1_000)]);
   assert.equal(revocations.find('user/alice', 999)?.reason, 'key lost');
@@ -17,7 +17,7 @@ test('certificates issued before the revocation count no longer, later ones do',
   assert.equal(revocations.find('user/bob', 0), undefined);
 });
 
-test('an older list changes nothing, a newer one takes back', () => {
+test('ignores an older list, and a newer list can lift a revocation', () => {
   const revocations = new Revocations();
   revocations.replace(5n, [revoked('user/alice', 1_000)]);
   assert.deepEqual(revocations.replace(4n, []), []);
@@ -26,7 +26,7 @@ test('an older list changes nothing, a newer one takes back', () => {
   assert.equal(revocations.find('user/alice', 0), undefined);
 });
 
-test('tells each revocation once, and again when it was renewed', () => {
+test('reports each revocation once, and again when its time advances', () => {
   const revocations = new Revocations();
   const first = [revoked('user/bob', 1), revoked('user/alice', 1_000)];
   assert.deepEqual(
@@ -39,7 +39,7 @@ test('tells each revocation once, and again when it was renewed', () => {
   ]);
 });
 
-test('whatever the order of lists, the greatest revision decides', () => {
+test('the highest revision wins regardless of arrival order', () => {
   const record = fc.record({ identity: fc.constantFrom('user/a', 'user/b', 'proxy/p'), beforeMs: fc.nat(9) });
   const list = fc.record({ revision: fc.nat(9), records: fc.array(record, { maxLength: 4 }) });
   fc.assert(
@@ -59,13 +59,13 @@ test('whatever the order of lists, the greatest revision decides', () => {
   );
 });
 
-test('A36: one login is ended without the others of its user', () => {
+test('A36: revoking one login leaves the other logins of the user valid', () => {
   const revocations = new Revocations();
   const issuedAtMs = 1_790_000_000_700;
   revocations.replace(1n, [
     { identity: loginOf('user/alice', issuedAtMs), beforeMs: issuedAtMs + 1, reason: 'logged out' },
   ]);
-  // Certificates tell their issue to the second.
+  // Certificate issue times have a resolution of one second.
   assert.notEqual(revocations.find('user/alice', 1_790_000_000_000), undefined);
   assert.equal(revocations.find('user/alice', 1_789_999_999_000), undefined);
   assert.equal(revocations.find('user/alice', 1_790_000_001_000), undefined);

@@ -53,7 +53,7 @@ function members(...args: Parameters<typeof behind>): readonly string[] {
   return those;
 }
 
-test('goes through its phases: trusted before it signs, and gone last', () => {
+test('trusts the new root before it signs, and removes the old root last', () => {
   const steady = firstTrust(root('A'));
   const trusted = stepForward(steady, root('B'));
   const signing = stepForward(trusted, undefined);
@@ -74,7 +74,7 @@ test('goes through its phases: trusted before it signs, and gone last', () => {
   assert.ok(needsNewRoot(done) && !needsNewRoot(trusted));
 });
 
-test('can be taken back in every phase but the last', () => {
+test('can be rolled back in every phase but the last', () => {
   const signing = stepForward(stepForward(firstTrust(root('A')), root('B')), undefined);
   const back = [signing];
   for (let last = stepBack(signing); last !== undefined; last = stepBack(last)) back.push(last);
@@ -86,7 +86,7 @@ test('can be taken back in every phase but the last', () => {
   ]);
 });
 
-test('whoever would be cut off by a step is behind, in order', () => {
+test('lists the identities that a step would lock out, sorted', () => {
   const trusted = stepForward(firstTrust(root('A')), root('B'));
   const fleet = [record('proxy/p2', 'A', 1), record('proxy/p1', 'A', 1), record('registry/r1', 'A', 2)];
   assert.deepEqual(members(trusted, fleet, 'forward', NOW), ['proxy/p1', 'proxy/p2']);
@@ -100,14 +100,14 @@ test('whoever would be cut off by a step is behind, in order', () => {
   assert.deepEqual(members(undone, moved, 'back', NOW), ['proxy/p1', 'registry/r1']);
 });
 
-test('nobody waits for certificates that have ended or were taken back', () => {
+test('expired and revoked certificates do not block a step', () => {
   const trusted = stepForward(firstTrust(root('A')), root('B'));
   const revoked = { atMs: NOW, reason: '' };
   const gone = [record('proxy/p1', 'A', 1, { notAfterMs: NOW - HOUR_MS }), record('proxy/p2', 'A', 1, { revoked })];
   assert.deepEqual(members(trusted, gone, 'forward', NOW), []);
 });
 
-test('users are told apart, with the end of the last certificate that is behind', () => {
+test('lists users separately, with the latest expiry of their outdated certificates', () => {
   const trusted = stepForward(firstTrust(root('A')), root('B'));
   const fleet = [
     record('proxy/p1', 'A', 1),
@@ -123,7 +123,7 @@ test('users are told apart, with the end of the last certificate that is behind'
   assert.deepEqual(behind(trusted, fleet, 'forward', left.usersUntilMs).users, []);
 });
 
-test('whatever steps are made, nobody who follows is ever cut off', () => {
+test('no sequence of steps locks out an identity that keeps renewing', () => {
   const move = fc.constantFrom('forward', 'back', 'renew', 'renew-all');
   fc.assert(
     fc.property(fc.array(fc.tuple(move, fc.nat(3)), { maxLength: 60 }), (moves) => {
@@ -153,7 +153,7 @@ test('whatever steps are made, nobody who follows is ever cut off', () => {
           }
         }
         assert.deepEqual(decodeTrust(encodeRecord(trust)), trust);
-        // A registry with a certificate as of now, and every member, accept each other.
+        // A registry with a fresh certificate and every member must accept each other.
         for (const { record: own, trusts } of fleet) {
           assert.ok(names(trust).includes(own.root), `${own.identity} is refused`);
           assert.ok(trusts.has(activeRoot(trust).fingerprint), `${own.identity} refuses`);

@@ -15,7 +15,7 @@ export function firstTrust(root: NewRoot): TrustRecord {
 /** Returns the root that currently signs certificates. */
 export function activeRoot(trust: TrustRecord): TrustRoot {
   const active = trust.roots.find(({ state }) => state === 'active');
-  if (active === undefined) throw new Error('bug in authority: no root is active');
+  if (active === undefined) throw new Error('assertion failed: no root is active');
   return active;
 }
 
@@ -41,7 +41,7 @@ export function stepForward(trust: TrustRecord, made: NewRoot | undefined): Trus
   const active = activeRoot(trust);
   switch (trust.phase) {
     case 'steady': {
-      if (made === undefined) throw new Error('bug in authority: no root was made for the rotation');
+      if (made === undefined) throw new Error('assertion failed: starting a rotation requires a new root');
       return { phase: 'trusted', generation: trust.generation + 1, roots: [active, { ...made, state: 'next' }] };
     }
     case 'trusted':

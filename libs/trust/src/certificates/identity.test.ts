@@ -27,7 +27,7 @@ describe('identity', () => {
     );
   });
 
-  it('accepts a URI only when it is the canonical spelling of what it read', () => {
+  it('accepts a URI only in its canonical spelling', () => {
     const near = fc
       .tuple(identity, fc.nat(), fc.string({ minLength: 0, maxLength: 3, unit: 'binary' }))
       .map(([value, at, text]) => {
@@ -63,15 +63,15 @@ describe('identity', () => {
     `spiffe://xylem.internal/proxy/${'a'.repeat(64)}`,
     '',
   ]) {
-    it(`refuses ${JSON.stringify(uri.slice(0, 70))}`, () => assert.ok(isProblem([uri])));
+    it(`rejects ${JSON.stringify(uri.slice(0, 70))}`, () => assert.ok(isProblem([uri])));
   }
 
-  it('refuses none and two URI names', () => {
+  it('rejects zero or two URI names', () => {
     assert.ok(isProblem([]));
     assert.ok(isProblem(['spiffe://xylem.internal/proxy/p1', 'spiffe://xylem.internal/proxy/p1']));
   });
 
-  it('quotes foreign text without control characters in its problems', () => {
+  it('escapes control characters in untrusted text in error messages', () => {
     fc.assert(
       fc.property(fc.string({ unit: 'binary' }), (uri) => {
         const parsed = parseIdentity([uri], DOMAIN);
@@ -81,19 +81,22 @@ describe('identity', () => {
     );
   });
 
-  it('never writes a name that is not valid', () => {
-    assert.throws(() => identityUri({ kind: 'proxy', proxy: 'P1' }, DOMAIN), /proxy "P1" is not a name/);
-    assert.throws(() => identityUri({ kind: 'agent', leaf: 'a/b', agent: 'x' }, DOMAIN), /leaf "a\/b" is not a name/);
-    assert.throws(() => identityUri({ kind: 'user', user: '..' }, DOMAIN), /user ".." is not a name/);
+  it('never formats an invalid name', () => {
+    assert.throws(() => identityUri({ kind: 'proxy', proxy: 'P1' }, DOMAIN), /proxy "P1" is not a valid name/);
+    assert.throws(
+      () => identityUri({ kind: 'agent', leaf: 'a/b', agent: 'x' }, DOMAIN),
+      /leaf "a\/b" is not a valid name/,
+    );
+    assert.throws(() => identityUri({ kind: 'user', user: '..' }, DOMAIN), /user ".." is not a valid name/);
     assert.throws(() => identityUri({ kind: 'proxy', proxy: 'p1' }, 'No Domain'), /domain "No Domain"/);
   });
 
-  it('knows a domain from other text', () => {
+  it('validates domains', () => {
     assert.ok(isDomain('xylem.internal') && isDomain('localhost'));
     assert.ok(!isDomain('') && !isDomain('a..b') && !isDomain('-a.b') && !isDomain('a.b.') && !isDomain('A.b'));
   });
 
-  it('describes identities in one short text', () => {
+  it('formats identities for display', () => {
     assert.equal(describeIdentity({ kind: 'agent', leaf: 'berlin', agent: 'a1' }), 'agent berlin/a1');
   });
 });

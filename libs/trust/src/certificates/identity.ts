@@ -36,7 +36,7 @@ export function parseIdentity(uris: readonly string[], domain: string): Identity
   if (others.length > 0) return problem(`the certificate has ${uris.length} URI names; exactly one is allowed`);
   const prefix = `spiffe://${domain}/`;
   if (!uri.startsWith(prefix)) return problem(`${quote(uri)} does not belong to the trust domain ${quote(domain)}`);
-  return parsePath(uri.slice(prefix.length)) ?? problem(`${quote(uri)} is not a name this product gives out`);
+  return parsePath(uri.slice(prefix.length)) ?? problem(`${quote(uri)} is not a valid Xylem identity`);
 }
 
 function parsePath(path: string): Identity | undefined {
@@ -67,7 +67,7 @@ export function identityUri(identity: Identity, domain: string): string {
       return `spiffe://${domain}/registry/${checked('registry', identity.registry)}`;
     case 'user':
       if (!isUserName(identity.user)) {
-        throw new RangeError(`user ${quote(identity.user)} is not a name: ${USER_NAME_RULE}`);
+        throw new RangeError(`user ${quote(identity.user)} is not a valid name: ${USER_NAME_RULE}`);
       }
       return `spiffe://${domain}/user/${identity.user}`;
   }
@@ -89,7 +89,9 @@ export function describeIdentity(identity: Identity): string {
 
 function checked(what: string, name: string): string {
   if (isName(name)) return name;
-  throw new RangeError(`${what} ${quote(name)} is not a name: use 1 to 63 of a-z 0-9 -, with no - at the ends`);
+  throw new RangeError(
+    `${what} ${quote(name)} is not a valid name: use 1 to 63 characters of a-z, 0-9 and "-", not starting or ending with "-"`,
+  );
 }
 
 function problem(detail: string): IdentityProblem {

@@ -1,4 +1,4 @@
-// Side effect, and first: @peculiar/x509 does not load without it.
+// This import must come first: @peculiar/x509 needs its side effect in order to load.
 import 'reflect-metadata';
 import assert from 'node:assert/strict';
 import { X509Certificate, webcrypto } from 'node:crypto';
@@ -24,7 +24,7 @@ async function requestFor(algorithm: { name: string; namedCurve: string; hash: s
   return request.toString('pem');
 }
 
-/** The client's view of one mTLS handshake: an error, or what both ends saw. */
+/** The result of an mTLS handshake: the client's error, or what both ends saw. */
 async function handshake(server: IssuedCertificate, client: IssuedCertificate, servername: string): Promise<string> {
   const { promise, resolve } = Promise.withResolvers<string>();
   const listener = createServer(
@@ -53,7 +53,7 @@ async function handshake(server: IssuedCertificate, client: IssuedCertificate, s
   return seen;
 }
 
-describe('authority', () => {
+describe('certificate issuer', () => {
   let authority: CertificateIssuer;
   before(async () => {
     authority = new CertificateIssuer({ domain: DOMAIN, root: await makeRoot(DOMAIN) });
@@ -84,7 +84,7 @@ describe('authority', () => {
     }
   });
 
-  it('makes pairs that complete a mutual TLS 1.3 handshake, and agents cannot serve', async () => {
+  it('issues certificates that complete a mutual TLS 1.3 handshake, but agents cannot act as servers', async () => {
     const proxy = await authority.issue({ kind: 'proxy', proxy: 'p1' }, HOUR_MS);
     const agent = await authority.issue({ kind: 'agent', leaf: 'berlin', agent: 'a1' }, HOUR_MS);
     assert.equal(
@@ -95,7 +95,7 @@ describe('authority', () => {
     assert.match(await handshake(agent, proxy, 'xylem.internal'), /^client: /);
   });
 
-  it('refuses a certificate of another authority', async () => {
+  it('rejects a certificate from another CA', async () => {
     const other = new CertificateIssuer({ domain: DOMAIN, root: await makeRoot(DOMAIN) });
     const proxy = await authority.issue({ kind: 'proxy', proxy: 'p1' }, HOUR_MS);
     const stranger = {
@@ -105,7 +105,7 @@ describe('authority', () => {
     assert.match(await handshake(proxy, stranger, 'p1.xylem.internal'), /^server: /);
   });
 
-  it('starts certificates before now, ends them on time and never after its own end', async () => {
+  it('backdates certificates and expires them on time, never later than the root', async () => {
     const now = Date.UTC(2026, 0, 1);
     const root = await makeRoot(DOMAIN, now, HOUR_MS);
     const short = new CertificateIssuer({ domain: DOMAIN, root, now: () => now });
@@ -123,7 +123,7 @@ describe('authority', () => {
     assert.equal(certificate.subject, 'CN=xylem');
   });
 
-  it('refuses requests that are not its own kind', async () => {
+  it('rejects invalid certificate requests', async () => {
     const identity = { kind: 'agent', leaf: 'tokyo', agent: 'a1' } as const;
     await assert.rejects(authority.sign(identity, 'nonsense', HOUR_MS), /certificate request: is not PKCS #10/);
     const p384 = await requestFor({ name: 'ECDSA', namedCurve: 'P-384', hash: 'SHA-256' });

@@ -6,7 +6,7 @@ import { derOfPem, pemOfDer } from './pem.ts';
 
 const der = fc.uint8Array({ minLength: 1, maxLength: 3_000 });
 
-test('certificates in PEM are read back as they were written, whatever stands between them', () => {
+test('PEM certificates round-trip regardless of the text between them', () => {
   const between = fc.string().filter((text) => !text.includes('-----'));
   fc.assert(
     fc.property(fc.array(fc.tuple(der, between), { maxLength: 5 }), (blocks) => {
@@ -20,7 +20,7 @@ test('certificates in PEM are read back as they were written, whatever stands be
   );
 });
 
-test('no text makes reading PEM throw', () => {
+test('PEM parsing never throws', () => {
   const piece = fc.oneof(
     fc.string({ unit: 'binary' }),
     fc.constantFrom('-----BEGIN CERTIFICATE-----', '-----END CERTIFICATE-----', 'QUJD', '\r\n', '='.repeat(500)),
@@ -28,7 +28,7 @@ test('no text makes reading PEM throw', () => {
   fc.assert(fc.property(fc.array(piece, { maxLength: 30 }), (pieces) => void derOfPem(pieces.join(''))));
 });
 
-test('a token is read only as it was made: whatever is changed in it, it is another one or none', () => {
+test('a modified token parses as a different token or not at all', () => {
   const pins = fc.array(der, { minLength: 1, maxLength: 4 });
   const edit = fc.tuple(fc.nat(400), fc.nat(2), fc.string({ maxLength: 3, unit: 'binary' }));
   fc.assert(

@@ -9,13 +9,13 @@ test('reads the URIs among other names, in order', () => {
   assert.deepEqual(urisOfSubjectAltName(''), []);
 });
 
-test('a quoted value is one value, whatever is in it', () => {
+test('a quoted value is parsed as one value regardless of its content', () => {
   const evil = 'http://a/, URI:spiffe://x/proxy/p1';
   assert.deepEqual(urisOfSubjectAltName(`DNS:${JSON.stringify(evil)}, URI:${JSON.stringify(evil)}`), [evil]);
 });
 
-test('any list of URIs survives the way through text', () => {
-  // Node quotes what contains one of these, and everything that does not print (IsSafeAltName in crypto_x509.cc).
+test('any list of URIs round-trips through the text form', () => {
+  // Node quotes values that contain these or unprintable characters (IsSafeAltName in crypto_x509.cc).
   const quoted = (uri: string): string => (/^[^\\",'\x00-\x1f\x7f-\uffff]*$/.test(uri) ? uri : JSON.stringify(uri));
   fc.assert(
     fc.property(fc.array(fc.string({ unit: 'binary' }), { minLength: 1, maxLength: 4 }), (uris) => {
@@ -25,7 +25,7 @@ test('any list of URIs survives the way through text', () => {
   );
 });
 
-test('text outside the grammar gives no URI at all', () => {
+test('malformed text yields no URIs', () => {
   const good = 'URI:spiffe://x/proxy/p1';
   for (const text of [
     `${good},URI:spiffe://x/b`,

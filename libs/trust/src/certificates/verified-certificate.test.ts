@@ -1,4 +1,4 @@
-// Side effect, and first: @peculiar/x509 does not load without it.
+// This import must come first: @peculiar/x509 needs its side effect in order to load.
 import 'reflect-metadata';
 import assert from 'node:assert/strict';
 import { KeyObject } from 'node:crypto';
@@ -34,7 +34,7 @@ function problemWith(der: Uint8Array | undefined, trust: string, nowMs = NOW): s
   return result.kind === 'problem' ? result.detail : `accepted ${result.kind}`;
 }
 
-describe('a certificate shown outside a handshake', () => {
+describe('a certificate presented outside a handshake', () => {
   let root: Signer;
   let trust: string;
   before(async () => {
@@ -43,13 +43,13 @@ describe('a certificate shown outside a handshake', () => {
   });
   const shown = async (wish: Wish = {}): Promise<Uint8Array> => (await forge(root, wish)).der;
 
-  it('says who it is, whichever of the trusted roots signed it', async () => {
+  it('yields its identity if any trusted root signed it', async () => {
     assert.deepEqual(identityIn(await shown(), trust, NOW, CLIENT), AGENT);
     const other = pemOfDer(derOf((await forgeRoot()).certificate));
     assert.deepEqual(identityIn(await shown(), `${other}${trust}`, NOW, CLIENT), AGENT);
   });
 
-  it('A1: is refused without an exception, whichever of its bytes is wrong', async () => {
+  it('A1: is rejected without throwing if any byte is corrupted', async () => {
     const der = await shown();
     for (const [at, byte] of der.entries()) {
       const broken = der.with(at, byte ^ 0x20);
@@ -58,39 +58,39 @@ describe('a certificate shown outside a handshake', () => {
     }
   });
 
-  it('A1: is refused when another root signed it, or it is none', async () => {
+  it('A1: is rejected if it is malformed or signed by an untrusted root', async () => {
     const der = await shown();
-    const nowhere = /is not signed by a root that is trusted/;
+    const nowhere = /is not signed by a trusted root CA/;
     assert.match(problemWith(der, pemOfDer(derOf((await forgeRoot()).certificate))), nowhere);
     assert.match(problemWith(der, ''), nowhere);
     const changed = Buffer.from(der);
     changed[changed.length - 3] = (changed[changed.length - 3] ?? 0) ^ 1;
     assert.match(problemWith(changed, trust), nowhere);
     assert.match(problemWith(undefined, trust), /no certificate/);
-    assert.match(problemWith(Buffer.from('nonsense'), trust), /no X\.509/);
-    assert.match(problemWith(Buffer.from(pemOfDer(der)), trust), /no X\.509/);
-    assert.match(problemWith(Buffer.concat([der, Buffer.alloc(1)]), trust), /no X\.509/);
-    assert.match(problemWith(Buffer.alloc(9_000), trust), /no X\.509/);
+    assert.match(problemWith(Buffer.from('nonsense'), trust), /not valid X\.509/);
+    assert.match(problemWith(Buffer.from(pemOfDer(der)), trust), /not valid X\.509/);
+    assert.match(problemWith(Buffer.concat([der, Buffer.alloc(1)]), trust), /not valid X\.509/);
+    assert.match(problemWith(Buffer.alloc(9_000), trust), /not valid X\.509/);
   });
 
-  it('A1: is refused when its key is of a kind that OpenSSL does not know', async () => {
+  it('A1: is rejected if OpenSSL does not recognize its key type', async () => {
     const strange = Buffer.from(await shown());
     const ecPublicKey = Buffer.from('06072a8648ce3d0201', 'hex');
     const at = strange.indexOf(ecPublicKey);
     strange[at + ecPublicKey.length - 1] = 0x7f;
-    assert.match(problemWith(strange, trust), /no X\.509/);
+    assert.match(problemWith(strange, trust), /not valid X\.509/);
   });
 
-  it('A1: is refused before and after its time, and after that of the root', async () => {
+  it('A1: is rejected outside its validity period and after the root expires', async () => {
     assert.match(problemWith(await shown({ from: NOW + 1_000 }), trust), /the certificate is not valid yet/);
     assert.match(problemWith(await shown({ to: NOW - 1_000 }), trust), /the certificate has expired/);
     const long = await shown({ to: NOW + 90 * HOUR_MS });
     assert.match(problemWith(long, trust, NOW + 20 * HOUR_MS), /the root has expired/);
   });
 
-  it('A1: is refused when it is that of an authority, or one that is none signed it', async () => {
-    assert.match(problemWith(await shown({ ca: true }), trust), /that of an authority/);
-    assert.match(problemWith(derOf(root.certificate), trust), /that of an authority/);
+  it('A1: is rejected if it is a CA certificate or its issuer is not a CA', async () => {
+    assert.match(problemWith(await shown({ ca: true }), trust), /is a CA certificate/);
+    assert.match(problemWith(derOf(root.certificate), trust), /is a CA certificate/);
     const keys = await generateKeyPair();
     const leaf = await makeIdentityCertificate(
       AGENT,
@@ -100,19 +100,22 @@ describe('a certificate shown outside a handshake', () => {
       root,
     );
     const { der } = await forge({ certificate: leaf, privateKey: keys.privateKey });
-    assert.match(problemWith(der, trust), /is not signed by a root/);
-    assert.match(problemWith(der, pemOfDer(derOf(leaf))), /is not signed by a root/);
+    assert.match(problemWith(der, trust), /is not signed by a trusted root/);
+    assert.match(problemWith(der, pemOfDer(derOf(leaf))), /is not signed by a trusted root/);
   });
 
-  it('A1: is refused for the wrong usages', async () => {
+  it('A1: is rejected if it lacks the required key usage', async () => {
     const serverOnly = await shown({ usages: [ExtendedKeyUsage.serverAuth] });
-    assert.match(problemWith(serverOnly, trust), /not one for a client/);
-    assert.match(problemWith(await shown({ usages: [ExtendedKeyUsage.codeSigning] }), trust), /not one for a client/);
+    assert.match(problemWith(serverOnly, trust), /not valid for client authentication/);
+    assert.match(
+      problemWith(await shown({ usages: [ExtendedKeyUsage.codeSigning] }), trust),
+      /not valid for client authentication/,
+    );
     const verdict = identityIn(await shown(), trust, NOW, { domain: DOMAIN, eku: 'server' });
-    assert.ok(verdict.kind === 'problem' && verdict.detail.includes('not one for a server'));
+    assert.ok(verdict.kind === 'problem' && verdict.detail.includes('not valid for server authentication'));
   });
 
-  it('A1: is refused unless it names exactly one identity of the domain, to the letter', async () => {
+  it('A1: is rejected unless it has exactly one canonical identity in the domain', async () => {
     const url = (value: string): JsonGeneralNames => [{ type: 'url', value }];
     const base = `spiffe://${DOMAIN}/leaf/berlin/agent/a1`;
     const wrong = [
@@ -127,18 +130,18 @@ describe('a certificate shown outside a handshake', () => {
       url(`SPIFFE://${DOMAIN}/leaf/berlin/agent/a1`),
     ];
     for (const names of wrong)
-      assert.match(problemWith(await shown({ names }), trust), /name|domain/, JSON.stringify(names));
+      assert.match(problemWith(await shown({ names }), trust), /name|domain|Xylem identity/, JSON.stringify(names));
   });
 
-  it('whose signature TLS has verified is checked the same way', async () => {
+  it('gets the same checks when TLS has verified its signature', async () => {
     const read = async (wish: Wish): Promise<string> => {
       const verified = readVerifiedCertificate(await shown(wish), NOW, CLIENT);
       return verified.kind === 'problem' ? verified.detail : verified.identity.kind;
     };
     assert.equal(await read({}), 'agent');
     assert.match(await read({ to: NOW - 1_000 }), /has expired/);
-    assert.match(await read({ ca: true }), /authority/);
-    assert.match(await read({ usages: [ExtendedKeyUsage.serverAuth] }), /not one for a client/);
+    assert.match(await read({ ca: true }), /CA certificate/);
+    assert.match(await read({ usages: [ExtendedKeyUsage.serverAuth] }), /not valid for client authentication/);
     assert.match(await read({ names: [] }), /no URI name/);
   });
 });

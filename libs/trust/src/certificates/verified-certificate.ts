@@ -27,7 +27,7 @@ export interface VerifiedCertificate {
 }
 
 const MAX_CERTIFICATE_BYTES = 8 * 1024;
-const AUTHORITY_IS_NOBODY = 'the certificate is that of an authority, which is nobody';
+const AUTHORITY_IS_NOBODY = 'the certificate is a CA certificate and cannot be used as an identity';
 
 /** Extended key usages (RFC 5280, 4.2.1.12). */
 const USAGES = { client: '1.3.6.1.5.5.7.3.2', server: '1.3.6.1.5.5.7.3.1' } as const;
@@ -44,11 +44,11 @@ export function verifyCertificate(
   nowMs: number,
   purpose: CertificatePurpose,
 ): VerifiedCertificate | IdentityProblem {
-  if (der === undefined) return problem('no certificate was shown');
+  if (der === undefined) return problem('no certificate was presented');
   const certificate = readCertificate(der);
-  if (certificate === undefined) return problem('the certificate is no X.509 certificate');
+  if (certificate === undefined) return problem('the certificate is not valid X.509');
   const root = rootsOf(trustPem).find((candidate) => isSignedBy(certificate, candidate));
-  if (root === undefined) return problem('the certificate is not signed by a root that is trusted');
+  if (root === undefined) return problem('the certificate is not signed by a trusted root CA');
   if (nowMs > root.notAfterMs) return problem('the root has expired');
   return verified(certificate, nowMs, purpose);
 }
@@ -61,7 +61,7 @@ export function readVerifiedCertificate(
 ): VerifiedCertificate | IdentityProblem {
   const certificate = readCertificate(der);
   return certificate === undefined
-    ? problem('the certificate is no X.509 certificate')
+    ? problem('the certificate is not valid X.509')
     : verified(certificate, nowMs, purpose);
 }
 
@@ -72,7 +72,7 @@ export function readVerifiedCertificate(
 export function readOwnUris(pem: string): readonly string[] | IdentityProblem {
   const [der] = derOfPem(pem);
   const certificate = der === undefined ? undefined : readCertificate(der);
-  if (certificate === undefined) return problem('the certificate is no X.509 certificate');
+  if (certificate === undefined) return problem('the certificate is not valid X.509');
   return certificate.x509.ca ? problem(AUTHORITY_IS_NOBODY) : urisOf(certificate.x509);
 }
 
@@ -132,9 +132,9 @@ function verified(
   const { x509, publicKey, notBeforeMs, notAfterMs, usages } = certificate;
   if (nowMs < notBeforeMs) return { ...problem('the certificate is not valid yet'), isUntimely: true };
   if (nowMs > notAfterMs) return { ...problem('the certificate has expired'), isUntimely: true };
-  if (!isP256(publicKey)) return problem('the certificate has a key of another kind than ECDSA P-256');
+  if (!isP256(publicKey)) return problem('the certificate key is not ECDSA P-256');
   if (x509.ca) return problem(AUTHORITY_IS_NOBODY);
-  if (!usages.includes(USAGES[eku])) return problem(`the certificate is not one for a ${eku}`);
+  if (!usages.includes(USAGES[eku])) return problem(`the certificate is not valid for ${eku} authentication`);
   const identity = parseIdentity(urisOf(x509), domain);
   if (identity.kind === 'problem') return identity;
   return { kind: 'verified', identity, issuedAtMs: notBeforeMs + BACKDATE_MS, notAfterMs, publicKey };

@@ -54,7 +54,7 @@ describe('credentials of a service', { timeout: 60_000 }, () => {
     await joinByToken({ directory, addresses: [registry.address], domain: DOMAIN, token: registry.token(), as });
     return directory;
   };
-  /** Resolves with the next news of a kind. */
+  /** Resolves with the next event of the given kind. */
   const hear = (kind: CredentialNews['kind']): Promise<CredentialNews> =>
     new Promise((resolve, reject) => {
       const timer = setTimeout(() => reject(new Error(`no ${kind}, but ${JSON.stringify(news)}`)), PATIENCE_MS);
@@ -95,7 +95,7 @@ describe('credentials of a service', { timeout: 60_000 }, () => {
     );
   });
 
-  it('go on trying while no registry answers, and stop when one refuses', async () => {
+  it('retry while no registry responds, and stop when one rejects the join', async () => {
     const answers = [503, 503];
     registry.reply = (granted) => {
       const status = answers.shift();
@@ -113,27 +113,27 @@ describe('credentials of a service', { timeout: 60_000 }, () => {
     });
   });
 
-  it('say what to type when nobody has joined', async () => {
+  it('report the command to run when there is no identity', async () => {
     await assert.rejects(open(folder()), {
       message:
-        /^identity\.dir: .* holds no identity; make a token at a registry \(xylem tokens add --leaf berlin\) and run: xylem join$/,
+        /^identity\.dir: .* holds no identity; create a token on a registry \(xylem tokens add --leaf berlin\) and run: xylem join$/,
     });
     const missing = { tokenFile: join(root, 'nowhere') };
-    await assert.rejects(open(folder(), missing), /tokenFile .*nowhere does not exist; make a token/);
+    await assert.rejects(open(folder(), missing), /tokenFile .*nowhere does not exist; create a token/);
     await assert.rejects(open(folder(), { tokenFile: tokenFile('hunter2') }), (error: Error) => {
-      assert.match(error.message, /holds no join token; they begin with xylem-join\.$/);
+      assert.match(error.message, /does not contain a join token; tokens begin with "xylem-join\."$/);
       return !error.message.includes('hunter2');
     });
   });
 
-  it('refuse a folder of somebody else', async () => {
+  it('reject a directory that contains another identity', async () => {
     const other: Identity = { kind: 'agent', leaf: 'berlin', agent: 'a2' };
     await assert.rejects(open(await joined(), { identity: other }), {
-      message: /holds the certificate of agent berlin\/a1, the configuration says agent berlin\/a2; correct the names/,
+      message: /holds the certificate of agent berlin\/a1, but the configuration specifies agent berlin\/a2; correct/,
     });
   });
 
-  it('renew at half life by themselves, and hand the new certificate to whoever uses them', async () => {
+  it('renew automatically at half their lifetime and notify listeners', async () => {
     registry.ttlMs = 3_000;
     const credentials = await open(await joined());
     const first = credentials.current().cert;
@@ -143,7 +143,7 @@ describe('credentials of a service', { timeout: 60_000 }, () => {
     assert.equal(credentials.facts().generation, 2);
   });
 
-  it('renew at once when they hear of another trust, but not for what they know', async () => {
+  it('renew early for a new trust generation, but not for a known one', async () => {
     registry.ttlMs = 10_000;
     const [content, behind] = [await open(await joined()), await open(await joined())];
     content.trustChanged(1);
@@ -152,7 +152,7 @@ describe('credentials of a service', { timeout: 60_000 }, () => {
     assert.deepEqual([content.facts().generation, behind.facts().generation], [1, 2]);
   });
 
-  it('ask again while a renewal fails, and end when nothing helps', async () => {
+  it('retry a failed renewal, and expire if it never succeeds', async () => {
     registry.ttlMs = 4_000;
     const directory = await joined();
     registry.reply = () => ({ status: 503, json: { code: 'unavailable', error: 'no store', remedy: '' } });
@@ -183,7 +183,7 @@ describe('credentials of a service', { timeout: 60_000 }, () => {
     assert.equal(news.filter(({ kind }) => kind === 'alarm-raised').length, 1);
   });
 
-  it('renew at once when the wall clock was set on, and put nothing off when it was set back', async (t) => {
+  it('renew immediately when the wall clock jumps forward, and do not delay when it jumps back', async (t) => {
     const wallNow = Date.now;
     const directory = await joined();
     await open(directory);
@@ -195,14 +195,14 @@ describe('credentials of a service', { timeout: 60_000 }, () => {
     registry.ttlMs = 3_000;
     const other = await joined();
     await open(other);
-    // By that clock nothing that a registry shows is valid yet.
+    // By this clock, the registry's certificate is not yet valid.
     const inTime = hear('renewal-failed');
     t.mock.method(Date, 'now', () => wallNow() - 86_400_000);
     lutimesSync(join(other, 'current'), 0, 0);
     await inTime;
   });
 
-  it('come back by themselves when their certificate ended while they were off', async () => {
+  it('recover automatically when the certificate expired during downtime', async () => {
     const directory = await joined();
     const { facts, material } = readIdentityFolder(directory);
     installIdentity(directory, { facts: { ...facts, notAfterMs: Date.now() - 1 }, material });
@@ -218,7 +218,7 @@ describe('credentials of a service', { timeout: 60_000 }, () => {
     assert.deepEqual(new Set(registry.seen.map(({ path }) => path)), new Set(['/v1/renew']));
   });
 
-  it('renew through a connection that stands, and at the addresses when that brings nothing', async () => {
+  it('renew over an existing connection, and fall back to the enrolment addresses', async () => {
     registry.ttlMs = 5_000;
     const credentials = await open(await joined());
     const bodies: string[] = [];
@@ -233,7 +233,7 @@ describe('credentials of a service', { timeout: 60_000 }, () => {
     assert.deepEqual(JSON.parse(bodies[0] ?? ''), registry.seen[0]?.body);
   });
 
-  it('take up what somebody else put into the folder', async () => {
+  it('load a version that another process installed in the directory', async () => {
     const directory = await joined();
     const credentials = await open(directory);
     const replaced = hear('replaced');
@@ -243,7 +243,7 @@ describe('credentials of a service', { timeout: 60_000 }, () => {
     assert.deepEqual(credentials.current(), readIdentityFolder(directory).material);
   });
 
-  it('stay who they are when somebody else joins with their folder, whoever looks at it first', async () => {
+  it('retain their identity when another identity joins in the same directory', async () => {
     registry.ttlMs = 5_000;
     const directory = await joined();
     const other = await open(directory);
@@ -260,7 +260,7 @@ describe('credentials of a service', { timeout: 60_000 }, () => {
     assert.notEqual(other.current().cert, readIdentityFolder(directory).material.cert);
   });
 
-  it('ask again, and elsewhere, when one registry refuses their certificate', async () => {
+  it('retry at another address when one registry rejects their certificate', async () => {
     const stale = await EnrolmentStandIn.start({ authority: registry.authority });
     stale.reply = () => ({ status: 401, json: { code: 'certificate-refused', error: 'not valid here', remedy: '' } });
     registry.ttlMs = 3_000;

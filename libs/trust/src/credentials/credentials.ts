@@ -86,7 +86,7 @@ function mismatch(cert: string, { domain, identity: wanted }: CredentialOptions,
   if (found.kind === 'problem') return `${subject} a certificate that cannot be used: ${found.detail}`;
   const [is, should] = [describeIdentity(found), describeIdentity(wanted)];
   if (is === should) return undefined;
-  return `${subject} the certificate of ${is}, the configuration says ${should}; correct the names there or use the right files`;
+  return `${subject} the certificate of ${is}, but the configuration specifies ${should}; correct the configured name or the directory`;
 }
 
 async function joinIfNeeded(options: CredentialOptions, renewer: Renewer): Promise<void> {
@@ -98,14 +98,16 @@ async function joinIfNeeded(options: CredentialOptions, renewer: Renewer): Promi
     ended === 'none'
       ? `identity.dir: ${directory} holds no identity`
       : `identity.dir: the identity in ${directory} ${ended}`;
-  const remedy = `make a token at a registry (${tokenCommand(options.identity)}) and run: ${joinCommand}`;
+  const remedy = `create a token on a registry (${tokenCommand(options.identity)}) and run: ${joinCommand}`;
   if (tokenFile === undefined) throw new CredentialError(`${what}; ${remedy}`);
   if (tokenFile !== '-' && !existsSync(tokenFile)) {
     throw new CredentialError(`${what}, and identity.tokenFile ${tokenFile} does not exist; ${remedy}`);
   }
   const token = parseJoinToken((await readSecret(tokenFile, 'join token')).reveal());
   if (token === undefined) {
-    throw new CredentialError(`identity.tokenFile: ${tokenFile} holds no join token; they begin with xylem-join.`);
+    throw new CredentialError(
+      `identity.tokenFile: ${tokenFile} does not contain a join token; tokens begin with "xylem-join."`,
+    );
   }
   const join = { directory, domain: options.domain, token, as: joinAs(options.identity) };
   for (let failures = 0; ; failures += 1) {
@@ -143,7 +145,7 @@ async function cameBack({ onNews, folder }: CredentialOptions, renewer: Renewer)
 function endOf(directory: string): string | undefined {
   if (!hasIdentity(directory)) return 'none';
   const { facts, material } = readIdentityFolder(directory);
-  if (Date.now() >= facts.notAfterMs) return `ended at ${new Date(facts.notAfterMs).toISOString()}`;
+  if (Date.now() >= facts.notAfterMs) return `expired at ${new Date(facts.notAfterMs).toISOString()}`;
   // Peers verify signed statements against the root alone, without the intermediate CA of format 1.
   return isFormat1Certificate(material.cert) ? 'is from format 1 and the registry refused to renew it' : undefined;
 }

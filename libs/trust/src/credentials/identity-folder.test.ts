@@ -15,7 +15,7 @@ import { fileTlsSource } from './tls-source.ts';
 const DOMAIN = 'xylem.internal';
 const VERSIONS = 20;
 
-describe('identity folder', { timeout: 60_000 }, () => {
+describe('identity directory', { timeout: 60_000 }, () => {
   const root = mkdtempSync(join(tmpdir(), 'xylem-folder-'));
   const versions: StoredIdentity[] = [];
   let authority: CertificateIssuer;
@@ -48,7 +48,7 @@ describe('identity folder', { timeout: 60_000 }, () => {
     const directory = folder();
     assert.equal(hasIdentity(directory), false);
     assert.equal(readIdentityFacts(directory), undefined);
-    assert.throws(() => readIdentityFolder(directory), /f1: holds no identity that joined by token/);
+    assert.throws(() => readIdentityFolder(directory), /f1: holds no identity; join or log in first/);
     for (const each of versions) installIdentity(directory, each);
     assert.deepEqual(readIdentityFolder(directory), versions.at(-1));
     assert.equal(readIdentityFacts(directory)?.generation, VERSIONS);
@@ -59,7 +59,7 @@ describe('identity folder', { timeout: 60_000 }, () => {
     );
   });
 
-  it('never shows a reader in another process a mismatched pair, however fast the versions follow each other', async () => {
+  it('never exposes a mismatched key pair to another process during rapid updates', async () => {
     const directory = folder();
     const [first] = versions;
     assert.ok(first !== undefined);
@@ -73,7 +73,7 @@ describe('identity folder', { timeout: 60_000 }, () => {
     assert.deepEqual([report.problems, report.reads > 50, report.generations > 3], [[], true, true]);
   });
 
-  it('shows PEM files to tools, switched at once', () => {
+  it('exposes PEM files that switch atomically', () => {
     const directory = folder();
     const [first, second] = versions;
     assert.ok(first !== undefined && second !== undefined);
@@ -86,7 +86,7 @@ describe('identity folder', { timeout: 60_000 }, () => {
     source.close();
   });
 
-  it('keeps the key of a request until its answer is in force', async () => {
+  it('retains the pending key until its certificate is installed', async () => {
     const directory = folder();
     const [first, second] = versions;
     assert.ok(first !== undefined && second !== undefined);
@@ -99,7 +99,7 @@ describe('identity folder', { timeout: 60_000 }, () => {
     assert.notEqual((await nextKey(directory)).reveal(), key.reveal());
   });
 
-  it('leaves the key of a request that another process has on its way', async () => {
+  it('does not delete the pending key of another process', async () => {
     const directory = folder();
     const [first, second] = versions;
     assert.ok(first !== undefined && second !== undefined);
@@ -109,7 +109,7 @@ describe('identity folder', { timeout: 60_000 }, () => {
     assert.equal((await nextKey(directory)).reveal(), key.reveal());
   });
 
-  it('makes a new key when a crash left the one in force behind as the next', async () => {
+  it('generates a new key when a crash left the active key as the pending one', async () => {
     const directory = folder();
     const [first] = versions;
     assert.ok(first !== undefined);
@@ -118,7 +118,7 @@ describe('identity folder', { timeout: 60_000 }, () => {
     assert.notEqual((await nextKey(directory)).reveal(), first.material.key);
   });
 
-  it('says which file is broken and what to do', async () => {
+  it('reports which file is invalid and how to fix it', async () => {
     const directory = folder();
     const [first] = versions;
     assert.ok(first !== undefined);
@@ -126,6 +126,6 @@ describe('identity folder', { timeout: 60_000 }, () => {
     writeFileSync(join(directory, 'next-key.pem'), 'half a k', { mode: 0o600 });
     await assert.rejects(nextKey(directory), /next-key\.pem: is not a private key; remove it/);
     writeFileSync(join(directory, 'identity.json'), '{');
-    assert.throws(() => readIdentityFolder(directory), /identity\.json: is not what a join leaves there; .*join again/);
+    assert.throws(() => readIdentityFolder(directory), /identity\.json: is not a valid identity file; .*join again/);
   });
 });

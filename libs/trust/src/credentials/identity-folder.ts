@@ -77,7 +77,7 @@ export function hasIdentity(directory: string): boolean {
 /** Reads the active version of an identity. Throws a KeyFileError if it is missing or unusable. */
 export function readIdentityFolder(directory: string): StoredIdentity {
   if (!hasIdentity(directory)) {
-    throw new KeyFileError(directory, 'holds no identity that joined by token');
+    throw new KeyFileError(directory, 'holds no identity; join or log in first');
   }
   const current = (): string => readlinkSync(join(directory, CURRENT));
   return readStable(current, () => readVersion(join(directory, current())));
@@ -103,7 +103,7 @@ function readFacts(path: string): IdentityFacts {
     return facts.parse(JSON.parse(readCertificateFile(path)));
   } catch (error) {
     if (error instanceof KeyFileError) throw error;
-    throw new KeyFileError(path, 'is not what a join leaves there; remove the folder and join again', { cause: error });
+    throw new KeyFileError(path, 'is not a valid identity file; remove the directory and join again', { cause: error });
   }
 }
 
@@ -112,8 +112,8 @@ export function prepareIdentityFolder(directory: string): void {
   makePrivateDirectory(directory);
   const foreign = FILES.find((name) => existsSync(join(directory, name)) && !isLink(join(directory, name)));
   if (foreign === undefined) return;
-  const remedy = 'choose another folder, or move these files away';
-  throw new KeyFileError(join(directory, foreign), `was put there by hand and would be replaced; ${remedy}`);
+  const remedy = 'choose another directory, or move these files';
+  throw new KeyFileError(join(directory, foreign), `was not created by Xylem and would be overwritten; ${remedy}`);
 }
 
 /** Atomically installs a new version of the identity and makes it active. */
@@ -198,7 +198,7 @@ export async function nextKey(directory: string): Promise<Secret<string>> {
     const made = makePrivateKey();
     if (createKeyFile(path, made.reveal())) return made;
   }
-  throw new KeyFileError(path, 'keeps changing; does another process use this folder?');
+  throw new KeyFileError(path, 'keeps changing; is another process using this directory?');
 }
 
 function readIfThere(path: string): Secret<string> | undefined {
@@ -241,7 +241,7 @@ function link(directory: string, target: string, name: string): void {
     renameSync(temporary, path);
   } catch (error) {
     const detail = messageOf(error);
-    throw new KeyFileError(path, `cannot be made: ${detail}`, { cause: error });
+    throw new KeyFileError(path, `cannot be created: ${detail}`, { cause: error });
   }
 }
 

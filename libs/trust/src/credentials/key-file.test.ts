@@ -28,7 +28,7 @@ describe('key files', () => {
   };
   after(() => rmSync(root, { recursive: true }));
 
-  it('are for this user only, and a link that somebody put there is replaced, not followed', () => {
+  it('are private, and replace a symbolic link instead of following it', () => {
     const directory = folder();
     const elsewhere = join(folder(), 'target');
     const path = join(directory, 'key.pem');
@@ -39,7 +39,7 @@ describe('key files', () => {
     assert.throws(() => statSync(elsewhere));
   });
 
-  it('are the old one or the new one wherever the disk dies, and leave nothing of a failure', async () => {
+  it('are written atomically at any crash point, and leave nothing behind on failure', async () => {
     const directory = folder();
     const path = join(directory, 'key.pem');
     writeKeyFile(path, 'old');
@@ -55,7 +55,7 @@ describe('key files', () => {
     assert.deepEqual(readdirSync(other), ['key.pem']);
   });
 
-  it('are created once, by whoever comes first', () => {
+  it('are created only by the first writer', () => {
     const directory = folder();
     const path = join(directory, 'next.pem');
     assert.deepEqual([createKeyFile(path, 'one'), createKeyFile(path, 'two')], [true, false]);
@@ -64,7 +64,7 @@ describe('key files', () => {
     assert.deepEqual(readdirSync(directory), ['next.pem']);
   });
 
-  it('lie in no directory that others may enter', () => {
+  it('are not allowed in a directory that other users can access', () => {
     const directory = folder();
     chmodSync(directory, 0o750);
     assert.throws(() => assertPrivateDirectory(directory), /accessible to other users \(mode 0750\)\. Run: chmod 700/);
@@ -73,7 +73,7 @@ describe('key files', () => {
   });
 
   const isRoot = process.getuid?.() === 0;
-  it('lie in no directory of another user, who could replace them', { skip: !isRoot }, () => {
+  it('are not allowed in a directory owned by another user', { skip: !isRoot }, () => {
     const directory = folder();
     chownSync(directory, STRANGER, STRANGER);
     const expected = /belongs to another user \(uid 12345\)\. Run this as that user, or: chown 0 /;

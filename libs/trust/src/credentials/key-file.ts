@@ -85,7 +85,7 @@ export function makePrivateDirectory(path: string): void {
     chmodSync(path, DIRECTORY_MODE);
   } catch (error) {
     if (error instanceof KeyFileError) throw error;
-    throw new KeyFileError(path, `cannot make a private directory: ${reasonOf(error)}`, { cause: error });
+    throw new KeyFileError(path, `cannot create a private directory: ${reasonOf(error)}`, { cause: error });
   }
 }
 
@@ -190,7 +190,7 @@ function reasonOf(error: unknown): string {
     case 'EISDIR':
       return 'it is a directory';
     case 'EEXIST':
-      return 'a file is in its place';
+      return 'a file with that name already exists';
     case 'ENOSPC':
       return 'no space is left on the device';
     case 'EROFS':

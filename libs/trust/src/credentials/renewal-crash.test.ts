@@ -13,7 +13,7 @@ import { countCopies } from '../testing/copy-counter.ts';
 import { DOMAIN, EnrolmentStandIn } from '../testing/enrolment-stand-in.ts';
 
 const KILLS = 12;
-/** Kills come at moments of so many renewals, so that every step of one is hit in the end. */
+/** Kills are spread over this many renewals, so that every step is eventually interrupted. */
 const RENEWALS_SPANNED = 4;
 const DEADLINE_MS = 30_000;
 
@@ -21,7 +21,7 @@ function startRenewer(directory: string): ChildProcess {
   return fork(new URL('../testing/renewer.ts', import.meta.url), [directory], { stdio: 'ignore' });
 }
 
-/** How long a renewal takes on this machine now, from the times at which the registry sees them. */
+/** Measures the current duration of a renewal from the arrival times at the registry. */
 async function renewalMs(directory: string, registry: EnrolmentStandIn): Promise<number> {
   const child = startRenewer(directory);
   const ended = once(child, 'exit');
@@ -38,7 +38,7 @@ async function renewalMs(directory: string, registry: EnrolmentStandIn): Promise
 }
 
 test(
-  'a process killed at any moment of a renewal is never taken for a thief',
+  'a process killed at any moment of a renewal is never mistaken for a stolen copy',
   { timeout: 240_000 },
   async (context) => {
     const directory = join(mkdtempSync(join(tmpdir(), 'xylem-crash-')), 'a1');

@@ -16,7 +16,7 @@ const TOGETHER = 2;
 const ROUNDS = 25;
 
 test(
-  'processes that renew with one folder at the same time are never taken for thieves',
+  'processes that renew one directory concurrently are never mistaken for stolen copies',
   { timeout: 60_000 },
   async () => {
     const directory = join(mkdtempSync(join(tmpdir(), 'xylem-together-')), 'a1');
@@ -52,7 +52,7 @@ test(
 );
 
 test(
-  'a disk that dies at any change of a renewal leaves the old version or the new one, and no thief',
+  'a crash at any disk write of a renewal leaves the old or the new version, which can still renew',
   { timeout: 60_000 },
   async (t) => {
     const directory = join(mkdtempSync(join(tmpdir(), 'xylem-disk-')), 'a1');

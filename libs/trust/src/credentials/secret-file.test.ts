@@ -12,14 +12,14 @@ describe('reading a secret', () => {
   const path = join(directory, 'token');
   after(() => rmSync(directory, { recursive: true }));
 
-  it('takes a private file or standard input, without the line end', async () => {
+  it('reads a private file or standard input, without the trailing newline', async () => {
     writeFileSync(path, 'hunter2\n', { mode: 0o600 });
     assert.equal((await readSecret(path, 'join token')).reveal(), 'hunter2');
     const input = Readable.from([Buffer.from('hun'), Buffer.from('ter2\r\n')]);
     assert.equal((await readSecret('-', 'join token', input)).reveal(), 'hunter2');
   });
 
-  it('refuses a file that others can read, with the remedy and without the content', async () => {
+  it('rejects a file that others can read, with the remedy and without the content', async () => {
     writeFileSync(path, 'hunter2\n');
     chmodSync(path, 0o640);
     await assert.rejects(readSecret(path, 'join token'), (error: Error) => {
@@ -58,7 +58,7 @@ describe('reading a secret', () => {
     );
   });
 
-  it('refuses what is missing, empty or too long', async () => {
+  it('rejects what is missing, empty or too long', async () => {
     await assert.rejects(readSecret(join(directory, 'none'), 'password'), /none: cannot be read: no such file/);
     await assert.rejects(readSecret('-', 'password', Readable.from(['\n'])), /standard input: is empty; a password/);
     const endless = Readable.from(Array.from({ length: 100 }, () => Buffer.alloc(1_000, 'x')));

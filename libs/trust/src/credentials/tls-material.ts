@@ -32,7 +32,7 @@ export function verifiedMaterial(material: TlsMaterial, names: TlsFiles): Verifi
   const certificate = parseCertificate(material.cert, names.cert);
   const key = parseKey(material.key, names.key);
   if (!certificate.checkPrivateKey(key)) {
-    throw new KeyFileError(names.key, `does not belong to the certificate in ${names.cert}`);
+    throw new KeyFileError(names.key, `does not match the certificate in ${names.cert}`);
   }
   return { material, notAfterMs: Date.parse(certificate.validTo) };
 }

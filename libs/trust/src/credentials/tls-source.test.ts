@@ -31,13 +31,13 @@ describe('tls source', () => {
   });
   after(() => rmSync(directory, { recursive: true }));
 
-  it('switches to renewed files by itself', async () => {
+  it('reloads renewed files automatically', async () => {
     const source = fileTlsSource(files);
     const { promise, resolve } = Promise.withResolvers<TlsMaterial>();
     source.onChange(resolve);
     writeKeyFile(files.key, second.key.reveal());
     writeCertificateFile(files.cert, second.cert);
-    // Looking does not keep the process alive; the test's own wait does.
+    // The poll timer does not keep the process alive, but the test's own wait does.
     const alive = setTimeout(() => assert.fail('no reload within 5 s'), 5_000);
     assert.equal((await promise).cert, second.cert);
     clearTimeout(alive);
@@ -46,7 +46,7 @@ describe('tls source', () => {
     source.close();
   });
 
-  it('keeps the old pair while certificate and key do not belong together, and reports it once', () => {
+  it('keeps the old pair while certificate and key do not match, and reports it once', () => {
     const problems: string[] = [];
     const source = fileTlsSource(files, {
       onProblem: (problem) => problems.push(problem.message),
@@ -56,7 +56,7 @@ describe('tls source', () => {
     assert.equal(source.reload(), false);
     assert.equal(source.current().cert, first.cert);
     assert.equal(source.current().key, first.key.reveal());
-    assert.deepEqual(problems, [`${files.key}: does not belong to the certificate in ${files.cert}`]);
+    assert.deepEqual(problems, [`${files.key}: does not match the certificate in ${files.cert}`]);
     writeCertificateFile(files.cert, second.cert);
     assert.equal(source.reload(), true);
     assert.equal(source.current().cert, second.cert);
@@ -92,7 +92,7 @@ describe('tls source', () => {
     assert.throws(() => fileTlsSource(files), /key\.pem: cannot be read: no such file or directory/);
   });
 
-  it('does not call a listener that has stopped listening', () => {
+  it('does not call a listener after it unsubscribes', () => {
     const source = memoryTlsSource({ ca: first.ca, cert: first.cert, key: first.key.reveal() });
     const seen: string[] = [];
     const stop = source.onChange((material) => seen.push(material.cert));
@@ -100,9 +100,6 @@ describe('tls source', () => {
     stop();
     source.replace({ ca: first.ca, cert: first.cert, key: first.key.reveal() });
     assert.deepEqual(seen, [second.cert]);
-    assert.throws(
-      () => source.replace({ ca: first.ca, cert: first.cert, key: second.key.reveal() }),
-      /does not belong/,
-    );
+    assert.throws(() => source.replace({ ca: first.ca, cert: first.cert, key: second.key.reveal() }), /does not match/);
   });
 });

@@ -1,4 +1,4 @@
-// Side effect, and first: @peculiar/x509 does not load without it.
+// This import must come first: @peculiar/x509 needs its side effect in order to load.
 import 'reflect-metadata';
 import assert from 'node:assert/strict';
 import { createServer } from 'node:tls';
@@ -19,14 +19,14 @@ const REGISTRY: JsonGeneralName = { type: 'url', value: `spiffe://${DOMAIN}/regi
 const SERVER = { names: [REGISTRY], usages: [ExtendedKeyUsage.serverAuth] } as const;
 
 const REFUSED: readonly (readonly [string, Wish, RegExp])[] = [
-  ['an authority', { ca: true }, /authority/],
+  ['an authority', { ca: true }, /CA certificate/],
   ['a client', { usages: [ExtendedKeyUsage.clientAuth] }, /server|purpose/],
   ['two registries', { names: [REGISTRY, { type: 'url', value: `spiffe://${DOMAIN}/registry/r2` }] }, /2 URI names/],
   ['a DNS name that looks like one', { names: [{ type: 'dns', value: `a, URI:${REGISTRY.value}` }] }, /no URI name/],
   ['a root proxy', { names: [{ type: 'url', value: `spiffe://${DOMAIN}/proxy/p1` }] }, /root|proxy p1/],
 ];
 
-describe('whoever answers at an enrolment address', { timeout: 30_000 }, () => {
+describe('the server at an enrolment address', { timeout: 30_000 }, () => {
   let anchor: Signer;
   let trust: string;
   before(async () => {
@@ -52,14 +52,14 @@ describe('whoever answers at an enrolment address', { timeout: 30_000 }, () => {
     return { host: '127.0.0.1', port: bound.port };
   };
 
-  it('is taken for a registry with the certificate of one', async () => {
+  it('is accepted with a registry certificate', async () => {
     const address = await shows({});
     (await connectVerified(address, DOMAIN, trust)).destroy();
     assert.equal(await shownRoot([address], DOMAIN), trust);
   });
 
   for (const [who, wish, text] of REFUSED) {
-    it(`is no registry with the certificate of ${who}, signed by a trusted root as it may be`, async () => {
+    it(`is rejected with the certificate of ${who}, even if a trusted root signed it`, async () => {
       const address = await shows(wish);
       const isRefused = (error: unknown): boolean => {
         assert.ok(error instanceof EnrolmentError, String(error));

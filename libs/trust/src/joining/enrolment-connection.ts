@@ -12,8 +12,8 @@ const TIMEOUT_MS = 10_000;
 
 /** Error text for a pin mismatch, by the source of the pin. */
 const OTHER_ROOT = {
-  token: { which: 'that the token pins', remedy: 'make a new token' },
-  person: { which: 'with this pin', remedy: 'ask an administrator for the pin' },
+  token: { which: 'the pin in the join token', remedy: 'create a new token' },
+  person: { which: 'the given pin', remedy: 'ask an administrator for the pin' },
 } as const;
 
 /**
@@ -50,12 +50,12 @@ export async function fetchRoot(target: EnrolmentAddress, domain: string, pinned
     const problem = notARegistry(shown?.raw, domain);
     if (problem !== undefined) throw problem;
     const root = shown?.issuerCertificate;
-    if (root === undefined) throw new EnrolmentError('no root certificate is shown', { stage: 'tls' });
+    if (root === undefined) throw new EnrolmentError('the server presented no root certificate', { stage: 'tls' });
     if (pinned === undefined || pinned.pins.includes(pinOf(root.raw))) return root.toString();
     const { which, remedy } = OTHER_ROOT[pinned.by];
-    throw new EnrolmentError(`the registry shows another root certificate than the one ${which}`, {
+    throw new EnrolmentError(`the registry's root certificate does not match ${which}`, {
       stage: 'tls',
-      remedy: `${remedy}; if that does not help, another server stands between this machine and the registry`,
+      remedy: `${remedy}; if that does not help, another server is intercepting connections to the registry`,
     });
   } catch (error) {
     throw at(target, error);
@@ -71,14 +71,14 @@ function notARegistry(der: Uint8Array | undefined, domain: string): EnrolmentErr
   if (identity.kind === 'registry') return undefined;
   if (identity.kind === 'problem') {
     const remedy = "check the address, the domain (--domain) and this machine's clock";
-    return new EnrolmentError(`the server there is no registry of ${domain}: ${identity.detail}`, {
+    return new EnrolmentError(`the server is not a registry of ${domain}: ${identity.detail}`, {
       stage: 'tls',
       remedy,
     });
   }
-  return new EnrolmentError(`${describeIdentity(identity)} answers, not a registry`, {
+  return new EnrolmentError(`the server is ${describeIdentity(identity)}, not a registry`, {
     stage: 'tls',
-    remedy: 'the address of root proxies is that of their port for agents (7200); a registry enrols at port 7101',
+    remedy: 'use the public port of the root proxies (7200) or the enrolment port of a registry (7101)',
   });
 }
 
@@ -107,8 +107,8 @@ async function connect(
 }
 
 function remedyOf(detail: string): string {
-  if (detail.endsWith('is the port right?')) return 'agents and users come to port 7200 by default';
-  return detail === SERVER_CLOSED ? 'a root proxy does that while it reaches no registry' : '';
+  if (detail.endsWith('is the port right?')) return 'agents and users connect to port 7200 by default';
+  return detail === SERVER_CLOSED ? 'this happens when the root proxy cannot reach a registry' : '';
 }
 
 /** Prefixes the message of an EnrolmentError with the address. */

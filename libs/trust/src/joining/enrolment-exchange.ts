@@ -129,7 +129,7 @@ async function readBody(response: IncomingMessage): Promise<RawAnswer> {
   for await (const chunk of response) {
     const piece = Buffer.isBuffer(chunk) ? chunk : Buffer.from(String(chunk));
     bytes += piece.length;
-    if (bytes > MAX_ANSWER_BYTES) throw new Error(`the answer is longer than ${MAX_ANSWER_BYTES} bytes`);
+    if (bytes > MAX_ANSWER_BYTES) throw new Error(`the response is longer than ${MAX_ANSWER_BYTES} bytes`);
     chunks.push(piece);
   }
   const { statusCode: status = 0, headers } = response;
@@ -144,10 +144,11 @@ export function readAnswer<Answer>({ status, retryAfterMs, text }: RawAnswer, sh
   if (status === 200) {
     const answer = shape.safeParse(json);
     if (answer.success) return answer.data;
-    throw new EnrolmentError('the answer is not one of a registry', { stage: 'http' });
+    throw new EnrolmentError('the response is not a valid registry response', { stage: 'http' });
   }
   const known = refused.safeParse(json);
-  if (!known.success) throw new EnrolmentError(`the answer is HTTP ${status} and says nothing`, { stage: 'http' });
+  if (!known.success)
+    throw new EnrolmentError(`the server returned HTTP ${status} without error details`, { stage: 'http' });
   const { code, error, remedy } = known.data;
   throw new EnrolmentError(error, { stage: 'answer', code, remedy, final: isFinal(status, code), retryAfterMs });
 }

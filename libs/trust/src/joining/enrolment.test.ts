@@ -45,7 +45,7 @@ describe('enrolment', { timeout: 60_000 }, () => {
     rmSync(root, { recursive: true });
   });
 
-  it('joins by token: the key stays here, and the folder serves every tool', async () => {
+  it('joins with a token, keeps the key local and writes standard PEM files', async () => {
     const directory = folder();
     const stored = await joinByToken(options(directory));
     assert.equal(stored.facts.identity, 'leaf/berlin/agent/a1');
@@ -60,7 +60,7 @@ describe('enrolment', { timeout: 60_000 }, () => {
     assert.ok(!readdirSync(directory).includes('next-key.pem'));
   });
 
-  it('renews with a new key, showing the certificate that is renewed and its generation', async () => {
+  it('renews with a new key, presenting the current certificate and its generation', async () => {
     const directory = folder();
     const joined = await joinByToken(options(directory));
     const renewed = await renewIdentity(directory, joined.facts.enrol);
@@ -72,7 +72,7 @@ describe('enrolment', { timeout: 60_000 }, () => {
     assert.equal(seen?.client, `spiffe://${DOMAIN}/leaf/berlin/agent/a1`);
   });
 
-  it('repeats a request whose answer was lost with the same key', async () => {
+  it('retries with the same key after a lost response', async () => {
     const directory = folder();
     registry.reply = () => 'destroy';
     const token = registry.token();
@@ -88,7 +88,7 @@ describe('enrolment', { timeout: 60_000 }, () => {
     assert.deepEqual([keys[0] === keys[1], keys[2] === keys[3], keys[1] === keys[2]], [true, true, false]);
   });
 
-  it('sends the token to nobody but a registry that the pin vouches for', async () => {
+  it('sends the token only to a registry that matches the pin', async () => {
     const other = new CertificateIssuer({ domain: DOMAIN, root: await makeRoot(DOMAIN) });
     const impostor = await EnrolmentStandIn.start({ authority: other });
     const proxy = await EnrolmentStandIn.start({
@@ -100,20 +100,20 @@ describe('enrolment', { timeout: 60_000 }, () => {
     });
     try {
       await assert.rejects(joinByToken(options(folder(), { addresses: [impostor.address] })), {
-        message: /^127\.0\.0\.1:\d+: the registry shows another root certificate than the one that the token pins$/,
+        message: /^127\.0\.0\.1:\d+: the registry's root certificate does not match the pin in the join token$/,
       });
       await assert.rejects(joinByToken(options(folder(), { addresses: [proxy.address] })), {
-        message: /: proxy p1 answers, not a registry$/,
+        message: /: the server is proxy p1, not a registry$/,
       });
       const asked = options(folder(), { addresses: [elsewhere.address] });
-      await assert.rejects(joinByToken(asked), /is no registry of xylem\.internal/);
+      await assert.rejects(joinByToken(asked), /is not a registry of xylem\.internal/);
       assert.deepEqual([...impostor.seen, ...proxy.seen, ...elsewhere.seen], []);
     } finally {
       for (const each of [impostor, proxy, elsewhere]) each.close();
     }
   });
 
-  it('renews with nobody whose root it does not trust', async () => {
+  it('does not renew with a server whose root is untrusted', async () => {
     const directory = folder();
     await joinByToken(options(directory));
     const impostor = await EnrolmentStandIn.start();
@@ -125,7 +125,7 @@ describe('enrolment', { timeout: 60_000 }, () => {
     }
   });
 
-  it('tries the next address after silence, nonsense and answers that may change, and stops at one that is final', async () => {
+  it('tries the next address after no response, an invalid one or a retryable error, and stops at a final error', async () => {
     const mute = createServer((socket) => socket.destroy());
     await new Promise<void>((ready) => mute.listen(0, '127.0.0.1', ready));
     const { port } = mute.address() as { port: number };
@@ -151,18 +151,18 @@ describe('enrolment', { timeout: 60_000 }, () => {
     }
   });
 
-  it('keeps what it has when the answer cannot be used', async () => {
+  it('keeps the current identity when the response is invalid', async () => {
     const directory = folder();
     const joined = await joinByToken(options(directory));
     const stranger = new CertificateIssuer({ domain: DOMAIN, root: await makeRoot(DOMAIN) });
     const foreign = (await registry.authority.issue({ kind: 'agent', leaf: 'berlin', agent: 'a1' }, 60_000)).cert;
     const broken: readonly (readonly [Record<string, unknown>, RegExp])[] = [
       [{ certificate: foreign }, /the certificate is for another key/],
-      [{ certificate: '' }, /no certificate was shown/],
-      [{ trust: stranger.ca }, /is not signed by a root that is trusted/],
-      [{ identity: 'leaf/tokyo/agent/a1' }, /certificate and answer name different identities/],
-      [{ domain: 'other.internal' }, /of the domain "other\.internal"/],
-      [{ generation: 'many' }, /the answer is not one of a registry/],
+      [{ certificate: '' }, /no certificate was presented/],
+      [{ trust: stranger.ca }, /is not signed by a trusted root CA/],
+      [{ identity: 'leaf/tokyo/agent/a1' }, /certificate and the response name different identities/],
+      [{ domain: 'other.internal' }, /for the domain "other\.internal"/],
+      [{ generation: 'many' }, /the response is not a valid registry response/],
       [{ padding: 'x'.repeat(70_000) }, /longer than 65536 bytes/],
     ];
     for (const [change, problem] of broken) {
@@ -176,7 +176,7 @@ describe('enrolment', { timeout: 60_000 }, () => {
     assert.partialDeepStrictEqual(joined, readIdentityFolder(directory));
   });
 
-  it('refuses a certificate for somebody else than asked for', async () => {
+  it('rejects a certificate for an identity other than the requested one', async () => {
     const asked = options(folder(), { as: { role: 'agent', leaf: 'tokyo', name: 'a1' } });
     registry.reply = (granted) => ({ status: 200, json: granted });
     assert.equal((await joinByToken(asked)).facts.identity, 'leaf/tokyo/agent/a1');
@@ -184,16 +184,19 @@ describe('enrolment', { timeout: 60_000 }, () => {
     assert.equal((await joinByToken(proxy)).facts.identity, 'proxy/p1');
   });
 
-  it('does not hide files that were put into the folder by hand', async () => {
+  it('does not overwrite files that were placed in the directory manually', async () => {
     const directory = folder();
     mkdirSync(directory);
     writeFileSync(join(directory, 'key.pem'), 'mine');
-    await assert.rejects(joinByToken(options(directory)), /key\.pem: was put there by hand .* choose another folder/);
+    await assert.rejects(
+      joinByToken(options(directory)),
+      /key\.pem: was not created by Xylem .* choose another directory/,
+    );
     assert.deepEqual(registry.seen, []);
   });
 });
 
-/** The public key of a PKCS #10 request, which has no variable part before it but the name. */
+/** Extracts the public key of a PKCS #10 request, in which only the subject before it varies. */
 function keyIn(request: string): string {
   const der = Buffer.from(request.replace(/-----[^-]+-----|\s/g, ''), 'base64');
   const point = der.indexOf(Buffer.from([0x03, 0x42, 0x00, 0x04]));

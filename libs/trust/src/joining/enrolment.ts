@@ -110,7 +110,7 @@ export function assertSame(
   if (found.identity === expected.identity && found.domain === expected.domain) return;
   throw new KeyFileError(
     directory,
-    `now holds ${found.identity}, this process is ${expected.identity}; restart it, or put that back`,
+    `now holds ${found.identity}, but this process runs as ${expected.identity}; restart it, or restore the previous identity`,
   );
 }
 
@@ -137,7 +137,7 @@ export async function inTurn<T>(
   addresses: readonly EnrolmentAddress[],
   attempt: (address: EnrolmentAddress) => Promise<T>,
 ): Promise<T> {
-  let failure: unknown = new EnrolmentError('no address to enrol at', { stage: 'resolve' });
+  let failure: unknown = new EnrolmentError('no enrolment address is configured', { stage: 'resolve' });
   for (const address of addresses) {
     try {
       return await attempt(address);
@@ -173,13 +173,13 @@ async function ask(
 
 /** Validates an issued certificate before it replaces the stored one, and returns its identity. */
 export function checkedGrant(granted: Granted, made: KeyWithRequest, domain: string): Identity {
-  if (granted.domain !== domain) throw unusable(`it is of the domain ${JSON.stringify(granted.domain)}`);
+  if (granted.domain !== domain) throw unusable(`it is for the domain ${JSON.stringify(granted.domain)}`);
   const [der] = derOfPem(granted.certificate);
   const verified = verifyCertificate(der, granted.trust, Date.now(), { domain, eku: 'client' });
   if (verified.kind === 'problem') throw unusable(verified.detail);
   if (!verified.publicKey.equals(publicKeyOf(made.key))) throw unusable('the certificate is for another key');
   if (identityUri(verified.identity, domain) !== `spiffe://${domain}/${granted.identity}`) {
-    throw unusable('certificate and answer name different identities');
+    throw unusable('the certificate and the response name different identities');
   }
   return verified.identity;
 }
@@ -197,7 +197,7 @@ function isWhatWasAsked(identity: Identity, as: JoinAs): boolean {
 }
 
 function unusable(why: string): EnrolmentError {
-  return new EnrolmentError(`the registry's answer cannot be used: ${why}`, { stage: 'http' });
+  return new EnrolmentError(`invalid response from the registry: ${why}`, { stage: 'http' });
 }
 
 /** Installs a granted certificate as the directory's active identity. */

@@ -14,7 +14,7 @@ import {
 const PIN = pinOf(Buffer.from('a root'));
 
 describe('join token', () => {
-  it('is read back as it was made, with every pin', () => {
+  it('round-trips with all its pins', () => {
     const made = makeJoinToken([PIN, pinOf(Buffer.from('the next root'))]);
     const read = parseJoinToken(` ${joinTokenText(made).reveal()}\n`);
     assert.ok(read !== undefined);
@@ -23,13 +23,13 @@ describe('join token', () => {
     assert.match(made.secret.reveal(), /^[\w-]{43}$/);
   });
 
-  it('is different each time, and is never shown by accident', () => {
+  it('is unique and redacted when printed', () => {
     const [one, two] = [makeJoinToken([PIN]), makeJoinToken([PIN])];
     assert.notEqual(one.secret.reveal(), two.secret.reveal());
     assert.ok(!`${inspect(one)}${JSON.stringify(one)}${String(joinTokenText(one))}`.includes(one.secret.reveal()));
   });
 
-  it('is refused when a character is missing, added or foreign', () => {
+  it('is rejected when a character is missing, added or invalid', () => {
     const text = joinTokenText(makeJoinToken([PIN])).reveal();
     const broken = [
       '',
@@ -44,7 +44,7 @@ describe('join token', () => {
     for (const each of broken) assert.equal(parseJoinToken(each), undefined, each);
   });
 
-  it('is kept as the hash of the secret alone', () => {
+  it('is stored as the hash of its secret only', () => {
     assert.equal(joinTokenHash('abc'), 'ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad');
   });
 
@@ -53,10 +53,10 @@ describe('join token', () => {
   });
 });
 
-describe('join line', () => {
+describe('full join token', () => {
   const token = makeJoinToken([PIN]);
 
-  it('is read back as it was made, also when a terminal has wrapped it', () => {
+  it('round-trips, even after a terminal has wrapped it', () => {
     for (const address of [undefined, { host: 'root.example', port: 7200 }, { host: '2001:db8::5', port: 443 }]) {
       for (const domain of ['xylem.internal', 'other.example']) {
         const text = joinLineText({ token, role: 'agent', address, domain }).reveal();
@@ -69,7 +69,7 @@ describe('join line', () => {
     }
   });
 
-  it('is refused when a part of it is missing or foreign', () => {
+  it('is rejected when a component is missing or invalid', () => {
     const text = joinLineText({ token, role: 'proxy', address: { host: 'a', port: 1 }, domain: 'b' }).reveal();
     for (const each of [
       text.slice(5),

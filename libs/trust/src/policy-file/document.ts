@@ -77,15 +77,16 @@ export class PolicyDocument {
         lineCounter: this.#lines,
       });
       if (document === undefined) return null;
-      if (more.length > 0) this.#report(more[0]?.range[0] ?? 0, 'is a second document; a policy is one, without ---');
+      if (more.length > 0)
+        this.#report(more[0]?.range[0] ?? 0, 'a policy must be a single YAML document; remove the --- separator');
       for (const { pos, message } of [...document.errors, ...document.warnings]) {
-        this.#report(pos[0], `is not YAML: ${message.split('\n')[0] ?? ''}`);
+        this.#report(pos[0], `invalid YAML: ${message.split('\n')[0] ?? ''}`);
       }
       return document.contents;
     } catch (error) {
       // Thousands of brackets overflow the parser's stack.
       if (!(error instanceof RangeError)) throw error;
-      this.#report(0, 'nests too deeply');
+      this.#report(0, 'the document nests too deeply');
       return null;
     }
   }
@@ -103,9 +104,10 @@ export class PolicyDocument {
     for (const pair of node.items) {
       const key = keyText(pair);
       this.#refuseExtras(pair.key);
-      if (key === undefined) this.#reportAt(pair.key, 'keys are single texts');
-      else if (key === '<<') this.#reportAt(pair.key, 'merge keys are not taken; write it out');
-      else if (Object.hasOwn(values, key)) this.#reportAt(pair.key, `${quoted(key)} stands here twice; join the two`);
+      if (key === undefined) this.#reportAt(pair.key, 'keys must be strings');
+      else if (key === '<<') this.#reportAt(pair.key, 'YAML merge keys are not supported; write the values out');
+      else if (Object.hasOwn(values, key))
+        this.#reportAt(pair.key, `duplicate key ${quoted(key)}; merge the two entries`);
       else values[key] = pair.value === null ? '' : this.#plainOf(pair.value, depth + 1);
     }
     return values;
@@ -120,9 +122,9 @@ export class PolicyDocument {
         `an unquoted ${text} is a YAML alias, which a policy cannot use; for a pattern, quote it: '${text}'`,
       );
     } else if ((isScalar(node) || isSeq(node) || isMap(node)) && node.anchor !== undefined) {
-      this.#reportAt(node, `&${node.anchor} names something for repeating; write it out instead`);
+      this.#reportAt(node, `YAML anchors (&${node.anchor}) are not supported; write the values out`);
     } else if ((isScalar(node) || isSeq(node) || isMap(node)) && node.tag?.startsWith('!') === true) {
-      this.#reportAt(node, 'tags (!) are not taken; leave it out');
+      this.#reportAt(node, 'YAML tags (!) are not supported; remove the tag');
     }
   }
 

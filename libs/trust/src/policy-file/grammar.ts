@@ -34,17 +34,16 @@ export function parseGroupName(text: string): Parsed<string> {
 }
 
 export function parseUserName(text: string): Parsed<string> {
-  if (text.startsWith('user:')) return bad(`write ${quoted(text.slice('user:'.length))}: members are users already`);
+  if (text.startsWith('user:'))
+    return bad(`write ${quoted(text.slice('user:'.length))}: group members take no "user:" prefix`);
   if (text.startsWith('group:')) return bad('groups do not nest; list the users');
   const user = normalizeUserName(unescapeUserName(text));
   if (user === undefined) return bad(`invalid user name ${quoted(text)}; ${USER_NAME_RULE}`);
-  return RESERVED.has(user) ? bad(`${user} is no user: it has a meaning of its own in rules`) : good(user);
+  return RESERVED.has(user) ? bad(`invalid user name "${user}": it is a reserved word`) : good(user);
 }
 
 export function parseRuleName(text: string): Parsed<string> {
-  return RULE_NAME.test(text)
-    ? good(text)
-    : bad(`${quoted(text)} is no name of a rule; use 1 to 63 of A-Z a-z 0-9 . _ -`);
+  return RULE_NAME.test(text) ? good(text) : bad(`invalid rule name ${quoted(text)}; use 1 to 63 of A-Z a-z 0-9 . _ -`);
 }
 
 /** Parses `user:alice`, `alice`, `group:dba` or `everyone`. */
@@ -58,7 +57,7 @@ function parseSubject(text: string): Parsed<Subject> {
   const user = parseUserName(lower.replace(/^user:/, ''));
   if (user.ok) return good({ kind: 'user', user: user.value });
   const hint = text.includes('=') ? ", and quote a name that contains commas: 'group:CN=Ops,OU=G'" : '';
-  return bad(`${quoted(text)} is nobody; write user:NAME, group:NAME or everyone${hint}`);
+  return bad(`invalid subject ${quoted(text)}; write user:NAME, group:NAME or everyone${hint}`);
 }
 
 /** A subject of a rule. `anonymous`, which format 1 accepted, matches nobody and yields undefined. */
@@ -68,20 +67,20 @@ export function parseRuleSubject(text: string): Parsed<Subject | undefined> {
 
 /** Like `parseSubject`, but rejects `everyone`. */
 export function parseAdmin(text: string): Parsed<Subject> {
-  if (text === 'anonymous') return bad(`${text} cannot administer; list users and groups`);
+  if (text === 'anonymous') return bad(`${text} cannot be an administrator; list users and groups`);
   const subject = parseSubject(text);
   if (!subject.ok || subject.value.kind === 'user' || subject.value.kind === 'group') return subject;
-  return bad(`${text} cannot administer; list users and groups`);
+  return bad(`${text} cannot be an administrator; list users and groups`);
 }
 
 /** Parses a leaf cluster or node name that may contain `*` wildcards. */
 export function parsePattern(written: string): Parsed<Pattern> {
   const text = lowerCase(written);
   if (text.length > MAX_PATTERN_LENGTH || !/^[a-z0-9*-]+$/.test(text)) {
-    return bad(`${quoted(written)} fits no name; use 1 to 63 of a-z 0-9 - and * for any run of characters`);
+    return bad(`invalid name pattern ${quoted(written)}; use 1 to 63 of a-z 0-9 - and * for any run of characters`);
   }
   if (text.startsWith('-') || text.endsWith('-')) {
-    return bad(`${quoted(text)} fits no name: names neither begin nor end with -`);
+    return bad(`invalid name pattern ${quoted(text)}: names cannot begin or end with -`);
   }
   return good(text);
 }
@@ -90,7 +89,7 @@ export function parsePattern(written: string): Parsed<Pattern> {
 export function parseTarget(text: string): Parsed<TargetPattern> {
   const [node = '', list, ...more] = text.split(':');
   if (more.length > 0) return bad(`${quoted(text)} has more than one colon; write NODE or NODE:PORT,PORT`);
-  if (node.includes('.')) return bad(`${quoted(text)} names a leaf cluster; those are listed under leaves`);
+  if (node.includes('.')) return bad(`${quoted(text)} includes a site name; list sites under leaves`);
   const pattern = parsePattern(node);
   if (!pattern.ok) return pattern;
   if (list === undefined) return good({ node: pattern.value, ports: undefined });
@@ -101,7 +100,7 @@ export function parseTarget(text: string): Parsed<TargetPattern> {
     const read = parsePortRange(port);
     if (read === undefined)
       return bad(
-        `${quoted(port)} is no port; write 80,443, 8000-8100 or 53/udp, from 1 to 65535, or no colon for every port`,
+        `invalid port ${quoted(port)}; write 80,443, 8000-8100 or 53/udp, from 1 to 65535, or no colon for every port`,
       );
     ports.push(read);
   }
@@ -112,7 +111,7 @@ export function parseTarget(text: string): Parsed<TargetPattern> {
 export function parseLogin(text: string): Parsed<string> {
   return text === '{user}' || LOGIN.test(text)
     ? good(text)
-    : bad(`${quoted(text)} is no login name; write a name as on the node, or '{user}' for the user's own`);
+    : bad(`invalid login name ${quoted(text)}; write an account name on the node, or '{user}' for the user's own name`);
 }
 
 /** Parses a publish location: ports (`25565`, `20000-20099`, `5353/udp`) or a host pattern (`*.apps.example`). */
@@ -121,7 +120,7 @@ export function parsePlace(text: string): Parsed<Place> {
   if (range !== undefined) return good(range);
   const host = lowerCase(text);
   if (HOST_NAME.test(host.replace(/^\*\./, 'any.'))) return good(host);
-  return bad(`${quoted(text)} is no place to publish at; write ports such as 20000-20099 or 53/udp, or *.apps.example`);
+  return bad(`invalid publish location ${quoted(text)}; write ports such as 20000-20099 or 53/udp, or *.apps.example`);
 }
 
 /** Formats a publish location as it is written in a policy. */
@@ -133,7 +132,7 @@ export function placeText(place: Place): string {
 export function parseHostName(text: string): Parsed<string> {
   return HOST_NAME.test(lowerCase(text))
     ? good(lowerCase(text))
-    : bad(`${quoted(text)} is no host name; write one without a port, such as grafana.apps.example`);
+    : bad(`invalid host name ${quoted(text)}; write one without a port, such as grafana.apps.example`);
 }
 
 /** Parses an app's target, such as `grafana.berlin:3000`. */
@@ -141,7 +140,7 @@ export function parseApp(text: string): Parsed<Target> {
   const [, node = '', leaf = '', port = ''] = APP.exec(lowerCase(text).replace(/\/tcp$/, '')) ?? [];
   return node !== '' && Number(port) <= 65_535
     ? good({ node, leaf, port: Number(port) })
-    : bad(`${quoted(text)} is no app; write NODE.LEAF:PORT, such as grafana.berlin:3000`);
+    : bad(`invalid app target ${quoted(text)}; write NODE.SITE:PORT, such as grafana.berlin:3000`);
 }
 
 /** Formats an app's target as it is written in a policy. */

@@ -94,7 +94,7 @@ describe('a policy document', () => {
     }
   });
 
-  it('takes names for names, whatever they look like', () => {
+  it('treats names as strings even if they look like other YAML types', () => {
     const outcome = readPolicy('rules: [{name: no, allow: [1e3, "007", true], leaves: [0755], nodes: [null, 12:22]}]');
     assert.ok(outcome.ok, JSON.stringify(outcome));
     const [rule] = outcome.policy.rules;
@@ -107,7 +107,7 @@ describe('a policy document', () => {
 });
 
 describe('a format 1 policy', () => {
-  it('may name anonymous, which matches nobody and causes a warning', () => {
+  it('may name anonymous, which matches no users and causes a warning', () => {
     const outcome = readPolicy(`admins: [alice]
 rules:
   - { name: public, allow: [anonymous], leaves: ['*'], nodes: [web] }
@@ -123,7 +123,7 @@ rules:
     );
     assert.deepEqual(
       outcome.warnings.map((warning) => warning.split(',')[0]),
-      ['rule public: "anonymous" matches nobody', 'rule vault: "anonymous" matches nobody'],
+      ['rule public: "anonymous" matches no users', 'rule vault: "anonymous" matches no users'],
     );
     // Format 2 refuses both the word and a rule without subjects.
     assert.doesNotMatch(canonicalPolicy(outcome.policy), /anonymous|public/);
@@ -140,7 +140,7 @@ rules:
   });
 });
 
-describe('where a rule lets its subjects publish', () => {
+describe('publish permission', () => {
   const outcome = readPolicy(`apps:
   wiki.apps.example: wiki.berlin:80
 rules:
@@ -155,42 +155,42 @@ rules:
     return mayPublish(policy, question, parsePort(at) ?? at);
   };
 
-  it('is what it lists: ports of one protocol, host names', () => {
+  it('covers the listed host names and ports of one protocol', () => {
     for (const at of ['20000', '20099', '53/udp', 'demo.apps.example']) assert.ok(may('game', '25565', at), at);
     for (const at of ['19999', '20100', '53', '20000/udp', 'apps.example']) assert.ok(!may('game', '25565', at), at);
     assert.ok(may('game', '19132/udp', '53/udp'));
     assert.ok(!may('game', '19132', '53/udp'), 'the rule allows the UDP port alone');
   });
 
-  it('is nowhere by default, nor for shells that have to be recorded', () => {
+  it('is denied by default and for shells that must be recorded', () => {
     assert.ok(!may('web', '80', '20000'));
     assert.ok(!may('shell', '22', '20000'));
     assert.ok(may('shell', '80', '20000'));
   });
 
-  it('is not where the policy has an app, which may be newer', () => {
+  it('excludes the host names of apps, even ones added later', () => {
     assert.ok(!may('game', '25565', 'wiki.apps.example'));
   });
 
-  it('is kept in the canonical text', () => {
+  it('is preserved in the canonical form', () => {
     assert.deepEqual(
       readCanonicalPolicy(canonicalPolicy(policy))?.rules.find(({ name }) => name === 'games')?.publish,
       ['*.apps.example', { from: 20_000, to: 20_099 }, { from: parsePort('53/udp'), to: parsePort('53/udp') }],
     );
   });
 
-  it('has to be a place', () => {
+  it('requires a valid location', () => {
     for (const place of ['20099-20000', '0', '70000', '*', 'localhost', '20000-20099/sctp', '*.*.example']) {
       const [problem] = problemsOf(
         `rules: [{name: a, allow: [b], leaves: [c], nodes: [d], publish: [${JSON.stringify(place)}]}]`,
       );
-      assert.match(problem ?? '', /is no place to publish at; write ports such as 20000-20099/, place);
+      assert.match(problem ?? '', /invalid publish location .*; write ports such as 20000-20099/, place);
     }
   });
 });
 
-describe('problems of a policy', () => {
-  it('are all found at once, each with its place and remedy', () => {
+describe('policy errors', () => {
+  it('are all reported together, each with its position and remedy', () => {
     const text = `groups:
   dba: [Al/ce, group:web]
 admins: [everyone]
@@ -212,14 +212,14 @@ rules:
     assert.deepEqual(problemsOf(text), [
       `line 2, column 9: groups: invalid user name "Al/ce"; use 1 to 128 of a-z 0-9 . _ @ - ' + #`,
       'line 2, column 16: groups: groups do not nest; list the users',
-      'line 3, column 10: admins[1]: everyone cannot administer; list users and groups',
-      'line 4, column 1: "rule" is not known here; keys are groups, admins, rules, apps, cutOpenConnections',
-      'line 8, column 14: rules[1].leaves[1]: "Ber_in" fits no name; use 1 to 63 of a-z 0-9 - and * for any run of characters',
-      'line 9, column 13: rules[1].nodes[1]: "db.berlin" names a leaf cluster; those are listed under leaves',
-      'line 9, column 24: rules[1].nodes[2]: "0" is no port; write 80,443, 8000-8100 or 53/udp, from 1 to 65535, or no colon for every port',
+      'line 3, column 10: admins[1]: everyone cannot be an administrator; list users and groups',
+      'line 4, column 1: unknown key "rule"; valid keys are groups, admins, rules, apps, cutOpenConnections',
+      'line 8, column 14: rules[1].leaves[1]: invalid name pattern "Ber_in"; use 1 to 63 of a-z 0-9 - and * for any run of characters',
+      'line 9, column 13: rules[1].nodes[1]: "db.berlin" includes a site name; list sites under leaves',
+      'line 9, column 24: rules[1].nodes[2]: invalid port "0"; write 80,443, 8000-8100 or 53/udp, from 1 to 65535, or no colon for every port',
       'line 9, column 33: rules[1].nodes[3]: "a:b:c" has more than one colon; write NODE or NODE:PORT,PORT',
-      'line 9, column 42: rules[1].nodes[4]: "-x" fits no name: names neither begin nor end with -',
-      'line 10, column 11: rules[2].name: the rule on line 6 has the same name; names are unique',
+      'line 9, column 42: rules[1].nodes[4]: invalid name pattern "-x": names cannot begin or end with -',
+      'line 10, column 11: rules[2].name: the rule on line 6 has the same name; rule names must be unique',
       'line 11, column 13: rules[2].leaves: is empty; list at least one',
       'line 12, column 12: rules[2].nodes: must be a list: [a, b], or one line with "- " for each',
       'line 13, column 5: rules[3]: has more than one of allow, deny and record; write one of them',
@@ -236,36 +236,36 @@ rules:
     ]);
   });
 
-  it('include all that makes a text mean something else to another reader', () => {
+  it('include YAML features that make a document ambiguous', () => {
+    assert.match(problemsOf('admins: [alice]\nadmins: [bob]')[0] ?? '', /^line 2, column 1: duplicate key "admins"/);
     assert.match(
-      problemsOf('admins: [alice]\nadmins: [bob]')[0] ?? '',
-      /^line 2, column 1: "admins" stands here twice/,
+      problemsOf('groups: {a: &x [alice], b: *x}').join('; '),
+      /YAML anchors \(&x\) are not supported.*\*x is a YAML alias/,
     );
-    assert.match(problemsOf('groups: {a: &x [alice], b: *x}').join('; '), /&x names something.*\*x is a YAML alias/);
-    assert.match(problemsOf('groups: {a: [b]}\n<<: {rules: []}').join('; '), /line 2, column 1: merge keys/);
+    assert.match(problemsOf('groups: {a: [b]}\n<<: {rules: []}').join('; '), /line 2, column 1: YAML merge keys/);
     assert.match(problemsOf('admins: !!set [alice]').join('; '), /tag/i);
     assert.match(problemsOf('admins: !x alice').join('; '), /tag/i);
-    assert.match(problemsOf('admins: []\n---\nadmins: [alice]')[0] ?? '', /second document/);
-    assert.match(problemsOf('? [a, b]\n: c').join('; '), /keys are single texts/);
-    assert.match(problemsOf('{admins: [alice}').join('; '), /is not YAML/);
+    assert.match(problemsOf('admins: []\n---\nadmins: [alice]')[0] ?? '', /single YAML document/);
+    assert.match(problemsOf('? [a, b]\n: c').join('; '), /keys must be strings/);
+    assert.match(problemsOf('{admins: [alice}').join('; '), /invalid YAML/);
     const shifted = problemsOf('rules:\n  - name: a\n   allow: [alice]\n');
-    assert.ok(shifted.length > 0 && shifted.every((problem) => problem.includes('is not YAML')), shifted.join('; '));
+    assert.ok(shifted.length > 0 && shifted.every((problem) => problem.includes('invalid YAML')), shifted.join('; '));
     assert.match(problemsOf('- a\n- b').join('; '), /must be a mapping of keys/);
-    assert.match(problemsOf('__proto__: {admins: [alice]}').join('; '), /"__proto__" is not known here/);
+    assert.match(problemsOf('__proto__: {admins: [alice]}').join('; '), /unknown key "__proto__"/);
     assert.match(problemsOf('groups: {__proto__: [alice]}').join('; '), /invalid group name "__proto__"/);
     const ports = 'rules: [{name: a, allow: [everyone], leaves: [x], nodes: [web], ports: [22]}]';
     assert.match(
       problemsOf(ports).join('; '),
-      /rules\[1\]: "ports" stand behind the name of a node: nodes: \['web:80,443'\]/,
+      /rules\[1\]: unknown key "ports"; write ports after the node name, as in nodes: \['web:80,443'\]/,
     );
     assert.match(problemsOf('cutOpenConnections: yes').join('; '), /must be true or false/);
-    assert.match(problemsOf('admins: ["user:anonymous"]').join('; '), /"user:anonymous" is nobody/);
-    assert.match(problemsOf('admins: [anonymous]').join('; '), /anonymous cannot administer/);
-    assert.match(problemsOf('groups: {a: [everyone]}').join('; '), /everyone is no user/);
-    assert.match(problemsOf('rules: "\\e[2J\\u202e"\nadmins: ["\\e[2J"]').join('; '), /"\\u001b\[2J" is nobody/);
+    assert.match(problemsOf('admins: ["user:anonymous"]').join('; '), /invalid subject "user:anonymous"/);
+    assert.match(problemsOf('admins: [anonymous]').join('; '), /anonymous cannot be an administrator/);
+    assert.match(problemsOf('groups: {a: [everyone]}').join('; '), /invalid user name "everyone"/);
+    assert.match(problemsOf('rules: "\\e[2J\\u202e"\nadmins: ["\\e[2J"]').join('; '), /invalid subject "\\u001b\[2J"/);
   });
 
-  it('are found in time and memory that the text cannot blow up', () => {
+  it('are found in bounded time and memory for malicious input', () => {
     const laughs = ['a: &a [x,x,x,x,x,x,x,x,x]'];
     for (const [index, letter] of 'bcdefghi'.split('').entries()) {
       const before = 'abcdefghi'[index] ?? '';
@@ -280,7 +280,7 @@ rules:
     assert.ok(performance.now() - started < 10_000, `took ${performance.now() - started} ms`);
   });
 
-  it('include lists beyond their bounds', () => {
+  it('include lists that exceed their limits', () => {
     const many = (count: number): string => Array.from({ length: count }, (_, index) => `n${index}`).join(', ');
     const rule = (leaves: string): string => `rules: [{name: a, allow: [everyone], nodes: [a], leaves: [${leaves}]}]`;
     assert.ok(readPolicy(rule(many(256))).ok);
@@ -288,10 +288,10 @@ rules:
   });
 });
 
-describe('warnings of a policy', () => {
+describe('policy warnings', () => {
   const rule = (text: string): string => `admins: [alice]\nrules:\n${text}`;
 
-  it('say what decides nothing', () => {
+  it('report entries that have no effect', () => {
     assert.deepEqual(warningsOf(''), [
       'no rule allows anything: every dial is denied',
       "no admins: only the registry's own administrator can change anything",
@@ -306,14 +306,14 @@ describe('warnings of a policy', () => {
   it('name leaf clusters that do not exist', () => {
     assert.deepEqual(
       warningsOf(rule("  - {name: a, allow: [alice], leaves: [berln, berlin, 'tokyo-*'], nodes: [y]}")),
-      ['rule a: no agent of a leaf cluster berln has joined; is the name right?'],
+      ['rule a: no agent of site berln has joined; is the name right?'],
     );
   });
 
-  it('say who may not be meant', () => {
+  it('report subjects that are likely mistakes', () => {
     const text = `groups: {dba: [bob]}\n${rule('  - {name: a, allow: [dba, carrol, group:bob, group:web, group:sso], leaves: [x], nodes: [y]}')}`;
     assert.deepEqual(warningsOf(text, ['alice', 'carol'], ['sso']), [
-      'rule a: user:dba is nobody, but there is a group of that name; write group:dba',
+      'rule a: there is no user dba, but there is a group of that name; write group:dba',
       'rule a: there is no user carrol yet; is the name right?',
       'rule a: there is no group bob, but a user of that name; write user:bob',
       'rule a: no user is in group web yet',
@@ -335,7 +335,7 @@ describe('the canonical form', () => {
 });
 
 describe('the canonical reader', () => {
-  it('takes nothing that could be read in two ways', () => {
+  it('rejects ambiguous input', () => {
     const text = canonicalPolicy({ groups: new Map(), admins: [], rules: [], cutOpenConnections: true });
     assert.ok(readCanonicalPolicy(text));
     for (const other of [
@@ -354,7 +354,7 @@ describe('the canonical reader', () => {
 });
 
 describe('any text', () => {
-  it('is read or refused, never thrown at', () => {
+  it('is parsed or rejected without throwing', () => {
     const piece = fc.constantFrom(
       ...'{}[]:,-&*!|>\'"#\n '.split(''),
       'rules',

@@ -125,7 +125,7 @@ function duplicateNames(plain: Plain, document: PolicyDocument): readonly Policy
     if (earlier === undefined) first.set(name, index);
     else {
       const { line } = document.placeOf(['rules', earlier, 'name']);
-      const message = `rules[${index + 1}].name: the rule on line ${line} has the same name; names are unique`;
+      const message = `rules[${index + 1}].name: the rule on line ${line} has the same name; rule names must be unique`;
       problems.push({ ...document.placeOf(['rules', index, 'name']), message });
     }
   }
@@ -164,7 +164,7 @@ function anonymousNotices(plain: Plain): readonly string[] {
       !subjects.some((subject) => typeof subject === 'string' && /^anonymous$/i.test(subject))
     )
       return [];
-    return `rule ${name}: "anonymous" matches nobody, because every dial now requires a login; remove it, or write "everyone" for all logged-in users`;
+    return `rule ${name}: "anonymous" matches no users, because every dial now requires a login; remove it, or write "everyone" for all logged-in users`;
   });
 }
 

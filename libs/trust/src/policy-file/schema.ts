@@ -65,7 +65,7 @@ const rule = z
     }
     const given = logins === undefined ? publish && 'publish' : 'logins';
     if (written !== 'allow' && given !== undefined) {
-      context.addIssue({ code: 'custom', message: `has ${given}, which only a rule that allows can give` });
+      context.addIssue({ code: 'custom', message: `has ${given}, which is valid only in an allow rule` });
       return z.NEVER;
     }
     return {
@@ -140,13 +140,14 @@ export function issueText(issue: z.core.$ZodIssue): string {
       const known = issue.path.length === 0 ? KEYS : RULE_KEYS;
       const unknown = issue.keys.slice(0, 3).map(quoted).join(', ');
       const more = issue.keys.length > 3 ? ` and ${issue.keys.length - 3} more` : '';
-      if (issue.keys[0] === 'ports') return `${unknown} stand behind the name of a node: nodes: ['web:80,443']`;
-      return `${unknown}${more} is not known here; keys are ${known.join(', ')}`;
+      if (issue.keys[0] === 'ports')
+        return `unknown key ${unknown}; write ports after the node name, as in nodes: ['web:80,443']`;
+      return `unknown key ${unknown}${more}; valid keys are ${known.join(', ')}`;
     }
     case 'invalid_type':
       return issue.expected === 'array' || issue.expected === 'tuple'
         ? 'must be a list: [a, b], or one line with "- " for each'
-        : `must be ${issue.expected === 'object' ? 'a mapping of keys' : 'a single text'}, or is missing`;
+        : `must be ${issue.expected === 'object' ? 'a mapping of keys' : 'a string'}, or is missing`;
     case 'too_big':
       return `has more than ${issue.maximum} entries`;
     case 'too_small':

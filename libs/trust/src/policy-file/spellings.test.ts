@@ -79,7 +79,7 @@ describe('ports in a rule', () => {
     assert.equal(reachable('1-99,101-65535'), true);
   });
 
-  it('are subtracted as a search port by port would', () => {
+  it('are subtracted with the same result as a port-by-port search', () => {
     const range = fc.tuple(fc.integer({ min: 1, max: 30 }), fc.nat(9)).map(([from, n]) => ({ from, to: from + n }));
     const has = (ranges: { from: number; to: number }[], port: number): boolean =>
       ranges.some(({ from, to }) => from <= port && port <= to);
@@ -139,7 +139,7 @@ rules: [${ALLOW_ALL}, {name: r, deny: [group:out, Sean.O'Brien@example.com], lea
       assert.deepEqual(distributed(text(login)).rules[0]?.logins, [login]);
     }
     for (const login of ['', '-oProxyCommand', 'a,b', '$HOME', 'a$b', 'a;b', 'a`b`', 'a"b', 'a\nb', 'a ', '*']) {
-      assert.match(problemsOf(text(login)), /is no login name/, login);
+      assert.match(problemsOf(text(login)), /invalid login name/, login);
     }
   });
 

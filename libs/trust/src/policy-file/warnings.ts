@@ -99,7 +99,7 @@ function oddSubject(
   if (subject.kind === 'user') {
     const isGroup = policy.groups.has(subject.user) || known?.groups.has(subject.user) === true;
     if (isGroup && !users.has(subject.user)) {
-      return `${where}: user:${subject.user} is nobody, but there is a group of that name; write group:${subject.user}`;
+      return `${where}: there is no user ${subject.user}, but there is a group of that name; write group:${subject.user}`;
     }
     return known === undefined || users.has(subject.user)
       ? undefined
@@ -123,7 +123,7 @@ function oddSubject(
 function leafWarnings(rules: readonly Rule[], known: ReadonlySet<string>): readonly string[] {
   return rules.flatMap(({ name, leaves }) => {
     const unknown = leaves.filter((leaf) => !leaf.includes('*') && !known.has(leaf));
-    return unknown.map((leaf) => `rule ${name}: no agent of a leaf cluster ${leaf} has joined; is the name right?`);
+    return unknown.map((leaf) => `rule ${name}: no agent of site ${leaf} has joined; is the name right?`);
   });
 }
 

@@ -41,7 +41,7 @@ function reasonFor(changes: Partial<DialQuestion>, policy: Policy = POLICY): str
 }
 
 describe('reasons', () => {
-  it('name the rule that allows and as whom', () => {
+  it('name the allow rule and the matching subject', () => {
     assert.deepEqual(decide(POLICY, QUESTION), {
       allowed: true,
       rule: 'databases',
@@ -54,18 +54,19 @@ describe('reasons', () => {
     );
   });
 
-  it('name the rule that denies, and the one it wins over', () => {
+  it('name the deny rule and the allow rule that it overrides', () => {
     const open: Rule = { ...DATABASES, name: 'all', targets: [{ node: '*', ports: undefined }] };
     const policy = { ...POLICY, rules: [open, VAULT] };
     assert.deepEqual(decide(policy, { ...QUESTION, node: 'vault' }), {
       allowed: false,
       rule: 'never-the-vault',
       recordedBy: undefined,
-      reason: 'rule never-the-vault denies everyone to reach vault.berlin:5432; it wins over rule all, which allows it',
+      reason:
+        'rule never-the-vault denies everyone access to vault.berlin:5432; it overrides rule all, which allows it',
     });
   });
 
-  it('name the rule that came nearest, and what it lacked', () => {
+  it('name the closest rule and what did not match', () => {
     const on = 'rule databases allows group:dba on berlin, but only';
     assert.equal(reasonFor({ port: 22 }), `${on} port 5432 of db-*, not port 22`);
     assert.equal(reasonFor({ node: 'web', port: 22 }), `${on} ports 80, 443 of web, not port 22`);
@@ -81,11 +82,11 @@ describe('reasons', () => {
     assert.equal(reasonFor({ user: 'dave', leaf: 'tokyo' }), 'no rule allows dave to reach db-1.tokyo:5432');
   });
 
-  it('say that an empty policy denies all', () => {
-    assert.equal(reasonFor({}, EMPTY), 'no rule of the policy allows anything, so all is denied');
+  it('state that an empty policy denies everything', () => {
+    assert.equal(reasonFor({}, EMPTY), 'the policy has no allow rules, so all access is denied');
   });
 
-  it('stay one short line whatever the lists', () => {
+  it('fit on one short line even with long lists', () => {
     const many: Rule = { ...DATABASES, leaves: Array.from({ length: 256 }, (_, index) => `leaf-${index}`) };
     assert.match(
       reasonFor({}, { ...POLICY, rules: [many] }),
@@ -94,17 +95,17 @@ describe('reasons', () => {
   });
 });
 
-describe('a rule that records', () => {
+describe('a record rule', () => {
   const WATCHED: Rule = { ...VAULT, name: 'watched', effect: 'record', targets: [{ node: 'db-*', ports: [5432] }] };
   const policy = { ...POLICY, rules: [WATCHED, DATABASES] };
 
-  it('leaves recorded ways open alone, and says which they are', () => {
+  it('permits only recorded sessions, and explains how to open one', () => {
     const decision = decide(policy, QUESTION);
     assert.deepEqual([decision.allowed, decision.recordedBy], [true, 'watched']);
     assert.deepEqual([isOpenWay(decision, true), isOpenWay(decision, false)], [true, false]);
     assert.match(
       decision.reason,
-      /only by a recorded shell, as rule watched demands: the web terminal, or ssh -t db-1\.berlin@HOST/,
+      /but rule watched requires a recorded session: use the web terminal, or ssh -t db-1\.berlin@HOST/,
     );
     assert.match(
       denialText(decision, QUESTION),
@@ -121,7 +122,7 @@ describe('a node whose port is not known yet', () => {
   it('may be dialled when there is a port that would be allowed', () => {
     fc.assert(
       fc.property(policies, questions, (policy, question) => {
-        // Beyond the ports that the policies here speak of, all are alike.
+        // All ports that these policies do not mention behave alike.
         const some = [22, 80, 443, 5432, 9].some((port) => naive(policy, { ...question, port }));
         assert.equal(decideSomePort(policy, question).allowed, some);
       }),
@@ -129,7 +130,7 @@ describe('a node whose port is not known yet', () => {
     );
   });
 
-  it('is decided at once, whatever ports the policy lists', () => {
+  it('is decided quickly however many ports the policy lists', () => {
     const ports = Array.from({ length: 256 }, (_, index) => index);
     const rules = Array.from({ length: 250 }, (_, index): Rule => ({
       name: `r${index}`,
@@ -146,7 +147,7 @@ describe('a node whose port is not known yet', () => {
   });
 });
 
-/** The definition, written as plainly as possible. */
+/** A naive reference implementation of the policy semantics. */
 function naive(policy: Policy, question: DialQuestion): boolean {
   const speaksOf = (subject: Subject): boolean => {
     if (subject.kind === 'everyone') return true;
@@ -173,7 +174,7 @@ function asRegExp(pattern: string): RegExp {
 describe('any policy', () => {
   const RUNS = { numRuns: 2_000 };
 
-  it('decides as the definition says', () => {
+  it('agrees with the reference implementation', () => {
     let allowed = 0;
     fc.assert(
       fc.property(policies, questions, (policy, question) => {
@@ -199,7 +200,7 @@ describe('any policy', () => {
     );
   });
 
-  it('never takes a permission away for another allow rule, nor for a deny rule less', () => {
+  it('never loses a permission when an allow rule is added or a deny rule is removed', () => {
     fc.assert(
       fc.property(policies, policies, questions, (policy, other, question) => {
         const before = decide(policy, question).allowed;
@@ -239,7 +240,7 @@ describe('any policy', () => {
     );
   });
 
-  it('decides alone once groups from elsewhere are written into it', () => {
+  it('makes the same decisions after external groups are merged in', () => {
     fc.assert(
       fc.property(policies, questions, (policy, question) => {
         const complete = withMembers(policy, new Map([[question.user, question.groups]]));
@@ -251,7 +252,7 @@ describe('any policy', () => {
 });
 
 describe('patterns', () => {
-  it('match as the equal regular expression does', () => {
+  it('match like the equivalent regular expression', () => {
     const pattern = fc.string({ unit: fc.constantFrom('a', 'b', '*'), maxLength: 8 });
     const name = fc.string({ unit: fc.constantFrom('a', 'b'), maxLength: 10 });
     fc.assert(
@@ -260,7 +261,7 @@ describe('patterns', () => {
     );
   });
 
-  it('take no longer than their length times that of the name', () => {
+  it('match in time proportional to pattern length times name length', () => {
     const started = performance.now();
     for (let round = 0; round < 100; round += 1)
       assert.equal(matchesPattern(`${'*a'.repeat(31)}b`, 'a'.repeat(63)), false);
@@ -268,12 +269,12 @@ describe('patterns', () => {
   });
 });
 
-describe('who somebody is', () => {
-  it('adds up the groups of the policy and those from elsewhere', () => {
+describe('principals', () => {
+  it('combine policy groups with external groups', () => {
     assert.deepEqual([...principalsOf(POLICY, 'alice', ['ops']).groups].sort(), ['dba', 'ops']);
   });
 
-  it('makes only listed users and groups administrators', () => {
+  it('are administrators only if listed by user or group', () => {
     const policy: Policy = {
       ...POLICY,
       admins: [{ kind: 'user', user: 'carol' }, { kind: 'group', group: 'dba' }, { kind: 'everyone' }],

@@ -8,7 +8,7 @@ import type { DialQuestion, Rule, TargetPattern, Decision } from './types.ts';
 
 /** Describes how to open a recorded session. Root proxies accept SSH on the web UI's port. */
 function recordedWays({ node, leaf }: Pick<DialQuestion, 'node' | 'leaf'>): string {
-  return `the web terminal, or ssh -t ${node}.${leaf}@HOST -p PORT, with the host and port of the web page`;
+  return `the web terminal, or ssh -t ${node}.${leaf}@HOST -p PORT, with the host and port of the web UI`;
 }
 
 /** Maximum number of list items in a reason, which must fit on one line. */
@@ -23,7 +23,7 @@ export function allowedBy(
 ): string {
   const allowed = `rule ${rule.name} allows ${subjectText(rule, principals)} to reach ${addressOf(question)}`;
   if (recording === undefined) return allowed;
-  return `${allowed}, but only by a recorded shell, as rule ${recording.name} demands: ${recordedWays(question)}`;
+  return `${allowed}, but rule ${recording.name} requires a recorded session: use ${recordedWays(question)}`;
 }
 
 /** Explains a denial by naming the deny rule and any allow rule that it overrides. */
@@ -33,13 +33,13 @@ export function deniedBy(
   principals: Principals,
   question: DialQuestion,
 ): string {
-  const denied = `rule ${rule.name} denies ${subjectText(rule, principals)} to reach ${addressOf(question)}`;
-  return allowing === undefined ? denied : `${denied}; it wins over rule ${allowing.name}, which allows it`;
+  const denied = `rule ${rule.name} denies ${subjectText(rule, principals)} access to ${addressOf(question)}`;
+  return allowing === undefined ? denied : `${denied}; it overrides rule ${allowing.name}, which allows it`;
 }
 
 /** Explains a denial when no rule comes close to matching. */
 export function noneAllows(rules: readonly Rule[], principals: Principals, question: DialQuestion): string {
-  if (!rules.some((rule) => rule.effect === 'allow')) return 'no rule of the policy allows anything, so all is denied';
+  if (!rules.some((rule) => rule.effect === 'allow')) return 'the policy has no allow rules, so all access is denied';
   return `no rule allows ${personText(principals)} to reach ${addressOf(question)}`;
 }
 
@@ -148,8 +148,8 @@ export function denialText(
   const { user } = question;
   const target = addressOf(question);
   if (allowed && recordedBy !== undefined)
-    return `shells on ${target} are recorded (rule ${recordedBy} of the policy), and this way is not: use ${recordedWays(question)}`;
+    return `shells on ${target} are recorded (rule ${recordedBy} of the policy), and this connection cannot be recorded: use ${recordedWays(question)}`;
   if (rule !== undefined)
     return `rule ${rule} of the policy denies ${target} to ${user}; an administrator can change it`;
-  return `no rule of the policy allows ${target} to ${user}; ask an administrator, whom "xylem policy check ${user} ${target}" tells more`;
+  return `no rule of the policy allows ${target} to ${user}; ask an administrator, who can run "xylem policy check ${user} ${target}" for details`;
 }

@@ -13,7 +13,7 @@ for (const [kind, { publicKey }] of [
   ['ECDSA', root],
   ['ED25519', generateKeyPairSync('ed25519')],
 ] as const) {
-  test(`ssh-keygen reads the certificate of an ${kind} key as it was meant`, () => {
+  test(`ssh-keygen parses the certificate of an ${kind} key correctly`, () => {
     const authority = new SshNodeAuthority(secret, 'web.berlin');
     const env = { ...process.env, TZ: 'UTC' };
     const read = (input: string, flag: string): string =>
@@ -27,13 +27,13 @@ for (const [kind, { publicKey }] of [
   });
 }
 
-test('each node has an authority of its own, which stays as long as the secret', () => {
+test('each node has its own CA, derived deterministically from the secret', () => {
   const lineOf = (node: string): string => new SshNodeAuthority(secret, node).line;
   assert.equal(lineOf('web.berlin'), lineOf('web.berlin'));
   assert.notEqual(lineOf('web.berlin').split(' ')[1], lineOf('db.berlin').split(' ')[1]);
 });
 
-test('a certificate without a login name, which servers would take for every name, is not made', () => {
+test('refuses to issue a certificate without logins, which would be valid for every account', () => {
   const key = root.publicKey;
   assert.throws(() => new SshNodeAuthority(secret, 'web.berlin').certify({ ...grant, key, logins: [] }), RangeError);
 });

@@ -53,7 +53,8 @@ export class SshNodeAuthority {
 
   /** Issues a certificate in the one-line format of `id_ecdsa-cert.pub` (OpenSSH's PROTOCOL.certkeys). */
   certify({ key, user, logins, notBeforeMs, notAfterMs }: SshGrant): string {
-    if (logins.length === 0) throw new RangeError('an SSH certificate without logins is good for all');
+    if (logins.length === 0)
+      throw new RangeError('an SSH certificate needs at least one login; without one it is valid for every account');
     const { type, fields } = sshKeyFields(key);
     const body = Buffer.concat([
       sshString(`${type}-cert-v01@openssh.com`),

@@ -9,7 +9,7 @@ const DOMAIN = 'xylem.internal';
 const KEY = Buffer.from('\0\0\0\x0bssh-ed25519', 'latin1');
 const DIAL = { leaf: 'berlin', node: 'web', port: 22, nonce: Buffer.alloc(16, 1) };
 
-test('A37: a host key counts only as an agent of that leaf cluster signed it for this dial', async () => {
+test('A37: a host key is valid only if an agent of that leaf cluster signed it for this dial', async () => {
   const authority = new CertificateIssuer({ domain: DOMAIN, root: await makeRoot(DOMAIN) });
   const said = async (identity: Identity, dial = DIAL): Promise<Buffer> => {
     const { ca, cert, key } = await authority.issue(identity, 3_600_000);
@@ -19,7 +19,7 @@ test('A37: a host key counts only as an agent of that leaf cluster signed it for
   const agent: Identity = { kind: 'agent', leaf: 'berlin', agent: 'a1' };
   assert.deepEqual(heard(await said(agent)), KEY);
 
-  const refused = /^the host key is not vouched for/;
+  const refused = /^(?:cannot verify the host key|the host key is not signed by an agent)/;
   assert.match(String(heard(await said({ kind: 'proxy', proxy: 'p1' }))), refused, 'a root proxy speaks for itself');
   assert.match(String(heard(await said({ ...agent, leaf: 'tokyo' }))), refused, 'another leaf cluster');
   for (const change of [{ node: 'db' }, { port: 2222 }, { nonce: Buffer.alloc(16, 2) }]) {

@@ -36,11 +36,11 @@ export function signHostKey(own: TlsMaterial, key: Uint8Array, dial: VouchedDial
 export function verifyHostKey(message: Uint8Array, trust: string, domain: string, dial: VouchedDial): Buffer | string {
   const { key, certificate, signature } = decode(message);
   const shown = verifyCertificate(certificate?.certificates[0], trust, Date.now(), { domain, eku: 'client' });
-  if (shown.kind === 'problem') return `the host key is not vouched for: ${shown.detail}`;
+  if (shown.kind === 'problem') return `cannot verify the host key: ${shown.detail}`;
   const { identity, publicKey } = shown;
   const isAgent = identity.kind === 'agent' && identity.leaf === dial.leaf;
   if (isAgent && verify('sha256', signedText(key, dial), publicKey, signature)) return Buffer.from(key);
-  return `the host key is not vouched for by an agent of ${dial.leaf}`;
+  return `the host key is not signed by an agent of ${dial.leaf}`;
 }
 
 function decode(message: Uint8Array): carry.SshHostKey {

@@ -19,7 +19,7 @@ describe('an access token', () => {
   const signer = new StatementSigner({ issuer: () => authority });
   const text = signer.accessToken(TOKEN, 12 * HOUR_MS);
 
-  it('says who logged in, as long as it lives', async () => {
+  it('identifies the user until it expires', async () => {
     const verdict = await verifierAt(Date.now()).accessToken(text);
     assert.ok(verdict.kind === 'verified');
     assert.deepEqual(verdict.content, TOKEN);
@@ -31,11 +31,11 @@ describe('an access token', () => {
     );
   });
 
-  it('fits into a request of the front door', () => {
+  it('fits in an HTTP CONNECT request', () => {
     assert.ok(text.length < 4_096, `${text.length} characters`);
   });
 
-  it('is no other statement, and no other is one', async () => {
+  it('is not interchangeable with other kinds of statement', async () => {
     const verifier = verifierAt(Date.now());
     assert.equal((await verifier.session(text)).kind, 'refused');
     assert.equal((await verifier.leafPolicy(text)).kind, 'refused');
@@ -43,7 +43,7 @@ describe('an access token', () => {
     assert.equal((await verifier.accessToken(membership)).kind, 'refused');
   });
 
-  it('counts in its own domain only', async () => {
+  it('is valid only in its own domain', async () => {
     const elsewhere = signer.accessToken({ ...TOKEN, domain: 'other.internal' }, HOUR_MS);
     assert.match(JSON.stringify(await verifierAt(Date.now()).accessToken(elsewhere)), /another domain/);
   });

@@ -39,7 +39,7 @@ const timed = { iat: seconds, exp: seconds };
 const canonical = z.string().transform((value, context): Policy => {
   const read = readCanonicalPolicy(value);
   if (read !== undefined) return read;
-  context.addIssue({ code: 'custom', message: 'no canonical policy' });
+  context.addIssue({ code: 'custom', message: 'policy is not in canonical form' });
   return z.NEVER;
 });
 
@@ -60,7 +60,7 @@ const packed = z.base64().transform((value, context): string => {
     const options = { maxOutputLength: 2 * POLICY_LIMITS.bytes };
     return inflateRawSync(Buffer.from(value, 'base64'), options).toString('utf8');
   } catch {
-    context.addIssue({ code: 'custom', message: 'no deflated text' });
+    context.addIssue({ code: 'custom', message: 'invalid deflate data' });
     return z.NEVER;
   }
 });

@@ -11,7 +11,7 @@ const HOUR_MS = 3_600_000;
 const DIAL = { user: 'alice', leaf: 'berlin', node: 'web', port: 80 };
 const { privateKey, publicKey } = generateKeyPairSync('ec', { namedCurve: 'P-256' });
 
-test('a signed dial is good for that user, root proxy, node and port only', () => {
+test('a dial signature is valid only for its user, root proxy, node and port', () => {
   const signature = signDial(privateKey, unsignedDial('p1', 80), DIAL);
   assert.equal(isSignedDial(signature, publicKey, DIAL), true);
   for (const changes of [{ user: 'bob' }, { leaf: 'tokyo' }, { node: 'db' }, { port: 443 }]) {
@@ -32,12 +32,12 @@ test('a signed dial is good for that user, root proxy, node and port only', () =
   assert.equal(isSignedDial(signature, stranger, DIAL), false);
 });
 
-test('one that names no port counts for the port that the node has', () => {
+test('a signature without a port is valid for the only port of the node', () => {
   const signature = signDial(privateKey, unsignedDial('p1', 0), DIAL);
   assert.equal(isSignedDial(signature, publicKey, DIAL), true);
 });
 
-test('whatever is shown as a signature is refused without an error', () => {
+test('arbitrary signature bytes are rejected without throwing', () => {
   const bytes = fc.uint8Array({ maxLength: 100 }).map((each) => Buffer.from(each));
   const shown = fc.record({
     entry: fc.string(),
@@ -49,7 +49,7 @@ test('whatever is shown as a signature is refused without an error', () => {
   fc.assert(fc.property(shown, (signature) => !isSignedDial(signature, publicKey, DIAL)));
 });
 
-test("a user's certificate asks for dials, and no other one", async () => {
+test('only a user certificate can sign dials', async () => {
   const authority = new CertificateIssuer({ domain: DOMAIN, root: await makeRoot(DOMAIN) });
   const alice = await authority.issue({ kind: 'user', user: 'alice' }, HOUR_MS);
   const asked = askForDial({ ...alice, key: alice.key.reveal() }, DOMAIN, 'p1', DIAL);
@@ -59,5 +59,5 @@ test("a user's certificate asks for dials, and no other one", async () => {
   const proxy = await authority.issue({ kind: 'proxy', proxy: 'p1' }, HOUR_MS);
   const refused = askForDial({ ...proxy, key: proxy.key.reveal() }, DOMAIN, 'p1', DIAL);
   assert.ok(typeof refused === 'string');
-  assert.match(refused, /not of a user/);
+  assert.match(refused, /expected a user certificate/);
 });

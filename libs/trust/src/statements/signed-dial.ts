@@ -104,7 +104,7 @@ function readSigner(own: TlsMaterial, domain: string): Signer | string {
   const uris = readOwnUris(own.cert);
   const identity = 'kind' in uris ? uris : parseIdentity(uris, domain);
   if (identity.kind === 'problem') return identity.detail;
-  if (identity.kind !== 'user') return `the certificate is that of a ${identity.kind}, not of a user`;
+  if (identity.kind !== 'user') return `expected a user certificate, but its identity type is ${identity.kind}`;
   const key = createPrivateKey(own.key);
   if (key.asymmetricKeyDetails?.namedCurve !== 'prime256v1') return "the certificate's key is not ECDSA P-256";
   return { domain, user: identity.user, key, certificates: [...derOfPem(own.cert)] };

@@ -68,7 +68,7 @@ before(async () => {
   trust = authority.ca;
 });
 
-describe('what a registry signs', () => {
+describe('a signed statement', () => {
   it('verifies: a session', async () => {
     const verdict = await verifier().session(signerOf(authority).session(SESSION, 10 * MINUTE_MS));
     assert.ok(verdict.kind === 'verified');
@@ -94,7 +94,7 @@ describe('what a registry signs', () => {
     assert.deepEqual(verdict.kind === 'verified' && verdict.content, statement);
   });
 
-  it('is told apart by kind', async () => {
+  it('is not accepted as another kind', async () => {
     const membership = signerOf(authority).membership({ revision: 2n, sha256: membershipDigest('') }, HOUR_MS);
     assert.match(await refusalOf(membership), /not a xylem-session\+jwt/);
     const session = signerOf(authority).session(SESSION, MINUTE_MS);
@@ -103,8 +103,8 @@ describe('what a registry signs', () => {
   });
 });
 
-describe('a statement is refused', () => {
-  it('when it is none, or too long', async () => {
+describe('a statement is rejected', () => {
+  it('when it is malformed or too long', async () => {
     for (const text of ['', 'x', '..', 'a.b.c', '\0', `${'a'.repeat(130_000)}.b.c`]) {
       assert.notEqual(await refusalOf(text), 'verified');
     }
@@ -112,12 +112,12 @@ describe('a statement is refused', () => {
 
   it('when no trusted root signed it', async () => {
     const other = new CertificateIssuer({ domain: DOMAIN, root: await makeRoot(DOMAIN) });
-    assert.match(await refusalOf(signerOf(other).session(SESSION, 30_000)), /not signed by a root that is trusted/);
+    assert.match(await refusalOf(signerOf(other).session(SESSION, 30_000)), /not signed by a trusted root CA/);
     const { privateKey } = generateKeyPairSync('ec', { namedCurve: 'P-256' });
-    assert.match(await refusalOf(await forged({}, {}, privateKey)), /not signed by a root that is trusted/);
+    assert.match(await refusalOf(await forged({}, {}, privateKey)), /not signed by a trusted root CA/);
   });
 
-  it('as soon as its root is trusted no more, though it was verified before', async () => {
+  it('as soon as its root becomes untrusted, even if it was verified before', async () => {
     const text = signerOf(authority).membership({ revision: 2n, sha256: membershipDigest('') }, HOUR_MS);
     const using = verifier();
     assert.equal((await using.membership(text)).kind, 'verified');
@@ -141,7 +141,7 @@ describe('a statement is refused', () => {
       assert.notEqual(await refusalOf(changed.join('.'), using), 'verified');
   });
 
-  it('when its header says more or other than it has to', async () => {
+  it('when its header has extra or incorrect fields', async () => {
     for (const header of [
       { kid: 'x' },
       { jwk: {} },
@@ -193,7 +193,7 @@ describe('a statement is refused', () => {
     assert.match(await refusalOf(await forged({}, { ...good, exp: iat })), /lifetime/);
   });
 
-  it('before and after its time, with a minute of grace for clocks', async () => {
+  it('outside its validity period, allowing one minute of clock skew', async () => {
     const text = signerOf(authority).session(SESSION, 30_000);
     const at = nowMs;
     for (const [shiftMs, expected] of [
@@ -209,15 +209,15 @@ describe('a statement is refused', () => {
   });
 });
 
-it('a signer makes no statement that nobody would take', async () => {
+it('a signer refuses to create a statement that verifiers would reject', async () => {
   const signer = signerOf(authority);
   for (const lifetimeMs of [0, -1, Number.NaN, 15 * MINUTE_MS + 1])
     assert.throws(() => signer.session(SESSION, lifetimeMs), StatementError);
 });
 
-it('a signer takes up the next root', async () => {
+it('a signer switches to the next root', async () => {
   let current = authority;
   const signer = new StatementSigner({ issuer: () => current, now });
   current = new CertificateIssuer({ domain: DOMAIN, root: await makeRoot(DOMAIN) });
-  assert.match(await refusalOf(signer.session(SESSION, 30_000)), /not signed by a root that is trusted/);
+  assert.match(await refusalOf(signer.session(SESSION, 30_000)), /not signed by a trusted root CA/);
 });

@@ -124,9 +124,9 @@ export class StatementVerifier {
   }
 
   async #verify<Content>(kind: Kind<Content>, text: string): Promise<VerifiedStatement<Content> | RefusedStatement> {
-    if (text === '') return refused('there is none');
+    if (text === '') return refused('it is missing');
     if (text.length > MAX_STATEMENT_CHARACTERS) {
-      return refused(`its ${text.length} characters are more than ${MAX_STATEMENT_CHARACTERS}`);
+      return refused(`it is too long (${text.length} characters; the limit is ${MAX_STATEMENT_CHARACTERS})`);
     }
     const trust = this.#options.trust();
     const known = kind.repeated?.get(text);
@@ -157,7 +157,7 @@ function signed<Content>(
   keysFor: SigningKeys,
   parse: (claims: unknown) => Parsed<Content> | undefined,
 ): Parsed<Content> | string {
-  if (!COMPACT_JWS.test(text)) return 'it is no compact JWS';
+  if (!COMPACT_JWS.test(text)) return 'it is not a compact JWS';
   const { data } = header.safeParse(jsonOf(text.slice(0, text.indexOf('.'))));
   if (data === undefined) return BAD_HEADER;
   if (data.typ !== type) return `it is not a ${type}`;
@@ -166,8 +166,8 @@ function signed<Content>(
   const keys = keysFor(data.x5c?.[0]);
   if (typeof keys === 'string') return keys;
   const isGood = keys.some((key) => verify('sha256', shown, { key, dsaEncoding: 'ieee-p1363' }, signature));
-  if (!isGood) return 'it is not signed by a root that is trusted';
-  return parse(jsonOf(text.slice(text.indexOf('.') + 1, end))) ?? 'its claims are not what they have to be';
+  if (!isGood) return 'it is not signed by a trusted root CA';
+  return parse(jsonOf(text.slice(text.indexOf('.') + 1, end))) ?? 'its claims are invalid';
 }
 
 /** Decodes base64url JSON. Returns undefined if it is malformed. */
@@ -185,7 +185,7 @@ function flawOf({ iat, exp }: Frame, maxLifetimeMs: number, nowMs: number): Refu
   if (aheadMs > CLOCK_TOLERANCE_MS)
     return untimely(`it was issued ${seconds(aheadMs)} s in the future; check both clocks`);
   if (exp <= iat || (exp - iat) * MS_PER_SECOND > maxLifetimeMs)
-    return refused('it claims a lifetime that none may have');
+    return refused('its lifetime is outside the allowed range');
   const lateMs = nowMs - exp * MS_PER_SECOND;
   return lateMs > CLOCK_TOLERANCE_MS
     ? untimely(`it expired ${seconds(lateMs)} s ago; check the clocks if it is new`)

@@ -191,7 +191,10 @@ function keep(
 ): StoredLogin {
   const identity = checkedGrant(answer, made, domain);
   const isAsked = identity.kind === 'user' && (proof.kind === 'idToken' || identity.user === proof.user);
-  if (!isAsked) throw new EnrolmentError(`the registry gave a certificate for ${answer.identity}`, { stage: 'http' });
+  if (!isAsked)
+    throw new EnrolmentError(`the registry issued a certificate for an unexpected identity: ${answer.identity}`, {
+      stage: 'http',
+    });
   const stored = keepGranted(directory, addresses, answer, made);
   writeKeyFile(join(directory, ACCESS_TOKEN_FILE), `${answer.accessToken}\n`);
   return { ...stored, user: identity.user, accessTokenNotAfterMs: answer.accessTokenNotAfterMs };

@@ -61,7 +61,7 @@ export class SignOn {
     const { authorizationCodeGrant } = await import('openid-client');
     const checks = { ...this.#checks, idTokenExpected: true };
     const { id_token: idToken } = await authorizationCodeGrant(this.#config, returned, checks);
-    if (idToken === undefined) throw new Error('no ID token came');
+    if (idToken === undefined) throw new Error('the identity provider returned no ID token');
     return new Secret(idToken);
   }
 }
