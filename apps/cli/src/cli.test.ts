@@ -273,22 +273,22 @@ describe('xylem', LIMIT, () => {
       [
         [...joining, `127.0.0.1:${talks}`],
         token,
-        /the server speaks no TLS; is the port right\?; agents and users come to port 7200/,
+        /the server speaks no TLS; is the port right\?; agents and users connect to port 7200/,
       ],
       [
         [...joining, `127.0.0.1:${closes}`],
         token,
-        /the server closed the connection; a root proxy does that while it reaches no registry/,
+        /the server closed the connection; this happens when the root proxy cannot reach a registry/,
       ],
       [
         [...joining, proxy.address],
         token,
-        /another service answers there; is the port right\?; agents and users come to port 7200/,
+        /another service answers there; is the port right\?; agents and users connect to port 7200/,
       ],
       [
         ['login', '--user', 'ann', '--root', proxy.address],
         '',
-        /another service answers there; is the port right\?; agents and users come to port 7200/,
+        /another service answers there; is the port right\?; agents and users connect to port 7200/,
       ],
     ] as const;
     for (const [args, input, words] of cases) {
@@ -327,8 +327,8 @@ describe('xylem', LIMIT, () => {
 
   it('refuses addresses, flags and settings that are wrong, with status 2 and the remedy', async () => {
     const cases = [
-      [['connect', 'web'], /^xylem: "web" is no name of a node; write <node>\.<leaf>, such as web\.berlin\n$/],
-      [['connect', 'web.berlin:0'], /is not a port: 1 to 65535/],
+      [['connect', 'web'], /^xylem: invalid node address "web"; write <node>\.<site>, such as web\.berlin\n$/],
+      [['connect', 'web.berlin:0'], /invalid port "0": must be a number from 1 to 65535/],
       [['statsu'], /^xylem: unknown command 'statsu'\n\(Did you mean status\?\)\n+Try: xylem --help\n$/],
       [['scp', 'report.pdf', 'web.berlin'], /a colon ends the name of a node: xylem scp report\.pdf web\.berlin:/],
       [['status', '--josn'], /unknown option '--josn'/],

@@ -148,9 +148,9 @@ describe('tokens, joining and identities', LIMIT, () => {
     const line = await token('--role', 'proxy');
     const foreign = await joinProxy('p3', line.replace(/\.[\w-]{43}\//, `.${'A'.repeat(43)}/`));
     assert.equal(foreign.status, 69);
-    assert.match(foreign.err, /another root certificate than the one that the token pins; make a new token/);
+    assert.match(foreign.err, /root certificate does not match the pin in the join token; create a new token/);
     const domain = await joinProxy('p3', line.replace('\n', '/other.internal\n'));
-    assert.match(domain.err, /no registry of other\.internal/);
+    assert.match(domain.err, /not a registry of other\.internal/);
     const away = await joinProxy('p3', line.replace(/@.*/, '@127.0.0.1:1'));
     assert.deepEqual(
       [away.status, away.err],

@@ -91,7 +91,7 @@ describe('users, the policy and logins', LIMIT, () => {
     const wrong = await administer('policy', 'set', file('wrong.yaml', 'rules:\n  - {name: a, nodes: [x.y]}\n'));
     assert.equal(wrong.status, 2);
     assert.match(wrong.err, /line 2, column 5: rules\[1\]: the key "leaves" is missing; add it/);
-    assert.match(wrong.err, /"x\.y" names a leaf cluster/);
+    assert.match(wrong.err, /"x\.y" includes a site name/);
     const checked = await administer('policy', 'set', '--check', file('policy.yaml', POLICY));
     assert.match(
       checked.out,
@@ -112,7 +112,7 @@ describe('users, the policy and logins', LIMIT, () => {
     assert.equal(stale.status, 1);
     assert.match(stale.err, /version 1 is not in force any more, version 2 is; get it, and change that/);
     file('changed.yaml', readFileSync(changed, 'utf8').replace('leaves:', 'leaf:'));
-    assert.match((await administer('policy', 'set', changed)).err, /line 6, column 5: rules\[1\]: "leaf" is not known/);
+    assert.match((await administer('policy', 'set', changed)).err, /line 6, column 5: rules\[1\]: unknown key "leaf"/);
     file('changed.yaml', readFileSync(changed, 'utf8').replace('leaf:', 'leaves:'));
     assert.match((await administer('policy', 'set', changed)).out, /version 3/);
     assert.match((await administer('policy', 'set', '--expect', '3', join(folder, 'policy.yaml'))).out, /version 4/);
@@ -147,7 +147,7 @@ describe('users, the policy and logins', LIMIT, () => {
       'correct horse\n',
     );
     assert.equal(other.status, 69);
-    assert.match(other.err, /another root certificate/);
+    assert.match(other.err, /root certificate does not match the given pin/);
     const wrong = await xylem([...login, '--password-file', '-', '--pin', pin], 'wrong horse\n');
     assert.equal(wrong.status, 77);
     assert.match(wrong.err, /user name or password is wrong/);

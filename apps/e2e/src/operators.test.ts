@@ -153,7 +153,7 @@ describe('mistakes', () => {
     cpSync(own, open, { recursive: true, verbatimSymlinks: true });
     chmodSync(join(open, 'current', 'key.pem'), 0o644);
     for (const [changes, words] of [
-      [{ id: 'p9' }, /p1 holds the certificate of proxy p1, the configuration says proxy p9; correct/],
+      [{ id: 'p9' }, /p1 holds the certificate of proxy p1, but the configuration specifies proxy p9; correct/],
       [
         { identity: { dir: open } },
         /key\.pem: private key is accessible to other users \(mode 0644\)\. Run: chmod 600/,

@@ -66,7 +66,7 @@ describe('curl', () => {
     ['an unknown node', 'http://nobody.berlin/', 404, 'no-such-node', /nobody/],
     ['an unknown port', 'http://web.berlin:82/', 404, 'no-such-node', /82/],
     ['a node that refuses', `http://web.berlin:${CLOSED_PORT}/`, 502, 'refused', /no program listens on this port/],
-    ['an address without a leaf cluster', 'http://berlin/', 400, 'invalid', /write <node>\.<leaf>:<port>/],
+    ['an address without a leaf cluster', 'http://berlin/', 400, 'invalid', /write <node>\.<site>:<port>/],
     ['a name that no node can have', 'http://web_1.berlin/', 400, 'invalid', /holds "_"/],
   ] as const) {
     test(`is told of ${what}: ${status} ${outcome}, and why in one line`, async () => {

@@ -190,7 +190,7 @@ describe('an agent attaching', { timeout: 30_000 }, () => {
   test('refuses to start with the certificate of another agent', async () => {
     await assert.rejects(
       startTestAgent({ identity, rootPort: root.port, changes: { agent: 'a2' } }),
-      /holds the certificate of agent berlin\/a1, the configuration says agent berlin\/a2/,
+      /holds the certificate of agent berlin\/a1, but the configuration specifies agent berlin\/a2/,
     );
   });
 

@@ -226,7 +226,7 @@ describe('a login with a password', () => {
     assert.equal(userPinOf(trust), bench.pin);
     assert.deepEqual(await waysToLogIn(addresses(bench), DOMAIN, trust), { password: true });
     const other = `sha256:${'0'.repeat(64)}`;
-    await assert.rejects(trustByPin(addresses(bench), DOMAIN, other), /another root certificate/);
+    await assert.rejects(trustByPin(addresses(bench), DOMAIN, other), /root certificate does not match the given pin/);
   });
 });
 

@@ -52,5 +52,5 @@ test('the host key is told before the server speaks, and a connection without on
 
   const other = await open(Buffer.from('\0\0\0\x07rubbishSSH-2.0')).connection.closed;
   assert.deepEqual([other.kind, other.reason], ['reset', 'denied']);
-  assert.match(other.detail, /^the host key is not vouched for/);
+  assert.match(other.detail, /^cannot verify the host key/);
 });

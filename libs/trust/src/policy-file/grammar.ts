@@ -132,7 +132,7 @@ export function placeText(place: Place): string {
 export function parseHostName(text: string): Parsed<string> {
   return HOST_NAME.test(lowerCase(text))
     ? good(lowerCase(text))
-    : bad(`invalid host name ${quoted(text)}; write one without a port, such as grafana.apps.example`);
+    : bad(`${quoted(text)} is no host name; write one without a port, such as grafana.apps.example`);
 }
 
 /** Parses an app's target, such as `grafana.berlin:3000`. */
