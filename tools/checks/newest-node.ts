@@ -10,7 +10,7 @@ import { runCommand } from './command.ts';
 const TELLING_TESTS = [
   '--test-name-pattern=certificate|half-close',
   'libs/grpc/src/server.test.ts',
-  'apps/root-proxy/src/front-door/server.test.ts',
+  'apps/root-proxy/src/http/server.test.ts',
   'apps/leaf-agent/src/dial.test.ts',
 ];
 /** One try: a registry that does not answer must not hold up whoever works offline. */

@@ -1,7 +1,10 @@
 import type { RootTunnelStatus } from '@xylem/control';
 import { METRIC } from '@xylem/service';
 import type { Metrics } from '@xylem/service';
-import type { Parts } from './parts.ts';
+import type { Dials } from './routing/router.ts';
+import type { Link } from './registry/link.ts';
+import type { Relays } from './peers/relays.ts';
+import type { TunnelPlane } from './tunnels/tunnel-server.ts';
 
 const MS_PER_SECOND = 1_000;
 const TUNNEL_STATES: readonly RootTunnelStatus['state'][] = [
@@ -12,14 +15,20 @@ const TUNNEL_STATES: readonly RootTunnelStatus['state'][] = [
   'draining',
 ];
 
+interface GaugeSources {
+  readonly plane: TunnelPlane;
+  readonly dials: Dials;
+  readonly link: Link;
+  readonly relays: Relays;
+}
+
 interface TunnelCount {
   readonly labels: { readonly leaf?: string; readonly state: string };
   value: number;
 }
 
 /** Registers the metrics that are read from the root proxy's state at each scrape. */
-export function observeState(metrics: Metrics, parts: Pick<Parts, 'plane' | 'dials' | 'link' | 'relays'>): void {
-  const { plane, dials, link, relays } = parts;
+export function observeState(metrics: Metrics, { plane, dials, link, relays }: GaugeSources): void {
   metrics.observe(METRIC.tunnels, () => withEmptyStates(countTunnels(plane.status().tunnels)));
   // No series without a leaf label and none at 0: `max by (leaf) (xylem_claims) == 0` means that a site has no agent.
   metrics.observe(METRIC.claims, () =>

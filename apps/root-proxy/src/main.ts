@@ -1,6 +1,6 @@
 import { isCredentialProblem } from '@xylem/trust/pki';
 import { runService } from '@xylem/service';
-import { start } from './compose.ts';
+import { start } from './app.ts';
 import { readConfig } from './config.ts';
 
 /** For leaving the registry and for last messages, beyond the drain deadline. */

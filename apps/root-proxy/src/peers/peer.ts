@@ -7,8 +7,8 @@ import type { TlsSource } from '@xylem/trust/pki';
 import { health, MAX_ANSWER_BYTES } from '@xylem/wire';
 import { PeerService } from '@xylem/wire/peer';
 import type { access } from '@xylem/wire/access';
-import type { Journal } from '../journal.ts';
-import type { Revoked } from '../security/revoked.ts';
+import type { Journal } from '../telemetry/recorder.ts';
+import type { Revoked } from '../auth/revocation-checker.ts';
 
 /** Where another root proxy's peer service is. */
 export interface PeerAddress {

@@ -6,12 +6,12 @@ import type { Server, Socket } from 'node:net';
 import { duplexPair } from 'node:stream';
 import { test } from 'node:test';
 import type { TestContext } from 'node:test';
-import type { OpenConnection } from '../dials/open.ts';
 import { Connection, Lane, LastingSide } from '@xylem/connection';
 import type { Side, SideListener } from '@xylem/connection';
 import { freeAddress } from '@xylem/testkit';
-import type { DialOrder } from '../dials/types.ts';
+import type { DialOrder } from '../routing/types.ts';
 import { PublishedPorts } from './ports.ts';
+import type { OpenConnection } from '../routing/router.ts';
 
 /** A node that says everything back. */
 class Echo implements Side {

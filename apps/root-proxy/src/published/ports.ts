@@ -5,12 +5,12 @@ import type { Side } from '@xylem/connection';
 import { formatHostPort } from '@xylem/net';
 import { addressGroup } from '@xylem/service';
 import { publishedLogin } from '@xylem/trust/tokens';
-import type { Dials } from '../dials/dials.ts';
-import { NotConnectedError, openConnection } from '../dials/within.ts';
-import type { PublishedDial } from '../security/policy-gate.ts';
-import type { Sessions } from '../security/sessions.ts';
-import { Port } from '../sockets/port.ts';
-import type { PortOptions } from '../sockets/port.ts';
+import type { Dials } from '../routing/router.ts';
+import { NotConnectedError, openConnection } from '../routing/in-process.ts';
+import type { PublishedDial } from '../auth/authorizer.ts';
+import type { Sessions } from '../auth/token-sessions.ts';
+import { Port } from '../net/tcp-listener.ts';
+import type { PortOptions } from '../net/tcp-listener.ts';
 
 export interface PublishedPortsParts {
   /** Address of this machine that the ports are opened at. */

@@ -5,15 +5,7 @@ import { messageOf } from '@xylem/base';
 import type { KeptRecording } from '@xylem/web';
 import * as z from 'zod';
 import { Recording } from './recording.ts';
-
-/** What is said of a recorded shell. */
-export interface RecordedShell {
-  readonly user: string;
-  /** The user's name on the node. */
-  readonly login: string;
-  /** `web.berlin:22` */
-  readonly address: string;
-}
+import type { RecordedShell } from '../telemetry/events.ts';
 
 /** Of a terminal, in characters. */
 export interface Size {

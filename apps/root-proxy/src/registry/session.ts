@@ -6,7 +6,7 @@ import type { MessageStream } from '@xylem/grpc';
 import type { TlsSource } from '@xylem/trust/pki';
 import { RegistryService } from '@xylem/wire/registry';
 import type { registry as wire } from '@xylem/wire/registry';
-import type { Journal } from '../journal.ts';
+import type { Journal } from '../telemetry/recorder.ts';
 
 /** A whole view of a large deployment has to fit into one message. */
 const MAX_MESSAGE_BYTES = 16 * 1_024 * 1_024;

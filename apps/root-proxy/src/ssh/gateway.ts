@@ -1,27 +1,18 @@
 import { sshString } from '@xylem/trust/pki';
-import type { AuditLog } from '@xylem/trust/audit';
 import { messageOf, Gate } from '@xylem/base';
 import { RegistryService } from '@xylem/wire/registry';
 import type { KexAlgorithm } from 'ssh2';
-import type { Link } from '../registry/link.ts';
-import type { Sessions } from '../security/sessions.ts';
-import { CLIENT_TIMEOUT_MS } from '../sockets/client-timeout.ts';
-import { hostOf, isLoopback } from '../sockets/listen.ts';
-import type { Arrival } from '../sockets/port.ts';
-import type { SignIn } from '../web/sign-in.ts';
-import { Guest } from './guest.ts';
-import type { NodeSsh } from './node-ssh.ts';
+import { CLIENT_TIMEOUT_MS } from '../net/client-timeout.ts';
+import { hostOf, isLoopback } from '../net/listen.ts';
+import type { Arrival } from '../net/tcp-listener.ts';
+import { Guest } from './client-connection.ts';
+import type { GuestParts } from './client-connection.ts';
 import { limitPeer, NO_COMPRESSION } from './limits.ts';
 
-export interface SshGatewayParts {
+export interface SshGatewayParts extends Pick<GuestParts, 'link' | 'sessions' | 'signIn' | 'nodes' | 'audit'> {
   readonly proxy: string;
-  readonly link: Pick<Link, 'unary'>;
-  readonly sessions: Pick<Sessions, 'enter'>;
-  readonly signIn: Pick<SignIn, 'withLink'>;
-  readonly nodes: NodeSsh;
   /** `limits.clientTimeoutMs` */
   readonly clientTimeoutMs?: number | undefined;
-  readonly audit: Pick<AuditLog, 'record'>;
   readonly refused: (source: string, cause: 'unreachable', detail: string) => void;
 }
 

@@ -4,16 +4,15 @@ import type { Target } from '@xylem/base';
 import type { AuditLog } from '@xylem/trust/audit';
 import type { carry } from '@xylem/wire';
 import type { Client, NextAuthHandler, ParsedKey } from 'ssh2';
-import type { Dials } from '../dials/dials.ts';
-import type { OpenConnection } from '../dials/open.ts';
-import { openConnection, streamOf } from '../dials/within.ts';
+import type { Dials, OpenConnection } from '../routing/router.ts';
+import { openConnection, streamOf } from '../routing/in-process.ts';
 import type { Recording } from '../recordings/recording.ts';
 import type { Recordings, Size } from '../recordings/recordings.ts';
-import type { PolicyGate } from '../security/policy-gate.ts';
-import type { SshLogin, SshLogins } from '../security/ssh-logins.ts';
-import type { Visitor } from '../web/site.ts';
+import type { PolicyGate } from '../auth/authorizer.ts';
+import type { SshLogin, SshLogins } from '../auth/ssh-credentials.ts';
 import { certifiedKey } from './certificate.ts';
 import { limitPeer, NO_COMPRESSION } from './limits.ts';
+import type { Visitor } from '../auth/principal.ts';
 
 /** A server that leaves three of them unanswered is gone. By then a lost way was sought for its two minutes. */
 const KEEPALIVE_MS = 45_000;

@@ -13,7 +13,7 @@ import { now } from '../clock.ts';
 import { AgentClock } from './agent-clock.ts';
 import { readNodes } from './hello.ts';
 import type { AcceptedHello } from './hello.ts';
-import type { TunnelPlane } from './plane.ts';
+import type { TunnelSummary, TunnelEnd } from '../telemetry/events.ts';
 
 export type ControlStream = MessageStream<wire.AttachResponse, wire.AttachRequest>;
 export type AgentMessage = NonNullable<wire.AttachRequest['kind']>;
@@ -25,14 +25,19 @@ export interface TunnelConnection {
   readonly via: ProxyId | undefined;
 }
 
-/** How a tunnel ended. */
-export interface TunnelEnd {
-  /** A GOODBYE was said, by either side. */
-  readonly graceful: boolean;
-  /** `lost`, `silent`, or why a GOODBYE was said. */
-  readonly cause: string;
-  /** One line for a person. */
-  readonly detail: string;
+/** The callbacks through which a tunnel reports to the server that owns it. */
+export interface TunnelObserver {
+  /** Counts an unsolicited message and returns how long to wait before reading the next one. */
+  restMs(tunnel: Tunnel): number;
+  pinged(roundTripMs: number): void;
+  /** The agent answered a liveness challenge. */
+  alive(tunnel: Tunnel): void;
+  /** The agent announced that it is draining. */
+  leaving(tunnel: Tunnel): void;
+  /** The agent sent an invalid message. The tunnel stays open. */
+  rejected(tunnel: Tunnel, detail: string): void;
+  /** The tunnel closed. No other callback follows. */
+  ended(tunnel: Tunnel, end: TunnelEnd): void;
 }
 
 /** An agent that holds the claim and answers no dials costs one user in this time a wait. */
@@ -47,7 +52,7 @@ export class Tunnel implements PingHost {
   readonly openedAt = now();
   readonly clock: AgentClock;
   readonly #stream: ControlStream;
-  readonly #plane: TunnelPlane;
+  readonly #observer: TunnelObserver;
   readonly #pings: Pings;
   /** The last one that was sent. */
   #ping = { nonce: 0n, sentAt: 0 };
@@ -68,13 +73,13 @@ export class Tunnel implements PingHost {
     hello: AcceptedHello,
     connection: TunnelConnection,
     liveness: LivenessConfig,
-    plane: TunnelPlane,
+    observer: TunnelObserver,
   ) {
     this.#stream = stream;
     this.#hello = hello;
     this.connection = connection;
     this.clock = new AgentClock(hello.clockAheadMs);
-    this.#plane = plane;
+    this.#observer = observer;
     this.#pings = new Pings(new Liveness(liveness, SYSTEM_RANDOM, now()), SYSTEM_CLOCK, this);
   }
 
@@ -85,6 +90,12 @@ export class Tunnel implements PingHost {
 
   get id(): AcceptedHello['tunnel'] {
     return this.hello.tunnel;
+  }
+
+  get summary(): TunnelSummary {
+    const { leaf, agent, software, traceparent } = this.hello;
+    const { id, openedAt, peer, connection } = this;
+    return { id, leaf, agent, software, traceparent, source: peer.address, via: connection.via, openedAt };
   }
 
   /** The agent's name for this tunnel. */
@@ -149,7 +160,7 @@ export class Tunnel implements PingHost {
       this.#receive(next.value.kind);
       const isAnswer = next.value.kind?.$case === 'pong' && this.#unansweredPings > 0;
       if (isAnswer) this.#unansweredPings -= 1;
-      const restMs = isAnswer ? 0 : this.#plane.restMs(this);
+      const restMs = isAnswer ? 0 : this.#observer.restMs(this);
       if (restMs > 0) await pause(restMs);
     }
     if (this.#ended) return;
@@ -161,7 +172,7 @@ export class Tunnel implements PingHost {
   #receive(message: wire.AttachRequest['kind']): void {
     if (message?.$case === 'pong' && message.value.nonce === this.#ping.nonce && this.#unansweredPings > 0) {
       this.#roundTripMs = now() - this.#ping.sentAt;
-      this.#plane.pinged(this.#roundTripMs);
+      this.#observer.pinged(this.#roundTripMs);
     }
     if (message?.$case === 'ping' || message?.$case === 'pong') {
       this.clock.update(message.value.clockMs);
@@ -174,16 +185,16 @@ export class Tunnel implements PingHost {
         return;
       case 'offer': {
         const nodes = readNodes(message.value.nodes);
-        if (typeof nodes === 'string') return this.#plane.rejected(this, nodes);
+        if (typeof nodes === 'string') return this.#observer.rejected(this, nodes);
         this.#hello = { ...this.#hello, nodes };
         return;
       }
       case 'drain':
-        return this.#plane.leaving(this);
+        return this.#observer.leaving(this);
       case 'goodbye':
         return this.#end({ graceful: true, cause: 'goodbye', detail: plainText(message.value.detail) });
       case 'hello':
-        return this.#plane.rejected(this, 'a second hello');
+        return this.#observer.rejected(this, 'a second hello');
       case undefined:
         // A kind of message that a later version knows.
         return;
@@ -199,7 +210,7 @@ export class Tunnel implements PingHost {
   }
 
   challengeAnswered(): void {
-    this.#plane.alive(this);
+    this.#observer.alive(this);
   }
 
   fellSilent(silentMs: number): void {
@@ -219,7 +230,7 @@ export class Tunnel implements PingHost {
     // Whatever the agent does with its end: the descriptors on this side are given back.
     const close = setTimeout(() => this.connection.socket.destroy(), end.graceful ? GOODBYE_GRACE_MS : 0);
     close.unref();
-    this.#plane.ended(this, end);
+    this.#observer.ended(this, end);
   }
 }
 

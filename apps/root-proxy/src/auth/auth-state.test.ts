@@ -1,0 +1,127 @@
+import assert from 'node:assert/strict';
+import { describe, it } from 'node:test';
+import { canonicalPolicy, readPolicy } from '@xylem/trust/policy';
+import type { registry as wire } from '@xylem/wire/registry';
+import { OPEN_POLICY } from '../testing/policies.ts';
+import { eventually } from '../testing/world.ts';
+import { PolicyGate } from './authorizer.ts';
+import { KeptStatements } from './statement-cache.ts';
+
+function told(yaml: string, revision = 1n): wire.Security {
+  const outcome = readPolicy(yaml);
+  assert.ok(outcome.ok);
+  const policy = canonicalPolicy(outcome.policy);
+  return {
+    revision,
+    policyVersion: revision,
+    policy,
+    groups: [],
+    published: [],
+    revocations: [],
+    trust: '',
+    trustGeneration: 0n,
+  };
+}
+
+const DIAL = { user: 'alice', leaf: 'berlin', node: 'web', port: 80 };
+
+describe('the policy gate', () => {
+  it('is shut until a registry has spoken, and keeps what the newest said', () => {
+    const gate = new PolicyGate(() => undefined);
+    assert.match(gate.denial(DIAL) ?? '', /not heard from a registry yet/);
+    assert.equal(gate.update(told(OPEN_POLICY, 5n)), true);
+    assert.equal(gate.denial(DIAL), undefined);
+    assert.equal(gate.update(told('rules: []', 4n)), false, 'older than what is known');
+    assert.equal(gate.denial(DIAL), undefined);
+    assert.equal(gate.update(told(OPEN_POLICY, 6n)), false, 'nothing is new');
+    assert.equal(gate.update(told('rules: []', 7n)), true);
+    assert.notEqual(gate.denial(DIAL), undefined);
+  });
+
+  it('is shut by a policy that it cannot read, and by one that was never set', () => {
+    const problems: string[] = [];
+    const gate = new PolicyGate((detail) => problems.push(detail));
+    gate.update(told(OPEN_POLICY));
+    gate.update({ ...told(OPEN_POLICY, 2n), policy: '{"rules": []} ' });
+    assert.match(gate.denial(DIAL) ?? '', /cannot read the policy/);
+    assert.equal(problems.length, 1);
+    gate.update({ ...told(OPEN_POLICY, 3n), policy: '', policyVersion: 0n });
+    assert.match(gate.denial(DIAL) ?? '', /no rule of the policy allows/);
+  });
+
+  it('lets a dial pass whose port it does not know when there is one that it could be', () => {
+    const gate = new PolicyGate(() => undefined);
+    gate.update(told("rules: [{ name: web, allow: [alice], leaves: [berlin], nodes: ['web:80'] }]"));
+    assert.equal(gate.denial({ ...DIAL, port: 0 }), undefined);
+    assert.notEqual(gate.denial({ ...DIAL, port: 0, node: 'db' }), undefined);
+    gate.update(told("rules: [{ name: web, allow: [alice], leaves: [berlin], nodes: ['*'] }]", 2n));
+    assert.equal(gate.denial({ ...DIAL, port: 0 }), undefined);
+  });
+});
+
+describe('statements that are kept at hand', () => {
+  it('are asked for with the first tunnel, anew after a change, and kept for their time when the tunnels go', async () => {
+    const asked: string[] = [];
+    const standing = new KeptStatements({
+      ask: async (leaf) => {
+        asked.push(leaf);
+        return { statement: `${leaf} ${asked.length}`, validMs: 60_000 };
+      },
+      renewed: () => undefined,
+      onProblem: assert.ifError,
+    });
+    standing.keep('berlin', true);
+    await eventually('the first', () => standing.get('berlin') === 'berlin 1');
+    standing.renewAll();
+    await eventually('another', () => standing.get('berlin') === 'berlin 2');
+    standing.keep('berlin', false);
+    assert.equal(standing.get('berlin'), 'berlin 2');
+    standing.renewAll();
+    assert.deepEqual(asked, ['berlin', 'berlin']);
+    assert.equal(standing.get('tokyo'), undefined);
+    standing.close();
+  });
+
+  it('are asked for a few at a time, and again when a registry is back', async () => {
+    let [running, most, failing] = [0, 0, true];
+    const problems: string[] = [];
+    const standing = new KeptStatements({
+      ask: async (leaf) => {
+        running += 1;
+        most = Math.max(most, running);
+        await new Promise((resolve) => setImmediate(resolve));
+        running -= 1;
+        if (failing) throw new Error('no registry');
+        return { statement: leaf, validMs: 60_000 };
+      },
+      renewed: () => undefined,
+      onProblem: (leaf) => problems.push(leaf),
+    });
+    const leaves = Array.from({ length: 100 }, (_, index) => `leaf-${index}`);
+    for (const leaf of leaves) standing.keep(leaf, true);
+    await eventually('all have failed', () => problems.length === 100);
+    failing = false;
+    standing.fill();
+    await eventually('all are there', () => leaves.every((leaf) => standing.get(leaf) === leaf));
+    assert.equal(most, 8);
+    standing.close();
+  });
+
+  it('are not asked for in a loop when what comes is good for no time at all', async () => {
+    let asked = 0;
+    const standing = new KeptStatements({
+      ask: async (leaf) => {
+        asked += 1;
+        return { statement: leaf, validMs: asked % 2 };
+      },
+      renewed: () => undefined,
+      onProblem: assert.ifError,
+    });
+    standing.keep('berlin', true);
+    await eventually('the first has come', () => asked === 1);
+    await eventually('it is over', () => standing.get('berlin') === undefined);
+    for (let turn = 0; turn < 100; turn += 1) await new Promise((resolve) => setImmediate(resolve));
+    assert.equal(asked, 1);
+    standing.close();
+  });
+});

@@ -1,0 +1,76 @@
+import { status } from '@grpc/grpc-js';
+import { StatusError } from '@xylem/grpc';
+import type { StreamPeer } from '@xylem/connection';
+import { describeIdentity, identityUri, parseIdentity } from '@xylem/trust/pki';
+import type { Identity } from '@xylem/trust/pki';
+import type { Denied } from '../telemetry/events.ts';
+
+/**
+ * Who may call what: each method has exactly one role, and a method without a row cannot be bound. Health and reflection
+ * are served to every peer that passed the TLS handshake.
+ */
+export const ROLE_OF_METHOD = {
+  '/xylem.tunnel.v1.TunnelService/Attach': 'agent',
+  '/xylem.enrolment.v1.RenewalService/Renew': 'agent',
+  '/xylem.peer.v1.PeerService/Describe': 'proxy',
+  '/xylem.peer.v1.PeerService/ListConnections': 'proxy',
+  '/xylem.peer.v1.PeerService/EndConnection': 'proxy',
+  '/xylem.peer.v1.PeerService/SearchAudit': 'proxy',
+  '/xylem.access.v1.AccessService/Dial': 'user',
+  '/xylem.access.v1.AccessService/ListNodes': 'user',
+  '/xylem.access.v1.AccessService/GetStatus': 'user',
+  '/xylem.access.v1.AccessService/ListConnections': 'user',
+  '/xylem.access.v1.AccessService/EndConnection': 'user',
+  '/xylem.access.v1.AccessService/SearchAudit': 'user',
+} as const satisfies Readonly<Record<string, Identity['kind']>>;
+
+export interface Guard {
+  readonly domain: string;
+  readonly denied: (denied: Denied) => void;
+}
+
+export type GuardedMethod = keyof typeof ROLE_OF_METHOD;
+type Caller<Method extends GuardedMethod> = Extract<Identity, { readonly kind: (typeof ROLE_OF_METHOD)[Method] }>;
+
+/**
+ * The identity of the caller, from its verified certificate only. Throws PERMISSION_DENIED for every other role and for
+ * certificates without a name.
+ */
+export function authorise<Method extends GuardedMethod>(
+  method: Method,
+  peer: Pick<StreamPeer, 'uris' | 'address'>,
+  { domain, denied }: Guard,
+): Caller<Method> {
+  const identity = parseIdentity(peer.uris, domain);
+  if (identity.kind !== 'problem' && hasRole(method, identity)) return identity;
+  const detail =
+    identity.kind === 'problem'
+      ? identity.detail
+      : `${describeIdentity(identity)} may not call ${method}: it takes certificates of kind ${ROLE_OF_METHOD[method]} only`;
+  denied({ actor: actorOf(identity, domain), subject: method, source: peer.address, detail });
+  throw new StatusError(status.PERMISSION_DENIED, detail);
+}
+
+export function isAgent({ uris }: Pick<StreamPeer, 'uris'>, domain: string): boolean {
+  return parseIdentity(uris, domain).kind === 'agent';
+}
+
+function hasRole<Method extends GuardedMethod>(method: Method, identity: Identity): identity is Caller<Method> {
+  return identity.kind === ROLE_OF_METHOD[method];
+}
+
+/** The owner of a lane: an agent, a user or a root proxy. */
+export function laneHolder(
+  peer: Pick<StreamPeer, 'uris' | 'address'>,
+  { domain, denied }: Guard,
+): Extract<Identity, { kind: 'agent' | 'user' | 'proxy' }> | { readonly kind: 'problem'; readonly detail: string } {
+  const identity = parseIdentity(peer.uris, domain);
+  if (identity.kind === 'agent' || identity.kind === 'user' || identity.kind === 'proxy') return identity;
+  const detail = identity.kind === 'problem' ? identity.detail : `${describeIdentity(identity)} may not open a lane`;
+  denied({ actor: actorOf(identity, domain), subject: 'lane', source: peer.address, detail });
+  return { kind: 'problem', detail };
+}
+
+function actorOf(identity: ReturnType<typeof parseIdentity>, domain: string): string {
+  return identity.kind === 'problem' ? 'anonymous' : identityUri(identity, domain).slice(`spiffe://${domain}/`.length);
+}

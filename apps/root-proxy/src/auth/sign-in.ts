@@ -1,0 +1,176 @@
+import { randomBytes } from 'node:crypto';
+import { LOGIN_PATH, LOGOUT_PATH, loginNonce, PASSKEY_PATH, SignOn } from '@xylem/trust/tokens';
+import { makePrivateKey, requestedKeyFingerprint, requestFor } from '@xylem/trust/pki';
+import type { WaysIn } from '@xylem/trust/pki';
+import type { registry as wire } from '@xylem/wire/registry';
+import * as z from 'zod';
+import { now } from '../clock.ts';
+import type { Visitor } from './principal.ts';
+import { Refused } from '../net/http-error.ts';
+
+export interface SignInParts {
+  readonly proxy: string;
+  /** Hands a login on to the registry of the session. Rejects with a StatusError without one. */
+  readonly logIn: (request: wire.LogInRequest) => Promise<wire.LogInResponse>;
+}
+
+/** The browser that signs in. */
+export interface Origin {
+  /** Without the port. */
+  readonly address: string;
+  /** What it says of itself. */
+  readonly client: string;
+}
+
+/** A login as a registry gave it. */
+export interface SignedIn {
+  readonly kind: 'signed-in';
+  readonly token: string;
+  readonly notAfterMs: number;
+}
+
+export interface NotSignedIn {
+  readonly kind: 'refused';
+  /** As of HTTP. */
+  readonly status: number;
+  /** For the person who signs in. */
+  readonly detail: string;
+}
+
+/** A single sign-on whose user is at the provider. */
+interface Leaving {
+  readonly signOn: SignOn;
+  readonly salt: string;
+  /** PKCS #10 of a key that is forgotten at once: the access token is all that a browser can use. */
+  readonly request: string;
+}
+
+/** A person opens the link by hand, after having read the terminal. */
+const LINK_MS = 60 * 60_000;
+const PROVIDER_MS = 10 * 60_000;
+const MAX_WAITING = 10_000;
+/** Of one user, or of the strangers in one network: they take no place of others. */
+const MAX_OF_OWNER = 100;
+const OIDC_PATH = `${LOGIN_PATH}/oidc`;
+const SECRET_BYTES = 32;
+
+const granted = z.object({ accessToken: z.string(), accessTokenNotAfterMs: z.number() });
+const refusal = z.object({ error: z.string() });
+
+/** Signs users in at the page, through a registry, or by a link that a program of the user has asked for. Methods reject as `logIn`. */
+export class SignIn {
+  readonly #parts: SignInParts;
+  readonly #links = new Waiting<SignedIn>(LINK_MS);
+  readonly #leaving = new Waiting<Leaving>(PROVIDER_MS);
+
+  constructor(parts: SignInParts) {
+    this.#parts = parts;
+  }
+
+  /** How users may sign in, as a registry says. */
+  async ways(): Promise<WaysIn> {
+    const { body } = await this.#parts.logIn({ path: LOGIN_PATH, body: '', address: '' });
+    return JSON.parse(body) as WaysIn;
+  }
+
+  async withPassword(user: string, password: string, from: Origin): Promise<SignedIn | NotSignedIn> {
+    return this.#logIn(LOGIN_PATH, { user, password, request: newRequest() }, from);
+  }
+
+  /** @param response Of the browser, as WebAuthn has it. */
+  async withPasskey(response: unknown, from: Origin): Promise<SignedIn | NotSignedIn> {
+    return this.#logIn(PASSKEY_PATH, { response, request: newRequest() }, from);
+  }
+
+  /** Where the user signs in at the OpenID provider; undefined where there is none. @param redirect Where the provider sends the browser back to. */
+  async leave(redirect: string, network: string): Promise<string | undefined> {
+    const { oidc: ways } = await this.ways();
+    if (ways === undefined) return undefined;
+    const [request, salt] = [newRequest(), randomBytes(SECRET_BYTES).toString('base64url')];
+    const nonce = loginNonce(await requestedKeyFingerprint(request), salt);
+    const code = randomBytes(SECRET_BYTES).toString('base64url');
+    const signOn = await SignOn.start({ ways, nonce, redirect, state: `${this.#parts.proxy}.${code}` }).catch(() => {
+      throw new Refused(503, 'The OpenID provider does not answer. Sign in another way, or try again later.');
+    });
+    this.#leaving.add(network, code, { signOn, salt, request });
+    return signOn.address;
+  }
+
+  /** @param returned The address that the browser came back with from the OpenID provider. */
+  async comeBack(returned: URL, from: Origin): Promise<SignedIn | NotSignedIn> {
+    const known = this.#leaving.take(codeOf(returned.searchParams.get('state') ?? ''));
+    if (known === undefined) return refused('That took too long, or was done already. Sign in again.');
+    const { signOn, salt, request } = known;
+    const idToken = await signOn.finish(returned).catch(() => undefined);
+    if (idToken === undefined) return refused('The OpenID provider did not sign you in.');
+    return this.#logIn(OIDC_PATH, { idToken: idToken.reveal(), salt, request }, from);
+  }
+
+  /** What a registry keeps of a user. @param path Of enrolment. @param change What is to be done first, as the registry takes it. */
+  async ofUser(path: string, accessToken: string, change: object, address: string): Promise<wire.LogInResponse> {
+    return this.#parts.logIn({ path, body: JSON.stringify({ ...change, accessToken }), address });
+  }
+
+  /** Ends the login everywhere. */
+  async end(accessToken: string, address: string): Promise<void> {
+    await this.#parts.logIn({ path: LOGOUT_PATH, body: JSON.stringify({ accessToken }), address });
+  }
+
+  /** A secret that signs one browser in, once, with this login. It names the root proxy that knows it. */
+  makeLink({ user, token, notAfterMs }: Pick<Visitor, 'user' | 'token' | 'notAfterMs'>): string {
+    const code = randomBytes(24).toString('base64url');
+    this.#links.add(user, code, { kind: 'signed-in', token, notAfterMs });
+    return `${this.#parts.proxy}.${code}`;
+  }
+
+  withLink(link: string): SignedIn | NotSignedIn {
+    const known = this.#links.take(codeOf(link));
+    return known ?? refused('This link has been used, or is too old. Ask for a new one, or sign in.');
+  }
+
+  async #logIn(path: string, proof: object, { address, client }: Origin): Promise<SignedIn | NotSignedIn> {
+    const { status, body } = await this.#parts.logIn({ path, body: JSON.stringify({ ...proof, client }), address });
+    const answer: unknown = JSON.parse(body);
+    if (status !== 200) return { kind: 'refused', status, detail: refusal.parse(answer).error };
+    const { accessToken, accessTokenNotAfterMs } = granted.parse(answer);
+    return { kind: 'signed-in', token: accessToken, notAfterMs: accessTokenNotAfterMs };
+  }
+}
+
+/** What waits for somebody who shows its code, once. */
+class Waiting<Value> {
+  readonly #lifetimeMs: number;
+  /** The oldest first. */
+  readonly #values = new Map<string, { readonly owner: string; readonly value: Value; readonly until: number }>();
+
+  constructor(lifetimeMs: number) {
+    this.#lifetimeMs = lifetimeMs;
+  }
+
+  add(owner: string, code: string, value: Value): void {
+    for (const [other, { until }] of this.#values)
+      if (until < now() || this.#values.size >= MAX_WAITING) this.#values.delete(other);
+    const own = [...this.#values].filter(([, known]) => known.owner === owner);
+    if (own.length >= MAX_OF_OWNER) this.#values.delete(own[0]?.[0] ?? '');
+    this.#values.set(code, { owner, value, until: now() + this.#lifetimeMs });
+  }
+
+  take(code: string): Value | undefined {
+    const known = this.#values.get(code);
+    this.#values.delete(code);
+    return known !== undefined && known.until >= now() ? known.value : undefined;
+  }
+}
+
+function newRequest(): string {
+  return requestFor(makePrivateKey()).request;
+}
+
+/** Behind the name of the root proxy that knows it. */
+function codeOf(text: string): string {
+  return text.slice(text.indexOf('.') + 1);
+}
+
+function refused(detail: string): NotSignedIn {
+  return { kind: 'refused', status: 401, detail };
+}

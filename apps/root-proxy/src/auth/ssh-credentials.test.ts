@@ -1,0 +1,56 @@
+import assert from 'node:assert/strict';
+import { createPublicKey } from 'node:crypto';
+import { once } from 'node:events';
+import { duplexPair } from 'node:stream';
+import { test } from 'node:test';
+import { Connection, SocketSide } from '@xylem/connection';
+import { SshNodeAuthority, CertificateIssuer, makeRoot, signHostKey } from '@xylem/trust/pki';
+import { SshLogins } from './ssh-credentials.ts';
+
+const DOMAIN = 'xylem.internal';
+const TARGET = { leaf: 'berlin', node: 'web', port: 22 };
+const HOST_KEY = Buffer.from('a host key');
+
+test('a login has a key of its own, and the certificate of a registry for it', async () => {
+  const keys: Buffer[] = [];
+  const logins = new SshLogins({
+    domain: DOMAIN,
+    trust: () => '',
+    ask: async ({ key, target }) => {
+      assert.deepEqual(target, TARGET);
+      keys.push(key);
+      const grant = { user: 'alice', logins: ['alice'], notBeforeMs: 0, notAfterMs: 1_000 };
+      const publicKey = createPublicKey({ key, format: 'der', type: 'spki' });
+      const certificate = new SshNodeAuthority(Buffer.alloc(32), 'web.berlin').certify({ ...grant, key: publicKey });
+      return { certificate, logins: ['alice'], denial: '' };
+    },
+  });
+  const { key, certificate } = await logins.login('token', TARGET);
+  assert.deepEqual(createPublicKey(key).export({ type: 'spki', format: 'der' }), keys[0]);
+  assert.match(certificate.toString('latin1', 4), /^ecdsa-sha2-nistp256-cert-v01@openssh\.com/);
+});
+
+test('the host key is told before the server speaks, and a connection without one is reset', async () => {
+  const authority = new CertificateIssuer({ domain: DOMAIN, root: await makeRoot(DOMAIN) });
+  const { ca, cert, key } = await authority.issue({ kind: 'agent', leaf: 'berlin', agent: 'a1' }, 60_000);
+  const logins = new SshLogins({ domain: DOMAIN, trust: () => ca, ask: () => Promise.reject(new Error('not asked')) });
+  const signature = { entry: 'p1', port: 22, signedAtMs: 0n, nonce: Buffer.alloc(16), signature: Buffer.alloc(0) };
+  const open = (first: Buffer) => {
+    const [[user, ssh], [node, server]] = [duplexPair(), duplexPair()];
+    const told: string[] = [];
+    const take = (hostKey: Buffer): void => void told.push(hostKey.toString());
+    const nodeSide = logins.server(new SocketSide(node), { who: undefined, signature }, TARGET, take);
+    const connection = new Connection(new SocketSide(user), nodeSide);
+    server.write(first);
+    return { ssh, told, connection };
+  };
+  const head = signHostKey({ ca, cert, key: key.reveal() }, HOST_KEY, { ...TARGET, nonce: signature.nonce });
+  const { ssh, told, connection } = open(Buffer.concat([head, Buffer.from('SSH-2.0')]));
+  const [banner] = await once(ssh, 'data');
+  assert.deepEqual([told, String(banner)], [[HOST_KEY.toString()], 'SSH-2.0']);
+  connection.abort('cancelled', 'the test is over');
+
+  const other = await open(Buffer.from('\0\0\0\x07rubbishSSH-2.0')).connection.closed;
+  assert.deepEqual([other.kind, other.reason], ['reset', 'denied']);
+  assert.match(other.detail, /^cannot verify the host key/);
+});

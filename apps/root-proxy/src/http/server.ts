@@ -1,0 +1,310 @@
+import { createServer as createHttpServer } from 'node:http';
+import type { IncomingMessage, Server as HttpServer, ServerResponse } from 'node:http';
+import type { Socket } from 'node:net';
+import type { Duplex } from 'node:stream';
+import { createServer as createTlsServer } from 'node:tls';
+import type { Server as TlsServer, TlsOptions, TLSSocket } from 'node:tls';
+import { Gate } from '@xylem/base';
+import type { Target } from '@xylem/base';
+import { Pacer, STARTS } from '@xylem/connection';
+import type { TlsSource } from '@xylem/trust/pki';
+import { connectionKey, farAddressOf } from '@xylem/net';
+import { groupOf, hostOf, isLoopback } from '../net/listen.ts';
+import { peek } from '../net/peek.ts';
+import type { PeekLimits } from '../net/peek.ts';
+import type { Arrival } from '../net/tcp-listener.ts';
+import type { Site } from './ui/web-ui.ts';
+import { badRequest, ONLY_CONNECT, renderRefusal } from './connect/responses.ts';
+import type { Refusal } from './connect/responses.ts';
+import { endWithLogin, checkConnect, checkRequestLine } from './connect/request.ts';
+import { shownLogin } from './connect/proxy-authorization.ts';
+import type { ShownLogin } from './connect/proxy-authorization.ts';
+import type { PageCertificate } from '../auth/web-certificate.ts';
+import type { FrontDoorRefusal } from '../telemetry/events.ts';
+
+/** One CONNECT request that means exactly one thing. Nothing behind its head has been read. */
+export interface FrontDoorRequest {
+  readonly target: Target;
+  /** What the client speaks through: plain TCP, or TLS. Nothing flows until it is read. */
+  readonly socket: Socket;
+  /** The TCP socket itself, where a reset is made. */
+  readonly rawSocket: Socket;
+  /** host:port of the client. */
+  readonly source: string;
+  /** As the header of that name says. */
+  readonly traceparent: string;
+  readonly login: Exclude<ShownLogin, { readonly kind: 'malformed' }>;
+  /** Ends the connection when what was shown for it has been over for the grace. */
+  readonly endAfter: (notAfterMs: number) => void;
+}
+
+interface FrontDoorOptions {
+  readonly tls: TlsSource;
+  /** What browsers are shown. */
+  readonly certificate: Pick<PageCertificate, 'for'>;
+  /** Takes over the request and its sockets. */
+  readonly onConnect: (request: FrontDoorRequest) => void;
+  readonly onRefused: (source: string, cause: FrontDoorRefusal, detail: string) => void;
+  /** Answers everything but CONNECT. */
+  readonly site: Pick<Site, 'serve' | 'upgrade' | 'close'>;
+  /** To the complete request head, TLS included. Default 10_000. */
+  readonly headTimeoutMs?: number;
+  /** How long a connection may outlive the client's access token. Default 30_000, as everywhere. */
+  readonly graceMs?: number;
+}
+
+/** A client that was refused may take this long to read our answer before the socket goes. */
+const LINGER_MS = 1_000;
+const HEAD_TIMEOUT_MS = 10_000;
+/** Cookies of an app may take half of it. */
+const MAX_HEADER_BYTES = 16 * 1_024;
+const GRACE_MS = 30_000;
+/** Connections of browsers; each page has one or two. */
+const MAX_BROWSERS = 4_096;
+/** Requests of one connection that wait for their answers. Browsers send one after the other, apt ten at once. */
+const MAX_UNANSWERED = 16;
+/** Between two requests of a browser. */
+const KEEP_ALIVE_MS = 30_000;
+
+const HEAD_TOO_LONG: Refusal = {
+  status: 431,
+  outcome: 'invalid',
+  reason: `the request head is longer than ${MAX_HEADER_BYTES} bytes`,
+};
+
+/**
+ * Speaks HTTP/1.1 over TLS and, to loopback clients only, in plaintext: CONNECT for programs, and the page for browsers. Node's own strict
+ * parser reads the head; anything ambiguous is a 400.
+ */
+export class FrontDoorServer {
+  readonly #options: FrontDoorOptions;
+  readonly #tls: TlsServer;
+  readonly #http: HttpServer;
+  readonly #stopRenewing: () => void;
+  /** Clients that have not asked yet, by connection key. */
+  readonly #waiting = new Map<string, WaitingClient>();
+  /** host:port of each client that has asked for the page, by its connection. */
+  readonly #browsers = new WeakMap<Duplex, string>();
+  readonly #places = new Gate(MAX_BROWSERS);
+  readonly #unanswered = new WeakMap<Duplex, number>();
+  readonly #starts = new Pacer(STARTS);
+
+  constructor(options: FrontDoorOptions) {
+    this.#options = options;
+    const SNICallback: TlsOptions['SNICallback'] = (name, use) => use(null, options.certificate.for(name));
+    this.#tls = createTlsServer({ ...this.#tlsOptions(), SNICallback }, (socket) => void this.#awaitRequest(socket));
+    this.#tls.on('tlsClientError', (error, socket) => this.#handshakeFailed(error, socket));
+    this.#http = createHttpServer({
+      maxHeaderSize: MAX_HEADER_BYTES,
+      insecureHTTPParser: false,
+      requireHostHeader: true,
+      keepAliveTimeout: KEEP_ALIVE_MS,
+      headersTimeout: HEAD_TIMEOUT_MS,
+      // Uploads to apps take as long as they take.
+      requestTimeout: 0,
+    });
+    // The server gets its connections by hand. Node begins to end slow requests when it hears this.
+    this.#http.emit('listening');
+    this.#http.on('connect', (request: IncomingMessage, socket: Socket, head: Buffer) =>
+      this.#connect(request, socket, head),
+    );
+    this.#http.on('request', (request: IncomingMessage, response: ServerResponse) => this.#browse(request, response));
+    this.#http.on('upgrade', (request: IncomingMessage, socket: Socket, head: Buffer) => {
+      const source = this.#browserAt(socket);
+      if (source === undefined) socket.destroy();
+      else void options.site.upgrade(request, socket, head, source);
+    });
+    this.#http.on('clientError', (error: NodeJS.ErrnoException, socket: Socket) => this.#malformed(error, socket));
+    this.#stopRenewing = options.tls.onChange(() => this.#tls.setSecureContext(this.#tlsOptions()));
+  }
+
+  /** Takes over a connection whose first bytes were looked at and put back. */
+  accept(arrival: Arrival, protocol: 'tls' | 'plaintext'): void {
+    const settled = (): void => {
+      arrival.leave();
+      this.#waiting.delete(client.key);
+    };
+    const timeoutMs = this.#options.headTimeoutMs ?? HEAD_TIMEOUT_MS;
+    const client = new WaitingClient(arrival, timeoutMs, settled, () => this.#tooSlow(client));
+    this.#waiting.set(client.key, client);
+    if (protocol === 'tls') {
+      this.#tls.emit('connection', client.raw);
+    } else if (client.loopback) {
+      void this.#awaitRequest(client.raw);
+    } else {
+      const reason = 'write https:// in front of this address, also where it is a proxy (curl -x https://...)';
+      this.#turnAway(client, client.raw, 'plaintext', { status: 403, outcome: 'plaintext', reason });
+    }
+  }
+
+  /** Takes over a browser's connection that another root proxy relays: plain HTTP. @param source host:port of the browser. */
+  take(stream: Duplex, source: string): void {
+    stream.on('error', ignore);
+    this.#browsers.set(stream, source);
+    this.#http.emit('connection', stream);
+    stream.resume();
+  }
+
+  /** Closes the clients that have sent no request yet. Connections that were handed over stay. */
+  close(): void {
+    this.#stopRenewing();
+    for (const client of [...this.#waiting.values()]) client.raw.destroy();
+    this.#http.close();
+    this.#options.site.close();
+  }
+
+  #tlsOptions() {
+    const { ca, cert, key } = this.#options.tls.current();
+    return {
+      ca,
+      cert,
+      key,
+      minVersion: 'TLSv1.2',
+      ALPNProtocols: ['http/1.1'],
+    } as const;
+  }
+
+  async #awaitRequest(socket: Socket): Promise<void> {
+    socket.on('error', ignore);
+    const line = await peek(socket, this.#peekLimits(MAX_HEADER_BYTES), checkRequestLine);
+    const client = this.#waiting.get(connectionKey(socket));
+    if (client === undefined || line.kind === 'gone' || line.kind === 'deadline') {
+      socket.destroy();
+    } else if (line.kind === 'seen') {
+      this.#http.emit('connection', socket);
+    } else {
+      const refusal = line.kind === 'too-long' ? HEAD_TOO_LONG : badRequest(line.detail);
+      this.#turnAway(client, socket, 'malformed', refusal);
+    }
+  }
+
+  #peekLimits(maxBytes: number): PeekLimits {
+    return { deadlineMs: this.#options.headTimeoutMs ?? HEAD_TIMEOUT_MS, maxBytes };
+  }
+
+  #connect(request: IncomingMessage, socket: Socket, head: Buffer): void {
+    const client = this.#waiting.get(connectionKey(socket));
+    if (client === undefined) {
+      socket.destroy();
+      return;
+    }
+    const { httpVersion, rawHeaders } = request;
+    const check = checkConnect({ target: request.url ?? '', httpVersion, rawHeaders });
+    if (!check.ok) return this.#turnAway(client, socket, 'malformed', badRequest(check.problem));
+    const login = shownLogin(rawHeaders);
+    if (login.kind === 'malformed') return this.#turnAway(client, socket, 'malformed', badRequest(login.problem));
+    const { raw: rawSocket, source } = client;
+    client.settle();
+    const graceMs = this.#options.graceMs ?? GRACE_MS;
+    const endAfter = (notAfterMs: number): void => endWithLogin(socket, rawSocket, notAfterMs + graceMs);
+    // Bytes that were sent behind the head wait in the socket until the node has answered.
+    if (head.length > 0) socket.unshift(head);
+    const traceparent = String(request.headers['traceparent'] ?? '');
+    this.#options.onConnect({ target: check.target, socket, rawSocket, source, traceparent, login, endAfter });
+  }
+
+  /** A request for a path is for the page. One for a whole URL comes from a program that takes this for another kind of proxy. */
+  #browse(request: IncomingMessage, response: ServerResponse): void {
+    const { socket, url = '' } = request;
+    const client = this.#waiting.get(connectionKey(socket));
+    if (!url.startsWith('/')) {
+      if (client !== undefined) this.#turnAway(client, socket, 'method', ONLY_CONNECT);
+      return;
+    }
+    const source = this.#browserAt(socket);
+    const unanswered = this.#unanswered.get(socket) ?? 0;
+    if (source === undefined || unanswered >= MAX_UNANSWERED) return void socket.destroy();
+    this.#unanswered.set(socket, unanswered + 1);
+    response.once('close', () => this.#unanswered.set(socket, (this.#unanswered.get(socket) ?? 1) - 1));
+    this.#starts.begin(groupOf(source), () => void this.#options.site.serve(request, response, source));
+  }
+
+  /** host:port of a browser, which keeps its connection; undefined for one that was turned away. */
+  #browserAt(socket: Socket): string | undefined {
+    const known = this.#browsers.get(socket);
+    if (known !== undefined) return known;
+    const client = this.#waiting.get(connectionKey(socket));
+    if (client?.settle() !== true) return undefined;
+    this.#browsers.set(socket, client.source);
+    socket.once(
+      'close',
+      this.#places.enter(groupOf(client.source), () => socket.destroy()),
+    );
+    return client.source;
+  }
+
+  #malformed(error: NodeJS.ErrnoException, socket: Socket): void {
+    const client = this.#waiting.get(connectionKey(socket));
+    if (client === undefined || error.code === 'ECONNRESET' || !socket.writable) {
+      socket.destroy();
+      return;
+    }
+    const refusal =
+      error.code === 'HPE_HEADER_OVERFLOW' ? HEAD_TOO_LONG : badRequest('this is not a well-formed request head');
+    this.#turnAway(client, socket, 'malformed', refusal);
+  }
+
+  #tooSlow({ source, raw }: WaitingClient): void {
+    this.#options.onRefused(source, 'deadline', 'no complete request came in time');
+    raw.destroy();
+  }
+
+  #handshakeFailed(error: Error, socket: TLSSocket): void {
+    const source = this.#waiting.get(connectionKey(socket))?.source ?? farAddressOf(socket);
+    this.#options.onRefused(source, 'handshake', error.message);
+    socket.destroy();
+  }
+
+  #turnAway(client: WaitingClient, socket: Socket, cause: FrontDoorRefusal, refusal: Refusal): void {
+    if (!client.settle()) return;
+    this.#options.onRefused(client.source, cause, refusal.reason);
+    answerAndClose(socket, refusal);
+  }
+}
+
+/** Sends the refusal and closes. What the client still sends is thrown away, so that it sees the answer and not a reset. */
+export function answerAndClose(socket: Socket, refusal: Refusal): void {
+  const linger = setTimeout(() => socket.destroy(), LINGER_MS);
+  socket.once('close', () => clearTimeout(linger));
+  socket.end(renderRefusal(refusal));
+  socket.resume();
+}
+
+function ignore(): void {
+  // The socket's end is seen through 'close'.
+}
+
+/** An HTTP client between its arrival and its request. Gives its place back when it has asked, gone, or taken too long. */
+class WaitingClient {
+  readonly raw: Socket;
+  /** host:port of the client. */
+  readonly source: string;
+  readonly loopback: boolean;
+  /** The same for the TCP socket and for the TLS socket on top of it; unique among live connections. */
+  readonly key: string;
+  readonly #settled: () => void;
+  readonly #timer: NodeJS.Timeout;
+  #over = false;
+
+  /** @param onTimeout Called when neither a request nor the end of the socket came within `timeoutMs`. */
+  constructor({ socket, source }: Arrival, timeoutMs: number, settled: () => void, onTimeout: () => void) {
+    this.raw = socket;
+    this.source = source;
+    this.loopback = isLoopback(hostOf(source));
+    this.key = connectionKey(socket);
+    this.#settled = settled;
+    this.#timer = setTimeout(() => {
+      if (this.settle()) onTimeout();
+    }, timeoutMs);
+    socket.once('close', () => this.settle());
+  }
+
+  /** False when that had happened before. */
+  settle(): boolean {
+    if (this.#over) return false;
+    this.#over = true;
+    clearTimeout(this.#timer);
+    this.#settled();
+    return true;
+  }
+}

@@ -1,0 +1,27 @@
+import assert from 'node:assert/strict';
+import { execFile } from 'node:child_process';
+import { once } from 'node:events';
+import { createServer } from 'node:http';
+import type { AddressInfo } from 'node:net';
+import { test } from 'node:test';
+import { promisify } from 'node:util';
+import { answerError } from '../respond.ts';
+import { Program } from './binary-download.ts';
+
+test('a machine gets the program of the root proxy where its users were told, and nowhere else', async (t) => {
+  const program = new Program(import.meta.filename);
+  const server = createServer((request, response) => {
+    program.send(request.url ?? '', response).catch((error: unknown) => {
+      // curl may close the connection as soon as it has everything.
+      if (!response.headersSent) answerError(response, error);
+    });
+  });
+  t.after(() => server.close());
+  await once(server.listen(0, '127.0.0.1'), 'listening');
+  const address = `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
+  const { path = '', sha256 = '' } = (await program.describe()) ?? {};
+  const { stdout } = await promisify(execFile)('sh', ['-c', `curl -fs ${address}${path} | sha256sum`]);
+  assert.equal(stdout.split(' ')[0], sha256);
+  assert.equal((await fetch(`${address}/xylem/guessed`)).status, 404);
+  assert.equal(await new Program(undefined).describe(), null);
+});

@@ -1,0 +1,41 @@
+import { createHash, randomBytes } from 'node:crypto';
+import { createReadStream } from 'node:fs';
+import { stat } from 'node:fs/promises';
+import type { ServerResponse } from 'node:http';
+import { pipeline } from 'node:stream/promises';
+import type { OwnProgram } from '@xylem/web';
+import { answerStream } from '../respond.ts';
+import { Refused } from '../../net/http-error.ts';
+
+/** `xylem` itself, for machines that do not have it yet. */
+export class Program {
+  readonly #file: string | undefined;
+  /** Users hear of it. Strangers do not, so they cannot keep a root proxy busy with so large a file. */
+  readonly #path = `/xylem/${randomBytes(16).toString('base64url')}`;
+  #sha256: Promise<string> | undefined;
+
+  /** @param file The executable; undefined for a root proxy that runs from several files. */
+  constructor(file: string | undefined) {
+    this.#file = file;
+  }
+
+  async describe(): Promise<OwnProgram | null> {
+    if (this.#file === undefined) return null;
+    this.#sha256 ??= sha256Of(this.#file);
+    return { path: this.#path, platform: `${process.platform}-${process.arch}`, sha256: await this.#sha256 };
+  }
+
+  /** Rejects with Refused for any path but its own. */
+  async send(path: string, response: ServerResponse): Promise<void> {
+    if (this.#file === undefined || path !== this.#path) throw new Refused(404, 'There is no such file.');
+    const { size } = await stat(this.#file);
+    const headers = { 'Content-Type': 'application/octet-stream', 'Content-Length': size };
+    await answerStream(response, 200, [createReadStream(this.#file)], headers);
+  }
+}
+
+async function sha256Of(file: string): Promise<string> {
+  const hash = createHash('sha256');
+  await pipeline(createReadStream(file), hash);
+  return hash.digest('hex');
+}

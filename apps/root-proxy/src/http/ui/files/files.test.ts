@@ -1,0 +1,133 @@
+import assert from 'node:assert/strict';
+import { execFileSync } from 'node:child_process';
+import { randomBytes } from 'node:crypto';
+import { once } from 'node:events';
+import { appendFileSync, chmodSync, mkdirSync, readFileSync, statSync, truncateSync, writeFileSync } from 'node:fs';
+import { get } from 'node:http';
+import type { IncomingMessage } from 'node:http';
+import { userInfo } from 'node:os';
+import { join } from 'node:path';
+import { after, before, describe, test } from 'node:test';
+import { startSshd } from '@xylem/testkit';
+import type { SshdProcess } from '@xylem/testkit';
+import type { Listing, UploadState } from '@xylem/web';
+import { AccessService } from '@xylem/wire/access';
+import { Journal } from '../../../telemetry/recorder.ts';
+import { claimedBy, eventually, World } from '../../../testing/world.ts';
+import type { WorldProxy } from '../../../testing/world.ts';
+
+const MEBIBYTE = 1_048_576;
+const POLICY = `rules:
+  - { name: all, allow: [everyone], leaves: ['*'], nodes: ['*'] }
+  - { name: watched, record: [everyone], leaves: ['*'], nodes: ['web:80'] }
+`;
+
+describe('files of a node', { timeout: 60_000 }, () => {
+  let world: World;
+  let sshd: SshdProcess;
+  let proxy: WorldProxy;
+  let folder: string;
+  const headers = (): Record<string, string> => ({ authorization: `Bearer ${world.token('alice')}` });
+  const urlOf = (verb: string, path: string, about: Readonly<Record<string, string>> = {}): string => {
+    const query = new URLSearchParams({ path: join(folder, path), ...about });
+    return `http://127.0.0.1:${proxy.ports.public}/api/files/web.berlin:80/${verb}?${query.toString()}`;
+  };
+
+  before(async () => {
+    [world, sshd] = await Promise.all([World.create(undefined, POLICY), startSshd()]);
+    const key = join(sshd.folder, 'own');
+    execFileSync('ssh-keygen', ['-q', '-t', 'ed25519', '-N', '', '-f', key]);
+    appendFileSync(join(sshd.folder, 'authorized_keys'), readFileSync(`${key}.pub`));
+    folder = join(sshd.folder, 'files');
+    mkdirSync(folder);
+    world.nodes.set('web', Number(sshd.address.split(':')[1]));
+    proxy = await world.proxy('p1');
+    await world.agent('berlin', 'a1');
+    await eventually('the root proxy is claimed', () => claimedBy(proxy, 'a1'));
+    const refused = await fetch(urlOf('list', ''), { headers: headers() });
+    assert.equal(refused.status, 409, 'nobody has logged in');
+    const proof = { kind: 'key', key: readFileSync(key, 'utf8'), passphrase: '' };
+    const body = JSON.stringify({ login: userInfo().username, proof });
+    const answer = await fetch(urlOf('log-in', ''), { method: 'POST', headers: headers(), body });
+    assert.deepEqual(await answer.json(), { kind: 'open', login: userInfo().username });
+  });
+  after(async () => {
+    await world.close();
+    await sshd.dispose();
+  });
+
+  test('arrive in pieces, go on where they stopped, and replace others as a whole', async () => {
+    const content = randomBytes(3 * MEBIBYTE + 5);
+    writeFileSync(join(folder, 'tool'), 'earlier');
+    chmodSync(join(folder, 'tool'), 0o751);
+    const about = { bytes: String(content.length), modified: '1700000000123' };
+    const send = (at: number, piece: Buffer<ArrayBuffer>): Promise<Response> =>
+      fetch(urlOf('upload', 'tool', { ...about, at: String(at) }), { method: 'POST', headers: headers(), body: piece });
+    const state = async (answer: Promise<Response>): Promise<UploadState> =>
+      (await (await answer).json()) as UploadState;
+    const known = (): Promise<UploadState> => state(fetch(urlOf('upload', 'tool', about), { headers: headers() }));
+    assert.deepEqual(await state(send(0, content.subarray(0, MEBIBYTE))), { bytes: MEBIBYTE, isDone: false });
+    assert.equal(readFileSync(join(folder, 'tool'), 'utf8'), 'earlier');
+    assert.equal((await send(7, content.subarray(7))).status, 409);
+    assert.deepEqual(await known(), { bytes: MEBIBYTE, isDone: false });
+    assert.deepEqual(await state(send(MEBIBYTE, content.subarray(MEBIBYTE))), { bytes: content.length, isDone: true });
+    assert.ok(readFileSync(join(folder, 'tool')).equals(content));
+    assert.equal(statSync(join(folder, 'tool')).mode & 0o777, 0o751);
+    assert.equal((await known()).isDone, true);
+    const rest = await fetch(urlOf('file', 'tool'), { headers: { ...headers(), range: `bytes=${MEBIBYTE}-` } });
+    assert.equal(rest.status, 206);
+    assert.ok(Buffer.from(await rest.arrayBuffer()).equals(content.subarray(MEBIBYTE)));
+  });
+
+  test('are written down before they move, and do not move where that has to be and cannot', async (t) => {
+    writeFileSync(join(folder, 'seen'), 'seen');
+    const line = (): Readonly<Record<string, unknown>> | undefined =>
+      proxy.log.findLast((each) => each['kind'] === 'file.downloaded');
+    assert.equal(await (await fetch(urlOf('file', 'seen'), { headers: headers() })).text(), 'seen');
+    assert.deepEqual([line()?.['actor'], line()?.['subject']], ['user/alice', `web.berlin:80${join(folder, 'seen')}`]);
+    t.mock.method(Journal.prototype, 'fileMoved', () => Promise.reject(new Error('a full disk')));
+    assert.equal((await fetch(urlOf('file', 'seen'), { headers: headers() })).status, 503);
+  });
+
+  test('A43: names that would run as markup or write to a terminal are names, and no file is shown as a page', async () => {
+    mkdirSync(join(folder, 'odd'));
+    const names = ['<img src=x onerror=alert(1)>.html', '\u001b[2J\u001b]0;x\u0007', '..\\..\\up', "it's *"];
+    for (const name of names) {
+      writeFileSync(join(folder, 'odd', name), name);
+      const { status, headers: answered } = await fetch(urlOf('file', `odd/${name}`), { headers: headers() });
+      assert.deepEqual([status, answered.get('content-type')], [200, 'application/octet-stream']);
+      assert.match(answered.get('content-disposition') ?? '', /^attachment; filename\*=UTF-8''[\w%.~!-]+$/);
+    }
+    const { entries } = (await (await fetch(urlOf('list', 'odd'), { headers: headers() })).json()) as Listing;
+    assert.deepEqual(entries.map(({ name }) => name).toSorted(), names.toSorted());
+    const packed = join(sshd.folder, 'odd.zip');
+    const archive = await fetch(urlOf('archive', 'odd'), { headers: headers() });
+    writeFileSync(packed, Buffer.from(await archive.arrayBuffer()));
+    const listed = execFileSync('python3', ['-m', 'zipfile', '-l', packed], { encoding: 'utf8' });
+    assert.match(listed, /^odd\/\.\._\.\._up /m);
+    assert.doesNotMatch(listed, /\u001b/);
+  });
+
+  test('A43: a browser that stops reading a download stops what is read for it', async () => {
+    writeFileSync(join(folder, 'large'), '');
+    truncateSync(join(folder, 'large'), 1_000 * MEBIBYTE);
+    const request = get(urlOf('file', 'large'), { headers: headers() });
+    const [answer] = (await once(request, 'response')) as [IncomingMessage];
+    answer.pause();
+    const carried = async (): Promise<number> => {
+      const url = `http://127.0.0.1:${proxy.ports.public}/rpc${AccessService.listConnections.path}`;
+      const listed = await fetch(url, { method: 'POST', headers: headers() });
+      const { connections } = AccessService.listConnections.responseDeserialize(
+        Buffer.from(await listed.arrayBuffer()),
+      );
+      return Math.max(...connections.map(({ downBytes }) => Number(downBytes)));
+    };
+    let [earlier, now] = [-1, await carried()];
+    while (earlier !== now) {
+      [earlier, now] = [now, await carried()];
+      assert.ok(now < 32 * MEBIBYTE, `${now} bytes were read for nobody`);
+      await new Promise((resolve) => setTimeout(resolve, 100));
+    }
+    request.destroy();
+  });
+});

@@ -1,0 +1,273 @@
+import { createHash } from 'node:crypto';
+import { posix } from 'node:path';
+import type { Listing, RemoteEntry, UploadState } from '@xylem/web';
+import type { Client, FileEntryWithStats, SFTPWrapper, Stats } from 'ssh2';
+import { Refused } from '../../../net/http-error.ts';
+
+/** A browser draws no more of them, and a hostile node might list without end. */
+const MOST_ENTRIES = 10_000;
+/** As many entries counts an answer that names none but the folder itself. There is one of them in each folder at most. */
+const NO_NAME = 1_000;
+/** As Linux has them. SFTP takes 256 KiB for each. */
+const [LONGEST_NAME, LONGEST_PATH] = [255, 4_096];
+const PIECE_BYTES = 65_536;
+/** Two mebibytes are under way, as an SSH channel takes them: enough for 40 MB/s over 50 ms. */
+const MOST_PIECES = 32;
+/** As in the SFTP protocol, version 3. */
+const [NO_SUCH_FILE, PERMISSION_DENIED] = [2, 3];
+const MS_PER_SECOND = 1_000;
+const PERMISSIONS = 0o7777;
+
+type Done<Answer> = (error: Error | null | undefined, answer: Answer) => void;
+
+/** A file as the browser has it. It is the same one when all three are. */
+export interface Upload {
+  /** Where it belongs, absolute. */
+  readonly path: string;
+  readonly bytes: number;
+  readonly modifiedMs: number;
+}
+
+/** The files of a node, as one of its users may use them. Rejects with Refused, for the person at the browser. */
+export class RemoteFiles {
+  readonly closed: Promise<void>;
+  readonly #client: Client;
+  readonly #sftp: SFTPWrapper;
+  /** Requests without an answer. */
+  readonly #waiting = new Set<(error: Error) => void>();
+  #isOver = false;
+
+  private constructor(client: Client, sftp: SFTPWrapper) {
+    this.#client = client;
+    this.#sftp = sftp;
+    this.closed = new Promise((resolve) => {
+      const over = (): void => {
+        this.#isOver = true;
+        for (const reject of this.#waiting) reject(lost());
+        client.end();
+        resolve();
+      };
+      client.once('close', over);
+      sftp.once('close', over);
+    });
+    sftp.on('error', () => client.destroy());
+  }
+
+  static open(client: Client): Promise<RemoteFiles> {
+    return new Promise((resolve, reject) => {
+      client.once('close', () => reject(lost()));
+      client.sftp((error, sftp) => {
+        if (error === undefined) return resolve(new RemoteFiles(client, sftp));
+        reject(new Refused(409, 'This node offers no SFTP.'));
+        client.destroy();
+      });
+    });
+  }
+
+  close(): void {
+    this.#client.end();
+  }
+
+  /** @param path Relative to the user's folder, where it is not absolute. */
+  async list(path: string): Promise<Listing> {
+    const absolute = await this.#ask<string>((done) => this.#sftp.realpath(path === '' ? '.' : path, done));
+    if (absolute.length > LONGEST_PATH) throw new Refused(409, 'The path of this folder is too long.');
+    const handle = await this.#ask<Buffer>((done) => this.#sftp.opendir(absolute, done));
+    const found: FileEntryWithStats[] = [];
+    let heard = 0;
+    try {
+      while (heard < MOST_ENTRIES) {
+        const some = await this.#ask<FileEntryWithStats[] | undefined>((done) =>
+          this.#sftp.readdir(handle, (error, list) => (isEnd(error) ? done(null, undefined) : done(error, list))),
+        );
+        if (some === undefined) break;
+        heard += some.length || NO_NAME;
+        for (const { filename, attrs } of some) {
+          // Extended attributes and the long name are as long as the node likes.
+          if (isOwnName(filename))
+            found.push({ filename, longname: '', attrs: Object.assign(attrs, { extended: {} }) });
+        }
+      }
+    } finally {
+      this.#release(handle);
+    }
+    const entries = await Promise.all(found.slice(0, MOST_ENTRIES).map((entry) => this.#describe(absolute, entry)));
+    return { path: absolute, entries, isCut: heard >= MOST_ENTRIES };
+  }
+
+  stat(path: string): Promise<Stats> {
+    return this.#ask((done) => this.#sftp.stat(path, done));
+  }
+
+  makeFolder(path: string): Promise<void> {
+    return this.#ask((done) => this.#sftp.mkdir(path, (error) => done(error)));
+  }
+
+  /** The bytes from `at` up to `end`, or up to the end of the file. What is not taken is not read. */
+  async *read(path: string, at: number, end = Infinity): AsyncGenerator<Buffer> {
+    const handle = await this.#ask<Buffer>((done) => this.#sftp.open(path, 'r', done));
+    const ahead: Promise<Buffer>[] = [];
+    let next = at;
+    try {
+      for (;;) {
+        for (; ahead.length < MOST_PIECES && next < end; next += PIECE_BYTES) {
+          const piece = this.#readPiece(handle, next, Math.min(PIECE_BYTES, end - next));
+          // The first that fails is told; the others would go unheard.
+          piece.catch(() => undefined);
+          ahead.push(piece);
+        }
+        const piece = await ahead.shift();
+        if (piece === undefined || piece.length === 0) return;
+        yield piece;
+        // The file ended in the middle of a piece.
+        if (piece.length < PIECE_BYTES && end === Infinity) return;
+      }
+    } finally {
+      this.#release(handle);
+    }
+  }
+
+  /** How much of a file is there already. As rsync does, it takes one of the same size and time for the same. */
+  async uploaded(upload: Upload): Promise<UploadState> {
+    const part = await this.stat(partOf(upload)).catch(() => undefined);
+    if (part !== undefined) return { bytes: part.size, isDone: false };
+    const there = await this.stat(upload.path).catch(() => undefined);
+    const isDone = there?.isFile() === true && there.size === upload.bytes && there.mtime === secondsOf(upload);
+    return { bytes: isDone ? upload.bytes : 0, isDone };
+  }
+
+  /** Takes some bytes of a file, and puts it in its place when it is complete. @param at Must be what `uploaded` told. */
+  async upload(upload: Upload, at: number, source: AsyncIterable<Buffer>): Promise<UploadState> {
+    const part = partOf(upload);
+    const { bytes: known, isDone } = await this.uploaded(upload);
+    if (isDone || known !== at) throw new Refused(409, 'Another window is sending this file, too.');
+    const handle = await this.#ask<Buffer>((done) => this.#sftp.open(part, at === 0 ? 'w' : 'r+', done));
+    let bytes: number;
+    try {
+      bytes = await this.#write(handle, at, source);
+      if (bytes > upload.bytes) throw new Refused(400, 'This is more than the file had.');
+    } catch (error) {
+      // A piece may be missing in the middle.
+      const cut = this.#ask<void>((done) => this.#sftp.fsetstat(handle, { size: at }, (problem) => done(problem)));
+      await cut.catch(() => undefined);
+      this.#release(handle);
+      throw error;
+    }
+    await this.#closePart(handle, part);
+    if (bytes === upload.bytes) await this.#put(part, upload);
+    return { bytes, isDone: bytes === upload.bytes };
+  }
+
+  /** NFS and quotas report failed writes only at close. The part then has unknown holes, so the upload must start over. */
+  async #closePart(handle: Buffer, part: string): Promise<void> {
+    try {
+      await this.#ask<void>((done) => this.#sftp.close(handle, (error) => done(error)));
+    } catch (error) {
+      await this.#ask<void>((done) => this.#sftp.unlink(part, (problem) => done(problem))).catch(() => undefined);
+      throw error;
+    }
+  }
+
+  async #write(handle: Buffer, start: number, source: AsyncIterable<Buffer>): Promise<number> {
+    const pending = new Set<Promise<void>>();
+    let at = start;
+    for await (const piece of source) {
+      const position = at;
+      const written = this.#ask<void>((done) =>
+        this.#sftp.write(handle, piece, 0, piece.length, position, (error) => done(error)),
+      ).then(() => void pending.delete(written));
+      written.catch(() => undefined);
+      pending.add(written);
+      at += piece.length;
+      if (pending.size >= MOST_PIECES) await Promise.race(pending);
+    }
+    await Promise.all(pending);
+    return at;
+  }
+
+  /** In one step, where the server can: nobody sees half a file. One that is replaced keeps its permissions. */
+  async #put(part: string, upload: Upload): Promise<void> {
+    const { path } = upload;
+    const earlier = await this.stat(path).catch(() => undefined);
+    if (earlier?.isDirectory() === true) throw new Refused(409, 'A folder has this name.');
+    const time = secondsOf(upload);
+    const about = { atime: time, mtime: time, ...(earlier === undefined ? {} : { mode: earlier.mode & PERMISSIONS }) };
+    await this.#ask<void>((done) => this.#sftp.setstat(part, about, (error) => done(error)));
+    try {
+      await this.#ask<void>((done) => this.#sftp.ext_openssh_rename(part, path, (error) => done(error)));
+    } catch (error) {
+      if (earlier !== undefined) throw error;
+      // Old servers cannot replace a file in one step, and need not.
+      await this.#ask<void>((done) => this.#sftp.rename(part, path, (problem) => done(problem)));
+    }
+  }
+
+  async #readPiece(handle: Buffer, at: number, length: number): Promise<Buffer> {
+    const piece = Buffer.allocUnsafe(length);
+    let filled = 0;
+    while (filled < length) {
+      const from = filled;
+      const read = await this.#ask<number>((done) =>
+        this.#sftp.read(handle, piece, from, length - from, at + from, (error, bytes) => done(error, bytes)),
+      );
+      if (read === 0) break;
+      filled += read;
+    }
+    return piece.subarray(0, filled);
+  }
+
+  async #describe(folder: string, { filename: name, attrs }: FileEntryWithStats): Promise<RemoteEntry> {
+    const isLink = attrs.isSymbolicLink();
+    const own = isLink ? await this.stat(posix.join(folder, name)).catch(() => attrs) : attrs;
+    const kind = own.isDirectory() ? 'folder' : own.isFile() ? 'file' : 'other';
+    return { name, kind, isLink, bytes: own.size, modifiedMs: own.mtime * MS_PER_SECOND };
+  }
+
+  #release(handle: Buffer): void {
+    this.#ask<void>((done) => this.#sftp.close(handle, (error) => done(error))).catch(() => undefined);
+  }
+
+  #ask<Answer>(start: (done: Done<Answer>) => void): Promise<Answer> {
+    return new Promise((resolve, reject) => {
+      if (this.#isOver) return reject(lost());
+      this.#waiting.add(reject);
+      start((error, answer) => {
+        this.#waiting.delete(reject);
+        if (error) reject(explained(error));
+        else resolve(answer);
+      });
+    });
+  }
+}
+
+function secondsOf({ modifiedMs }: Upload): number {
+  return Math.floor(modifiedMs / MS_PER_SECOND);
+}
+
+/** In the same folder, so that it can take its place in one step. */
+function partOf({ path, bytes, modifiedMs }: Upload): string {
+  const name = createHash('sha256')
+    .update(`${bytes} ${modifiedMs} ${posix.basename(path)}`)
+    .digest('hex');
+  return posix.join(posix.dirname(path), `.${name.slice(0, 16)}.part`);
+}
+
+/** A node that lies could name files of other folders. */
+function isOwnName(name: string): boolean {
+  return name.length <= LONGEST_NAME && name !== '' && name !== '.' && name !== '..' && !/[/\0]/.test(name);
+}
+
+function isEnd(error: Error | null | undefined): boolean {
+  return error !== null && error !== undefined && 'code' in error && error.code === 1;
+}
+
+function lost(): Refused {
+  return new Refused(409, 'The connection to the node was lost. Log in again.');
+}
+
+function explained(error: Error): Refused {
+  const code = 'code' in error ? error.code : undefined;
+  if (code === NO_SUCH_FILE) return new Refused(404, 'There is no such file or folder on the node.');
+  if (code === PERMISSION_DENIED) return new Refused(403, 'The node does not allow you that.');
+  return new Refused(409, `The node could not do it: ${error.message}`);
+}

@@ -1,0 +1,89 @@
+import assert from 'node:assert/strict';
+import { generateKeyPairSync } from 'node:crypto';
+import { once } from 'node:events';
+import { afterEach, beforeEach, test } from 'node:test';
+import ssh2 from 'ssh2';
+import { WebSocket } from 'ws';
+import { claimedBy, eventually, World } from '../../testing/world.ts';
+import type { WorldProxy } from '../../testing/world.ts';
+
+/** What browsers and nodes can do to a root proxy through the terminals and files of the page. */
+
+const LIMIT = { timeout: 20_000 };
+const { privateKey } = generateKeyPairSync('ec', { namedCurve: 'P-256' });
+const hostKeys = [privateKey.export({ type: 'sec1', format: 'pem' })];
+
+let world: World;
+let p1: WorldProxy;
+let headers: Record<string, string>;
+/** Each test may change the node before it logs in. */
+let serve: (session: ssh2.Session) => void;
+
+beforeEach(async () => {
+  world = await World.create();
+  serve = (session) => session.on('pty', (accept) => accept()).on('shell', (accept) => accept());
+  await world.node('web', (socket) => {
+    socket.once('end', () => socket.end());
+    new ssh2.Server({ hostKeys }, (client) => {
+      client.on('error', () => undefined);
+      client.on('authentication', (asked) => asked.accept());
+      client.on('session', (accept) => serve(accept()));
+    }).injectSocket(socket);
+  });
+  p1 = await world.proxy('p1');
+  headers = { authorization: `Bearer ${world.token('alice')}` };
+  await world.agent('berlin', 'a1');
+  await eventually('the root proxy is claimed', () => claimedBy(p1, 'a1'));
+});
+afterEach(() => world.close());
+
+async function openTerminal(): Promise<boolean> {
+  const socket = new WebSocket(`ws://127.0.0.1:${p1.ports.public}/terminals/open/web.berlin:80`, { headers });
+  await once(socket, 'open');
+  socket.send(JSON.stringify({ kind: 'start', login: 'any', columns: 80, rows: 24 }));
+  const [first] = await once(socket, 'message');
+  return String(first).includes('"open"');
+}
+
+function askFiles(what: string, request: RequestInit = {}): Promise<Response> {
+  return fetch(`http://127.0.0.1:${p1.ports.public}/api/files/web.berlin:80/${what}`, { headers, ...request });
+}
+
+function logIn(): Promise<Response> {
+  return askFiles('log-in', { method: 'POST', body: '{"login":"any"}' });
+}
+
+/** Gives the node one folder with these files. */
+function offer(folder: string, names: string[]): void {
+  const entry = (filename: string) => ({ filename, longname: '', attrs: { mode: 0o100644 } as ssh2.Attributes });
+  serve = (session) =>
+    session.on('sftp', (accept) => {
+      const sftp = accept();
+      sftp.on('REALPATH', (id) => sftp.name(id, [entry(folder)]));
+      sftp.on('OPENDIR', (id) => sftp.handle(id, Buffer.from('folder')));
+      sftp.on('READDIR', (id) => (names.length > 0 ? sftp.name(id, names.splice(0).map(entry)) : sftp.status(id, 1)));
+    });
+}
+
+test('terminals that a user opens at once count against the limit', LIMIT, async () => {
+  const terminals = await Promise.all(Array.from({ length: 40 }, openTerminal));
+  assert.equal(terminals.filter(Boolean).length, 32);
+});
+
+test('a node without SFTP keeps no connection', LIMIT, async () => {
+  assert.equal((await logIn()).status, 409);
+  await eventually('the connection to the node has ended', () => p1.status().dials.openConnections === 0);
+});
+
+test('A43: names that are longer than any file system allows are left out', LIMIT, async () => {
+  offer('/home', ['short', 'x'.repeat(30_000)]);
+  await logIn();
+  const { entries } = (await (await askFiles('list')).json()) as { readonly entries: readonly unknown[] };
+  assert.equal(entries.length, 1);
+});
+
+test('A43: a folder whose path is longer than any file system allows is refused', LIMIT, async () => {
+  offer('/x'.repeat(15_000), []);
+  await logIn();
+  assert.equal((await askFiles('list')).status, 409);
+});

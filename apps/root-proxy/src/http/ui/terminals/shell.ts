@@ -1,0 +1,226 @@
+import { randomBytes } from 'node:crypto';
+import type { Target } from '@xylem/base';
+import type { KeptShell, Leg } from '@xylem/web';
+import type { ClientChannel, Client } from 'ssh2';
+import { now } from '../../../clock.ts';
+import type { Recording } from '../../../recordings/recording.ts';
+import type { Size } from '../../../recordings/recordings.ts';
+import type { NodeLogin } from '../../../ssh/node-ssh.ts';
+import type { Viewer } from './viewer.ts';
+import { Watchers } from './watchers.ts';
+
+/** So long a shell waits for its user to come back, after a reload or a closed laptop. */
+const KEPT_MS = 10 * 60_000;
+/** A browser tells each step of a window that is drawn larger, and no node says when it has taken one. */
+const RESIZE_MS = 50;
+
+export interface ShellParts {
+  readonly node: NodeLogin;
+  readonly channel: ClientChannel;
+  readonly proxy: string;
+  readonly user: string;
+  readonly target: Target;
+  /** Of the browser that opened it. */
+  readonly size: Size;
+  /** undefined where the policy demands none. */
+  readonly recording: Recording | undefined;
+}
+
+/** One shell on a node. It outlives the browser that shows it. */
+export class Shell {
+  readonly id = randomBytes(16).toString('base64url');
+  readonly user: string;
+  readonly closed: Promise<void>;
+  readonly #parts: ShellParts;
+  readonly #openedAt = now();
+  readonly #history = new History();
+  readonly watchers: Watchers;
+  #size: Size;
+  #resizing: NodeJS.Timeout | undefined;
+  #viewer: Viewer | undefined;
+  #leaving: NodeJS.Timeout | undefined;
+  #status = 'The connection to the node was lost.';
+
+  constructor(parts: ShellParts) {
+    const { node, channel, user, recording } = parts;
+    const { client, login, address } = node;
+    this.#parts = parts;
+    this.user = user;
+    const { columns, rows } = parts.size;
+    this.#size = { columns, rows };
+    this.watchers = new Watchers({
+      describe: () => ({ user, login, address, ...this.#size }),
+      replay: () => this.#history.replay(),
+      onChange: () => this.#viewer?.say({ kind: 'shared', ...this.watchers.state }),
+    });
+    channel.on('data', (piece: Buffer) => this.#print(piece));
+    channel.on('drain', () => this.#viewer?.hold(false));
+    channel.on(
+      'exit',
+      (code: number | null) =>
+        (this.#status =
+          code === null ? 'The shell was ended.' : `The shell has ended${code === 0 ? '' : ` with status ${code}`}.`),
+    );
+    channel.once('close', node.end);
+    void recording?.failed.then((detail) => this.end(detail));
+    this.closed = new Promise((resolve) => {
+      client.once('close', () => {
+        clearTimeout(this.#leaving);
+        clearTimeout(this.#resizing);
+        // Output that was held back for a slow browser; reading emits it as `data`.
+        while (channel.readableLength > 0 && channel.read() !== null);
+        void recording?.end();
+        this.#viewer?.end({ kind: 'ended', detail: this.#status });
+        this.watchers.end(this.#status);
+        resolve();
+      });
+    });
+  }
+
+  get target(): Target {
+    return this.#parts.target;
+  }
+
+  describe(): KeptShell {
+    const { proxy, node } = this.#parts;
+    const { login, address, isRecorded } = node;
+    return { proxy, id: this.id, login, address, isRecorded, ageMs: Math.round(now() - this.#openedAt) };
+  }
+
+  /** Shows the shell in a browser. One that showed it before is told that it has moved. @param size Of the browser. */
+  show(viewer: Viewer, size: Size): void {
+    const { channel, node, proxy } = this.#parts;
+    clearTimeout(this.#leaving);
+    this.#viewer?.end({ kind: 'moved' });
+    this.#viewer = viewer;
+    viewer.listener = {
+      typed: (bytes) => viewer.hold(!channel.write(bytes)),
+      resized: (columns, rows) => this.#resizeSoon({ columns, rows }),
+      shared: (isShared) => this.watchers.share(isShared),
+      caughtUp: () => void channel.resume(),
+      gone: () => this.#left(),
+      closed: () => this.end('The terminal was closed.'),
+    };
+    viewer.say({ kind: 'open', ...this.describe() });
+    const earlier = this.#history.replay();
+    if (earlier.length > 0) viewer.print(earlier);
+    viewer.say({ kind: 'shared', ...this.watchers.state });
+    channel.resume();
+    this.#resize(size);
+    void tellDelays(viewer, proxy, node);
+  }
+
+  end(detail: string): void {
+    this.#status = detail;
+    this.#parts.node.client.destroy();
+  }
+
+  #resizeSoon(size: Size): void {
+    clearTimeout(this.#resizing);
+    this.#resizing = setTimeout(() => this.#resize(size), RESIZE_MS);
+  }
+
+  #resize({ columns, rows }: Size): void {
+    if (columns === this.#size.columns && rows === this.#size.rows) return;
+    this.#size = { columns, rows };
+    this.#parts.channel.setWindow(rows, columns, 0, 0);
+    this.#parts.recording?.resize(columns, rows);
+    this.watchers.resized();
+  }
+
+  #print(piece: Buffer): void {
+    this.#history.add(piece);
+    this.watchers.print(piece);
+    this.#parts.recording?.output(piece);
+    if (this.#viewer?.print(piece) === false) this.#parts.channel.pause();
+  }
+
+  /** What runs in the shell goes on. */
+  #left(): void {
+    this.#viewer = undefined;
+    this.#parts.channel.resume();
+    this.#leaving = setTimeout(() => this.end('The shell was left alone for too long.'), KEPT_MS);
+  }
+}
+
+const EVERY_MS = 5_000;
+
+/** Tells a browser how long a key takes on each leg of its way, as long as it shows the shell. */
+async function tellDelays(viewer: Viewer, proxy: string, node: NodeLogin): Promise<void> {
+  while (viewer.isOpen) {
+    // The way to the agent is measured while the others are.
+    node.tunnel()?.challenge();
+    const [browserMs, nodeMs] = await Promise.all([viewer.delay(), delayOf(node.client)]);
+    if (browserMs === undefined || nodeMs === undefined || !viewer.isOpen) return;
+    viewer.say({ kind: 'delay', legs: [{ to: proxy, ms: browserMs }, ...legsTo(node, nodeMs)] });
+    await new Promise((resolve) => setTimeout(resolve, EVERY_MS).unref());
+  }
+}
+
+/** The agent is on the way to the node. */
+function legsTo({ address, tunnel }: NodeLogin, nodeMs: number): readonly Leg[] {
+  const to = address.replace(/:22$/, '');
+  const { hello, roundTripMs } = tunnel() ?? {};
+  if (hello === undefined || roundTripMs === undefined) return [{ to, ms: nodeMs }];
+  // They were measured at different moments.
+  const agentLeg = { to: hello.agent, ms: Math.min(roundTripMs, nodeMs) };
+  return [agentLeg, { to, ms: nodeMs - agentLeg.ms }];
+}
+
+/** Of the way through the tunnel to the SSH server and back; undefined when it is lost. */
+function delayOf(client: Client): Promise<number | undefined> {
+  const sent = now();
+  return new Promise((resolve) => {
+    const lost = (): void => resolve(undefined);
+    client.once('close', lost);
+    try {
+      // Servers refuse at once to end a forward that there never was.
+      client.unforwardIn('', 0, () => {
+        client.off('close', lost);
+        resolve(now() - sent);
+      });
+    } catch {
+      lost();
+    }
+  });
+}
+
+/** A few hundred screens: enough to read on where a reload interrupted. */
+const MOST_BYTES = 524_288;
+/** Private modes of a terminal, such as the alternate screen (1049) or reports of the mouse: `ESC [ ? 1049 h`. */
+const MODES = /\u001b\[\?(\d{1,4}(?:;\d{1,4}){0,15})([hl])/g;
+/** A hostile node sends each byte by itself, and each piece takes memory of its own. */
+const SMALL_BYTES = 4_096;
+
+/** The end of what a shell has printed, so that another browser can draw it again. */
+export class History {
+  #pieces: Buffer[] = [];
+  #bytes = 0;
+  /** Modes that were switched on in what is forgotten, and not off again. Numbers have four digits at most, so there is an end to them. */
+  readonly #modes = new Set<string>();
+
+  add(piece: Buffer): void {
+    const last = this.#pieces.at(-1);
+    if (last === undefined || last.length + piece.length > SMALL_BYTES) this.#pieces.push(piece);
+    else this.#pieces.splice(-1, 1, Buffer.concat([last, piece]));
+    this.#bytes += piece.length;
+    while (this.#bytes > MOST_BYTES) this.#forgetFirst();
+  }
+
+  /** All that is remembered, as one text for an empty terminal. */
+  replay(): Buffer {
+    const modes = [...this.#modes].map((mode) => `\u001b[?${mode}h`).join('');
+    return Buffer.concat([Buffer.from(modes), ...this.#pieces]);
+  }
+
+  #forgetFirst(): void {
+    const first = this.#pieces.shift() ?? Buffer.alloc(0);
+    this.#bytes -= first.length;
+    for (const [, modes = '', onOrOff] of first.toString('latin1').matchAll(MODES)) {
+      for (const mode of modes.split(';')) {
+        if (onOrOff === 'h') this.#modes.add(mode);
+        else this.#modes.delete(mode);
+      }
+    }
+  }
+}

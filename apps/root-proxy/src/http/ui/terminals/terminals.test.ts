@@ -1,0 +1,115 @@
+import assert from 'node:assert/strict';
+import { execFileSync } from 'node:child_process';
+import { copyFileSync, readFileSync } from 'node:fs';
+import { userInfo } from 'node:os';
+import { join } from 'node:path';
+import { test } from 'node:test';
+import { startSshd } from '@xylem/testkit';
+import type { FoundText, FromBrowser, KeptRecording } from '@xylem/web';
+import { WebSocket } from 'ws';
+import { claimedBy, connectThrough, eventually, World } from '../../../testing/world.ts';
+import { History } from './shell.ts';
+
+const POLICY = `rules:
+  - { name: all, allow: [everyone], leaves: ['*'], nodes: ['*'] }
+  - { name: stranger, deny: [mallory], leaves: ['*'], nodes: ['*'] }
+  - { name: watched, record: [everyone], leaves: ['*'], nodes: ['web:80'] }
+`;
+
+test(
+  'a shell outlives its browser, is watched by whom its user invites, and is recorded where the policy says so',
+  { timeout: 60_000 },
+  async (t) => {
+    const [world, sshd] = await Promise.all([World.create(undefined, POLICY), startSshd()]);
+    t.after(async () => {
+      await world.close();
+      await sshd.dispose();
+    });
+    const key = join(sshd.folder, 'own');
+    execFileSync('ssh-keygen', ['-q', '-t', 'ed25519', '-N', '', '-f', key]);
+    copyFileSync(`${key}.pub`, join(sshd.folder, 'authorized_keys'));
+    world.nodes.set('web', Number(sshd.address.split(':')[1]));
+    const proxy = await world.proxy('p1');
+    await world.agent('berlin', 'a1');
+    await eventually('the root proxy is claimed', () => claimedBy(proxy, 'a1'));
+
+    const { head, client } = await connectThrough(proxy, 'web.berlin:80', world.token('alice'));
+    assert.match(head, /^HTTP\/1\.1 403 /);
+    assert.match(
+      await client.closes(),
+      /shells on web\.berlin:80 are recorded .* use the web terminal, or ssh -t web\.berlin@HOST/,
+    );
+
+    const open = (path: string, user = 'alice') => {
+      const heard = { text: '', says: [] as Record<string, unknown>[] };
+      const headers = { authorization: `Bearer ${world.token(user)}` };
+      const socket = new WebSocket(`ws://127.0.0.1:${proxy.ports.public}/terminals/${path}`, { headers });
+      const say = (message: FromBrowser): void => socket.send(JSON.stringify(message));
+      socket.on('open', () => say({ kind: 'start', login: userInfo().username, columns: 80, rows: 24 }));
+      socket.on('message', (data: Buffer, isBinary) => {
+        if (isBinary) heard.text += data.toString();
+        else heard.says.push(JSON.parse(data.toString()));
+      });
+      const hears = (kind: string) => eventually(kind, () => heard.says.find((said) => said['kind'] === kind), 20_000);
+      return { socket, say, heard, hears };
+    };
+    const first = open('open/web.berlin:80');
+    await first.hears('login');
+    first.say({ kind: 'key', key: readFileSync(key, 'utf8'), passphrase: '' });
+    const { id } = await first.hears('open');
+    first.socket.send(Buffer.from('echo kept $((6*7)) $LANG\n'));
+    await eventually('the shell answers', () => first.heard.text.includes('kept 42 C.UTF-8'));
+    first.socket.terminate();
+
+    const second = open(`resume/${String(id)}`);
+    await second.hears('open');
+    await eventually('what it printed is there', () => second.heard.text.includes('kept 42'));
+
+    // Others may watch whom the user gives the link, and whom the policy lets reach the node.
+    second.say({ kind: 'share', isShared: true });
+    const shared = () => second.heard.says.findLast(({ kind }) => kind === 'shared');
+    const code = await eventually('a link', () => String(shared()?.['code']) || undefined);
+    const [bob, mallory] = [open(`watch/${code}`, 'bob'), open(`watch/${code}`, 'mallory')];
+    assert.match(String((await mallory.hears('ended'))['detail']), /Nobody shares/);
+    assert.equal((await bob.hears('watching'))['user'], 'alice');
+    bob.socket.send(Buffer.from('echo typed by bob\n'));
+    bob.say({ kind: 'end' });
+    second.socket.send(Buffer.from('echo seen $((6*8))\n'));
+    await eventually('what is printed is seen', () => bob.heard.text.includes('seen 48'));
+    assert.doesNotMatch(bob.heard.text, /typed by bob/);
+    assert.deepEqual(shared()?.['watchers'], ['bob']);
+    second.say({ kind: 'share', isShared: false });
+    assert.match(String((await bob.hears('ended'))['detail']), /not shared any more/);
+    second.say({ kind: 'end' });
+    assert.match(String((await second.hears('ended'))['detail']), /closed/);
+
+    const asks = async (user: string, path: string): Promise<Response> => {
+      const headers = { authorization: `Bearer ${world.token(user)}` };
+      return fetch(`http://127.0.0.1:${proxy.ports.public}/api/recordings${path}`, { headers });
+    };
+    const [recording] = (await (await asks('alice', '')).json()) as readonly KeptRecording[];
+    const file = `/${recording?.id ?? ''}.cast`;
+    const found = (await (await asks('alice', '/search?text=KEPT+42')).json()) as FoundText;
+    assert.deepEqual([found.isComplete, found.recordings[0]?.id], [true, recording?.id]);
+    assert.match(await (await asks('alice', file)).text(), /"address":"web\.berlin:80"[^]*kept 42/);
+    // Only administrators see those of others.
+    assert.deepEqual(await (await asks('bob', '')).json(), []);
+    assert.deepEqual(await (await asks('bob', '/search?text=kept')).json(), { recordings: [], isComplete: true });
+    assert.equal((await asks('bob', file)).status, 404);
+  },
+);
+
+test('A46: what is kept of a shell has an end, whatever a node prints and in however small pieces', (t) => {
+  const history = new History();
+  for (let byte = 0; byte < 50_000; byte += 1) history.add(Buffer.alloc(1, 'x'));
+  const { mock } = t.mock.method(Buffer, 'concat');
+  assert.equal(history.replay().length, 50_000);
+  assert.ok((mock.calls[0]?.arguments[0].length ?? 0) < 100, 'small pieces are kept as they came');
+  mock.restore();
+  let text = '';
+  for (let mode = 1; mode < 100_000; mode += 1) text += `\u001b[?${mode}h`;
+  history.add(Buffer.from(`\u001b[?1049h${text}`));
+  const replay = history.replay();
+  assert.ok(replay.length < 100_000, `${replay.length} bytes`);
+  assert.match(replay.toString(), /\u001b\[\?1049h/);
+});

@@ -1,0 +1,130 @@
+import { messageOf } from '@xylem/base';
+import type { Target } from '@xylem/base';
+import type { KeptShell } from '@xylem/web';
+import type { Client, ClientChannel } from 'ssh2';
+import type { WebSocket } from 'ws';
+import { NoLoginError } from '../../../ssh/node-ssh.ts';
+import type { NodeSsh } from '../../../ssh/node-ssh.ts';
+import type { Size } from '../../../recordings/recordings.ts';
+import type { PolicyGate } from '../../../auth/authorizer.ts';
+import { untilLoginEnds } from '../../../auth/cookies.ts';
+import { Shell } from './shell.ts';
+import { Viewer } from './viewer.ts';
+import type { Visitor } from '../../../auth/principal.ts';
+
+const START_MS = 10_000;
+/** A person looks for the password. */
+const PERSON_MS = 180_000;
+/** A user who may watch no more is cut off within that time. */
+const RECHECK_MS = 5_000;
+/** Each holds half a megabyte of what was printed, and its SSH connection. */
+const MAX_SHELLS = 500;
+const MAX_SHELLS_OF_USER = 32;
+const TOO_MANY = 'Too many terminals are open. Close one of them first.';
+/** Without a language most programs take letters beyond ASCII for rubbish. The node's own settings come first. */
+const BROWSER = { LANG: 'C.UTF-8' };
+
+/** The shells that this root proxy keeps for users at browsers. */
+export class Terminals {
+  readonly #proxy: string;
+  readonly #ssh: NodeSsh;
+  readonly #gate: Pick<PolicyGate, 'mayDial'>;
+  readonly #shells = new Map<string, Shell>();
+
+  constructor(proxy: string, ssh: NodeSsh, gate: Pick<PolicyGate, 'mayDial'>) {
+    this.#proxy = proxy;
+    this.#ssh = ssh;
+    this.#gate = gate;
+  }
+
+  of(user: string): readonly KeptShell[] {
+    return [...this.#shells.values()].filter((shell) => shell.user === user).map((shell) => shell.describe());
+  }
+
+  /** Opens a shell on a node, in the name of the user. Rejects as `entering`; the browser hears of everything else. */
+  async open(socket: WebSocket, target: Target, entering: Promise<Visitor>): Promise<void> {
+    const viewer = new Viewer(socket);
+    const [start, visitor] = await Promise.all([viewer.hears(['start'], START_MS), entering]);
+    if (start === undefined) return socket.close();
+    try {
+      const shell = await this.#connect(viewer, target, visitor, start.login, start);
+      // Other terminals may have opened meanwhile.
+      if (this.#isFull(visitor.user)) {
+        shell.end(TOO_MANY);
+        throw new Error(TOO_MANY);
+      }
+      this.#keep(shell, visitor.notAfterMs);
+      shell.show(viewer, start);
+    } catch (error) {
+      if (error instanceof NoLoginError) viewer.say({ kind: 'login', login: '', problem: '' });
+      viewer.end({ kind: 'ended', detail: messageOf(error) });
+    }
+  }
+
+  /** Shows a shell that is there, to its own user. Rejects as `entering`. */
+  async resume(socket: WebSocket, id: string, entering: Promise<Visitor>): Promise<void> {
+    const viewer = new Viewer(socket);
+    const [start, { user }] = await Promise.all([viewer.hears(['start'], START_MS), entering]);
+    if (start === undefined) return socket.close();
+    const shell = this.#shells.get(id);
+    if (shell?.user === user) shell.show(viewer, start);
+    else viewer.end({ kind: 'ended', detail: 'This shell is over.' });
+  }
+
+  /** Shows a shell that its user shares to another one, who may reach the node as well. Rejects as `enter`, also later. */
+  async watch(socket: WebSocket, code: string, enter: () => Promise<Visitor>): Promise<void> {
+    const viewer = new Viewer(socket);
+    const [start, { user }] = await Promise.all([viewer.hears(['start'], START_MS), enter()]);
+    if (start === undefined) return socket.close();
+    const shell = [...this.#shells.values()].find(({ watchers }) => watchers.state.code === code);
+    const mayWatch = (): boolean => shell !== undefined && this.#gate.mayDial({ user, ...shell.target });
+    if (shell === undefined || !mayWatch())
+      return viewer.end({ kind: 'ended', detail: 'Nobody shares this shell with you.' });
+    shell.watchers.add(viewer, user);
+    while (viewer.isOpen) {
+      await new Promise((resolve) => setTimeout(resolve, RECHECK_MS).unref());
+      await enter();
+      if (!mayWatch()) viewer.end({ kind: 'ended', detail: 'The policy does not let you watch any more.' });
+    }
+  }
+
+  #isFull(user: string): boolean {
+    return this.#shells.size >= MAX_SHELLS || this.of(user).length >= MAX_SHELLS_OF_USER;
+  }
+
+  #keep(shell: Shell, notAfterMs: number): void {
+    this.#shells.set(shell.id, shell);
+    const stop = untilLoginEnds(notAfterMs, () => shell.end('Your session is over. Sign in again.'));
+    void shell.closed.then(() => {
+      stop();
+      this.#shells.delete(shell.id);
+    });
+  }
+
+  async #connect(viewer: Viewer, target: Target, visitor: Visitor, wanted: string, size: Size): Promise<Shell> {
+    const { user } = visitor;
+    if (this.#isFull(user)) throw new Error(TOO_MANY);
+    const node = await this.#ssh.connect(target, visitor, wanted, (name, problem) => {
+      viewer.say({ kind: 'login', login: name, problem });
+      return viewer.hears(['password', 'key'], PERSON_MS);
+    });
+    try {
+      const channel = await shellOf(node.client, size);
+      const recording = await node.record(size);
+      return new Shell({ node, channel, proxy: this.#proxy, user, target, size, recording });
+    } catch (error) {
+      node.client.destroy();
+      throw error;
+    }
+  }
+}
+
+function shellOf(client: Client, { columns, rows }: Size): Promise<ClientChannel> {
+  const size = { term: 'xterm-256color', cols: columns, rows };
+  return new Promise((resolve, reject) => {
+    client.shell(size, { env: BROWSER }, (error, channel) => {
+      if (error === undefined) resolve(channel);
+      else reject(new Error(`The node opens no shell: ${error.message}`));
+    });
+  });
+}

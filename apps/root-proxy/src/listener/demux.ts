@@ -1,0 +1,194 @@
+import { Pacer, STARTS, LANE_PROTOCOL } from '@xylem/connection';
+import { destinationOf } from '@xylem/control';
+import { MAX_CLIENT_HELLO_BYTES, peekClientHello } from '@xylem/net';
+import type { ClientHello } from '@xylem/net';
+import type { ProxyId, Gate } from '@xylem/base';
+import type { Entrance } from './mtls-acceptor.ts';
+import type { FrontDoorServer } from '../http/server.ts';
+import type { Enrolments } from '../peers/enrolment-relay.ts';
+import type { Handshakes } from '../net/handshake-limiter.ts';
+import type { Relays } from '../peers/relays.ts';
+import { groupOf, hostOf } from '../net/listen.ts';
+import { peek } from '../net/peek.ts';
+import type { PeekResult, PeekStep } from '../net/peek.ts';
+import { Port } from '../net/tcp-listener.ts';
+import type { Arrival } from '../net/tcp-listener.ts';
+import { startsLikeProxyHeader } from '../net/proxy-header.ts';
+import type { SshGateway } from '../ssh/gateway.ts';
+import type { ArrivalRefusal } from '../telemetry/events.ts';
+
+export interface PublicPortParts {
+  /** `limits.clientTimeoutMs` */
+  readonly clientTimeoutMs?: number | undefined;
+  /** This root proxy. */
+  readonly proxy: ProxyId;
+  readonly domain: string;
+  readonly gate: Gate;
+  /** Networks of balancers that send the PROXY protocol. */
+  readonly balancers: readonly string[];
+  /** Serves agents and users, who speak gRPC or open lanes. */
+  readonly entrance: Entrance;
+  readonly http: FrontDoorServer;
+  /** Of clients that know nothing of Xylem. */
+  readonly ssh: SshGateway;
+  readonly relays: Relays;
+  readonly enrolments: Enrolments;
+  /** host:port of registries' enrolment, the best first. */
+  readonly enrolmentAddresses: () => readonly string[];
+  /** Of agents and others who speak gRPC, and of those who ask for another root proxy. */
+  readonly handshakes: Handshakes;
+  /** Of lanes: one comes for each connection that agents and users have at once. */
+  readonly laneHandshakes: Handshakes;
+  /** Of HTTP's clients and of machines that enrol: they cost less, because they show no certificate. */
+  readonly httpHandshakes: Handshakes;
+  readonly isMember: (proxy: ProxyId) => boolean;
+  readonly refused: (source: string, cause: ArrivalRefusal, detail: string) => void;
+}
+
+/** An ACME authority that checks a name of the page (RFC 8737). Registries know the answer. */
+const ACME_PROTOCOL = 'acme-tls/1';
+/** A ClientHello is one small write, which a client makes at once. */
+const HELLO_LIMITS = { deadlineMs: 5_000, maxBytes: MAX_CLIENT_HELLO_BYTES } as const;
+/** First byte of a TLS record that carries a handshake (RFC 8446, 5.1). No HTTP method starts with it. */
+const TLS_HANDSHAKE = 0x16;
+/** An SSH client speaks first, too (RFC 4253, 4.2). */
+const SSH = Buffer.from('SSH-');
+
+type FirstBytes =
+  | ({ readonly kind: 'tls' } & ClientHello)
+  | { readonly kind: 'plaintext' }
+  | { readonly kind: 'ssh' }
+  /** From an address that is no balancer's. */
+  | { readonly kind: 'proxy-header' };
+
+/**
+ * The one port for everybody outside: agents, users, browsers, and machines that enrol. The TLS hello tells them apart
+ * before the handshake begins. Its server name may ask for another root proxy or for a registry's enrolment, which get the
+ * bytes as they are; otherwise the protocols that it offers choose who serves it here.
+ */
+export class PublicPort {
+  readonly #parts: PublicPortParts;
+  readonly #ports: Port[] = [];
+  readonly #starts = new Pacer(STARTS);
+
+  constructor(parts: PublicPortParts) {
+    this.#parts = parts;
+  }
+
+  /**
+   * Opens one more listener and resolves to its port. Rejects with an error that names `key`, the address and the remedy.
+   * @param key The configuration key that holds the address.
+   */
+  listen(address: string, key = 'listen'): Promise<number> {
+    const { gate, balancers, refused, clientTimeoutMs } = this.#parts;
+    const onArrival = (arrival: Arrival): void => void this.#sort(arrival);
+    const port = new Port({ key, gate, balancers, refused, clientTimeoutMs, onArrival });
+    this.#ports.push(port);
+    return port.listen(address);
+  }
+
+  /** Stops accepting; connections that were accepted go on. */
+  close(): void {
+    for (const port of this.#ports) port.close();
+  }
+
+  async #sort(arrival: Arrival): Promise<void> {
+    const { socket, source } = arrival;
+    const first = await peek(socket, HELLO_LIMITS, readFirstBytes);
+    if (first.kind !== 'seen') return this.#refuse(arrival, first.kind, describe(first));
+    switch (first.value.kind) {
+      case 'tls':
+        return this.#steer(arrival, first.value);
+      case 'plaintext':
+        return this.#parts.http.accept(arrival, 'plaintext');
+      case 'ssh':
+        // As much work as a handshake of TLS without a client certificate.
+        if (await this.#turn(this.#parts.httpHandshakes, arrival)) await this.#parts.ssh.accept(arrival);
+        return;
+      case 'proxy-header':
+        return this.#refuse(arrival, 'malformed', `a PROXY header, but balancers does not list ${hostOf(source)}`);
+    }
+  }
+
+  /** To the one that its server name asks for. */
+  async #steer(arrival: Arrival, hello: ClientHello): Promise<void> {
+    const { socket, source, leave } = arrival;
+    const { proxy: self, domain, isMember, relays, handshakes } = this.#parts;
+    if (hello.protocols.includes(ACME_PROTOCOL)) return this.#enrol(arrival);
+    const destination = destinationOf(hello.name, self, domain, isMember);
+    switch (destination.kind) {
+      case 'proxy':
+        // It takes a handshake between the two root proxies, before the client has proven anything.
+        if (!(await this.#turn(handshakes, arrival))) return;
+        leave();
+        return relays.relay(socket, destination.proxy, source, hello.protocols.includes(LANE_PROTOCOL));
+      case 'enrolment':
+        return this.#enrol(arrival);
+      case 'here':
+        return this.#serve(arrival, hello);
+    }
+  }
+
+  async #enrol(arrival: Arrival): Promise<void> {
+    const { enrolments, enrolmentAddresses, httpHandshakes } = this.#parts;
+    if (!(await this.#turn(httpHandshakes, arrival))) return;
+    arrival.leave();
+    return enrolments.relay(arrival.socket, enrolmentAddresses(), arrival.source);
+  }
+
+  /** Lanes and gRPC offer their protocol alone; browsers offer HTTP/1.1 too, and some clients of HTTP proxies nothing. */
+  async #serve(arrival: Arrival, { protocols }: ClientHello): Promise<void> {
+    const { handshakes, laneHandshakes, httpHandshakes, entrance, http } = this.#parts;
+    const isLane = protocols.includes(LANE_PROTOCOL);
+    const isGrpc = protocols.includes('h2') && !protocols.includes('http/1.1');
+    if (!(await this.#turn(isLane ? laneHandshakes : isGrpc ? handshakes : httpHandshakes, arrival))) return;
+    if (isLane || isGrpc) void entrance.enter(arrival, 'public');
+    else http.accept(arrival, 'tls');
+  }
+
+  /** Whether the handshake may begin now. Otherwise the client has gone, or was told to come later. */
+  async #turn(line: Handshakes, { socket, source }: Arrival): Promise<boolean> {
+    const turn = await line.turn(socket, source);
+    if (turn === 'busy') this.#parts.refused(source, 'busy', 'too many handshakes wait already');
+    if (turn !== 'go') return false;
+    await this.#starts.turn(groupOf(source));
+    return !socket.destroyed;
+  }
+
+  #refuse({ socket, source }: Arrival, cause: ArrivalRefusal, detail: string): void {
+    this.#parts.refused(source, cause, detail);
+    socket.destroy();
+  }
+}
+
+function readFirstBytes(bytes: Buffer): PeekStep<FirstBytes> {
+  if (bytes[0] === SSH[0]) {
+    if (bytes.length < SSH.length) return { kind: 'more' };
+    return { kind: 'seen', value: { kind: bytes.subarray(0, SSH.length).equals(SSH) ? 'ssh' : 'plaintext' } };
+  }
+  if (bytes[0] !== TLS_HANDSHAKE) {
+    return { kind: 'seen', value: { kind: startsLikeProxyHeader(bytes) ? 'proxy-header' : 'plaintext' } };
+  }
+  const hello = peekClientHello(bytes);
+  switch (hello.kind) {
+    case 'need-more':
+      return { kind: 'more' };
+    case 'hello':
+      return { kind: 'seen', value: { ...hello, kind: 'tls' } };
+    case 'malformed':
+      return { kind: 'malformed', detail: hello.why };
+  }
+}
+
+function describe(result: Exclude<PeekResult<unknown>, { kind: 'seen' }>): string {
+  switch (result.kind) {
+    case 'malformed':
+      return `not a TLS ClientHello: ${result.detail}`;
+    case 'too-long':
+      return `no complete ClientHello within ${HELLO_LIMITS.maxBytes} bytes`;
+    case 'deadline':
+      return `no complete ClientHello within ${HELLO_LIMITS.deadlineMs} ms`;
+    case 'gone':
+      return 'the connection ended before its ClientHello';
+  }
+}

@@ -1,0 +1,80 @@
+import type { Socket } from 'node:net';
+import { Connection, SocketSide } from '@xylem/connection';
+import type { Journal } from '../telemetry/recorder.ts';
+import type { Peers } from './peers.ts';
+import { shed } from '../net/handshake-limiter.ts';
+
+const CONNECT_TIMEOUT_MS = 5_000;
+/** Each is two sockets. */
+const MAX_OPEN = 2_048;
+
+/** Hands connections that were steered to a peer on to it: raw bytes, TLS stays between the agent and the peer. */
+export class Relays {
+  readonly #peers: Peers;
+  readonly #journal: Journal;
+  readonly #open = new Set<Connection>();
+  #whenIdle: (() => void)[] = [];
+  /** Those that wait for a lane included. */
+  #taken = 0;
+  #tunnels = 0;
+
+  constructor(peers: Peers, journal: Journal) {
+    this.#peers = peers;
+    this.#journal = journal;
+  }
+
+  get size(): number {
+    return this.#open.size;
+  }
+
+  /** Open relays other than lanes. */
+  get tunnels(): number {
+    return this.#tunnels;
+  }
+
+  /**
+   * Takes over a socket whose bytes so far were put back; resolves when it is done with. How long it may be silent is
+   * left to its two ends, which ping each other. Never rejects.
+   */
+  async relay(socket: Socket, proxy: string, source: string, isLane: boolean): Promise<void> {
+    if (this.#taken >= MAX_OPEN) {
+      this.#journal.arrivalRefused(source, 'relay-limit', 'too many relayed connections');
+      return shed(socket);
+    }
+    this.#taken += 1;
+    await this.#carry(socket, proxy, source, isLane);
+    this.#taken -= 1;
+  }
+
+  async #carry(socket: Socket, proxy: string, source: string, isLane: boolean): Promise<void> {
+    const lane = await this.#peers.takeLane(proxy, CONNECT_TIMEOUT_MS);
+    if (lane === undefined || socket.destroyed) {
+      lane?.close();
+      const detail = lane === undefined ? `root proxy ${proxy} cannot be reached` : 'the agent went away';
+      this.#journal.arrivalRefused(source, 'unreachable', detail);
+      socket.destroy();
+      return;
+    }
+    this.#journal.relayStarted(proxy, source);
+    lane.send({ $case: 'relay', value: { source, lane: isLane, page: false } });
+    const carried = new Connection(new SocketSide(socket), new SocketSide(lane.release()));
+    this.#open.add(carried);
+    if (!isLane) this.#tunnels += 1;
+    const end = await carried.closed;
+    if (!isLane) this.#tunnels -= 1;
+    this.#open.delete(carried);
+    if (this.#open.size === 0) for (const resolve of this.#whenIdle.splice(0)) resolve();
+    this.#journal.relayEnded(proxy, source, end);
+  }
+
+  /** Resolves when nothing is relayed. */
+  idle(): Promise<void> {
+    if (this.#open.size === 0) return Promise.resolve();
+    return new Promise((resolve) => this.#whenIdle.push(resolve));
+  }
+
+  /** Resets all of them: the agents dial again, and elsewhere. */
+  abortAll(): void {
+    for (const carried of [...this.#open]) carried.abort('shutdown', 'the relaying root proxy stops');
+  }
+}

@@ -1,0 +1,152 @@
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import type { Journal } from '../telemetry/recorder.ts';
+import { outcomeToWire } from '@xylem/connection';
+import type { DialOutcome, LaneMessage } from '@xylem/connection';
+import type { Tunnel } from '../tunnels/tunnel.ts';
+import { Dials } from './router.ts';
+import type { DialBounds, DialParts } from './router.ts';
+import type { DialOrder } from './types.ts';
+import type { Dial } from './router.ts';
+
+const ORDER: Omit<DialOrder, 'userRequest'> = {
+  leaf: 'berlin',
+  node: 'web',
+  port: 80,
+  user: 'ada',
+  source: 'test',
+  hops: 0,
+  timeoutMs: 0,
+  traceparent: '',
+};
+
+/** The lane on which an agent or a root proxy is asked. */
+class FakeLane {
+  readonly asked = Promise.withResolvers<void>();
+  readonly #answer = Promise.withResolvers<LaneMessage | undefined>();
+  isClosed = false;
+
+  send(): void {
+    this.asked.resolve();
+  }
+
+  next(): Promise<LaneMessage | undefined> {
+    return this.#answer.promise;
+  }
+
+  answer(outcome: DialOutcome): void {
+    this.#answer.resolve({ $case: 'outcome', value: { code: outcomeToWire(outcome), detail: '', via: [] } });
+  }
+
+  close(): void {
+    this.isClosed = true;
+    this.#answer.resolve(undefined);
+  }
+}
+
+/** Dials between agents with a tunnel here, and root proxies elsewhere; every lane that is taken is handed to `lanes`. */
+function start({ agents = 0, peers = [] as readonly string[], timeoutMs = 10_000 }) {
+  const tunnels = Array.from({ length: agents }, (_, at) => {
+    const hello = { leaf: 'berlin', agent: `a${at}`, nodes: [{ name: 'web', ports: [80] }] };
+    const made = {
+      id: `berlin/a${at}/x/t1`,
+      hello,
+      hasClaim: true,
+      isDraining: false,
+      isMute: false,
+      asked: () => undefined,
+      uses: 0,
+    };
+    return Object.assign(made, { use: (by: number) => void (made.uses += by) });
+  });
+  const lanes: FakeLane[] = [];
+  const back: FakeLane[] = [];
+  const take = () => Promise.resolve(lanes[lanes.push(new FakeLane()) - 1]);
+  const parts = {
+    gate: { denial: () => undefined },
+    sessions: { requestFor: () => undefined },
+    tunnels: new Map([['berlin', new Set(tunnels)]]),
+    runner: {
+      markOf: () => ({ incarnation: 1n, token: 1n }),
+      link: { view: () => ({ holdersOf: () => peers.map((proxy) => ({ proxy, isReady: true })) }) },
+    },
+    peers: { takeLane: take, giveBackLane: (_: string, lane: FakeLane) => back.push(lane) },
+    agentLanes: { take, giveBack: (_: string, lane: FakeLane) => back.push(lane) },
+  };
+  let places = 0;
+  const enter = () => {
+    places += 1;
+    return { kind: 'granted', waitMs: 0, leave: () => void (places -= 1) };
+  };
+  const bounds = {
+    defaultTimeoutMs: timeoutMs,
+    quotas: { enter },
+    maxOpen: 9,
+  };
+  const span = { traceparent: '', setAttribute: () => undefined, fail: () => undefined, end: () => undefined };
+  const observer = { dialAnswered: () => undefined, connectionClosed: () => undefined };
+  const dials = new Dials(
+    'p1',
+    bounds as unknown as DialBounds,
+    parts as unknown as DialParts,
+    { startSpan: () => span, shutdown: () => Promise.resolve() },
+    observer as unknown as Journal,
+  );
+  return {
+    dials,
+    lanes,
+    back,
+    tunnels: tunnels as unknown as readonly Tunnel[],
+    dial: (): Dial => dials.dial({ ...ORDER, userRequest: {} }),
+    /** Nothing is held for a dial any more. */
+    assertFree: () => assert.deepEqual([places, tunnels.map(({ uses }) => uses)], [0, tunnels.map(() => 0)]),
+  };
+}
+
+/** The lane of the `count`th question, once it was asked. */
+async function asked(lanes: readonly FakeLane[], count: number): Promise<FakeLane> {
+  while (lanes.length < count) await new Promise(setImmediate);
+  const lane = lanes[count - 1];
+  assert.ok(lane !== undefined);
+  await lane.asked.promise;
+  return lane;
+}
+
+test('answers tunnel lost for a dial that was sent, and never sends it again', async () => {
+  const { dials, dial, lanes, tunnels, assertFree } = start({ agents: 2, peers: ['p2'] });
+  const first = dial();
+  (await asked(lanes, 1)).close();
+  assert.equal((await first.answer).outcome, 'tunnel-lost');
+  const second = dial();
+  const lane = await asked(lanes, 2);
+  for (const tunnel of tunnels) dials.tunnelClosed(tunnel, { graceful: false, cause: 'lost', detail: '' });
+  assert.equal((await second.answer).outcome, 'tunnel-lost');
+  assert.ok(lane.isClosed);
+  assert.equal(lanes.length, 2);
+  assertFree();
+});
+
+test('asks the next root proxy only when the one before has dialled nothing', async () => {
+  const { dial, lanes, back, assertFree } = start({ peers: ['p2', 'p3', 'p4'] });
+  const { answer } = dial();
+  (await asked(lanes, 1)).answer('leaf-offline');
+  (await asked(lanes, 2)).answer('refused');
+  assert.equal((await answer).outcome, 'refused');
+  assert.deepEqual(back, lanes, 'both lanes may serve the next dial');
+  const lost = dial();
+  (await asked(lanes, 3)).close();
+  assert.equal((await lost.answer).outcome, 'tunnel-lost');
+  assert.equal(lanes.length, 3);
+  assertFree();
+});
+
+test('gives a dial up at its deadline or when its user leaves, and holds nothing for it', async () => {
+  const { dials, dial, lanes, assertFree } = start({ agents: 1, timeoutMs: 50 });
+  assert.equal((await dial().answer).outcome, 'timed-out');
+  const left = dial();
+  const lane = await asked(lanes, 2);
+  left.abandon();
+  await dials.idle();
+  assert.ok(lane.isClosed);
+  assertFree();
+});

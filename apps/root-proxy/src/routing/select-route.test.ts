@@ -1,0 +1,104 @@
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import type { Holder } from '@xylem/control';
+import type { Tunnel } from '../tunnels/tunnel.ts';
+import { nextWay } from './select-route.ts';
+import type { Around, Tried } from './select-route.ts';
+
+const NODES = [
+  { name: 'web', ports: [80] },
+  { name: 'db', ports: [5432, 5433] },
+];
+const WEB = { leaf: 'berlin', node: 'web', port: 80, hops: 0 };
+
+/** A tunnel as dials see it. */
+function tunnel(agent: string, changes: Partial<Tunnel> = {}, nodes = NODES): Tunnel {
+  return {
+    hello: { agent, nodes },
+    hasClaim: true,
+    isDraining: false,
+    isMute: false,
+    uses: 0,
+    ...changes,
+  } as unknown as Tunnel;
+}
+
+function holder(proxy: string, isReady = true): Holder {
+  return { proxy, isReady };
+}
+
+/** Where a dial goes: an agent, another root proxy, or why nowhere. */
+function way(
+  { tunnels = [], others = [], isKnown = true }: Partial<Around> & { readonly others?: readonly Holder[] },
+  changes: Partial<Parameters<typeof nextWay>[0]> = {},
+  tried: Tried = { peers: new Set(), unlisted: undefined },
+): string {
+  const found = nextWay({ ...WEB, ...changes }, { tunnels, holders: () => others, isKnown }, tried);
+  if (found.kind === 'none') return found.outcome;
+  return found.kind === 'tunnel' ? `${found.tunnel.hello.agent}:${found.port}` : found.proxy;
+}
+
+test('an agent with the claim comes first, then the one with the fewest connections', () => {
+  const [holds, standsBy] = [tunnel('a1', { uses: 7 }), tunnel('a2', { hasClaim: false })];
+  assert.equal(way({ tunnels: [standsBy, holds], others: [holder('p2')] }), 'a1:80');
+  assert.equal(way({ tunnels: [holds, tunnel('a3', { uses: 6 })] }), 'a3:80');
+  assert.equal(way({ tunnels: [tunnel('a1', { uses: 10_000 })], others: [holder('p2')] }), 'overloaded');
+});
+
+test('agents of one leaf cluster may list different nodes', () => {
+  const mail = tunnel('a2', { hasClaim: false }, [{ name: 'mail', ports: [25] }]);
+  assert.equal(way({ tunnels: [tunnel('a1'), mail] }, { node: 'mail', port: 25 }), 'a2:25');
+});
+
+test('A57: an agent that offers the name of another machine gets nothing of what is meant for it while that is there', () => {
+  const thief = tunnel('a1', {}, [{ name: 'web', ports: [80, 443] }]);
+  const own = [{ name: 'web', ports: [80] }];
+  const web = tunnel('web', { hasClaim: false, uses: 9 }, own);
+  assert.equal(way({ tunnels: [thief, web] }), 'web:80');
+  assert.equal(way({ tunnels: [thief, web] }, { port: 443 }), 'no-such-node');
+  assert.equal(way({ tunnels: [thief, tunnel('web', { isMute: true }, own)] }), 'web:80');
+  assert.equal(way({ tunnels: [thief, tunnel('web', {}, [])] }), 'a1:80', 'it offers no such node');
+});
+
+test('what drains is dialled only when nothing else serves the leaf cluster', () => {
+  const draining = tunnel('a1', { isDraining: true });
+  assert.equal(way({ tunnels: [draining, tunnel('a2', { uses: 9 })] }), 'a2:80');
+  assert.equal(way({ tunnels: [draining], others: [holder('p2')] }), 'p2');
+  assert.equal(way({ tunnels: [draining], others: [holder('p2', false)] }), 'a1:80');
+  assert.equal(way({ others: [holder('p2', false)] }), 'p2');
+});
+
+test('an agent that left a dial unanswered comes last, too', () => {
+  const mute = tunnel('a1', { isMute: true });
+  assert.equal(way({ tunnels: [mute, tunnel('a2', { hasClaim: false })] }), 'a2:80');
+  assert.equal(way({ tunnels: [mute] }), 'a1:80');
+});
+
+test('port 0 is the only port of a node, and asks for one where there are several', () => {
+  const around = { tunnels: [tunnel('a1')] };
+  assert.equal(way(around, { port: 0 }), 'a1:80');
+  assert.equal(way(around, { node: 'db', port: 0 }), 'invalid');
+  assert.equal(way(around, { port: 81 }), 'no-such-node');
+  assert.equal(way(around, { node: 'mail' }), 'no-such-node');
+});
+
+test('a dial that came from another root proxy never leaves again, and none goes to the same one twice', () => {
+  const around = { others: [holder('p2')] };
+  assert.equal(way(around), 'p2');
+  assert.equal(way(around, { hops: 1 }), 'leaf-offline');
+  assert.equal(way(around, {}, { peers: new Set(['p2']), unlisted: undefined }), 'leaf-offline');
+  assert.equal(way({ isKnown: false }), 'no-such-leaf');
+});
+
+test('a node that three root proxies do not know is a typing error', () => {
+  const others = ['p2', 'p3', 'p4', 'p5'].map((proxy) => holder(proxy));
+  const unlisted = { kind: 'none', outcome: 'no-such-node', detail: 'only web' } as const;
+  assert.equal(way({ others }, {}, { peers: new Set(['p2', 'p3']), unlisted }).startsWith('p'), true);
+  assert.equal(way({ others }, {}, { peers: new Set(['p2', 'p3', 'p4']), unlisted }), 'no-such-node');
+});
+
+test('a connection goes on at the agent that has it, and at no other', () => {
+  const resume = { connection: Buffer.alloc(0), agent: 'a2', attempt: 1, receivedBytes: 0n };
+  assert.equal(way({ tunnels: [tunnel('a1'), tunnel('a2', { uses: 9 })] }, { resume }), 'a2:80');
+  assert.equal(way({ tunnels: [tunnel('a1')] }, { resume }), 'leaf-offline');
+});

@@ -1,0 +1,59 @@
+import assert from 'node:assert/strict';
+import { duplexPair } from 'node:stream';
+import { test } from 'node:test';
+import { setImmediate } from 'node:timers/promises';
+import { Lane } from '@xylem/connection';
+import type { Secured } from '@xylem/connection';
+import { retainedHeapBytes } from '@xylem/testkit';
+import type { Dials } from '../routing/router.ts';
+import { Lanes, readOpen, serveDial } from './lane-server.ts';
+import type { Asker, LaneParts } from './lane-server.ts';
+import { openOf } from '../testing/user-channel.ts';
+
+const DOMAIN = 'xylem.internal';
+const DETAIL_LENGTH = 10_000;
+
+test('a lane that stays open keeps nothing of the dials that are over', async () => {
+  const [stream, far] = duplexPair();
+  far.resume();
+  const lane = new Lane(stream);
+  let dials = 0;
+  const detailOfItsOwn = (): string => Buffer.alloc(DETAIL_LENGTH, String((dials += 1))).toString('latin1');
+  const service: Pick<Dials, 'dial'> = {
+    dial: () => ({
+      answer: Promise.resolve({ outcome: 'refused', detail: detailOfItsOwn(), via: [] }),
+      abandon: () => undefined,
+    }),
+  };
+  const open = readOpen(lane, openOf(undefined));
+  assert.ok(open !== undefined);
+  const asker: Asker = {
+    user: 'alice',
+    userRequest: { who: undefined, signature: undefined },
+    source: 'test',
+    hops: 0,
+  };
+  await serveDial(lane, open, asker, service);
+  const before = retainedHeapBytes();
+  for (let count = 0; count < 1_000; count += 1) await serveDial(lane, open, asker, service);
+  const kept = retainedHeapBytes() - before;
+  assert.ok(kept < 100 * DETAIL_LENGTH, `${kept} bytes are kept`);
+  lane.close();
+});
+
+test('signs of life go to users, and never to a root proxy, whose lane may turn into the raw bytes of a relay', async (t) => {
+  t.mock.timers.enable({ apis: ['setInterval'] });
+  const guard = { domain: DOMAIN, denied: () => undefined };
+  const lanes = new Lanes({ guard, revoked: { refusal: () => undefined }, lifetime: {} } as unknown as LaneParts);
+  t.after(() => lanes.close());
+  const [user, proxy] = ['user/alice', 'proxy/p2'].map((name) => {
+    const [near, far] = duplexPair();
+    const peer = { uris: [`spiffe://${DOMAIN}/${name}`], address: 'test' } as unknown as Secured['peer'];
+    void lanes.serve(new Lane(near), peer, false);
+    return far;
+  });
+  t.mock.timers.tick(10_000);
+  await setImmediate();
+  assert.ok(user !== undefined && user.readableLength > 0);
+  assert.equal(proxy?.readableLength, 0);
+});

@@ -1,0 +1,80 @@
+import { status as Status } from '@grpc/grpc-js';
+import type { MethodDefinition } from '@grpc/grpc-js';
+import { StatusError } from '@xylem/grpc';
+import { PeerService } from '@xylem/wire/peer';
+import type { peer as wire } from '@xylem/wire/peer';
+import type { access } from '@xylem/wire/access';
+import type { Dials } from '../routing/router.ts';
+import type { LiveConnection } from '../routing/types.ts';
+import type { Peers } from '../peers/peers.ts';
+
+/** A peer that is silent for longer is left out. */
+const PEER_MS = 1_000;
+/** In one answer of at most 4 MiB; each takes up to 450 bytes. */
+const MOST_LISTED = 8_000;
+
+/** What users have open, at all root proxies. Each connection counts where its user is connected. */
+export class LiveConnections {
+  readonly #proxy: string;
+  readonly #dials: Pick<Dials, 'live' | 'end'>;
+  readonly #peers: Peers;
+
+  constructor(proxy: string, dials: Pick<Dials, 'live' | 'end'>, peers: Peers) {
+    this.#proxy = proxy;
+    this.#dials = dials;
+    this.#peers = peers;
+  }
+
+  /** @param user Only this user's; empty for all. */
+  own(user: string): access.ListConnectionsResponse {
+    const all = this.#dials.live().filter((one) => one.hops === 0 && (user === '' || one.user === user));
+    return listed(all.map((one) => toWire(one, this.#proxy)));
+  }
+
+  async list(user: string): Promise<access.ListConnectionsResponse> {
+    const others = await this.#askPeers(PeerService.listConnections, { user });
+    const answers = [this.own(user), ...others];
+    const leftOut = answers.reduce((total, answer) => total + answer.leftOut, 0);
+    const all = answers.flatMap(({ connections }) => connections);
+    return listed(
+      all.toSorted((a, b) => Number(a.ageMs - b.ageMs)),
+      leftOut,
+    );
+  }
+
+  /** False: there is no such connection here that this user may end. */
+  endOwn({ id, user, any }: wire.EndConnectionRequest): boolean {
+    const found = this.#dials.live().some((one) => one.id === id && one.hops === 0 && (any || one.user === user));
+    if (found) this.#dials.end(id, `ended by ${user}`);
+    return found;
+  }
+
+  /** Rejects with NOT_FOUND. */
+  async end(request: wire.EndConnectionRequest): Promise<void> {
+    if (this.endOwn(request)) return;
+    const answers = await this.#askPeers(PeerService.endConnection, request);
+    if (answers.some(({ ended }) => ended)) return;
+    throw new StatusError(Status.NOT_FOUND, `no connection ${request.id} of yours is open; see: xylem top`);
+  }
+
+  async #askPeers<Request, Response>(
+    method: MethodDefinition<Request, Response>,
+    request: Request,
+  ): Promise<readonly Response[]> {
+    const peers = this.#peers.names().flatMap((name) => this.#peers.get(name) ?? []);
+    const settled = await Promise.allSettled(peers.map((peer) => peer.unary(method, request, PEER_MS)));
+    return settled.flatMap((one) => (one.status === 'fulfilled' ? [one.value] : []));
+  }
+}
+
+function listed(connections: access.LiveConnection[], leftOut = 0): access.ListConnectionsResponse {
+  const more = Math.max(0, connections.length - MOST_LISTED);
+  return { connections: connections.slice(0, MOST_LISTED), leftOut: leftOut + more };
+}
+
+function toWire(one: LiveConnection, proxy: string): access.LiveConnection {
+  const { id, user, source, leaf, node, port, ageMs, upBytes, downBytes } = one;
+  const target = { leaf, node, port };
+  const [up, down] = [BigInt(upBytes), BigInt(downBytes)];
+  return { id, proxy, user, source, target, ageMs: BigInt(Math.round(ageMs)), upBytes: up, downBytes: down };
+}

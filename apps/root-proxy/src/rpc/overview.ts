@@ -1,0 +1,224 @@
+import { status as Status } from '@grpc/grpc-js';
+import { messageOf } from '@xylem/base';
+import { Pacer, STARTS } from '@xylem/connection';
+import type { RegistryView, RootTunnelStatus } from '@xylem/control';
+import { StatusError } from '@xylem/grpc';
+import type { AuditLog } from '@xylem/trust/audit';
+import type { IdentityKeeper } from '@xylem/trust/pki';
+import { tunnel } from '@xylem/wire';
+import type { tunnel as wire } from '@xylem/wire';
+import { access } from '@xylem/wire/access';
+import type { registry } from '@xylem/wire/registry';
+import { fitAgents, fitsAnswer, fitStatuses } from './response-size.ts';
+import { now } from '../clock.ts';
+import type { Dials } from '../routing/router.ts';
+import type { Peers } from '../peers/peers.ts';
+import type { Link } from '../registry/link.ts';
+import { proxyToWire } from '../tunnels/tunnel.ts';
+import type { TunnelPlane } from '../tunnels/tunnel-server.ts';
+
+/** How long a peer may take to describe itself; silence is shown as such. */
+const DESCRIBE_MS = 1_000;
+const AUDIT_PROBLEM = {
+  component: 'audit',
+  detail: 'cannot write its audit file; free space on that disk, or see audit.failed in its log for the cause',
+};
+
+export interface OverviewPorts {
+  readonly proxy: string;
+  readonly plane: TunnelPlane;
+  readonly dials: Dials;
+  readonly link: Link;
+  readonly peers: Peers;
+  readonly audit: Pick<AuditLog, 'healthy'>;
+  readonly tls: Pick<IdentityKeeper, 'notAfterMs'>;
+}
+
+/** The deployment as this proxy and its peers see it: data of the agent x proxy matrix. */
+export class Overview {
+  readonly #ports: OverviewPorts;
+  /** One fan-out serves everybody who asks while it runs. */
+  #asking: Promise<readonly access.ProxyStatus[]> | undefined;
+  /** Hands the answers out, a few in a turn of the event loop. */
+  readonly #answers = new Pacer(STARTS);
+
+  constructor(ports: OverviewPorts) {
+    this.#ports = ports;
+  }
+
+  /** This proxy's own part, as long as one answer at most. */
+  own(): access.ProxyStatus {
+    const own = this.#own();
+    const [fitted = own] = fitStatuses([own]);
+    return fitted;
+  }
+
+  #own(): access.ProxyStatus {
+    const { plane, dials, link } = this.#ports;
+    const tunnels = plane.status().tunnels.flatMap((status) => this.#tunnelStatus(status));
+    return {
+      proxy: this.#ownRecord(link.view()),
+      answered: true,
+      detail: link.status().problem ?? '',
+      tunnels,
+      openConnections: dials.openConnections,
+      registryConnected: link.status().state === 'connected',
+      clockMs: BigInt(Date.now()),
+      notAfterMs: BigInt(Math.round(this.#ports.tls.notAfterMs())),
+      problems: this.#ports.audit.healthy ? [] : [AUDIT_PROBLEM],
+    };
+  }
+
+  async status(): Promise<access.GetStatusResponse> {
+    const { proxy, link, plane } = this.#ports;
+    const [all, { answer, agents }] = await Promise.all([this.#all(), plane.roster.describe(DESCRIBE_MS)]);
+    const { state, revision } = link.status();
+    return {
+      answeredBy: proxy,
+      registryConnected: state === 'connected',
+      revision: revision ?? 0n,
+      stamp: { epoch: 0n, revision: revision ?? 0n },
+      proxies: fitStatuses(all),
+      absent: fitAgents(absentFrom(all, agents)),
+      control: this.#control(answer),
+      clockMs: BigInt(Date.now()),
+    };
+  }
+
+  #control(answer: registry.DescribeResponse | undefined): access.ControlPlane {
+    const { link, plane } = this.#ports;
+    const { silentMs, why } = link.silence();
+    return {
+      registry: answer?.registry ?? '',
+      detail: why,
+      registrySilentMs: BigInt(Math.ceil(silentMs)),
+      storeSilentMs: answer?.storeSilentMs ?? 0n,
+      problems: answer?.problems ?? [],
+      dialsForMs: BigInt(Math.round(plane.leafPolicies.validForMs())),
+      clockAheadMs: answer === undefined ? 0n : answer.clockMs - BigInt(Date.now()),
+    };
+  }
+
+  /**
+   * What can be dialled now, by leaf cluster, and what cannot because its agents are away.
+   *
+   * @param leaf Only this one; empty for all.
+   * @throws StatusError RESOURCE_EXHAUSTED when it is too long for one answer.
+   */
+  async nodes(leaf: string): Promise<access.ListNodesResponse> {
+    const leaves = new Map<string, Map<string, Set<number>>>();
+    const [all, { agents }] = await Promise.all([this.#all(), this.#ports.plane.roster.describe(DESCRIBE_MS)]);
+    for (const { tunnels } of all) {
+      for (const status of tunnels) {
+        if (leaf === '' || status.leaf === leaf) merge(leaves, status);
+      }
+    }
+    const listed = sorted(leaves).map(([name, nodes]) => ({
+      leaf: name,
+      nodes: sorted(nodes).map(([node, ports]) => ({
+        name: node,
+        ports: [...ports].toSorted((a, b) => a - b),
+        machine: '',
+      })),
+    }));
+    const wanted = absentFrom(all, agents).filter((agent) => leaf === '' || agent.leaf === leaf);
+    const absent = fitAgents(
+      wanted
+        .map((agent) => ({ ...agent, nodes: agent.nodes.filter(({ name }) => !leaves.get(agent.leaf)?.has(name)) }))
+        .filter(({ nodes }) => nodes.length > 0),
+    );
+    if (fitsAnswer(listed)) return { leaves: listed, absent, rootProxies: this.#rootProxies() };
+    throw new StatusError(Status.RESOURCE_EXHAUSTED, 'the list is too long for one answer; ask for one leaf cluster');
+  }
+
+  /** host:port of the public port of every root proxy that takes new connections. */
+  #rootProxies(): string[] {
+    const members = this.#ports.link.view()?.members() ?? [];
+    return members.filter(({ record }) => record.state === 'ready').map(({ tunnelAddress }) => tunnelAddress);
+  }
+
+  async #all(): Promise<readonly access.ProxyStatus[]> {
+    this.#asking ??= this.#ask().finally(() => {
+      this.#asking = undefined;
+    });
+    const all = await this.#asking;
+    await this.#answers.turn('');
+    return all;
+  }
+
+  async #ask(): Promise<readonly access.ProxyStatus[]> {
+    const { peers } = this.#ports;
+    const others = peers.names().map((name) => this.#describe(name));
+    const all = [this.#own(), ...(await Promise.all(others))];
+    return all.toSorted((a, b) => ((a.proxy?.id ?? '') < (b.proxy?.id ?? '') ? -1 : 1));
+  }
+
+  async #describe(name: string): Promise<access.ProxyStatus> {
+    const { peers, link } = this.#ports;
+    try {
+      const peer = peers.get(name);
+      if (peer === undefined) throw new Error(`root proxy ${name} has left`);
+      return await peer.describe(DESCRIBE_MS);
+    } catch (error) {
+      const record = link
+        .view()
+        ?.members()
+        .find((member) => member.record.id === name)?.record;
+      const detail = messageOf(error);
+      const proxy = record === undefined ? unknownProxy(name) : proxyToWire(record);
+      return { ...access.ProxyStatus.fromPartial({ detail }), proxy };
+    }
+  }
+
+  #ownRecord(view: RegistryView | undefined): wire.ProxyInfo {
+    const { proxy, plane } = this.#ports;
+    const { incarnation, draining } = plane.status();
+    const record = view?.members().find((member) => member.record.id === proxy)?.record;
+    if (record !== undefined && record.incarnation === incarnation && !draining) return proxyToWire(record);
+    const state = draining ? tunnel.ProxyState.PROXY_STATE_DRAINING : tunnel.ProxyState.PROXY_STATE_READY;
+    return { id: proxy, incarnation, state };
+  }
+
+  #tunnelStatus(status: RootTunnelStatus): access.TunnelStatus[] {
+    const live = this.#ports.plane.tunnel(status.tunnel);
+    if (live === undefined) return [];
+    return [
+      {
+        leaf: status.leaf,
+        agent: status.agent,
+        state: status.state,
+        token: status.token,
+        via: live.connection.via ?? '',
+        ageMs: BigInt(Math.round(now() - live.openedAt)),
+        openConnections: live.uses,
+        nodes: [...live.hello.nodes],
+        pool: live.pool,
+        ...live.clock.status(),
+        notAfterMs: BigInt(live.peer.notAfterMs ?? 0),
+      },
+    ];
+  }
+}
+
+/** Agents without a tunnel at any root proxy that answered. */
+function absentFrom(
+  statuses: readonly access.ProxyStatus[],
+  agents: readonly access.KnownAgent[],
+): readonly access.KnownAgent[] {
+  const attached = new Set(statuses.flatMap(({ tunnels }) => tunnels.map(({ leaf, agent }) => `${leaf}/${agent}`)));
+  return agents.filter(({ leaf, agent }) => !attached.has(`${leaf}/${agent}`));
+}
+
+function merge(leaves: Map<string, Map<string, Set<number>>>, { leaf, nodes }: access.TunnelStatus): void {
+  const known = leaves.get(leaf) ?? new Map<string, Set<number>>();
+  leaves.set(leaf, known);
+  for (const { name, ports } of nodes) known.set(name, new Set([...(known.get(name) ?? []), ...ports]));
+}
+
+function sorted<Value>(map: ReadonlyMap<string, Value>): [string, Value][] {
+  return [...map].toSorted(([a], [b]) => (a < b ? -1 : 1));
+}
+
+function unknownProxy(id: string): wire.ProxyInfo {
+  return { id, incarnation: 0n, state: tunnel.ProxyState.PROXY_STATE_UNSPECIFIED };
+}

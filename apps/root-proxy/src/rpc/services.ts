@@ -1,0 +1,196 @@
+import { status } from '@grpc/grpc-js';
+import { FrameStream } from '@xylem/connection';
+import { parseHostPort } from '@xylem/net';
+import { handleDuplex, handleStream, handleUnary, StatusError } from '@xylem/grpc';
+import type { MethodBinding } from '@xylem/grpc';
+import { RateQuota, upgradeRequired } from '@xylem/base';
+import { RenewalService, TunnelService, isFormat1Open } from '@xylem/wire';
+import type { enrolment, tunnel } from '@xylem/wire';
+import { AccessService } from '@xylem/wire/access';
+import type { access } from '@xylem/wire/access';
+import { PeerService } from '@xylem/wire/peer';
+import type { AuditTrail } from './audit-search.ts';
+import { now } from '../clock.ts';
+import type { Dials } from '../routing/router.ts';
+import type { Overview } from './overview.ts';
+import type { LiveConnections } from './live-connections.ts';
+import { readOpen, serveDial, signedDial } from './lane-server.ts';
+import type { Asker, Open, Refusal } from './lane-server.ts';
+import type { TunnelPlane } from '../tunnels/tunnel-server.ts';
+import type { PolicyGate } from '../auth/authorizer.ts';
+import type { Sessions } from '../auth/token-sessions.ts';
+import { authorise } from '../auth/roles.ts';
+import type { Guard } from '../auth/roles.ts';
+
+/** How long a client may take for its first message. */
+const OPEN_TIMEOUT_MS = 10_000;
+
+export interface ServicePorts {
+  readonly guard: Guard;
+  readonly dials: Dials;
+  readonly plane: TunnelPlane;
+  readonly overview: Overview;
+  readonly live: LiveConnections;
+  readonly trail: AuditTrail;
+  readonly gate: PolicyGate;
+  /** Hands a renewal on to the registry of the session. Rejects with a StatusError without one. */
+  readonly renew: (request: enrolment.RenewRequest) => Promise<enrolment.RenewResponse>;
+  readonly sessions: Sessions;
+}
+
+/** A certificate is renewed once in its life; each renewal costs a registry some milliseconds. */
+const RENEWALS_OF_AN_AGENT = { perSecond: 1, burst: 10 } as const;
+const MAX_AGENTS = 20_000;
+
+/** On the public port: TunnelService and renewals for leaf agents, AccessService for users and their tools. Certificates tell them apart. */
+export function publicServices(ports: ServicePorts): readonly MethodBinding[] {
+  return [...tunnelServices(ports), ...accessServices(ports)];
+}
+
+function tunnelServices({ guard, plane, renew }: ServicePorts): readonly MethodBinding[] {
+  const renewals = new RateQuota(RENEWALS_OF_AN_AGENT, MAX_AGENTS);
+  return [
+    handleUnary(RenewalService.renew, async ({ body }, { peer }) => {
+      const { leaf, agent } = authorise('/xylem.enrolment.v1.RenewalService/Renew', peer, guard);
+      if (renewals.take(`${leaf}/${agent}`, now()).kind === 'refused') {
+        throw new StatusError(status.RESOURCE_EXHAUSTED, 'this agent renews too often');
+      }
+      return renew({ body, address: parseHostPort(peer.address)?.host ?? '' });
+    }),
+    handleStream(TunnelService.attach, async (stream) => {
+      const identity = authorise('/xylem.tunnel.v1.TunnelService/Attach', stream.peer, guard);
+      await plane.attach(stream, identity);
+    }),
+  ];
+}
+
+/** PeerService, for the other root proxies. */
+export function peerServices({ guard, overview, live, trail }: ServicePorts): readonly MethodBinding[] {
+  return [
+    handleUnary(PeerService.describe, async (_request, { peer }) => {
+      authorise('/xylem.peer.v1.PeerService/Describe', peer, guard);
+      return Promise.resolve({ status: overview.own() });
+    }),
+    handleUnary(PeerService.listConnections, async ({ user }, { peer }) => {
+      authorise('/xylem.peer.v1.PeerService/ListConnections', peer, guard);
+      return Promise.resolve(live.own(user));
+    }),
+    handleUnary(PeerService.endConnection, async (request, { peer }) => {
+      authorise('/xylem.peer.v1.PeerService/EndConnection', peer, guard);
+      return Promise.resolve({ ended: live.endOwn(request) });
+    }),
+    handleUnary(PeerService.searchAudit, async (request, { peer }) => {
+      authorise('/xylem.peer.v1.PeerService/SearchAudit', peer, guard);
+      return trail.own(request);
+    }),
+  ];
+}
+
+function accessServices(ports: ServicePorts): readonly MethodBinding[] {
+  const { guard, dials, overview, gate, sessions, live, trail } = ports;
+  return [
+    handleDuplex(AccessService.dial, async (call, peer) => {
+      const { user } = authorise('/xylem.access.v1.AccessService/Dial', peer, guard);
+      const metadata = (key: string): string => call.metadata.get(key)[0]?.toString() ?? '';
+      const requester = new FrameStream(call);
+      const first = await requester.next(OPEN_TIMEOUT_MS);
+      const open = readOpen(requester, first);
+      if (open === undefined) return requester.close();
+      if (first?.$case === 'open' && isFormat1Open(first.value)) {
+        const detail = upgradeRequired('client');
+        guard.denied({ actor: `user/${user}`, subject: AccessService.dial.path, source: peer.address, detail });
+        await serveDial(requester, open, { refused: 'denied', detail }, dials);
+        return requester.close();
+      }
+      open.traceparent ||= metadata('traceparent');
+      const token = open.userRequest === undefined ? /^Bearer (.+)$/i.exec(metadata('authorization'))?.[1] : undefined;
+      const asker =
+        token === undefined
+          ? signedDial(open, user, peer)
+          : await dialByToken(open, token, user, peer.address, sessions);
+      if (!(await serveDial(requester, open, asker, dials))) requester.close();
+    }),
+    handleUnary(AccessService.listNodes, async ({ leaf }, { peer }) => {
+      const { user } = authorise('/xylem.access.v1.AccessService/ListNodes', peer, guard);
+      return new Visible(gate, user).list(await overview.nodes(leaf));
+    }),
+    handleUnary(AccessService.getStatus, async (_request, { peer }) => {
+      const { user } = authorise('/xylem.access.v1.AccessService/GetStatus', peer, guard);
+      return new Visible(gate, user).status(await overview.status());
+    }),
+    handleUnary(AccessService.listConnections, async (_request, { peer }) => {
+      const { user } = authorise('/xylem.access.v1.AccessService/ListConnections', peer, guard);
+      return live.list(gate.isAdmin(user) ? '' : user);
+    }),
+    handleUnary(AccessService.endConnection, async ({ id }, { peer }) => {
+      const { user } = authorise('/xylem.access.v1.AccessService/EndConnection', peer, guard);
+      await live.end({ id, user, any: gate.isAdmin(user) });
+      return {};
+    }),
+    handleUnary(AccessService.searchAudit, async (request, { peer }) => {
+      const { user } = authorise('/xylem.access.v1.AccessService/SearchAudit', peer, guard);
+      if (gate.isAdmin(user)) return trail.search(request);
+      throw new StatusError(status.PERMISSION_DENIED, 'only administrators read the audit log');
+    }),
+  ];
+}
+
+/** A program that signs no dial shows the access token of the same user instead. */
+async function dialByToken(
+  open: Open,
+  token: string,
+  user: string,
+  source: string,
+  sessions: Sessions,
+): Promise<Asker | Refusal> {
+  const entered = await sessions.enter(token);
+  if (entered.kind === 'refused')
+    return { refused: entered.cause === 'token' ? 'denied' : 'overloaded', detail: entered.detail };
+  if (entered.user !== user) return { refused: 'denied', detail: `the access token is that of user ${entered.user}` };
+  const { login, ask, askAgain } = entered;
+  return { hops: 0, user, source, login, userRequest: ask(open.target), askAgain };
+}
+
+type Nodes = readonly tunnel.Node[];
+
+/** What a user may hear of the deployment: the nodes and ports that the policy allows to be dialled; administrators hear of all. */
+class Visible {
+  readonly #gate: PolicyGate;
+  readonly #user: string;
+  readonly #all: boolean;
+
+  constructor(gate: PolicyGate, user: string) {
+    this.#gate = gate;
+    this.#user = user;
+    this.#all = gate.isAdmin(user);
+  }
+
+  list(list: access.ListNodesResponse): access.ListNodesResponse {
+    return { ...list, leaves: this.#visible(list.leaves), absent: this.#visible(list.absent) };
+  }
+
+  /** Tunnels of leaf clusters with nothing to dial are left out: this user may not learn their names and agents. */
+  status(whole: access.GetStatusResponse): access.GetStatusResponse {
+    if (this.#all) return whole;
+    const proxies = whole.proxies.map((proxy) => ({ ...proxy, tunnels: this.#visible(proxy.tunnels) }));
+    return { ...whole, proxies, absent: this.#visible(whole.absent) };
+  }
+
+  /** Without those that have nothing to dial for the user. */
+  #visible<Entry extends { readonly leaf: string; readonly nodes: tunnel.Node[] }>(entries: readonly Entry[]): Entry[] {
+    if (this.#all) return [...entries];
+    return entries
+      .map((entry) => ({ ...entry, nodes: this.#nodes(entry.leaf, entry.nodes) }))
+      .filter(({ nodes }) => nodes.length > 0);
+  }
+
+  #nodes(leaf: string, nodes: Nodes): tunnel.Node[] {
+    return nodes
+      .map((node) => ({ ...node, ports: node.ports.filter((port) => this.#mayDial(leaf, node.name, port)) }))
+      .filter(({ ports }) => ports.length > 0);
+  }
+
+  #mayDial(leaf: string, node: string, port: number): boolean {
+    return this.#gate.mayDial({ user: this.#user, leaf, node, port });
+  }
+}

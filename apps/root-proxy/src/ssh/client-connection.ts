@@ -1,0 +1,235 @@
+import { addAbortListener } from 'node:events';
+import type { Duplex } from 'node:stream';
+import { addressOf, messageOf, parseTarget } from '@xylem/base';
+import type { Target } from '@xylem/base';
+import { SocketSide } from '@xylem/connection';
+import { RegistryService } from '@xylem/wire/registry';
+import type {
+  AuthContext,
+  Connection as SshConnection,
+  KeyboardAuthContext,
+  PublicKeyAuthContext,
+  ServerChannel,
+} from 'ssh2';
+import type { AuditLog } from '@xylem/trust/audit';
+import { hostOf } from '../net/listen.ts';
+import type { Ask, NodeLogin, NodeSsh } from './node-ssh.ts';
+import { halfOpen, paced } from './limits.ts';
+import { relaySession } from './relay.ts';
+import type { Visitor } from '../auth/principal.ts';
+import type { Link } from '../registry/link.ts';
+import type { Sessions } from '../auth/token-sessions.ts';
+import type { SignIn } from '../auth/sign-in.ts';
+
+export interface GuestParts {
+  readonly link: Pick<Link, 'unary'>;
+  readonly sessions: Pick<Sessions, 'enter'>;
+  readonly signIn: Pick<SignIn, 'withLink'>;
+  readonly nodes: NodeSsh;
+  readonly audit: Pick<AuditLog, 'record'>;
+  readonly socket: Duplex;
+  /** host:port of the client. */
+  readonly source: string;
+  /** Address of the page that gives users a code for this root proxy. */
+  readonly page: string;
+  /** Called when the user is known, perhaps more than once. */
+  readonly entered: (user: string) => void;
+  /** Closes the connection, whatever the client does. */
+  readonly end: () => void;
+}
+
+const SSH_PORT = 22;
+/** Of one connection, at once; servers take 10 by default. */
+const MAX_SESSIONS = 64;
+const METHODS = ['publickey', 'keyboard-interactive'] as const;
+/** Each key is a question to a registry; an agent of SSH may hold many. */
+const MAX_TRIES = 20;
+/** To the end of the login: a person may open the page, sign in, and look for a password. */
+const LOGIN_MS = 300_000;
+/** As every other connection that was made with an access token. */
+const GRACE_MS = 30_000;
+/** For the client to read the rest of its sessions after the node has disconnected. */
+const FLUSH_MS = 60_000;
+const LONGEST_TIMER_MS = 2 ** 31 - 1;
+const NOTHING = Buffer.alloc(0);
+const NO_NODE = 'name a node in front of the address: ssh <login>@<node>.<site>@<address>';
+const OWN_NAMES: ReadonlySet<string> = new Set(['localhost', '127.0.0.1', '::1']);
+
+/** A plain SSH client: its user proves who it is, and is then logged in to the node. */
+export class Guest {
+  readonly #parts: GuestParts;
+  readonly #gone = new AbortController();
+  #tries = 0;
+  #sessions = 0;
+  #token: string | undefined;
+  /** The node that the user named in front of the address. */
+  #target: Target | undefined;
+  /** Where the user is logged in; rejects with an error for the user. */
+  #node: Promise<NodeLogin> = Promise.reject(new Error(NO_NODE));
+  #timer: NodeJS.Timeout;
+  /** Set once the node has disconnected. */
+  #flushTimer: NodeJS.Timeout | undefined;
+  /** The last failed attempt. A client offers its keys in turn, so only one that never authenticates is audited. */
+  #refusal: { readonly username: string; readonly cause: string } | undefined;
+  #isAuthenticated = false;
+
+  constructor(connection: SshConnection, parts: GuestParts) {
+    this.#parts = parts;
+    this.#node.catch(ignore);
+    this.#timer = setTimeout(() => this.end(), LOGIN_MS);
+    connection.on('error', ignore);
+    connection.on('authentication', (asked) => {
+      this.#authenticate(asked).catch((error: unknown) => this.#refuse(asked, messageOf(error)));
+    });
+    connection.on('session', (accept, reject) => {
+      if (this.#sessions >= MAX_SESSIONS) return reject();
+      this.#sessions += 1;
+      relaySession(accept(), parts.socket, this.#node, this.#gone.signal, () => this.#sessionClosed());
+    });
+    connection.on('tcpip', (accept, reject, { destIP, destPort }) => {
+      this.#forward(accept, destIP, destPort).catch(reject);
+    });
+    connection.once('close', () => {
+      clearTimeout(this.#timer);
+      clearTimeout(this.#flushTimer);
+      this.#gone.abort();
+      this.#auditRefusal();
+    });
+  }
+
+  end(): void {
+    this.#parts.end();
+  }
+
+  /** A slow client may not have received the output that the node sent before it disconnected. */
+  #nodeClosed(): void {
+    if (this.#sessions === 0 || this.#gone.signal.aborted) return this.end();
+    this.#flushTimer = setTimeout(() => this.end(), FLUSH_MS);
+  }
+
+  #sessionClosed(): void {
+    this.#sessions -= 1;
+    if (this.#sessions === 0 && this.#flushTimer !== undefined) this.end();
+  }
+
+  #refuse(asked: AuthContext, cause: string): void {
+    this.#refusal = { username: asked.username, cause };
+    asked.reject([...METHODS]);
+  }
+
+  #auditRefusal(): void {
+    if (this.#refusal === undefined || this.#isAuthenticated) return;
+    const { audit, source } = this.#parts;
+    const { username, cause } = this.#refusal;
+    const target = targetOf(username.slice(username.lastIndexOf('@') + 1));
+    const subject = target === undefined ? 'the SSH gateway' : addressOf(target);
+    audit.record({
+      kind: 'user.ssh-refused',
+      actor: 'anonymous',
+      subject,
+      outcome: 'denied',
+      details: { cause, source },
+    });
+  }
+
+  async #authenticate(asked: AuthContext): Promise<void> {
+    this.#tries += 1;
+    if (this.#tries > MAX_TRIES) return this.end();
+    if (asked.method === 'publickey') return this.#byKey(asked);
+    if (asked.method === 'keyboard-interactive') return this.#byCode(asked);
+    asked.reject([...METHODS]);
+  }
+
+  async #byKey(asked: PublicKeyAuthContext): Promise<void> {
+    const { link, source } = this.#parts;
+    const { key, blob: signed = NOTHING, signature = NOTHING } = asked;
+    const proof = { key: key.data, signed, signature, address: hostOf(source) };
+    const answer = await link.unary(RegistryService.logInBySsh, proof);
+    if (answer.user === '') return this.#refuse(asked, 'unknown SSH key');
+    // Only asks whether the key would do.
+    if (signature.length === 0) return asked.accept();
+    this.#token = answer.accessToken;
+    // This way of logging in has no room for a question.
+    await this.#enter(asked, () => Promise.resolve(undefined));
+  }
+
+  /** The code goes from the page to the terminal, so a stranger's terminal gains nothing from a link that it sends to the user. */
+  async #byCode(asked: KeyboardAuthContext): Promise<void> {
+    if (this.#token === undefined) {
+      const code = await answerTo(asked, 'Code: ', `Sign in at ${this.#parts.page}\nand paste the code that it shows.`);
+      const outcome = this.#parts.signIn.withLink(code.trim());
+      if (outcome.kind === 'refused') return this.#refuse(asked, 'wrong or missing sign-in code');
+      this.#token = outcome.token;
+    }
+    await this.#enter(asked, async (login, problem) => {
+      const password = await answerTo(asked, `Password of ${login} on the node: `, problem);
+      return password === '' ? undefined : { kind: 'password', password };
+    });
+  }
+
+  /** Logs in at the node before the client hears of its success: only now can it be asked for the node's password. */
+  async #enter(asked: KeyboardAuthContext | PublicKeyAuthContext, ask: Ask): Promise<void> {
+    const visitor = await this.#visitor();
+    this.#isAuthenticated = true;
+    this.#parts.entered(visitor.user);
+    const at = asked.username.lastIndexOf('@');
+    this.#target = targetOf(asked.username.slice(at + 1));
+    if (this.#target !== undefined) {
+      let wasAsked = false;
+      const wanted = asked.username.slice(0, Math.max(0, at));
+      this.#node = this.#parts.nodes.connect(this.#target, visitor, wanted, (...why) => {
+        wasAsked = true;
+        return ask(...why);
+      });
+      // The client may be gone before the node has answered.
+      addAbortListener(this.#gone.signal, () => void this.#node.then(({ end }) => end(), ignore));
+      const node = await this.#node.catch(ignore);
+      // Any other problem is told to the first session; forwarding needs no login there.
+      if (node === undefined && wasAsked) return asked.reject(['keyboard-interactive'], asked.method === 'publickey');
+      node?.client.once('close', () => this.#nodeClosed());
+    }
+    if (this.#gone.signal.aborted) return;
+    clearTimeout(this.#timer);
+    const leftMs = visitor.notAfterMs + GRACE_MS - Date.now();
+    this.#timer = setTimeout(() => this.end(), Math.min(leftMs, LONGEST_TIMER_MS));
+    asked.accept();
+  }
+
+  /** `-L` to a port of the node, or of another one by its name; `-J` is the same. */
+  async #forward(accept: () => ServerChannel, host: string, port: number): Promise<void> {
+    const named = OWN_NAMES.has(host) ? this.#target : targetOf(host);
+    if (named === undefined) throw new Error(NO_NODE);
+    const connection = await this.#parts.nodes.dial({ ...named, port }, await this.#visitor());
+    const carried = connection.carry(new SocketSide(paced(halfOpen(accept()), this.#parts.socket)));
+    const end = addAbortListener(this.#gone.signal, () => carried.abort('peer-reset', 'the SSH client is gone'));
+    void carried.closed.then(() => end[Symbol.dispose]());
+  }
+
+  /** Anew for each dial: what a registry signed for it is good for minutes. */
+  async #visitor(): Promise<Visitor> {
+    const { sessions, source } = this.#parts;
+    const token = this.#token ?? '';
+    const entered = await sessions.enter(token);
+    if (entered.kind === 'entered') return { ...entered, token, source, traceparent: '' };
+    throw new Error(entered.detail);
+  }
+}
+
+function targetOf(name: string): Target | undefined {
+  const parsed = parseTarget(name);
+  if (!parsed.ok) return undefined;
+  return { ...parsed.target, port: parsed.target.port || SSH_PORT };
+}
+
+async function answerTo(asked: KeyboardAuthContext, question: string, text: string): Promise<string> {
+  const { promise, resolve } = Promise.withResolvers<unknown>();
+  asked.prompt([{ prompt: question, echo: false }], '', text, resolve);
+  // An error when the client gives up.
+  const answers = await promise;
+  return Array.isArray(answers) ? String(answers[0] ?? '') : '';
+}
+
+function ignore(): undefined {
+  // The end is seen through 'close', and problems are told to the sessions.
+  return undefined;
+}

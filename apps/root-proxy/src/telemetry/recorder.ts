@@ -1,0 +1,391 @@
+import { messageOf, addressOf, portName } from '@xylem/base';
+import type { ClaimAnswer, RecordRequest, ReleaseRequest } from '@xylem/control';
+import type { AuditLog } from '@xylem/trust/audit';
+import type { ServerFault } from '@xylem/grpc';
+import { ATTRIBUTE, EVENT, SPAN } from '@xylem/service';
+import type { SpanHandle, Telemetry, Tracing } from '@xylem/service';
+import type { ConnectionEnd, DialOutcome } from '@xylem/connection';
+import type { KeptRecording } from '@xylem/web';
+import { now } from '../clock.ts';
+import { createCounters, PLANE_OF_PORT } from './counters.ts';
+import type { Counters } from './counters.ts';
+import type {
+  ArrivalRefusal,
+  AuditedUser,
+  Denied,
+  DialSummary,
+  EnrolmentEnd,
+  FileMove,
+  FrontDoorRefusal,
+  RecordedShell,
+  RouteSummary,
+  TunnelSummary,
+  TunnelEnd,
+} from './events.ts';
+
+/** Marks audit lines of an agent that named another agent in its hello, or answered another agent's dial. */
+const CROSS_TENANT = 'cross_tenant';
+
+const MAX_FAILURES = 100;
+
+/**
+ * Every log line, metric and span of the root proxy that reports what happened: who calls here says what, this file says
+ * how it is shown. Fields of log lines are stable: leaf, agent, tunnel, source, via, token, connection, target, user,
+ * outcome, cause, detail, proxy, registry, incarnation, trace_id; counts and times end in their unit.
+ *
+ * Label values come from closed sets: outcomes, causes, states. Names of nodes and users are never labels.
+ */
+export class Journal {
+  readonly #telemetry: Telemetry;
+  readonly #audit: AuditLog;
+  readonly #tracing: Tracing;
+  readonly #counted: Counters;
+  /** By tunnel: from its hello until its claim is recorded, or another agent has it. */
+  readonly #attachSpans = new Map<string, SpanHandle>();
+  /** Those that have the claim of a leaf cluster, which is being recorded. */
+  readonly #claiming = new Map<string, SpanHandle>();
+  /** Unanswered claim requests to the registry. */
+  readonly #orders = new Map<number, { readonly leaf: string; readonly sentAt: number }>();
+  /** Registries and why there is no session with them, since the last one began. */
+  readonly #failedSessions = new Set<string>();
+
+  constructor(telemetry: Telemetry, audit: AuditLog) {
+    this.#telemetry = telemetry;
+    this.#audit = audit;
+    this.#tracing = telemetry.tracing;
+    this.#counted = createCounters(telemetry.metrics);
+  }
+
+  // ---- tunnels and claims ------------------------------------------------------------------------------------------
+
+  tunnelRefused(source: string, identity: string, cause: string, detail: string): void {
+    this.#telemetry.log.warn(EVENT.tunnelRefused, { source, agent: identity, cause, detail });
+    this.#counted.claimDecisions.add({ result: `refused-${cause}` });
+    if (cause !== 'denied') return;
+    const [leaf = '', agent = ''] = identity.split('/');
+    const details = { source, detail, rule: CROSS_TENANT };
+    const actor = `leaf/${leaf}/agent/${agent}`;
+    this.#audit.record({ kind: 'request.denied', actor, subject: 'attach', outcome: 'denied', details });
+  }
+
+  requestDenied({ actor, subject, source, detail }: Denied): void {
+    this.#telemetry.log.warn(EVENT.requestRejected, { source, actor, method: subject, detail });
+    this.#audit.record({ kind: 'request.denied', actor, subject, outcome: 'denied', details: { source, detail } });
+  }
+
+  tunnelAttached(tunnel: TunnelSummary): void {
+    const { leaf, agent, traceparent, software, source, via } = tunnel;
+    const attributes = {
+      [ATTRIBUTE.leaf]: leaf,
+      [ATTRIBUTE.agent]: agent,
+      [ATTRIBUTE.tunnel]: tunnel.id,
+      [ATTRIBUTE.via]: via ?? '',
+    };
+    this.#attachSpans.set(tunnel.id, this.#tracing.startSpan(SPAN.attach, { kind: 'server', traceparent, attributes }));
+    this.#telemetry.log.info(EVENT.tunnelAttached, { ...nameOf(tunnel), source, via, software });
+    this.#counted.tunnelsOpened.add();
+  }
+
+  granted(tunnel: TunnelSummary): void {
+    this.#telemetry.log.info(EVENT.claimGranted, nameOf(tunnel));
+    this.#counted.claimDecisions.add({ result: 'granted' });
+    const span = this.#attachSpans.get(tunnel.id);
+    if (span !== undefined) this.#claiming.set(tunnel.leaf, span);
+  }
+
+  held(tunnel: TunnelSummary, holder: string): void {
+    this.#telemetry.log.info(EVENT.claimHeld, { ...nameOf(tunnel), holder });
+    this.#counted.claimDecisions.add({ result: 'held' });
+    this.#endAttach(tunnel, 'held');
+  }
+
+  recorded(tunnel: TunnelSummary, token: bigint): void {
+    this.#telemetry.log.info(EVENT.claimRecorded, { ...nameOf(tunnel), token: Number(token) });
+    this.#endAttach(tunnel);
+    const { leaf, agent } = tunnel;
+    const actor = `leaf/${leaf}/agent/${agent}`;
+    const details = { token: String(token) };
+    this.#audit.record({ kind: 'claim.granted', actor, subject: leaf, outcome: 'done', details });
+  }
+
+  gossipSent(tunnel: TunnelSummary): void {
+    this.#telemetry.log.debug(EVENT.gossipSent, { ...nameOf(tunnel), kind: 'snapshot' });
+    this.#counted.gossipMessages.add('snapshot');
+  }
+
+  pinged(roundTripMs: number): void {
+    this.#counted.pingSeconds.record(roundTripMs / 1_000);
+  }
+
+  rejected(tunnel: TunnelSummary, detail: string): void {
+    this.#telemetry.log.warn(EVENT.requestRejected, { ...nameOf(tunnel), detail });
+  }
+
+  tunnelClosed(tunnel: TunnelSummary, end: TunnelEnd): void {
+    const log = end.graceful ? 'info' : 'warn';
+    this.#telemetry.log[log](EVENT.tunnelClosed, {
+      ...nameOf(tunnel),
+      ...end,
+      ageMs: Math.round(now() - tunnel.openedAt),
+    });
+    this.#counted.tunnelsClosed.add({ reason: end.cause });
+    if (end.cause === 'silent') this.#counted.livenessLosses.add();
+    this.#endAttach(tunnel, end.cause);
+  }
+
+  /** Answers with the trace context to hand on; empty when no attach waits for this. */
+  claimOrdered({ type, leaf, request }: RecordRequest | ReleaseRequest): string {
+    this.#orders.set(request, { leaf, sentAt: now() });
+    return type === 'recordClaim' ? (this.#claiming.get(leaf)?.traceparent ?? '') : '';
+  }
+
+  claimAnswered(answer: ClaimAnswer): void {
+    const order = this.#orders.get(answer.request);
+    if (order === undefined) return;
+    const { leaf, sentAt } = order;
+    this.#orders.delete(answer.request);
+    if (answer.type === 'claimReleased') {
+      this.#telemetry.log.info(EVENT.claimReleased, { leaf });
+      this.#audit.record({ kind: 'claim.released', actor: `leaf/${leaf}`, subject: leaf, outcome: 'done' });
+    } else if (answer.type === 'claimRecorded') {
+      this.#counted.claimRecordSeconds.record((now() - sentAt) / 1_000);
+    } else {
+      const cause = answer.type === 'claimRefused' ? answer.cause : 'unknown-outcome';
+      this.#telemetry.log.warn(EVENT.claimLost, { leaf, cause });
+    }
+  }
+
+  // ---- connections -------------------------------------------------------------------------------------------------
+
+  dialAnswered(
+    order: DialSummary,
+    connection: string,
+    outcome: DialOutcome,
+    detail: string,
+    way: RouteSummary,
+    durationMs: number,
+  ): void {
+    if (order.hops === 0) this.#counted.dials.add(outcome);
+    if (order.hops === 0 && outcome === 'connected') this.#counted.dialSeconds.record({ outcome }, durationMs / 1_000);
+    if (way.kind === 'peer') this.#counted.peerForwards.add(outcome);
+    const fields = { ...targetOf(order), connection, outcome, way: wayText(way), durationMs: Math.round(durationMs) };
+    // Thousands a second when a program loops: the metric tells of those. In the audit log they would push out all others.
+    if (outcome === 'overloaded') return this.#telemetry.log.debug(EVENT.connectionRefused, { ...fields, detail });
+    if (outcome === 'connected') this.#telemetry.log.info(EVENT.connectionOpened, fields);
+    else this.#telemetry.log.info(EVENT.connectionRefused, { ...fields, detail });
+    const by = order.userRequest.who?.$case ?? 'nothing';
+    this.#auditDial(order, outcome, { connection, outcome, detail, way: wayText(way), source: order.source, by });
+  }
+
+  connectionClosed(order: DialSummary, connection: string, summary: ConnectionEnd, durationMs: number): void {
+    const { kind, reason, detail, upBytes, downBytes } = summary;
+    if (order.hops === 0) this.#usersConnectionClosed(order, summary, durationMs);
+    this.#telemetry.log.info(EVENT.connectionClosed, {
+      ...targetOf(order),
+      connection,
+      kind,
+      reason,
+      detail,
+      upBytes,
+      downBytes,
+      durationMs: Math.round(durationMs),
+    });
+    this.#audit.record({
+      kind: 'dial.closed',
+      actor: actorOf(order),
+      subject: addressOf(order),
+      // Browsers and the connection pool of web apps close with a reset; that is not a failure.
+      outcome: kind === 'clean' || (summary.lostSide === 'user' && reason === 'peer-reset') ? 'done' : 'failed',
+      details: { connection, reason: reason ?? kind, upBytes, downBytes },
+    });
+  }
+
+  #usersConnectionClosed({ traceparent }: DialSummary, end: ConnectionEnd, durationMs: number): void {
+    const { reason, detail, lostSide, upBytes, downBytes } = end;
+    this.#counted.ends.add(lostSide === 'user' ? 'user-left' : (reason ?? 'clean'));
+    const attributes = { [ATTRIBUTE.upBytes]: upBytes, [ATTRIBUTE.downBytes]: downBytes };
+    const span = this.#tracing.startSpan(SPAN.connection, { traceparent, attributes, startedMsAgo: durationMs });
+    if (lostSide === 'user') span.setAttribute(ATTRIBUTE.errorType, 'user-left');
+    else if (reason !== undefined) span.fail(reason, detail);
+    span.end();
+  }
+
+  #auditDial(order: DialSummary, outcome: DialOutcome, details: Readonly<Record<string, string>>): void {
+    const denied = outcome === 'denied';
+    // Another root proxy may lie about the user, and only the agent finds out.
+    const isProven = order.hops === 0 || outcome === 'connected';
+    this.#audit.record({
+      kind: denied ? 'dial.denied' : 'dial.allowed',
+      actor: isProven ? actorOf(order) : order.source,
+      subject: addressOf(order),
+      outcome: denied ? 'denied' : outcome === 'connected' ? 'done' : 'failed',
+      details,
+    });
+  }
+
+  recordingOpened({ user, source }: AuditedUser, { id, user: of, address }: KeptRecording): void {
+    const details = { source, of, address };
+    this.#audit.record({ kind: 'recording.opened', actor: `user/${user}`, subject: id, outcome: 'done', details });
+  }
+
+  recordingRemoved(proxy: string, id: string, { user, address }: RecordedShell): void {
+    const details = { of: user, address };
+    this.#audit.record({ kind: 'recording.removed', actor: `proxy/${proxy}`, subject: id, outcome: 'done', details });
+  }
+
+  /** Resolves at once, but where the policy wants nothing unseen only when the line is on the disk; and rejects when it cannot be. */
+  async fileMoved({ user, source }: AuditedUser, move: FileMove): Promise<void> {
+    const { kind, address, path, login, bytes, isRecorded } = move;
+    const details = { source, login, bytes };
+    const entry = { kind, actor: `user/${user}`, subject: `${address}${path}`, outcome: 'done', details } as const;
+    if (isRecorded) await this.#audit.commit(entry);
+    else this.#audit.record(entry);
+  }
+
+  answeredHttp({ source }: { readonly source: string }, user: string, status: number, reason: string): void {
+    this.#counted.httpAnswers.add({ status: String(status) });
+    if (status === 403 || status === 407)
+      this.#telemetry.log.warn(EVENT.requestRejected, { source, user, status, detail: reason });
+  }
+
+  turnedAway(source: string, cause: FrontDoorRefusal, detail: string): void {
+    this.#counted.httpAnswers.add({ status: cause });
+    this.#telemetry.log.debug(EVENT.requestRejected, { source, cause, detail });
+  }
+
+  // ---- relays and peers --------------------------------------------------------------------------------------------
+
+  relayStarted(proxy: string, source: string): void {
+    this.#counted.relays.add('relayed');
+    this.#telemetry.log.info(EVENT.tunnelRelayed, { source, proxy });
+  }
+
+  relayEnded(proxy: string, source: string, end: ConnectionEnd): void {
+    const { kind, reason, detail, upBytes, downBytes } = end;
+    this.#telemetry.log.debug(EVENT.tunnelRelayed, {
+      source,
+      proxy,
+      ended: kind,
+      cause: reason,
+      detail,
+      upBytes,
+      downBytes,
+    });
+  }
+
+  enrolmentRelayed(source: string, registry: string, end: EnrolmentEnd): void {
+    // Clients close the connection without a word when they have read the answer.
+    const level = end.kind === 'clean' || end.lostSide === 'user' ? 'info' : 'warn';
+    const cause = enrolmentResult(registry, end);
+    this.#counted.enrolmentsRelayed.add(cause);
+    this.#telemetry.log[level](EVENT.enrolmentRelayed, { source, registry, cause, detail: end.detail });
+  }
+
+  arrivalRefused(source: string, cause: ArrivalRefusal, detail: string, port: 'public' | 'peer' = 'public'): void {
+    if (cause === 'unreachable' || cause === 'relay-limit') this.#counted.relays.add(cause);
+    else this.#counted.handshakesRefused.add({ plane: PLANE_OF_PORT[port], cause });
+    // Thousands a second when a herd comes: the metric tells of those.
+    const log = cause === 'gone' || cause === 'busy' || cause === 'limit' ? 'debug' : 'warn';
+    this.#telemetry.log[log](EVENT.handshakeFailed, { source, cause, detail });
+  }
+
+  attachTimedOut(source: string): void {
+    this.#counted.handshakesRefused.add({ plane: PLANE_OF_PORT.public, cause: 'no-attach' });
+    const detail = 'the connection did not attach in time';
+    this.#telemetry.log.warn(EVENT.handshakeFailed, { source, cause: 'no-attach', detail });
+  }
+
+  leafPolicyFailed(leaf: string, detail: string): void {
+    this.#telemetry.log.warn(EVENT.leafPolicyFailed, { leaf, detail });
+  }
+
+  policyChanged(version: bigint, cut: number): void {
+    this.#telemetry.log.info(EVENT.policyChanged, { version, cut });
+  }
+
+  peerConnected(proxy: string): void {
+    this.#telemetry.log.info(EVENT.peerConnected, { proxy });
+  }
+
+  peerLost(proxy: string, detail: string): void {
+    this.#telemetry.log.warn(EVENT.peerLost, { proxy, detail });
+  }
+
+  // ---- registry ----------------------------------------------------------------------------------------------------
+
+  registryConnected(incarnation: bigint, registry: string): void {
+    this.#failedSessions.clear();
+    this.#telemetry.log.info(EVENT.registryConnected, { incarnation: Number(incarnation), registry });
+  }
+
+  registryLost(): void {
+    this.#orders.clear();
+    this.#telemetry.log.warn(EVENT.registryLost, {
+      detail: 'tunnels and connections go on; claims are provisional until it is back',
+    });
+  }
+
+  /** It goes on trying, every second or two: a reason is said once. */
+  sessionFailed(registry: string, detail: string): void {
+    const failure = `${registry} ${detail}`;
+    if (this.#failedSessions.has(failure)) return;
+    if (this.#failedSessions.size >= MAX_FAILURES) this.#failedSessions.clear();
+    this.#failedSessions.add(failure);
+    this.#telemetry.log.warn(EVENT.sessionClosed, { registry, detail });
+  }
+
+  // ---- servers -----------------------------------------------------------------------------------------------------
+
+  fault(plane: 'public' | 'peer', { kind, where, cause }: ServerFault): void {
+    const detail = messageOf(cause);
+    if (kind === 'handler') {
+      this.#telemetry.log.error(EVENT.internalError, { plane, where, error: cause });
+      return;
+    }
+    this.#counted.handshakesRefused.add({ plane: PLANE_OF_PORT[plane], cause: kind });
+    this.#telemetry.log.warn(EVENT.handshakeFailed, { plane, source: where, cause: kind, detail });
+  }
+
+  /** @param problem Why the agent does not serve. */
+  #endAttach({ id, leaf }: TunnelSummary, problem?: string): void {
+    const span = this.#attachSpans.get(id);
+    if (span === undefined) return;
+    if (problem !== undefined) span.setAttribute(ATTRIBUTE.errorType, problem);
+    span.end();
+    this.#attachSpans.delete(id);
+    if (this.#claiming.get(leaf) === span) this.#claiming.delete(leaf);
+  }
+}
+
+function enrolmentResult(
+  registry: string,
+  { kind, lostSide }: EnrolmentEnd,
+): 'done' | 'left' | 'unreachable' | 'reset' {
+  if (registry === '') return 'unreachable';
+  if (kind === 'clean') return 'done';
+  return lostSide === 'user' ? 'left' : 'reset';
+}
+
+function nameOf(tunnel: TunnelSummary): { readonly leaf: string; readonly agent: string; readonly tunnel: string } {
+  return { leaf: tunnel.leaf, agent: tunnel.agent, tunnel: tunnel.id };
+}
+
+function targetOf({ leaf, node, port, user, traceparent }: DialSummary): Readonly<Record<string, unknown>> {
+  const traceId = /^00-([0-9a-f]{32})-/.exec(traceparent)?.[1];
+  return { leaf, node, port: portName(port), user, ...(traceId === undefined ? {} : { trace_id: traceId }) };
+}
+
+function actorOf({ user }: DialSummary): string {
+  return `user/${user}`;
+}
+
+function wayText(way: RouteSummary): string {
+  switch (way.kind) {
+    case 'none':
+      return '';
+    case 'tunnel':
+      return way.agent;
+    case 'peer':
+      return `peer ${way.proxy}`;
+  }
+}

@@ -1,0 +1,121 @@
+import type { access } from '@xylem/wire/access';
+import { RegistryService } from '@xylem/wire/registry';
+import type { registry as wire } from '@xylem/wire/registry';
+import { now } from '../clock.ts';
+import type { Link } from '../registry/link.ts';
+import type { AcceptedHello } from './hello.ts';
+import type { TunnelEnd } from '../telemetry/events.ts';
+
+export interface RosterParts {
+  readonly link: Pick<Link, 'unary'>;
+  /** Whether an agent has a tunnel here. */
+  readonly isAttached: (leaf: string, agent: string) => boolean;
+}
+
+interface Due {
+  readonly hello: Pick<AcceptedHello, 'leaf' | 'agent' | 'nodes'>;
+  /** undefined: it came. */
+  readonly left: { readonly at: number; readonly why: string } | undefined;
+}
+
+/** An agent that was cut off is back by then, and nothing needs to be written. */
+const REPORT_MS = 5_000;
+const MAX_REPORTED = 500;
+const MAX_DUE = 20_000;
+
+/** Ends of a tunnel after which an agent may be gone. It is still there when it, or this root proxy, had another reason. */
+const DEPARTURES: ReadonlyMap<string, string> = new Map([
+  ['goodbye', 'the agent was stopped'],
+  ['lost', 'the connection broke'],
+  ['silent', 'the agent fell silent'],
+]);
+
+/** Tells registries which agents came and went, and asks them which they know. */
+export class Roster {
+  readonly #parts: RosterParts;
+  readonly #startedAt = now();
+  readonly #due = new Map<string, Due>();
+  #timer: NodeJS.Timeout | undefined;
+  #told: { readonly at: number; readonly answer: wire.DescribeResponse } | undefined;
+
+  constructor(parts: RosterParts) {
+    this.#parts = parts;
+  }
+
+  came(hello: Due['hello']): void {
+    this.#add({ hello, left: undefined });
+  }
+
+  went(hello: Due['hello'], { cause, detail }: TunnelEnd): void {
+    const why = DEPARTURES.get(cause);
+    if (why === undefined || (cause === 'goodbye' && detail !== 'leaving')) return;
+    this.#add({ hello, left: { at: now(), why } });
+  }
+
+  /** What a registry says now; without one, the agents that were known last. */
+  async describe(deadlineMs: number): Promise<{
+    readonly answer: wire.DescribeResponse | undefined;
+    readonly agents: readonly access.KnownAgent[];
+  }> {
+    try {
+      const answer = await this.#parts.link.unary(RegistryService.describe, {}, deadlineMs);
+      this.#told = { at: now(), answer };
+      return { answer, agents: answer.agents.map((each) => this.#newest(each)) };
+    } catch {
+      const sinceMs = BigInt(Math.round(now() - (this.#told?.at ?? 0)));
+      const agents = this.#told?.answer.agents ?? [];
+      const aged = agents.map((each) => ({ ...each, absentMs: each.absentMs + sinceMs }));
+      return { answer: undefined, agents: aged.map((each) => this.#newest(each)) };
+    }
+  }
+
+  close(): void {
+    clearTimeout(this.#timer);
+    this.#due.clear();
+  }
+
+  #add(due: Due): void {
+    const key = `${due.hello.leaf}/${due.hello.agent}`;
+    if (this.#due.size >= MAX_DUE && !this.#due.has(key)) return;
+    this.#due.set(key, due);
+    this.#timer ??= setTimeout(() => void this.#report(), REPORT_MS).unref();
+  }
+
+  async #report(): Promise<void> {
+    const batch = [...this.#due].slice(0, MAX_REPORTED);
+    const agents = batch.flatMap(([, due]) => this.#message(due) ?? []);
+    try {
+      if (agents.length > 0) await this.#parts.link.unary(RegistryService.reportAgents, { agents });
+      for (const [key, due] of batch) if (this.#due.get(key) === due) this.#due.delete(key);
+    } catch {
+      // There is no registry now, or its store is away: the next time.
+    }
+    this.#timer = this.#due.size === 0 ? undefined : setTimeout(() => void this.#report(), REPORT_MS).unref();
+  }
+
+  /**
+   * A registry does not know yet of an agent that has just left. Of an agent that no root proxy saw leave it knows only when the agent came:
+   * what is certain is the time since this root proxy started.
+   */
+  #newest(known: access.KnownAgent): access.KnownAgent {
+    const due = this.#due.get(`${known.leaf}/${known.agent}`);
+    const seen = due?.left && this.#message(due);
+    if (seen) return { ...known, absentMs: seen.absentMs, detail: seen.detail };
+    if (known.lastProxy === '' || known.detail !== '') return known;
+    const upMs = BigInt(Math.max(1, Math.round(now() - this.#startedAt)));
+    if (upMs >= known.absentMs) return known;
+    return { ...known, absentMs: upMs, detail: 'no root proxy saw it leave' };
+  }
+
+  #message({ hello: { leaf, agent, nodes }, left }: Due): access.KnownAgent | undefined {
+    if (left !== undefined && this.#parts.isAttached(leaf, agent)) return undefined;
+    return {
+      leaf,
+      agent,
+      nodes: [...nodes],
+      absentMs: left === undefined ? 0n : BigInt(Math.max(1, Math.round(now() - left.at))),
+      lastProxy: '',
+      detail: left?.why ?? '',
+    };
+  }
+}

@@ -1,0 +1,362 @@
+import { EventEmitter } from 'node:events';
+import { status } from '@grpc/grpc-js';
+import type {
+  LivenessConfig,
+  ProxyRunner,
+  RootCloseReason,
+  RootStatus,
+  TunnelEffect,
+  TunnelHost,
+} from '@xylem/control';
+import { unreachable } from '@xylem/base';
+import type { ProxyId } from '@xylem/base';
+import { StatusError } from '@xylem/grpc';
+import type { StreamPeer } from '@xylem/connection';
+import { RegistryService } from '@xylem/wire/registry';
+import type { Identity } from '@xylem/trust/pki';
+import { carry } from '@xylem/wire';
+import type { tunnel as wire } from '@xylem/wire';
+import { now } from '../clock.ts';
+import type { Journal } from '../telemetry/recorder.ts';
+import type { Link } from '../registry/link.ts';
+import { KeptStatements } from '../auth/statement-cache.ts';
+import type { AgentLanes } from './lane-pool.ts';
+import { AttachQuotas } from './attach-quotas.ts';
+import { gossipToWire, Tunnel } from './tunnel.ts';
+import type { ControlStream, TunnelConnection, TunnelObserver } from './tunnel.ts';
+import { checkHello } from './hello.ts';
+import type { AcceptedHello } from './hello.ts';
+import { Roster } from './agent-inventory.ts';
+import type { TunnelEnd } from '../telemetry/events.ts';
+
+export interface PlaneOptions {
+  readonly maxTunnels: number;
+  /** From the TLS handshake to Attach. */
+  readonly attachTimeoutMs: number;
+  readonly proxy: ProxyId;
+  readonly software: string;
+  readonly liveness: LivenessConfig;
+}
+
+export interface PlaneParts {
+  readonly agentLanes: AgentLanes;
+  /** The tunnels of each leaf cluster: kept here, and read by dials. */
+  readonly leaves: Map<string, Set<Tunnel>>;
+  readonly runner: ProxyRunner;
+  readonly journal: Journal;
+  readonly link: Link;
+}
+
+/** Events of the tunnel server. Listeners run synchronously. */
+interface TunnelServerEvents {
+  opened: [tunnel: Tunnel];
+  closed: [tunnel: Tunnel, end: TunnelEnd];
+}
+
+const { Reason } = carry;
+
+/** What agents are told; the codes that agents look for are in these reasons. */
+const REASON_OF_CLOSE: Readonly<Record<RootCloseReason, carry.Reason>> = {
+  'duplicate-id': Reason.REASON_DUPLICATE_ID,
+  replaced: Reason.REASON_REPLACED,
+  'drain-deadline': Reason.REASON_DRAIN_DEADLINE,
+  draining: Reason.REASON_SHUTDOWN,
+  'standby-unwanted': Reason.REASON_CLAIM_HELD,
+  'claim-lost': Reason.REASON_CLAIM_HELD,
+  overloaded: Reason.REASON_OVERLOADED,
+};
+
+const HELLO_TIMEOUT_MS = 5_000;
+/** From the end of Attach to the end of its connection. */
+const LAST_MESSAGES_MS = 1_000;
+const RETRY_AFTER_MS = { draining: 1_000, overloaded: 20_000, refused: 5_000 } as const;
+
+/** Takes tunnels in, reports them to ProxyRunner, and tells its decisions to agents. */
+export class TunnelPlane extends EventEmitter<TunnelServerEvents> implements TunnelHost, TunnelObserver {
+  readonly #options: PlaneOptions;
+  readonly #parts: PlaneParts;
+  readonly #runner: ProxyRunner;
+  readonly #tunnels = new Map<string, Tunnel>();
+  readonly #leaves: Map<string, Set<Tunnel>>;
+  readonly #quotas = new AttachQuotas();
+  /** Connections of agents that have not attached yet. */
+  readonly #expected = new Map<StreamPeer, TunnelConnection>();
+  readonly roster: Roster;
+  /** Signed by a registry, for each leaf cluster with a tunnel here. */
+  readonly leafPolicies: KeptStatements;
+  #trustGeneration = 0n;
+  readonly #drained = Promise.withResolvers<void>();
+
+  constructor(options: PlaneOptions, parts: PlaneParts) {
+    super();
+    this.#options = options;
+    this.#parts = parts;
+    this.#leaves = parts.leaves;
+    this.#runner = parts.runner;
+    const isAttached = (leaf: string, agent: string): boolean => this.#quotas.isAttached(leaf, agent);
+    this.roster = new Roster({ link: parts.link, isAttached });
+    this.leafPolicies = new KeptStatements({
+      ask: (leaf, deadlineMs) => parts.link.unary(RegistryService.getLeafPolicy, { leaf }, deadlineMs),
+      renewed: (leaf, statement) => this.#leafPolicyChanged(leaf, statement),
+      onProblem: (leaf, detail) => parts.journal.leafPolicyFailed(leaf, detail),
+    });
+  }
+
+  status(): RootStatus {
+    return this.#runner.claims.status();
+  }
+
+  tunnel(id: string): Tunnel | undefined {
+    return this.#tunnels.get(id);
+  }
+
+  get size(): number {
+    return this.#tunnels.size;
+  }
+
+  /** Tunnels that reach this root proxy through another one. */
+  get relayedTunnels(): number {
+    return [...this.#tunnels.values()].filter(({ connection }) => connection.via !== undefined).length;
+  }
+
+  /** Tells every agent, those that attach later included, that a renewal is due. An agent that knows this generation ignores it. */
+  trustChanged(generation: bigint): void {
+    if (generation <= this.#trustGeneration) return;
+    this.#trustGeneration = generation;
+    for (const tunnel of this.#tunnels.values()) this.#adviseRenewal(tunnel);
+  }
+
+  #adviseRenewal(tunnel: Tunnel): void {
+    if (this.#trustGeneration === 0n) return;
+    tunnel.send({ $case: 'renewalDue', value: { trustGeneration: this.#trustGeneration } });
+  }
+
+  /** Passes the signed policy on to the agents of a leaf cluster. */
+  #leafPolicyChanged(leaf: string, statement: string): void {
+    for (const tunnel of this.#leaves.get(leaf) ?? []) tunnel.send({ $case: 'leafPolicy', value: { statement } });
+  }
+
+  /** Announces that this proxy is about to stop. Resolves when every tunnel has gone, at the deadline at the latest. */
+  drain(spreadMs: number, deadlineMs: number): Promise<void> {
+    this.#runner.feed({ type: 'drainRequested', spreadMs, deadlineMs });
+    return this.#drained.promise;
+  }
+
+  /** Ends every tunnel with GOODBYE. */
+  stop(): void {
+    this.roster.close();
+    this.leafPolicies.close();
+    for (const tunnel of [...this.#tunnels.values()])
+      tunnel.goodbye(Reason.REASON_SHUTDOWN, 'shutdown', 'the root proxy stops');
+    this.#drained.resolve();
+  }
+
+  /** An agent has connected for gRPC. Its connection is closed unless it attaches in time. */
+  expect(peer: StreamPeer, connection: TunnelConnection): void {
+    this.#expected.set(peer, connection);
+    const late = (): void => {
+      if (!this.#expected.delete(peer) || connection.socket.destroyed) return;
+      this.#parts.journal.attachTimedOut(peer.address);
+      connection.socket.destroy();
+    };
+    setTimeout(late, this.#options.attachTimeoutMs).unref();
+  }
+
+  /** Serves the one Attach stream of a connection, and ends the connection with it. */
+  async attach(stream: ControlStream, identity: Extract<Identity, { kind: 'agent' }>): Promise<void> {
+    const connection = this.#expected.get(stream.peer);
+    if (connection === undefined)
+      throw new StatusError(
+        status.FAILED_PRECONDITION,
+        'this connection has had its Attach; a tunnel is one connection',
+      );
+    this.#expected.delete(stream.peer);
+    try {
+      await this.#serve(stream, identity, connection);
+    } finally {
+      setTimeout(() => connection.socket.destroy(), LAST_MESSAGES_MS).unref();
+    }
+  }
+
+  async #serve(
+    stream: ControlStream,
+    identity: Extract<Identity, { kind: 'agent' }>,
+    connection: TunnelConnection,
+  ): Promise<void> {
+    const messages = stream[Symbol.asyncIterator]();
+    const hello = await this.#awaitHello(stream, messages);
+    const check = checkHello(hello, identity, this.#options.proxy);
+    if (!check.ok)
+      return this.#refuse(stream, identity, check.refusal.reason, check.refusal.detail, RETRY_AFTER_MS.refused);
+    const unwelcome = this.#unwelcome(check.hello);
+    if (unwelcome !== undefined) return this.#refuse(stream, identity, ...unwelcome);
+    await this.#welcome(stream, check.hello, connection).run(messages);
+  }
+
+  async #awaitHello(stream: ControlStream, messages: AsyncIterator<wire.AttachRequest>): Promise<wire.AgentHello> {
+    const timer = setTimeout(() => stream.cancel('no hello in time', status.DEADLINE_EXCEEDED), HELLO_TIMEOUT_MS);
+    const first = await messages.next();
+    clearTimeout(timer);
+    const kind = first.done === true ? undefined : first.value.kind;
+    if (kind?.$case !== 'hello') throw new StatusError(status.INVALID_ARGUMENT, 'the first message must be a hello');
+    return kind.value;
+  }
+
+  /** Why a well-formed hello is not welcome now. */
+  #unwelcome(hello: AcceptedHello): [carry.Reason, string, number] | undefined {
+    const { proxy, maxTunnels } = this.#options;
+    if (this.#runner.claims.status().draining)
+      return [Reason.REASON_SHUTDOWN, `root proxy ${proxy} is about to stop`, RETRY_AFTER_MS.draining];
+    if (this.#tunnels.has(hello.tunnel))
+      return [Reason.REASON_PROTOCOL_ERROR, 'this tunnel_id is in use', RETRY_AFTER_MS.refused];
+    if (this.#tunnels.size >= maxTunnels)
+      return [Reason.REASON_OVERLOADED, `root proxy ${proxy} serves ${maxTunnels} tunnels`, RETRY_AFTER_MS.overloaded];
+    const refusal = this.#quotas.enter(hello.leaf, hello.agent, now());
+    return refusal && [Reason.REASON_OVERLOADED, refusal.detail, refusal.retryAfterMs];
+  }
+
+  #refuse(
+    stream: ControlStream,
+    identity: Extract<Identity, { kind: 'agent' }>,
+    reason: carry.Reason,
+    detail: string,
+    retryAfterMs: number,
+  ): void {
+    this.#parts.journal.tunnelRefused(
+      stream.peer.address,
+      `${identity.leaf}/${identity.agent}`,
+      nameOf(reason),
+      detail,
+    );
+    stream.send({ kind: { $case: 'refused', value: { reason, detail, retryAfterMs } } });
+  }
+
+  #welcome(stream: ControlStream, hello: AcceptedHello, connection: TunnelConnection): Tunnel {
+    const { proxy, software, liveness } = this.#options;
+    const tunnel = new Tunnel(stream, hello, connection, liveness, this);
+    this.#tunnels.set(hello.tunnel, tunnel);
+    const { incarnation } = this.#runner.claims.status();
+    const { intervalMs: pingIntervalMs, deadAfterMs } = liveness;
+    const via = connection.via ?? '';
+    tunnel.send({
+      $case: 'welcome',
+      value: { version: hello.version, proxy, incarnation, pingIntervalMs, deadAfterMs, via, software },
+    });
+    this.#parts.journal.tunnelAttached(tunnel.summary);
+    this.roster.came(hello);
+    const { leaf, agent, nonce, replaces } = hello;
+    this.#parts.agentLanes.tunnelOpened(tunnel);
+    this.emit('opened', tunnel);
+    this.#enter(tunnel);
+    this.#runner.feed({ type: 'attachRequested', tunnel: tunnel.id, leaf, agent, nonce, replaces });
+    this.#stopDialling(replaces);
+    this.#adviseRenewal(tunnel);
+    const statement = this.leafPolicies.get(leaf);
+    if (statement !== undefined) tunnel.send({ $case: 'leafPolicy', value: { statement } });
+    // What the agent sees when it dials again says whether it may come back.
+    stream.peer.onEnding((detail) => tunnel.goodbye(Reason.REASON_DENIED, 'cut', detail));
+    return tunnel;
+  }
+
+  #enter(tunnel: Tunnel): void {
+    const { leaf } = tunnel.hello;
+    const own = this.#leaves.get(leaf);
+    if (own !== undefined) return void own.add(tunnel);
+    this.#leaves.set(leaf, new Set([tunnel]));
+    this.leafPolicies.keep(leaf, true);
+  }
+
+  #leave(tunnel: Tunnel): void {
+    const { leaf } = tunnel.hello;
+    const own = this.#leaves.get(leaf);
+    own?.delete(tunnel);
+    if (own?.size !== 0) return;
+    this.#leaves.delete(leaf);
+    this.leafPolicies.keep(leaf, false);
+  }
+
+  /** A tunnel that was replaced finishes what it carries. */
+  #stopDialling(replaced: string | undefined): void {
+    const tunnel = replaced === undefined ? undefined : this.#tunnels.get(replaced);
+    if (tunnel === undefined || !this.#runner.claims.isFinishing(tunnel.id)) return;
+    tunnel.isDraining = true;
+  }
+
+  /** The agent is about to leave. */
+  leaving(tunnel: Tunnel): void {
+    tunnel.isDraining = true;
+    this.#runner.feed({ type: 'agentDraining', tunnel: tunnel.id });
+  }
+
+  /** Counts a message that this end has not asked for. Returns how long to wait before the next one is read. */
+  restMs({ hello }: Tunnel): number {
+    return this.#quotas.restMs(hello.leaf, hello.agent, now());
+  }
+
+  pinged(roundTripMs: number): void {
+    this.#parts.journal.pinged(roundTripMs);
+  }
+
+  alive(tunnel: Tunnel): void {
+    this.#runner.feed({ type: 'challengeAnswered', tunnel: tunnel.id });
+  }
+
+  /** The agent sent a message that has no place here; the tunnel goes on. */
+  rejected(tunnel: Tunnel, detail: string): void {
+    this.#parts.journal.rejected(tunnel.summary, detail);
+  }
+
+  /** A tunnel's last call. */
+  ended(tunnel: Tunnel, end: TunnelEnd): void {
+    this.#tunnels.delete(tunnel.id);
+    this.#leave(tunnel);
+    this.#quotas.left(tunnel.hello.leaf, tunnel.hello.agent);
+    this.#parts.agentLanes.tunnelClosed(tunnel);
+    this.emit('closed', tunnel, end);
+    this.#parts.journal.tunnelClosed(tunnel.summary, end);
+    this.roster.went(tunnel.hello, end);
+    this.#runner.feed({ type: 'tunnelClosed', tunnel: tunnel.id });
+  }
+
+  drained(): void {
+    this.#drained.resolve();
+  }
+
+  tell(effect: TunnelEffect): void {
+    const tunnel = this.#tunnels.get(effect.tunnel);
+    if (tunnel === undefined) return;
+    const { journal } = this.#parts;
+    switch (effect.type) {
+      case 'grantClaim':
+        tunnel.send({ $case: 'claimGranted', value: {} });
+        tunnel.hasClaim = true;
+        return journal.granted(tunnel.summary);
+      case 'confirmClaim': {
+        const { token, incarnation } = effect;
+        tunnel.send({ $case: 'claimRecorded', value: { token, incarnation } });
+        return journal.recorded(tunnel.summary, token);
+      }
+      case 'reportHeld':
+        tunnel.send({ $case: 'claimHeld', value: { holder: effect.holder } });
+        return journal.held(tunnel.summary, effect.holder);
+      case 'sendGossip':
+        tunnel.send({ $case: 'discoveryRequest', value: gossipToWire(effect.snapshot) });
+        return journal.gossipSent(tunnel.summary);
+      case 'challengeTunnel':
+        return tunnel.challenge();
+      case 'closeTunnel':
+        return tunnel.goodbye(REASON_OF_CLOSE[effect.reason], effect.reason, effect.detail);
+      case 'announceDrain':
+        tunnel.isDraining = true;
+        return tunnel.send({ $case: 'drain', value: { spreadMs: effect.spreadMs, deadlineMs: effect.deadlineMs } });
+      default:
+        return unreachable(effect);
+    }
+  }
+}
+
+/** `REASON_CLAIM_HELD` as `claim-held`. */
+function nameOf(reason: carry.Reason): string {
+  const name = Object.entries(Reason).find(([, code]) => code === reason)?.[0] ?? 'REASON_UNKNOWN';
+  return name.slice('REASON_'.length).toLowerCase().replaceAll('_', '-');
+}
