@@ -34,55 +34,55 @@ import { MAX_ANSWER_BYTES, RenewalService } from '@xylem/wire';
 import { RegistryService } from '@xylem/wire/registry';
 import { SOFTWARE } from './config.ts';
 import type { ProxyConfig } from './config.ts';
-import { observeState } from './gauges.ts';
+import { registerProxyGauges } from './gauges.ts';
 import { EnrolmentAddresses } from './registry/enrolment-addresses.ts';
-import { Dials } from './routing/router.ts';
-import type { DialParts } from './routing/router.ts';
-import { AuditTrail } from './rpc/audit-search.ts';
-import { Apps } from './http/apps/apps.ts';
+import { DialRouter } from './routing/router.ts';
+import type { DialRouterDeps } from './routing/router.ts';
+import { ClusterAuditSearch } from './rpc/audit-search.ts';
+import { WebAppProxy } from './http/apps/apps.ts';
 import { DialQuotas } from './routing/quotas.ts';
-import { Entrance } from './listener/mtls-acceptor.ts';
+import { MtlsAcceptor } from './listener/mtls-acceptor.ts';
 import type { PortName } from './listener/mtls-acceptor.ts';
-import { FrontDoor } from './http/connect/handler.ts';
-import { FrontDoorServer } from './http/server.ts';
+import { ConnectHandler } from './http/connect/handler.ts';
+import { ProxyHttpServer } from './http/server.ts';
 import { peerServices, publicServices } from './rpc/services.ts';
-import type { ServicePorts } from './rpc/services.ts';
-import { Journal } from './telemetry/recorder.ts';
-import { Lanes } from './rpc/lane-server.ts';
+import type { RpcServiceDeps } from './rpc/services.ts';
+import { ProxyRecorder } from './telemetry/recorder.ts';
+import { ProxyLaneServer } from './rpc/lane-server.ts';
 import { LiveConnections } from './rpc/live-connections.ts';
-import { Overview } from './rpc/overview.ts';
-import { Peers } from './peers/peers.ts';
-import { PublicPort } from './listener/demux.ts';
-import type { PublicPortParts } from './listener/demux.ts';
+import { DeploymentOverview } from './rpc/overview.ts';
+import { PeerPool } from './peers/peers.ts';
+import { PublicPortDemux } from './listener/demux.ts';
+import type { PublicPortDemuxDeps } from './listener/demux.ts';
 import { PublishedPorts } from './published/ports.ts';
-import { Link } from './registry/link.ts';
-import { RegistryNews } from './registry-updates.ts';
-import { Enrolments } from './peers/enrolment-relay.ts';
-import { DEFAULT_HANDSHAKES_PER_SECOND, Handshakes, loopLoad } from './net/handshake-limiter.ts';
-import { Relays } from './peers/relays.ts';
-import { Recordings } from './recordings/recordings.ts';
-import { Security } from './auth/auth-state.ts';
+import { RegistryChannel } from './registry/link.ts';
+import { RegistryUpdateHandler } from './registry-updates.ts';
+import { EnrolmentRelay } from './peers/enrolment-relay.ts';
+import { DEFAULT_HANDSHAKES_PER_SECOND, HandshakeLimiter, createLoopLoadMeter } from './net/handshake-limiter.ts';
+import { PeerRelays } from './peers/relays.ts';
+import { RecordingStore } from './recordings/recordings.ts';
+import { ProxyAuthState } from './auth/auth-state.ts';
 import { SshGateway } from './ssh/gateway.ts';
-import { NodeSsh } from './ssh/node-ssh.ts';
-import { hostOf } from './net/listen.ts';
-import { Port } from './net/tcp-listener.ts';
-import { Calls } from './http/ui/rpc-bridge.ts';
-import { Elsewhere } from './http/ui/peer-forwarder.ts';
-import { FileLogins } from './http/ui/files/sftp-pool.ts';
-import { FilesPage } from './http/ui/files/files-api.ts';
-import { Program } from './http/ui/binary-download.ts';
-import { RecordingsPage } from './http/ui/recordings-api.ts';
-import { SignIn } from './auth/sign-in.ts';
-import { Site } from './http/ui/web-ui.ts';
+import { NodeSshClient } from './ssh/node-ssh.ts';
+import { extractHost } from './net/listen.ts';
+import { TcpListener } from './net/tcp-listener.ts';
+import { BrowserRpcBridge } from './http/ui/rpc-bridge.ts';
+import { PeerHttpForwarder } from './http/ui/peer-forwarder.ts';
+import { SftpSessionPool } from './http/ui/files/sftp-pool.ts';
+import { FilesApi } from './http/ui/files/files-api.ts';
+import { BinaryDownload } from './http/ui/binary-download.ts';
+import { RecordingsApi } from './http/ui/recordings-api.ts';
+import { WebSignIn } from './auth/sign-in.ts';
+import { WebUiServer } from './http/ui/web-ui.ts';
 import { Terminals } from './http/ui/terminals/terminals.ts';
-import { TunnelPlane } from './tunnels/tunnel-server.ts';
-import { AgentLanes } from './tunnels/lane-pool.ts';
+import { TunnelServer } from './tunnels/tunnel-server.ts';
+import { AgentLanePool } from './tunnels/lane-pool.ts';
 import type { Tunnel } from './tunnels/tunnel.ts';
-import type { Denied } from './telemetry/events.ts';
+import type { DeniedRequest } from './telemetry/events.ts';
 import { isAgent } from './auth/roles.ts';
 
 /** What tests replace. */
-export interface ProxyOverrides extends Tuning {
+export interface ProxyOverrides extends ProxyTuning {
   readonly telemetry?: Telemetry;
 }
 
@@ -105,7 +105,7 @@ export interface RunningProxy extends RunningService {
 export interface ProxyStatus {
   readonly root: RootStatus;
   readonly registry: RegistryLinkStatus;
-  readonly dials: ReturnType<Dials['status']>;
+  readonly dials: ReturnType<DialRouter['status']>;
   /** Names of the other live members. */
   readonly peers: readonly string[];
   /** Connections that are relayed to peers. */
@@ -115,7 +115,7 @@ export interface ProxyStatus {
 }
 
 /** What tests set, and a configuration does not. */
-interface Tuning {
+interface ProxyTuning {
   readonly liveness?: LivenessConfig;
   /** Default 10_000. */
   readonly dialTimeoutMs?: number;
@@ -130,33 +130,33 @@ interface Tuning {
 }
 
 /** Everything that runs in a root proxy, wired. */
-interface Parts {
+interface ProxyComponents {
   readonly runner: ProxyRunner;
-  readonly link: Link;
-  readonly plane: TunnelPlane;
-  readonly dials: Dials;
-  readonly lanes: Lanes;
-  readonly security: Security;
-  readonly recordings: Recordings;
-  readonly peers: Peers;
-  readonly relays: Relays;
-  readonly enrolments: Enrolments;
-  readonly entrance: Entrance;
+  readonly link: RegistryChannel;
+  readonly tunnelServer: TunnelServer;
+  readonly dials: DialRouter;
+  readonly lanes: ProxyLaneServer;
+  readonly security: ProxyAuthState;
+  readonly recordings: RecordingStore;
+  readonly peers: PeerPool;
+  readonly relays: PeerRelays;
+  readonly enrolments: EnrolmentRelay;
+  readonly acceptor: MtlsAcceptor;
   readonly published: PublishedPorts;
-  readonly news: RegistryNews;
-  readonly ports: { readonly public: PublicPort; readonly peer: Port };
-  readonly frontDoor: FrontDoorServer;
+  readonly registryUpdates: RegistryUpdateHandler;
+  readonly ports: { readonly public: PublicPortDemux; readonly peer: TcpListener };
+  readonly frontDoor: ProxyHttpServer;
   readonly ssh: SshGateway;
   readonly servers: { readonly public: GrpcServer; readonly peer: GrpcServer };
 }
 
-interface Context {
+interface BuildContext {
   readonly proxy: ProxyId;
   readonly config: ProxyConfig;
-  readonly tuning: Tuning;
+  readonly tuning: ProxyTuning;
   readonly telemetry: Telemetry;
   readonly audit: AuditLog;
-  readonly journal: Journal;
+  readonly recorder: ProxyRecorder;
   readonly tls: ServiceCredentials;
   readonly enrolment: EnrolmentAddresses;
 }
@@ -167,16 +167,16 @@ const ATTACH_TIMEOUT_MS = 10_000;
 const MAX_TUNNELS = 20_000;
 const MAX_OPEN = 20_000;
 /** Connections without a proven identity. Each takes a descriptor. */
-const MAX_WAITING = 4_096;
+const MAX_UNAUTHENTICATED = 4_096;
 /** Handshakes of HTTP for each one of gRPC. They check no certificate, and no attach follows them. */
 const HTTP_HANDSHAKES = 2;
 /** The same for lanes. A user waits for each of them, and the quotas of dials bound them. */
 const LANE_HANDSHAKES = 4;
 /** How long the registry may take to remove our records, and the last messages to leave. */
 const LEAVE_MS = 2_000;
-const LOOK_MS = 200;
+const PEER_POLL_MS = 200;
 /** Agents whose tunnels are relayed here open others within a second. What the relayed lanes carry goes on over other lanes. */
-const RELAYS_MS = 3_000;
+const RELAY_DRAIN_MS = 3_000;
 
 /**
  * Starts one root proxy. Rejects with one clear line when it cannot run at all; registries that are away are no such
@@ -189,28 +189,37 @@ export async function start(config: ProxyConfig, overrides: ProxyOverrides = {})
   const audit = await openOwnAudit(config, telemetry);
   const enrolment = new EnrolmentAddresses(config.registries, config.identity.enrol);
   const tls = await openOwnCredentials(config, enrolment, telemetry);
-  const journal = new Journal(telemetry, audit);
-  const parts = assemble({ proxy: id, config, tuning: overrides, telemetry, audit, journal, tls, enrolment });
-  observeState(telemetry.metrics, parts);
+  const recorder = new ProxyRecorder(telemetry, audit);
+  const components = buildComponents({
+    proxy: id,
+    config,
+    tuning: overrides,
+    telemetry,
+    audit,
+    recorder,
+    tls,
+    enrolment,
+  });
+  registerProxyGauges(telemetry.metrics, components);
   const release = async (ops?: OpsServer): Promise<void> => {
-    closeNow(parts);
-    await parts.recordings.close();
+    closeNow(components);
+    await components.recordings.close();
     tls.close();
     await audit.close();
     await ops?.close();
   };
-  const { ops, ports } = await open(parts, config, telemetry).catch(async (error: unknown) => {
+  const { ops, ports } = await openListeners(components, config, telemetry).catch(async (error: unknown) => {
     await release();
     throw error instanceof Error ? new OperatingError(error.message, { cause: error }) : error;
   });
-  parts.runner.register(introduction(config, ports), parts.news);
+  components.runner.register(buildIntroduction(config, ports), components.registryUpdates);
   telemetry.log.info(EVENT.serviceStarted, { proxy: id, ...ports, tunnel: ports.public });
   return {
     ports,
-    status: () => statusOf(parts),
+    status: () => readStatus(components),
     async stop() {
       telemetry.log.info(EVENT.serviceStopping);
-      await drainAndStop(parts, config, telemetry);
+      await drainAndStop(components, config, telemetry);
       await release(ops);
       telemetry.log.info(EVENT.serviceStopped);
       await telemetry.shutdown();
@@ -232,43 +241,48 @@ function openTelemetry(config: ProxyConfig): Promise<Telemetry> {
 
 async function openOwnAudit({ id, audit }: ProxyConfig, telemetry: Telemetry): Promise<AuditLog> {
   return openAudit({ file: audit.file, service: 'root-proxy', instance: id, ...auditHooks(telemetry) }).catch(
-    named('audit.file'),
+    rethrowForKey('audit.file'),
   );
 }
 
-interface Opened {
+interface OpenListeners {
   readonly ops: OpsServer;
   readonly ports: RunningProxy['ports'];
 }
 
-async function open(parts: Parts, config: ProxyConfig, telemetry: Telemetry): Promise<Opened> {
-  for (const server of Object.values(parts.servers)) server.reportReadiness(() => notReady(parts).length === 0);
+async function openListeners(
+  components: ProxyComponents,
+  config: ProxyConfig,
+  telemetry: Telemetry,
+): Promise<OpenListeners> {
+  for (const server of Object.values(components.servers))
+    server.reportReadiness(() => readinessProblems(components).length === 0);
   const { access, frontDoor } = config;
   const ports = {
-    peer: await parts.ports.peer.listen(config.peer.listen),
-    public: await parts.ports.public.listen(config.listen),
-    ...(access && { access: await parts.ports.public.listen(access.listen, 'access.listen') }),
-    ...(frontDoor && { frontDoor: await parts.ports.public.listen(frontDoor.listen, 'frontDoor.listen') }),
+    peer: await components.ports.peer.listen(config.peer.listen),
+    public: await components.ports.public.listen(config.listen),
+    ...(access && { access: await components.ports.public.listen(access.listen, 'access.listen') }),
+    ...(frontDoor && { frontDoor: await components.ports.public.listen(frontDoor.listen, 'frontDoor.listen') }),
   };
   const ops = await serveOps({
     listen: config.ops.listen,
-    ready: () => notReady(parts),
+    ready: () => readinessProblems(components),
     metrics: () => telemetry.metrics.render(),
   });
   return { ops, ports: { ...ports, ops: ops.port } };
 }
 
 /** A proxy that no registry ever knew cannot be found by agents, and denies every dial; one that lost its registries serves on. */
-function notReady({ link, plane, security }: Parts): string[] {
+function readinessProblems({ link, tunnelServer, security }: ProxyComponents): string[] {
   const { incarnation, problem } = link.status();
-  if (plane.status().draining) return ['draining'];
+  if (tunnelServer.status().draining) return ['draining'];
   if (incarnation === 0n) return [problem ?? 'no registry has registered this root proxy yet'];
   return security.gate.version === undefined ? ['no registry has told the policy yet'] : [];
 }
 
-function statusOf({ link, plane, dials, security, peers, relays }: Parts): ProxyStatus {
+function readStatus({ link, tunnelServer, dials, security, peers, relays }: ProxyComponents): ProxyStatus {
   return {
-    root: plane.status(),
+    root: tunnelServer.status(),
     registry: link.status(),
     dials: dials.status(),
     peers: peers.names(),
@@ -278,26 +292,38 @@ function statusOf({ link, plane, dials, security, peers, relays }: Parts): Proxy
 }
 
 /** Lets go of everything at once. Idempotent. */
-function closeNow(parts: Parts): void {
-  const { runner, plane, dials, security, peers, relays, enrolments, entrance, ports, frontDoor, ssh, published } =
-    parts;
+function closeNow(components: ProxyComponents): void {
+  const {
+    runner,
+    tunnelServer,
+    dials,
+    security,
+    peers,
+    relays,
+    enrolments,
+    acceptor,
+    ports,
+    frontDoor,
+    ssh,
+    published,
+  } = components;
   for (const port of Object.values(ports)) port.close();
   frontDoor.close();
   ssh.close();
   runner.stop();
   security.sessions.close();
   published.close();
-  plane.stop();
+  tunnelServer.stop();
   dials.abortAll('shutdown', 'the root proxy stops');
   relays.abortAll();
   enrolments.abortAll();
   peers.close();
-  entrance.close();
+  acceptor.close();
   dials.stop();
 }
 
 /** Has host:port of each port as other root proxies reach it. They dial the peer port alone. */
-function introduction({ id, peer }: ProxyConfig, ports: RunningProxy['ports']): Introduction {
+function buildIntroduction({ id, peer }: ProxyConfig, ports: RunningProxy['ports']): Introduction {
   const peerAddress = peer.advertise ?? withPort(peer.listen, ports.peer);
   const tunnelAddress = withPort(peerAddress, ports.public);
   return { proxy: id, instanceNonce: randomBytes(16).toString('hex'), software: SOFTWARE, peerAddress, tunnelAddress };
@@ -308,7 +334,7 @@ function withPort(address: string, port: number): string {
   return formatHostPort({ host, port });
 }
 
-function named(key: string): (error: unknown) => never {
+function rethrowForKey(key: string): (error: unknown) => never {
   return (error) => {
     throw new OperatingError(`${key}: ${messageOf(error)}`, { cause: error });
   };
@@ -342,85 +368,94 @@ async function openOwnCredentials(
 }
 
 /** Makes every part; nothing listens or connects yet. */
-function assemble(context: Context): Parts {
-  const { proxy, config, tuning, telemetry, audit, journal, tls, enrolment } = context;
+function buildComponents(context: BuildContext): ProxyComponents {
+  const { proxy, config, tuning, telemetry, audit, recorder, tls, enrolment } = context;
   const { domain } = config;
   const { liveness = LIVENESS, maxTunnels = MAX_TUNNELS, attachTimeoutMs = ATTACH_TIMEOUT_MS, lifetime = {} } = tuning;
   const runner = makeRunner(context);
-  const link = new Link(runner);
-  const renew: ServicePorts['renew'] = (request) => link.unary(RenewalService.renew, request);
+  const link = new RegistryChannel(runner);
+  const renew: RpcServiceDeps['renew'] = (request) => link.unary(RenewalService.renew, request);
   tls.renewThrough((body) => renew({ body, address: '' }));
-  const security = new Security(config, link, tls, audit, telemetry.log);
+  const security = new ProxyAuthState(config, link, tls, audit, telemetry.log);
   const { gate, sessions, revoked } = security;
 
-  const peers = new Peers({ self: proxy, domain, tls, revoked, journal });
+  const peers = new PeerPool({ self: proxy, domain, tls, revoked, recorder });
   const leaves = new Map<string, Set<Tunnel>>();
-  const agentLanes = new AgentLanes();
-  const dials = makeDials(context, { gate, sessions, tunnels: leaves, runner, peers, agentLanes });
-  const plane = new TunnelPlane(
+  const lanePool = new AgentLanePool();
+  const dials = makeRouter(context, { gate, sessions, tunnels: leaves, runner, peers, lanePool });
+  const tunnelServer = new TunnelServer(
     { proxy, software: SOFTWARE, liveness, maxTunnels, attachTimeoutMs },
-    { runner, agentLanes, leaves, journal, link },
+    { runner, lanePool, leaves, recorder, link },
   );
-  plane.on('opened', (tunnel) => dials.leavesKnown([tunnel.hello.leaf]));
-  plane.on('closed', (tunnel, end) => dials.tunnelClosed(tunnel, end));
-  runner.serve(plane);
+  tunnelServer.on('opened', (tunnel) => dials.rememberLeaves([tunnel.hello.leaf]));
+  tunnelServer.on('closed', (tunnel, end) => dials.tunnelClosed(tunnel, end));
+  runner.serve(tunnelServer);
 
-  const overview = new Overview({ audit, proxy, plane, dials, link, peers, tls });
+  const overview = new DeploymentOverview({ audit, proxy, tunnelServer, dials, link, peers, tls });
   const live = new LiveConnections(proxy, dials, peers);
-  const trail = new AuditTrail({ proxy, file: config.audit.file, link, peers });
-  const guard = { domain, denied: (denied: Denied) => journal.requestDenied(denied) };
-  const services = { guard, dials, plane, overview, live, trail, gate, sessions, renew };
+  const trail = new ClusterAuditSearch({ proxy, file: config.audit.file, link, peers });
+  const guard = { domain, denied: (denied: DeniedRequest) => recorder.requestDenied(denied) };
+  const services = { guard, dials, tunnelServer, overview, live, trail, gate, sessions, renew };
   const servers = makeServers(context, services, security);
-  const lanes = new Lanes({
+  const lanes = new ProxyLaneServer({
     guard,
     dials,
-    agentLanes,
+    lanePool,
     revoked,
     lifetime,
     clientTimeoutMs: config.limits.clientTimeoutMs,
   });
   const recordings = makeRecordings(context);
-  const { ssh, site } = makeDoors(context, services, { link, peers, recordings, security });
-  const frontDoor = makeFrontDoor(context, dials, security, site);
+  const { ssh, site } = makeUserGateways(context, services, { link, peers, recordings, security });
+  const frontDoor = makeHttpServer(context, dials, security, site);
   const published = makePublished(context, dials, security);
 
-  const { handshakes, laneHandshakes } = handshakeLines(config);
-  const entrance = new Entrance({
+  const { handshakes, laneHandshakes } = makeHandshakeLimiters(config);
+  const acceptor = new MtlsAcceptor({
     domain,
     tls,
     handshakeTimeoutMs: attachTimeoutMs,
-    journal,
+    recorder,
     servers,
     lanes,
-    plane,
+    tunnelServer,
     peers,
     frontDoor,
     handshakes,
     laneHandshakes,
   });
-  const relays = new Relays(peers, journal);
-  const enrolments = new Enrolments(journal);
-  const ports = makePorts(context, { entrance, frontDoor, ssh, relays, handshakes, laneHandshakes, enrolments, link });
-  const news = new RegistryNews({
+  const relays = new PeerRelays(peers, recorder);
+  const enrolments = new EnrolmentRelay(recorder);
+  const ports = makeListeners(context, {
+    acceptor,
+    frontDoor,
+    ssh,
+    relays,
+    handshakes,
+    laneHandshakes,
+    enrolments,
+    link,
+  });
+  const registryUpdates = new RegistryUpdateHandler({
     proxy,
     domain,
     tls,
     audit,
-    journal,
+    recorder,
     enrolment,
     runner,
     link,
-    plane,
+    tunnelServer,
     dials,
     peers,
     security,
-    entrance,
+    acceptor,
     published,
   });
   return {
     runner,
     link,
-    plane,
+    tunnelServer,
     dials,
     lanes,
     security,
@@ -428,9 +463,9 @@ function assemble(context: Context): Parts {
     peers,
     relays,
     enrolments,
-    entrance,
+    acceptor,
     published,
-    news,
+    registryUpdates,
     ports,
     frontDoor,
     ssh,
@@ -439,22 +474,25 @@ function assemble(context: Context): Parts {
 }
 
 /** Where arrivals wait for their handshakes. */
-interface HandshakeLines {
-  readonly handshakes: Handshakes;
-  readonly laneHandshakes: Handshakes;
+interface HandshakeLimiters {
+  readonly handshakes: HandshakeLimiter;
+  readonly laneHandshakes: HandshakeLimiter;
 }
 
-function handshakeLines({ limits }: ProxyConfig): HandshakeLines {
+function makeHandshakeLimiters({ limits }: ProxyConfig): HandshakeLimiters {
   const { handshakesPerSecond = DEFAULT_HANDSHAKES_PER_SECOND } = limits;
-  const load = (): ReturnType<typeof loopLoad> | undefined =>
-    limits.handshakesPerSecond === undefined ? loopLoad() : undefined;
+  const load = (): ReturnType<typeof createLoopLoadMeter> | undefined =>
+    limits.handshakesPerSecond === undefined ? createLoopLoadMeter() : undefined;
   return {
-    handshakes: new Handshakes(handshakesPerSecond, load()),
-    laneHandshakes: new Handshakes(LANE_HANDSHAKES * handshakesPerSecond, load()),
+    handshakes: new HandshakeLimiter(handshakesPerSecond, load()),
+    laneHandshakes: new HandshakeLimiter(LANE_HANDSHAKES * handshakesPerSecond, load()),
   };
 }
 
-function makeDials({ proxy, config, tuning, telemetry, audit, journal }: Context, parts: DialParts): Dials {
+function makeRouter(
+  { proxy, config, tuning, telemetry, audit, recorder }: BuildContext,
+  components: DialRouterDeps,
+): DialRouter {
   const { maxOpen = MAX_OPEN, dialTimeoutMs = 10_000 } = tuning;
   const quotas = new DialQuotas(config.limits);
   const bounds = {
@@ -463,25 +501,25 @@ function makeDials({ proxy, config, tuning, telemetry, audit, journal }: Context
     maxOpen,
     requiredAudit: config.audit.required ? audit : undefined,
   };
-  return new Dials(proxy, bounds, parts, telemetry.tracing, journal);
+  return new DialRouter(proxy, bounds, components, telemetry.tracing, recorder);
 }
 
-function makeRunner({ proxy, config }: Context): ProxyRunner {
+function makeRunner({ proxy, config }: BuildContext): ProxyRunner {
   const now = SYSTEM_CLOCK.now();
   const claims = new RootDiscovery(defaultRootConfig(proxy), SYSTEM_RANDOM, now);
   return new ProxyRunner(claims, new RegistryLink(config.registries, SYSTEM_RANDOM, now), SYSTEM_CLOCK);
 }
 
 function makeServers(
-  { config, tls, tuning, journal }: Context,
-  ports: ServicePorts,
-  { revoked }: Security,
-): Parts['servers'] {
+  { config, tls, tuning, recorder }: BuildContext,
+  ports: RpcServiceDeps,
+  { revoked }: ProxyAuthState,
+): ProxyComponents['servers'] {
   const base = (port: PortName) => ({
     tls,
     ...(tuning.lifetime === undefined ? {} : { lifetime: tuning.lifetime }),
     admit: (peer: StreamPeer) => revoked.refusal(peer),
-    onError: (fault: ServerFault): void => journal.fault(port, fault),
+    onError: (fault: ServerFault): void => recorder.fault(port, fault),
   });
   const publicServer = new GrpcServer({
     ...base('public'),
@@ -498,25 +536,27 @@ function makeServers(
   return { public: publicServer, peer };
 }
 
-function makePorts(
-  { proxy, config, journal, enrolment }: Context,
-  parts: Pick<Parts, 'entrance' | 'frontDoor' | 'ssh' | 'relays' | 'enrolments' | 'link'> & HandshakeLines,
-): Parts['ports'] {
-  const { entrance, frontDoor, ssh, relays, handshakes, laneHandshakes, enrolments, link } = parts;
-  const gate = new Gate(MAX_WAITING);
-  const refused: PublicPortParts['refused'] = (source, cause, detail) => journal.arrivalRefused(source, cause, detail);
+function makeListeners(
+  { proxy, config, recorder, enrolment }: BuildContext,
+  components: Pick<ProxyComponents, 'acceptor' | 'frontDoor' | 'ssh' | 'relays' | 'enrolments' | 'link'> &
+    HandshakeLimiters,
+): ProxyComponents['ports'] {
+  const { acceptor, frontDoor, ssh, relays, handshakes, laneHandshakes, enrolments, link } = components;
+  const gate = new Gate(MAX_UNAUTHENTICATED);
+  const refused: PublicPortDemuxDeps['refused'] = (source, cause, detail) =>
+    recorder.connectionRejected(source, cause, detail);
   const { handshakesPerSecond = DEFAULT_HANDSHAKES_PER_SECOND } = config.limits;
-  const publicPort = new PublicPort({
+  const publicPort = new PublicPortDemux({
     clientTimeoutMs: config.limits.clientTimeoutMs,
     gate,
     balancers: config.balancers,
-    entrance,
+    acceptor,
     http: frontDoor,
     ssh,
     relays,
     handshakes,
     laneHandshakes,
-    httpHandshakes: new Handshakes(HTTP_HANDSHAKES * handshakesPerSecond),
+    httpHandshakes: new HandshakeLimiter(HTTP_HANDSHAKES * handshakesPerSecond),
     enrolments,
     enrolmentAddresses: () => enrolment.list(),
     proxy,
@@ -524,37 +564,41 @@ function makePorts(
     isMember: (peer) => link.view()?.member(peer) !== undefined,
     refused,
   });
-  const peer = new Port({
+  const peer = new TcpListener({
     key: 'peer.listen',
     gate,
     balancers: [],
-    onArrival: (arrival) => void entrance.enter(arrival, 'peer'),
-    refused: (source, cause, detail) => journal.arrivalRefused(source, cause, detail, 'peer'),
+    onArrival: (arrival) => void acceptor.accept(arrival, 'peer'),
+    refused: (source, cause, detail) => recorder.connectionRejected(source, cause, detail, 'peer'),
   });
   return { public: publicPort, peer };
 }
 
-function makeFrontDoor(
-  { tuning, journal, tls }: Context,
-  dials: Dials,
-  { sessions, certificate }: Security,
-  site: Site,
-): FrontDoorServer {
-  const door = new FrontDoor({ dials, sessions, journal });
+function makeHttpServer(
+  { tuning, recorder, tls }: BuildContext,
+  dials: DialRouter,
+  { sessions, certificate }: ProxyAuthState,
+  site: WebUiServer,
+): ProxyHttpServer {
+  const connectHandler = new ConnectHandler({ dials, sessions, recorder });
   const { graceMs } = tuning.lifetime ?? {};
-  return new FrontDoorServer({
+  return new ProxyHttpServer({
     tls,
     ...(graceMs === undefined ? {} : { graceMs }),
-    onConnect: (request) => void door.serve(request),
-    onRefused: (source, cause, detail) => journal.turnedAway(source, cause, detail),
+    onConnect: (request) => void connectHandler.serve(request),
+    onRefused: (source, cause, detail) => recorder.httpRejected(source, cause, detail),
     site,
     certificate,
   });
 }
 
-function makePublished({ config, telemetry: { log } }: Context, dials: Dials, { sessions }: Security): PublishedPorts {
+function makePublished(
+  { config, telemetry: { log } }: BuildContext,
+  dials: DialRouter,
+  { sessions }: ProxyAuthState,
+): PublishedPorts {
   return new PublishedPorts({
-    host: hostOf(config.listen),
+    host: extractHost(config.listen),
     clientTimeoutMs: config.limits.clientTimeoutMs,
     balancers: config.balancers,
     dials,
@@ -565,47 +609,47 @@ function makePublished({ config, telemetry: { log } }: Context, dials: Dials, { 
   });
 }
 
-function makeRecordings({ proxy, config, telemetry, journal }: Context): Recordings {
+function makeRecordings({ proxy, config, telemetry, recorder }: BuildContext): RecordingStore {
   const { identity, recordings } = config;
   const folder = recordings.dir ?? join(identity.dir, 'recordings');
   const onProblem = (detail: string): void => telemetry.log.error(EVENT.recordingFailed, { detail });
-  const onRemoved = journal.recordingRemoved.bind(journal, proxy);
-  return new Recordings({ folder, maxBytes: recordings.maxBytes, onProblem, onRemoved });
+  const onRemoved = recorder.recordingRemoved.bind(recorder, proxy);
+  return new RecordingStore({ folder, maxBytes: recordings.maxBytes, onProblem, onRemoved });
 }
 
 /** For browsers and for plain SSH clients: both have this root proxy log in at nodes. */
-function makeDoors(
-  { proxy, config, journal, audit }: Context,
-  services: ServicePorts,
-  parts: Pick<Parts, 'link' | 'peers' | 'recordings' | 'security'>,
-): { readonly ssh: SshGateway; readonly site: Site } {
+function makeUserGateways(
+  { proxy, config, recorder, audit }: BuildContext,
+  services: RpcServiceDeps,
+  components: Pick<ProxyComponents, 'link' | 'peers' | 'recordings' | 'security'>,
+): { readonly ssh: SshGateway; readonly site: WebUiServer } {
   const { dials, sessions, gate } = services;
-  const { link, peers, recordings } = parts;
-  const { ssh: logins, browsers } = parts.security;
-  const signIn = new SignIn({ proxy, logIn: (request) => link.unary(RegistryService.logIn, request) });
-  const nodes = new NodeSsh({ dials, logins, gate, recordings, audit });
-  const refused: PublicPortParts['refused'] = (...why) => journal.arrivalRefused(...why);
+  const { link, peers, recordings } = components;
+  const { ssh: logins, browsers } = components.security;
+  const signIn = new WebSignIn({ proxy, logIn: (request) => link.unary(RegistryService.logIn, request) });
+  const nodes = new NodeSshClient({ dials, logins, gate, recordings, audit });
+  const refused: PublicPortDemuxDeps['refused'] = (...why) => recorder.connectionRejected(...why);
   const { clientTimeoutMs } = config.limits;
   const ssh = new SshGateway({ proxy, link, sessions, signIn, nodes, audit, refused, clientTimeoutMs });
-  const onFault = (where: string, cause: unknown): void => journal.fault('public', { kind: 'handler', where, cause });
-  const site = new Site({
-    apps: new Apps({ browsers, dials, sessions, gate, onFault }),
+  const onFault = (where: string, cause: unknown): void => recorder.fault('public', { kind: 'handler', where, cause });
+  const site = new WebUiServer({
+    apps: new WebAppProxy({ browsers, dials, sessions, gate, onFault }),
     browsers,
     proxy,
     sessions,
     isAdmin: (user) => gate.isAdmin(user),
     signIn,
-    calls: new Calls({
+    calls: new BrowserRpcBridge({
       domain: config.domain,
       methods: publicServices(services),
       administer: (request) => link.unary(RegistryService.administer, request),
     }),
-    elsewhere: new Elsewhere(peers),
+    elsewhere: new PeerHttpForwarder(peers),
     terminals: new Terminals(proxy, nodes, gate),
-    files: new FilesPage({ logins: new FileLogins(nodes), onMove: (...move) => journal.fileMoved(...move) }),
+    files: new FilesApi({ logins: new SftpSessionPool(nodes), onMove: (...move) => recorder.fileTransferred(...move) }),
     // The file that runs, also after another one has taken its place.
-    program: new Program(isSea() ? '/proc/self/exe' : undefined),
-    recordings: new RecordingsPage({ recordings, gate, onOpened: (...who) => journal.recordingOpened(...who) }),
+    program: new BinaryDownload(isSea() ? '/proc/self/exe' : undefined),
+    recordings: new RecordingsApi({ recordings, gate, onOpened: (...who) => recorder.recordingOpened(...who) }),
     onFault,
   });
   return { ssh, site };
@@ -619,16 +663,17 @@ function makeDoors(
  * deadline. 5. GOODBYE, and our records are removed.
  */
 async function drainAndStop(
-  parts: Parts,
+  components: ProxyComponents,
   { id, domain, drain }: Pick<ProxyConfig, 'id' | 'domain' | 'drain'>,
   telemetry: Telemetry,
 ): Promise<void> {
-  const { link, news, plane, dials, lanes, relays, ports, published, frontDoor, servers } = parts;
+  const { link, registryUpdates, tunnelServer, dials, lanes, relays, ports, published, frontDoor, servers } =
+    components;
   const openConnections = dials.openConnections;
   const span = telemetry.tracing.startSpan(SPAN.drain, {
     attributes: { [ATTRIBUTE.openConnections]: openConnections },
   });
-  telemetry.log.info(EVENT.drainStarted, { ...drain, tunnels: plane.size, openConnections });
+  telemetry.log.info(EVENT.drainStarted, { ...drain, tunnels: tunnelServer.size, openConnections });
   ports.public.close();
   published.close();
   frontDoor.close();
@@ -636,27 +681,30 @@ async function drainAndStop(
   lanes.leave();
   const deadline = performance.now() + drain.deadlineMs;
   const stopped = new AbortController();
-  const left = Promise.race([plane.drain(drain.spreadMs, drain.deadlineMs), noneIsLeft(id, link, stopped.signal)]);
-  const relayed = withDeadline(relays.idle(), Math.min(RELAYS_MS, drain.deadlineMs)).then(() => relays.abortAll());
+  const left = Promise.race([
+    tunnelServer.drain(drain.spreadMs, drain.deadlineMs),
+    waitUntilNoPeerIsReady(id, link, stopped.signal),
+  ]);
+  const relayed = withDeadline(relays.idle(), Math.min(RELAY_DRAIN_MS, drain.deadlineMs)).then(() => relays.abortAll());
   const delivered = dials.idle().then(() => socketsDelivered(deadline - performance.now()));
   await withDeadline(Promise.all([left, delivered, relayed]), drain.deadlineMs);
   stopped.abort();
   const cut = dials.openConnections;
   dials.abortAll('drain-deadline', 'the root proxy stops and the time to finish is over');
-  plane.stop();
-  await withDeadline(Promise.all([dials.idle(), news.leave(LEAVE_MS)]), LEAVE_MS);
+  tunnelServer.stop();
+  await withDeadline(Promise.all([dials.idle(), registryUpdates.leave(LEAVE_MS)]), LEAVE_MS);
   telemetry.log.info(EVENT.drainFinished, { cutConnections: cut });
   span.end();
 }
 
 /** Resolves when every root proxy stops, so that agents have none to go to and are not waited for. */
-async function noneIsLeft(self: string, link: Parts['link'], signal: AbortSignal): Promise<void> {
+async function waitUntilNoPeerIsReady(self: string, link: ProxyComponents['link'], signal: AbortSignal): Promise<void> {
   const others = (): boolean =>
     link
       .view()
       ?.members()
       .some(({ record }) => record.id !== self && record.state === 'ready') !== false;
-  while (!signal.aborted && others()) await delay(LOOK_MS, undefined, { signal }).catch(() => undefined);
+  while (!signal.aborted && others()) await delay(PEER_POLL_MS, undefined, { signal }).catch(() => undefined);
 }
 
 async function withDeadline(work: Promise<unknown>, deadlineMs: number): Promise<void> {

@@ -36,7 +36,7 @@ for (const [limit, by] of [
     const startedAt = performance.now();
     client.socket.end(sent);
     await expectMetrics(proxy.ports.ops, { [`xylem_held_back_seconds_total{by="${by}"}`]: 'positive' });
-    world.balancer.cutAll();
+    world.balancer.closeAllFor();
     const heard = await client.closes(40_000);
     const tookMs = performance.now() - startedAt;
     assert.ok(sent.equals(Buffer.from(heard.slice(head.length), 'latin1')), 'every byte came back in order');

@@ -36,7 +36,7 @@ test('a connection outlives its tunnel: the agent comes back, and not a byte is 
   const before = proxy.status().root.tunnels[0]?.token ?? 0n;
   client.say('before, ');
   await client.hears('before, ');
-  world.balancer.cutAll();
+  world.balancer.closeAllFor();
   client.say('meanwhile, ');
   await client.hears('before, meanwhile, ');
   await eventually('claimed again, with a greater token', () =>

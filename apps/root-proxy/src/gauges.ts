@@ -1,10 +1,10 @@
 import type { RootTunnelStatus } from '@xylem/control';
 import { METRIC } from '@xylem/service';
 import type { Metrics } from '@xylem/service';
-import type { Dials } from './routing/router.ts';
-import type { Link } from './registry/link.ts';
-import type { Relays } from './peers/relays.ts';
-import type { TunnelPlane } from './tunnels/tunnel-server.ts';
+import type { DialRouter } from './routing/router.ts';
+import type { RegistryChannel } from './registry/link.ts';
+import type { PeerRelays } from './peers/relays.ts';
+import type { TunnelServer } from './tunnels/tunnel-server.ts';
 
 const MS_PER_SECOND = 1_000;
 const TUNNEL_STATES: readonly RootTunnelStatus['state'][] = [
@@ -16,10 +16,10 @@ const TUNNEL_STATES: readonly RootTunnelStatus['state'][] = [
 ];
 
 interface GaugeSources {
-  readonly plane: TunnelPlane;
-  readonly dials: Dials;
-  readonly link: Link;
-  readonly relays: Relays;
+  readonly tunnelServer: TunnelServer;
+  readonly dials: DialRouter;
+  readonly link: RegistryChannel;
+  readonly relays: PeerRelays;
 }
 
 interface TunnelCount {
@@ -28,14 +28,14 @@ interface TunnelCount {
 }
 
 /** Registers the metrics that are read from the root proxy's state at each scrape. */
-export function observeState(metrics: Metrics, { plane, dials, link, relays }: GaugeSources): void {
-  metrics.observe(METRIC.tunnels, () => withEmptyStates(countTunnels(plane.status().tunnels)));
+export function registerProxyGauges(metrics: Metrics, { tunnelServer, dials, link, relays }: GaugeSources): void {
+  metrics.observe(METRIC.tunnels, () => withEmptyStates(countTunnels(tunnelServer.status().tunnels)));
   // No series without a leaf label and none at 0: `max by (leaf) (xylem_claims) == 0` means that a site has no agent.
   metrics.observe(METRIC.claims, () =>
-    countTunnels(plane.status().tunnels.filter(({ state }) => state === 'claimed' || state === 'provisional')),
+    countTunnels(tunnelServer.status().tunnels.filter(({ state }) => state === 'claimed' || state === 'provisional')),
   );
-  metrics.observe(METRIC.claimsUnrecorded, () => plane.status().unrecorded);
-  metrics.observe(METRIC.relayedTunnels, () => plane.relayedTunnels + relays.tunnels);
+  metrics.observe(METRIC.claimsUnrecorded, () => tunnelServer.status().unrecorded);
+  metrics.observe(METRIC.relayedTunnels, () => tunnelServer.relayedTunnels + relays.tunnels);
   metrics.observe(METRIC.openConnections, () => dials.openConnections);
   metrics.observe(METRIC.pendingDials, () => dials.pendingDials);
   metrics.observe(METRIC.carriedBytes, () => {

@@ -4,72 +4,74 @@ import type { Hello, ProxyRunner, ProxySession, SessionHost, ViewDelta } from '@
 import type { AuditLog } from '@xylem/trust/audit';
 import type { ServiceCredentials, RevocationRecord } from '@xylem/trust/pki';
 import type { registry as wire } from '@xylem/wire/registry';
-import type { Dials } from './routing/router.ts';
-import type { Entrance } from './listener/mtls-acceptor.ts';
-import type { Journal } from './telemetry/recorder.ts';
-import type { Peers } from './peers/peers.ts';
+import type { DialRouter } from './routing/router.ts';
+import type { MtlsAcceptor } from './listener/mtls-acceptor.ts';
+import type { ProxyRecorder } from './telemetry/recorder.ts';
+import type { PeerPool } from './peers/peers.ts';
 import type { PublishedPorts } from './published/ports.ts';
-import { revocationText } from './auth/revocation-checker.ts';
-import type { Security } from './auth/auth-state.ts';
-import type { TunnelPlane } from './tunnels/tunnel-server.ts';
+import { formatRevocationMessage } from './auth/revocation-checker.ts';
+import type { ProxyAuthState } from './auth/auth-state.ts';
+import type { TunnelServer } from './tunnels/tunnel-server.ts';
 import type { EnrolmentAddresses } from './registry/enrolment-addresses.ts';
-import type { Link } from './registry/link.ts';
-import { readReply } from './registry/messages.ts';
+import type { RegistryChannel } from './registry/link.ts';
+import { parseSessionReply } from './registry/messages.ts';
 import { RegistrySession } from './registry/session.ts';
 
-const ROSTER_MS = 5_000;
+const INVENTORY_TIMEOUT_MS = 5_000;
 
-export interface NewsParts {
+export interface RegistryUpdateHandlerDeps {
   readonly proxy: string;
-  readonly link: Link;
-  readonly entrance: Entrance;
+  readonly link: RegistryChannel;
+  readonly acceptor: MtlsAcceptor;
   readonly published: PublishedPorts;
   readonly audit: AuditLog;
   readonly domain: string;
   readonly tls: ServiceCredentials;
   readonly runner: ProxyRunner;
-  readonly plane: TunnelPlane;
-  readonly dials: Dials;
-  readonly peers: Peers;
-  readonly security: Security;
+  readonly tunnelServer: TunnelServer;
+  readonly dials: DialRouter;
+  readonly peers: PeerPool;
+  readonly security: ProxyAuthState;
   readonly enrolment: EnrolmentAddresses;
-  readonly journal: Journal;
+  readonly recorder: ProxyRecorder;
 }
 
 /** Opens the sessions with registries that ProxyRunner asks for, and passes their news on to the rest of the root proxy. */
-export class RegistryNews implements SessionHost {
-  readonly #parts: NewsParts;
+export class RegistryUpdateHandler implements SessionHost {
+  readonly #deps: RegistryUpdateHandlerDeps;
   readonly #left = Promise.withResolvers<boolean>();
 
-  constructor(parts: NewsParts) {
-    this.#parts = parts;
+  constructor(deps: RegistryUpdateHandlerDeps) {
+    this.#deps = deps;
   }
 
   /** Removes this proxy's records. Resolves, within the deadline, with whether the registry said so. */
   leave(deadlineMs: number): Promise<boolean> {
-    this.#parts.runner.leave(deadlineMs);
+    this.#deps.runner.leave(deadlineMs);
     return this.#left.promise;
   }
 
   openSession(number: number, registry: string, hello: Hello): ProxySession {
-    const { domain, tls, link, journal } = this.#parts;
-    link.session = new RegistrySession(registry, domain, tls, journal);
+    const { domain, tls, link, recorder } = this.#deps;
+    link.session = new RegistrySession(registry, domain, tls, recorder);
     void this.#read(link.session, number, hello);
     return link.session;
   }
 
   registered(incarnation: Incarnation): void {
-    const { link, plane, dials, security, journal } = this.#parts;
-    link.answers();
-    journal.registryConnected(incarnation, link.status().registry ?? '');
-    plane.leafPolicies.fill();
+    const { link, tunnelServer, dials, security, recorder } = this.#deps;
+    link.markReachable();
+    recorder.registryConnected(incarnation, link.status().registry ?? '');
+    tunnelServer.leafPolicies.fill();
     security.sessions.fill();
-    void plane.roster.describe(ROSTER_MS).then(({ agents }) => dials.leavesKnown(agents.map(({ leaf }) => leaf)));
+    void tunnelServer.inventory
+      .describe(INVENTORY_TIMEOUT_MS)
+      .then(({ agents }) => dials.rememberLeaves(agents.map(({ leaf }) => leaf)));
   }
 
   registryLost(): void {
-    this.#parts.link.isSilent('');
-    this.#parts.journal.registryLost();
+    this.#deps.link.markUnreachable('');
+    this.#deps.recorder.registryLost();
   }
 
   left(isClean: boolean): void {
@@ -80,17 +82,17 @@ export class RegistryNews implements SessionHost {
     const detail = await session.run(hello, (message) => this.#received(number, session.registry, message));
     if (detail === undefined) return;
     this.#failed(session.registry, detail);
-    this.#parts.runner.sessionEnded(number, detail);
+    this.#deps.runner.sessionEnded(number, detail);
   }
 
   #received(session: number, registry: string, { kind }: wire.SessionResponse): void {
-    const { runner, journal, enrolment } = this.#parts;
+    const { runner, recorder, enrolment } = this.#deps;
     if (kind?.$case === 'security') return this.#securityChanged(kind.value);
     if (kind?.$case === 'welcome') enrolment.welcomed(registry, kind.value.enrolPort);
-    const reply = readReply(kind);
+    const reply = parseSessionReply(kind);
     if (reply === undefined) return;
-    if (reply.type !== 'refused') this.#parts.link.messageReceived();
-    if (isClaimAnswer(reply)) journal.claimAnswered(reply);
+    if (reply.type !== 'refused') this.#deps.link.messageReceived();
+    if (isClaimAnswer(reply)) recorder.claimAnswered(reply);
     runner.received(session, reply);
     if (reply.type === 'refused') this.#failed(registry, `${reply.code}: ${reply.detail}`);
     if (reply.type === 'viewReceived') this.#viewChanged(undefined);
@@ -99,29 +101,29 @@ export class RegistryNews implements SessionHost {
 
   /** Policy, revocations and trust take effect at once, for open connections as well. */
   #securityChanged(told: wire.Security): void {
-    const { tls, plane, dials, published, journal } = this.#parts;
-    const { certificate, browsers, revoked, gate } = this.#parts.security;
-    plane.trustChanged(told.trustGeneration);
-    certificate.told(told.pageCertificate);
-    browsers.told(told.browserKeys);
+    const { tls, tunnelServer, dials, published, recorder } = this.#deps;
+    const { certificate, browsers, revoked, gate } = this.#deps.security;
+    tunnelServer.trustChanged(told.trustGeneration);
+    certificate.update(told.pageCertificate);
+    browsers.updateKeys(told.browserKeys);
     const revocations = revoked.update(told);
     for (const record of revocations) this.#cut(record);
     const isPolicyNew = gate.update(told);
-    if (revocations.length > 0 || isPolicyNew) plane.leafPolicies.renewAll();
+    if (revocations.length > 0 || isPolicyNew) tunnelServer.leafPolicies.renewAll();
     if (isPolicyNew) {
       published.update(gate.published);
-      journal.policyChanged(told.policyVersion, gate.cutsOpenConnections ? dials.cutDenied() : 0);
+      recorder.policyChanged(told.policyVersion, gate.cutsOpenConnections ? dials.closeDenied() : 0);
     }
     tls.trustChanged(Number(told.trustGeneration));
   }
 
   #cut(record: RevocationRecord): void {
-    const { proxy, dials, entrance, peers, security, audit } = this.#parts;
+    const { proxy, dials, acceptor, peers, security, audit } = this.#deps;
     const { identity, reason } = record;
-    const detail = revocationText(record);
+    const detail = formatRevocationMessage(record);
     const [kind, name = ''] = identity.split('/', 2);
-    const connections = kind === 'user' || kind === 'login' ? dials.cutAll(kind, name, detail) : 0;
-    const sessions = entrance.cut((peer) => security.revoked.recordOf(peer) === record, detail);
+    const connections = kind === 'user' || kind === 'login' ? dials.closeAllFor(kind, name, detail) : 0;
+    const sessions = acceptor.cut((peer) => security.revoked.recordOf(peer) === record, detail);
     if (kind === 'proxy') peers.cut(name, detail);
     if (sessions + connections === 0) return;
     const details = { reason, sessions, connections };
@@ -130,17 +132,17 @@ export class RegistryNews implements SessionHost {
 
   /** @param delta undefined: the whole view is new. */
   #viewChanged(delta: ViewDelta | undefined): void {
-    const { link, dials, peers } = this.#parts;
+    const { link, dials, peers } = this.#deps;
     const view = link.view();
     if (view === undefined) return;
     if (delta !== undefined && delta.members.length + delta.removedMembers.length === 0)
-      return dials.leavesKnown([...delta.claims, ...delta.removedClaims].map(({ leaf }) => leaf));
-    dials.leavesKnown(view.leaves());
+      return dials.rememberLeaves([...delta.claims, ...delta.removedClaims].map(({ leaf }) => leaf));
+    dials.rememberLeaves(view.leaves());
     peers.replace(view.members().map(({ record, peerAddress }) => ({ proxy: record.id, address: peerAddress })));
   }
 
   #failed(registry: string, detail: string): void {
-    this.#parts.link.isSilent(`${registry}: ${detail}`);
-    this.#parts.journal.sessionFailed(registry, detail);
+    this.#deps.link.markUnreachable(`${registry}: ${detail}`);
+    this.#deps.recorder.sessionFailed(registry, detail);
   }
 }

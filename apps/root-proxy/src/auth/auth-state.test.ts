@@ -4,8 +4,8 @@ import { canonicalPolicy, readPolicy } from '@xylem/trust/policy';
 import type { registry as wire } from '@xylem/wire/registry';
 import { OPEN_POLICY } from '../testing/policies.ts';
 import { eventually } from '../testing/world.ts';
-import { PolicyGate } from './authorizer.ts';
-import { KeptStatements } from './statement-cache.ts';
+import { DialAuthorizer } from './authorizer.ts';
+import { StatementCache } from './statement-cache.ts';
 
 function told(yaml: string, revision = 1n): wire.Security {
   const outcome = readPolicy(yaml);
@@ -27,7 +27,7 @@ const DIAL = { user: 'alice', leaf: 'berlin', node: 'web', port: 80 };
 
 describe('the policy gate', () => {
   it('is shut until a registry has spoken, and keeps what the newest said', () => {
-    const gate = new PolicyGate(() => undefined);
+    const gate = new DialAuthorizer(() => undefined);
     assert.match(gate.denial(DIAL) ?? '', /not heard from a registry yet/);
     assert.equal(gate.update(told(OPEN_POLICY, 5n)), true);
     assert.equal(gate.denial(DIAL), undefined);
@@ -40,7 +40,7 @@ describe('the policy gate', () => {
 
   it('is shut by a policy that it cannot read, and by one that was never set', () => {
     const problems: string[] = [];
-    const gate = new PolicyGate((detail) => problems.push(detail));
+    const gate = new DialAuthorizer((detail) => problems.push(detail));
     gate.update(told(OPEN_POLICY));
     gate.update({ ...told(OPEN_POLICY, 2n), policy: '{"rules": []} ' });
     assert.match(gate.denial(DIAL) ?? '', /cannot read the policy/);
@@ -50,7 +50,7 @@ describe('the policy gate', () => {
   });
 
   it('lets a dial pass whose port it does not know when there is one that it could be', () => {
-    const gate = new PolicyGate(() => undefined);
+    const gate = new DialAuthorizer(() => undefined);
     gate.update(told("rules: [{ name: web, allow: [alice], leaves: [berlin], nodes: ['web:80'] }]"));
     assert.equal(gate.denial({ ...DIAL, port: 0 }), undefined);
     assert.notEqual(gate.denial({ ...DIAL, port: 0, node: 'db' }), undefined);
@@ -62,7 +62,7 @@ describe('the policy gate', () => {
 describe('statements that are kept at hand', () => {
   it('are asked for with the first tunnel, anew after a change, and kept for their time when the tunnels go', async () => {
     const asked: string[] = [];
-    const standing = new KeptStatements({
+    const standing = new StatementCache({
       ask: async (leaf) => {
         asked.push(leaf);
         return { statement: `${leaf} ${asked.length}`, validMs: 60_000 };
@@ -85,7 +85,7 @@ describe('statements that are kept at hand', () => {
   it('are asked for a few at a time, and again when a registry is back', async () => {
     let [running, most, failing] = [0, 0, true];
     const problems: string[] = [];
-    const standing = new KeptStatements({
+    const standing = new StatementCache({
       ask: async (leaf) => {
         running += 1;
         most = Math.max(most, running);
@@ -109,7 +109,7 @@ describe('statements that are kept at hand', () => {
 
   it('are not asked for in a loop when what comes is good for no time at all', async () => {
     let asked = 0;
-    const standing = new KeptStatements({
+    const standing = new StatementCache({
       ask: async (leaf) => {
         asked += 1;
         return { statement: leaf, validMs: asked % 2 };

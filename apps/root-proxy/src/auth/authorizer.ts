@@ -16,7 +16,7 @@ import type { registry as wire } from '@xylem/wire/registry';
 const OWN_ADMIN = 'admin@';
 
 /** A dial that a user asks for. `port` 0: the node's only port, not known yet. */
-export interface AskedDial extends Target {
+export interface DialAccessRequest extends Target {
   readonly user: string;
   /** This root proxy, or the one it came to, records the shell that the dial is for. */
   readonly isRecorded?: boolean | undefined;
@@ -25,7 +25,7 @@ export interface AskedDial extends Target {
 type PolicyPart = Pick<wire.Security, 'revision' | 'policyVersion' | 'policy' | 'groups' | 'published'>;
 
 /** What a user lets people without a client reach. */
-export interface PublishedDial extends AskedDial {
+export interface PublishedDial extends DialAccessRequest {
   /** A port of the root proxies, or a host name. */
   readonly at: string;
 }
@@ -39,7 +39,7 @@ const UNREADABLE = 'this root proxy cannot read the policy of the registry, so i
 /**
  * Who may dial what, as the registries told last. Denies everything until they have; without them what they told last stays.
  */
-export class PolicyGate {
+export class DialAuthorizer {
   #policy = NOTHING;
   #groups: ReadonlyMap<string, readonly string[]> = new Map();
   #problem: string | undefined = UNKNOWN;
@@ -99,7 +99,7 @@ export class PolicyGate {
   }
 
   /** Why this may not be dialled, in words for the user; undefined when it may. */
-  denial(dial: AskedDial): string | undefined {
+  denial(dial: DialAccessRequest): string | undefined {
     if (this.#problem !== undefined) return this.#problem;
     const question = this.#questionOf(dial);
     // Only the root proxy with the tunnel knows the node's port. It decides again then.
@@ -109,12 +109,12 @@ export class PolicyGate {
   }
 
   /** Whether the policy demands that a shell there is recorded. */
-  mustRecord(dial: AskedDial): boolean {
+  mustRecord(dial: DialAccessRequest): boolean {
     return decide(this.#policy, this.#questionOf(dial)).recordedBy !== undefined;
   }
 
   /** Whether there is a way for this user. */
-  mayDial(dial: AskedDial): boolean {
+  mayDial(dial: DialAccessRequest): boolean {
     return this.denial({ ...dial, isRecorded: true }) === undefined;
   }
 
@@ -135,7 +135,7 @@ export class PolicyGate {
     return mayPublish(this.#policy, this.#questionOf(dial), parsePort(dial.at) ?? dial.at);
   }
 
-  #questionOf({ user, leaf, node, port }: AskedDial): DialQuestion {
+  #questionOf({ user, leaf, node, port }: DialAccessRequest): DialQuestion {
     return { user, groups: this.#groups.get(user) ?? [], leaf, node, port };
   }
 }

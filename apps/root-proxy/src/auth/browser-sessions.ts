@@ -2,10 +2,10 @@ import { createPublicKey, randomBytes, verify } from 'node:crypto';
 import type { IncomingMessage } from 'node:http';
 import type { registry as wire } from '@xylem/wire/registry';
 import { Seal } from '@xylem/trust/tokens';
-import { shownToken, splitCookies } from './cookies.ts';
+import { readBearerToken, splitCookies } from './cookies.ts';
 
 /** What a browser shows that was signed in at another root proxy. */
-export interface Return {
+export interface BrowserKeyProof {
   readonly challenge: string;
   /** From its sign-in. */
   readonly pass: string;
@@ -20,7 +20,7 @@ const ANSWER_MS = 30_000;
  * What browsers keep, so that their user is known again. A cookie is good at this root proxy alone, and as long as its process runs. With a pass a browser
  * is let in at any root proxy: it has to prove the key that the pass was made for.
  */
-export class Browsers {
+export class BrowserSessions {
   readonly #proxy: string;
   readonly #own = new Seal(randomBytes(32));
   #shared: { readonly page: string; readonly keySet: string; readonly seal: Seal } | undefined;
@@ -30,7 +30,7 @@ export class Browsers {
   }
 
   /** By a registry. */
-  told(keys: wire.BrowserKeys | undefined): void {
+  updateKeys(keys: wire.BrowserKeys | undefined): void {
     this.#shared = keys && { page: keys.page, keySet: keys.keySet, seal: new Seal(keys.sealingKey) };
   }
 
@@ -55,8 +55,8 @@ export class Browsers {
   }
 
   /** The access token behind a request: that of a program, or of the user who signed in here. */
-  tokenOf(headers: IncomingMessage['headers']): string | undefined {
-    return shownToken(headers) ?? this.#own.open(splitCookies(headers).own, 'cookie');
+  readToken(headers: IncomingMessage['headers']): string | undefined {
+    return readBearerToken(headers) ?? this.#own.open(splitCookies(headers).own, 'cookie');
   }
 
   /** @param key Of the browser: Base64 of SubjectPublicKeyInfo, P-256. Empty: it has none. */
@@ -69,7 +69,11 @@ export class Browsers {
   }
 
   /** The access token and the key of a browser that returns; undefined when it proves nothing. */
-  returning({ challenge, pass, signature }: Return): { readonly token: string; readonly key: string } | undefined {
+  returning({
+    challenge,
+    pass,
+    signature,
+  }: BrowserKeyProof): { readonly token: string; readonly key: string } | undefined {
     const madeAt = Number(this.#own.open(challenge, 'challenge') ?? 0);
     const [key = '', token = ''] = this.#shared?.seal.open(pass, 'pass')?.split(' ') ?? [];
     if (Date.now() - madeAt > ANSWER_MS || token === '') return undefined;

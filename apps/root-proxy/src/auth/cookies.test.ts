@@ -1,11 +1,11 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { isOwnPage } from './cookies.ts';
+import { isSameOriginRequest } from './cookies.ts';
 
 test('A38: a page that came by plain HTTP is ours on this machine alone', () => {
   const host = 'xylem.example:7200';
   const plain = { host, origin: `http://${host}` };
-  assert.equal(isOwnPage(plain, '127.0.0.1:40000'), true);
-  assert.equal(isOwnPage(plain, '192.0.2.7:40000'), false);
-  assert.equal(isOwnPage({ host, origin: `https://${host}` }, '192.0.2.7:40000'), true);
+  assert.equal(isSameOriginRequest(plain, '127.0.0.1:40000'), true);
+  assert.equal(isSameOriginRequest(plain, '192.0.2.7:40000'), false);
+  assert.equal(isSameOriginRequest({ host, origin: `https://${host}` }, '192.0.2.7:40000'), true);
 });

@@ -1,5 +1,5 @@
 import type { IncomingMessage } from 'node:http';
-import { hostOf, isLoopback } from '../net/listen.ts';
+import { extractHost, isLoopback } from '../net/listen.ts';
 
 /** Browsers keep the first name from every site but this one, and from plain HTTP. */
 const COOKIE = { https: '__Host-xylem', http: 'xylem' } as const;
@@ -13,7 +13,7 @@ const LONGEST_TIMER_MS = 2 ** 31 - 1;
 type Headers = IncomingMessage['headers'];
 
 /** The access token that a program shows. */
-export function shownToken({ authorization = '' }: Headers): string | undefined {
+export function readBearerToken({ authorization = '' }: Headers): string | undefined {
   return BEARER.exec(authorization)?.[1];
 }
 
@@ -25,11 +25,11 @@ export function splitCookies({ cookie = '', host = '' }: Headers): { readonly ow
   const own = pairs.find(([each]) => each === name)?.[1] ?? '';
   return {
     own: own.slice(own.indexOf('=') + 1),
-    others: pairs.flatMap(([each, pair]) => (isOwnCookie(each) ? [] : [pair])).join('; '),
+    others: pairs.flatMap(([each, pair]) => (isSessionCookie(each) ? [] : [pair])).join('; '),
   };
 }
 
-export function isOwnCookie(name: string): boolean {
+export function isSessionCookie(name: string): boolean {
   return name === COOKIE.https || name === COOKIE.http;
 }
 
@@ -39,10 +39,10 @@ export function isOwnCookie(name: string): boolean {
  *
  * @param source host:port of the browser.
  */
-export function isOwnPage({ origin, host, authorization }: Headers, source: string): boolean {
+export function isSameOriginRequest({ origin, host, authorization }: Headers, source: string): boolean {
   if (origin === undefined) return authorization !== undefined;
   if (host === undefined) return false;
-  return origin === `https://${host}` || (isLoopback(hostOf(source)) && origin === `http://${host}`);
+  return origin === `https://${host}` || (isLoopback(extractHost(source)) && origin === `http://${host}`);
 }
 
 /** Plain HTTP is for browsers on this root proxy's own machine, though that may have a certificate as well. */
@@ -56,7 +56,7 @@ function isPlain({ host = '' }: Headers): boolean {
  * @param notAfterMs End of the login, milliseconds since 1970.
  * @param sameSite `Lax`: links on other sites lead to what the cookie opens.
  */
-export function cookieOf(
+export function formatSessionCookie(
   value: string,
   notAfterMs: number,
   headers: Headers,
@@ -68,12 +68,12 @@ export function cookieOf(
 }
 
 /** Makes the browser forget the login. */
-export function noCookie(headers: Headers): string {
-  return cookieOf('', 0, headers);
+export function formatExpiredCookie(headers: Headers): string {
+  return formatSessionCookie('', 0, headers);
 }
 
 /** Ends what a login has opened a little after the login itself. Returns the way to stop waiting. @param notAfterMs As of `cookieOf`. */
-export function untilLoginEnds(notAfterMs: number, end: () => void): () => void {
+export function scheduleLoginExpiry(notAfterMs: number, end: () => void): () => void {
   const timer = setTimeout(end, Math.min(notAfterMs + GRACE_MS - Date.now(), LONGEST_TIMER_MS));
   return () => clearTimeout(timer);
 }

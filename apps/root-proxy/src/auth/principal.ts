@@ -1,7 +1,7 @@
-import type { Entered } from './token-sessions.ts';
+import type { AuthenticatedUser } from './token-sessions.ts';
 
 /** A user of the web UI or the SSH gateway whose access token has just been verified. */
-export interface Visitor extends Entered {
+export interface UserPrincipal extends AuthenticatedUser {
   readonly token: string;
   /** Client address as host:port. */
   readonly source: string;

@@ -5,10 +5,10 @@ import type { RevocationRecord } from '@xylem/trust/pki';
 import type { StreamPeer } from '@xylem/connection';
 import type { registry as wire } from '@xylem/wire/registry';
 
-export type RevokedEntry = Pick<StreamPeer, 'uris' | 'notBeforeMs' | 'address'>;
+export type RevocationSubject = Pick<StreamPeer, 'uris' | 'notBeforeMs' | 'address'>;
 
 /** The revocations that a registry told last. Without a registry they stay. */
-export class Revoked {
+export class RevocationChecker {
   readonly #revocations = new Revocations();
   readonly #self: string;
   readonly #prefix: string;
@@ -31,7 +31,7 @@ export class Revoked {
   }
 
   /** Why nothing is served to this peer; undefined when it is. Refusals are audited. */
-  refusal(peer: RevokedEntry): string | undefined {
+  refusal(peer: RevocationSubject): string | undefined {
     const record = this.recordOf(peer);
     if (record === undefined) return undefined;
     const { identity, reason } = record;
@@ -43,29 +43,29 @@ export class Revoked {
       outcome: 'denied',
       details,
     });
-    return revocationText(record);
+    return formatRevocationMessage(record);
   }
 
   /** As `refusal`, of a root proxy that was dialled: no request is refused, so nothing is audited. */
-  isRevoked(peer: RevokedEntry): boolean {
+  isRevoked(peer: RevocationSubject): boolean {
     return this.recordOf(peer) !== undefined;
   }
 
   /** Why credentials of this identity (`user/alice`), issued at that moment, count no longer; undefined when they do. */
   refusalOf(identity: string, issuedAtMs: number): string | undefined {
     const record = this.#revocations.find(identity, issuedAtMs);
-    return record === undefined ? undefined : revocationText(record);
+    return record === undefined ? undefined : formatRevocationMessage(record);
   }
 
   /** Certificates begin a fixed time before they are issued. */
-  recordOf({ uris, notBeforeMs }: RevokedEntry): RevocationRecord | undefined {
+  recordOf({ uris, notBeforeMs }: RevocationSubject): RevocationRecord | undefined {
     const [uri] = uris;
     if (uri === undefined || notBeforeMs === undefined || !uri.startsWith(this.#prefix)) return undefined;
     return this.#revocations.find(uri.slice(this.#prefix.length), notBeforeMs + BACKDATE_MS);
   }
 }
 
-export function revocationText({ identity, reason }: RevocationRecord): string {
+export function formatRevocationMessage({ identity, reason }: RevocationRecord): string {
   // The text is also sent in HTTP headers, which take ASCII only.
   return reason === '' ? `${identity} was revoked` : `${identity} was revoked: ${plainText(reason)}`;
 }

@@ -10,7 +10,7 @@ import { PeerService } from '@xylem/wire/peer';
 import { DOMAIN } from '../testing/credentials.ts';
 import { authorise, ROLE_OF_METHOD } from './roles.ts';
 import type { GuardedMethod } from './roles.ts';
-import type { Denied } from '../telemetry/events.ts';
+import type { DeniedRequest } from '../telemetry/events.ts';
 
 const CALLERS: readonly Identity[] = [
   { kind: 'agent', leaf: 'berlin', agent: 'a1' },
@@ -20,8 +20,8 @@ const CALLERS: readonly Identity[] = [
 ];
 const METHODS = Object.keys(ROLE_OF_METHOD).filter((path): path is GuardedMethod => path in ROLE_OF_METHOD);
 
-const refusals: Denied[] = [];
-const GUARD = { domain: DOMAIN, denied: (refusal: Denied) => void refusals.push(refusal) };
+const refusals: DeniedRequest[] = [];
+const GUARD = { domain: DOMAIN, denied: (refusal: DeniedRequest) => void refusals.push(refusal) };
 
 function peer(...uris: string[]) {
   return { address: '192.0.2.1:1', uris };

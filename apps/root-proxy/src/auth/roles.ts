@@ -3,7 +3,7 @@ import { StatusError } from '@xylem/grpc';
 import type { StreamPeer } from '@xylem/connection';
 import { describeIdentity, identityUri, parseIdentity } from '@xylem/trust/pki';
 import type { Identity } from '@xylem/trust/pki';
-import type { Denied } from '../telemetry/events.ts';
+import type { DeniedRequest } from '../telemetry/events.ts';
 
 /**
  * Who may call what: each method has exactly one role, and a method without a row cannot be bound. Health and reflection
@@ -24,9 +24,9 @@ export const ROLE_OF_METHOD = {
   '/xylem.access.v1.AccessService/SearchAudit': 'user',
 } as const satisfies Readonly<Record<string, Identity['kind']>>;
 
-export interface Guard {
+export interface RoleGuard {
   readonly domain: string;
-  readonly denied: (denied: Denied) => void;
+  readonly denied: (denied: DeniedRequest) => void;
 }
 
 export type GuardedMethod = keyof typeof ROLE_OF_METHOD;
@@ -39,7 +39,7 @@ type Caller<Method extends GuardedMethod> = Extract<Identity, { readonly kind: (
 export function authorise<Method extends GuardedMethod>(
   method: Method,
   peer: Pick<StreamPeer, 'uris' | 'address'>,
-  { domain, denied }: Guard,
+  { domain, denied }: RoleGuard,
 ): Caller<Method> {
   const identity = parseIdentity(peer.uris, domain);
   if (identity.kind !== 'problem' && hasRole(method, identity)) return identity;
@@ -60,9 +60,9 @@ function hasRole<Method extends GuardedMethod>(method: Method, identity: Identit
 }
 
 /** The owner of a lane: an agent, a user or a root proxy. */
-export function laneHolder(
+export function authoriseLane(
   peer: Pick<StreamPeer, 'uris' | 'address'>,
-  { domain, denied }: Guard,
+  { domain, denied }: RoleGuard,
 ): Extract<Identity, { kind: 'agent' | 'user' | 'proxy' }> | { readonly kind: 'problem'; readonly detail: string } {
   const identity = parseIdentity(peer.uris, domain);
   if (identity.kind === 'agent' || identity.kind === 'user' || identity.kind === 'proxy') return identity;

@@ -5,17 +5,17 @@ import type { WaysIn } from '@xylem/trust/pki';
 import type { registry as wire } from '@xylem/wire/registry';
 import * as z from 'zod';
 import { now } from '../clock.ts';
-import type { Visitor } from './principal.ts';
-import { Refused } from '../net/http-error.ts';
+import type { UserPrincipal } from './principal.ts';
+import { HttpStatusError } from '../net/http-error.ts';
 
-export interface SignInParts {
+export interface WebSignInDeps {
   readonly proxy: string;
   /** Hands a login on to the registry of the session. Rejects with a StatusError without one. */
   readonly logIn: (request: wire.LogInRequest) => Promise<wire.LogInResponse>;
 }
 
 /** The browser that signs in. */
-export interface Origin {
+export interface SignInClient {
   /** Without the port. */
   readonly address: string;
   /** What it says of itself. */
@@ -23,13 +23,13 @@ export interface Origin {
 }
 
 /** A login as a registry gave it. */
-export interface SignedIn {
+export interface SignInSuccess {
   readonly kind: 'signed-in';
   readonly token: string;
   readonly notAfterMs: number;
 }
 
-export interface NotSignedIn {
+export interface SignInFailure {
   readonly kind: 'refused';
   /** As of HTTP. */
   readonly status: number;
@@ -58,27 +58,27 @@ const granted = z.object({ accessToken: z.string(), accessTokenNotAfterMs: z.num
 const refusal = z.object({ error: z.string() });
 
 /** Signs users in at the page, through a registry, or by a link that a program of the user has asked for. Methods reject as `logIn`. */
-export class SignIn {
-  readonly #parts: SignInParts;
-  readonly #links = new Waiting<SignedIn>(LINK_MS);
+export class WebSignIn {
+  readonly #deps: WebSignInDeps;
+  readonly #links = new Waiting<SignInSuccess>(LINK_MS);
   readonly #leaving = new Waiting<Leaving>(PROVIDER_MS);
 
-  constructor(parts: SignInParts) {
-    this.#parts = parts;
+  constructor(deps: WebSignInDeps) {
+    this.#deps = deps;
   }
 
   /** How users may sign in, as a registry says. */
   async ways(): Promise<WaysIn> {
-    const { body } = await this.#parts.logIn({ path: LOGIN_PATH, body: '', address: '' });
+    const { body } = await this.#deps.logIn({ path: LOGIN_PATH, body: '', address: '' });
     return JSON.parse(body) as WaysIn;
   }
 
-  async withPassword(user: string, password: string, from: Origin): Promise<SignedIn | NotSignedIn> {
+  async withPassword(user: string, password: string, from: SignInClient): Promise<SignInSuccess | SignInFailure> {
     return this.#logIn(LOGIN_PATH, { user, password, request: newRequest() }, from);
   }
 
   /** @param response Of the browser, as WebAuthn has it. */
-  async withPasskey(response: unknown, from: Origin): Promise<SignedIn | NotSignedIn> {
+  async withPasskey(response: unknown, from: SignInClient): Promise<SignInSuccess | SignInFailure> {
     return this.#logIn(PASSKEY_PATH, { response, request: newRequest() }, from);
   }
 
@@ -89,15 +89,15 @@ export class SignIn {
     const [request, salt] = [newRequest(), randomBytes(SECRET_BYTES).toString('base64url')];
     const nonce = loginNonce(await requestedKeyFingerprint(request), salt);
     const code = randomBytes(SECRET_BYTES).toString('base64url');
-    const signOn = await SignOn.start({ ways, nonce, redirect, state: `${this.#parts.proxy}.${code}` }).catch(() => {
-      throw new Refused(503, 'The OpenID provider does not answer. Sign in another way, or try again later.');
+    const signOn = await SignOn.start({ ways, nonce, redirect, state: `${this.#deps.proxy}.${code}` }).catch(() => {
+      throw new HttpStatusError(503, 'The OpenID provider does not answer. Sign in another way, or try again later.');
     });
     this.#leaving.add(network, code, { signOn, salt, request });
     return signOn.address;
   }
 
   /** @param returned The address that the browser came back with from the OpenID provider. */
-  async comeBack(returned: URL, from: Origin): Promise<SignedIn | NotSignedIn> {
+  async comeBack(returned: URL, from: SignInClient): Promise<SignInSuccess | SignInFailure> {
     const known = this.#leaving.take(codeOf(returned.searchParams.get('state') ?? ''));
     if (known === undefined) return refused('That took too long, or was done already. Sign in again.');
     const { signOn, salt, request } = known;
@@ -108,28 +108,28 @@ export class SignIn {
 
   /** What a registry keeps of a user. @param path Of enrolment. @param change What is to be done first, as the registry takes it. */
   async ofUser(path: string, accessToken: string, change: object, address: string): Promise<wire.LogInResponse> {
-    return this.#parts.logIn({ path, body: JSON.stringify({ ...change, accessToken }), address });
+    return this.#deps.logIn({ path, body: JSON.stringify({ ...change, accessToken }), address });
   }
 
   /** Ends the login everywhere. */
   async end(accessToken: string, address: string): Promise<void> {
-    await this.#parts.logIn({ path: LOGOUT_PATH, body: JSON.stringify({ accessToken }), address });
+    await this.#deps.logIn({ path: LOGOUT_PATH, body: JSON.stringify({ accessToken }), address });
   }
 
   /** A secret that signs one browser in, once, with this login. It names the root proxy that knows it. */
-  makeLink({ user, token, notAfterMs }: Pick<Visitor, 'user' | 'token' | 'notAfterMs'>): string {
+  makeLink({ user, token, notAfterMs }: Pick<UserPrincipal, 'user' | 'token' | 'notAfterMs'>): string {
     const code = randomBytes(24).toString('base64url');
     this.#links.add(user, code, { kind: 'signed-in', token, notAfterMs });
-    return `${this.#parts.proxy}.${code}`;
+    return `${this.#deps.proxy}.${code}`;
   }
 
-  withLink(link: string): SignedIn | NotSignedIn {
+  withLink(link: string): SignInSuccess | SignInFailure {
     const known = this.#links.take(codeOf(link));
     return known ?? refused('This link has been used, or is too old. Ask for a new one, or sign in.');
   }
 
-  async #logIn(path: string, proof: object, { address, client }: Origin): Promise<SignedIn | NotSignedIn> {
-    const { status, body } = await this.#parts.logIn({ path, body: JSON.stringify({ ...proof, client }), address });
+  async #logIn(path: string, proof: object, { address, client }: SignInClient): Promise<SignInSuccess | SignInFailure> {
+    const { status, body } = await this.#deps.logIn({ path, body: JSON.stringify({ ...proof, client }), address });
     const answer: unknown = JSON.parse(body);
     if (status !== 200) return { kind: 'refused', status, detail: refusal.parse(answer).error };
     const { accessToken, accessTokenNotAfterMs } = granted.parse(answer);
@@ -171,6 +171,6 @@ function codeOf(text: string): string {
   return text.slice(text.indexOf('.') + 1);
 }
 
-function refused(detail: string): NotSignedIn {
+function refused(detail: string): SignInFailure {
   return { kind: 'refused', status: 401, detail };
 }

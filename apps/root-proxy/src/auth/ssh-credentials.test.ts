@@ -5,7 +5,7 @@ import { duplexPair } from 'node:stream';
 import { test } from 'node:test';
 import { Connection, SocketSide } from '@xylem/connection';
 import { SshNodeAuthority, CertificateIssuer, makeRoot, signHostKey } from '@xylem/trust/pki';
-import { SshLogins } from './ssh-credentials.ts';
+import { SshCredentialProvider } from './ssh-credentials.ts';
 
 const DOMAIN = 'xylem.internal';
 const TARGET = { leaf: 'berlin', node: 'web', port: 22 };
@@ -13,7 +13,7 @@ const HOST_KEY = Buffer.from('a host key');
 
 test('a login has a key of its own, and the certificate of a registry for it', async () => {
   const keys: Buffer[] = [];
-  const logins = new SshLogins({
+  const logins = new SshCredentialProvider({
     domain: DOMAIN,
     trust: () => '',
     ask: async ({ key, target }) => {
@@ -33,7 +33,11 @@ test('a login has a key of its own, and the certificate of a registry for it', a
 test('the host key is told before the server speaks, and a connection without one is reset', async () => {
   const authority = new CertificateIssuer({ domain: DOMAIN, root: await makeRoot(DOMAIN) });
   const { ca, cert, key } = await authority.issue({ kind: 'agent', leaf: 'berlin', agent: 'a1' }, 60_000);
-  const logins = new SshLogins({ domain: DOMAIN, trust: () => ca, ask: () => Promise.reject(new Error('not asked')) });
+  const logins = new SshCredentialProvider({
+    domain: DOMAIN,
+    trust: () => ca,
+    ask: () => Promise.reject(new Error('not asked')),
+  });
   const signature = { entry: 'p1', port: 22, signedAtMs: 0n, nonce: Buffer.alloc(16), signature: Buffer.alloc(0) };
   const open = (first: Buffer) => {
     const [[user, ssh], [node, server]] = [duplexPair(), duplexPair()];

@@ -1,6 +1,6 @@
 import { now } from '../clock.ts';
 
-export interface KeptPorts {
+export interface StatementCacheDeps {
   /** Asks the registry of the present session. Rejects with an Error. */
   readonly ask: (key: string, deadlineMs: number) => Promise<{ readonly statement: string; readonly validMs: number }>;
   /** A new statement came. */
@@ -9,7 +9,7 @@ export interface KeptPorts {
   readonly onProblem: (key: string, detail: string) => void;
 }
 
-interface Held {
+interface CacheEntry {
   statement: string;
   /** Until when it may be shown; 0 while there is none. */
   until: number;
@@ -41,17 +41,17 @@ const TICK_MS = 1_000;
 const GATHER_MS = 50;
 
 /** Caches the statements that a registry signs. The first use asks for a statement, and the cache renews it long before its end. */
-export class KeptStatements {
-  readonly #ports: KeptPorts;
-  readonly #held = new Map<string, Held>();
+export class StatementCache {
+  readonly #deps: StatementCacheDeps;
+  readonly #entries = new Map<string, CacheEntry>();
   readonly #timer: NodeJS.Timeout;
   /** Statements that are due, the longest first. */
   readonly #queue = new Set<string>();
   #asking = 0;
   #gathering: NodeJS.Timeout | undefined;
 
-  constructor(ports: KeptPorts) {
-    this.#ports = ports;
+  constructor(ports: StatementCacheDeps) {
+    this.#deps = ports;
     this.#timer = setInterval(() => this.#findDue(), TICK_MS).unref();
   }
 
@@ -78,13 +78,13 @@ export class KeptStatements {
 
   /** Asks for missing statements, because a registry answers again. */
   fill(): void {
-    for (const held of this.#held.values()) if (held.until <= now()) held.due = 0;
+    for (const held of this.#entries.values()) if (held.until <= now()) held.due = 0;
     this.#findDue();
   }
 
   /** Asks for every statement again after a change. The old ones stay in use until the answer. */
   renewAll(): void {
-    for (const held of this.#held.values()) {
+    for (const held of this.#entries.values()) {
       held.due = 0;
       held.stale = held.asking !== undefined;
     }
@@ -93,37 +93,37 @@ export class KeptStatements {
 
   /** undefined: there is none that is still good. */
   get(key: string): string | undefined {
-    const held = this.#held.get(key);
+    const held = this.#entries.get(key);
     return held !== undefined && now() < held.until ? held.statement : undefined;
   }
 
   /** For how long there is a statement for every key that is wanted, when no registry answers from now on. */
   validForMs(): number {
-    const wanted = [...this.#held.values()].filter(({ wantedUntil }) => now() < wantedUntil);
+    const wanted = [...this.#entries.values()].filter(({ wantedUntil }) => now() < wantedUntil);
     return wanted.length === 0 ? 0 : Math.max(0, Math.min(...wanted.map(({ until }) => until)) - now());
   }
 
   close(): void {
     clearInterval(this.#timer);
     clearTimeout(this.#gathering);
-    this.#held.clear();
+    this.#entries.clear();
   }
 
-  #want(key: string, until: number): Held {
-    const known = this.#held.get(key);
+  #want(key: string, until: number): CacheEntry {
+    const known = this.#entries.get(key);
     const fresh = { statement: '', until: 0, due: 0, asking: undefined, stale: false, problem: undefined };
-    const held: Held = known ?? { ...fresh, wantedUntil: until };
+    const held: CacheEntry = known ?? { ...fresh, wantedUntil: until };
     held.wantedUntil = until;
-    if (known === undefined) this.#held.set(key, held);
+    if (known === undefined) this.#entries.set(key, held);
     return held;
   }
 
   /** Looks at all of them, once a second and after a change that concerns all. */
   #findDue(): void {
     const at = now();
-    for (const [key, held] of this.#held) {
+    for (const [key, held] of this.#entries) {
       const isWanted = at < held.wantedUntil;
-      if (!isWanted && held.asking === undefined && held.until <= at) this.#held.delete(key);
+      if (!isWanted && held.asking === undefined && held.until <= at) this.#entries.delete(key);
       if (isWanted && held.due <= at) this.#queue.add(key);
     }
     this.#askNext();
@@ -135,13 +135,13 @@ export class KeptStatements {
     for (const key of this.#queue) {
       if (this.#asking >= MAX_ASKING) return;
       this.#queue.delete(key);
-      const held = this.#held.get(key);
+      const held = this.#entries.get(key);
       if (held === undefined || held.asking !== undefined) continue;
       if (now() < held.wantedUntil && held.due <= now()) void this.#ask(key, held);
     }
   }
 
-  #ask(key: string, held: Held): Promise<void> {
+  #ask(key: string, held: CacheEntry): Promise<void> {
     this.#asking += 1;
     held.asking = this.#answer(key, held).finally(() => {
       held.asking = undefined;
@@ -156,20 +156,20 @@ export class KeptStatements {
     return held.asking;
   }
 
-  async #answer(key: string, held: Held): Promise<void> {
+  async #answer(key: string, held: CacheEntry): Promise<void> {
     const askedAt = now();
     try {
-      const { statement, validMs } = await this.#ports.ask(key, ASK_MS);
+      const { statement, validMs } = await this.#deps.ask(key, ASK_MS);
       held.until = askedAt + validMs;
       held.due = now() + Math.max(MIN_RENEWAL_MS, validMs / RENEWALS);
       held.statement = statement;
       held.problem = undefined;
-      this.#ports.renewed(key, statement);
+      this.#deps.renewed(key, statement);
     } catch (cause) {
       const error = cause instanceof Error ? cause : new Error(String(cause));
       held.problem = { error, at: now() };
       held.due = now() + RETRY_MS;
-      this.#ports.onProblem(key, error.message);
+      this.#deps.onProblem(key, error.message);
     }
   }
 }

@@ -4,7 +4,7 @@ import { fileTlsSource } from '@xylem/trust/pki';
 import type { FileTlsSource } from '@xylem/trust/pki';
 import type { registry as wire } from '@xylem/wire/registry';
 
-export interface PageCertificateOptions {
+export interface WebCertificateSourceOptions {
   /** PEM files; undefined: a registry may have one. */
   readonly files: { readonly cert: string; readonly key: string } | undefined;
   /** The root cluster's own domain: agents and programs go on with certificates of its authority. */
@@ -13,14 +13,14 @@ export interface PageCertificateOptions {
 }
 
 /** The certificate that browsers accept: from own files, or from a registry that gets it from an ACME authority. */
-export class PageCertificate {
+export class WebCertificateSource {
   readonly #domain: string;
   readonly #files: FileTlsSource | undefined;
   #context: SecureContext | undefined;
   #shown = '';
 
   /** Throws a KeyFileError when the files cannot be used. */
-  constructor({ files, domain, onProblem }: PageCertificateOptions) {
+  constructor({ files, domain, onProblem }: WebCertificateSourceOptions) {
     this.#domain = domain;
     if (files === undefined) return;
     const ownFiles = fileTlsSource({ ...files, ca: files.cert }, { onProblem: ({ message }) => onProblem(message) });
@@ -30,7 +30,7 @@ export class PageCertificate {
   }
 
   /** Own files come first. */
-  told(certificate: wire.PageCertificate | undefined): void {
+  update(certificate: wire.PageCertificate | undefined): void {
     if (this.#files !== undefined || certificate === undefined || certificate.chain === this.#shown) return;
     const { chain: cert, key } = certificate;
     this.#context = createSecureContext({ cert, key });

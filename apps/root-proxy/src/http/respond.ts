@@ -5,8 +5,8 @@ import { status as Status } from '@grpc/grpc-js';
 import { StatusError } from '@xylem/grpc';
 import type { RateQuota } from '@xylem/base';
 import { now } from '../clock.ts';
-import { groupOf } from '../net/listen.ts';
-import { Refused } from '../net/http-error.ts';
+import { clientNetworkKey } from '../net/listen.ts';
+import { HttpStatusError } from '../net/http-error.ts';
 
 /**
  * The terminal writes its colours into a style element, so styles may be inline; scripts never are.
@@ -59,7 +59,7 @@ const HTTP_OF_STATUS: ReadonlyMap<number, number> = new Map([
 
 const MS_PER_SECOND = 1_000;
 
-export function answer(
+export function sendResponse(
   response: ServerResponse,
   status: number,
   body: Buffer | string,
@@ -69,12 +69,12 @@ export function answer(
   response.end(response.req.method === 'HEAD' ? undefined : body);
 }
 
-export function answerJson(response: ServerResponse, value: object, headers: OutgoingHttpHeaders = {}): void {
-  answer(response, 200, JSON.stringify(value), { 'Content-Type': 'application/json', ...headers });
+export function sendJsonResponse(response: ServerResponse, value: object, headers: OutgoingHttpHeaders = {}): void {
+  sendResponse(response, 200, JSON.stringify(value), { 'Content-Type': 'application/json', ...headers });
 }
 
 /** Sends what is read, as fast as the browser takes it. Rejects when the browser goes away, or reading fails. */
-export async function answerStream(
+export async function sendStreamResponse(
   response: ServerResponse,
   status: 200 | 206,
   [source, ...through]: readonly [Readable, ...Transform[]],
@@ -85,20 +85,20 @@ export async function answerStream(
 }
 
 /** One funnel for what a request ends with. False: it is an error of ours, which the browser does not see. */
-export function answerError(response: ServerResponse, error: unknown): boolean {
+export function sendErrorResponse(response: ServerResponse, error: unknown): boolean {
   const refused = refusalOf(error);
   const { status, message, headers } =
-    refused ?? new Refused(500, 'Something went wrong here; the log of the root proxy says what.');
+    refused ?? new HttpStatusError(500, 'Something went wrong here; the log of the root proxy says what.');
   // What is left of a body that was not read would be taken for the next request.
   const close = response.req.complete ? {} : { Connection: 'close' };
   const body = JSON.stringify({ error: message });
-  answer(response, status, body, { 'Content-Type': 'application/json', ...close, ...headers });
+  sendResponse(response, status, body, { 'Content-Type': 'application/json', ...close, ...headers });
   return refused !== undefined;
 }
 
-function refusalOf(error: unknown): Refused | undefined {
-  if (error instanceof Refused) return error;
-  if (error instanceof StatusError) return new Refused(HTTP_OF_STATUS.get(error.code) ?? 500, error.detail);
+function refusalOf(error: unknown): HttpStatusError | undefined {
+  if (error instanceof HttpStatusError) return error;
+  if (error instanceof StatusError) return new HttpStatusError(HTTP_OF_STATUS.get(error.code) ?? 500, error.detail);
   return undefined;
 }
 
@@ -111,7 +111,7 @@ export async function readBody(request: IncomingMessage, mostBytes = MAX_BODY_BY
   try {
     for await (const piece of body) {
       bytes += piece.length;
-      if (bytes > mostBytes) throw new Refused(413, `This request may have ${mostBytes} bytes.`);
+      if (bytes > mostBytes) throw new HttpStatusError(413, `This request may have ${mostBytes} bytes.`);
       pieces.push(piece);
     }
   } finally {
@@ -130,9 +130,9 @@ export function parseJson(body: Buffer): unknown {
 }
 
 /** For what makes registries, the OpenID provider or other root proxies work. Throws Refused. @param source host:port of the browser. */
-export function takeTurn(quota: RateQuota, source: string): void {
-  const turn = quota.take(groupOf(source), now());
+export function enforceRateLimit(quota: RateQuota, source: string): void {
+  const turn = quota.take(clientNetworkKey(source), now());
   if (turn.kind === 'granted') return;
   const seconds = Math.ceil(turn.retryAfterMs / MS_PER_SECOND);
-  throw new Refused(429, 'Too many tries from your network. Wait a moment.', { 'Retry-After': seconds });
+  throw new HttpStatusError(429, 'Too many tries from your network. Wait a moment.', { 'Retry-After': seconds });
 }

@@ -7,29 +7,29 @@ import { createServer } from 'node:net';
 import type { Server, Socket } from 'node:net';
 import { after, before, beforeEach, test } from 'node:test';
 import { bind, farAddressOf } from '@xylem/net';
-import { hostOf } from '../net/listen.ts';
+import { extractHost } from '../net/listen.ts';
 import { peek } from '../net/peek.ts';
 import { Credentials } from '../testing/credentials.ts';
 import { RawClient } from '../testing/raw-client.ts';
-import { FrontDoorServer } from './server.ts';
-import type { FrontDoorRequest } from './server.ts';
+import { ProxyHttpServer } from './server.ts';
+import type { HttpConnectRequest } from './server.ts';
 
 const HOST = 'Host: web.berlin:80\r\n';
 const good = `CONNECT web.berlin:80 HTTP/1.1\r\n${HOST}\r\n`;
 
 let credentials: Credentials;
-let server: FrontDoorServer;
+let server: ProxyHttpServer;
 let port: number;
 let tcp: Server;
-const requests: FrontDoorRequest[] = [];
+const requests: HttpConnectRequest[] = [];
 const refusals: string[] = [];
 /** Of the next client; undefined: its own address. */
 let elsewhere: string | undefined;
-let arrived: (request: FrontDoorRequest) => void = () => undefined;
+let arrived: (request: HttpConnectRequest) => void = () => undefined;
 
 before(async () => {
   credentials = await Credentials.create();
-  server = new FrontDoorServer({
+  server = new ProxyHttpServer({
     tls: await credentials.source({ kind: 'proxy', proxy: 'p1' }),
     certificate: { for: () => undefined },
     onConnect(request) {
@@ -38,7 +38,8 @@ before(async () => {
     },
     onRefused: (_source, cause) => void refusals.push(cause),
     site: {
-      serve: async (_request, response, source) => Promise.resolve(void response.end(`page for ${hostOf(source)}`)),
+      serve: async (_request, response, source) =>
+        Promise.resolve(void response.end(`page for ${extractHost(source)}`)),
       upgrade: async (_request, socket) => Promise.resolve(void socket.end('a socket')),
       close: () => undefined,
     },
@@ -64,7 +65,7 @@ async function serve(socket: Socket): Promise<void> {
   }
 }
 
-function nextRequest(): Promise<FrontDoorRequest> {
+function nextRequest(): Promise<HttpConnectRequest> {
   return new Promise((resolve) => {
     arrived = resolve;
   });

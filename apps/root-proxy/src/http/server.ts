@@ -9,21 +9,21 @@ import type { Target } from '@xylem/base';
 import { Pacer, STARTS } from '@xylem/connection';
 import type { TlsSource } from '@xylem/trust/pki';
 import { connectionKey, farAddressOf } from '@xylem/net';
-import { groupOf, hostOf, isLoopback } from '../net/listen.ts';
+import { clientNetworkKey, extractHost, isLoopback } from '../net/listen.ts';
 import { peek } from '../net/peek.ts';
 import type { PeekLimits } from '../net/peek.ts';
-import type { Arrival } from '../net/tcp-listener.ts';
-import type { Site } from './ui/web-ui.ts';
-import { badRequest, ONLY_CONNECT, renderRefusal } from './connect/responses.ts';
-import type { Refusal } from './connect/responses.ts';
-import { endWithLogin, checkConnect, checkRequestLine } from './connect/request.ts';
-import { shownLogin } from './connect/proxy-authorization.ts';
-import type { ShownLogin } from './connect/proxy-authorization.ts';
-import type { PageCertificate } from '../auth/web-certificate.ts';
-import type { FrontDoorRefusal } from '../telemetry/events.ts';
+import type { IncomingConnection } from '../net/tcp-listener.ts';
+import type { WebUiServer } from './ui/web-ui.ts';
+import { badRequest, ONLY_CONNECT, renderRejection } from './connect/responses.ts';
+import type { ConnectRejection } from './connect/responses.ts';
+import { closeAtLoginExpiry, checkConnect, checkRequestLine } from './connect/request.ts';
+import { parseProxyAuthorization } from './connect/proxy-authorization.ts';
+import type { ProxyAuthorization } from './connect/proxy-authorization.ts';
+import type { WebCertificateSource } from '../auth/web-certificate.ts';
+import type { HttpRejectionCause } from '../telemetry/events.ts';
 
 /** One CONNECT request that means exactly one thing. Nothing behind its head has been read. */
-export interface FrontDoorRequest {
+export interface HttpConnectRequest {
   readonly target: Target;
   /** What the client speaks through: plain TCP, or TLS. Nothing flows until it is read. */
   readonly socket: Socket;
@@ -33,20 +33,20 @@ export interface FrontDoorRequest {
   readonly source: string;
   /** As the header of that name says. */
   readonly traceparent: string;
-  readonly login: Exclude<ShownLogin, { readonly kind: 'malformed' }>;
+  readonly login: Exclude<ProxyAuthorization, { readonly kind: 'malformed' }>;
   /** Ends the connection when what was shown for it has been over for the grace. */
   readonly endAfter: (notAfterMs: number) => void;
 }
 
-interface FrontDoorOptions {
+interface ProxyHttpServerOptions {
   readonly tls: TlsSource;
   /** What browsers are shown. */
-  readonly certificate: Pick<PageCertificate, 'for'>;
+  readonly certificate: Pick<WebCertificateSource, 'for'>;
   /** Takes over the request and its sockets. */
-  readonly onConnect: (request: FrontDoorRequest) => void;
-  readonly onRefused: (source: string, cause: FrontDoorRefusal, detail: string) => void;
+  readonly onConnect: (request: HttpConnectRequest) => void;
+  readonly onRefused: (source: string, cause: HttpRejectionCause, detail: string) => void;
   /** Answers everything but CONNECT. */
-  readonly site: Pick<Site, 'serve' | 'upgrade' | 'close'>;
+  readonly site: Pick<WebUiServer, 'serve' | 'upgrade' | 'close'>;
   /** To the complete request head, TLS included. Default 10_000. */
   readonly headTimeoutMs?: number;
   /** How long a connection may outlive the client's access token. Default 30_000, as everywhere. */
@@ -66,7 +66,7 @@ const MAX_UNANSWERED = 16;
 /** Between two requests of a browser. */
 const KEEP_ALIVE_MS = 30_000;
 
-const HEAD_TOO_LONG: Refusal = {
+const HEAD_TOO_LONG: ConnectRejection = {
   status: 431,
   outcome: 'invalid',
   reason: `the request head is longer than ${MAX_HEADER_BYTES} bytes`,
@@ -76,8 +76,8 @@ const HEAD_TOO_LONG: Refusal = {
  * Speaks HTTP/1.1 over TLS and, to loopback clients only, in plaintext: CONNECT for programs, and the page for browsers. Node's own strict
  * parser reads the head; anything ambiguous is a 400.
  */
-export class FrontDoorServer {
-  readonly #options: FrontDoorOptions;
+export class ProxyHttpServer {
+  readonly #options: ProxyHttpServerOptions;
   readonly #tls: TlsServer;
   readonly #http: HttpServer;
   readonly #stopRenewing: () => void;
@@ -89,7 +89,7 @@ export class FrontDoorServer {
   readonly #unanswered = new WeakMap<Duplex, number>();
   readonly #starts = new Pacer(STARTS);
 
-  constructor(options: FrontDoorOptions) {
+  constructor(options: ProxyHttpServerOptions) {
     this.#options = options;
     const SNICallback: TlsOptions['SNICallback'] = (name, use) => use(null, options.certificate.for(name));
     this.#tls = createTlsServer({ ...this.#tlsOptions(), SNICallback }, (socket) => void this.#awaitRequest(socket));
@@ -119,7 +119,7 @@ export class FrontDoorServer {
   }
 
   /** Takes over a connection whose first bytes were looked at and put back. */
-  accept(arrival: Arrival, protocol: 'tls' | 'plaintext'): void {
+  accept(arrival: IncomingConnection, protocol: 'tls' | 'plaintext'): void {
     const settled = (): void => {
       arrival.leave();
       this.#waiting.delete(client.key);
@@ -191,12 +191,12 @@ export class FrontDoorServer {
     const { httpVersion, rawHeaders } = request;
     const check = checkConnect({ target: request.url ?? '', httpVersion, rawHeaders });
     if (!check.ok) return this.#turnAway(client, socket, 'malformed', badRequest(check.problem));
-    const login = shownLogin(rawHeaders);
+    const login = parseProxyAuthorization(rawHeaders);
     if (login.kind === 'malformed') return this.#turnAway(client, socket, 'malformed', badRequest(login.problem));
     const { raw: rawSocket, source } = client;
     client.settle();
     const graceMs = this.#options.graceMs ?? GRACE_MS;
-    const endAfter = (notAfterMs: number): void => endWithLogin(socket, rawSocket, notAfterMs + graceMs);
+    const endAfter = (notAfterMs: number): void => closeAtLoginExpiry(socket, rawSocket, notAfterMs + graceMs);
     // Bytes that were sent behind the head wait in the socket until the node has answered.
     if (head.length > 0) socket.unshift(head);
     const traceparent = String(request.headers['traceparent'] ?? '');
@@ -216,7 +216,7 @@ export class FrontDoorServer {
     if (source === undefined || unanswered >= MAX_UNANSWERED) return void socket.destroy();
     this.#unanswered.set(socket, unanswered + 1);
     response.once('close', () => this.#unanswered.set(socket, (this.#unanswered.get(socket) ?? 1) - 1));
-    this.#starts.begin(groupOf(source), () => void this.#options.site.serve(request, response, source));
+    this.#starts.begin(clientNetworkKey(source), () => void this.#options.site.serve(request, response, source));
   }
 
   /** host:port of a browser, which keeps its connection; undefined for one that was turned away. */
@@ -228,7 +228,7 @@ export class FrontDoorServer {
     this.#browsers.set(socket, client.source);
     socket.once(
       'close',
-      this.#places.enter(groupOf(client.source), () => socket.destroy()),
+      this.#places.enter(clientNetworkKey(client.source), () => socket.destroy()),
     );
     return client.source;
   }
@@ -255,18 +255,18 @@ export class FrontDoorServer {
     socket.destroy();
   }
 
-  #turnAway(client: WaitingClient, socket: Socket, cause: FrontDoorRefusal, refusal: Refusal): void {
+  #turnAway(client: WaitingClient, socket: Socket, cause: HttpRejectionCause, refusal: ConnectRejection): void {
     if (!client.settle()) return;
     this.#options.onRefused(client.source, cause, refusal.reason);
-    answerAndClose(socket, refusal);
+    rejectAndClose(socket, refusal);
   }
 }
 
 /** Sends the refusal and closes. What the client still sends is thrown away, so that it sees the answer and not a reset. */
-export function answerAndClose(socket: Socket, refusal: Refusal): void {
+export function rejectAndClose(socket: Socket, refusal: ConnectRejection): void {
   const linger = setTimeout(() => socket.destroy(), LINGER_MS);
   socket.once('close', () => clearTimeout(linger));
-  socket.end(renderRefusal(refusal));
+  socket.end(renderRejection(refusal));
   socket.resume();
 }
 
@@ -287,10 +287,10 @@ class WaitingClient {
   #over = false;
 
   /** @param onTimeout Called when neither a request nor the end of the socket came within `timeoutMs`. */
-  constructor({ socket, source }: Arrival, timeoutMs: number, settled: () => void, onTimeout: () => void) {
+  constructor({ socket, source }: IncomingConnection, timeoutMs: number, settled: () => void, onTimeout: () => void) {
     this.raw = socket;
     this.source = source;
-    this.loopback = isLoopback(hostOf(source));
+    this.loopback = isLoopback(extractHost(source));
     this.key = connectionKey(socket);
     this.#settled = settled;
     this.#timer = setTimeout(() => {

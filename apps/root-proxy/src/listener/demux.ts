@@ -3,21 +3,21 @@ import { destinationOf } from '@xylem/control';
 import { MAX_CLIENT_HELLO_BYTES, peekClientHello } from '@xylem/net';
 import type { ClientHello } from '@xylem/net';
 import type { ProxyId, Gate } from '@xylem/base';
-import type { Entrance } from './mtls-acceptor.ts';
-import type { FrontDoorServer } from '../http/server.ts';
-import type { Enrolments } from '../peers/enrolment-relay.ts';
-import type { Handshakes } from '../net/handshake-limiter.ts';
-import type { Relays } from '../peers/relays.ts';
-import { groupOf, hostOf } from '../net/listen.ts';
+import type { MtlsAcceptor } from './mtls-acceptor.ts';
+import type { ProxyHttpServer } from '../http/server.ts';
+import type { EnrolmentRelay } from '../peers/enrolment-relay.ts';
+import type { HandshakeLimiter } from '../net/handshake-limiter.ts';
+import type { PeerRelays } from '../peers/relays.ts';
+import { clientNetworkKey, extractHost } from '../net/listen.ts';
 import { peek } from '../net/peek.ts';
 import type { PeekResult, PeekStep } from '../net/peek.ts';
-import { Port } from '../net/tcp-listener.ts';
-import type { Arrival } from '../net/tcp-listener.ts';
+import { TcpListener } from '../net/tcp-listener.ts';
+import type { IncomingConnection } from '../net/tcp-listener.ts';
 import { startsLikeProxyHeader } from '../net/proxy-header.ts';
 import type { SshGateway } from '../ssh/gateway.ts';
-import type { ArrivalRefusal } from '../telemetry/events.ts';
+import type { ConnectionRejectionCause } from '../telemetry/events.ts';
 
-export interface PublicPortParts {
+export interface PublicPortDemuxDeps {
   /** `limits.clientTimeoutMs` */
   readonly clientTimeoutMs?: number | undefined;
   /** This root proxy. */
@@ -27,22 +27,22 @@ export interface PublicPortParts {
   /** Networks of balancers that send the PROXY protocol. */
   readonly balancers: readonly string[];
   /** Serves agents and users, who speak gRPC or open lanes. */
-  readonly entrance: Entrance;
-  readonly http: FrontDoorServer;
+  readonly acceptor: MtlsAcceptor;
+  readonly http: ProxyHttpServer;
   /** Of clients that know nothing of Xylem. */
   readonly ssh: SshGateway;
-  readonly relays: Relays;
-  readonly enrolments: Enrolments;
+  readonly relays: PeerRelays;
+  readonly enrolments: EnrolmentRelay;
   /** host:port of registries' enrolment, the best first. */
   readonly enrolmentAddresses: () => readonly string[];
   /** Of agents and others who speak gRPC, and of those who ask for another root proxy. */
-  readonly handshakes: Handshakes;
+  readonly handshakes: HandshakeLimiter;
   /** Of lanes: one comes for each connection that agents and users have at once. */
-  readonly laneHandshakes: Handshakes;
+  readonly laneHandshakes: HandshakeLimiter;
   /** Of HTTP's clients and of machines that enrol: they cost less, because they show no certificate. */
-  readonly httpHandshakes: Handshakes;
+  readonly httpHandshakes: HandshakeLimiter;
   readonly isMember: (proxy: ProxyId) => boolean;
-  readonly refused: (source: string, cause: ArrivalRefusal, detail: string) => void;
+  readonly refused: (source: string, cause: ConnectionRejectionCause, detail: string) => void;
 }
 
 /** An ACME authority that checks a name of the page (RFC 8737). Registries know the answer. */
@@ -66,13 +66,13 @@ type FirstBytes =
  * before the handshake begins. Its server name may ask for another root proxy or for a registry's enrolment, which get the
  * bytes as they are; otherwise the protocols that it offers choose who serves it here.
  */
-export class PublicPort {
-  readonly #parts: PublicPortParts;
-  readonly #ports: Port[] = [];
+export class PublicPortDemux {
+  readonly #deps: PublicPortDemuxDeps;
+  readonly #ports: TcpListener[] = [];
   readonly #starts = new Pacer(STARTS);
 
-  constructor(parts: PublicPortParts) {
-    this.#parts = parts;
+  constructor(deps: PublicPortDemuxDeps) {
+    this.#deps = deps;
   }
 
   /**
@@ -80,9 +80,9 @@ export class PublicPort {
    * @param key The configuration key that holds the address.
    */
   listen(address: string, key = 'listen'): Promise<number> {
-    const { gate, balancers, refused, clientTimeoutMs } = this.#parts;
-    const onArrival = (arrival: Arrival): void => void this.#sort(arrival);
-    const port = new Port({ key, gate, balancers, refused, clientTimeoutMs, onArrival });
+    const { gate, balancers, refused, clientTimeoutMs } = this.#deps;
+    const onArrival = (arrival: IncomingConnection): void => void this.#sort(arrival);
+    const port = new TcpListener({ key, gate, balancers, refused, clientTimeoutMs, onArrival });
     this.#ports.push(port);
     return port.listen(address);
   }
@@ -92,7 +92,7 @@ export class PublicPort {
     for (const port of this.#ports) port.close();
   }
 
-  async #sort(arrival: Arrival): Promise<void> {
+  async #sort(arrival: IncomingConnection): Promise<void> {
     const { socket, source } = arrival;
     const first = await peek(socket, HELLO_LIMITS, readFirstBytes);
     if (first.kind !== 'seen') return this.#refuse(arrival, first.kind, describe(first));
@@ -100,20 +100,20 @@ export class PublicPort {
       case 'tls':
         return this.#steer(arrival, first.value);
       case 'plaintext':
-        return this.#parts.http.accept(arrival, 'plaintext');
+        return this.#deps.http.accept(arrival, 'plaintext');
       case 'ssh':
         // As much work as a handshake of TLS without a client certificate.
-        if (await this.#turn(this.#parts.httpHandshakes, arrival)) await this.#parts.ssh.accept(arrival);
+        if (await this.#turn(this.#deps.httpHandshakes, arrival)) await this.#deps.ssh.accept(arrival);
         return;
       case 'proxy-header':
-        return this.#refuse(arrival, 'malformed', `a PROXY header, but balancers does not list ${hostOf(source)}`);
+        return this.#refuse(arrival, 'malformed', `a PROXY header, but balancers does not list ${extractHost(source)}`);
     }
   }
 
   /** To the one that its server name asks for. */
-  async #steer(arrival: Arrival, hello: ClientHello): Promise<void> {
+  async #steer(arrival: IncomingConnection, hello: ClientHello): Promise<void> {
     const { socket, source, leave } = arrival;
-    const { proxy: self, domain, isMember, relays, handshakes } = this.#parts;
+    const { proxy: self, domain, isMember, relays, handshakes } = this.#deps;
     if (hello.protocols.includes(ACME_PROTOCOL)) return this.#enrol(arrival);
     const destination = destinationOf(hello.name, self, domain, isMember);
     switch (destination.kind) {
@@ -129,34 +129,34 @@ export class PublicPort {
     }
   }
 
-  async #enrol(arrival: Arrival): Promise<void> {
-    const { enrolments, enrolmentAddresses, httpHandshakes } = this.#parts;
+  async #enrol(arrival: IncomingConnection): Promise<void> {
+    const { enrolments, enrolmentAddresses, httpHandshakes } = this.#deps;
     if (!(await this.#turn(httpHandshakes, arrival))) return;
     arrival.leave();
     return enrolments.relay(arrival.socket, enrolmentAddresses(), arrival.source);
   }
 
   /** Lanes and gRPC offer their protocol alone; browsers offer HTTP/1.1 too, and some clients of HTTP proxies nothing. */
-  async #serve(arrival: Arrival, { protocols }: ClientHello): Promise<void> {
-    const { handshakes, laneHandshakes, httpHandshakes, entrance, http } = this.#parts;
+  async #serve(arrival: IncomingConnection, { protocols }: ClientHello): Promise<void> {
+    const { handshakes, laneHandshakes, httpHandshakes, acceptor, http } = this.#deps;
     const isLane = protocols.includes(LANE_PROTOCOL);
     const isGrpc = protocols.includes('h2') && !protocols.includes('http/1.1');
     if (!(await this.#turn(isLane ? laneHandshakes : isGrpc ? handshakes : httpHandshakes, arrival))) return;
-    if (isLane || isGrpc) void entrance.enter(arrival, 'public');
+    if (isLane || isGrpc) void acceptor.accept(arrival, 'public');
     else http.accept(arrival, 'tls');
   }
 
   /** Whether the handshake may begin now. Otherwise the client has gone, or was told to come later. */
-  async #turn(line: Handshakes, { socket, source }: Arrival): Promise<boolean> {
+  async #turn(line: HandshakeLimiter, { socket, source }: IncomingConnection): Promise<boolean> {
     const turn = await line.turn(socket, source);
-    if (turn === 'busy') this.#parts.refused(source, 'busy', 'too many handshakes wait already');
+    if (turn === 'busy') this.#deps.refused(source, 'busy', 'too many handshakes wait already');
     if (turn !== 'go') return false;
-    await this.#starts.turn(groupOf(source));
+    await this.#starts.turn(clientNetworkKey(source));
     return !socket.destroyed;
   }
 
-  #refuse({ socket, source }: Arrival, cause: ArrivalRefusal, detail: string): void {
-    this.#parts.refused(source, cause, detail);
+  #refuse({ socket, source }: IncomingConnection, cause: ConnectionRejectionCause, detail: string): void {
+    this.#deps.refused(source, cause, detail);
     socket.destroy();
   }
 }

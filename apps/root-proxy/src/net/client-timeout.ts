@@ -22,7 +22,7 @@ interface Watched {
 const watched = new Map<Socket, Watched>();
 let sweeping: NodeJS.Timeout | undefined;
 
-export function clientTimedOut(timeoutMs: number): PeerTimeoutError {
+export function createClientTimeoutError(timeoutMs: number): PeerTimeoutError {
   return new PeerTimeoutError(`the client has not responded for ${timeoutMs / 1_000} s (limits.clientTimeoutMs)`);
 }
 
@@ -51,7 +51,7 @@ async function sweep(): Promise<void> {
     const since = isSame ? stuck.since : now;
     entry.stuck = unanswered === 0 ? undefined : { since, unanswered, bytesRead };
     // The silence began up to one sweep before it was seen.
-    if (now - since >= timeoutMs - timeoutMs / SWEEPS_PER_TIMEOUT) socket.destroy(clientTimedOut(timeoutMs));
+    if (now - since >= timeoutMs - timeoutMs / SWEEPS_PER_TIMEOUT) socket.destroy(createClientTimeoutError(timeoutMs));
   }
   const [next] = watched.values();
   sweeping = next && sweepLater(next.timeoutMs);

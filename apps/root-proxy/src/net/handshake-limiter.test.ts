@@ -6,7 +6,7 @@ import type { TLSSocket } from 'node:tls';
 import { DOMAIN } from '../testing/credentials.ts';
 import { claimedBy, eventually, World } from '../testing/world.ts';
 import type { WorldProxy } from '../testing/world.ts';
-import { Handshakes } from './handshake-limiter.ts';
+import { HandshakeLimiter } from './handshake-limiter.ts';
 
 const PLENTY = { dialsPerSecond: 10_000, dialBurst: 10_000, connections: 10_000 };
 const BUSY = 'ERR_SSL_TLSV1_ALERT_INTERNAL_ERROR';
@@ -45,7 +45,7 @@ function busyLines(proxy: WorldProxy): number {
 }
 
 test('A33: recorded hellos of one address, far beyond the line, delay no other one', async () => {
-  const line = new Handshakes(10);
+  const line = new HandshakeLimiter(10);
   const streams = Array.from({ length: 200 }, () => new PassThrough());
   const flood = streams.map((stream) => line.turn(stream, '192.0.2.1:1'));
   const startedAt = performance.now();
@@ -58,7 +58,7 @@ test('A33: recorded hellos of one address, far beyond the line, delay no other o
 
 test('a herd is let in sooner while the process has time left', async () => {
   const tookMs = async (load: number): Promise<number> => {
-    const line = new Handshakes(10, () => load);
+    const line = new HandshakeLimiter(10, () => load);
     const streams = Array.from({ length: 20 }, () => new PassThrough());
     const startedAt = performance.now();
     const turns = await Promise.all(streams.map((stream) => line.turn(stream, '192.0.2.1:1')));
@@ -118,7 +118,7 @@ test('agents that were cut at once come back at the rate allowed, all of them, a
   const opened = (): number => proxy.log.filter((line) => line.event === 'tunnel.attached').length;
   const already = opened();
   const cutAt = performance.now();
-  world.balancer.cutAll();
+  world.balancer.closeAllFor();
   await eventually('the cut was noticed', () => !all());
   await eventually('every agent is back', () => opened() >= already + count && all(), 60_000);
   const tookMs = performance.now() - cutAt;

@@ -1,7 +1,7 @@
 import type { Duplex } from 'node:stream';
 import { HandshakeAdmission } from '@xylem/control';
 import { now } from '../clock.ts';
-import { groupOf } from './listen.ts';
+import { clientNetworkKey } from './listen.ts';
 
 /** Handshakes a second that leave the delay of open connections unchanged on one core. */
 export const DEFAULT_HANDSHAKES_PER_SECOND = 50;
@@ -33,7 +33,7 @@ interface Waiting {
  * The line in which connections wait for their TLS handshake, so that a herd of agents does not take the whole process.
  * Networks take turns in it: one that sends recorded hellos as fast as it can delays itself alone.
  */
-export class Handshakes {
+export class HandshakeLimiter {
   readonly #admission: HandshakeAdmission;
   /** By network, the next one first; in each the oldest first. */
   readonly #waiting = new Map<string, Waiting[]>();
@@ -57,16 +57,16 @@ export class Handshakes {
   async turn(stream: Duplex, source: string): Promise<'go' | 'gone' | 'busy'> {
     const waitMs = this.#admission.arrive(now());
     if (waitMs === 0 && this.#waiting.size === 0) return stream.destroyed ? 'gone' : 'go';
-    const network = groupOf(source);
+    const network = clientNetworkKey(source);
     // A full line has room for a network that holds less of it than another one.
     if (waitMs === undefined && !this.#makeRoom(network)) {
-      shed(stream);
+      rejectWithTlsAlert(stream);
       return 'busy';
     }
     if (waitMs !== undefined) setTimeout(() => this.#due(), waitMs);
     if (this.#load !== undefined) this.#hurry(this.#load);
     const turn = await this.#wait(stream, network);
-    if (turn === 'busy') shed(stream);
+    if (turn === 'busy') rejectWithTlsAlert(stream);
     return turn;
   }
 
@@ -139,7 +139,7 @@ export class Handshakes {
 }
 
 /** Measures the event loop: see the constructor of Handshakes. */
-export function loopLoad(): () => number {
+export function createLoopLoadMeter(): () => number {
   let before = performance.eventLoopUtilization();
   return () => {
     const current = performance.eventLoopUtilization();
@@ -150,7 +150,7 @@ export function loopLoad(): () => number {
 }
 
 /** Answers with the alert, and closes once the client has, or soon. Nothing more is read of it but its end. */
-export function shed(stream: Duplex): void {
+export function rejectWithTlsAlert(stream: Duplex): void {
   const linger = setTimeout(() => stream.destroy(), LINGER_MS);
   stream.once('close', () => clearTimeout(linger));
   stream.resume();

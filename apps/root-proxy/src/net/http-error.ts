@@ -1,7 +1,7 @@
 import type { OutgoingHttpHeaders } from 'node:http';
 
 /** Why there is no answer; `detail` is for the person at the browser. */
-export class Refused extends Error {
+export class HttpStatusError extends Error {
   readonly status: number;
   readonly headers: OutgoingHttpHeaders;
 

@@ -3,7 +3,7 @@ import { once } from 'node:events';
 import { connect, createServer } from 'node:net';
 import { test } from 'node:test';
 import { bind } from '@xylem/net';
-import { groupOf } from './listen.ts';
+import { clientNetworkKey } from './listen.ts';
 
 test('a connection that cannot be accepted is told of, and the port goes on', async (t) => {
   const server = createServer((socket) => socket.end('hello'));
@@ -28,9 +28,9 @@ test('a taken port is refused in one line that names the key and the remedy', as
 });
 
 test('A33: a stranger with all the IPv6 networks of one line counts as one, and pushes nobody out by their number', () => {
-  const line = ['[2001:db8:1:2a00::1]:1', '[2001:db8:1:2aff:1:2:3:4]:2', '[2001:db8:1:2a07::]:3'].map(groupOf);
+  const line = ['[2001:db8:1:2a00::1]:1', '[2001:db8:1:2aff:1:2:3:4]:2', '[2001:db8:1:2a07::]:3'].map(clientNetworkKey);
   assert.deepEqual(new Set(line), new Set(['2001:db8:1:2a00::/56']));
-  assert.deepEqual(['[2001:db8:1:2b00::1]:1', '[::1]:1', '192.0.2.1:1', '[::ffff:192.0.2.1]:1'].map(groupOf), [
+  assert.deepEqual(['[2001:db8:1:2b00::1]:1', '[::1]:1', '192.0.2.1:1', '[::ffff:192.0.2.1]:1'].map(clientNetworkKey), [
     '2001:db8:1:2b00::/56',
     '0:0:0:0::/56',
     '192.0.2.1',

@@ -32,13 +32,13 @@ export function stopListening(server: Server): void {
 }
 
 /** The address in a `host:port` that one of the above made. */
-export function hostOf(source: string): string {
+export function extractHost(source: string): string {
   return source.replace(/:\d+$/, '').replace(/^\[(.*)\]$/, '$1');
 }
 
 /** What bounds for each client count by. @param source host:port */
-export function groupOf(source: string): string {
-  return addressGroup(hostOf(source));
+export function clientNetworkKey(source: string): string {
+  return addressGroup(extractHost(source));
 }
 
 /** 127.0.0.0/8, ::1, and the former in its IPv6-mapped form, as Node writes them. */

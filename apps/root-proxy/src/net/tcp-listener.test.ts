@@ -7,20 +7,20 @@ import type { TestContext } from 'node:test';
 import { setImmediate } from 'node:timers/promises';
 import { RawClient } from '../testing/raw-client.ts';
 import { Gate } from '@xylem/base';
-import { joinStreams, Port } from './tcp-listener.ts';
-import type { Arrival } from './tcp-listener.ts';
+import { joinStreams, TcpListener } from './tcp-listener.ts';
+import type { IncomingConnection } from './tcp-listener.ts';
 
 interface Fixture {
   readonly port: number;
   readonly refusals: string[];
-  next(): Promise<Arrival>;
+  next(): Promise<IncomingConnection>;
 }
 
 async function listening(t: TestContext, balancers: readonly string[], places = 100): Promise<Fixture> {
   const refusals: string[] = [];
-  const arrivals: Arrival[] = [];
+  const arrivals: IncomingConnection[] = [];
   let wake = (): void => undefined;
-  const port = new Port({
+  const port = new TcpListener({
     key: 'listen',
     gate: new Gate(places),
     balancers,
@@ -31,7 +31,7 @@ async function listening(t: TestContext, balancers: readonly string[], places = 
     refused: (_source, cause) => void refusals.push(cause),
   });
   t.after(() => port.close());
-  const next = async (): Promise<Arrival> => {
+  const next = async (): Promise<IncomingConnection> => {
     if (arrivals.length === 0) await new Promise<void>((resolve) => (wake = resolve));
     const arrival = arrivals.shift();
     assert.ok(arrival !== undefined);
@@ -104,11 +104,17 @@ test('A33: silent connections displace each other, and a client that comes among
 
 test('accepts several connections in one turn of the event loop', { skip: process.platform !== 'linux' }, async (t) => {
   let arrived = 0;
-  const onArrival = ({ socket }: Arrival): void => {
+  const onArrival = ({ socket }: IncomingConnection): void => {
     arrived += 1;
     socket.destroy();
   };
-  const port = new Port({ key: 'listen', gate: new Gate(100), balancers: [], onArrival, refused: () => undefined });
+  const port = new TcpListener({
+    key: 'listen',
+    gate: new Gate(100),
+    balancers: [],
+    onArrival,
+    refused: () => undefined,
+  });
   t.after(() => port.close());
   const number = await port.listen('127.0.0.1:0');
   for (let count = 0; count < 64; count += 1) connect(number, '127.0.0.1').on('error', () => undefined);
@@ -123,7 +129,7 @@ test('accepts several connections in one turn of the event loop', { skip: proces
 
 test('a port that another one has is refused', async (t) => {
   const { port } = await listening(t, []);
-  const second = new Port({
+  const second = new TcpListener({
     key: 'listen',
     gate: new Gate(1),
     balancers: [],

@@ -4,12 +4,12 @@ import type { Duplex } from 'node:stream';
 import type { Gate } from '@xylem/base';
 import { farAddressOf } from '@xylem/net';
 import { CLIENT_TIMEOUT_MS, enforceClientTimeout } from './client-timeout.ts';
-import { bindAll, groupOf, stopListening } from './listen.ts';
+import { bindAll, clientNetworkKey, stopListening } from './listen.ts';
 import { peek } from './peek.ts';
 import { MAX_PROXY_HEADER_BYTES, readProxyHeader } from './proxy-header.ts';
 
 /** A newly accepted connection. Only a balancer's PROXY header was read from it. */
-export interface Arrival {
+export interface IncomingConnection {
   readonly socket: Socket;
   /** host:port of the client: as the socket says, or as a balancer that is trusted to say it. */
   readonly source: string;
@@ -17,7 +17,7 @@ export interface Arrival {
   readonly leave: () => void;
 }
 
-export interface PortOptions {
+export interface TcpListenerOptions {
   /** Key of the configuration that holds the address, for messages. */
   readonly key: string;
   readonly gate: Gate;
@@ -25,7 +25,7 @@ export interface PortOptions {
   readonly balancers: readonly string[];
   /** `limits.clientTimeoutMs` */
   readonly clientTimeoutMs?: number | undefined;
-  readonly onArrival: (arrival: Arrival) => void;
+  readonly onArrival: (arrival: IncomingConnection) => void;
   readonly refused: (source: string, cause: 'limit' | 'malformed', detail: string) => void;
 }
 
@@ -43,12 +43,12 @@ const SOCKET = { allowHalfOpen: true, noDelay: true, keepAlive: true, keepAliveI
 const LISTENERS = process.platform === 'linux' ? 8 : 1;
 
 /** A listening port. Every connection holds a place at the gate until the client has proven its identity. */
-export class Port {
-  readonly #options: PortOptions;
+export class TcpListener {
+  readonly #options: TcpListenerOptions;
   readonly #balancers = new BlockList();
   readonly #servers: readonly Server[];
 
-  constructor(options: PortOptions) {
+  constructor(options: TcpListenerOptions) {
     this.#options = options;
     for (const network of options.balancers) {
       const [address = '', prefix = ''] = network.split('/');
@@ -78,7 +78,7 @@ export class Port {
       balancers.length > 0 && remoteAddress !== '' && this.#balancers.check(remoteAddress, familyOf(remoteAddress));
     const source = behindBalancer ? await this.#clientOf(socket) : farAddressOf(socket);
     if (source === undefined || socket.destroyed) return;
-    const leave = gate.enter(groupOf(source), () => {
+    const leave = gate.enter(clientNetworkKey(source), () => {
       refused(source, 'limit', 'too many connections that do not say who they are; this was the oldest of its network');
       socket.destroy();
     });

@@ -4,8 +4,8 @@ import { connect, createServer } from 'node:net';
 import type { AddressInfo, Server, Socket } from 'node:net';
 import { afterEach, describe, it } from 'node:test';
 import { readToEnd } from '@xylem/testkit';
-import { Enrolments } from './enrolment-relay.ts';
-import type { EnrolmentEnd } from '../telemetry/events.ts';
+import { EnrolmentRelay } from './enrolment-relay.ts';
+import type { EnrolmentRelayResult } from '../telemetry/events.ts';
 
 /** Nobody listens there. */
 const CLOSED = '127.0.0.1:1';
@@ -14,9 +14,9 @@ describe('enrolment relay', { timeout: 20_000 }, () => {
   const servers: Server[] = [];
   const sockets: Socket[] = [];
   const ends: string[] = [];
-  const ended = (_source: string, address: string, { kind, lostSide }: EnrolmentEnd): void =>
+  const ended = (_source: string, address: string, { kind, lostSide }: EnrolmentRelayResult): void =>
     void ends.push([address, kind, lostSide].join(' ').trim());
-  const enrolments = new Enrolments({ enrolmentRelayed: ended });
+  const enrolments = new EnrolmentRelay({ enrolmentRelayed: ended });
 
   const listen = async (serve: (socket: Socket) => void): Promise<string> => {
     const server = createServer({ allowHalfOpen: true }, (socket) => {

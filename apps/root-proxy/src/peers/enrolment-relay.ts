@@ -3,33 +3,33 @@ import type { Socket } from 'node:net';
 import { Connection, SocketSide } from '@xylem/connection';
 import { parseHostPort } from '@xylem/net';
 import { Gate } from '@xylem/base';
-import type { Journal } from '../telemetry/recorder.ts';
-import { groupOf } from '../net/listen.ts';
-import type { EnrolmentEnd } from '../telemetry/events.ts';
+import type { ProxyRecorder } from '../telemetry/recorder.ts';
+import { clientNetworkKey } from '../net/listen.ts';
+import type { EnrolmentRelayResult } from '../telemetry/events.ts';
 
 /** For each address; whoever enrols waits 5 s for the handshake, so that a second one has its chance. */
 const CONNECT_TIMEOUT_MS = 2_000;
 /** A join lasts a second. */
 const MAX_OPEN = 256;
 
-const UNREACHABLE: EnrolmentEnd = { kind: 'reset', detail: 'no registry can be reached', lostSide: 'node' };
+const UNREACHABLE: EnrolmentRelayResult = { kind: 'reset', detail: 'no registry can be reached', lostSide: 'node' };
 
 /**
  * Hands connections that ask for enrolment on to a registry, bytes as they are behind a line that names the client: TLS is between whoever enrols and the registry, so that no
  * root proxy learns a token. Anybody may open one; the registry bounds their time and size.
  */
-export class Enrolments {
-  readonly #journal: Pick<Journal, 'enrolmentRelayed'>;
+export class EnrolmentRelay {
+  readonly #recorder: Pick<ProxyRecorder, 'enrolmentRelayed'>;
   readonly #open = new Set<Socket>();
   readonly #gate = new Gate(MAX_OPEN);
 
-  constructor(journal: Pick<Journal, 'enrolmentRelayed'>) {
-    this.#journal = journal;
+  constructor(recorder: Pick<ProxyRecorder, 'enrolmentRelayed'>) {
+    this.#recorder = recorder;
   }
 
   /** Takes over a socket whose bytes so far were put back; resolves when it is done with. Never rejects. */
   async relay(socket: Socket, addresses: readonly string[], source: string): Promise<void> {
-    const leave = this.#gate.enter(groupOf(source), () => socket.destroy());
+    const leave = this.#gate.enter(clientNetworkKey(source), () => socket.destroy());
     this.#open.add(socket);
     socket.once('close', () => {
       leave();
@@ -40,10 +40,10 @@ export class Enrolments {
       if (registry === undefined) continue;
       registry.write(sourceLine(source));
       const carried = new Connection(new SocketSide(socket), new SocketSide(registry));
-      return this.#journal.enrolmentRelayed(source, address, await carried.closed);
+      return this.#recorder.enrolmentRelayed(source, address, await carried.closed);
     }
     socket.destroy();
-    this.#journal.enrolmentRelayed(source, '', UNREACHABLE);
+    this.#recorder.enrolmentRelayed(source, '', UNREACHABLE);
   }
 
   abortAll(): void {

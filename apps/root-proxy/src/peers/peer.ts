@@ -7,8 +7,8 @@ import type { TlsSource } from '@xylem/trust/pki';
 import { health, MAX_ANSWER_BYTES } from '@xylem/wire';
 import { PeerService } from '@xylem/wire/peer';
 import type { access } from '@xylem/wire/access';
-import type { Journal } from '../telemetry/recorder.ts';
-import type { Revoked } from '../auth/revocation-checker.ts';
+import type { ProxyRecorder } from '../telemetry/recorder.ts';
+import type { RevocationChecker } from '../auth/revocation-checker.ts';
 
 /** Where another root proxy's peer service is. */
 export interface PeerAddress {
@@ -18,13 +18,13 @@ export interface PeerAddress {
 }
 
 /** What all peers share. */
-export interface PeerParts {
+export interface PeerDeps {
   /** This root proxy. */
   readonly self: string;
   readonly domain: string;
   readonly tls: TlsSource;
-  readonly revoked: Pick<Revoked, 'isRevoked'>;
-  readonly journal: Pick<Journal, 'peerConnected' | 'peerLost'>;
+  readonly revoked: Pick<RevocationChecker, 'isRevoked'>;
+  readonly recorder: Pick<ProxyRecorder, 'peerConnected' | 'peerLost'>;
 }
 
 /** Full-jitter backoff between attempts to reach a peer that is a member and does not answer. */
@@ -39,7 +39,7 @@ const CHECK = { intervalMs: 2_500, deadlineMs: 3_000, failures: 2 } as const;
 /** A connection to one root proxy, kept while it is a member, and the lanes to it. */
 export class Peer {
   readonly at: PeerAddress;
-  readonly #parts: PeerParts;
+  readonly #deps: PeerDeps;
   readonly #idle = new IdleLanes();
   /** The open lanes that lead to it or through it. */
   readonly #lanes = new Set<Lane>();
@@ -51,9 +51,9 @@ export class Peer {
   #failures = 0;
   #closed = false;
 
-  constructor(at: PeerAddress, parts: PeerParts) {
+  constructor(at: PeerAddress, deps: PeerDeps) {
     this.at = at;
-    this.#parts = parts;
+    this.#deps = deps;
     this.#connect();
   }
 
@@ -69,7 +69,7 @@ export class Peer {
     const opened = await openLane(options).catch(() => undefined);
     if (opened === undefined) return undefined;
     const { lane, peer } = opened;
-    if (this.#parts.revoked.isRevoked(peer)) {
+    if (this.#deps.revoked.isRevoked(peer)) {
       lane.close();
       return undefined;
     }
@@ -155,7 +155,7 @@ export class Peer {
 
   #to(): { readonly address: string; readonly tls: TlsSource; readonly serverName: string } {
     const { address, proxy } = this.at;
-    const { tls, domain } = this.#parts;
+    const { tls, domain } = this.#deps;
     return { address, tls, serverName: `${proxy}.${domain}` };
   }
 
@@ -171,13 +171,13 @@ export class Peer {
       return this.#failed(messageOf(error));
     }
     if (this.#closed) return channel.close();
-    if (channel.peer !== undefined && this.#parts.revoked.isRevoked(channel.peer)) {
+    if (channel.peer !== undefined && this.#deps.revoked.isRevoked(channel.peer)) {
       channel.close();
       return this.#failed('its certificate was revoked');
     }
     this.#failures = 0;
     this.#channel = channel;
-    this.#parts.journal.peerConnected(this.at.proxy);
+    this.#deps.recorder.peerConnected(this.at.proxy);
     this.#checkLater(channel, 0);
     void this.#watch(channel);
   }
@@ -205,7 +205,7 @@ export class Peer {
 
   #failed(detail: string): void {
     if (this.#closed) return;
-    if (this.#failures === 0) this.#parts.journal.peerLost(this.at.proxy, detail);
+    if (this.#failures === 0) this.#deps.recorder.peerLost(this.at.proxy, detail);
     const ceilingMs = Math.min(BACKOFF.greatestMs, BACKOFF.firstMs * 2 ** this.#failures);
     this.#failures += 1;
     this.#retry = setTimeout(() => this.#connect(), Math.random() * ceilingMs);

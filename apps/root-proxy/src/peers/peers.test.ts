@@ -11,26 +11,26 @@ import { access } from '@xylem/wire/access';
 import { PeerService } from '@xylem/wire/peer';
 import { Credentials, DOMAIN } from '../testing/credentials.ts';
 import { eventually } from '../testing/world.ts';
-import { Peers } from './peers.ts';
+import { PeerPool } from './peers.ts';
 
 const WAIT_MS = 2_000;
 
 let credentials: Credentials;
 let server: LaneServer;
 let port: number;
-let peers: Peers;
+let peers: PeerPool;
 const told: string[] = [];
 
 beforeEach(async () => {
   credentials = await Credentials.create();
   await startServer(0);
   told.length = 0;
-  peers = new Peers({
+  peers = new PeerPool({
     self: 'p1',
     domain: DOMAIN,
     tls: await credentials.source({ kind: 'proxy', proxy: 'p1' }),
     revoked: { isRevoked: () => false },
-    journal: {
+    recorder: {
       peerConnected: (proxy) => void told.push(`connected ${proxy}`),
       peerLost: (proxy) => void told.push(`lost ${proxy}`),
     },

@@ -1,16 +1,16 @@
 import type { Lane } from '@xylem/connection';
 import { Peer } from './peer.ts';
-import type { PeerAddress, PeerParts } from './peer.ts';
+import type { PeerAddress, PeerDeps } from './peer.ts';
 
 /** One kept connection per other live member. */
-export class Peers {
-  readonly #parts: PeerParts;
+export class PeerPool {
+  readonly #deps: PeerDeps;
   readonly #peers = new Map<string, Peer>();
   /** Members no more, with connections of users still running over them. */
   readonly #retired = new Set<Peer>();
 
-  constructor(parts: PeerParts) {
-    this.#parts = parts;
+  constructor(deps: PeerDeps) {
+    this.#deps = deps;
   }
 
   /**
@@ -18,7 +18,7 @@ export class Peers {
    * changes nothing: when it is another process, its connections have broken by themselves.
    */
   replace(members: readonly PeerAddress[]): void {
-    const wanted = new Map(members.filter(({ proxy }) => proxy !== this.#parts.self).map((at) => [at.proxy, at]));
+    const wanted = new Map(members.filter(({ proxy }) => proxy !== this.#deps.self).map((at) => [at.proxy, at]));
     for (const [proxy, peer] of this.#peers) {
       const at = wanted.get(proxy);
       if (at?.address === peer.at.address) continue;
@@ -26,7 +26,7 @@ export class Peers {
       this.#peers.delete(proxy);
     }
     for (const [proxy, at] of wanted) {
-      if (!this.#peers.has(proxy)) this.#peers.set(proxy, new Peer(at, this.#parts));
+      if (!this.#peers.has(proxy)) this.#peers.set(proxy, new Peer(at, this.#deps));
     }
   }
 

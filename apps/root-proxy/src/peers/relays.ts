@@ -1,26 +1,26 @@
 import type { Socket } from 'node:net';
 import { Connection, SocketSide } from '@xylem/connection';
-import type { Journal } from '../telemetry/recorder.ts';
-import type { Peers } from './peers.ts';
-import { shed } from '../net/handshake-limiter.ts';
+import type { ProxyRecorder } from '../telemetry/recorder.ts';
+import type { PeerPool } from './peers.ts';
+import { rejectWithTlsAlert } from '../net/handshake-limiter.ts';
 
 const CONNECT_TIMEOUT_MS = 5_000;
 /** Each is two sockets. */
 const MAX_OPEN = 2_048;
 
 /** Hands connections that were steered to a peer on to it: raw bytes, TLS stays between the agent and the peer. */
-export class Relays {
-  readonly #peers: Peers;
-  readonly #journal: Journal;
+export class PeerRelays {
+  readonly #peers: PeerPool;
+  readonly #recorder: ProxyRecorder;
   readonly #open = new Set<Connection>();
   #whenIdle: (() => void)[] = [];
   /** Those that wait for a lane included. */
   #taken = 0;
   #tunnels = 0;
 
-  constructor(peers: Peers, journal: Journal) {
+  constructor(peers: PeerPool, recorder: ProxyRecorder) {
     this.#peers = peers;
-    this.#journal = journal;
+    this.#recorder = recorder;
   }
 
   get size(): number {
@@ -38,8 +38,8 @@ export class Relays {
    */
   async relay(socket: Socket, proxy: string, source: string, isLane: boolean): Promise<void> {
     if (this.#taken >= MAX_OPEN) {
-      this.#journal.arrivalRefused(source, 'relay-limit', 'too many relayed connections');
-      return shed(socket);
+      this.#recorder.connectionRejected(source, 'relay-limit', 'too many relayed connections');
+      return rejectWithTlsAlert(socket);
     }
     this.#taken += 1;
     await this.#carry(socket, proxy, source, isLane);
@@ -51,11 +51,11 @@ export class Relays {
     if (lane === undefined || socket.destroyed) {
       lane?.close();
       const detail = lane === undefined ? `root proxy ${proxy} cannot be reached` : 'the agent went away';
-      this.#journal.arrivalRefused(source, 'unreachable', detail);
+      this.#recorder.connectionRejected(source, 'unreachable', detail);
       socket.destroy();
       return;
     }
-    this.#journal.relayStarted(proxy, source);
+    this.#recorder.relayStarted(proxy, source);
     lane.send({ $case: 'relay', value: { source, lane: isLane, page: false } });
     const carried = new Connection(new SocketSide(socket), new SocketSide(lane.release()));
     this.#open.add(carried);
@@ -64,7 +64,7 @@ export class Relays {
     if (!isLane) this.#tunnels -= 1;
     this.#open.delete(carried);
     if (this.#open.size === 0) for (const resolve of this.#whenIdle.splice(0)) resolve();
-    this.#journal.relayEnded(proxy, source, end);
+    this.#recorder.relayEnded(proxy, source, end);
   }
 
   /** Resolves when nothing is relayed. */

@@ -9,7 +9,7 @@ import type { TestContext } from 'node:test';
 import { Connection, Lane, LastingSide } from '@xylem/connection';
 import type { Side, SideListener } from '@xylem/connection';
 import { freeAddress } from '@xylem/testkit';
-import type { DialOrder } from '../routing/types.ts';
+import type { RouterDialRequest } from '../routing/types.ts';
 import { PublishedPorts } from './ports.ts';
 import type { OpenConnection } from '../routing/router.ts';
 
@@ -43,14 +43,14 @@ async function published(t: TestContext, suffix: '' | '/udp', maxVisitors: numbe
     balancers: [],
     maxVisitors,
     dials: {
-      cutAll: () => 0,
-      dial: ({ source }: DialOrder) => {
+      closeAllFor: () => 0,
+      dial: ({ source }: RouterDialRequest) => {
         sources.push(source);
         const [near, far] = duplexPair();
         const lane = new Lane(near);
         void new Connection(new LastingSide(new Lane(far)), new Echo()).closed;
         const connection = {
-          carry: (visitor: Side) => new Connection(visitor, new LastingSide(lane)),
+          carry: (principal: Side) => new Connection(principal, new LastingSide(lane)),
         } as OpenConnection;
         return { answer: Promise.resolve({ outcome: 'connected', via: [], connection }), abandon: () => undefined };
       },
@@ -61,7 +61,7 @@ async function published(t: TestContext, suffix: '' | '/udp', maxVisitors: numbe
           ...dial,
           login,
           userRequest: {},
-          askAgain: () => Promise.reject(new Error('nothing is lost here')),
+          reauthorize: () => Promise.reject(new Error('nothing is lost here')),
         }),
     },
     refused: () => undefined,

@@ -5,22 +5,22 @@ import type { Side } from '@xylem/connection';
 import { formatHostPort } from '@xylem/net';
 import { addressGroup } from '@xylem/service';
 import { publishedLogin } from '@xylem/trust/tokens';
-import type { Dials } from '../routing/router.ts';
-import { NotConnectedError, openConnection } from '../routing/in-process.ts';
+import type { DialRouter } from '../routing/router.ts';
+import { NotConnectedError, dialInProcess } from '../routing/in-process.ts';
 import type { PublishedDial } from '../auth/authorizer.ts';
-import type { Sessions } from '../auth/token-sessions.ts';
-import { Port } from '../net/tcp-listener.ts';
-import type { PortOptions } from '../net/tcp-listener.ts';
+import type { TokenSessions } from '../auth/token-sessions.ts';
+import { TcpListener } from '../net/tcp-listener.ts';
+import type { TcpListenerOptions } from '../net/tcp-listener.ts';
 
-export interface PublishedPortsParts {
+export interface PublishedPortsDeps {
   /** Address of this machine that the ports are opened at. */
   readonly host: string;
   readonly balancers: readonly string[];
   /** `limits.clientTimeoutMs` */
   readonly clientTimeoutMs?: number | undefined;
-  readonly dials: Pick<Dials, 'dial' | 'cutAll'>;
-  readonly sessions: Pick<Sessions, 'visit'>;
-  readonly refused: PortOptions['refused'];
+  readonly dials: Pick<DialRouter, 'dial' | 'closeAllFor'>;
+  readonly sessions: Pick<TokenSessions, 'visit'>;
+  readonly refused: TcpListenerOptions['refused'];
   /** Default 4_096. */
   readonly maxVisitors?: number;
   readonly opened: (one: PublishedDial) => void;
@@ -41,14 +41,14 @@ interface OpenPort {
 
 /** Ports of this root proxy that lead to nodes, for people without a client. */
 export class PublishedPorts {
-  readonly #parts: PublishedPortsParts;
+  readonly #deps: PublishedPortsDeps;
   readonly #visitors: Gate;
   readonly #open = new Map<string, OpenPort>();
   #closed = false;
 
-  constructor(parts: PublishedPortsParts) {
-    this.#parts = parts;
-    this.#visitors = new Gate(parts.maxVisitors ?? MAX_VISITORS);
+  constructor(deps: PublishedPortsDeps) {
+    this.#deps = deps;
+    this.#visitors = new Gate(deps.maxVisitors ?? MAX_VISITORS);
   }
 
   /** Opens what is published now and closes the rest, with the connections there. */
@@ -58,14 +58,14 @@ export class PublishedPorts {
       if (isDeepStrictEqual(published.get(at), one)) continue;
       close();
       this.#open.delete(at);
-      this.#parts.dials.cutAll('login', publishedLogin(at), 'it is not published any more');
+      this.#deps.dials.closeAllFor('login', publishedLogin(at), 'it is not published any more');
     }
     for (const [at, one] of published) {
-      if (!this.#open.has(at)) this.#start(at, one, this.#parts.failed);
+      if (!this.#open.has(at)) this.#start(at, one, this.#deps.failed);
     }
   }
 
-  #start(at: string, one: PublishedDial, failed: PublishedPortsParts['failed']): void {
+  #start(at: string, one: PublishedDial, failed: PublishedPortsDeps['failed']): void {
     const port = parsePort(at);
     if (port === undefined) return;
     const [open, opening] = isUdp(port) ? this.#udp(one, port) : this.#tcp(one, port);
@@ -74,10 +74,10 @@ export class PublishedPorts {
       if (this.#open.get(at) === open) this.#start(at, one, () => undefined);
     };
     opening.then(
-      () => this.#parts.opened(one),
+      () => this.#deps.opened(one),
       (error: unknown) => {
         failed(one, messageOf(error));
-        setTimeout(retry, this.#parts.retryMs ?? RETRY_MS).unref();
+        setTimeout(retry, this.#deps.retryMs ?? RETRY_MS).unref();
       },
     );
   }
@@ -90,8 +90,8 @@ export class PublishedPorts {
   }
 
   #tcp(one: PublishedDial, number: number): [OpenPort, Promise<unknown>] {
-    const { host, balancers, refused, clientTimeoutMs } = this.#parts;
-    const port = new Port({
+    const { host, balancers, refused, clientTimeoutMs } = this.#deps;
+    const port = new TcpListener({
       key: 'published',
       gate: this.#visitors,
       balancers,
@@ -105,7 +105,7 @@ export class PublishedPorts {
   #udp(one: PublishedDial, port: number): [OpenPort, Promise<unknown>] {
     const open: Parameters<typeof DatagramPort.listen>[2] = (from, flow) =>
       void this.#carry(one, formatHostPort({ host: from.address, port: from.port }), flow);
-    const opened = DatagramPort.listen(this.#parts.host, numberOf(port), open, addressGroup);
+    const opened = DatagramPort.listen(this.#deps.host, numberOf(port), open, addressGroup);
     const close = (): void =>
       void opened.then(
         (bound) => bound.close(),
@@ -114,14 +114,14 @@ export class PublishedPorts {
     return [{ one, close }, opened];
   }
 
-  async #carry(one: PublishedDial, source: string, visitor: Side): Promise<void> {
-    const { dials, sessions, refused } = this.#parts;
+  async #carry(one: PublishedDial, source: string, principal: Side): Promise<void> {
+    const { dials, sessions, refused } = this.#deps;
     try {
       const order = await sessions.visit(one);
-      const opened = await openConnection(dials, { ...order, source, traceparent: '' });
-      opened.carry(visitor);
+      const opened = await dialInProcess(dials, { ...order, source, traceparent: '' });
+      opened.carry(principal);
     } catch (error) {
-      visitor.reset('denied', '');
+      principal.reset('denied', '');
       // Dials are in the audit log as they are.
       if (!(error instanceof NotConnectedError)) refused(source, 'limit', String(error));
     }

@@ -3,7 +3,7 @@ import { StringDecoder } from 'node:string_decoder';
 import { messageOf } from '@xylem/base';
 import { now } from '../clock.ts';
 
-export interface RecordingParts {
+export interface RecordingDeps {
   readonly file: Pick<FileHandle, 'appendFile' | 'truncate' | 'close'>;
   /** Makes room for so many bytes more. Rejects where there is none. */
   readonly reserve: (bytes: number) => Promise<void>;
@@ -21,7 +21,7 @@ export class Recording {
   /** Resolves when nothing more can be written, so that the shell has to end: with one line for its user. */
   readonly failed: Promise<string>;
   readonly #fail: (detail: string) => void;
-  readonly #parts: RecordingParts;
+  readonly #deps: RecordingDeps;
   readonly #startedAt = now();
   readonly #decoder = new StringDecoder('utf8');
   #waiting = '';
@@ -34,8 +34,8 @@ export class Recording {
   #endedAt: number | undefined;
 
   /** @param header First line of the file. */
-  constructor(parts: RecordingParts, header: object) {
-    this.#parts = parts;
+  constructor(deps: RecordingDeps, header: object) {
+    this.#deps = deps;
     ({ promise: this.failed, resolve: this.#fail } = Promise.withResolvers<string>());
     this.#add(header);
   }
@@ -70,7 +70,7 @@ export class Recording {
     if (incomplete !== '') this.#event('o', incomplete);
     this.#endedAt ??= now();
     await this.#writing;
-    await this.#parts.file.close().catch(() => undefined);
+    await this.#deps.file.close().catch(() => undefined);
   }
 
   /** Players show where something is missing. */
@@ -102,7 +102,7 @@ export class Recording {
     while (this.#waiting !== '') {
       const lines = Buffer.from(this.#waiting);
       this.#waiting = '';
-      await this.#parts.reserve(lines.length);
+      await this.#deps.reserve(lines.length);
       await this.#append(lines);
       this.#written += lines.length;
     }
@@ -110,7 +110,7 @@ export class Recording {
   }
 
   async #append(lines: Buffer): Promise<void> {
-    const { file, onDiskFull } = this.#parts;
+    const { file, onDiskFull } = this.#deps;
     try {
       await file.appendFile(lines);
     } catch (error) {

@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { describe, test } from 'node:test';
 import type { TestContext } from 'node:test';
 import { Recording } from './recording.ts';
-import { Recordings } from './recordings.ts';
+import { RecordingStore } from './recordings.ts';
 import { searchText } from './search.ts';
 
 const SHELL = { user: 'alice', login: 'root', address: 'web.berlin:22' };
@@ -17,8 +17,8 @@ function folderFor(t: TestContext): string {
   return folder;
 }
 
-function makeRecordings(folder: string, maxBytes = 1_048_576): Recordings {
-  return new Recordings({ folder, maxBytes, onProblem: () => undefined, onRemoved: () => undefined });
+function makeRecordings(folder: string, maxBytes = 1_048_576): RecordingStore {
+  return new RecordingStore({ folder, maxBytes, onProblem: () => undefined, onRemoved: () => undefined });
 }
 
 /** `[kind, text]` of each event. */
@@ -32,7 +32,7 @@ function eventsOf(text: string): readonly (readonly [string, string])[] {
 }
 
 /** Records a shell that prints so much. Resolves with why it had to end; undefined: it did not. */
-async function record(recordings: Recordings, user: string, bytes: number): Promise<string | undefined> {
+async function record(recordings: RecordingStore, user: string, bytes: number): Promise<string | undefined> {
   const recording = await recordings.start({ ...SHELL, user }, SIZE);
   recording.output(Buffer.alloc(bytes, 'x'));
   return Promise.race([recording.failed, recording.end().then(() => undefined)]);

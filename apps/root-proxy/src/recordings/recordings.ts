@@ -8,12 +8,12 @@ import { Recording } from './recording.ts';
 import type { RecordedShell } from '../telemetry/events.ts';
 
 /** Of a terminal, in characters. */
-export interface Size {
+export interface TerminalDimensions {
   readonly columns: number;
   readonly rows: number;
 }
 
-export interface RecordingsOptions {
+export interface RecordingStoreOptions {
   readonly folder: string;
   readonly maxBytes: number;
   /** Told when a shell ends because it cannot be recorded. */
@@ -49,18 +49,21 @@ const header = z.object({
 });
 
 /** The shells that were recorded at this root proxy: one asciicast v2 file each. Of too many, those of the user with most of them go, the oldest first. */
-export class Recordings {
-  readonly #options: RecordingsOptions;
+export class RecordingStore {
+  readonly #options: RecordingStoreOptions;
   /** The oldest first. Read from the folder when it is first needed. */
   #kept: Promise<Map<string, Kept>> | undefined;
   #bytes = 0;
 
-  constructor(options: RecordingsOptions) {
+  constructor(options: RecordingStoreOptions) {
     this.#options = options;
   }
 
   /** Begins to record a shell. Rejects with one line for the user when that cannot be done. */
-  async start({ user, login, address }: RecordedShell, { columns: width, rows: height }: Size): Promise<Recording> {
+  async start(
+    { user, login, address }: RecordedShell,
+    { columns: width, rows: height }: TerminalDimensions,
+  ): Promise<Recording> {
     const { folder } = this.#options;
     const kept = await this.#known();
     const startedAtMs = Date.now();

@@ -8,14 +8,14 @@ import type { RegistrySession } from './session.ts';
 /** A registry answers within 5 s. */
 const ANSWER_MS = 6_000;
 
-/** What the rest of the root proxy asks of its registry. RegistryNews keeps it current. */
-export class Link {
+/** What the rest of the root proxy asks of its registry. RegistryUpdateHandler keeps it current. */
+export class RegistryChannel {
   /** The newest one, open or not. */
   session: RegistrySession | undefined;
   readonly #runner: ProxyRunner;
   /** Set while there is no session. */
   #silent: { readonly since: number; readonly why: string } | undefined = { since: now(), why: '' };
-  #heardAt = now();
+  #lastMessageAt = now();
 
   constructor(runner: ProxyRunner) {
     this.#runner = runner;
@@ -49,18 +49,18 @@ export class Link {
 
   /** Time since the last message from a registry, which bounds how stale the membership view can be. */
   viewAgeMs(): number {
-    return now() - this.#heardAt;
+    return now() - this.#lastMessageAt;
   }
 
   messageReceived(): void {
-    this.#heardAt = now();
+    this.#lastMessageAt = now();
   }
 
-  answers(): void {
+  markReachable(): void {
     this.#silent = undefined;
   }
 
-  isSilent(why: string): void {
+  markUnreachable(why: string): void {
     this.#silent = { since: this.#silent?.since ?? now(), why };
   }
 }

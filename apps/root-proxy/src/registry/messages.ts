@@ -26,7 +26,7 @@ const REFUSALS: ReadonlyMap<wire.RefusalCode, RegistryRefusal> = new Map([
 ]);
 
 /** A registry's message in the words of the cores, without entries whose names are invalid. undefined: of a later version. */
-export function readReply(kind: wire.SessionResponse['kind']): SessionReply | undefined {
+export function parseSessionReply(kind: wire.SessionResponse['kind']): SessionReply | undefined {
   switch (kind?.$case) {
     case 'acquireResult':
       return acquired(kind.value);

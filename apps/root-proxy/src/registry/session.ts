@@ -6,7 +6,7 @@ import type { MessageStream } from '@xylem/grpc';
 import type { TlsSource } from '@xylem/trust/pki';
 import { RegistryService } from '@xylem/wire/registry';
 import type { registry as wire } from '@xylem/wire/registry';
-import type { Journal } from '../telemetry/recorder.ts';
+import type { ProxyRecorder } from '../telemetry/recorder.ts';
 
 /** A whole view of a large deployment has to fit into one message. */
 const MAX_MESSAGE_BYTES = 16 * 1_024 * 1_024;
@@ -21,15 +21,15 @@ export class RegistrySession implements ProxySession {
   /** host:port */
   readonly registry: string;
   readonly #channel: GrpcChannel;
-  readonly #journal: Journal;
+  readonly #recorder: ProxyRecorder;
   #stream: MessageStream<wire.SessionRequest, wire.SessionResponse> | undefined;
   readonly #claims: NonNullable<wire.SessionRequest['kind']>[] = [];
   #gathering: NodeJS.Timeout | undefined;
   #over = false;
 
-  constructor(address: string, domain: string, tls: TlsSource, journal: Journal) {
+  constructor(address: string, domain: string, tls: TlsSource, recorder: ProxyRecorder) {
     this.registry = address;
-    this.#journal = journal;
+    this.#recorder = recorder;
     this.#channel = new GrpcChannel({
       address,
       tls,
@@ -47,11 +47,11 @@ export class RegistrySession implements ProxySession {
   send(message: Exclude<SessionRequest, { type: 'hello' }>): void {
     switch (message.type) {
       case 'recordClaim': {
-        const traceparent = this.#journal.claimOrdered(message);
+        const traceparent = this.#recorder.claimRequested(message);
         return this.#gather({ $case: 'acquire', value: { ...message, request: BigInt(message.request), traceparent } });
       }
       case 'releaseClaim':
-        this.#journal.claimOrdered(message);
+        this.#recorder.claimRequested(message);
         return this.#gather({ $case: 'release', value: { ...message, request: BigInt(message.request) } });
       case 'heartbeat':
         return this.#sendNow({ $case: 'heartbeat', value: message });

@@ -2,11 +2,11 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { DialQuotas } from './quotas.ts';
 import type { QuotaAdmission } from './quotas.ts';
-import type { DialOrder } from './types.ts';
+import type { RouterDialRequest } from './types.ts';
 
 const plenty = { dialsPerSecond: 1_000, dialBurst: 1_000, connections: 1_000 };
 
-function order(changes: Partial<DialOrder> = {}): DialOrder {
+function order(changes: Partial<RouterDialRequest> = {}): RouterDialRequest {
   const base = {
     leaf: 'berlin',
     node: 'web',

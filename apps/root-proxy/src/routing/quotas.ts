@@ -2,7 +2,7 @@ import { publishedLogin } from '@xylem/trust/tokens';
 import { CountQuota, RateQuota } from '@xylem/base';
 import { ByteRates } from './byte-rates.ts';
 import type { ByteLimit } from './byte-rates.ts';
-import type { DialOrder } from './types.ts';
+import type { RouterDialRequest } from './types.ts';
 
 /** What one user, or one leaf cluster, may take of this root proxy. */
 export interface DialLimits extends ByteLimit {
@@ -37,10 +37,10 @@ export class DialQuotas {
     this.#leaves = new Share(limits.perLeaf);
   }
 
-  enter(order: DialOrder, now: number): QuotaAdmission {
+  enter(order: RouterDialRequest, now: number): QuotaAdmission {
     const { leaf } = order;
     const places: Place[] = [{ share: this.#leaves, key: `leaf cluster ${leaf}` }];
-    const user = userKeyOf(order);
+    const user = userQuotaKey(order);
     if (user !== undefined) places.unshift({ share: this.#users, key: user });
     const entered: Place[] = [];
     let waitMs = 0;
@@ -61,7 +61,7 @@ export class DialQuotas {
  * The key under which the per-user limits count a dial; undefined for a dial forwarded by another root proxy, which counts it.
  * Clients of a published port share limits of their own and do not use up those of the publishing user.
  */
-export function userKeyOf({ hops, login, user }: DialOrder): string | undefined {
+export function userQuotaKey({ hops, login, user }: RouterDialRequest): string | undefined {
   if (hops > 0) return undefined;
   return login?.startsWith(publishedLogin('')) === true ? login : `user ${user}`;
 }

@@ -1,15 +1,15 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import type { Journal } from '../telemetry/recorder.ts';
+import type { ProxyRecorder } from '../telemetry/recorder.ts';
 import { outcomeToWire } from '@xylem/connection';
 import type { DialOutcome, LaneMessage } from '@xylem/connection';
 import type { Tunnel } from '../tunnels/tunnel.ts';
-import { Dials } from './router.ts';
-import type { DialBounds, DialParts } from './router.ts';
-import type { DialOrder } from './types.ts';
-import type { Dial } from './router.ts';
+import { DialRouter } from './router.ts';
+import type { DialRouterLimits, DialRouterDeps } from './router.ts';
+import type { RouterDialRequest } from './types.ts';
+import type { DialHandle } from './router.ts';
 
-const ORDER: Omit<DialOrder, 'userRequest'> = {
+const ORDER: Omit<RouterDialRequest, 'userRequest'> = {
   leaf: 'berlin',
   node: 'web',
   port: 80,
@@ -53,8 +53,8 @@ function start({ agents = 0, peers = [] as readonly string[], timeoutMs = 10_000
       hello,
       hasClaim: true,
       isDraining: false,
-      isMute: false,
-      asked: () => undefined,
+      isUnresponsive: false,
+      recordDialResult: () => undefined,
       uses: 0,
     };
     return Object.assign(made, { use: (by: number) => void (made.uses += by) });
@@ -62,7 +62,7 @@ function start({ agents = 0, peers = [] as readonly string[], timeoutMs = 10_000
   const lanes: FakeLane[] = [];
   const back: FakeLane[] = [];
   const take = () => Promise.resolve(lanes[lanes.push(new FakeLane()) - 1]);
-  const parts = {
+  const deps = {
     gate: { denial: () => undefined },
     sessions: { requestFor: () => undefined },
     tunnels: new Map([['berlin', new Set(tunnels)]]),
@@ -71,7 +71,7 @@ function start({ agents = 0, peers = [] as readonly string[], timeoutMs = 10_000
       link: { view: () => ({ holdersOf: () => peers.map((proxy) => ({ proxy, isReady: true })) }) },
     },
     peers: { takeLane: take, giveBackLane: (_: string, lane: FakeLane) => back.push(lane) },
-    agentLanes: { take, giveBack: (_: string, lane: FakeLane) => back.push(lane) },
+    lanePool: { take, giveBack: (_: string, lane: FakeLane) => back.push(lane) },
   };
   let places = 0;
   const enter = () => {
@@ -85,19 +85,19 @@ function start({ agents = 0, peers = [] as readonly string[], timeoutMs = 10_000
   };
   const span = { traceparent: '', setAttribute: () => undefined, fail: () => undefined, end: () => undefined };
   const observer = { dialAnswered: () => undefined, connectionClosed: () => undefined };
-  const dials = new Dials(
+  const dials = new DialRouter(
     'p1',
-    bounds as unknown as DialBounds,
-    parts as unknown as DialParts,
+    bounds as unknown as DialRouterLimits,
+    deps as unknown as DialRouterDeps,
     { startSpan: () => span, shutdown: () => Promise.resolve() },
-    observer as unknown as Journal,
+    observer as unknown as ProxyRecorder,
   );
   return {
     dials,
     lanes,
     back,
     tunnels: tunnels as unknown as readonly Tunnel[],
-    dial: (): Dial => dials.dial({ ...ORDER, userRequest: {} }),
+    dial: (): DialHandle => dials.dial({ ...ORDER, userRequest: {} }),
     /** Nothing is held for a dial any more. */
     assertFree: () => assert.deepEqual([places, tunnels.map(({ uses }) => uses)], [0, tunnels.map(() => 0)]),
   };

@@ -9,18 +9,18 @@ import { ATTRIBUTE } from '@xylem/service';
 import type { SpanHandle, Tracing } from '@xylem/service';
 import type { carry } from '@xylem/wire';
 import { now } from '../clock.ts';
-import type { Journal } from '../telemetry/recorder.ts';
-import type { Peers } from '../peers/peers.ts';
-import type { PolicyGate } from '../auth/authorizer.ts';
-import type { Sessions } from '../auth/token-sessions.ts';
-import type { AgentLanes } from '../tunnels/lane-pool.ts';
+import type { ProxyRecorder } from '../telemetry/recorder.ts';
+import type { PeerPool } from '../peers/peers.ts';
+import type { DialAuthorizer } from '../auth/authorizer.ts';
+import type { TokenSessions } from '../auth/token-sessions.ts';
+import type { AgentLanePool } from '../tunnels/lane-pool.ts';
 import type { Tunnel } from '../tunnels/tunnel.ts';
-import { nextWay, none } from './select-route.ts';
-import type { DialWay, LaneWay, Tried } from './select-route.ts';
-import { userKeyOf } from './quotas.ts';
+import { selectRoute, noRoute } from './select-route.ts';
+import type { DialRoute, LaneRoute, RouteAttempts } from './select-route.ts';
+import { userQuotaKey } from './quotas.ts';
 import type { DialQuotas, QuotaAdmission } from './quotas.ts';
-import { endSpan, startSpan } from './span.ts';
-import type { DialOrder, LiveConnection } from './types.ts';
+import { endDialSpan, startDialSpan } from './span.ts';
+import type { RouterDialRequest, LiveConnection } from './types.ts';
 import type { RouteSummary, TunnelEnd } from '../telemetry/events.ts';
 
 /** Root proxies and an agent: longer ways do not exist. */
@@ -34,7 +34,7 @@ const MAX_TIMEOUT_MS = 60_000;
 /** Leaf clusters that are remembered, so that `leaf-offline` differs from `no-such-leaf`. */
 const MAX_KNOWN_LEAVES = 10_000;
 /** Answers of other root proxies that promise that the node was not dialled: the next one may be asked. */
-const NOT_DIALLED: ReadonlySet<Result['outcome']> = new Set(['leaf-offline', 'no-such-leaf', 'no-such-node']);
+const NOT_DIALLED: ReadonlySet<AttemptResult['outcome']> = new Set(['leaf-offline', 'no-such-leaf', 'no-such-node']);
 
 /** Grace period in which the last bytes of a gracefully closed tunnel can still reach users. */
 const TUNNEL_FLUSH_MS = 1_000;
@@ -42,61 +42,61 @@ const TUNNEL_FLUSH_MS = 1_000;
 /** For one try to go on with a connection over another way. */
 const RESUME_MS = 3_000;
 
-interface Cut {
+interface AbortCause {
   readonly reason: ResetReason;
   readonly detail: string;
 }
 
 /** The facts of a dial that a node has accepted. */
-interface Connected {
+interface ConnectedDial {
   readonly id: string;
-  readonly order: DialOrder;
+  readonly request: RouterDialRequest;
   /** The real one, also where the order names none. */
   readonly port: number;
   readonly agent: string;
   /** Of a connection that goes on: how much the agent has received. */
   readonly receivedBytes: bigint | undefined;
   /** Gives the place in the quotas back. */
-  readonly leave: () => void;
+  readonly releaseQuota: () => void;
 }
 
 /** A dial in progress. */
-export interface Dial {
+export interface DialHandle {
   /** Never rejects, and stays pending for ever after `abandon`. */
-  readonly answer: Promise<DialAnswer>;
+  readonly answer: Promise<RoutedDialResult>;
   /** The requester went away. Without effect once the answer is there. */
   abandon(): void;
 }
 
-export type DialAnswer =
+export type RoutedDialResult =
   | { readonly outcome: 'connected'; readonly via: readonly string[]; readonly connection: OpenConnection }
   | { readonly outcome: Exclude<DialOutcome, 'connected'>; readonly detail: string; readonly via: readonly string[] };
 
 /** The outcome of a dial. `cancelled`: its asker has gone. */
-interface Result {
+interface AttemptResult {
   readonly outcome: DialOutcome | 'cancelled';
   readonly detail: string;
 }
 
-const CANCELLED: Result = { outcome: 'cancelled', detail: '' };
+const CANCELLED: AttemptResult = { outcome: 'cancelled', detail: '' };
 
 /** A dial without an answer. */
-interface Dialling {
+interface PendingDial {
   readonly id: string;
-  readonly order: DialOrder;
+  readonly request: RouterDialRequest;
   readonly startedAt: number;
   readonly span: SpanHandle;
   /** Gives the place in the quotas back. */
-  readonly leave: () => void;
+  readonly releaseQuota: () => void;
   /** Ends it before an agent or a peer has answered. */
-  readonly end: (result: Result) => void;
+  readonly end: (result: AttemptResult) => void;
   /** By the monotonic clock; 0 until its turn has come. */
   deadline: number;
   isOver: boolean;
   /** As asked for, until the tunnel that was chosen says which port it is. */
   port: number;
   /** The way that is tried now. */
-  way: DialWay;
+  route: DialRoute;
   /** On which an agent or another root proxy was asked, and has not answered yet or has connected. */
   lane: Lane | undefined;
   /** What the other root proxy said about the rest of the way. */
@@ -106,18 +106,18 @@ interface Dialling {
 }
 
 /** The stations of a dial: the policy, then a tunnel of this root proxy or a lane to another one. */
-export interface DialParts {
-  readonly gate: PolicyGate;
-  readonly sessions: Sessions;
-  /** By leaf cluster. TunnelPlane keeps them. */
+export interface DialRouterDeps {
+  readonly gate: DialAuthorizer;
+  readonly sessions: TokenSessions;
+  /** By leaf cluster. TunnelServer keeps them. */
   readonly tunnels: ReadonlyMap<string, ReadonlySet<Tunnel>>;
   /** Knows the claims, here and at other root proxies. */
   readonly runner: ProxyRunner;
-  readonly peers: Peers;
-  readonly agentLanes: AgentLanes;
+  readonly peers: PeerPool;
+  readonly lanePool: AgentLanePool;
 }
 
-export interface DialBounds {
+export interface DialRouterLimits {
   /** For a requester that names no time. */
   readonly defaultTimeoutMs: number;
   readonly quotas: DialQuotas;
@@ -128,50 +128,50 @@ export interface DialBounds {
 }
 
 /** The one way in which a connection is asked for at this root proxy, wherever it came from. */
-export class Dials {
+export class DialRouter {
   readonly #self: string;
-  readonly #parts: DialParts;
+  readonly #deps: DialRouterDeps;
   readonly #tracing: Tracing;
-  readonly #bounds: DialBounds;
-  readonly #journal: Journal;
+  readonly #limits: DialRouterLimits;
+  readonly #recorder: ProxyRecorder;
   /** Gives the connections of each leaf cluster their turns. */
   readonly #reads = new Pacer(READS);
   readonly #starts = new Pacer(STARTS);
-  readonly #dialling = new Map<string, Dialling>();
+  readonly #pending = new Map<string, PendingDial>();
   /** Leaf clusters that were there once, in the order of last mention. */
-  readonly #known = new Set<string>();
+  readonly #knownLeaves = new Set<string>();
   readonly #open = new Map<string, OpenConnection>();
   /** Of connections that have ended. */
   readonly #ended = { upBytes: 0, downBytes: 0 };
   #whenIdle: (() => void)[] = [];
   /** Set when every connection was given up: those that open later are, too. */
-  #aborted: Cut | undefined;
+  #aborted: AbortCause | undefined;
 
-  constructor(self: string, limits: DialBounds, parts: DialParts, tracing: Tracing, journal: Journal) {
+  constructor(self: string, limits: DialRouterLimits, deps: DialRouterDeps, tracing: Tracing, recorder: ProxyRecorder) {
     this.#self = self;
-    this.#bounds = limits;
+    this.#limits = limits;
     this.#tracing = tracing;
-    this.#parts = parts;
-    this.#journal = journal;
+    this.#deps = deps;
+    this.#recorder = recorder;
   }
 
   /** Dials of these are answered `leaf-offline` while they are away. */
-  leavesKnown(leaves: Iterable<string>): void {
+  rememberLeaves(leaves: Iterable<string>): void {
     for (const leaf of leaves) {
-      this.#known.delete(leaf);
-      this.#known.add(leaf);
+      this.#knownLeaves.delete(leaf);
+      this.#knownLeaves.add(leaf);
     }
-    for (const oldest of this.#known) {
-      if (this.#known.size <= MAX_KNOWN_LEAVES) return;
-      this.#known.delete(oldest);
+    for (const oldest of this.#knownLeaves) {
+      if (this.#knownLeaves.size <= MAX_KNOWN_LEAVES) return;
+      this.#knownLeaves.delete(oldest);
     }
   }
 
   /** Ends the dials that wait for an answer over this tunnel. */
   tunnelClosed(tunnel: Tunnel, { cause, graceful, detail: closeDetail }: TunnelEnd): void {
     const detail = `the tunnel to leaf cluster ${tunnel.hello.leaf} was lost before the outcome was known`;
-    for (const { way, end } of this.#dialling.values()) {
-      if (way.kind === 'tunnel' && way.tunnel === tunnel) end({ outcome: 'tunnel-lost', detail });
+    for (const { route, end } of this.#pending.values()) {
+      if (route.kind === 'tunnel' && route.tunnel === tunnel) end({ outcome: 'tunnel-lost', detail });
     }
     // An agent closes every connection before its own GOODBYE, but the last bytes may still be in flight to users.
     const failLanes = (): void => this.#failLanes(tunnel, 'tunnel-lost', 'the tunnel to the leaf agent was lost');
@@ -185,13 +185,13 @@ export class Dials {
    * agent is trusted no more.
    */
   #failLanes(tunnel: Tunnel, reason: 'tunnel-lost' | 'denied', detail: string): void {
-    for (const { way, lane } of [...this.#open.values()]) {
-      if (way.kind === 'tunnel' && way.tunnel === tunnel) lane.fail(reason, detail);
+    for (const { route, lane } of [...this.#open.values()]) {
+      if (route.kind === 'tunnel' && route.tunnel === tunnel) lane.fail(reason, detail);
     }
   }
 
   status(): { readonly openConnections: number; readonly knownLeaves: number } {
-    return { openConnections: this.#open.size, knownLeaves: this.#known.size };
+    return { openConnections: this.#open.size, knownLeaves: this.#knownLeaves.size };
   }
 
   /** Payload bytes of all connections, open and ended. */
@@ -204,7 +204,7 @@ export class Dials {
     return { upBytes, downBytes };
   }
 
-  get aborted(): Cut | undefined {
+  get aborted(): AbortCause | undefined {
     return this.#aborted;
   }
 
@@ -213,22 +213,24 @@ export class Dials {
   }
 
   get pendingDials(): number {
-    return this.#dialling.size;
+    return this.#pending.size;
   }
 
   /** Total time that reads were paused, by cause. */
   heldBackMs(): Readonly<Record<'user' | 'leaf' | 'turn', number>> {
-    return { ...this.#bounds.quotas.bytes.heldBackMs(), turn: this.#reads.heldBackMs };
+    return { ...this.#limits.quotas.bytes.heldBackMs(), turn: this.#reads.heldBackMs };
   }
 
   /** Paces the reads of one connection: fair turns of the event loop, and the byte-rate limits. */
-  gateFor(order: DialOrder): OpenGate {
-    return this.#bounds.quotas.bytes.limit(userKeyOf(order), order.leaf, (go) => this.#reads.gate(order.leaf, go));
+  createReadThrottle(request: RouterDialRequest): OpenGate {
+    return this.#limits.quotas.bytes.limit(userQuotaKey(request), request.leaf, (go) =>
+      this.#reads.gate(request.leaf, go),
+    );
   }
 
   /** The newest first. */
   live(): readonly LiveConnection[] {
-    return [...this.#open.values()].map((open) => open.shown()).toReversed();
+    return [...this.#open.values()].map((open) => open.snapshot()).toReversed();
   }
 
   /** Resets one open connection at both ends. */
@@ -237,18 +239,18 @@ export class Dials {
   }
 
   /** Asks for a connection. The answer comes within its time, unless the dial is abandoned or this root proxy stops. */
-  dial(order: DialOrder): Dial {
-    let current = this.#dialOnce(order);
-    const { leaf, node, port, askAgain, resume } = order;
-    if (askAgain === undefined || resume !== undefined) return current;
+  dial(request: RouterDialRequest): DialHandle {
+    let current = this.#startAttempt(request);
+    const { leaf, node, port, reauthorize, resume } = request;
+    if (reauthorize === undefined || resume !== undefined) return current;
     let isAbandoned = false;
-    const answer = async (): Promise<DialAnswer> => {
+    const answer = async (): Promise<RoutedDialResult> => {
       const first = await current.answer;
       if (first.outcome !== 'tunnel-lost') return first;
       // Nothing was carried yet, and the user's end is here: one more way may be tried.
-      const userRequest = await askAgain({ leaf, node, port });
+      const userRequest = await reauthorize({ leaf, node, port });
       if ('kind' in userRequest || isAbandoned) return first;
-      current = this.#dialOnce({ ...order, userRequest: { ...order.userRequest, ...userRequest } });
+      current = this.#startAttempt({ ...request, userRequest: { ...request.userRequest, ...userRequest } });
       return current.answer;
     };
     const abandon = (): void => {
@@ -258,105 +260,112 @@ export class Dials {
     return { answer: answer(), abandon };
   }
 
-  #dialOnce(asked: DialOrder): Dial {
-    const span = startSpan(this.#tracing, asked);
-    const order = { ...asked, traceparent: span.traceparent };
+  #startAttempt(original: RouterDialRequest): DialHandle {
+    const span = startDialSpan(this.#tracing, original);
+    const request = { ...original, traceparent: span.traceparent };
     const connection = randomUUID();
-    const admission = this.#admit(order);
-    if (admission.kind === 'refused') return this.#turnAway(order, connection, 'overloaded', admission.detail, span);
+    const admission = this.#checkAdmission(request);
+    if (admission.kind === 'refused')
+      return this.#rejectDial(request, connection, 'overloaded', admission.detail, span);
     // Before anything is looked up: a user without the right must not learn whether the node exists.
-    const denial = this.#parts.gate.denial(order);
+    const denial = this.#deps.gate.denial(request);
     if (denial !== undefined) {
       admission.leave();
-      return this.#turnAway(order, connection, 'denied', denial, span);
+      return this.#rejectDial(request, connection, 'denied', denial, span);
     }
-    const ended = Promise.withResolvers<Result>();
-    const dialling: Dialling = {
+    const ended = Promise.withResolvers<AttemptResult>();
+    const pending: PendingDial = {
       id: connection,
-      order,
+      request,
       startedAt: now(),
       span,
-      leave: admission.leave,
+      releaseQuota: admission.leave,
       end: (result) => {
-        dialling.isOver = true;
+        pending.isOver = true;
         ended.resolve(result);
       },
       deadline: 0,
       isOver: false,
-      port: order.port,
-      way: { kind: 'none' },
+      port: request.port,
+      route: { kind: 'none' },
       lane: undefined,
       peerVia: [],
       receivedBytes: undefined,
     };
-    this.#dialling.set(connection, dialling);
-    const answer = new Promise<DialAnswer>((resolve) => {
-      void Promise.race([ended.promise, this.#find(dialling, admission.waitMs)]).then((result) =>
-        this.#finish(dialling, result, resolve),
+    this.#pending.set(connection, pending);
+    const answer = new Promise<RoutedDialResult>((resolve) => {
+      void Promise.race([ended.promise, this.#runWithDeadline(pending, admission.waitMs)]).then((result) =>
+        this.#completeDial(pending, result, resolve),
       );
     });
-    return { answer, abandon: () => dialling.end(CANCELLED) };
+    return { answer, abandon: () => pending.end(CANCELLED) };
   }
 
   /** Waits for its turn, then tries ways until the deadline. */
-  async #find(dialling: Dialling, waitMs: number): Promise<Result> {
-    const { order, end } = dialling;
-    const { leaf, node } = order;
+  async #runWithDeadline(pending: PendingDial, waitMs: number): Promise<AttemptResult> {
+    const { request, end } = pending;
+    const { leaf, node } = request;
     if (waitMs > 0) await delay(waitMs, undefined, { ref: false });
     await new Promise<void>((go) => this.#starts.begin(leaf, go));
-    if (dialling.isOver) return CANCELLED;
-    const timeoutMs = Math.min(order.timeoutMs || this.#bounds.defaultTimeoutMs, MAX_TIMEOUT_MS);
-    dialling.deadline = now() + timeoutMs;
+    if (pending.isOver) return CANCELLED;
+    const timeoutMs = Math.min(request.timeoutMs || this.#limits.defaultTimeoutMs, MAX_TIMEOUT_MS);
+    pending.deadline = now() + timeoutMs;
     const late = (): void => {
       // The user chooses the time, and a short one says nothing about the agent.
-      const hadTime = timeoutMs >= this.#bounds.defaultTimeoutMs / 2;
-      if (hadTime && dialling.way.kind === 'tunnel') dialling.way.tunnel.asked(false);
+      const hadTime = timeoutMs >= this.#limits.defaultTimeoutMs / 2;
+      if (hadTime && pending.route.kind === 'tunnel') pending.route.tunnel.recordDialResult(false);
       end({ outcome: 'timed-out', detail: `node ${node}.${leaf} gave no answer in time` });
     };
     const timer = setTimeout(late, timeoutMs);
-    const result = await this.#try(dialling);
+    const result = await this.#tryRoutes(pending);
     clearTimeout(timer);
     return result;
   }
 
   /** Tries one way after the other. The first agent that is asked is the last. */
-  async #try(dialling: Dialling): Promise<Result> {
-    const { order } = dialling;
-    const { leaf, node, port, user } = order;
-    const tried: Tried = { peers: new Set(), unlisted: undefined };
-    while (!dialling.isOver) {
-      const tunnels = [...(this.#parts.tunnels.get(leaf) ?? [])];
-      const holders = () => this.#parts.runner.link.view()?.holdersOf(leaf, this.#self) ?? [];
-      const way = nextWay(order, { tunnels, holders, isKnown: this.#known.has(leaf) }, tried);
-      dialling.way = way;
-      if (way.kind === 'none') return way;
-      if (way.kind === 'tunnel') return this.#askAgent(dialling, way.tunnel, way.port);
-      tried.peers.add(way.proxy);
-      const open = { target: { leaf, node, port }, hops: order.hops + 1, user };
-      const answer = await this.#ask(dialling, way, open);
+  async #tryRoutes(pending: PendingDial): Promise<AttemptResult> {
+    const { request } = pending;
+    const { leaf, node, port, user } = request;
+    const tried: RouteAttempts = { peers: new Set(), unlisted: undefined };
+    while (!pending.isOver) {
+      const tunnels = [...(this.#deps.tunnels.get(leaf) ?? [])];
+      const holders = () => this.#deps.runner.link.view()?.holdersOf(leaf, this.#self) ?? [];
+      const route = selectRoute(request, { tunnels, holders, isKnown: this.#knownLeaves.has(leaf) }, tried);
+      pending.route = route;
+      if (route.kind === 'none') return route;
+      if (route.kind === 'tunnel') return this.#dialThroughTunnel(pending, route.tunnel, route.port);
+      tried.peers.add(route.proxy);
+      const open = { target: { leaf, node, port }, hops: request.hops + 1, user };
+      const answer = await this.#sendOpenRequest(pending, route, open);
       if (answer !== undefined && !NOT_DIALLED.has(answer.outcome)) return answer;
-      if (answer?.outcome === 'no-such-node') tried.unlisted = none('no-such-node', answer.detail);
+      if (answer?.outcome === 'no-such-node') tried.unlisted = noRoute('no-such-node', answer.detail);
     }
     return CANCELLED;
   }
 
-  async #askAgent(dialling: Dialling, tunnel: Tunnel, port: number): Promise<Result> {
-    const { leaf, node } = dialling.order;
-    dialling.port = port;
+  async #dialThroughTunnel(pending: PendingDial, tunnel: Tunnel, port: number): Promise<AttemptResult> {
+    const { leaf, node } = pending.request;
+    pending.port = port;
     tunnel.use(1);
     // A dial that named no port has one now, and the policy has not judged that yet.
-    const denial = port === dialling.order.port ? undefined : this.#parts.gate.denial({ ...dialling.order, port });
+    const denial = port === pending.request.port ? undefined : this.#deps.gate.denial({ ...pending.request, port });
     if (denial !== undefined) return { outcome: 'denied', detail: denial };
-    const fence = this.#parts.runner.markOf(tunnel.id);
-    const claim = { tunnelId: tunnel.ownName, connection: dialling.id, ...fence };
+    const fence = this.#deps.runner.markOf(tunnel.id);
+    const claim = { tunnelId: tunnel.ownName, connection: pending.id, ...fence };
     const open = { target: { leaf, node, port }, hops: 0, user: '', claim };
-    const answer = await this.#ask(dialling, { kind: 'tunnel', tunnel }, open);
+    const answer = await this.#sendOpenRequest(pending, { kind: 'tunnel', tunnel }, open);
     return answer ?? { outcome: 'tunnel-lost', detail: `leaf agent ${tunnel.hello.agent} opened no lane in time` };
   }
 
-  #turnAway(order: DialOrder, id: string, outcome: 'overloaded' | 'denied', detail: string, span: SpanHandle): Dial {
-    endSpan(span, outcome, detail);
-    this.#journal.dialAnswered(order, id, outcome, detail, { kind: 'none' }, 0);
+  #rejectDial(
+    request: RouterDialRequest,
+    id: string,
+    outcome: 'overloaded' | 'denied',
+    detail: string,
+    span: SpanHandle,
+  ): DialHandle {
+    endDialSpan(span, outcome, detail);
+    this.#recorder.dialAnswered(request, id, outcome, detail, { kind: 'none' }, 0);
     const answer = Promise.resolve({ outcome, detail, via: [this.#self] });
     return { answer, abandon: () => undefined };
   }
@@ -364,27 +373,27 @@ export class Dials {
   /** Resolves when no connection is open and no dial waits. */
   idle(): Promise<void> {
     const idle = new Promise<void>((resolve) => this.#whenIdle.push(resolve));
-    this.#settled();
+    this.#notifyIfIdle();
     return idle;
   }
 
   /** Resets the connections of users whose end is here, and sends the others elsewhere; those that are about to open, too. */
   abortAll(reason: 'drain-deadline' | 'shutdown', detail: string): void {
     this.#aborted = { reason, detail };
-    for (const open of [...this.#open.values()]) open.sendAway(reason, detail);
+    for (const open of [...this.#open.values()]) open.redirectOrReset(reason, detail);
   }
 
   /** Resets every open connection that the policy does not allow any more, and denies such dials. Returns how many there were. */
-  cutDenied(): number {
+  closeDenied(): number {
     let total = 0;
     for (const entry of [...this.#open.values()]) {
-      const denial = this.#parts.gate.denial({ ...entry.dial.order, port: entry.dial.port });
+      const denial = this.#deps.gate.denial({ ...entry.dial.request, port: entry.dial.port });
       if (denial === undefined) continue;
       entry.cut('denied', denial);
       total += 1;
     }
-    for (const { order, port, end } of this.#dialling.values()) {
-      const detail = this.#parts.gate.denial({ ...order, port });
+    for (const { request, port, end } of this.#pending.values()) {
+      const detail = this.#deps.gate.denial({ ...request, port });
       if (detail === undefined) continue;
       end({ outcome: 'denied', detail });
       total += 1;
@@ -393,162 +402,171 @@ export class Dials {
   }
 
   /** Resets every open connection of a user or of one login, and denies those that wait. Returns how many there were. */
-  cutAll(of: 'user' | 'login', name: string, detail: string): number {
-    const open = [...this.#open.values()].filter(({ dial }) => dial.order[of] === name);
+  closeAllFor(of: 'user' | 'login', name: string, detail: string): number {
+    const open = [...this.#open.values()].filter(({ dial }) => dial.request[of] === name);
     for (const entry of open) entry.cut('denied', detail);
-    const waiting = [...this.#dialling.values()].filter(({ order }) => order[of] === name);
+    const waiting = [...this.#pending.values()].filter(({ request }) => request[of] === name);
     for (const { end } of waiting) end({ outcome: 'denied', detail });
     return open.length + waiting.length;
   }
 
   /** A connection goes on over the way that `next` was dialled on. */
-  moved(open: OpenConnection, next: OpenConnection): void {
+  transferRoute(open: OpenConnection, next: OpenConnection): void {
     this.#open.delete(next.dial.id);
-    next.dial.leave();
+    next.dial.releaseQuota();
     // The user may have gone meanwhile.
-    release(this.#open.has(open.dial.id) ? open.way : next.way);
-    [open.way, open.lane] = [next.way, next.lane];
+    releaseRoute(this.#open.has(open.dial.id) ? open.route : next.route);
+    [open.route, open.lane] = [next.route, next.lane];
   }
 
   /** The one end of every connection. */
   closed(open: OpenConnection, end: ConnectionEnd): void {
-    const { id, order, leave } = open.dial;
-    const { upBytes, downBytes, ageMs } = open.shown();
+    const { id, request, releaseQuota: leave } = open.dial;
+    const { upBytes, downBytes, ageMs } = open.snapshot();
     leave();
-    this.#giveBackLane(open.way, open.lane);
-    release(open.way);
+    this.#releaseLane(open.route, open.lane);
+    releaseRoute(open.route);
     this.#open.delete(id);
     this.#ended.upBytes += upBytes;
     this.#ended.downBytes += downBytes;
-    this.#journal.connectionClosed(order, id, end, ageMs);
-    this.#settled();
+    this.#recorder.connectionClosed(request, id, end, ageMs);
+    this.#notifyIfIdle();
   }
 
   stop(): void {
     this.#aborted ??= { reason: 'shutdown', detail: 'the root proxy has stopped' };
-    for (const { end } of this.#dialling.values()) end(CANCELLED);
+    for (const { end } of this.#pending.values()) end(CANCELLED);
   }
 
-  #admit(order: DialOrder): QuotaAdmission {
-    const { maxOpen, quotas, requiredAudit } = this.#bounds;
+  #checkAdmission(request: RouterDialRequest): QuotaAdmission {
+    const { maxOpen, quotas, requiredAudit } = this.#limits;
     if (requiredAudit?.healthy === false)
       return { kind: 'refused', detail: `root proxy ${this.#self} cannot write its audit file; try another one` };
-    const { problem } = this.#parts.gate;
+    const { problem } = this.#deps.gate;
     if (problem !== undefined) return { kind: 'refused', detail: problem };
-    if (this.#open.size + this.#dialling.size < maxOpen) return quotas.enter(order, now());
+    if (this.#open.size + this.#pending.size < maxOpen) return quotas.enter(request, now());
     const detail = `root proxy ${this.#self} carries ${maxOpen} connections, try again later or another root proxy`;
     return { kind: 'refused', detail };
   }
 
-  #settled(): void {
-    if (this.#open.size > 0 || this.#dialling.size > 0) return;
+  #notifyIfIdle(): void {
+    if (this.#open.size > 0 || this.#pending.size > 0) return;
     for (const resolve of this.#whenIdle.splice(0)) resolve();
   }
 
   /** Asks the agent or the other root proxy on a lane. undefined: it was not reached. */
-  async #ask(
-    dialling: Dialling,
-    way: LaneWay,
+  async #sendOpenRequest(
+    pending: PendingDial,
+    route: LaneRoute,
     open: Pick<carry.Open, 'target' | 'hops' | 'user' | 'claim'>,
-  ): Promise<Result | undefined> {
-    const { order, deadline } = dialling;
-    const giveUpAt = deadline - marginOf(deadline - now());
-    const lane = await this.#takeLane(way, Math.max(1, giveUpAt - now()));
+  ): Promise<AttemptResult | undefined> {
+    const { request, deadline } = pending;
+    const giveUpAt = deadline - deadlineMargin(deadline - now());
+    const lane = await this.#acquireLane(route, Math.max(1, giveUpAt - now()));
     if (lane === undefined) return undefined;
     // The dial was given up while the lane was being opened.
-    if (dialling.isOver) {
-      this.#giveBackLane(way, lane);
+    if (pending.isOver) {
+      this.#releaseLane(route, lane);
       return undefined;
     }
-    dialling.lane = lane;
+    pending.lane = lane;
     const timeoutMs = Math.max(1, Math.floor(giveUpAt - now()));
-    const { user, leaf, node, port, isRecorded: recorded, resume, traceparent } = order;
+    const { user, leaf, node, port, isRecorded: recorded, resume, traceparent } = request;
     const dial = { user, leaf, node, port, resumes: resume };
-    const userRequest = this.#parts.sessions.requestFor(order.userRequest, dial, way.kind);
+    const userRequest = this.#deps.sessions.requestFor(request.userRequest, dial, route.kind);
     lane.send({ $case: 'open', value: { ...open, userRequest, recorded, resume, timeoutMs, traceparent } });
     const answer = await lane.next(timeoutMs + ANSWER_MARGIN_MS);
-    if (dialling.isOver) return undefined;
-    const told = answer?.$case === 'outcome' ? answer.value : undefined;
-    const outcome = told && outcomeFromWire(told.code);
-    if (way.kind === 'tunnel') way.tunnel.asked(told !== undefined);
-    if (told === undefined || outcome === undefined) {
-      const other = way.kind === 'peer' ? `root proxy ${way.proxy}` : `leaf agent ${way.tunnel.hello.agent}`;
+    if (pending.isOver) return undefined;
+    const response = answer?.$case === 'outcome' ? answer.value : undefined;
+    const outcome = response && outcomeFromWire(response.code);
+    if (route.kind === 'tunnel') route.tunnel.recordDialResult(response !== undefined);
+    if (response === undefined || outcome === undefined) {
+      const other = route.kind === 'peer' ? `root proxy ${route.proxy}` : `leaf agent ${route.tunnel.hello.agent}`;
       return { outcome: 'tunnel-lost', detail: `${other} was lost before it answered` };
     }
-    dialling.peerVia = told.via.filter(isName).slice(0, MAX_VIA);
-    dialling.receivedBytes = told.receivedBytes;
+    pending.peerVia = response.via.filter(isName).slice(0, MAX_VIA);
+    pending.receivedBytes = response.receivedBytes;
     if (outcome !== 'connected') {
-      dialling.lane = undefined;
-      this.#giveBackLane(way, lane);
+      pending.lane = undefined;
+      this.#releaseLane(route, lane);
     }
-    return { outcome, detail: outcome === 'connected' ? '' : plainText(told.detail) };
+    return { outcome, detail: outcome === 'connected' ? '' : plainText(response.detail) };
   }
 
-  #takeLane(way: LaneWay, withinMs: number): Promise<Lane | undefined> {
+  #acquireLane(route: LaneRoute, withinMs: number): Promise<Lane | undefined> {
     // An agent that opens none lets the dial run out of time, as one that does not answer.
-    if (way.kind === 'tunnel') return this.#parts.agentLanes.take(way.tunnel, withinMs + ANSWER_MARGIN_MS);
-    return this.#parts.peers.takeLane(way.proxy, Math.min(withinMs, PEER_CONNECT_MS));
+    if (route.kind === 'tunnel') return this.#deps.lanePool.take(route.tunnel, withinMs + ANSWER_MARGIN_MS);
+    return this.#deps.peers.takeLane(route.proxy, Math.min(withinMs, PEER_CONNECT_MS));
   }
 
   /** The lane may serve the next dial. */
-  #giveBackLane(way: LaneWay, lane: Lane): void {
-    if (way.kind === 'tunnel') this.#parts.agentLanes.giveBack(way.tunnel, lane);
-    else this.#parts.peers.giveBackLane(way.proxy, lane);
+  #releaseLane(route: LaneRoute, lane: Lane): void {
+    if (route.kind === 'tunnel') this.#deps.lanePool.giveBack(route.tunnel, lane);
+    else this.#deps.peers.giveBackLane(route.proxy, lane);
   }
 
   /** The one end of every dial. */
-  #finish(dialling: Dialling, { outcome, detail }: Result, answer: (answer: DialAnswer) => void): void {
-    const { id, order, port, startedAt, span, way, lane, leave, receivedBytes } = dialling;
-    dialling.isOver = true;
-    this.#dialling.delete(id);
+  #completeDial(
+    pending: PendingDial,
+    { outcome, detail }: AttemptResult,
+    answer: (answer: RoutedDialResult) => void,
+  ): void {
+    const { id, request, port, startedAt, span, route, lane, releaseQuota: leave, receivedBytes } = pending;
+    pending.isOver = true;
+    this.#pending.delete(id);
     const tookMs = now() - startedAt;
-    const via = [this.#self, ...restOfWay(dialling)];
+    const via = [this.#self, ...downstreamHops(pending)];
     span.setAttribute(ATTRIBUTE.via, via.join());
-    endSpan(span, outcome, detail);
+    endDialSpan(span, outcome, detail);
     if (outcome === 'connected') {
-      assert(lane !== undefined && way.kind !== 'none', `connection ${id} was reported connected without a lane`);
+      assert(lane !== undefined && route.kind !== 'none', `connection ${id} was reported connected without a lane`);
       const agent = via.at(-1) ?? '';
-      const connection = new OpenConnection(this, { id, order, port, agent, receivedBytes, leave }, way, lane);
+      const connection = new OpenConnection(
+        this,
+        { id, request, port, agent, receivedBytes, releaseQuota: leave },
+        route,
+        lane,
+      );
       this.#open.set(id, connection);
       answer({ outcome, via, connection });
       // The user waits for the answer, and for no line of a log.
-      setImmediate(() => this.#journal.dialAnswered(order, id, outcome, detail, summarizeRoute(way), tookMs));
+      setImmediate(() => this.#recorder.dialAnswered(request, id, outcome, detail, summarizeRoute(route), tookMs));
       return;
     }
     // The agent or peer has not answered: its lane serves nothing else.
     lane?.close();
-    release(way);
+    releaseRoute(route);
     leave();
     if (outcome !== 'cancelled') {
-      this.#journal.dialAnswered(order, id, outcome, detail, summarizeRoute(way), tookMs);
+      this.#recorder.dialAnswered(request, id, outcome, detail, summarizeRoute(route), tookMs);
       answer({ outcome, detail, via });
     }
-    this.#settled();
+    this.#notifyIfIdle();
   }
 }
 
 /** A connection whose node has accepted. The asker has to call `carry`, once. */
 export class OpenConnection {
-  readonly dial: Connected;
+  readonly dial: ConnectedDial;
   readonly openedAt = now();
   /** Both change when the connection goes on over another way. */
-  way: LaneWay;
+  route: LaneRoute;
   lane: Lane;
-  readonly #dials: Dials;
+  readonly #router: DialRouter;
   #carried: Connection | undefined;
-  #cut: Cut | undefined;
+  #cut: AbortCause | undefined;
   #isUsersEnd = false;
 
-  constructor(dials: Dials, dial: Connected, way: LaneWay, lane: Lane) {
-    this.#dials = dials;
+  constructor(router: DialRouter, dial: ConnectedDial, route: LaneRoute, lane: Lane) {
+    this.#router = router;
     this.dial = dial;
-    this.way = way;
+    this.route = route;
     this.lane = lane;
   }
 
   /** To the agent that carries it now; undefined where another root proxy has that tunnel. */
   get tunnel(): Tunnel | undefined {
-    return this.way.kind === 'tunnel' ? this.way.tunnel : undefined;
+    return this.route.kind === 'tunnel' ? this.route.tunnel : undefined;
   }
 
   /** The side towards the node for a user whose end is here: it outlives the lane. Once. */
@@ -559,13 +577,13 @@ export class OpenConnection {
 
   /** Carries bytes between the two sides until both have ended. */
   carry(user: Side, node: Side = this.usersEnd()): Connection {
-    const { order } = this.dial;
-    const carried = new Connection(user, node, this.#dials.gateFor(order));
-    carried.owner = order.user;
+    const { request } = this.dial;
+    const carried = new Connection(user, node, this.#router.createReadThrottle(request));
+    carried.owner = request.user;
     this.#carried = carried;
-    const early = this.#cut ?? this.#dials.aborted;
+    const early = this.#cut ?? this.#router.aborted;
     if (early !== undefined) carried.abort(early.reason, early.detail);
-    void carried.closed.then((end) => this.#dials.closed(this, end));
+    void carried.closed.then((end) => this.#router.closed(this, end));
     return carried;
   }
 
@@ -576,56 +594,56 @@ export class OpenConnection {
   }
 
   /** This root proxy stops: a user's own client goes on through another one, and other users see a reset. */
-  sendAway(reason: ResetReason, detail: string): void {
+  redirectOrReset(reason: ResetReason, detail: string): void {
     if (this.#isUsersEnd) this.#carried?.abort(reason, detail);
     else this.lane.fail('tunnel-lost', detail);
   }
 
-  shown(): LiveConnection {
-    const { id, order, port } = this.dial;
-    const { user, leaf, node, source, hops } = order;
+  snapshot(): LiveConnection {
+    const { id, request, port } = this.dial;
+    const { user, leaf, node, source, hops } = request;
     const { upBytes = 0, downBytes = 0 } = this.#carried ?? {};
     return { id, user, leaf, node, port, source, hops, ageMs: now() - this.openedAt, upBytes, downBytes };
   }
 
   /** Finds another way to the agent that has this connection. */
   async #resume({ attempt, receivedBytes }: Parameters<Resume>[0]): Promise<Resumed> {
-    const dials = this.#dials;
-    if (dials.aborted !== undefined) return { kind: 'over', ...dials.aborted };
-    const { order, agent } = this.dial;
-    const { leaf, node, port, userRequest, askAgain } = order;
+    const router = this.#router;
+    if (router.aborted !== undefined) return { kind: 'over', ...router.aborted };
+    const { request, agent } = this.dial;
+    const { leaf, node, port, userRequest, reauthorize } = request;
     const connection = userRequest.signature?.nonce ?? Buffer.alloc(0);
-    const asked = await askAgain?.({ leaf, node, port, resumes: { connection, attempt } });
-    if (asked === undefined)
+    const renewed = await reauthorize?.({ leaf, node, port, resumes: { connection, attempt } });
+    if (renewed === undefined)
       return { kind: 'over', reason: 'tunnel-lost', detail: 'only its user could go on with it' };
-    if ('kind' in asked) {
-      const { cause, detail } = asked;
+    if ('kind' in renewed) {
+      const { cause, detail } = renewed;
       return cause === 'token' ? { kind: 'over', reason: 'denied', detail } : { kind: 'no-way', detail };
     }
     const resume = { connection, agent, attempt, receivedBytes: BigInt(receivedBytes) };
-    const answer = await dials.dial({ ...order, userRequest: asked, resume, timeoutMs: RESUME_MS }).answer;
+    const answer = await router.dial({ ...request, userRequest: renewed, resume, timeoutMs: RESUME_MS }).answer;
     if (answer.outcome !== 'connected') return notResumed(answer.outcome, answer.detail);
-    dials.moved(this, answer.connection);
+    router.transferRoute(this, answer.connection);
     return { kind: 'connected', lane: this.lane, receivedBytes: Number(answer.connection.dial.receivedBytes ?? 0n) };
   }
 }
 
 /** The stations behind this root proxy. */
-function restOfWay({ way, peerVia }: Dialling): readonly string[] {
-  if (way.kind === 'none') return [];
-  if (way.kind === 'tunnel') return [way.tunnel.hello.agent];
-  return peerVia.length > 0 ? peerVia : [way.proxy];
+function downstreamHops({ route, peerVia }: PendingDial): readonly string[] {
+  if (route.kind === 'none') return [];
+  if (route.kind === 'tunnel') return [route.tunnel.hello.agent];
+  return peerVia.length > 0 ? peerVia : [route.proxy];
 }
 
 /** A part of the time is kept back from the next on the way, so that its precise answer arrives before our deadline. */
-function marginOf(leftMs: number): number {
+function deadlineMargin(leftMs: number): number {
   return Math.min(500, leftMs / 4);
 }
 
-function summarizeRoute(way: DialWay): RouteSummary {
-  return way.kind === 'tunnel' ? { kind: 'tunnel', agent: way.tunnel.hello.agent } : way;
+function summarizeRoute(route: DialRoute): RouteSummary {
+  return route.kind === 'tunnel' ? { kind: 'tunnel', agent: route.tunnel.hello.agent } : route;
 }
 
-function release(way: DialWay): void {
-  if (way.kind === 'tunnel') way.tunnel.use(-1);
+function releaseRoute(route: DialRoute): void {
+  if (route.kind === 'tunnel') route.tunnel.use(-1);
 }

@@ -2,8 +2,8 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { Holder } from '@xylem/control';
 import type { Tunnel } from '../tunnels/tunnel.ts';
-import { nextWay } from './select-route.ts';
-import type { Around, Tried } from './select-route.ts';
+import { selectRoute } from './select-route.ts';
+import type { RouteCandidates, RouteAttempts } from './select-route.ts';
 
 const NODES = [
   { name: 'web', ports: [80] },
@@ -17,7 +17,7 @@ function tunnel(agent: string, changes: Partial<Tunnel> = {}, nodes = NODES): Tu
     hello: { agent, nodes },
     hasClaim: true,
     isDraining: false,
-    isMute: false,
+    isUnresponsive: false,
     uses: 0,
     ...changes,
   } as unknown as Tunnel;
@@ -29,11 +29,11 @@ function holder(proxy: string, isReady = true): Holder {
 
 /** Where a dial goes: an agent, another root proxy, or why nowhere. */
 function way(
-  { tunnels = [], others = [], isKnown = true }: Partial<Around> & { readonly others?: readonly Holder[] },
-  changes: Partial<Parameters<typeof nextWay>[0]> = {},
-  tried: Tried = { peers: new Set(), unlisted: undefined },
+  { tunnels = [], others = [], isKnown = true }: Partial<RouteCandidates> & { readonly others?: readonly Holder[] },
+  changes: Partial<Parameters<typeof selectRoute>[0]> = {},
+  tried: RouteAttempts = { peers: new Set(), unlisted: undefined },
 ): string {
-  const found = nextWay({ ...WEB, ...changes }, { tunnels, holders: () => others, isKnown }, tried);
+  const found = selectRoute({ ...WEB, ...changes }, { tunnels, holders: () => others, isKnown }, tried);
   if (found.kind === 'none') return found.outcome;
   return found.kind === 'tunnel' ? `${found.tunnel.hello.agent}:${found.port}` : found.proxy;
 }
@@ -56,7 +56,7 @@ test('A57: an agent that offers the name of another machine gets nothing of what
   const web = tunnel('web', { hasClaim: false, uses: 9 }, own);
   assert.equal(way({ tunnels: [thief, web] }), 'web:80');
   assert.equal(way({ tunnels: [thief, web] }, { port: 443 }), 'no-such-node');
-  assert.equal(way({ tunnels: [thief, tunnel('web', { isMute: true }, own)] }), 'web:80');
+  assert.equal(way({ tunnels: [thief, tunnel('web', { isUnresponsive: true }, own)] }), 'web:80');
   assert.equal(way({ tunnels: [thief, tunnel('web', {}, [])] }), 'a1:80', 'it offers no such node');
 });
 
@@ -69,7 +69,7 @@ test('what drains is dialled only when nothing else serves the leaf cluster', ()
 });
 
 test('an agent that left a dial unanswered comes last, too', () => {
-  const mute = tunnel('a1', { isMute: true });
+  const mute = tunnel('a1', { isUnresponsive: true });
   assert.equal(way({ tunnels: [mute, tunnel('a2', { hasClaim: false })] }), 'a2:80');
   assert.equal(way({ tunnels: [mute] }), 'a1:80');
 });

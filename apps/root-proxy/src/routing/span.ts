@@ -3,12 +3,12 @@ import type { DialOutcome } from '@xylem/connection';
 import { numberOf } from '@xylem/base';
 import { ATTRIBUTE, SPAN } from '@xylem/service';
 import type { SpanHandle, Tracing } from '@xylem/service';
-import { hostOf } from '../net/listen.ts';
-import type { DialOrder } from './types.ts';
+import { extractHost } from '../net/listen.ts';
+import type { RouterDialRequest } from './types.ts';
 
-export function startSpan(
+export function startDialSpan(
   tracing: Tracing,
-  { leaf, node, port, user, source, hops, traceparent }: DialOrder,
+  { leaf, node, port, user, source, hops, traceparent }: RouterDialRequest,
 ): SpanHandle {
   return tracing.startSpan(SPAN.dial, {
     kind: 'server',
@@ -18,13 +18,13 @@ export function startSpan(
       [ATTRIBUTE.serverPort]: numberOf(port),
       [ATTRIBUTE.leaf]: leaf,
       [ATTRIBUTE.user]: user,
-      ...(hops === 0 ? { [ATTRIBUTE.clientAddress]: hostOf(source) } : {}),
+      ...(hops === 0 ? { [ATTRIBUTE.clientAddress]: extractHost(source) } : {}),
     },
   });
 }
 
 /** A user's mistake is no error of this service. `cancelled`: the user did not wait. */
-export function endSpan(span: SpanHandle, outcome: DialOutcome | 'cancelled', detail: string): void {
+export function endDialSpan(span: SpanHandle, outcome: DialOutcome | 'cancelled', detail: string): void {
   if (outcome === 'cancelled' || USERS_MISTAKES.has(outcome)) span.setAttribute(ATTRIBUTE.errorType, outcome);
   else if (outcome !== 'connected') span.fail(outcome, detail);
   span.end();

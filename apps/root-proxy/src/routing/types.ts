@@ -1,9 +1,9 @@
 import type { Target } from '@xylem/base';
 import type { carry } from '@xylem/wire';
-import type { AskAgain } from '../auth/token-sessions.ts';
+import type { ReauthorizeDial } from '../auth/token-sessions.ts';
 
 /** A connection that a user asks for. The user's identity has been checked; names are DNS labels. */
-export interface DialOrder extends Target {
+export interface RouterDialRequest extends Target {
   readonly user: string;
   /** The root proxy that the user came to records the shell that the connection is for. */
   readonly isRecorded?: boolean | undefined;
@@ -12,7 +12,7 @@ export interface DialOrder extends Target {
   /** The user's signature over this dial, for the leaf agent. */
   readonly userRequest: carry.UserRequest;
   /** Signs again, so that the connection can outlive its way. undefined: the user's own client does, or nothing can. */
-  readonly askAgain?: AskAgain;
+  readonly reauthorize?: ReauthorizeDial;
   /** The connection is there already, and goes on. */
   readonly resume?: carry.Resume | undefined;
   /** Where it came from: the user's address, or the root proxy that forwarded it. For logs and audit. */
@@ -26,7 +26,7 @@ export interface DialOrder extends Target {
 }
 
 /** An open connection, for people to look at. */
-export interface LiveConnection extends Pick<DialOrder, 'user' | 'leaf' | 'node' | 'port' | 'source' | 'hops'> {
+export interface LiveConnection extends Pick<RouterDialRequest, 'user' | 'leaf' | 'node' | 'port' | 'source' | 'hops'> {
   readonly id: string;
   readonly ageMs: number;
   readonly upBytes: number;

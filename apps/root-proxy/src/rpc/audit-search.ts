@@ -3,15 +3,15 @@ import { mergeAnswers, searchAudit } from '@xylem/trust/audit';
 import { PeerService } from '@xylem/wire/peer';
 import type { access } from '@xylem/wire/access';
 import { RegistryService } from '@xylem/wire/registry';
-import type { Peers } from '../peers/peers.ts';
-import type { Link } from '../registry/link.ts';
+import type { PeerPool } from '../peers/peers.ts';
+import type { RegistryChannel } from '../registry/link.ts';
 
-export interface AuditTrailParts {
+export interface ClusterAuditSearchDeps {
   readonly proxy: string;
   /** undefined: none is kept here. */
   readonly file: string | undefined;
-  readonly link: Pick<Link, 'unary'>;
-  readonly peers: Peers;
+  readonly link: Pick<RegistryChannel, 'unary'>;
+  readonly peers: PeerPool;
 }
 
 type Asked = access.SearchAuditRequest;
@@ -23,16 +23,16 @@ const SERVICE_MS = 5_000;
 const PEER_MS = 6_000;
 
 /** The audit files of all root proxies and their registries, as one. */
-export class AuditTrail {
-  readonly #parts: AuditTrailParts;
+export class ClusterAuditSearch {
+  readonly #deps: ClusterAuditSearchDeps;
 
-  constructor(parts: AuditTrailParts) {
-    this.#parts = parts;
+  constructor(deps: ClusterAuditSearchDeps) {
+    this.#deps = deps;
   }
 
   /** What this root proxy and its registry have written. Never rejects. */
   async own(asked: Asked): Promise<Answer> {
-    const { proxy, file, link } = this.#parts;
+    const { proxy, file, link } = this.#deps;
     const here = searchAudit(proxy, file, asked);
     const registry = link.unary(RegistryService.searchAudit, asked, SERVICE_MS);
     const answers = [orSilent(proxy, here), orSilent(`the registry of ${proxy}`, registry)];
@@ -41,7 +41,7 @@ export class AuditTrail {
 
   /** Never rejects. */
   async search(asked: Asked): Promise<Answer> {
-    const { peers } = this.#parts;
+    const { peers } = this.#deps;
     const others = peers.names().flatMap((name) => {
       const answer = peers.get(name)?.unary(PeerService.searchAudit, asked, PEER_MS);
       return answer === undefined ? [] : [orSilent(name, answer)];

@@ -5,9 +5,9 @@ import { setImmediate } from 'node:timers/promises';
 import { Lane } from '@xylem/connection';
 import type { Secured } from '@xylem/connection';
 import { retainedHeapBytes } from '@xylem/testkit';
-import type { Dials } from '../routing/router.ts';
-import { Lanes, readOpen, serveDial } from './lane-server.ts';
-import type { Asker, LaneParts } from './lane-server.ts';
+import type { DialRouter } from '../routing/router.ts';
+import { ProxyLaneServer, readOpenRequest, serveDial } from './lane-server.ts';
+import type { DialCaller, ProxyLaneServerDeps } from './lane-server.ts';
 import { openOf } from '../testing/user-channel.ts';
 
 const DOMAIN = 'xylem.internal';
@@ -19,15 +19,15 @@ test('a lane that stays open keeps nothing of the dials that are over', async ()
   const lane = new Lane(stream);
   let dials = 0;
   const detailOfItsOwn = (): string => Buffer.alloc(DETAIL_LENGTH, String((dials += 1))).toString('latin1');
-  const service: Pick<Dials, 'dial'> = {
+  const service: Pick<DialRouter, 'dial'> = {
     dial: () => ({
       answer: Promise.resolve({ outcome: 'refused', detail: detailOfItsOwn(), via: [] }),
       abandon: () => undefined,
     }),
   };
-  const open = readOpen(lane, openOf(undefined));
+  const open = readOpenRequest(lane, openOf(undefined));
   assert.ok(open !== undefined);
-  const asker: Asker = {
+  const asker: DialCaller = {
     user: 'alice',
     userRequest: { who: undefined, signature: undefined },
     source: 'test',
@@ -44,7 +44,11 @@ test('a lane that stays open keeps nothing of the dials that are over', async ()
 test('signs of life go to users, and never to a root proxy, whose lane may turn into the raw bytes of a relay', async (t) => {
   t.mock.timers.enable({ apis: ['setInterval'] });
   const guard = { domain: DOMAIN, denied: () => undefined };
-  const lanes = new Lanes({ guard, revoked: { refusal: () => undefined }, lifetime: {} } as unknown as LaneParts);
+  const lanes = new ProxyLaneServer({
+    guard,
+    revoked: { refusal: () => undefined },
+    lifetime: {},
+  } as unknown as ProxyLaneServerDeps);
   t.after(() => lanes.close());
   const [user, proxy] = ['user/alice', 'proxy/p2'].map((name) => {
     const [near, far] = duplexPair();

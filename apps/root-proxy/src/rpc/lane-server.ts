@@ -10,32 +10,32 @@ import { isUnsigned } from '@xylem/trust/tokens';
 import { pemOfDer, readOwnUris } from '@xylem/trust/pki';
 import type { Identity } from '@xylem/trust/pki';
 import { carry } from '@xylem/wire';
-import type { Dials, Dial, DialAnswer } from '../routing/router.ts';
-import type { DialOrder } from '../routing/types.ts';
-import { laneHolder } from '../auth/roles.ts';
-import type { Guard } from '../auth/roles.ts';
-import type { Revoked } from '../auth/revocation-checker.ts';
-import { CLIENT_TIMEOUT_MS, clientTimedOut } from '../net/client-timeout.ts';
-import type { AgentLanes } from '../tunnels/lane-pool.ts';
+import type { DialRouter, DialHandle, RoutedDialResult } from '../routing/router.ts';
+import type { RouterDialRequest } from '../routing/types.ts';
+import { authoriseLane } from '../auth/roles.ts';
+import type { RoleGuard } from '../auth/roles.ts';
+import type { RevocationChecker } from '../auth/revocation-checker.ts';
+import { CLIENT_TIMEOUT_MS, createClientTimeoutError } from '../net/client-timeout.ts';
+import type { AgentLanePool } from '../tunnels/lane-pool.ts';
 
-export interface LaneParts {
-  readonly guard: Guard;
-  readonly dials: Dials;
-  readonly agentLanes: AgentLanes;
-  readonly revoked: Revoked;
+export interface ProxyLaneServerDeps {
+  readonly guard: RoleGuard;
+  readonly dials: DialRouter;
+  readonly lanePool: AgentLanePool;
+  readonly revoked: RevocationChecker;
   readonly lifetime: LifetimeOptions;
   /** `limits.clientTimeoutMs` */
   readonly clientTimeoutMs?: number | undefined;
 }
 
 /** A lane that another root proxy has turned into the raw bytes of a client. */
-export interface Relayed {
+export interface RelayedStream {
   readonly stream: Duplex;
   readonly via: string;
   readonly relay: carry.Relay;
 }
 
-interface Served {
+interface ServedLane {
   readonly peer: StreamPeer;
   readonly kind: 'agent' | 'user' | 'proxy';
   readonly life: SessionLife;
@@ -53,26 +53,29 @@ const MAX_FREE = 256;
 const MAX_REQUEST_BYTES = 16 * 1_024;
 
 /** Whose dial it is. */
-export type Asker = Pick<DialOrder, 'user' | 'login' | 'userRequest' | 'askAgain' | 'source' | 'hops' | 'isRecorded'>;
+export type DialCaller = Pick<
+  RouterDialRequest,
+  'user' | 'login' | 'userRequest' | 'reauthorize' | 'source' | 'hops' | 'isRecorded'
+>;
 
 /** Why there is no dial, in one line for the user. */
-export interface Refusal {
+export interface DialRejection {
   readonly refused: 'invalid' | 'denied' | 'overloaded';
   readonly detail: string;
 }
 
-const UNSIGNED: Refusal = {
+const UNSIGNED: DialRejection = {
   refused: 'denied',
   detail:
     'the dial is not signed: use xylem connect, or send the access token in metadata authorization: Bearer <token>',
 };
 
 /** A dial that the user of this connection signed. */
-export function signedDial(
+export function identifyDialSigner(
   { userRequest }: carry.Open,
   user: string,
   { certificate, uris, address }: Pick<StreamPeer, 'certificate' | 'uris' | 'address'>,
-): Asker | Refusal {
+): DialCaller | DialRejection {
   if (userRequest === undefined) return UNSIGNED;
   const signer = userRequest.who?.$case === 'certificate' ? userRequest.who.value.certificates[0] : undefined;
   const isOwn = signer !== undefined && certificate !== undefined && Buffer.compare(signer, certificate) === 0;
@@ -84,29 +87,29 @@ export function signedDial(
 }
 
 /** Serves the lanes that come to this root proxy: of agents, users and other root proxies. */
-export class Lanes {
-  readonly #parts: LaneParts;
+export class ProxyLaneServer {
+  readonly #deps: ProxyLaneServerDeps;
   /** Lanes without a connection, by their holder. */
   readonly #freeOf = new Map<string, number>();
-  readonly #served = new Map<Lane, Served>();
+  readonly #served = new Map<Lane, ServedLane>();
   #beats: NodeJS.Timeout | undefined;
 
-  constructor(parts: LaneParts) {
-    this.#parts = parts;
+  constructor(deps: ProxyLaneServerDeps) {
+    this.#deps = deps;
   }
 
   /** Takes a lane over for its whole life, unless it turns into a relay. */
-  async serve(lane: Lane, peer: Secured['peer'], isRelayed: boolean): Promise<Relayed | undefined> {
-    const { guard, revoked, agentLanes } = this.#parts;
+  async serve(lane: Lane, peer: Secured['peer'], isRelayed: boolean): Promise<RelayedStream | undefined> {
+    const { guard, revoked, lanePool } = this.#deps;
     const refusal = revoked.refusal(peer);
-    const holder = refusal === undefined ? laneHolder(peer, guard) : ({ kind: 'problem', detail: refusal } as const);
+    const holder = refusal === undefined ? authoriseLane(peer, guard) : ({ kind: 'problem', detail: refusal } as const);
     if (holder.kind === 'problem') {
       lane.fail('denied', holder.detail);
       return undefined;
     }
     this.#keep(lane, peer, holder.kind);
     if (holder.kind !== 'agent') return this.#serveDials(lane, peer, holder, isRelayed);
-    agentLanes.opened(holder.leaf, holder.agent, lane, isRelayed);
+    lanePool.opened(holder.leaf, holder.agent, lane, isRelayed);
     return undefined;
   }
 
@@ -116,17 +119,20 @@ export class Lanes {
     peer: StreamPeer,
     holder: Extract<Identity, { kind: 'user' | 'proxy' }>,
     isRelayed: boolean,
-  ): Promise<Relayed | undefined> {
+  ): Promise<RelayedStream | undefined> {
     const name = peer.uris.join();
     for (let message = await this.#whileFree(lane, name); message; message = await this.#whileFree(lane, name)) {
       // Relays within relays would stack TLS on TLS without end.
       if (holder.kind === 'proxy' && message.$case === 'relay' && !isRelayed)
         return { stream: lane.release(), via: holder.proxy, relay: message.value };
       const done = lane.done();
-      const open = readOpen(lane, message);
+      const open = readOpenRequest(lane, message);
       const asker =
-        open && (holder.kind === 'user' ? signedDial(open, holder.user, peer) : forwarded(open, holder.proxy));
-      const isCarried = open && asker && (await serveDial(lane, open, asker, this.#parts.dials));
+        open &&
+        (holder.kind === 'user'
+          ? identifyDialSigner(open, holder.user, peer)
+          : identifyForwardedCaller(open, holder.proxy));
+      const isCarried = open && asker && (await serveDial(lane, open, asker, this.#deps.dials));
       // A turn of the event loop for each refusal: thousands of dials fit into one read.
       await (isCarried === true ? done : turnOver());
     }
@@ -153,13 +159,13 @@ export class Lanes {
     for (const lane of this.#served.keys()) lane.fail('shutdown', 'the root proxy stops');
   }
 
-  #keep(lane: Lane, peer: Secured['peer'], kind: Served['kind']): void {
+  #keep(lane: Lane, peer: Secured['peer'], kind: ServedLane['kind']): void {
     const ending = {
       retire: () => undefined,
       // After another login the connection goes on over another lane.
       destroy: (isExpired: boolean) => lane.fail(isExpired ? 'tunnel-lost' : 'denied', peer.ending ?? ''),
     };
-    const life = new SessionLife(peer, ending, { ...this.#parts.lifetime, endsWithCertificate: kind === 'user' });
+    const life = new SessionLife(peer, ending, { ...this.#deps.lifetime, endsWithCertificate: kind === 'user' });
     this.#served.set(lane, { peer, kind, life });
     if (kind === 'user') this.#beats ??= setInterval(() => this.#beat(), BEAT_MS).unref();
     void lane.closed.then(() => {
@@ -170,13 +176,13 @@ export class Lanes {
 
   /** So that a user's client notices when this process is frozen, or cut off. A root proxy's lane may turn into raw bytes at any moment. */
   #beat(): void {
-    const { clientTimeoutMs = CLIENT_TIMEOUT_MS } = this.#parts;
+    const { clientTimeoutMs = CLIENT_TIMEOUT_MS } = this.#deps;
     for (const [lane, { kind }] of this.#served) {
       if (kind !== 'user') continue;
       // Heartbeats also show a client that vanishes behind a load balancer, whose TCP connection to us stays healthy.
       const isGone = lane.peerSendsHeartbeats && lane.countSilence() * BEAT_MS >= clientTimeoutMs;
       // Unlike `tunnel-lost`, this reason makes the agent reset the node without waiting for a resume.
-      if (isGone) lane.fail('timeout', clientTimedOut(clientTimeoutMs).message);
+      if (isGone) lane.fail('timeout', createClientTimeoutError(clientTimeoutMs).message);
       else lane.beat();
     }
   }
@@ -194,7 +200,10 @@ export class Lanes {
   }
 }
 
-function forwarded({ hops, user, userRequest, recorded: isRecorded }: carry.Open, proxy: string): Asker | Refusal {
+function identifyForwardedCaller(
+  { hops, user, userRequest, recorded: isRecorded }: carry.Open,
+  proxy: string,
+): DialCaller | DialRejection {
   if (hops !== 1) return { refused: 'invalid', detail: `a forwarded dial has passed 1 root proxy, not ${hops}` };
   // An agent takes a dial without a signature from the root proxy of its session, and that may be this one.
   if (userRequest?.signature === undefined || isUnsigned(userRequest.signature))
@@ -203,11 +212,11 @@ function forwarded({ hops, user, userRequest, recorded: isRecorded }: carry.Open
 }
 
 /** A request for a connection that is well formed. */
-export type Open = carry.Open & { readonly target: carry.Target };
+export type ValidOpenRequest = carry.Open & { readonly target: carry.Target };
 
 /** undefined: the message is no such request, and the requester was told why. */
-export function readOpen(requester: Requester, message: LaneMessage | undefined): Open | undefined {
-  const open = message?.$case === 'open' ? checked(message.value) : 'the first message must be open';
+export function readOpenRequest(requester: Requester, message: LaneMessage | undefined): ValidOpenRequest | undefined {
+  const open = message?.$case === 'open' ? validateOpenRequest(message.value) : 'the first message must be open';
   if (typeof open !== 'string') return open;
   answer(requester, 'invalid', open);
   return undefined;
@@ -216,9 +225,9 @@ export function readOpen(requester: Requester, message: LaneMessage | undefined)
 /** Makes the connection and carries it. False: there is none, and the requester was told why. */
 export async function serveDial(
   requester: Requester,
-  open: Open,
-  asker: Asker | Refusal,
-  dials: Pick<Dials, 'dial'>,
+  open: ValidOpenRequest,
+  asker: DialCaller | DialRejection,
+  dials: Pick<DialRouter, 'dial'>,
 ): Promise<boolean> {
   if ('refused' in asker) {
     answer(requester, asker.refused, asker.detail);
@@ -252,8 +261,8 @@ function answer(
 }
 
 /** undefined: the requester went away before. */
-async function answerWhileOpen(requester: Requester, dial: Dial): Promise<DialAnswer | undefined> {
-  const { promise, resolve } = Promise.withResolvers<DialAnswer | undefined>();
+async function answerWhileOpen(requester: Requester, dial: DialHandle): Promise<RoutedDialResult | undefined> {
+  const { promise, resolve } = Promise.withResolvers<RoutedDialResult | undefined>();
   requester.onClosed = () => resolve(undefined);
   if (!requester.isOpen) resolve(undefined);
   void dial.answer.then(resolve);
@@ -263,7 +272,7 @@ async function answerWhileOpen(requester: Requester, dial: Dial): Promise<DialAn
 }
 
 /** Returns the fault of a malformed request as text. */
-function checked(open: carry.Open): Open | string {
+function validateOpenRequest(open: carry.Open): ValidOpenRequest | string {
   const { target, userRequest, resume } = open;
   if (target === undefined) return 'open names no target';
   if (!isName(target.leaf)) return 'target.leaf is not a name: 1 to 63 of a-z, 0-9 and "-"';

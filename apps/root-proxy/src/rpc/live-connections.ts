@@ -4,9 +4,9 @@ import { StatusError } from '@xylem/grpc';
 import { PeerService } from '@xylem/wire/peer';
 import type { peer as wire } from '@xylem/wire/peer';
 import type { access } from '@xylem/wire/access';
-import type { Dials } from '../routing/router.ts';
+import type { DialRouter } from '../routing/router.ts';
 import type { LiveConnection } from '../routing/types.ts';
-import type { Peers } from '../peers/peers.ts';
+import type { PeerPool } from '../peers/peers.ts';
 
 /** A peer that is silent for longer is left out. */
 const PEER_MS = 1_000;
@@ -16,10 +16,10 @@ const MOST_LISTED = 8_000;
 /** What users have open, at all root proxies. Each connection counts where its user is connected. */
 export class LiveConnections {
   readonly #proxy: string;
-  readonly #dials: Pick<Dials, 'live' | 'end'>;
-  readonly #peers: Peers;
+  readonly #dials: Pick<DialRouter, 'live' | 'end'>;
+  readonly #peers: PeerPool;
 
-  constructor(proxy: string, dials: Pick<Dials, 'live' | 'end'>, peers: Peers) {
+  constructor(proxy: string, dials: Pick<DialRouter, 'live' | 'end'>, peers: PeerPool) {
     this.#proxy = proxy;
     this.#dials = dials;
     this.#peers = peers;

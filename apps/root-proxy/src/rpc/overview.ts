@@ -9,13 +9,13 @@ import { tunnel } from '@xylem/wire';
 import type { tunnel as wire } from '@xylem/wire';
 import { access } from '@xylem/wire/access';
 import type { registry } from '@xylem/wire/registry';
-import { fitAgents, fitsAnswer, fitStatuses } from './response-size.ts';
+import { truncateAgents, fitsInResponse, truncateStatuses } from './response-size.ts';
 import { now } from '../clock.ts';
-import type { Dials } from '../routing/router.ts';
-import type { Peers } from '../peers/peers.ts';
-import type { Link } from '../registry/link.ts';
+import type { DialRouter } from '../routing/router.ts';
+import type { PeerPool } from '../peers/peers.ts';
+import type { RegistryChannel } from '../registry/link.ts';
 import { proxyToWire } from '../tunnels/tunnel.ts';
-import type { TunnelPlane } from '../tunnels/tunnel-server.ts';
+import type { TunnelServer } from '../tunnels/tunnel-server.ts';
 
 /** How long a peer may take to describe itself; silence is shown as such. */
 const DESCRIBE_MS = 1_000;
@@ -24,38 +24,38 @@ const AUDIT_PROBLEM = {
   detail: 'cannot write its audit file; free space on that disk, or see audit.failed in its log for the cause',
 };
 
-export interface OverviewPorts {
+export interface DeploymentOverviewDeps {
   readonly proxy: string;
-  readonly plane: TunnelPlane;
-  readonly dials: Dials;
-  readonly link: Link;
-  readonly peers: Peers;
+  readonly tunnelServer: TunnelServer;
+  readonly dials: DialRouter;
+  readonly link: RegistryChannel;
+  readonly peers: PeerPool;
   readonly audit: Pick<AuditLog, 'healthy'>;
   readonly tls: Pick<IdentityKeeper, 'notAfterMs'>;
 }
 
 /** The deployment as this proxy and its peers see it: data of the agent x proxy matrix. */
-export class Overview {
-  readonly #ports: OverviewPorts;
+export class DeploymentOverview {
+  readonly #ports: DeploymentOverviewDeps;
   /** One fan-out serves everybody who asks while it runs. */
   #asking: Promise<readonly access.ProxyStatus[]> | undefined;
   /** Hands the answers out, a few in a turn of the event loop. */
   readonly #answers = new Pacer(STARTS);
 
-  constructor(ports: OverviewPorts) {
+  constructor(ports: DeploymentOverviewDeps) {
     this.#ports = ports;
   }
 
   /** This proxy's own part, as long as one answer at most. */
   own(): access.ProxyStatus {
     const own = this.#own();
-    const [fitted = own] = fitStatuses([own]);
+    const [fitted = own] = truncateStatuses([own]);
     return fitted;
   }
 
   #own(): access.ProxyStatus {
-    const { plane, dials, link } = this.#ports;
-    const tunnels = plane.status().tunnels.flatMap((status) => this.#tunnelStatus(status));
+    const { tunnelServer, dials, link } = this.#ports;
+    const tunnels = tunnelServer.status().tunnels.flatMap((status) => this.#tunnelStatus(status));
     return {
       proxy: this.#ownRecord(link.view()),
       answered: true,
@@ -70,23 +70,23 @@ export class Overview {
   }
 
   async status(): Promise<access.GetStatusResponse> {
-    const { proxy, link, plane } = this.#ports;
-    const [all, { answer, agents }] = await Promise.all([this.#all(), plane.roster.describe(DESCRIBE_MS)]);
+    const { proxy, link, tunnelServer } = this.#ports;
+    const [all, { answer, agents }] = await Promise.all([this.#all(), tunnelServer.inventory.describe(DESCRIBE_MS)]);
     const { state, revision } = link.status();
     return {
       answeredBy: proxy,
       registryConnected: state === 'connected',
       revision: revision ?? 0n,
       stamp: { epoch: 0n, revision: revision ?? 0n },
-      proxies: fitStatuses(all),
-      absent: fitAgents(absentFrom(all, agents)),
+      proxies: truncateStatuses(all),
+      absent: truncateAgents(absentFrom(all, agents)),
       control: this.#control(answer),
       clockMs: BigInt(Date.now()),
     };
   }
 
   #control(answer: registry.DescribeResponse | undefined): access.ControlPlane {
-    const { link, plane } = this.#ports;
+    const { link, tunnelServer } = this.#ports;
     const { silentMs, why } = link.silence();
     return {
       registry: answer?.registry ?? '',
@@ -94,7 +94,7 @@ export class Overview {
       registrySilentMs: BigInt(Math.ceil(silentMs)),
       storeSilentMs: answer?.storeSilentMs ?? 0n,
       problems: answer?.problems ?? [],
-      dialsForMs: BigInt(Math.round(plane.leafPolicies.validForMs())),
+      dialsForMs: BigInt(Math.round(tunnelServer.leafPolicies.validForMs())),
       clockAheadMs: answer === undefined ? 0n : answer.clockMs - BigInt(Date.now()),
     };
   }
@@ -107,7 +107,10 @@ export class Overview {
    */
   async nodes(leaf: string): Promise<access.ListNodesResponse> {
     const leaves = new Map<string, Map<string, Set<number>>>();
-    const [all, { agents }] = await Promise.all([this.#all(), this.#ports.plane.roster.describe(DESCRIBE_MS)]);
+    const [all, { agents }] = await Promise.all([
+      this.#all(),
+      this.#ports.tunnelServer.inventory.describe(DESCRIBE_MS),
+    ]);
     for (const { tunnels } of all) {
       for (const status of tunnels) {
         if (leaf === '' || status.leaf === leaf) merge(leaves, status);
@@ -122,12 +125,12 @@ export class Overview {
       })),
     }));
     const wanted = absentFrom(all, agents).filter((agent) => leaf === '' || agent.leaf === leaf);
-    const absent = fitAgents(
+    const absent = truncateAgents(
       wanted
         .map((agent) => ({ ...agent, nodes: agent.nodes.filter(({ name }) => !leaves.get(agent.leaf)?.has(name)) }))
         .filter(({ nodes }) => nodes.length > 0),
     );
-    if (fitsAnswer(listed)) return { leaves: listed, absent, rootProxies: this.#rootProxies() };
+    if (fitsInResponse(listed)) return { leaves: listed, absent, rootProxies: this.#rootProxies() };
     throw new StatusError(Status.RESOURCE_EXHAUSTED, 'the list is too long for one answer; ask for one leaf cluster');
   }
 
@@ -171,8 +174,8 @@ export class Overview {
   }
 
   #ownRecord(view: RegistryView | undefined): wire.ProxyInfo {
-    const { proxy, plane } = this.#ports;
-    const { incarnation, draining } = plane.status();
+    const { proxy, tunnelServer } = this.#ports;
+    const { incarnation, draining } = tunnelServer.status();
     const record = view?.members().find((member) => member.record.id === proxy)?.record;
     if (record !== undefined && record.incarnation === incarnation && !draining) return proxyToWire(record);
     const state = draining ? tunnel.ProxyState.PROXY_STATE_DRAINING : tunnel.ProxyState.PROXY_STATE_READY;
@@ -180,7 +183,7 @@ export class Overview {
   }
 
   #tunnelStatus(status: RootTunnelStatus): access.TunnelStatus[] {
-    const live = this.#ports.plane.tunnel(status.tunnel);
+    const live = this.#ports.tunnelServer.tunnel(status.tunnel);
     if (live === undefined) return [];
     return [
       {

@@ -3,7 +3,7 @@ import { test } from 'node:test';
 import fc from 'fast-check';
 import { MAX_ANSWER_BYTES } from '@xylem/wire';
 import { access } from '@xylem/wire/access';
-import { fitAgents, fitStatuses } from './response-size.ts';
+import { truncateAgents, truncateStatuses } from './response-size.ts';
 
 function tunnelOf(agent: number, nodes: number, entries: number): access.TunnelStatus {
   return {
@@ -51,19 +51,19 @@ function sizeOf(proxies: access.ProxyStatus[], absent: access.KnownAgent[] = [])
 
 test('an answer that fits is left as it is', () => {
   const statuses = [statusOf('p1', 3, 2, 4), statusOf('p2', 3, 2, 4)];
-  assert.deepEqual(fitStatuses(statuses), statuses);
+  assert.deepEqual(truncateStatuses(statuses), statuses);
 });
 
 test('thousands of agents with long reports fit, and a small proxy loses nothing to a large one', () => {
   const small = statusOf('p2', 3, 2, 4);
-  const fitted = fitStatuses([statusOf('p1', 200, 50, 1_000), small]);
+  const fitted = truncateStatuses([statusOf('p1', 200, 50, 1_000), small]);
   const away = { agent: 'a1', nodes: [], lastProxy: 'p1', detail: 'the connection broke' };
   const agents = Array.from({ length: 20_000 }, (_, n) => ({
     ...away,
     leaf: `leaf-${n}`,
     absentMs: BigInt(20_000 - n),
   }));
-  const absent = fitAgents(agents);
+  const absent = truncateAgents(agents);
   assert.equal(absent[0]?.leaf, 'leaf-19999', 'those that left last');
   assert.ok(sizeOf(fitted, absent) <= MAX_ANSWER_BYTES);
   assert.deepEqual(fitted[1], small);
@@ -81,7 +81,7 @@ test('whatever there is, the answer fits', () => {
   fc.assert(
     fc.property(fc.array(status, { maxLength: 5 }), fc.integer({ min: 5_000, max: 60_000 }), (all, budget) => {
       const statuses = all.map(({ tunnels, nodes, entries }, n) => statusOf(`p${n}`, tunnels, nodes, entries));
-      assert.ok(sizeOf(fitStatuses(statuses, budget)) <= budget + 200 * (statuses.length + 1));
+      assert.ok(sizeOf(truncateStatuses(statuses, budget)) <= budget + 200 * (statuses.length + 1));
     }),
     { numRuns: 50 },
   );

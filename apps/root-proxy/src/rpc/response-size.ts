@@ -13,7 +13,7 @@ const BUDGET_BYTES = MAX_ANSWER_BYTES - MARGIN_BYTES;
  * The statuses of root proxies so that together they fit into one answer, of which each gets an equal share. What does not fit is left out in this
  * order, and said in `detail`: the agents' own views of their pools, what their nodes are, whole tunnels.
  */
-export function fitStatuses(
+export function truncateStatuses(
   statuses: readonly access.ProxyStatus[],
   budgetBytes: number = BUDGET_BYTES,
 ): access.ProxyStatus[] {
@@ -43,12 +43,12 @@ function said(status: access.ProxyStatus, what: string): access.ProxyStatus {
 }
 
 /** Whether a list of nodes fits into one answer. */
-export function fitsAnswer(leaves: access.LeafNodes[]): boolean {
+export function fitsInResponse(leaves: access.LeafNodes[]): boolean {
   return access.ListNodesResponse.encode({ leaves, absent: [], rootProxies: [] }).finish().length <= BUDGET_BYTES;
 }
 
 /** Those that left last, as many as fit into an answer. */
-export function fitAgents(agents: readonly access.KnownAgent[]): access.KnownAgent[] {
+export function truncateAgents(agents: readonly access.KnownAgent[]): access.KnownAgent[] {
   let left = AGENTS_BYTES;
   const newest = agents.toSorted((a, b) => Number(a.absentMs - b.absentMs));
   return newest.filter((agent) => {

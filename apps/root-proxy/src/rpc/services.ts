@@ -9,33 +9,33 @@ import type { enrolment, tunnel } from '@xylem/wire';
 import { AccessService } from '@xylem/wire/access';
 import type { access } from '@xylem/wire/access';
 import { PeerService } from '@xylem/wire/peer';
-import type { AuditTrail } from './audit-search.ts';
+import type { ClusterAuditSearch } from './audit-search.ts';
 import { now } from '../clock.ts';
-import type { Dials } from '../routing/router.ts';
-import type { Overview } from './overview.ts';
+import type { DialRouter } from '../routing/router.ts';
+import type { DeploymentOverview } from './overview.ts';
 import type { LiveConnections } from './live-connections.ts';
-import { readOpen, serveDial, signedDial } from './lane-server.ts';
-import type { Asker, Open, Refusal } from './lane-server.ts';
-import type { TunnelPlane } from '../tunnels/tunnel-server.ts';
-import type { PolicyGate } from '../auth/authorizer.ts';
-import type { Sessions } from '../auth/token-sessions.ts';
+import { readOpenRequest, serveDial, identifyDialSigner } from './lane-server.ts';
+import type { DialCaller, ValidOpenRequest, DialRejection } from './lane-server.ts';
+import type { TunnelServer } from '../tunnels/tunnel-server.ts';
+import type { DialAuthorizer } from '../auth/authorizer.ts';
+import type { TokenSessions } from '../auth/token-sessions.ts';
 import { authorise } from '../auth/roles.ts';
-import type { Guard } from '../auth/roles.ts';
+import type { RoleGuard } from '../auth/roles.ts';
 
 /** How long a client may take for its first message. */
 const OPEN_TIMEOUT_MS = 10_000;
 
-export interface ServicePorts {
-  readonly guard: Guard;
-  readonly dials: Dials;
-  readonly plane: TunnelPlane;
-  readonly overview: Overview;
+export interface RpcServiceDeps {
+  readonly guard: RoleGuard;
+  readonly dials: DialRouter;
+  readonly tunnelServer: TunnelServer;
+  readonly overview: DeploymentOverview;
   readonly live: LiveConnections;
-  readonly trail: AuditTrail;
-  readonly gate: PolicyGate;
+  readonly trail: ClusterAuditSearch;
+  readonly gate: DialAuthorizer;
   /** Hands a renewal on to the registry of the session. Rejects with a StatusError without one. */
   readonly renew: (request: enrolment.RenewRequest) => Promise<enrolment.RenewResponse>;
-  readonly sessions: Sessions;
+  readonly sessions: TokenSessions;
 }
 
 /** A certificate is renewed once in its life; each renewal costs a registry some milliseconds. */
@@ -43,11 +43,11 @@ const RENEWALS_OF_AN_AGENT = { perSecond: 1, burst: 10 } as const;
 const MAX_AGENTS = 20_000;
 
 /** On the public port: TunnelService and renewals for leaf agents, AccessService for users and their tools. Certificates tell them apart. */
-export function publicServices(ports: ServicePorts): readonly MethodBinding[] {
+export function publicServices(ports: RpcServiceDeps): readonly MethodBinding[] {
   return [...tunnelServices(ports), ...accessServices(ports)];
 }
 
-function tunnelServices({ guard, plane, renew }: ServicePorts): readonly MethodBinding[] {
+function tunnelServices({ guard, tunnelServer, renew }: RpcServiceDeps): readonly MethodBinding[] {
   const renewals = new RateQuota(RENEWALS_OF_AN_AGENT, MAX_AGENTS);
   return [
     handleUnary(RenewalService.renew, async ({ body }, { peer }) => {
@@ -59,13 +59,13 @@ function tunnelServices({ guard, plane, renew }: ServicePorts): readonly MethodB
     }),
     handleStream(TunnelService.attach, async (stream) => {
       const identity = authorise('/xylem.tunnel.v1.TunnelService/Attach', stream.peer, guard);
-      await plane.attach(stream, identity);
+      await tunnelServer.attach(stream, identity);
     }),
   ];
 }
 
 /** PeerService, for the other root proxies. */
-export function peerServices({ guard, overview, live, trail }: ServicePorts): readonly MethodBinding[] {
+export function peerServices({ guard, overview, live, trail }: RpcServiceDeps): readonly MethodBinding[] {
   return [
     handleUnary(PeerService.describe, async (_request, { peer }) => {
       authorise('/xylem.peer.v1.PeerService/Describe', peer, guard);
@@ -86,7 +86,7 @@ export function peerServices({ guard, overview, live, trail }: ServicePorts): re
   ];
 }
 
-function accessServices(ports: ServicePorts): readonly MethodBinding[] {
+function accessServices(ports: RpcServiceDeps): readonly MethodBinding[] {
   const { guard, dials, overview, gate, sessions, live, trail } = ports;
   return [
     handleDuplex(AccessService.dial, async (call, peer) => {
@@ -94,7 +94,7 @@ function accessServices(ports: ServicePorts): readonly MethodBinding[] {
       const metadata = (key: string): string => call.metadata.get(key)[0]?.toString() ?? '';
       const requester = new FrameStream(call);
       const first = await requester.next(OPEN_TIMEOUT_MS);
-      const open = readOpen(requester, first);
+      const open = readOpenRequest(requester, first);
       if (open === undefined) return requester.close();
       if (first?.$case === 'open' && isFormat1Open(first.value)) {
         const detail = upgradeRequired('client');
@@ -106,7 +106,7 @@ function accessServices(ports: ServicePorts): readonly MethodBinding[] {
       const token = open.userRequest === undefined ? /^Bearer (.+)$/i.exec(metadata('authorization'))?.[1] : undefined;
       const asker =
         token === undefined
-          ? signedDial(open, user, peer)
+          ? identifyDialSigner(open, user, peer)
           : await dialByToken(open, token, user, peer.address, sessions);
       if (!(await serveDial(requester, open, asker, dials))) requester.close();
     }),
@@ -137,29 +137,29 @@ function accessServices(ports: ServicePorts): readonly MethodBinding[] {
 
 /** A program that signs no dial shows the access token of the same user instead. */
 async function dialByToken(
-  open: Open,
+  open: ValidOpenRequest,
   token: string,
   user: string,
   source: string,
-  sessions: Sessions,
-): Promise<Asker | Refusal> {
+  sessions: TokenSessions,
+): Promise<DialCaller | DialRejection> {
   const entered = await sessions.enter(token);
   if (entered.kind === 'refused')
     return { refused: entered.cause === 'token' ? 'denied' : 'overloaded', detail: entered.detail };
   if (entered.user !== user) return { refused: 'denied', detail: `the access token is that of user ${entered.user}` };
-  const { login, ask, askAgain } = entered;
-  return { hops: 0, user, source, login, userRequest: ask(open.target), askAgain };
+  const { login, ask, reauthorize } = entered;
+  return { hops: 0, user, source, login, userRequest: ask(open.target), reauthorize };
 }
 
 type Nodes = readonly tunnel.Node[];
 
 /** What a user may hear of the deployment: the nodes and ports that the policy allows to be dialled; administrators hear of all. */
 class Visible {
-  readonly #gate: PolicyGate;
+  readonly #gate: DialAuthorizer;
   readonly #user: string;
   readonly #all: boolean;
 
-  constructor(gate: PolicyGate, user: string) {
+  constructor(gate: DialAuthorizer, user: string) {
     this.#gate = gate;
     this.#user = user;
     this.#all = gate.isAdmin(user);

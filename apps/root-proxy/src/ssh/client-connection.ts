@@ -12,20 +12,20 @@ import type {
   ServerChannel,
 } from 'ssh2';
 import type { AuditLog } from '@xylem/trust/audit';
-import { hostOf } from '../net/listen.ts';
-import type { Ask, NodeLogin, NodeSsh } from './node-ssh.ts';
-import { halfOpen, paced } from './limits.ts';
+import { extractHost } from '../net/listen.ts';
+import type { CredentialPrompt, NodeLogin, NodeSshClient } from './node-ssh.ts';
+import { allowHalfOpen, withBackpressure } from './limits.ts';
 import { relaySession } from './relay.ts';
-import type { Visitor } from '../auth/principal.ts';
-import type { Link } from '../registry/link.ts';
-import type { Sessions } from '../auth/token-sessions.ts';
-import type { SignIn } from '../auth/sign-in.ts';
+import type { UserPrincipal } from '../auth/principal.ts';
+import type { RegistryChannel } from '../registry/link.ts';
+import type { TokenSessions } from '../auth/token-sessions.ts';
+import type { WebSignIn } from '../auth/sign-in.ts';
 
-export interface GuestParts {
-  readonly link: Pick<Link, 'unary'>;
-  readonly sessions: Pick<Sessions, 'enter'>;
-  readonly signIn: Pick<SignIn, 'withLink'>;
-  readonly nodes: NodeSsh;
+export interface SshClientConnectionDeps {
+  readonly link: Pick<RegistryChannel, 'unary'>;
+  readonly sessions: Pick<TokenSessions, 'enter'>;
+  readonly signIn: Pick<WebSignIn, 'withLink'>;
+  readonly nodes: NodeSshClient;
   readonly audit: Pick<AuditLog, 'record'>;
   readonly socket: Duplex;
   /** host:port of the client. */
@@ -56,8 +56,8 @@ const NO_NODE = 'name a node in front of the address: ssh <login>@<node>.<site>@
 const OWN_NAMES: ReadonlySet<string> = new Set(['localhost', '127.0.0.1', '::1']);
 
 /** A plain SSH client: its user proves who it is, and is then logged in to the node. */
-export class Guest {
-  readonly #parts: GuestParts;
+export class SshClientConnection {
+  readonly #deps: SshClientConnectionDeps;
   readonly #gone = new AbortController();
   #tries = 0;
   #sessions = 0;
@@ -73,8 +73,8 @@ export class Guest {
   #refusal: { readonly username: string; readonly cause: string } | undefined;
   #isAuthenticated = false;
 
-  constructor(connection: SshConnection, parts: GuestParts) {
-    this.#parts = parts;
+  constructor(connection: SshConnection, deps: SshClientConnectionDeps) {
+    this.#deps = deps;
     this.#node.catch(ignore);
     this.#timer = setTimeout(() => this.end(), LOGIN_MS);
     connection.on('error', ignore);
@@ -84,7 +84,7 @@ export class Guest {
     connection.on('session', (accept, reject) => {
       if (this.#sessions >= MAX_SESSIONS) return reject();
       this.#sessions += 1;
-      relaySession(accept(), parts.socket, this.#node, this.#gone.signal, () => this.#sessionClosed());
+      relaySession(accept(), deps.socket, this.#node, this.#gone.signal, () => this.#sessionClosed());
     });
     connection.on('tcpip', (accept, reject, { destIP, destPort }) => {
       this.#forward(accept, destIP, destPort).catch(reject);
@@ -98,7 +98,7 @@ export class Guest {
   }
 
   end(): void {
-    this.#parts.end();
+    this.#deps.end();
   }
 
   /** A slow client may not have received the output that the node sent before it disconnected. */
@@ -119,7 +119,7 @@ export class Guest {
 
   #auditRefusal(): void {
     if (this.#refusal === undefined || this.#isAuthenticated) return;
-    const { audit, source } = this.#parts;
+    const { audit, source } = this.#deps;
     const { username, cause } = this.#refusal;
     const target = targetOf(username.slice(username.lastIndexOf('@') + 1));
     const subject = target === undefined ? 'the SSH gateway' : addressOf(target);
@@ -141,9 +141,9 @@ export class Guest {
   }
 
   async #byKey(asked: PublicKeyAuthContext): Promise<void> {
-    const { link, source } = this.#parts;
+    const { link, source } = this.#deps;
     const { key, blob: signed = NOTHING, signature = NOTHING } = asked;
-    const proof = { key: key.data, signed, signature, address: hostOf(source) };
+    const proof = { key: key.data, signed, signature, address: extractHost(source) };
     const answer = await link.unary(RegistryService.logInBySsh, proof);
     if (answer.user === '') return this.#refuse(asked, 'unknown SSH key');
     // Only asks whether the key would do.
@@ -156,8 +156,8 @@ export class Guest {
   /** The code goes from the page to the terminal, so a stranger's terminal gains nothing from a link that it sends to the user. */
   async #byCode(asked: KeyboardAuthContext): Promise<void> {
     if (this.#token === undefined) {
-      const code = await answerTo(asked, 'Code: ', `Sign in at ${this.#parts.page}\nand paste the code that it shows.`);
-      const outcome = this.#parts.signIn.withLink(code.trim());
+      const code = await answerTo(asked, 'Code: ', `Sign in at ${this.#deps.page}\nand paste the code that it shows.`);
+      const outcome = this.#deps.signIn.withLink(code.trim());
       if (outcome.kind === 'refused') return this.#refuse(asked, 'wrong or missing sign-in code');
       this.#token = outcome.token;
     }
@@ -168,16 +168,16 @@ export class Guest {
   }
 
   /** Logs in at the node before the client hears of its success: only now can it be asked for the node's password. */
-  async #enter(asked: KeyboardAuthContext | PublicKeyAuthContext, ask: Ask): Promise<void> {
-    const visitor = await this.#visitor();
+  async #enter(asked: KeyboardAuthContext | PublicKeyAuthContext, ask: CredentialPrompt): Promise<void> {
+    const principal = await this.#principal();
     this.#isAuthenticated = true;
-    this.#parts.entered(visitor.user);
+    this.#deps.entered(principal.user);
     const at = asked.username.lastIndexOf('@');
     this.#target = targetOf(asked.username.slice(at + 1));
     if (this.#target !== undefined) {
       let wasAsked = false;
       const wanted = asked.username.slice(0, Math.max(0, at));
-      this.#node = this.#parts.nodes.connect(this.#target, visitor, wanted, (...why) => {
+      this.#node = this.#deps.nodes.connect(this.#target, principal, wanted, (...why) => {
         wasAsked = true;
         return ask(...why);
       });
@@ -190,7 +190,7 @@ export class Guest {
     }
     if (this.#gone.signal.aborted) return;
     clearTimeout(this.#timer);
-    const leftMs = visitor.notAfterMs + GRACE_MS - Date.now();
+    const leftMs = principal.notAfterMs + GRACE_MS - Date.now();
     this.#timer = setTimeout(() => this.end(), Math.min(leftMs, LONGEST_TIMER_MS));
     asked.accept();
   }
@@ -199,15 +199,15 @@ export class Guest {
   async #forward(accept: () => ServerChannel, host: string, port: number): Promise<void> {
     const named = OWN_NAMES.has(host) ? this.#target : targetOf(host);
     if (named === undefined) throw new Error(NO_NODE);
-    const connection = await this.#parts.nodes.dial({ ...named, port }, await this.#visitor());
-    const carried = connection.carry(new SocketSide(paced(halfOpen(accept()), this.#parts.socket)));
+    const connection = await this.#deps.nodes.dial({ ...named, port }, await this.#principal());
+    const carried = connection.carry(new SocketSide(withBackpressure(allowHalfOpen(accept()), this.#deps.socket)));
     const end = addAbortListener(this.#gone.signal, () => carried.abort('peer-reset', 'the SSH client is gone'));
     void carried.closed.then(() => end[Symbol.dispose]());
   }
 
   /** Anew for each dial: what a registry signed for it is good for minutes. */
-  async #visitor(): Promise<Visitor> {
-    const { sessions, source } = this.#parts;
+  async #principal(): Promise<UserPrincipal> {
+    const { sessions, source } = this.#deps;
     const token = this.#token ?? '';
     const entered = await sessions.enter(token);
     if (entered.kind === 'entered') return { ...entered, token, source, traceparent: '' };

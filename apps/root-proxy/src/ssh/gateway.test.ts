@@ -10,11 +10,11 @@ import { PassThrough } from 'node:stream';
 import { test } from 'node:test';
 import ssh2 from 'ssh2';
 import type { Recording } from '../recordings/recording.ts';
-import { Recordings } from '../recordings/recordings.ts';
-import type { Size } from '../recordings/recordings.ts';
+import { RecordingStore } from '../recordings/recordings.ts';
+import type { TerminalDimensions } from '../recordings/recordings.ts';
 import { eventually } from '../testing/world.ts';
 import { SshGateway } from './gateway.ts';
-import type { SshGatewayParts } from './gateway.ts';
+import type { SshGatewayDeps } from './gateway.ts';
 import { relaySession } from './relay.ts';
 
 const DEADLINE_MS = 10_000;
@@ -29,7 +29,7 @@ test('A44: strangers who never log in keep nobody out, nor their connections', {
     refused: (_source: string, _cause: string, detail: string) => void refusals.push(detail),
   };
   // No stranger gets as far as to the other parts.
-  const gateway = new SshGateway(parts as unknown as SshGatewayParts);
+  const gateway = new SshGateway(parts as unknown as SshGatewayDeps);
   let open = 0;
   const server = createServer({ allowHalfOpen: true }, (socket) => {
     open += 1;
@@ -71,7 +71,7 @@ test('A44: a client that asks twice for a shell harms nobody, and a session that
   const { privateKey } = generateKeyPairSync('ec', { namedCurve: 'P-256' });
   const hostKeys = [privateKey.export({ type: 'sec1', format: 'pem' })];
   const folder = mkdtempSync(join(tmpdir(), 'xylem-recordings-'));
-  const recordings = new Recordings({
+  const recordings = new RecordingStore({
     folder,
     maxBytes: 1_000_000,
     onProblem: () => undefined,
@@ -98,7 +98,7 @@ test('A44: a client that asks twice for a shell harms nobody, and a session that
   };
   t.after(() => rmSync(folder, { recursive: true }));
   const node = await serve((client) => client.on('session', (_accept, reject) => reject()));
-  const record = async (size: Size): Promise<Recording> => {
+  const record = async (size: TerminalDimensions): Promise<Recording> => {
     const recording = await recordings.start({ user: 'alice', login: 'any', address: 'web.berlin:22' }, size);
     started.push(recording);
     return recording;

@@ -3,13 +3,16 @@ import { messageOf, Gate } from '@xylem/base';
 import { RegistryService } from '@xylem/wire/registry';
 import type { KexAlgorithm } from 'ssh2';
 import { CLIENT_TIMEOUT_MS } from '../net/client-timeout.ts';
-import { hostOf, isLoopback } from '../net/listen.ts';
-import type { Arrival } from '../net/tcp-listener.ts';
-import { Guest } from './client-connection.ts';
-import type { GuestParts } from './client-connection.ts';
-import { limitPeer, NO_COMPRESSION } from './limits.ts';
+import { extractHost, isLoopback } from '../net/listen.ts';
+import type { IncomingConnection } from '../net/tcp-listener.ts';
+import { SshClientConnection } from './client-connection.ts';
+import type { SshClientConnectionDeps } from './client-connection.ts';
+import { limitSshPeer, NO_COMPRESSION } from './limits.ts';
 
-export interface SshGatewayParts extends Pick<GuestParts, 'link' | 'sessions' | 'signIn' | 'nodes' | 'audit'> {
+export interface SshGatewayDeps extends Pick<
+  SshClientConnectionDeps,
+  'link' | 'sessions' | 'signIn' | 'nodes' | 'audit'
+> {
   readonly proxy: string;
   /** `limits.clientTimeoutMs` */
   readonly clientTimeoutMs?: number | undefined;
@@ -21,7 +24,7 @@ const MAX_USERS = 2_000;
 /** Every client of the last ten years has one of them. With the largest groups of others, strangers take 50 ms of everybody's time for each key. */
 const KEY_EXCHANGES: KexAlgorithm[] = ['curve25519-sha256', 'curve25519-sha256@libssh.org', 'ecdh-sha2-nistp256'];
 /** A try with a key takes a few kilobytes. ssh2 keeps its answers to a client that does not read. */
-const MAX_STRANGER_BYTES = 131_072;
+const MAX_PRE_AUTH_BYTES = 131_072;
 /** A client that was sent away closes its end, or loses it. */
 const LINGER_MS = 1_000;
 const KEEPALIVE_MS = 15_000;
@@ -32,18 +35,18 @@ const MIN_KEEPALIVES = 4;
  * each connection, so that none is ever out of date.
  */
 export class SshGateway {
-  readonly #parts: SshGatewayParts;
-  readonly #guests = new Set<Guest>();
+  readonly #deps: SshGatewayDeps;
+  readonly #clients = new Set<SshClientConnection>();
   /** Of clients whose user is known. */
   readonly #places = new Gate(MAX_USERS);
 
-  constructor(parts: SshGatewayParts) {
-    this.#parts = parts;
+  constructor(deps: SshGatewayDeps) {
+    this.#deps = deps;
   }
 
   /** Never rejects. */
-  async accept({ socket, source, leave }: Arrival): Promise<void> {
-    const { proxy, link, refused, clientTimeoutMs = CLIENT_TIMEOUT_MS } = this.#parts;
+  async accept({ socket, source, leave }: IncomingConnection): Promise<void> {
+    const { proxy, link, refused, clientTimeoutMs = CLIENT_TIMEOUT_MS } = this.#deps;
     try {
       const { hostKey, root } = await link.unary(RegistryService.getSshGateway, {});
       // Most root proxies never meet such a client.
@@ -61,18 +64,18 @@ export class SshGateway {
           leave();
           free ??= this.#places.enter(user, end);
         };
-        limitPeer(connection, socket);
+        limitSshPeer(connection, socket);
         // ssh2 only half-closes, and then waits for a client that is no longer there.
         connection.on('error', ({ level }: Error & { readonly level?: string }) => {
           if (level === 'client-timeout') socket.destroy();
         });
         socket.on('data', () => {
-          if (free === undefined && socket.bytesRead > MAX_STRANGER_BYTES) socket.destroy();
+          if (free === undefined && socket.bytesRead > MAX_PRE_AUTH_BYTES) socket.destroy();
         });
-        const guest = new Guest(connection, { ...this.#parts, socket, source, page, entered, end });
-        this.#guests.add(guest);
+        const sshClient = new SshClientConnection(connection, { ...this.#deps, socket, source, page, entered, end });
+        this.#clients.add(sshClient);
         connection.once('close', () => {
-          this.#guests.delete(guest);
+          this.#clients.delete(sshClient);
           free?.();
         });
       });
@@ -89,7 +92,7 @@ export class SshGateway {
   }
 
   close(): void {
-    for (const guest of this.#guests) guest.end();
+    for (const sshClient of this.#clients) sshClient.end();
   }
 }
 
@@ -101,7 +104,7 @@ function keepalives(timeoutMs: number): { readonly keepaliveInterval: number; re
 
 /** The page that signs in SSH clients of this root proxy. Plain HTTP is served on its own machine. */
 function pageAt(address: string, proxy: string): string {
-  return `${isLoopback(hostOf(address)) ? 'http' : 'https'}://${address}/ssh/${proxy}`;
+  return `${isLoopback(extractHost(address)) ? 'http' : 'https'}://${address}/ssh/${proxy}`;
 }
 
 /** A greeting and SSH_MSG_DISCONNECT with "service not available", whose text clients print (RFC 4253, 6 and 11.1). */

@@ -35,7 +35,7 @@ interface Channel {
  *
  * @param peer A client has begun to connect.
  */
-export function limitPeer(peer: Client | Connection, stream: Duplex): void {
+export function limitSshPeer(peer: Client | Connection, stream: Duplex): void {
   const protocol = Reflect.get(peer, '_protocol') as Protocol;
   for (const message of ['CHANNEL_OPEN', 'CHANNEL_OPEN_CONFIRMATION'] as const) {
     const handle = protocol._handlers[message];
@@ -66,7 +66,7 @@ const NO_BLOCKED_WRITE = { _chunk: undefined, _chunkcb: undefined, _chunkErr: un
  * Also lets only one of stdout and stderr write at a time. When the window reopens, ssh2 resumes just one blocked write, and
  * prefers the last blocked stdout chunk even if that was sent long ago: stdout would repeat, and stderr would hang.
  */
-export function paced(channel: ServerChannel, socket: Duplex): ServerChannel {
+export function withBackpressure(channel: ServerChannel, socket: Duplex): ServerChannel {
   /** The first is in progress. Each stream has at most one entry. */
   const writes: (() => void)[] = [];
   // Two listeners for each channel.
@@ -93,7 +93,7 @@ export function paced(channel: ServerChannel, socket: Duplex): ServerChannel {
 }
 
 /** Makes `end` send only EOF. ssh2's server also closes the channel, which cuts off what the client is still sending. */
-export function halfOpen(channel: ServerChannel): ServerChannel {
+export function allowHalfOpen(channel: ServerChannel): ServerChannel {
   channel.removeAllListeners('prefinish').removeAllListeners('finish');
   return channel.once('finish', () => channel.eof());
 }

@@ -4,15 +4,15 @@ import type { Target } from '@xylem/base';
 import type { AuditLog } from '@xylem/trust/audit';
 import type { carry } from '@xylem/wire';
 import type { Client, NextAuthHandler, ParsedKey } from 'ssh2';
-import type { Dials, OpenConnection } from '../routing/router.ts';
-import { openConnection, streamOf } from '../routing/in-process.ts';
+import type { DialRouter, OpenConnection } from '../routing/router.ts';
+import { dialInProcess, toDuplexStream } from '../routing/in-process.ts';
 import type { Recording } from '../recordings/recording.ts';
-import type { Recordings, Size } from '../recordings/recordings.ts';
-import type { PolicyGate } from '../auth/authorizer.ts';
-import type { SshLogin, SshLogins } from '../auth/ssh-credentials.ts';
+import type { RecordingStore, TerminalDimensions } from '../recordings/recordings.ts';
+import type { DialAuthorizer } from '../auth/authorizer.ts';
+import type { SshUserCredential, SshCredentialProvider } from '../auth/ssh-credentials.ts';
 import { certifiedKey } from './certificate.ts';
-import { limitPeer, NO_COMPRESSION } from './limits.ts';
-import type { Visitor } from '../auth/principal.ts';
+import { limitSshPeer, NO_COMPRESSION } from './limits.ts';
+import type { UserPrincipal } from '../auth/principal.ts';
 
 /** A server that leaves three of them unanswered is gone. By then a lost way was sought for its two minutes. */
 const KEEPALIVE_MS = 45_000;
@@ -24,7 +24,7 @@ const MAX_TRIES = 5;
 const NO_MORE = false as never;
 
 /** What a person shows to a server that does not take the certificate. */
-export type Proof =
+export type NodeCredential =
   | { readonly kind: 'password'; readonly password: string }
   | { readonly kind: 'key'; readonly key: string; readonly passphrase: string };
 
@@ -34,7 +34,7 @@ export type Proof =
  * @param login Name on the node.
  * @param problem Why the last proof was not taken; empty the first time.
  */
-export type Ask = (login: string, problem: string) => Promise<Proof | undefined>;
+export type CredentialPrompt = (login: string, problem: string) => Promise<NodeCredential | undefined>;
 
 /** A user who has logged in to a node. */
 export interface NodeLogin {
@@ -51,7 +51,7 @@ export interface NodeLogin {
    * Records one shell that has just opened; undefined where the policy does not want it. Rejects with one line for the user, and then the shell has to
    * end.
    */
-  readonly record: (size: Size) => Promise<Recording | undefined>;
+  readonly record: (size: TerminalDimensions) => Promise<Recording | undefined>;
   /** Logs out. The connection ends in order, or a moment later in any case. */
   readonly end: () => void;
 }
@@ -64,41 +64,41 @@ interface Server {
   readonly hostKey: () => Buffer | undefined;
 }
 
-export interface NodeSshParts {
-  readonly dials: Pick<Dials, 'dial'>;
-  readonly logins: SshLogins;
-  readonly gate: Pick<PolicyGate, 'mustRecord'>;
-  readonly recordings: Pick<Recordings, 'start'>;
+export interface NodeSshClientDeps {
+  readonly dials: Pick<DialRouter, 'dial'>;
+  readonly logins: SshCredentialProvider;
+  readonly gate: Pick<DialAuthorizer, 'mustRecord'>;
+  readonly recordings: Pick<RecordingStore, 'start'>;
   readonly audit: Pick<AuditLog, 'record'>;
 }
 
 /** Logs users in to the SSH servers of nodes: by certificate where the server takes it, else as the person says. */
-export class NodeSsh {
-  readonly #parts: NodeSshParts;
+export class NodeSshClient {
+  readonly #deps: NodeSshClientDeps;
 
-  constructor(parts: NodeSshParts) {
-    this.#parts = parts;
+  constructor(deps: NodeSshClientDeps) {
+    this.#deps = deps;
   }
 
   /**
-   * What the person shows is kept nowhere. Rejects with an error for that person: NoLoginError when a name has to be chosen.
+   * What the person shows is kept nowhere. Rejects with an error for that person: LoginNameRequiredError when a name has to be chosen.
    *
    * @param wanted Name on the node; empty for the one that the policy gives the user.
    */
-  async connect(target: Target, visitor: Visitor, wanted: string, ask: Ask): Promise<NodeLogin> {
-    const { logins: authority, gate, recordings } = this.#parts;
-    const { user } = visitor;
+  async connect(target: Target, principal: UserPrincipal, wanted: string, ask: CredentialPrompt): Promise<NodeLogin> {
+    const { logins: authority, gate, recordings } = this.#deps;
+    const { user } = principal;
     // Without a certificate the user's own password or key will do.
-    const own = await authority.login(visitor.token, target).catch(() => undefined);
+    const own = await authority.login(principal.token, target).catch(() => undefined);
     const logins = own?.logins ?? [];
     const login = wanted !== '' ? wanted : logins.includes(user) ? user : (logins[0] ?? '');
-    if (login === '') throw new NoLoginError(own?.denial);
+    if (login === '') throw new LoginNameRequiredError(own?.denial);
     const isRecorded = gate.mustRecord({ user, ...target });
-    const server = await this.#reach(target, visitor, isRecorded);
+    const server = await this.#reach(target, principal, isRecorded);
     const address = `${target.node}.${target.leaf}:${target.port}`;
-    const record = async (size: Size): Promise<Recording | undefined> =>
+    const record = async (size: TerminalDimensions): Promise<Recording | undefined> =>
       isRecorded ? recordings.start({ user, login, address }, size) : undefined;
-    const client = await this.#logIn(server, login, own, ask, visitor, address);
+    const client = await this.#logIn(server, login, own, ask, principal, address);
     const end = (): void => {
       const late = setTimeout(() => server.stream.destroy(), END_MS);
       client.once('close', () => clearTimeout(late)).end();
@@ -113,27 +113,27 @@ export class NodeSsh {
    */
   async dial(
     target: Target,
-    { user, login, ask, askAgain, source, traceparent }: Visitor,
+    { user, login, ask, reauthorize, source, traceparent }: UserPrincipal,
     wish: { readonly userRequest?: carry.UserRequest; readonly isRecorded?: boolean } = {},
   ): Promise<OpenConnection> {
-    const order = { ...target, user, login, userRequest: ask(target), askAgain, source, traceparent };
-    return openConnection(this.#parts.dials, { ...order, ...wish });
+    const order = { ...target, user, login, userRequest: ask(target), reauthorize, source, traceparent };
+    return dialInProcess(this.#deps.dials, { ...order, ...wish });
   }
 
   /** Logs in, and audits each password or key that the node refuses, or else a login that fails as a whole. */
   async #logIn(
     server: Server,
     login: string,
-    own: SshLogin | undefined,
-    ask: Ask,
-    { user, source }: Visitor,
+    own: SshUserCredential | undefined,
+    ask: CredentialPrompt,
+    { user, source }: UserPrincipal,
     subject: string,
   ): Promise<Client> {
     let isAudited = false;
     const audit = (cause: string): void => {
       isAudited = true;
       const details = { cause, login, source };
-      this.#parts.audit.record({
+      this.#deps.audit.record({
         kind: 'user.ssh-refused',
         actor: `user/${user}`,
         subject,
@@ -153,19 +153,19 @@ export class NodeSsh {
   }
 
   /** Ends in this process instead of at a socket. */
-  async #reach(target: Target, visitor: Visitor, isRecorded: boolean): Promise<Server> {
-    const userRequest = { ...visitor.ask(target), wantsHostKey: true };
-    const connection = await this.dial(target, visitor, { userRequest, isRecorded });
+  async #reach(target: Target, principal: UserPrincipal, isRecorded: boolean): Promise<Server> {
+    const userRequest = { ...principal.ask(target), wantsHostKey: true };
+    const connection = await this.dial(target, principal, { userRequest, isRecorded });
     let hostKey: Buffer | undefined;
     // A dial that was made again has another signature.
-    const signed = connection.dial.order.userRequest;
-    const node = this.#parts.logins.server(connection.usersEnd(), signed, target, (key) => (hostKey = key));
-    return { stream: streamOf(connection, node), tunnel: () => connection.tunnel, hostKey: () => hostKey };
+    const signed = connection.dial.request.userRequest;
+    const node = this.#deps.logins.server(connection.usersEnd(), signed, target, (key) => (hostKey = key));
+    return { stream: toDuplexStream(connection, node), tunnel: () => connection.tunnel, hostKey: () => hostKey };
   }
 }
 
 /** The person has to say under which name. */
-export class NoLoginError extends Error {
+export class LoginNameRequiredError extends Error {
   /** @param denial What the policy says, where it was asked. */
   constructor(denial = '') {
     super(denial === '' ? 'The policy gives you no name on this node.' : denial);
@@ -175,8 +175,8 @@ export class NoLoginError extends Error {
 async function logIn(
   { stream, hostKey }: Server,
   username: string,
-  own: SshLogin | undefined,
-  ask: Ask,
+  own: SshUserCredential | undefined,
+  ask: CredentialPrompt,
 ): Promise<Client> {
   // Most root proxies carry connections all their life and log in nowhere.
   const { default: ssh2 } = await import('ssh2');
@@ -195,7 +195,7 @@ async function logIn(
     hostVerifier: (key: Buffer) => hostKey()?.equals(key) === true,
     authHandler: proofs(ask, username, certified.promise),
   });
-  limitPeer(client, stream);
+  limitSshPeer(client, stream);
   const isOwn = own !== undefined && own.logins.includes(username);
   certified.resolve(isOwn ? certifiedKey(client, own.key, own.certificate) : undefined);
   try {
@@ -208,7 +208,7 @@ async function logIn(
 }
 
 /** Shows the certificate, then asks the person for a password or a key, until one is taken or the node has had enough. */
-function proofs(ask: Ask, username: string, certified: Promise<ParsedKey | undefined>) {
+function proofs(ask: CredentialPrompt, username: string, certified: Promise<ParsedKey | undefined>) {
   let [tries, isCertificateShown] = [0, false];
   const next = async (methodsLeft: readonly string[], answer: NextAuthHandler): Promise<void> => {
     const certificate = isCertificateShown ? undefined : await certified;

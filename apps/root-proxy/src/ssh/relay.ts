@@ -3,9 +3,9 @@ import type { Duplex, Writable } from 'node:stream';
 import type { ClientChannel, PseudoTtyInfo, ServerChannel, Session } from 'ssh2';
 import { messageOf } from '@xylem/base';
 import type { Recording } from '../recordings/recording.ts';
-import { paced } from './limits.ts';
+import { withBackpressure } from './limits.ts';
 import type { NodeLogin } from './node-ssh.ts';
-import { endStalled } from './stalled.ts';
+import { closeWhenStalled } from './stalled.ts';
 
 type Client = NodeLogin['client'];
 type Open = (client: Client, done: (error: Error | undefined, channel: ClientChannel) => void) => void;
@@ -60,7 +60,7 @@ export function relaySession(
       inner = await opened(client, how);
       inner.on('data', (piece: Buffer) => recording?.output(piece));
       void join(outer, inner).then((exit) => (isOver ? undefined : finish(outer, exit)));
-      for (const stream of [inner, inner.stderr]) endStalled(stream, user, () => abort(outer, end));
+      for (const stream of [inner, inner.stderr]) closeWhenStalled(stream, user, () => abort(outer, end));
     } catch (error) {
       fail(outer, messageOf(error));
       // The client may never close its end.
@@ -86,7 +86,7 @@ export function relaySession(
   const start = (accept: () => ServerChannel, reject: (() => void) | undefined, command: string, how: Open): void => {
     if (isStarted) return reject?.();
     isStarted = true;
-    void open(paced(accept(), socket), command, how);
+    void open(withBackpressure(accept(), socket), command, how);
   };
   session.on('shell', (accept, reject) =>
     start(accept, reject, '', (client, done) => client.shell(pty ?? false, { env }, done)),

@@ -5,11 +5,11 @@ import { test } from 'node:test';
 test('A51: a user with many SSH sessions that are not read loses the oldest of them, and nobody else one', async (t) => {
   // Room for three.
   t.mock.method(process, 'constrainedMemory', () => 48 * 1_048_576);
-  const { endStalled } = await import('./stalled.ts');
+  const { closeWhenStalled } = await import('./stalled.ts');
   const ended: string[] = [];
   const open = async (user: string, name: string): Promise<void> => {
     const node = new PassThrough();
-    endStalled(node, user, () => ended.push(name));
+    closeWhenStalled(node, user, () => ended.push(name));
     const paused = new Promise((resolve) => node.once('pause', resolve));
     node.pipe(new Writable({ write: () => undefined }));
     node.write(Buffer.alloc(1_048_576));

@@ -12,7 +12,7 @@ const stalled = new Gate(Math.ceil(MEMORY_BYTES / SESSION_BYTES));
  * @param node What the node says, piped to the client.
  * @param end Ends the session.
  */
-export function endStalled(node: Readable, user: string, end: () => void): void {
+export function closeWhenStalled(node: Readable, user: string, end: () => void): void {
   let flows: (() => void) | undefined;
   const drop = (): void => {
     // A channel closes only when everything was read.

@@ -18,10 +18,10 @@ const HANDSHAKE_CAUSES = [
   'session',
 ] as const;
 
-export type Counters = ReturnType<typeof createCounters>;
+export type ProxyCounters = ReturnType<typeof createProxyCounters>;
 
 /** Registers the counters and histograms of a root proxy. Listed label values start at 0; others appear on first use. */
-export function createCounters(metrics: Metrics) {
+export function createProxyCounters(metrics: Metrics) {
   const handshakes = Object.values(PLANE_OF_PORT).flatMap((plane) =>
     HANDSHAKE_CAUSES.map((cause) => ({ plane, cause })),
   );

@@ -52,10 +52,10 @@ export interface TunnelEnd {
 }
 
 /** Why a client was turned away before it had asked for a connection. Bounded: it labels a metric. */
-export type FrontDoorRefusal = 'deadline' | 'plaintext' | 'malformed' | 'method' | 'handshake';
+export type HttpRejectionCause = 'deadline' | 'plaintext' | 'malformed' | 'method' | 'handshake';
 
 /** A caller that asked for something outside its role. */
-export interface Denied {
+export interface DeniedRequest {
   /** As in certificates, or `anonymous`. */
   readonly actor: string;
   readonly subject: string;
@@ -64,10 +64,10 @@ export interface Denied {
 }
 
 /** How one ended. */
-export type EnrolmentEnd = Pick<ConnectionEnd, 'kind' | 'detail' | 'lostSide'>;
+export type EnrolmentRelayResult = Pick<ConnectionEnd, 'kind' | 'detail' | 'lostSide'>;
 
 /** Why a connection was closed before anything served it. Bounded: it labels a metric. */
-export type ArrivalRefusal =
+export type ConnectionRejectionCause =
   | 'limit'
   | 'malformed'
   | 'too-long'
@@ -88,7 +88,7 @@ export interface RecordedShell {
 }
 
 /** A file that is about to move between a browser and a node. */
-export interface FileMove {
+export interface FileTransferEvent {
   readonly kind: 'file.uploaded' | 'file.downloaded';
   /** `web.berlin:22` */
   readonly address: string;

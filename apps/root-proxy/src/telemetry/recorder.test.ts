@@ -2,14 +2,14 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { AuditEntry } from '@xylem/trust/audit';
 import { startTelemetry } from '@xylem/service';
-import { Journal } from './recorder.ts';
+import { ProxyRecorder } from './recorder.ts';
 
 const target = { user: 'alice', leaf: 'berlin', node: 'web', port: 80 };
 const userRequest = { who: undefined, signature: undefined };
 const ORDER = { ...target, userRequest, source: '192.0.2.1:1', hops: 0, timeoutMs: 0, traceparent: '' };
 
 interface Opened {
-  readonly journal: Journal;
+  readonly recorder: ProxyRecorder;
   readonly written: readonly AuditEntry[];
   /** Of the log. */
   readonly lines: readonly string[];
@@ -27,13 +27,13 @@ async function opened(): Promise<Opened> {
   };
   const logDestination = { write: (line: string) => void lines.push(line) };
   const options = { service: 'root-proxy', instance: 'p1', version: 'test', logLevel: 'warn', logDestination } as const;
-  return { journal: new Journal(await startTelemetry(options), audit), written, lines };
+  return { recorder: new ProxyRecorder(await startTelemetry(options), audit), written, lines };
 }
 
 test('A52: what quotas refuse is counted, and pushes nothing out of the audit log', async () => {
-  const { journal, written } = await opened();
+  const { recorder, written } = await opened();
   for (const outcome of ['overloaded', 'denied'] as const)
-    journal.dialAnswered(ORDER, 'c', outcome, '', { kind: 'none' }, 0);
+    recorder.dialAnswered(ORDER, 'c', outcome, '', { kind: 'none' }, 0);
   assert.deepEqual(
     written.map(({ kind }) => kind),
     ['dial.denied'],
@@ -41,10 +41,10 @@ test('A52: what quotas refuse is counted, and pushes nothing out of the audit lo
 });
 
 test('A26: what an agent denies to another root proxy is not blamed on the user whom it names', async () => {
-  const { journal, written } = await opened();
+  const { recorder, written } = await opened();
   const forwarded = { ...ORDER, hops: 1, source: 'proxy/p2' };
   for (const outcome of ['denied', 'connected'] as const)
-    journal.dialAnswered(forwarded, 'c', outcome, '', { kind: 'none' }, 0);
+    recorder.dialAnswered(forwarded, 'c', outcome, '', { kind: 'none' }, 0);
   assert.deepEqual(
     written.map(({ actor }) => actor),
     ['proxy/p2', 'user/alice'],
@@ -52,13 +52,13 @@ test('A26: what an agent denies to another root proxy is not blamed on the user 
 });
 
 test('the log says once why a registry cannot be reached, and again after a session', async () => {
-  const { journal, lines } = await opened();
+  const { recorder, lines } = await opened();
   const fail = (): void => {
-    for (const registry of ['r1:7100', 'r2:7100', 'r1:7100']) journal.sessionFailed(registry, 'connection refused');
+    for (const registry of ['r1:7100', 'r2:7100', 'r1:7100']) recorder.sessionFailed(registry, 'connection refused');
   };
   fail();
   assert.equal(lines.length, 2);
-  journal.registryConnected(1n, 'r1');
+  recorder.registryConnected(1n, 'r1');
   assert.equal(lines.length, 3);
   fail();
   assert.equal(lines.length, 5);

@@ -7,16 +7,16 @@ import type { SpanHandle, Telemetry, Tracing } from '@xylem/service';
 import type { ConnectionEnd, DialOutcome } from '@xylem/connection';
 import type { KeptRecording } from '@xylem/web';
 import { now } from '../clock.ts';
-import { createCounters, PLANE_OF_PORT } from './counters.ts';
-import type { Counters } from './counters.ts';
+import { createProxyCounters, PLANE_OF_PORT } from './counters.ts';
+import type { ProxyCounters } from './counters.ts';
 import type {
-  ArrivalRefusal,
+  ConnectionRejectionCause,
   AuditedUser,
-  Denied,
+  DeniedRequest,
   DialSummary,
-  EnrolmentEnd,
-  FileMove,
-  FrontDoorRefusal,
+  EnrolmentRelayResult,
+  FileTransferEvent,
+  HttpRejectionCause,
   RecordedShell,
   RouteSummary,
   TunnelSummary,
@@ -35,17 +35,17 @@ const MAX_FAILURES = 100;
  *
  * Label values come from closed sets: outcomes, causes, states. Names of nodes and users are never labels.
  */
-export class Journal {
+export class ProxyRecorder {
   readonly #telemetry: Telemetry;
   readonly #audit: AuditLog;
   readonly #tracing: Tracing;
-  readonly #counted: Counters;
+  readonly #counters: ProxyCounters;
   /** By tunnel: from its hello until its claim is recorded, or another agent has it. */
   readonly #attachSpans = new Map<string, SpanHandle>();
   /** Those that have the claim of a leaf cluster, which is being recorded. */
   readonly #claiming = new Map<string, SpanHandle>();
   /** Unanswered claim requests to the registry. */
-  readonly #orders = new Map<number, { readonly leaf: string; readonly sentAt: number }>();
+  readonly #claimRequests = new Map<number, { readonly leaf: string; readonly sentAt: number }>();
   /** Registries and why there is no session with them, since the last one began. */
   readonly #failedSessions = new Set<string>();
 
@@ -53,14 +53,14 @@ export class Journal {
     this.#telemetry = telemetry;
     this.#audit = audit;
     this.#tracing = telemetry.tracing;
-    this.#counted = createCounters(telemetry.metrics);
+    this.#counters = createProxyCounters(telemetry.metrics);
   }
 
   // ---- tunnels and claims ------------------------------------------------------------------------------------------
 
   tunnelRefused(source: string, identity: string, cause: string, detail: string): void {
     this.#telemetry.log.warn(EVENT.tunnelRefused, { source, agent: identity, cause, detail });
-    this.#counted.claimDecisions.add({ result: `refused-${cause}` });
+    this.#counters.claimDecisions.add({ result: `refused-${cause}` });
     if (cause !== 'denied') return;
     const [leaf = '', agent = ''] = identity.split('/');
     const details = { source, detail, rule: CROSS_TENANT };
@@ -68,7 +68,7 @@ export class Journal {
     this.#audit.record({ kind: 'request.denied', actor, subject: 'attach', outcome: 'denied', details });
   }
 
-  requestDenied({ actor, subject, source, detail }: Denied): void {
+  requestDenied({ actor, subject, source, detail }: DeniedRequest): void {
     this.#telemetry.log.warn(EVENT.requestRejected, { source, actor, method: subject, detail });
     this.#audit.record({ kind: 'request.denied', actor, subject, outcome: 'denied', details: { source, detail } });
   }
@@ -82,25 +82,25 @@ export class Journal {
       [ATTRIBUTE.via]: via ?? '',
     };
     this.#attachSpans.set(tunnel.id, this.#tracing.startSpan(SPAN.attach, { kind: 'server', traceparent, attributes }));
-    this.#telemetry.log.info(EVENT.tunnelAttached, { ...nameOf(tunnel), source, via, software });
-    this.#counted.tunnelsOpened.add();
+    this.#telemetry.log.info(EVENT.tunnelAttached, { ...tunnelFields(tunnel), source, via, software });
+    this.#counters.tunnelsOpened.add();
   }
 
   granted(tunnel: TunnelSummary): void {
-    this.#telemetry.log.info(EVENT.claimGranted, nameOf(tunnel));
-    this.#counted.claimDecisions.add({ result: 'granted' });
+    this.#telemetry.log.info(EVENT.claimGranted, tunnelFields(tunnel));
+    this.#counters.claimDecisions.add({ result: 'granted' });
     const span = this.#attachSpans.get(tunnel.id);
     if (span !== undefined) this.#claiming.set(tunnel.leaf, span);
   }
 
   held(tunnel: TunnelSummary, holder: string): void {
-    this.#telemetry.log.info(EVENT.claimHeld, { ...nameOf(tunnel), holder });
-    this.#counted.claimDecisions.add({ result: 'held' });
+    this.#telemetry.log.info(EVENT.claimHeld, { ...tunnelFields(tunnel), holder });
+    this.#counters.claimDecisions.add({ result: 'held' });
     this.#endAttach(tunnel, 'held');
   }
 
   recorded(tunnel: TunnelSummary, token: bigint): void {
-    this.#telemetry.log.info(EVENT.claimRecorded, { ...nameOf(tunnel), token: Number(token) });
+    this.#telemetry.log.info(EVENT.claimRecorded, { ...tunnelFields(tunnel), token: Number(token) });
     this.#endAttach(tunnel);
     const { leaf, agent } = tunnel;
     const actor = `leaf/${leaf}/agent/${agent}`;
@@ -109,46 +109,46 @@ export class Journal {
   }
 
   gossipSent(tunnel: TunnelSummary): void {
-    this.#telemetry.log.debug(EVENT.gossipSent, { ...nameOf(tunnel), kind: 'snapshot' });
-    this.#counted.gossipMessages.add('snapshot');
+    this.#telemetry.log.debug(EVENT.gossipSent, { ...tunnelFields(tunnel), kind: 'snapshot' });
+    this.#counters.gossipMessages.add('snapshot');
   }
 
   pinged(roundTripMs: number): void {
-    this.#counted.pingSeconds.record(roundTripMs / 1_000);
+    this.#counters.pingSeconds.record(roundTripMs / 1_000);
   }
 
   rejected(tunnel: TunnelSummary, detail: string): void {
-    this.#telemetry.log.warn(EVENT.requestRejected, { ...nameOf(tunnel), detail });
+    this.#telemetry.log.warn(EVENT.requestRejected, { ...tunnelFields(tunnel), detail });
   }
 
   tunnelClosed(tunnel: TunnelSummary, end: TunnelEnd): void {
     const log = end.graceful ? 'info' : 'warn';
     this.#telemetry.log[log](EVENT.tunnelClosed, {
-      ...nameOf(tunnel),
+      ...tunnelFields(tunnel),
       ...end,
       ageMs: Math.round(now() - tunnel.openedAt),
     });
-    this.#counted.tunnelsClosed.add({ reason: end.cause });
-    if (end.cause === 'silent') this.#counted.livenessLosses.add();
+    this.#counters.tunnelsClosed.add({ reason: end.cause });
+    if (end.cause === 'silent') this.#counters.livenessLosses.add();
     this.#endAttach(tunnel, end.cause);
   }
 
   /** Answers with the trace context to hand on; empty when no attach waits for this. */
-  claimOrdered({ type, leaf, request }: RecordRequest | ReleaseRequest): string {
-    this.#orders.set(request, { leaf, sentAt: now() });
+  claimRequested({ type, leaf, request }: RecordRequest | ReleaseRequest): string {
+    this.#claimRequests.set(request, { leaf, sentAt: now() });
     return type === 'recordClaim' ? (this.#claiming.get(leaf)?.traceparent ?? '') : '';
   }
 
   claimAnswered(answer: ClaimAnswer): void {
-    const order = this.#orders.get(answer.request);
+    const order = this.#claimRequests.get(answer.request);
     if (order === undefined) return;
     const { leaf, sentAt } = order;
-    this.#orders.delete(answer.request);
+    this.#claimRequests.delete(answer.request);
     if (answer.type === 'claimReleased') {
       this.#telemetry.log.info(EVENT.claimReleased, { leaf });
       this.#audit.record({ kind: 'claim.released', actor: `leaf/${leaf}`, subject: leaf, outcome: 'done' });
     } else if (answer.type === 'claimRecorded') {
-      this.#counted.claimRecordSeconds.record((now() - sentAt) / 1_000);
+      this.#counters.claimRecordSeconds.record((now() - sentAt) / 1_000);
     } else {
       const cause = answer.type === 'claimRefused' ? answer.cause : 'unknown-outcome';
       this.#telemetry.log.warn(EVENT.claimLost, { leaf, cause });
@@ -165,23 +165,29 @@ export class Journal {
     way: RouteSummary,
     durationMs: number,
   ): void {
-    if (order.hops === 0) this.#counted.dials.add(outcome);
-    if (order.hops === 0 && outcome === 'connected') this.#counted.dialSeconds.record({ outcome }, durationMs / 1_000);
-    if (way.kind === 'peer') this.#counted.peerForwards.add(outcome);
-    const fields = { ...targetOf(order), connection, outcome, way: wayText(way), durationMs: Math.round(durationMs) };
+    if (order.hops === 0) this.#counters.dials.add(outcome);
+    if (order.hops === 0 && outcome === 'connected') this.#counters.dialSeconds.record({ outcome }, durationMs / 1_000);
+    if (way.kind === 'peer') this.#counters.peerForwards.add(outcome);
+    const fields = {
+      ...dialFields(order),
+      connection,
+      outcome,
+      way: formatRoute(way),
+      durationMs: Math.round(durationMs),
+    };
     // Thousands a second when a program loops: the metric tells of those. In the audit log they would push out all others.
     if (outcome === 'overloaded') return this.#telemetry.log.debug(EVENT.connectionRefused, { ...fields, detail });
     if (outcome === 'connected') this.#telemetry.log.info(EVENT.connectionOpened, fields);
     else this.#telemetry.log.info(EVENT.connectionRefused, { ...fields, detail });
     const by = order.userRequest.who?.$case ?? 'nothing';
-    this.#auditDial(order, outcome, { connection, outcome, detail, way: wayText(way), source: order.source, by });
+    this.#auditDial(order, outcome, { connection, outcome, detail, way: formatRoute(way), source: order.source, by });
   }
 
   connectionClosed(order: DialSummary, connection: string, summary: ConnectionEnd, durationMs: number): void {
     const { kind, reason, detail, upBytes, downBytes } = summary;
     if (order.hops === 0) this.#usersConnectionClosed(order, summary, durationMs);
     this.#telemetry.log.info(EVENT.connectionClosed, {
-      ...targetOf(order),
+      ...dialFields(order),
       connection,
       kind,
       reason,
@@ -192,7 +198,7 @@ export class Journal {
     });
     this.#audit.record({
       kind: 'dial.closed',
-      actor: actorOf(order),
+      actor: formatActor(order),
       subject: addressOf(order),
       // Browsers and the connection pool of web apps close with a reset; that is not a failure.
       outcome: kind === 'clean' || (summary.lostSide === 'user' && reason === 'peer-reset') ? 'done' : 'failed',
@@ -202,7 +208,7 @@ export class Journal {
 
   #usersConnectionClosed({ traceparent }: DialSummary, end: ConnectionEnd, durationMs: number): void {
     const { reason, detail, lostSide, upBytes, downBytes } = end;
-    this.#counted.ends.add(lostSide === 'user' ? 'user-left' : (reason ?? 'clean'));
+    this.#counters.ends.add(lostSide === 'user' ? 'user-left' : (reason ?? 'clean'));
     const attributes = { [ATTRIBUTE.upBytes]: upBytes, [ATTRIBUTE.downBytes]: downBytes };
     const span = this.#tracing.startSpan(SPAN.connection, { traceparent, attributes, startedMsAgo: durationMs });
     if (lostSide === 'user') span.setAttribute(ATTRIBUTE.errorType, 'user-left');
@@ -216,7 +222,7 @@ export class Journal {
     const isProven = order.hops === 0 || outcome === 'connected';
     this.#audit.record({
       kind: denied ? 'dial.denied' : 'dial.allowed',
-      actor: isProven ? actorOf(order) : order.source,
+      actor: isProven ? formatActor(order) : order.source,
       subject: addressOf(order),
       outcome: denied ? 'denied' : outcome === 'connected' ? 'done' : 'failed',
       details,
@@ -234,7 +240,7 @@ export class Journal {
   }
 
   /** Resolves at once, but where the policy wants nothing unseen only when the line is on the disk; and rejects when it cannot be. */
-  async fileMoved({ user, source }: AuditedUser, move: FileMove): Promise<void> {
+  async fileTransferred({ user, source }: AuditedUser, move: FileTransferEvent): Promise<void> {
     const { kind, address, path, login, bytes, isRecorded } = move;
     const details = { source, login, bytes };
     const entry = { kind, actor: `user/${user}`, subject: `${address}${path}`, outcome: 'done', details } as const;
@@ -242,21 +248,21 @@ export class Journal {
     else this.#audit.record(entry);
   }
 
-  answeredHttp({ source }: { readonly source: string }, user: string, status: number, reason: string): void {
-    this.#counted.httpAnswers.add({ status: String(status) });
+  connectAnswered({ source }: { readonly source: string }, user: string, status: number, reason: string): void {
+    this.#counters.httpAnswers.add({ status: String(status) });
     if (status === 403 || status === 407)
       this.#telemetry.log.warn(EVENT.requestRejected, { source, user, status, detail: reason });
   }
 
-  turnedAway(source: string, cause: FrontDoorRefusal, detail: string): void {
-    this.#counted.httpAnswers.add({ status: cause });
+  httpRejected(source: string, cause: HttpRejectionCause, detail: string): void {
+    this.#counters.httpAnswers.add({ status: cause });
     this.#telemetry.log.debug(EVENT.requestRejected, { source, cause, detail });
   }
 
   // ---- relays and peers --------------------------------------------------------------------------------------------
 
   relayStarted(proxy: string, source: string): void {
-    this.#counted.relays.add('relayed');
+    this.#counters.relays.add('relayed');
     this.#telemetry.log.info(EVENT.tunnelRelayed, { source, proxy });
   }
 
@@ -273,24 +279,29 @@ export class Journal {
     });
   }
 
-  enrolmentRelayed(source: string, registry: string, end: EnrolmentEnd): void {
+  enrolmentRelayed(source: string, registry: string, end: EnrolmentRelayResult): void {
     // Clients close the connection without a word when they have read the answer.
     const level = end.kind === 'clean' || end.lostSide === 'user' ? 'info' : 'warn';
     const cause = enrolmentResult(registry, end);
-    this.#counted.enrolmentsRelayed.add(cause);
+    this.#counters.enrolmentsRelayed.add(cause);
     this.#telemetry.log[level](EVENT.enrolmentRelayed, { source, registry, cause, detail: end.detail });
   }
 
-  arrivalRefused(source: string, cause: ArrivalRefusal, detail: string, port: 'public' | 'peer' = 'public'): void {
-    if (cause === 'unreachable' || cause === 'relay-limit') this.#counted.relays.add(cause);
-    else this.#counted.handshakesRefused.add({ plane: PLANE_OF_PORT[port], cause });
+  connectionRejected(
+    source: string,
+    cause: ConnectionRejectionCause,
+    detail: string,
+    port: 'public' | 'peer' = 'public',
+  ): void {
+    if (cause === 'unreachable' || cause === 'relay-limit') this.#counters.relays.add(cause);
+    else this.#counters.handshakesRefused.add({ plane: PLANE_OF_PORT[port], cause });
     // Thousands a second when a herd comes: the metric tells of those.
     const log = cause === 'gone' || cause === 'busy' || cause === 'limit' ? 'debug' : 'warn';
     this.#telemetry.log[log](EVENT.handshakeFailed, { source, cause, detail });
   }
 
   attachTimedOut(source: string): void {
-    this.#counted.handshakesRefused.add({ plane: PLANE_OF_PORT.public, cause: 'no-attach' });
+    this.#counters.handshakesRefused.add({ plane: PLANE_OF_PORT.public, cause: 'no-attach' });
     const detail = 'the connection did not attach in time';
     this.#telemetry.log.warn(EVENT.handshakeFailed, { source, cause: 'no-attach', detail });
   }
@@ -319,7 +330,7 @@ export class Journal {
   }
 
   registryLost(): void {
-    this.#orders.clear();
+    this.#claimRequests.clear();
     this.#telemetry.log.warn(EVENT.registryLost, {
       detail: 'tunnels and connections go on; claims are provisional until it is back',
     });
@@ -342,7 +353,7 @@ export class Journal {
       this.#telemetry.log.error(EVENT.internalError, { plane, where, error: cause });
       return;
     }
-    this.#counted.handshakesRefused.add({ plane: PLANE_OF_PORT[plane], cause: kind });
+    this.#counters.handshakesRefused.add({ plane: PLANE_OF_PORT[plane], cause: kind });
     this.#telemetry.log.warn(EVENT.handshakeFailed, { plane, source: where, cause: kind, detail });
   }
 
@@ -359,27 +370,31 @@ export class Journal {
 
 function enrolmentResult(
   registry: string,
-  { kind, lostSide }: EnrolmentEnd,
+  { kind, lostSide }: EnrolmentRelayResult,
 ): 'done' | 'left' | 'unreachable' | 'reset' {
   if (registry === '') return 'unreachable';
   if (kind === 'clean') return 'done';
   return lostSide === 'user' ? 'left' : 'reset';
 }
 
-function nameOf(tunnel: TunnelSummary): { readonly leaf: string; readonly agent: string; readonly tunnel: string } {
+function tunnelFields(tunnel: TunnelSummary): {
+  readonly leaf: string;
+  readonly agent: string;
+  readonly tunnel: string;
+} {
   return { leaf: tunnel.leaf, agent: tunnel.agent, tunnel: tunnel.id };
 }
 
-function targetOf({ leaf, node, port, user, traceparent }: DialSummary): Readonly<Record<string, unknown>> {
+function dialFields({ leaf, node, port, user, traceparent }: DialSummary): Readonly<Record<string, unknown>> {
   const traceId = /^00-([0-9a-f]{32})-/.exec(traceparent)?.[1];
   return { leaf, node, port: portName(port), user, ...(traceId === undefined ? {} : { trace_id: traceId }) };
 }
 
-function actorOf({ user }: DialSummary): string {
+function formatActor({ user }: DialSummary): string {
   return `user/${user}`;
 }
 
-function wayText(way: RouteSummary): string {
+function formatRoute(way: RouteSummary): string {
   switch (way.kind) {
     case 'none':
       return '';

@@ -31,11 +31,11 @@ export class Balancer {
 
   close(): void {
     this.#server.close();
-    this.cutAll();
+    this.closeAllFor();
   }
 
   /** Ends every connection, without a word. */
-  cutAll(): void {
+  closeAllFor(): void {
     for (const socket of [...this.#open]) resetSocket(socket, socket);
   }
 

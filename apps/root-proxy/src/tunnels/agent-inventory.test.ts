@@ -2,21 +2,21 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { AgentId, LeafId } from '@xylem/base';
 import type { access } from '@xylem/wire/access';
-import { Roster } from './agent-inventory.ts';
+import { AgentInventory } from './agent-inventory.ts';
 
 test('an agent that has just left is away since then, not since the registry heard of it', async () => {
   const hello = { leaf: 'berlin' as LeafId, agent: 'a1' as AgentId, nodes: [] };
   const known: access.KnownAgent = { ...hello, absentMs: 3_600_000n, lastProxy: 'p1', detail: '' };
   const agents = [known, { ...known, agent: 'a2', detail: 'the connection broke' }];
   const registry = { unary: () => Promise.resolve({ agents } as never) };
-  const roster = new Roster({ link: registry, isAttached: () => false });
+  const inventory = new AgentInventory({ link: registry, isAttached: () => false });
   for (const [cause, detail, why] of [['goodbye', 'leaving', 'the agent was stopped']] as const) {
-    roster.went(hello, { cause, detail, graceful: true });
-    const [left, other] = (await roster.describe(1_000)).agents;
+    inventory.agentDisconnected(hello, { cause, detail, graceful: true });
+    const [left, other] = (await inventory.describe(1_000)).agents;
     assert.ok(left !== undefined && left.absentMs < 60_000n);
     assert.deepEqual([left.detail, left.lastProxy, other?.absentMs], [why, 'p1', 3_600_000n]);
   }
-  roster.close();
+  inventory.close();
 });
 
 test('an agent that was there when its root proxy stopped is not away since it came', async () => {
@@ -25,7 +25,7 @@ test('an agent that was there when its root proxy stopped is not away since it c
   const registry = {
     unary: () => (isUp ? Promise.resolve({ agents: [known] } as never) : Promise.reject(new Error('away'))),
   };
-  const restarted = new Roster({ link: registry, isAttached: () => false });
+  const restarted = new AgentInventory({ link: registry, isAttached: () => false });
   for (isUp of [true, false]) {
     const [agent] = (await restarted.describe(1_000)).agents;
     assert.ok(agent !== undefined && agent.absentMs < 60_000n);

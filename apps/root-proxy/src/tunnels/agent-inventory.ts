@@ -2,17 +2,17 @@ import type { access } from '@xylem/wire/access';
 import { RegistryService } from '@xylem/wire/registry';
 import type { registry as wire } from '@xylem/wire/registry';
 import { now } from '../clock.ts';
-import type { Link } from '../registry/link.ts';
+import type { RegistryChannel } from '../registry/link.ts';
 import type { AcceptedHello } from './hello.ts';
 import type { TunnelEnd } from '../telemetry/events.ts';
 
-export interface RosterParts {
-  readonly link: Pick<Link, 'unary'>;
+export interface AgentInventoryDeps {
+  readonly link: Pick<RegistryChannel, 'unary'>;
   /** Whether an agent has a tunnel here. */
   readonly isAttached: (leaf: string, agent: string) => boolean;
 }
 
-interface Due {
+interface PendingReport {
   readonly hello: Pick<AcceptedHello, 'leaf' | 'agent' | 'nodes'>;
   /** undefined: it came. */
   readonly left: { readonly at: number; readonly why: string } | undefined;
@@ -31,22 +31,22 @@ const DEPARTURES: ReadonlyMap<string, string> = new Map([
 ]);
 
 /** Tells registries which agents came and went, and asks them which they know. */
-export class Roster {
-  readonly #parts: RosterParts;
+export class AgentInventory {
+  readonly #deps: AgentInventoryDeps;
   readonly #startedAt = now();
-  readonly #due = new Map<string, Due>();
+  readonly #pending = new Map<string, PendingReport>();
   #timer: NodeJS.Timeout | undefined;
-  #told: { readonly at: number; readonly answer: wire.DescribeResponse } | undefined;
+  #lastResponse: { readonly at: number; readonly answer: wire.DescribeResponse } | undefined;
 
-  constructor(parts: RosterParts) {
-    this.#parts = parts;
+  constructor(deps: AgentInventoryDeps) {
+    this.#deps = deps;
   }
 
-  came(hello: Due['hello']): void {
+  agentConnected(hello: PendingReport['hello']): void {
     this.#add({ hello, left: undefined });
   }
 
-  went(hello: Due['hello'], { cause, detail }: TunnelEnd): void {
+  agentDisconnected(hello: PendingReport['hello'], { cause, detail }: TunnelEnd): void {
     const why = DEPARTURES.get(cause);
     if (why === undefined || (cause === 'goodbye' && detail !== 'leaving')) return;
     this.#add({ hello, left: { at: now(), why } });
@@ -58,12 +58,12 @@ export class Roster {
     readonly agents: readonly access.KnownAgent[];
   }> {
     try {
-      const answer = await this.#parts.link.unary(RegistryService.describe, {}, deadlineMs);
-      this.#told = { at: now(), answer };
+      const answer = await this.#deps.link.unary(RegistryService.describe, {}, deadlineMs);
+      this.#lastResponse = { at: now(), answer };
       return { answer, agents: answer.agents.map((each) => this.#newest(each)) };
     } catch {
-      const sinceMs = BigInt(Math.round(now() - (this.#told?.at ?? 0)));
-      const agents = this.#told?.answer.agents ?? [];
+      const sinceMs = BigInt(Math.round(now() - (this.#lastResponse?.at ?? 0)));
+      const agents = this.#lastResponse?.answer.agents ?? [];
       const aged = agents.map((each) => ({ ...each, absentMs: each.absentMs + sinceMs }));
       return { answer: undefined, agents: aged.map((each) => this.#newest(each)) };
     }
@@ -71,26 +71,26 @@ export class Roster {
 
   close(): void {
     clearTimeout(this.#timer);
-    this.#due.clear();
+    this.#pending.clear();
   }
 
-  #add(due: Due): void {
+  #add(due: PendingReport): void {
     const key = `${due.hello.leaf}/${due.hello.agent}`;
-    if (this.#due.size >= MAX_DUE && !this.#due.has(key)) return;
-    this.#due.set(key, due);
+    if (this.#pending.size >= MAX_DUE && !this.#pending.has(key)) return;
+    this.#pending.set(key, due);
     this.#timer ??= setTimeout(() => void this.#report(), REPORT_MS).unref();
   }
 
   async #report(): Promise<void> {
-    const batch = [...this.#due].slice(0, MAX_REPORTED);
+    const batch = [...this.#pending].slice(0, MAX_REPORTED);
     const agents = batch.flatMap(([, due]) => this.#message(due) ?? []);
     try {
-      if (agents.length > 0) await this.#parts.link.unary(RegistryService.reportAgents, { agents });
-      for (const [key, due] of batch) if (this.#due.get(key) === due) this.#due.delete(key);
+      if (agents.length > 0) await this.#deps.link.unary(RegistryService.reportAgents, { agents });
+      for (const [key, due] of batch) if (this.#pending.get(key) === due) this.#pending.delete(key);
     } catch {
       // There is no registry now, or its store is away: the next time.
     }
-    this.#timer = this.#due.size === 0 ? undefined : setTimeout(() => void this.#report(), REPORT_MS).unref();
+    this.#timer = this.#pending.size === 0 ? undefined : setTimeout(() => void this.#report(), REPORT_MS).unref();
   }
 
   /**
@@ -98,7 +98,7 @@ export class Roster {
    * what is certain is the time since this root proxy started.
    */
   #newest(known: access.KnownAgent): access.KnownAgent {
-    const due = this.#due.get(`${known.leaf}/${known.agent}`);
+    const due = this.#pending.get(`${known.leaf}/${known.agent}`);
     const seen = due?.left && this.#message(due);
     if (seen) return { ...known, absentMs: seen.absentMs, detail: seen.detail };
     if (known.lastProxy === '' || known.detail !== '') return known;
@@ -107,8 +107,8 @@ export class Roster {
     return { ...known, absentMs: upMs, detail: 'no root proxy saw it leave' };
   }
 
-  #message({ hello: { leaf, agent, nodes }, left }: Due): access.KnownAgent | undefined {
-    if (left !== undefined && this.#parts.isAttached(leaf, agent)) return undefined;
+  #message({ hello: { leaf, agent, nodes }, left }: PendingReport): access.KnownAgent | undefined {
+    if (left !== undefined && this.#deps.isAttached(leaf, agent)) return undefined;
     return {
       leaf,
       agent,

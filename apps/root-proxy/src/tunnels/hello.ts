@@ -28,7 +28,7 @@ export interface AcceptedHello {
   readonly clockAheadMs: number;
 }
 
-export interface RefusedHello {
+export interface HelloRejection {
   readonly reason: carry.Reason;
   /** One line for a person; what came from the agent is quoted. */
   readonly detail: string;
@@ -36,7 +36,7 @@ export interface RefusedHello {
 
 export type HelloCheck =
   | { readonly ok: true; readonly hello: AcceptedHello }
-  | { readonly ok: false; readonly refusal: RefusedHello };
+  | { readonly ok: false; readonly refusal: HelloRejection };
 
 /**
  * Checks a hello against the identity of the verified certificate. The message never adds to the identity: a leaf or
@@ -64,7 +64,7 @@ export function checkHello(
   }
   const problem = malformed(hello, self);
   if (problem !== undefined) return refuse(carry.Reason.REASON_PROTOCOL_ERROR, problem);
-  const nodes = readNodes(hello.nodes);
+  const nodes = parseOfferedNodes(hello.nodes);
   if (typeof nodes === 'string') return refuse(carry.Reason.REASON_PROTOCOL_ERROR, nodes);
   return { ok: true, hello: accepted(hello, version, nodes) };
 }
@@ -82,7 +82,7 @@ function malformed(hello: wire.AgentHello, self: string): string | undefined {
 }
 
 /** The nodes that an agent offers, or one line that says why there can be no such nodes. */
-export function readNodes(nodes: readonly wire.Node[]): readonly wire.Node[] | string {
+export function parseOfferedNodes(nodes: readonly wire.Node[]): readonly wire.Node[] | string {
   const problem = malformedNodes(nodes);
   return (
     problem ?? nodes.map(({ name, ports, machine }) => ({ name, ports, machine: TOKEN.test(machine) ? machine : '' }))

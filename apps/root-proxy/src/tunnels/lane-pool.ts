@@ -13,7 +13,7 @@ interface Agent {
 const MAX_FREE = 256;
 
 /** The free lanes of leaf agents. An agent opens one when a dial finds none. */
-export class AgentLanes {
+export class AgentLanePool {
   /** By `leaf/agent`. */
   readonly #agents = new Map<string, Agent>();
   /** Those that come through another root proxy. */

@@ -17,19 +17,19 @@ import type { Identity } from '@xylem/trust/pki';
 import { carry } from '@xylem/wire';
 import type { tunnel as wire } from '@xylem/wire';
 import { now } from '../clock.ts';
-import type { Journal } from '../telemetry/recorder.ts';
-import type { Link } from '../registry/link.ts';
-import { KeptStatements } from '../auth/statement-cache.ts';
-import type { AgentLanes } from './lane-pool.ts';
+import type { ProxyRecorder } from '../telemetry/recorder.ts';
+import type { RegistryChannel } from '../registry/link.ts';
+import { StatementCache } from '../auth/statement-cache.ts';
+import type { AgentLanePool } from './lane-pool.ts';
 import { AttachQuotas } from './attach-quotas.ts';
 import { gossipToWire, Tunnel } from './tunnel.ts';
 import type { ControlStream, TunnelConnection, TunnelObserver } from './tunnel.ts';
 import { checkHello } from './hello.ts';
 import type { AcceptedHello } from './hello.ts';
-import { Roster } from './agent-inventory.ts';
+import { AgentInventory } from './agent-inventory.ts';
 import type { TunnelEnd } from '../telemetry/events.ts';
 
-export interface PlaneOptions {
+export interface TunnelServerOptions {
   readonly maxTunnels: number;
   /** From the TLS handshake to Attach. */
   readonly attachTimeoutMs: number;
@@ -38,13 +38,13 @@ export interface PlaneOptions {
   readonly liveness: LivenessConfig;
 }
 
-export interface PlaneParts {
-  readonly agentLanes: AgentLanes;
+export interface TunnelServerDeps {
+  readonly lanePool: AgentLanePool;
   /** The tunnels of each leaf cluster: kept here, and read by dials. */
   readonly leaves: Map<string, Set<Tunnel>>;
   readonly runner: ProxyRunner;
-  readonly journal: Journal;
-  readonly link: Link;
+  readonly recorder: ProxyRecorder;
+  readonly link: RegistryChannel;
 }
 
 /** Events of the tunnel server. Listeners run synchronously. */
@@ -72,33 +72,33 @@ const LAST_MESSAGES_MS = 1_000;
 const RETRY_AFTER_MS = { draining: 1_000, overloaded: 20_000, refused: 5_000 } as const;
 
 /** Takes tunnels in, reports them to ProxyRunner, and tells its decisions to agents. */
-export class TunnelPlane extends EventEmitter<TunnelServerEvents> implements TunnelHost, TunnelObserver {
-  readonly #options: PlaneOptions;
-  readonly #parts: PlaneParts;
+export class TunnelServer extends EventEmitter<TunnelServerEvents> implements TunnelHost, TunnelObserver {
+  readonly #options: TunnelServerOptions;
+  readonly #deps: TunnelServerDeps;
   readonly #runner: ProxyRunner;
   readonly #tunnels = new Map<string, Tunnel>();
   readonly #leaves: Map<string, Set<Tunnel>>;
   readonly #quotas = new AttachQuotas();
   /** Connections of agents that have not attached yet. */
   readonly #expected = new Map<StreamPeer, TunnelConnection>();
-  readonly roster: Roster;
+  readonly inventory: AgentInventory;
   /** Signed by a registry, for each leaf cluster with a tunnel here. */
-  readonly leafPolicies: KeptStatements;
+  readonly leafPolicies: StatementCache;
   #trustGeneration = 0n;
   readonly #drained = Promise.withResolvers<void>();
 
-  constructor(options: PlaneOptions, parts: PlaneParts) {
+  constructor(options: TunnelServerOptions, deps: TunnelServerDeps) {
     super();
     this.#options = options;
-    this.#parts = parts;
-    this.#leaves = parts.leaves;
-    this.#runner = parts.runner;
+    this.#deps = deps;
+    this.#leaves = deps.leaves;
+    this.#runner = deps.runner;
     const isAttached = (leaf: string, agent: string): boolean => this.#quotas.isAttached(leaf, agent);
-    this.roster = new Roster({ link: parts.link, isAttached });
-    this.leafPolicies = new KeptStatements({
-      ask: (leaf, deadlineMs) => parts.link.unary(RegistryService.getLeafPolicy, { leaf }, deadlineMs),
+    this.inventory = new AgentInventory({ link: deps.link, isAttached });
+    this.leafPolicies = new StatementCache({
+      ask: (leaf, deadlineMs) => deps.link.unary(RegistryService.getLeafPolicy, { leaf }, deadlineMs),
       renewed: (leaf, statement) => this.#leafPolicyChanged(leaf, statement),
-      onProblem: (leaf, detail) => parts.journal.leafPolicyFailed(leaf, detail),
+      onProblem: (leaf, detail) => deps.recorder.leafPolicyFailed(leaf, detail),
     });
   }
 
@@ -144,7 +144,7 @@ export class TunnelPlane extends EventEmitter<TunnelServerEvents> implements Tun
 
   /** Ends every tunnel with GOODBYE. */
   stop(): void {
-    this.roster.close();
+    this.inventory.close();
     this.leafPolicies.close();
     for (const tunnel of [...this.#tunnels.values()])
       tunnel.goodbye(Reason.REASON_SHUTDOWN, 'shutdown', 'the root proxy stops');
@@ -156,7 +156,7 @@ export class TunnelPlane extends EventEmitter<TunnelServerEvents> implements Tun
     this.#expected.set(peer, connection);
     const late = (): void => {
       if (!this.#expected.delete(peer) || connection.socket.destroyed) return;
-      this.#parts.journal.attachTimedOut(peer.address);
+      this.#deps.recorder.attachTimedOut(peer.address);
       connection.socket.destroy();
     };
     setTimeout(late, this.#options.attachTimeoutMs).unref();
@@ -188,7 +188,7 @@ export class TunnelPlane extends EventEmitter<TunnelServerEvents> implements Tun
     const check = checkHello(hello, identity, this.#options.proxy);
     if (!check.ok)
       return this.#refuse(stream, identity, check.refusal.reason, check.refusal.detail, RETRY_AFTER_MS.refused);
-    const unwelcome = this.#unwelcome(check.hello);
+    const unwelcome = this.#checkAdmission(check.hello);
     if (unwelcome !== undefined) return this.#refuse(stream, identity, ...unwelcome);
     await this.#welcome(stream, check.hello, connection).run(messages);
   }
@@ -203,7 +203,7 @@ export class TunnelPlane extends EventEmitter<TunnelServerEvents> implements Tun
   }
 
   /** Why a well-formed hello is not welcome now. */
-  #unwelcome(hello: AcceptedHello): [carry.Reason, string, number] | undefined {
+  #checkAdmission(hello: AcceptedHello): [carry.Reason, string, number] | undefined {
     const { proxy, maxTunnels } = this.#options;
     if (this.#runner.claims.status().draining)
       return [Reason.REASON_SHUTDOWN, `root proxy ${proxy} is about to stop`, RETRY_AFTER_MS.draining];
@@ -222,10 +222,10 @@ export class TunnelPlane extends EventEmitter<TunnelServerEvents> implements Tun
     detail: string,
     retryAfterMs: number,
   ): void {
-    this.#parts.journal.tunnelRefused(
+    this.#deps.recorder.tunnelRefused(
       stream.peer.address,
       `${identity.leaf}/${identity.agent}`,
-      nameOf(reason),
+      formatReason(reason),
       detail,
     );
     stream.send({ kind: { $case: 'refused', value: { reason, detail, retryAfterMs } } });
@@ -242,12 +242,12 @@ export class TunnelPlane extends EventEmitter<TunnelServerEvents> implements Tun
       $case: 'welcome',
       value: { version: hello.version, proxy, incarnation, pingIntervalMs, deadAfterMs, via, software },
     });
-    this.#parts.journal.tunnelAttached(tunnel.summary);
-    this.roster.came(hello);
+    this.#deps.recorder.tunnelAttached(tunnel.summary);
+    this.inventory.agentConnected(hello);
     const { leaf, agent, nonce, replaces } = hello;
-    this.#parts.agentLanes.tunnelOpened(tunnel);
+    this.#deps.lanePool.tunnelOpened(tunnel);
     this.emit('opened', tunnel);
-    this.#enter(tunnel);
+    this.#addToLeaf(tunnel);
     this.#runner.feed({ type: 'attachRequested', tunnel: tunnel.id, leaf, agent, nonce, replaces });
     this.#stopDialling(replaces);
     this.#adviseRenewal(tunnel);
@@ -258,7 +258,7 @@ export class TunnelPlane extends EventEmitter<TunnelServerEvents> implements Tun
     return tunnel;
   }
 
-  #enter(tunnel: Tunnel): void {
+  #addToLeaf(tunnel: Tunnel): void {
     const { leaf } = tunnel.hello;
     const own = this.#leaves.get(leaf);
     if (own !== undefined) return void own.add(tunnel);
@@ -266,7 +266,7 @@ export class TunnelPlane extends EventEmitter<TunnelServerEvents> implements Tun
     this.leafPolicies.keep(leaf, true);
   }
 
-  #leave(tunnel: Tunnel): void {
+  #removeFromLeaf(tunnel: Tunnel): void {
     const { leaf } = tunnel.hello;
     const own = this.#leaves.get(leaf);
     own?.delete(tunnel);
@@ -294,7 +294,7 @@ export class TunnelPlane extends EventEmitter<TunnelServerEvents> implements Tun
   }
 
   pinged(roundTripMs: number): void {
-    this.#parts.journal.pinged(roundTripMs);
+    this.#deps.recorder.pinged(roundTripMs);
   }
 
   alive(tunnel: Tunnel): void {
@@ -303,18 +303,18 @@ export class TunnelPlane extends EventEmitter<TunnelServerEvents> implements Tun
 
   /** The agent sent a message that has no place here; the tunnel goes on. */
   rejected(tunnel: Tunnel, detail: string): void {
-    this.#parts.journal.rejected(tunnel.summary, detail);
+    this.#deps.recorder.rejected(tunnel.summary, detail);
   }
 
   /** A tunnel's last call. */
   ended(tunnel: Tunnel, end: TunnelEnd): void {
     this.#tunnels.delete(tunnel.id);
-    this.#leave(tunnel);
+    this.#removeFromLeaf(tunnel);
     this.#quotas.left(tunnel.hello.leaf, tunnel.hello.agent);
-    this.#parts.agentLanes.tunnelClosed(tunnel);
+    this.#deps.lanePool.tunnelClosed(tunnel);
     this.emit('closed', tunnel, end);
-    this.#parts.journal.tunnelClosed(tunnel.summary, end);
-    this.roster.went(tunnel.hello, end);
+    this.#deps.recorder.tunnelClosed(tunnel.summary, end);
+    this.inventory.agentDisconnected(tunnel.hello, end);
     this.#runner.feed({ type: 'tunnelClosed', tunnel: tunnel.id });
   }
 
@@ -325,23 +325,23 @@ export class TunnelPlane extends EventEmitter<TunnelServerEvents> implements Tun
   tell(effect: TunnelEffect): void {
     const tunnel = this.#tunnels.get(effect.tunnel);
     if (tunnel === undefined) return;
-    const { journal } = this.#parts;
+    const { recorder } = this.#deps;
     switch (effect.type) {
       case 'grantClaim':
         tunnel.send({ $case: 'claimGranted', value: {} });
         tunnel.hasClaim = true;
-        return journal.granted(tunnel.summary);
+        return recorder.granted(tunnel.summary);
       case 'confirmClaim': {
         const { token, incarnation } = effect;
         tunnel.send({ $case: 'claimRecorded', value: { token, incarnation } });
-        return journal.recorded(tunnel.summary, token);
+        return recorder.recorded(tunnel.summary, token);
       }
       case 'reportHeld':
         tunnel.send({ $case: 'claimHeld', value: { holder: effect.holder } });
-        return journal.held(tunnel.summary, effect.holder);
+        return recorder.held(tunnel.summary, effect.holder);
       case 'sendGossip':
         tunnel.send({ $case: 'discoveryRequest', value: gossipToWire(effect.snapshot) });
-        return journal.gossipSent(tunnel.summary);
+        return recorder.gossipSent(tunnel.summary);
       case 'challengeTunnel':
         return tunnel.challenge();
       case 'closeTunnel':
@@ -356,7 +356,7 @@ export class TunnelPlane extends EventEmitter<TunnelServerEvents> implements Tun
 }
 
 /** `REASON_CLAIM_HELD` as `claim-held`. */
-function nameOf(reason: carry.Reason): string {
+function formatReason(reason: carry.Reason): string {
   const name = Object.entries(Reason).find(([, code]) => code === reason)?.[0] ?? 'REASON_UNKNOWN';
   return name.slice('REASON_'.length).toLowerCase().replaceAll('_', '-');
 }

@@ -11,7 +11,7 @@ import { tunnel as wire } from '@xylem/wire';
 import type { carry } from '@xylem/wire';
 import { now } from '../clock.ts';
 import { AgentClock } from './agent-clock.ts';
-import { readNodes } from './hello.ts';
+import { parseOfferedNodes } from './hello.ts';
 import type { AcceptedHello } from './hello.ts';
 import type { TunnelSummary, TunnelEnd } from '../telemetry/events.ts';
 
@@ -65,7 +65,7 @@ export class Tunnel implements PingHost {
   hasClaim = false;
   /** Dialled only when nothing else serves the leaf cluster. */
   isDraining = false;
-  #muteUntil = 0;
+  #unresponsiveUntil = 0;
   #ended = false;
 
   constructor(
@@ -134,13 +134,13 @@ export class Tunnel implements PingHost {
   }
 
   /** A dial was made over it. */
-  asked(isAnswered: boolean): void {
-    this.#muteUntil = isAnswered ? 0 : now() + MUTE_MS;
+  recordDialResult(isAnswered: boolean): void {
+    this.#unresponsiveUntil = isAnswered ? 0 : now() + MUTE_MS;
   }
 
   /** The agent has left a dial unanswered: others get the next ones. */
-  get isMute(): boolean {
-    return now() < this.#muteUntil;
+  get isUnresponsive(): boolean {
+    return now() < this.#unresponsiveUntil;
   }
 
   /** Asks for a sign of life now. */
@@ -184,7 +184,7 @@ export class Tunnel implements PingHost {
         this.#pool = readPool(message.value);
         return;
       case 'offer': {
-        const nodes = readNodes(message.value.nodes);
+        const nodes = parseOfferedNodes(message.value.nodes);
         if (typeof nodes === 'string') return this.#observer.rejected(this, nodes);
         this.#hello = { ...this.#hello, nodes };
         return;

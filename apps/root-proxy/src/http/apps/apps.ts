@@ -7,33 +7,33 @@ import { parsePort } from '@xylem/base';
 import type { Target } from '@xylem/base';
 import { failWhenCut, KeptConnections } from '@xylem/connection';
 import type { Way } from '@xylem/connection';
-import type { Dials } from '../../routing/router.ts';
-import { NotConnectedError, openConnection, streamOf } from '../../routing/in-process.ts';
-import { refusalOf } from '../connect/responses.ts';
-import { endWithLogin } from '../connect/request.ts';
-import { shownLogin } from '../connect/proxy-authorization.ts';
-import type { PolicyGate, PublishedDial } from '../../auth/authorizer.ts';
-import type { Sessions, VisitorDial } from '../../auth/token-sessions.ts';
-import { hostOf, isLoopback } from '../../net/listen.ts';
+import type { DialRouter } from '../../routing/router.ts';
+import { NotConnectedError, dialInProcess, toDuplexStream } from '../../routing/in-process.ts';
+import { rejectionForOutcome } from '../connect/responses.ts';
+import { closeAtLoginExpiry } from '../connect/request.ts';
+import { parseProxyAuthorization } from '../connect/proxy-authorization.ts';
+import type { DialAuthorizer, PublishedDial } from '../../auth/authorizer.ts';
+import type { TokenSessions, AuthorizedPublishedDial } from '../../auth/token-sessions.ts';
+import { extractHost, isLoopback } from '../../net/listen.ts';
 import { joinStreams } from '../../net/tcp-listener.ts';
 import { MAX_FORM_BYTES, readBody } from '../respond.ts';
-import type { Browsers } from '../../auth/browser-sessions.ts';
-import { cookieOf, noCookie, splitCookies } from '../../auth/cookies.ts';
-import { hasBody, toApp, toBrowser } from './headers.ts';
-import type { Introduction } from './headers.ts';
-import { Refused } from '../../net/http-error.ts';
+import type { BrowserSessions } from '../../auth/browser-sessions.ts';
+import { formatSessionCookie, formatExpiredCookie, splitCookies } from '../../auth/cookies.ts';
+import { hasBody, buildAppRequestHeaders, buildBrowserResponseHeaders } from './headers.ts';
+import type { ForwardedIdentity } from './headers.ts';
+import { HttpStatusError } from '../../net/http-error.ts';
 
-export interface AppsParts {
-  readonly browsers: Pick<Browsers, 'page' | 'seal'>;
-  readonly dials: Pick<Dials, 'dial'>;
-  readonly sessions: Pick<Sessions, 'enter' | 'visit'>;
-  readonly gate: Pick<PolicyGate, 'apps' | 'mayDial' | 'published'>;
+export interface WebAppProxyDeps {
+  readonly browsers: Pick<BrowserSessions, 'page' | 'seal'>;
+  readonly dials: Pick<DialRouter, 'dial'>;
+  readonly sessions: Pick<TokenSessions, 'enter' | 'visit'>;
+  readonly gate: Pick<DialAuthorizer, 'apps' | 'mayDial' | 'published'>;
   /** An error of ours, which the browser does not see. */
   readonly onFault: (where: string, cause: unknown) => void;
 }
 
 /** An app that a user may open. */
-export interface OpenApp {
+export interface AccessibleApp {
   /** Host name. */
   readonly host: string;
   /** `grafana.berlin:3000` */
@@ -53,12 +53,12 @@ interface Visit {
 }
 
 /** Who asks. */
-interface Visitor extends Pick<Introduction, 'user' | 'assertion'> {
+interface Visitor extends Pick<ForwardedIdentity, 'user' | 'assertion'> {
   /** Tells connections to the app apart. */
   readonly name: string;
   /** When the connections end; undefined: with the browser's. */
   readonly notAfterMs?: number;
-  readonly order: () => Promise<VisitorDial>;
+  readonly order: () => Promise<AuthorizedPublishedDial>;
 }
 
 /** Where the page hands a signed-in browser over. No app can serve this path. */
@@ -68,38 +68,38 @@ const PASS_MS = 60_000;
 const GRACE_MS = 30_000;
 
 /** Web applications behind nodes, each under a host name of its own. */
-export class Apps {
-  readonly #parts: AppsParts;
+export class WebAppProxy {
+  readonly #deps: WebAppProxyDeps;
   readonly #connections = new KeptConnections();
 
-  constructor(parts: AppsParts) {
-    this.#parts = parts;
+  constructor(deps: WebAppProxyDeps) {
+    this.#deps = deps;
   }
 
   /** Whether a request with this Host header is for an app. The page's own name never is. */
   isApp(host: string | undefined): boolean {
     const name = nameOf(host ?? '');
-    const { browsers, gate } = this.#parts;
+    const { browsers, gate } = this.#deps;
     return name !== nameOf(browsers.page) && (gate.apps.has(name) || this.#publishedAt(name) !== undefined);
   }
 
   #publishedAt(host: string): PublishedDial | undefined {
-    return parsePort(host) === undefined ? this.#parts.gate.published.get(host) : undefined;
+    return parsePort(host) === undefined ? this.#deps.gate.published.get(host) : undefined;
   }
 
   /** What this user may open. */
-  of(user: string): readonly OpenApp[] {
-    const { apps, published, mayDial } = this.#parts.gate;
+  of(user: string): readonly AccessibleApp[] {
+    const { apps, published, mayDial } = this.#deps.gate;
     const hosts = [...published].filter(([at]) => parsePort(at) === undefined);
     return [...apps, ...hosts]
-      .filter(([, app]) => mayDial.call(this.#parts.gate, { user, ...app }))
+      .filter(([, app]) => mayDial.call(this.#deps.gate, { user, ...app }))
       .map(([host, { node, leaf, port }]) => ({ host, address: `${node}.${leaf}:${port}` }));
   }
 
   /** What the page posts to the app's entrance, for the user whose token this is. Throws Refused. */
   passFor(host: string, token: string): string {
-    const { browsers, gate } = this.#parts;
-    if (browsers.seal === undefined || !gate.apps.has(host)) throw new Refused(404, 'There is no such app.');
+    const { browsers, gate } = this.#deps;
+    if (browsers.seal === undefined || !gate.apps.has(host)) throw new HttpStatusError(404, 'There is no such app.');
     return browsers.seal.close(`${Date.now()} ${token}`, `pass ${host}`);
   }
 
@@ -123,7 +123,7 @@ export class Apps {
       // Throws while an earlier request of this connection has no answer.
       response.assignSocket(socket as TLSSocket);
       const visit = this.#visitOf(request, source);
-      if (hasBody(request)) throw new Refused(400, 'A request for a WebSocket has no body.');
+      if (hasBody(request)) throw new HttpStatusError(400, 'A request for a WebSocket has no body.');
       const user = await this.#enter(visit);
       const { upgrade } = request.headers;
       const asked = this.#ask(visit, user, { Connection: 'Upgrade', Upgrade: upgrade });
@@ -131,7 +131,7 @@ export class Apps {
       asked.once('upgrade', (answer, far: Duplex, farHead: Buffer) => {
         response.detachSocket(socket as TLSSocket);
         const lines = ['HTTP/1.1 101 Switching Protocols', 'Connection: Upgrade', `Upgrade: ${String(upgrade)}`];
-        const passed = toBrowser(answer);
+        const passed = buildBrowserResponseHeaders(answer);
         for (let index = 0; index < passed.length; index += 2) lines.push(`${passed[index]}: ${passed[index + 1]}`);
         socket.write(`${lines.join('\r\n')}\r\n\r\n`);
         socket.write(farHead);
@@ -154,75 +154,79 @@ export class Apps {
   #visitOf(request: IncomingMessage, source: string): Visit {
     const host = nameOf(request.headers.host ?? '');
     const published = this.#publishedAt(host);
-    const app = this.#parts.gate.apps.get(host) ?? published;
-    if (app === undefined) throw new Refused(404, 'There is no such app any more.');
-    const isPlain = isLoopback(hostOf(source)) && !(request.socket instanceof TLSSocket);
+    const app = this.#deps.gate.apps.get(host) ?? published;
+    if (app === undefined) throw new HttpStatusError(404, 'There is no such app any more.');
+    const isPlain = isLoopback(extractHost(source)) && !(request.socket instanceof TLSSocket);
     return { request, app, published, host, scheme: isPlain ? 'http' : 'https', source };
   }
 
   /** Who asks, by the cookie of this host or as a program shows it. Throws Refused. */
   async #enter(visit: Visit): Promise<Visitor> {
     const { request, host, app, published, source } = visit;
-    const { sessions } = this.#parts;
+    const { sessions } = this.#deps;
     if (published !== undefined) {
-      const order = (): Promise<VisitorDial> => {
+      const order = (): Promise<AuthorizedPublishedDial> => {
         return sessions.visit(published).catch(() => {
-          throw new Refused(503, 'This is not open now. Try again soon.');
+          throw new HttpStatusError(503, 'This is not open now. Try again soon.');
         });
       };
-      return { user: '', assertion: '', name: hostOf(source), order };
+      return { user: '', assertion: '', name: extractHost(source), order };
     }
-    const shown = shownLogin(request.rawHeaders);
-    if (shown.kind === 'malformed') throw new Refused(401, shown.problem);
+    const shown = parseProxyAuthorization(request.rawHeaders);
+    if (shown.kind === 'malformed') throw new HttpStatusError(401, shown.problem);
     const isByCookie = shown.kind === 'none';
     const token = isByCookie
-      ? this.#parts.browsers.seal?.open(splitCookies(request.headers).own, `cookie ${host}`)
+      ? this.#deps.browsers.seal?.open(splitCookies(request.headers).own, `cookie ${host}`)
       : shown.token;
     if (token === undefined) throw this.#signInFirst(visit);
     if (isByCookie && isFromElsewhere(visit)) {
-      throw new Refused(403, 'Another site made this request. Only the app itself may do that.');
+      throw new HttpStatusError(403, 'Another site made this request. Only the app itself may do that.');
     }
     const entered = await sessions.enter(token, host);
     if (entered.kind === 'entered') {
-      const { user, login, assertion, notAfterMs, ask, askAgain } = entered;
-      const order = (): Promise<VisitorDial> =>
-        Promise.resolve({ ...app, user, login, userRequest: ask(app), askAgain });
+      const { user, login, assertion, notAfterMs, ask, reauthorize } = entered;
+      const order = (): Promise<AuthorizedPublishedDial> =>
+        Promise.resolve({ ...app, user, login, userRequest: ask(app), reauthorize });
       return { user, assertion, name: login, notAfterMs, order };
     }
-    if (entered.cause === 'unavailable') throw new Refused(503, entered.detail);
-    throw isByCookie ? this.#signInFirst(visit) : new Refused(401, entered.detail);
+    if (entered.cause === 'unavailable') throw new HttpStatusError(503, entered.detail);
+    throw isByCookie ? this.#signInFirst(visit) : new HttpStatusError(401, entered.detail);
   }
 
   /** Leads a person to the page, and tells a program what to do. */
-  #signInFirst({ request, scheme, host }: Visit): Refused {
+  #signInFirst({ request, scheme, host }: Visit): HttpStatusError {
     const { headers, url = '/' } = request;
-    const { page } = this.#parts.browsers;
-    if (page === '') return new Refused(503, 'No registry knows where users sign in: set root in its configuration.');
+    const { page } = this.#deps.browsers;
+    if (page === '')
+      return new HttpStatusError(503, 'No registry knows where users sign in: set root in its configuration.');
     if (!isNavigation(request)) {
       const way = 'show an access token (xylem login --print-token): Proxy-Authorization: Bearer <token>';
-      return new Refused(401, `Sign in at ${scheme}://${page}, or ${way}`, { 'WWW-Authenticate': 'Bearer' });
+      return new HttpStatusError(401, `Sign in at ${scheme}://${page}, or ${way}`, { 'WWW-Authenticate': 'Bearer' });
     }
     // Behind the # no server sees it.
     const location = `${originOf(scheme, page)}/open/${host}#${encodeURIComponent(url)}`;
-    return new Refused(302, 'Sign in first.', { Location: location, 'Set-Cookie': noCookie(headers) });
+    return new HttpStatusError(302, 'Sign in first.', {
+      Location: location,
+      'Set-Cookie': formatExpiredCookie(headers),
+    });
   }
 
   /** The page has signed the user in, and sends the browser back. */
   async #letIn(visit: Visit, response: ServerResponse): Promise<void> {
     const { request, host, scheme } = visit;
-    const { page, seal } = this.#parts.browsers;
+    const { page, seal } = this.#deps.browsers;
     // Another page could sign the user in as somebody else.
     if (request.method !== 'POST' || request.headers.origin !== originOf(scheme, page)) {
-      throw new Refused(403, 'Only the page where users sign in leads here.');
+      throw new HttpStatusError(403, 'Only the page where users sign in leads here.');
     }
     const form = new URLSearchParams((await readBody(request, MAX_FORM_BYTES)).toString('utf8'));
     const [madeAt = '', token = ''] = seal?.open(form.get('pass') ?? '', `pass ${host}`)?.split(' ') ?? [];
     if (seal === undefined || token === '' || Date.now() - Number(madeAt) > PASS_MS) throw this.#signInFirst(visit);
-    const entered = await this.#parts.sessions.enter(token, host);
-    if (entered.kind === 'refused') throw new Refused(entered.cause === 'token' ? 401 : 503, entered.detail);
+    const entered = await this.#deps.sessions.enter(token, host);
+    if (entered.kind === 'refused') throw new HttpStatusError(entered.cause === 'token' ? 401 : 503, entered.detail);
     const path = form.get('path') ?? '/';
     const { href } = new URL(`${scheme}://${request.headers.host}${path.startsWith('/') ? path : '/'}`);
-    const cookie = cookieOf(seal.close(token, `cookie ${host}`), entered.notAfterMs, request.headers, 'Lax');
+    const cookie = formatSessionCookie(seal.close(token, `cookie ${host}`), entered.notAfterMs, request.headers, 'Lax');
     // Browsers hold redirects after a form to what the page with the form allows, and the app may lead anywhere.
     response.writeHead(200, { Refresh: `0; url=${href}`, 'Set-Cookie': cookie, 'Cache-Control': 'no-store' }).end();
   }
@@ -247,21 +251,21 @@ export class Apps {
     user: Visitor,
     own: Record<string, string | undefined>,
   ): ClientRequest {
-    const { dials } = this.#parts;
+    const { dials } = this.#deps;
     const { name, notAfterMs, order } = user;
     const traceparent = String(request.headers['traceparent'] ?? '');
     const dial: Way['dial'] = async () => {
-      const stream = streamOf(await openConnection(dials, { ...(await order()), source, traceparent }));
-      if (notAfterMs !== undefined) endWithLogin(stream, undefined, notAfterMs + GRACE_MS);
+      const stream = toDuplexStream(await dialInProcess(dials, { ...(await order()), source, traceparent }));
+      if (notAfterMs !== undefined) closeAtLoginExpiry(stream, undefined, notAfterMs + GRACE_MS);
       return stream;
     };
-    const introduction = { user: user.user, assertion: user.assertion, address: hostOf(source), scheme };
+    const introduction = { user: user.user, assertion: user.assertion, address: extractHost(source), scheme };
     const options = {
       agent: this.#connections,
       way: { name: `${host} ${name}`, dial },
       method: request.method,
       path: request.url,
-      headers: { ...toApp(request, introduction), ...own },
+      headers: { ...buildAppRequestHeaders(request, introduction), ...own },
       setHost: false,
     };
     return askHttp(options);
@@ -270,7 +274,7 @@ export class Apps {
   #refuse(response: ServerResponse, error: unknown): void {
     if (response.headersSent || response.destroyed) return void response.destroy();
     const { status, message, headers } = refusedOf(error);
-    if (status === 500) this.#parts.onFault('apps', error);
+    if (status === 500) this.#deps.onFault('apps', error);
     // What is left of a body that was not read would be taken for the next request.
     const close = response.req.complete ? {} : { Connection: 'close' };
     const type = { 'Content-Type': 'text/plain; charset=utf-8', 'Cache-Control': 'no-store' };
@@ -278,14 +282,16 @@ export class Apps {
   }
 }
 
-function refusedOf(error: unknown): Refused {
-  if (error instanceof Refused) return error;
+function refusedOf(error: unknown): HttpStatusError {
+  if (error instanceof HttpStatusError) return error;
   if (error instanceof NotConnectedError) {
-    const { status, reason } = refusalOf(error.outcome, error.message);
-    return new Refused(status, reason);
+    const { status, reason } = rejectionForOutcome(error.outcome, error.message);
+    return new HttpStatusError(status, reason);
   }
   const isOfApp = error instanceof Error && 'code' in error;
-  return isOfApp ? new Refused(502, 'The app ended the connection.') : new Refused(500, 'Something went wrong here.');
+  return isOfApp
+    ? new HttpStatusError(502, 'The app ended the connection.')
+    : new HttpStatusError(500, 'Something went wrong here.');
 }
 
 /** Sends the request by `start`. Resolves with an answer that is no upgrade; rejects when there is none. */
@@ -298,7 +304,7 @@ function answerOf(asked: ClientRequest, start: (fail: (error: Error) => void) =>
 }
 
 async function passOn(answer: IncomingMessage, response: ServerResponse): Promise<void> {
-  response.writeHead(answer.statusCode ?? 502, toBrowser(answer));
+  response.writeHead(answer.statusCode ?? 502, buildBrowserResponseHeaders(answer));
   // Events may come much later than the head.
   response.flushHeaders();
   await pipeline(answer, response);

@@ -1,6 +1,6 @@
 import type { IncomingHttpHeaders, IncomingMessage, OutgoingHttpHeaders } from 'node:http';
 import { OF_CONNECTION } from '@xylem/connection';
-import { isOwnCookie, splitCookies } from '../../auth/cookies.ts';
+import { isSessionCookie, splitCookies } from '../../auth/cookies.ts';
 
 /** Only this root proxy says these. Some apps take `_` for `-`. */
 const OF_PROXY = /^(?:xylem|x[-_]forwarded|x[-_]real|forwarded)(?:[-_]|$)/;
@@ -8,7 +8,7 @@ const OF_PROXY = /^(?:xylem|x[-_]forwarded|x[-_]real|forwarded)(?:[-_]|$)/;
 const OF_SITE: ReadonlySet<string> = new Set(['clear-site-data', 'alt-svc']);
 
 /** What a root proxy tells an app beside what the browser says. */
-export interface Introduction {
+export interface ForwardedIdentity {
   /** Empty where everybody may come. */
   readonly user: string;
   /** JWT. */
@@ -32,9 +32,9 @@ function lengthOf({ 'content-length': length, 'transfer-encoding': coding }: Inc
 }
 
 /** The headers of a request as the app gets them. */
-export function toApp(
+export function buildAppRequestHeaders(
   { headers }: Pick<IncomingMessage, 'headers'>,
-  { user, assertion, address, scheme }: Introduction,
+  { user, assertion, address, scheme }: ForwardedIdentity,
 ): OutgoingHttpHeaders {
   const named = namedByConnection(headers);
   const passed = Object.entries(headers).filter(
@@ -53,7 +53,10 @@ export function toApp(
 }
 
 /** The headers of an answer as the browser gets them: names and values in turn. */
-export function toBrowser({ headers, rawHeaders }: Pick<IncomingMessage, 'headers' | 'rawHeaders'>): string[] {
+export function buildBrowserResponseHeaders({
+  headers,
+  rawHeaders,
+}: Pick<IncomingMessage, 'headers' | 'rawHeaders'>): string[] {
   const named = namedByConnection(headers);
   const passed: string[] = [];
   for (let index = 0; index + 1 < rawHeaders.length; index += 2) {
@@ -69,7 +72,7 @@ export function toBrowser({ headers, rawHeaders }: Pick<IncomingMessage, 'header
 /** A cookie for the app's host alone, whatever domain it was meant for; undefined for one with a name of ours. */
 function ownCookie(cookie: string): string | undefined {
   const [pair = '', ...attributes] = cookie.split(';');
-  if (isOwnCookie(pair.split('=', 1)[0]?.trim() ?? '')) return undefined;
+  if (isSessionCookie(pair.split('=', 1)[0]?.trim() ?? '')) return undefined;
   return [pair, ...attributes.filter((attribute) => !/^\s*domain\s*(?:=|$)/i.test(attribute))].join(';');
 }
 

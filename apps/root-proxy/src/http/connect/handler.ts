@@ -1,30 +1,38 @@
 import { SocketSide } from '@xylem/connection';
-import type { Dials, OpenConnection, DialAnswer } from '../../routing/router.ts';
-import type { Journal } from '../../telemetry/recorder.ts';
-import type { Entered, Sessions } from '../../auth/token-sessions.ts';
-import { LOGIN_WANTED, loginUnavailable, refusalOf, renderConnected, tokenRefused } from './responses.ts';
-import type { Refusal } from './responses.ts';
-import { answerAndClose } from '../server.ts';
-import type { FrontDoorRequest } from '../server.ts';
+import type { DialRouter, OpenConnection, RoutedDialResult } from '../../routing/router.ts';
+import type { ProxyRecorder } from '../../telemetry/recorder.ts';
+import type { AuthenticatedUser, TokenSessions } from '../../auth/token-sessions.ts';
+import {
+  PROXY_AUTH_REQUIRED,
+  authUnavailableRejection,
+  rejectionForOutcome,
+  renderConnected,
+  invalidTokenRejection,
+} from './responses.ts';
+import type { ConnectRejection } from './responses.ts';
+import { rejectAndClose } from '../server.ts';
+import type { HttpConnectRequest } from '../server.ts';
 
-export interface FrontDoorPorts {
-  readonly dials: Pick<Dials, 'dial'>;
-  readonly sessions: Pick<Sessions, 'enter'>;
-  readonly journal: Pick<Journal, 'answeredHttp'>;
+export interface ConnectHandlerDeps {
+  readonly dials: Pick<DialRouter, 'dial'>;
+  readonly sessions: Pick<TokenSessions, 'enter'>;
+  readonly recorder: Pick<ProxyRecorder, 'connectAnswered'>;
 }
 
-type Admission = { readonly ok: true; readonly user: Entered } | { readonly ok: false; readonly refusal: Refusal };
+type Admission =
+  | { readonly ok: true; readonly user: AuthenticatedUser }
+  | { readonly ok: false; readonly refusal: ConnectRejection };
 
 /** Turns CONNECT requests into dials, and their outcomes into HTTP answers: success only after the node answered. */
-export class FrontDoor {
-  readonly #ports: FrontDoorPorts;
+export class ConnectHandler {
+  readonly #ports: ConnectHandlerDeps;
 
-  constructor(ports: FrontDoorPorts) {
+  constructor(ports: ConnectHandlerDeps) {
     this.#ports = ports;
   }
 
   /** Takes over the request's sockets. */
-  async serve(request: FrontDoorRequest): Promise<void> {
+  async serve(request: HttpConnectRequest): Promise<void> {
     const admission = await this.#admit(request);
     // The client went away meanwhile.
     if (request.socket.destroyed) return;
@@ -34,20 +42,26 @@ export class FrontDoor {
     if (answer === undefined) return;
     if (answer.outcome === 'connected') {
       this.#carry(request, answer.connection, answer.via);
-      this.#ports.journal.answeredHttp(request, user, 200, '');
+      this.#ports.recorder.connectAnswered(request, user, 200, '');
     } else {
-      this.#refuse(request, user, refusalOf(answer.outcome, answer.detail));
+      this.#refuse(request, user, rejectionForOutcome(answer.outcome, answer.detail));
     }
   }
 
-  async #admit({ login, endAfter }: FrontDoorRequest): Promise<Admission> {
-    if (login.kind === 'none') return { ok: false, refusal: LOGIN_WANTED };
+  async #admit({ login, endAfter }: HttpConnectRequest): Promise<Admission> {
+    if (login.kind === 'none') return { ok: false, refusal: PROXY_AUTH_REQUIRED };
     const user = await this.#ports.sessions.enter(login.token);
     if (user.kind === 'refused') {
-      return { ok: false, refusal: user.cause === 'token' ? tokenRefused(user.detail) : loginUnavailable(user.detail) };
+      return {
+        ok: false,
+        refusal: user.cause === 'token' ? invalidTokenRejection(user.detail) : authUnavailableRejection(user.detail),
+      };
     }
     if (login.user !== undefined && login.user !== user.user) {
-      return { ok: false, refusal: tokenRefused(`the access token is that of user ${user.user}, not of who shows it`) };
+      return {
+        ok: false,
+        refusal: invalidTokenRejection(`the access token is that of user ${user.user}, not of who shows it`),
+      };
     }
     endAfter(user.notAfterMs);
     return { ok: true, user };
@@ -55,15 +69,15 @@ export class FrontDoor {
 
   /** undefined: the client went away first. */
   async #dial(
-    { target, socket, source, traceparent }: FrontDoorRequest,
-    { user, login, ask, askAgain }: Entered,
-  ): Promise<DialAnswer | undefined> {
+    { target, socket, source, traceparent }: HttpConnectRequest,
+    { user, login, ask, reauthorize }: AuthenticatedUser,
+  ): Promise<RoutedDialResult | undefined> {
     const order = {
       ...target,
       user,
       login,
       userRequest: ask(target),
-      askAgain,
+      reauthorize,
       source,
       hops: 0,
       timeoutMs: 0,
@@ -84,14 +98,14 @@ export class FrontDoor {
     return answer;
   }
 
-  #carry(request: FrontDoorRequest, connection: OpenConnection, via: readonly string[]): void {
+  #carry(request: HttpConnectRequest, connection: OpenConnection, via: readonly string[]): void {
     const { socket, rawSocket } = request;
     socket.write(renderConnected(via));
     connection.carry(new SocketSide(socket, rawSocket));
   }
 
-  #refuse(request: FrontDoorRequest, user: string, refusal: Refusal): void {
-    this.#ports.journal.answeredHttp(request, user, refusal.status, refusal.reason);
-    answerAndClose(request.socket, refusal);
+  #refuse(request: HttpConnectRequest, user: string, refusal: ConnectRejection): void {
+    this.#ports.recorder.connectAnswered(request, user, refusal.status, refusal.reason);
+    rejectAndClose(request.socket, refusal);
   }
 }

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import fc from 'fast-check';
-import { shownLogin } from './proxy-authorization.ts';
+import { parseProxyAuthorization } from './proxy-authorization.ts';
 
 const TOKEN = 'eyJh.eyJz.c2ln';
 
@@ -11,17 +11,17 @@ function basic(pair: string): string {
 
 describe('the login of a request', () => {
   it('is a token, as bearer or as the password of a user', () => {
-    assert.deepEqual(shownLogin(['Host', 'x', 'proxy-authorization', `Bearer ${TOKEN}`]), {
+    assert.deepEqual(parseProxyAuthorization(['Host', 'x', 'proxy-authorization', `Bearer ${TOKEN}`]), {
       kind: 'token',
       token: TOKEN,
       user: undefined,
     });
-    assert.deepEqual(shownLogin(['Proxy-Authorization', basic(`alice:${TOKEN}`)]), {
+    assert.deepEqual(parseProxyAuthorization(['Proxy-Authorization', basic(`alice:${TOKEN}`)]), {
       kind: 'token',
       token: TOKEN,
       user: 'alice',
     });
-    assert.deepEqual(shownLogin(['Authorization', `Bearer ${TOKEN}`]), { kind: 'none' });
+    assert.deepEqual(parseProxyAuthorization(['Authorization', `Bearer ${TOKEN}`]), { kind: 'none' });
   });
 
   it('is refused when it could be read in two ways, or is none', () => {
@@ -36,7 +36,7 @@ describe('the login of a request', () => {
       ['Proxy-Authorization', basic('alice')],
       ['Proxy-Authorization', basic('alice:my password')],
     ]) {
-      assert.equal(shownLogin(headers).kind, 'malformed', headers.join(' '));
+      assert.equal(parseProxyAuthorization(headers).kind, 'malformed', headers.join(' '));
     }
   });
 
@@ -44,7 +44,7 @@ describe('the login of a request', () => {
     fc.assert(
       fc.property(fc.string({ minLength: 9, maxLength: 200 }), (secret) => {
         for (const value of [`Bearer ${secret}`, basic(`alice:${secret}`), secret]) {
-          const shown = shownLogin(['Proxy-Authorization', value]);
+          const shown = parseProxyAuthorization(['Proxy-Authorization', value]);
           assert.ok(shown.kind !== 'malformed' || !shown.problem.includes(secret));
         }
       }),

@@ -1,5 +1,5 @@
 /** The login that a CONNECT request shows. */
-export type ShownLogin =
+export type ProxyAuthorization =
   | { readonly kind: 'none' }
   /** `user`: whom the token must belong to; undefined where the scheme does not say. */
   | { readonly kind: 'token'; readonly token: string; readonly user: string | undefined }
@@ -18,7 +18,7 @@ const TOKEN = /^[A-Za-z0-9_-]+\.[A-Za-z0-9_-]+\.[A-Za-z0-9_-]+$/;
  *
  * @param rawHeaders Names and values in turn, as sent.
  */
-export function shownLogin(rawHeaders: readonly string[]): ShownLogin {
+export function parseProxyAuthorization(rawHeaders: readonly string[]): ProxyAuthorization {
   const values: string[] = [];
   for (let index = 0; index + 1 < rawHeaders.length; index += 2) {
     if (rawHeaders[index]?.toLowerCase() === HEADER) values.push(rawHeaders[index + 1] ?? '');
@@ -37,18 +37,18 @@ export function shownLogin(rawHeaders: readonly string[]): ShownLogin {
   }
 }
 
-function shownPair(credentials: string): ShownLogin {
+function shownPair(credentials: string): ProxyAuthorization {
   const pair = Buffer.from(credentials, 'base64').toString('utf8');
   const colon = pair.indexOf(':');
   if (colon === -1) return malformed('Basic credentials are a user name, a colon and the access token');
   return shownToken(pair.slice(colon + 1), pair.slice(0, colon));
 }
 
-function shownToken(token: string, user: string | undefined): ShownLogin {
+function shownToken(token: string, user: string | undefined): ProxyAuthorization {
   if (TOKEN.test(token)) return { kind: 'token', token, user };
   return malformed('that is no access token; passwords are taken by xylem login only, which gives one');
 }
 
-function malformed(problem: string): ShownLogin {
+function malformed(problem: string): ProxyAuthorization {
   return { kind: 'malformed', problem };
 }

@@ -86,7 +86,7 @@ const LONGEST_WAIT_MS = 2 ** 31 - 1;
  * @param tcp Where the reset is made, when `socket` is TLS on top of it.
  * @param endMs Milliseconds since 1970.
  */
-export function endWithLogin(socket: Duplex, tcp: Socket | undefined, endMs: number): void {
+export function closeAtLoginExpiry(socket: Duplex, tcp: Socket | undefined, endMs: number): void {
   const end = performance.now() + endMs - Date.now();
   let timer: NodeJS.Timeout;
   const wait = (): void => {

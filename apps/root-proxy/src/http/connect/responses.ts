@@ -2,7 +2,7 @@ import { STATUS_CODES } from 'node:http';
 import type { DialOutcome } from '@xylem/connection';
 
 /** What the front door tells a client whose request opened no connection. */
-export interface Refusal {
+export interface ConnectRejection {
   readonly status: number;
   /** Machine-readable cause, sent as `Xylem-Outcome`: a dial outcome, or why no dial was made. */
   readonly outcome: string;
@@ -28,7 +28,7 @@ const STATUS: Readonly<Record<Exclude<DialOutcome, 'connected'>, number>> = {
 const CHALLENGE = { 'Proxy-Authenticate': 'Bearer realm="xylem", Basic realm="xylem", charset="UTF-8"' };
 
 /** Said to a client that must come back as somebody. */
-export const LOGIN_WANTED: Refusal = {
+export const PROXY_AUTH_REQUIRED: ConnectRejection = {
   status: 407,
   outcome: 'login-wanted',
   reason: 'log in with xylem login, then show the access token as proxy password: xylem login --print-token',
@@ -36,32 +36,32 @@ export const LOGIN_WANTED: Refusal = {
 };
 
 /** @param reason One line that holds nothing of the token. */
-export function tokenRefused(reason: string): Refusal {
+export function invalidTokenRejection(reason: string): ConnectRejection {
   return { status: 407, outcome: 'token-refused', reason, headers: CHALLENGE };
 }
 
 /** No registry can check the access token at the moment. */
-export function loginUnavailable(reason: string): Refusal {
+export function authUnavailableRejection(reason: string): ConnectRejection {
   return { status: 503, outcome: 'overloaded', reason };
 }
 
-export const ONLY_CONNECT: Refusal = {
+export const ONLY_CONNECT: ConnectRejection = {
   status: 405,
   outcome: 'method',
   reason: 'only CONNECT is served here; try: curl -p -x <this address> http://<node>.<leaf>/',
   headers: { Allow: 'CONNECT' },
 };
 
-export function refusalOf(outcome: Exclude<DialOutcome, 'connected'>, detail: string): Refusal {
+export function rejectionForOutcome(outcome: Exclude<DialOutcome, 'connected'>, detail: string): ConnectRejection {
   return { status: STATUS[outcome], outcome, reason: detail === '' ? outcome : detail };
 }
 
-export function badRequest(reason: string): Refusal {
+export function badRequest(reason: string): ConnectRejection {
   return { status: 400, outcome: 'invalid', reason };
 }
 
 /** The whole answer, connection-closing. Control characters in the reason are replaced: it may quote what a peer sent. */
-export function renderRefusal(refusal: Refusal): string {
+export function renderRejection(refusal: ConnectRejection): string {
   const body = `${oneLine(refusal.reason)}\n`;
   const headers = {
     'Content-Type': 'text/plain; charset=utf-8',

@@ -5,15 +5,15 @@ import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { test } from 'node:test';
 import { promisify } from 'node:util';
-import { answerError } from '../respond.ts';
-import { Program } from './binary-download.ts';
+import { sendErrorResponse } from '../respond.ts';
+import { BinaryDownload } from './binary-download.ts';
 
 test('a machine gets the program of the root proxy where its users were told, and nowhere else', async (t) => {
-  const program = new Program(import.meta.filename);
+  const program = new BinaryDownload(import.meta.filename);
   const server = createServer((request, response) => {
     program.send(request.url ?? '', response).catch((error: unknown) => {
       // curl may close the connection as soon as it has everything.
-      if (!response.headersSent) answerError(response, error);
+      if (!response.headersSent) sendErrorResponse(response, error);
     });
   });
   t.after(() => server.close());
@@ -23,5 +23,5 @@ test('a machine gets the program of the root proxy where its users were told, an
   const { stdout } = await promisify(execFile)('sh', ['-c', `curl -fs ${address}${path} | sha256sum`]);
   assert.equal(stdout.split(' ')[0], sha256);
   assert.equal((await fetch(`${address}/xylem/guessed`)).status, 404);
-  assert.equal(await new Program(undefined).describe(), null);
+  assert.equal(await new BinaryDownload(undefined).describe(), null);
 });

@@ -4,11 +4,11 @@ import { stat } from 'node:fs/promises';
 import type { ServerResponse } from 'node:http';
 import { pipeline } from 'node:stream/promises';
 import type { OwnProgram } from '@xylem/web';
-import { answerStream } from '../respond.ts';
-import { Refused } from '../../net/http-error.ts';
+import { sendStreamResponse } from '../respond.ts';
+import { HttpStatusError } from '../../net/http-error.ts';
 
 /** `xylem` itself, for machines that do not have it yet. */
-export class Program {
+export class BinaryDownload {
   readonly #file: string | undefined;
   /** Users hear of it. Strangers do not, so they cannot keep a root proxy busy with so large a file. */
   readonly #path = `/xylem/${randomBytes(16).toString('base64url')}`;
@@ -27,10 +27,10 @@ export class Program {
 
   /** Rejects with Refused for any path but its own. */
   async send(path: string, response: ServerResponse): Promise<void> {
-    if (this.#file === undefined || path !== this.#path) throw new Refused(404, 'There is no such file.');
+    if (this.#file === undefined || path !== this.#path) throw new HttpStatusError(404, 'There is no such file.');
     const { size } = await stat(this.#file);
     const headers = { 'Content-Type': 'application/octet-stream', 'Content-Length': size };
-    await answerStream(response, 200, [createReadStream(this.#file)], headers);
+    await sendStreamResponse(response, 200, [createReadStream(this.#file)], headers);
   }
 }
 

@@ -5,10 +5,10 @@ import { pipeline } from 'node:stream/promises';
 import { KeptConnections } from '@xylem/connection';
 import { RateQuota } from '@xylem/base';
 import { hasBody } from '../apps/headers.ts';
-import type { Peers } from '../../peers/peers.ts';
+import type { PeerPool } from '../../peers/peers.ts';
 import { joinStreams } from '../../net/tcp-listener.ts';
-import { takeTurn } from '../respond.ts';
-import { Refused } from '../../net/http-error.ts';
+import { enforceRateLimit } from '../respond.ts';
+import { HttpStatusError } from '../../net/http-error.ts';
 
 /** Another root proxy of the same cluster answers within milliseconds, or is gone. */
 const CONNECT_MS = 3_000;
@@ -19,7 +19,7 @@ const LANES = { perSecond: 50, burst: 100 } as const;
 const MAX_NETWORKS = 10_000;
 
 /** What another root proxy is asked for. */
-export interface Aim {
+export interface ForwardingTarget {
   readonly proxy: string;
   readonly url: string;
   /** Of a user who signed in here; undefined: the other one may know who asks. */
@@ -27,23 +27,28 @@ export interface Aim {
 }
 
 /** Hands requests on to the root proxy that knows the answer: over a lane for each connection of a browser, as plain HTTP within the lane's TLS. */
-export class Elsewhere {
-  readonly #peers: Pick<Peers, 'takeLane'>;
+export class PeerHttpForwarder {
+  readonly #peers: Pick<PeerPool, 'takeLane'>;
   readonly #lanes = new RateQuota(LANES, MAX_NETWORKS);
   readonly #connections = new KeptConnections();
 
-  constructor(peers: Pick<Peers, 'takeLane'>) {
+  constructor(peers: Pick<PeerPool, 'takeLane'>) {
     this.#peers = peers;
   }
 
   /** Rejects with Refused when the root proxy cannot be reached. */
-  async serve(aim: Aim, request: IncomingMessage, response: ServerResponse, source: string): Promise<void> {
+  async serve(
+    aim: ForwardingTarget,
+    request: IncomingMessage,
+    response: ServerResponse,
+    source: string,
+  ): Promise<void> {
     // Without an end, a body would be taken for the next request on this lane.
     const asked = this.#ask(aim, request, source, hasBody(request) ? { 'transfer-encoding': 'chunked' } : {});
     response.once('close', () => asked.destroy());
     const answer = await new Promise<IncomingMessage>((resolve, reject) => {
       asked.once('response', resolve);
-      asked.on('error', (error) => reject(error instanceof Refused ? error : gone(aim.proxy, 'went away')));
+      asked.on('error', (error) => reject(error instanceof HttpStatusError ? error : gone(aim.proxy, 'went away')));
       // Its end without an answer is an error of `asked`.
       pipeline(request, asked).catch(() => asked.destroy());
     });
@@ -53,7 +58,7 @@ export class Elsewhere {
     await pipeline(answer, response);
   }
 
-  upgrade(aim: Aim, request: IncomingMessage, socket: Duplex, head: Buffer, source: string): void {
+  upgrade(aim: ForwardingTarget, request: IncomingMessage, socket: Duplex, head: Buffer, source: string): void {
     const asked = this.#ask(aim, request, source, { connection: 'Upgrade', upgrade: 'websocket' });
     socket.once('close', () => asked.destroy());
     asked.on('error', () => socket.destroy());
@@ -69,7 +74,7 @@ export class Elsewhere {
   }
 
   #ask(
-    { proxy, url, token }: Aim,
+    { proxy, url, token }: ForwardingTarget,
     { method, headers: all }: IncomingMessage,
     source: string,
     own: Readonly<Record<string, string>>,
@@ -85,7 +90,7 @@ export class Elsewhere {
   }
 
   async #reach(proxy: string, source: string): Promise<Duplex> {
-    takeTurn(this.#lanes, source);
+    enforceRateLimit(this.#lanes, source);
     const lane = await this.#peers.takeLane(proxy, CONNECT_MS);
     if (lane === undefined) throw gone(proxy, 'cannot be reached');
     lane.send({ $case: 'relay', value: { source, lane: false, page: true } });
@@ -94,6 +99,6 @@ export class Elsewhere {
 }
 
 /** The page then signs its user on elsewhere, when this was the one that knew the user. */
-function gone(proxy: string, detail: string): Refused {
-  return new Refused(502, `Root proxy ${proxy} ${detail}.`, { 'Xylem-Gone': proxy });
+function gone(proxy: string, detail: string): HttpStatusError {
+  return new HttpStatusError(502, `Root proxy ${proxy} ${detail}.`, { 'Xylem-Gone': proxy });
 }

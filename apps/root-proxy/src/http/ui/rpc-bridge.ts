@@ -5,10 +5,10 @@ import type { StreamPeer } from '@xylem/connection';
 import { identityUri } from '@xylem/trust/pki';
 import type { registry as wire } from '@xylem/wire/registry';
 import type { WebSocket } from 'ws';
-import type { Visitor } from '../../auth/principal.ts';
-import { Refused } from '../../net/http-error.ts';
+import type { UserPrincipal } from '../../auth/principal.ts';
+import { HttpStatusError } from '../../net/http-error.ts';
 
-export interface CallsParts {
+export interface BrowserRpcBridgeDeps {
   readonly domain: string;
   /** What this root proxy serves to users; found by their paths. */
   readonly methods: readonly MethodBinding[];
@@ -27,29 +27,29 @@ const MAX_LIVE = 32;
 const MAX_WAITING_BYTES = 4_194_304;
 
 /** Lets browsers call the unary methods that `xylem` calls by gRPC: the same messages, and the same rules about users. */
-export class Calls {
+export class BrowserRpcBridge {
   readonly #domain: string;
   readonly #methods: ReadonlyMap<string, MethodBinding>;
-  readonly #administer: CallsParts['administer'];
+  readonly #administer: BrowserRpcBridgeDeps['administer'];
   /** How many browsers of each user hear of what changes. */
   readonly #live = new Map<string, number>();
 
-  constructor({ domain, methods, administer }: CallsParts) {
+  constructor({ domain, methods, administer }: BrowserRpcBridgeDeps) {
     this.#administer = administer;
     this.#domain = domain;
     this.#methods = new Map(methods.map((method) => [method.path, method]));
   }
 
   /** Rejects with a StatusError. @param path `/package.Service/Method` */
-  async call(path: string, request: Buffer, visitor: Visitor): Promise<Buffer> {
+  async call(path: string, request: Buffer, principal: UserPrincipal): Promise<Buffer> {
     if (path.startsWith(ADMIN)) {
-      const { response } = await this.#administer({ accessToken: visitor.token, method: path, request });
+      const { response } = await this.#administer({ accessToken: principal.token, method: path, request });
       return Buffer.from(response);
     }
     const method = this.#methods.get(path);
     if (method?.call === undefined)
       throw new StatusError(Status.UNIMPLEMENTED, 'this root proxy serves no such method');
-    return method.call(request, { peer: this.#peerOf(visitor), metadata: () => undefined });
+    return method.call(request, { peer: this.#peerOf(principal), metadata: () => undefined });
   }
 
   /**
@@ -58,12 +58,12 @@ export class Calls {
    *
    * @param again Whether the user still counts: asked before each answer.
    */
-  async repeat(path: string, socket: WebSocket, again: () => Promise<Visitor>): Promise<void> {
+  async repeat(path: string, socket: WebSocket, again: () => Promise<UserPrincipal>): Promise<void> {
     const closed = Promise.withResolvers<void>();
     socket.once('close', () => closed.resolve());
     const { user } = await again();
     const open = this.#live.get(user) ?? 0;
-    if (open >= MAX_LIVE) throw new Refused(429, 'Too many windows show this page. Close some of them.');
+    if (open >= MAX_LIVE) throw new HttpStatusError(429, 'Too many windows show this page. Close some of them.');
     this.#live.set(user, open + 1);
     try {
       while (socket.readyState === socket.OPEN) {
@@ -83,7 +83,7 @@ export class Calls {
   }
 
   /** A user who shows a token passes as one who shows a certificate: both say who it is, and nothing more. */
-  #peerOf({ user, source, notAfterMs }: Visitor): StreamPeer {
+  #peerOf({ user, source, notAfterMs }: UserPrincipal): StreamPeer {
     return {
       address: source,
       uris: [identityUri({ kind: 'user', user }, this.#domain)],

@@ -3,7 +3,7 @@ import { PassThrough, Readable } from 'node:stream';
 import { ZipFile } from 'yazl';
 import type { RemoteEntry } from '@xylem/web';
 import type { RemoteFiles } from './remote-files.ts';
-import { Refused } from '../../../net/http-error.ts';
+import { HttpStatusError } from '../../../net/http-error.ts';
 
 /** The root proxy packs for many; more would cost it three times the processor's time for a tenth of the size. */
 const COMPRESSION = 1;
@@ -52,7 +52,7 @@ export class Archive {
   async #addFolder(path: string, inside: string): Promise<void> {
     const { entries, isCut } = await this.#files.list(path).catch(this.#leaveOut(path));
     this.#nameBytes += (entries.length + 1) * (inside.length + ENTRY_BYTES);
-    if (isCut || this.#nameBytes > MOST_NAME_BYTES) throw new Refused(409, `Too many files are in ${path}.`);
+    if (isCut || this.#nameBytes > MOST_NAME_BYTES) throw new HttpStatusError(409, `Too many files are in ${path}.`);
     this.#zip.addEmptyDirectory(inside);
     for (const entry of entries) {
       if (this.output.destroyed) return;
@@ -99,7 +99,7 @@ export class Archive {
   #leaveOut(path: string) {
     return (error: unknown): { readonly entries: readonly RemoteEntry[]; readonly isCut: boolean } => {
       // Gone since it was listed, or forbidden.
-      if (!(error instanceof Refused) || (error.status !== 403 && error.status !== 404)) throw error;
+      if (!(error instanceof HttpStatusError) || (error.status !== 403 && error.status !== 404)) throw error;
       this.#missing.push(path);
       return { entries: [], isCut: false };
     };

@@ -4,27 +4,27 @@ import { Readable } from 'node:stream';
 import { parseTarget } from '@xylem/base';
 import type { Target } from '@xylem/base';
 import * as z from 'zod';
-import { answerJson, answerStream, parseJson, readBody } from '../../respond.ts';
-import { proof } from '../terminals/viewer.ts';
+import { sendJsonResponse, sendStreamResponse, parseJson, readBody } from '../../respond.ts';
+import { nodeCredentialSchema } from '../terminals/viewer.ts';
 import { Archive } from './archive.ts';
-import type { FileLogins } from './sftp-pool.ts';
+import type { SftpSessionPool } from './sftp-pool.ts';
 import type { RemoteFiles, Upload } from './remote-files.ts';
-import type { FileMove } from '../../../telemetry/events.ts';
-import type { Visitor } from '../../../auth/principal.ts';
-import { Refused } from '../../../net/http-error.ts';
+import type { FileTransferEvent } from '../../../telemetry/events.ts';
+import type { UserPrincipal } from '../../../auth/principal.ts';
+import { HttpStatusError } from '../../../net/http-error.ts';
 
 const PATH = /^([^/]+)\/(log-in|list|file|archive|folder|upload)$/;
 const MS_PER_SECOND = 1_000;
 /** Browsers save such names without harm, but people misread them. */
 const ODD = /[\p{Cc}\p{Cf}]/gu;
-const logIn = z.strictObject({ login: z.string().max(64), proof: proof.optional() });
+const logIn = z.strictObject({ login: z.string().max(64), proof: nodeCredentialSchema.optional() });
 const whole = z.coerce.number().int().min(0);
 const upload = z.object({ path: z.string().min(1), bytes: whole, modified: z.coerce.number(), at: whole.default(0) });
 
-export interface FilesPageParts {
-  readonly logins: FileLogins;
+export interface FilesApiDeps {
+  readonly logins: SftpSessionPool;
   /** Writes it down. Rejects where that has to be done, and cannot. */
-  readonly onMove: (visitor: Visitor, move: FileMove) => Promise<void>;
+  readonly onMove: (principal: UserPrincipal, move: FileTransferEvent) => Promise<void>;
 }
 
 /** What one request is about. */
@@ -36,73 +36,86 @@ interface Order {
   /** On the node. */
   readonly path: string;
   /** Comes before any byte moves. */
-  readonly note: (kind: FileMove['kind'], path: string, bytes: number) => Promise<void>;
+  readonly note: (kind: FileTransferEvent['kind'], path: string, bytes: number) => Promise<void>;
 }
 
 const ACTIONS: Readonly<Record<string, (order: Order) => Promise<void>>> = {
-  'GET list': async ({ files, response, path }) => answerJson(response, await files.list(path)),
+  'GET list': async ({ files, response, path }) => sendJsonResponse(response, await files.list(path)),
   'GET file': sendFile,
   'GET archive': async ({ files, response, path, note }) => {
     const { path: folder } = await files.list(path);
     await note('file.downloaded', `${folder}/`, 0);
     const { output } = new Archive(files, folder);
-    await answerStream(response, 200, [output], attached(`${posix.basename(path) || 'files'}.zip`));
+    await sendStreamResponse(response, 200, [output], attached(`${posix.basename(path) || 'files'}.zip`));
   },
   'POST folder': async ({ files, response, path, note }) => {
     await note('file.uploaded', `${path}/`, 0);
     await files.makeFolder(path).catch(async (error: unknown) => {
       if (!(await files.stat(path)).isDirectory()) throw error;
     });
-    answerJson(response, {});
+    sendJsonResponse(response, {});
   },
-  'GET upload': async ({ files, response, query }) => answerJson(response, await files.uploaded(uploadOf(query))),
+  'GET upload': async ({ files, response, query }) => sendJsonResponse(response, await files.uploaded(uploadOf(query))),
   'POST upload': async ({ files, request, response, query, note }) => {
     const { at, ...about } = uploadOf(query);
     if (at === 0) await note('file.uploaded', about.path, about.bytes);
-    answerJson(response, await files.upload(about, at, request));
+    sendJsonResponse(response, await files.upload(about, at, request));
   },
 };
 
 /** Lets users at browsers work with the files of nodes. What moves is held back by whichever end is slower. */
-export class FilesPage {
-  readonly #parts: FilesPageParts;
+export class FilesApi {
+  readonly #deps: FilesApiDeps;
 
-  constructor(parts: FilesPageParts) {
-    this.#parts = parts;
+  constructor(deps: FilesApiDeps) {
+    this.#deps = deps;
   }
 
   /** Rejects with Refused. @param what `web.berlin:22/list`, say. */
-  async serve(what: string, request: IncomingMessage, response: ServerResponse, visitor: Visitor): Promise<void> {
+  async serve(
+    what: string,
+    request: IncomingMessage,
+    response: ServerResponse,
+    principal: UserPrincipal,
+  ): Promise<void> {
     const [, address = '', verb = ''] = PATH.exec(what) ?? [];
     const action = `${request.method} ${verb}`;
     const parsed = parseTarget(address, 'required');
-    if (!parsed.ok) throw new Refused(404, 'There is no such node.');
-    if (action === 'POST log-in') return this.#logIn(parsed.target, request, response, visitor);
+    if (!parsed.ok) throw new HttpStatusError(404, 'There is no such node.');
+    if (action === 'POST log-in') return this.#logIn(parsed.target, request, response, principal);
     const act = Object.hasOwn(ACTIONS, action) ? ACTIONS[action] : undefined;
-    if (act === undefined) throw new Refused(404, 'There is no such thing here.');
+    if (act === undefined) throw new HttpStatusError(404, 'There is no such thing here.');
     const { url = '' } = request;
     const query = new URLSearchParams(url.slice(url.indexOf('?')));
     const path = query.get('path') ?? '';
-    const { logins, onMove } = this.#parts;
-    await logins.use(visitor, parsed.target, ({ files, login, isRecorded }) => {
+    const { logins, onMove } = this.#deps;
+    await logins.use(principal, parsed.target, ({ files, login, isRecorded }) => {
       const note: Order['note'] = (kind, moved, bytes) =>
-        onMove(visitor, { kind, address, login, path: moved, bytes, isRecorded }).catch(() => {
-          throw new Refused(503, 'What happens to files on this node has to be written down, and cannot be now.');
+        onMove(principal, { kind, address, login, path: moved, bytes, isRecorded }).catch(() => {
+          throw new HttpStatusError(
+            503,
+            'What happens to files on this node has to be written down, and cannot be now.',
+          );
         });
       return act({ files, request, response, query, path, note });
     });
   }
 
-  async #logIn(target: Target, request: IncomingMessage, response: ServerResponse, visitor: Visitor): Promise<void> {
+  async #logIn(
+    target: Target,
+    request: IncomingMessage,
+    response: ServerResponse,
+    principal: UserPrincipal,
+  ): Promise<void> {
     const asked = logIn.safeParse(parseJson(await readBody(request)));
-    if (!asked.success) throw new Refused(400, 'Say by which name and proof you log in.');
-    answerJson(response, await this.#parts.logins.logIn(visitor, target, asked.data.login, asked.data.proof));
+    if (!asked.success) throw new HttpStatusError(400, 'Say by which name and proof you log in.');
+    sendJsonResponse(response, await this.#deps.logins.logIn(principal, target, asked.data.login, asked.data.proof));
   }
 }
 
 function uploadOf(query: URLSearchParams): Upload & { readonly at: number } {
   const asked = upload.safeParse(Object.fromEntries(query));
-  if (!asked.success) throw new Refused(400, 'Say which file this is.');
+  if (!asked.success) throw new HttpStatusError(400, 'Say which file this is.');
   const { modified: modifiedMs, ...about } = asked.data;
   return { ...about, modifiedMs };
 }
@@ -110,7 +123,7 @@ function uploadOf(query: URLSearchParams): Upload & { readonly at: number } {
 /** The whole file, or what a browser lacks that was interrupted. */
 async function sendFile({ files, request: { headers }, response, path, note }: Order): Promise<void> {
   const about = await files.stat(path);
-  if (!about.isFile()) throw new Refused(409, 'This is no file.');
+  if (!about.isFile()) throw new HttpStatusError(409, 'This is no file.');
   const { size, mtime } = about;
   const tag = `"${size}-${mtime}"`;
   const { range = '', 'if-range': known = tag } = headers;
@@ -121,9 +134,9 @@ async function sendFile({ files, request: { headers }, response, path, note }: O
   await note('file.downloaded', path, size - from);
   const common = { ...attached(posix.basename(path)), ETag: tag, 'Accept-Ranges': 'bytes' };
   // Files that a kernel makes up, as in /proc, say that they are empty.
-  if (size === 0) return answerStream(response, 200, [Readable.from(files.read(path, 0))], common);
+  if (size === 0) return sendStreamResponse(response, 200, [Readable.from(files.read(path, 0))], common);
   const part = isPart ? { 'Content-Range': `bytes ${at}-${size - 1}/${size}` } : {};
-  await answerStream(response, isPart ? 206 : 200, [Readable.from(files.read(path, from, size))], {
+  await sendStreamResponse(response, isPart ? 206 : 200, [Readable.from(files.read(path, from, size))], {
     ...common,
     ...part,
     'Content-Length': size - from,

@@ -12,7 +12,7 @@ import { startSshd } from '@xylem/testkit';
 import type { SshdProcess } from '@xylem/testkit';
 import type { Listing, UploadState } from '@xylem/web';
 import { AccessService } from '@xylem/wire/access';
-import { Journal } from '../../../telemetry/recorder.ts';
+import { ProxyRecorder } from '../../../telemetry/recorder.ts';
 import { claimedBy, eventually, World } from '../../../testing/world.ts';
 import type { WorldProxy } from '../../../testing/world.ts';
 
@@ -85,7 +85,7 @@ describe('files of a node', { timeout: 60_000 }, () => {
       proxy.log.findLast((each) => each['kind'] === 'file.downloaded');
     assert.equal(await (await fetch(urlOf('file', 'seen'), { headers: headers() })).text(), 'seen');
     assert.deepEqual([line()?.['actor'], line()?.['subject']], ['user/alice', `web.berlin:80${join(folder, 'seen')}`]);
-    t.mock.method(Journal.prototype, 'fileMoved', () => Promise.reject(new Error('a full disk')));
+    t.mock.method(ProxyRecorder.prototype, 'fileTransferred', () => Promise.reject(new Error('a full disk')));
     assert.equal((await fetch(urlOf('file', 'seen'), { headers: headers() })).status, 503);
   });
 

@@ -2,7 +2,7 @@ import { createHash } from 'node:crypto';
 import { posix } from 'node:path';
 import type { Listing, RemoteEntry, UploadState } from '@xylem/web';
 import type { Client, FileEntryWithStats, SFTPWrapper, Stats } from 'ssh2';
-import { Refused } from '../../../net/http-error.ts';
+import { HttpStatusError } from '../../../net/http-error.ts';
 
 /** A browser draws no more of them, and a hostile node might list without end. */
 const MOST_ENTRIES = 10_000;
@@ -58,7 +58,7 @@ export class RemoteFiles {
       client.once('close', () => reject(lost()));
       client.sftp((error, sftp) => {
         if (error === undefined) return resolve(new RemoteFiles(client, sftp));
-        reject(new Refused(409, 'This node offers no SFTP.'));
+        reject(new HttpStatusError(409, 'This node offers no SFTP.'));
         client.destroy();
       });
     });
@@ -71,7 +71,7 @@ export class RemoteFiles {
   /** @param path Relative to the user's folder, where it is not absolute. */
   async list(path: string): Promise<Listing> {
     const absolute = await this.#ask<string>((done) => this.#sftp.realpath(path === '' ? '.' : path, done));
-    if (absolute.length > LONGEST_PATH) throw new Refused(409, 'The path of this folder is too long.');
+    if (absolute.length > LONGEST_PATH) throw new HttpStatusError(409, 'The path of this folder is too long.');
     const handle = await this.#ask<Buffer>((done) => this.#sftp.opendir(absolute, done));
     const found: FileEntryWithStats[] = [];
     let heard = 0;
@@ -140,12 +140,12 @@ export class RemoteFiles {
   async upload(upload: Upload, at: number, source: AsyncIterable<Buffer>): Promise<UploadState> {
     const part = partOf(upload);
     const { bytes: known, isDone } = await this.uploaded(upload);
-    if (isDone || known !== at) throw new Refused(409, 'Another window is sending this file, too.');
+    if (isDone || known !== at) throw new HttpStatusError(409, 'Another window is sending this file, too.');
     const handle = await this.#ask<Buffer>((done) => this.#sftp.open(part, at === 0 ? 'w' : 'r+', done));
     let bytes: number;
     try {
       bytes = await this.#write(handle, at, source);
-      if (bytes > upload.bytes) throw new Refused(400, 'This is more than the file had.');
+      if (bytes > upload.bytes) throw new HttpStatusError(400, 'This is more than the file had.');
     } catch (error) {
       // A piece may be missing in the middle.
       const cut = this.#ask<void>((done) => this.#sftp.fsetstat(handle, { size: at }, (problem) => done(problem)));
@@ -189,7 +189,7 @@ export class RemoteFiles {
   async #put(part: string, upload: Upload): Promise<void> {
     const { path } = upload;
     const earlier = await this.stat(path).catch(() => undefined);
-    if (earlier?.isDirectory() === true) throw new Refused(409, 'A folder has this name.');
+    if (earlier?.isDirectory() === true) throw new HttpStatusError(409, 'A folder has this name.');
     const time = secondsOf(upload);
     const about = { atime: time, mtime: time, ...(earlier === undefined ? {} : { mode: earlier.mode & PERMISSIONS }) };
     await this.#ask<void>((done) => this.#sftp.setstat(part, about, (error) => done(error)));
@@ -261,13 +261,13 @@ function isEnd(error: Error | null | undefined): boolean {
   return error !== null && error !== undefined && 'code' in error && error.code === 1;
 }
 
-function lost(): Refused {
-  return new Refused(409, 'The connection to the node was lost. Log in again.');
+function lost(): HttpStatusError {
+  return new HttpStatusError(409, 'The connection to the node was lost. Log in again.');
 }
 
-function explained(error: Error): Refused {
+function explained(error: Error): HttpStatusError {
   const code = 'code' in error ? error.code : undefined;
-  if (code === NO_SUCH_FILE) return new Refused(404, 'There is no such file or folder on the node.');
-  if (code === PERMISSION_DENIED) return new Refused(403, 'The node does not allow you that.');
-  return new Refused(409, `The node could not do it: ${error.message}`);
+  if (code === NO_SUCH_FILE) return new HttpStatusError(404, 'There is no such file or folder on the node.');
+  if (code === PERMISSION_DENIED) return new HttpStatusError(403, 'The node does not allow you that.');
+  return new HttpStatusError(409, `The node could not do it: ${error.message}`);
 }

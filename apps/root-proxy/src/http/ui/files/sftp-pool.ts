@@ -1,12 +1,12 @@
 import { messageOf } from '@xylem/base';
 import type { Target } from '@xylem/base';
 import type { FilesLogin } from '@xylem/web';
-import { NoLoginError } from '../../../ssh/node-ssh.ts';
-import type { NodeLogin, NodeSsh, Proof } from '../../../ssh/node-ssh.ts';
-import { untilLoginEnds } from '../../../auth/cookies.ts';
+import { LoginNameRequiredError } from '../../../ssh/node-ssh.ts';
+import type { NodeLogin, NodeSshClient, NodeCredential } from '../../../ssh/node-ssh.ts';
+import { scheduleLoginExpiry } from '../../../auth/cookies.ts';
 import { RemoteFiles } from './remote-files.ts';
-import type { Visitor } from '../../../auth/principal.ts';
-import { Refused } from '../../../net/http-error.ts';
+import type { UserPrincipal } from '../../../auth/principal.ts';
+import { HttpStatusError } from '../../../net/http-error.ts';
 
 interface Kept extends Pick<NodeLogin, 'login' | 'isRecorded'> {
   readonly files: RemoteFiles;
@@ -22,12 +22,12 @@ const MAX_LOGINS = 500;
 const MAX_LOGINS_OF_USER = 16;
 
 /** Users who look at the files of nodes: one SSH connection for each user and node. */
-export class FileLogins {
-  readonly #ssh: Pick<NodeSsh, 'connect'>;
+export class SftpSessionPool {
+  readonly #ssh: Pick<NodeSshClient, 'connect'>;
   /** By user and address. */
   readonly #kept = new Map<string, Kept>();
 
-  constructor(ssh: Pick<NodeSsh, 'connect'>) {
+  constructor(ssh: Pick<NodeSshClient, 'connect'>) {
     this.#ssh = ssh;
   }
 
@@ -37,39 +37,39 @@ export class FileLogins {
    * @param wanted Name on the node; empty for the one that the policy gives.
    * @param proof Where the node takes no certificate. It is kept nowhere.
    */
-  async logIn(visitor: Visitor, target: Target, wanted = '', proof?: Proof): Promise<FilesLogin> {
-    const key = keyOf(visitor, target);
+  async logIn(principal: UserPrincipal, target: Target, wanted = '', proof?: NodeCredential): Promise<FilesLogin> {
+    const key = keyOf(principal, target);
     const known = this.#kept.get(key);
     if (known !== undefined && proof === undefined && (wanted === '' || wanted === known.login))
       return { kind: 'open', login: known.login };
-    this.#check(visitor);
+    this.#check(principal);
     const proofs = proof === undefined ? [] : [proof];
     let question: FilesLogin | undefined;
     try {
-      const node = await this.#ssh.connect(target, visitor, wanted, async (login, problem) => {
+      const node = await this.#ssh.connect(target, principal, wanted, async (login, problem) => {
         question = { kind: 'login', login, problem };
         return proofs.shift();
       });
       const { login, isRecorded } = node;
-      this.#keep(key, visitor, { files: await RemoteFiles.open(node.client), login, isRecorded });
+      this.#keep(key, principal, { files: await RemoteFiles.open(node.client), login, isRecorded });
       return { kind: 'open', login };
     } catch (error) {
-      if (error instanceof NoLoginError) return { kind: 'login', login: '', problem: '' };
+      if (error instanceof LoginNameRequiredError) return { kind: 'login', login: '', problem: '' };
       if (question !== undefined) return question;
-      throw error instanceof Refused ? error : new Refused(409, messageOf(error));
+      throw error instanceof HttpStatusError ? error : new HttpStatusError(409, messageOf(error));
     }
   }
 
   /** Does something with the files of a user who has logged in, or whom the node knows by certificate. Rejects with Refused. */
   async use(
-    visitor: Visitor,
+    principal: UserPrincipal,
     target: Target,
     work: (open: Pick<Kept, 'files' | 'login' | 'isRecorded'>) => Promise<void>,
   ): Promise<void> {
-    const key = keyOf(visitor, target);
-    if (!this.#kept.has(key)) await this.logIn(visitor, target);
+    const key = keyOf(principal, target);
+    if (!this.#kept.has(key)) await this.logIn(principal, target);
     const kept = this.#kept.get(key);
-    if (kept === undefined) throw new Refused(409, `Log in to ${target.node}.${target.leaf} first.`);
+    if (kept === undefined) throw new HttpStatusError(409, `Log in to ${target.node}.${target.leaf} first.`);
     clearTimeout(kept.idle);
     kept.uses += 1;
     try {
@@ -80,18 +80,18 @@ export class FileLogins {
     }
   }
 
-  #check({ user }: Visitor): void {
+  #check({ user }: UserPrincipal): void {
     const own = [...this.#kept.keys()].filter((key) => key.startsWith(`${user} `)).length;
     if (this.#kept.size >= MAX_LOGINS || own >= MAX_LOGINS_OF_USER)
-      throw new Refused(429, 'The files of too many nodes are open. Try again in ten minutes.');
+      throw new HttpStatusError(429, 'The files of too many nodes are open. Try again in ten minutes.');
   }
 
-  #keep(key: string, { notAfterMs }: Visitor, open: Pick<Kept, 'files' | 'login' | 'isRecorded'>): void {
+  #keep(key: string, { notAfterMs }: UserPrincipal, open: Pick<Kept, 'files' | 'login' | 'isRecorded'>): void {
     this.#kept.get(key)?.files.close();
     const { files } = open;
     const kept: Kept = { ...open, uses: 0, idle: undefined };
     this.#kept.set(key, kept);
-    const stop = untilLoginEnds(notAfterMs, () => files.close());
+    const stop = scheduleLoginExpiry(notAfterMs, () => files.close());
     this.#rest(kept);
     void files.closed.then(() => {
       stop();
@@ -106,6 +106,6 @@ export class FileLogins {
   }
 }
 
-function keyOf({ user }: Visitor, { node, leaf, port }: Target): string {
+function keyOf({ user }: UserPrincipal, { node, leaf, port }: Target): string {
   return `${user} ${node}.${leaf}:${port}`;
 }

@@ -4,7 +4,7 @@ import type { KeptShell, Leg } from '@xylem/web';
 import type { ClientChannel, Client } from 'ssh2';
 import { now } from '../../../clock.ts';
 import type { Recording } from '../../../recordings/recording.ts';
-import type { Size } from '../../../recordings/recordings.ts';
+import type { TerminalDimensions } from '../../../recordings/recordings.ts';
 import type { NodeLogin } from '../../../ssh/node-ssh.ts';
 import type { Viewer } from './viewer.ts';
 import { Watchers } from './watchers.ts';
@@ -14,14 +14,14 @@ const KEPT_MS = 10 * 60_000;
 /** A browser tells each step of a window that is drawn larger, and no node says when it has taken one. */
 const RESIZE_MS = 50;
 
-export interface ShellParts {
+export interface ShellDeps {
   readonly node: NodeLogin;
   readonly channel: ClientChannel;
   readonly proxy: string;
   readonly user: string;
   readonly target: Target;
   /** Of the browser that opened it. */
-  readonly size: Size;
+  readonly size: TerminalDimensions;
   /** undefined where the policy demands none. */
   readonly recording: Recording | undefined;
 }
@@ -31,22 +31,22 @@ export class Shell {
   readonly id = randomBytes(16).toString('base64url');
   readonly user: string;
   readonly closed: Promise<void>;
-  readonly #parts: ShellParts;
+  readonly #deps: ShellDeps;
   readonly #openedAt = now();
-  readonly #history = new History();
+  readonly #history = new ScrollbackBuffer();
   readonly watchers: Watchers;
-  #size: Size;
+  #size: TerminalDimensions;
   #resizing: NodeJS.Timeout | undefined;
   #viewer: Viewer | undefined;
   #leaving: NodeJS.Timeout | undefined;
   #status = 'The connection to the node was lost.';
 
-  constructor(parts: ShellParts) {
-    const { node, channel, user, recording } = parts;
+  constructor(deps: ShellDeps) {
+    const { node, channel, user, recording } = deps;
     const { client, login, address } = node;
-    this.#parts = parts;
+    this.#deps = deps;
     this.user = user;
-    const { columns, rows } = parts.size;
+    const { columns, rows } = deps.size;
     this.#size = { columns, rows };
     this.watchers = new Watchers({
       describe: () => ({ user, login, address, ...this.#size }),
@@ -78,18 +78,18 @@ export class Shell {
   }
 
   get target(): Target {
-    return this.#parts.target;
+    return this.#deps.target;
   }
 
   describe(): KeptShell {
-    const { proxy, node } = this.#parts;
+    const { proxy, node } = this.#deps;
     const { login, address, isRecorded } = node;
     return { proxy, id: this.id, login, address, isRecorded, ageMs: Math.round(now() - this.#openedAt) };
   }
 
   /** Shows the shell in a browser. One that showed it before is told that it has moved. @param size Of the browser. */
-  show(viewer: Viewer, size: Size): void {
-    const { channel, node, proxy } = this.#parts;
+  show(viewer: Viewer, size: TerminalDimensions): void {
+    const { channel, node, proxy } = this.#deps;
     clearTimeout(this.#leaving);
     this.#viewer?.end({ kind: 'moved' });
     this.#viewer = viewer;
@@ -112,33 +112,33 @@ export class Shell {
 
   end(detail: string): void {
     this.#status = detail;
-    this.#parts.node.client.destroy();
+    this.#deps.node.client.destroy();
   }
 
-  #resizeSoon(size: Size): void {
+  #resizeSoon(size: TerminalDimensions): void {
     clearTimeout(this.#resizing);
     this.#resizing = setTimeout(() => this.#resize(size), RESIZE_MS);
   }
 
-  #resize({ columns, rows }: Size): void {
+  #resize({ columns, rows }: TerminalDimensions): void {
     if (columns === this.#size.columns && rows === this.#size.rows) return;
     this.#size = { columns, rows };
-    this.#parts.channel.setWindow(rows, columns, 0, 0);
-    this.#parts.recording?.resize(columns, rows);
+    this.#deps.channel.setWindow(rows, columns, 0, 0);
+    this.#deps.recording?.resize(columns, rows);
     this.watchers.resized();
   }
 
   #print(piece: Buffer): void {
     this.#history.add(piece);
     this.watchers.print(piece);
-    this.#parts.recording?.output(piece);
-    if (this.#viewer?.print(piece) === false) this.#parts.channel.pause();
+    this.#deps.recording?.output(piece);
+    if (this.#viewer?.print(piece) === false) this.#deps.channel.pause();
   }
 
   /** What runs in the shell goes on. */
   #left(): void {
     this.#viewer = undefined;
-    this.#parts.channel.resume();
+    this.#deps.channel.resume();
     this.#leaving = setTimeout(() => this.end('The shell was left alone for too long.'), KEPT_MS);
   }
 }
@@ -193,7 +193,7 @@ const MODES = /\u001b\[\?(\d{1,4}(?:;\d{1,4}){0,15})([hl])/g;
 const SMALL_BYTES = 4_096;
 
 /** The end of what a shell has printed, so that another browser can draw it again. */
-export class History {
+export class ScrollbackBuffer {
   #pieces: Buffer[] = [];
   #bytes = 0;
   /** Modes that were switched on in what is forgotten, and not off again. Numbers have four digits at most, so there is an end to them. */

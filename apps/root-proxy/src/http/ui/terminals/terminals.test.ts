@@ -8,7 +8,7 @@ import { startSshd } from '@xylem/testkit';
 import type { FoundText, FromBrowser, KeptRecording } from '@xylem/web';
 import { WebSocket } from 'ws';
 import { claimedBy, connectThrough, eventually, World } from '../../../testing/world.ts';
-import { History } from './shell.ts';
+import { ScrollbackBuffer } from './shell.ts';
 
 const POLICY = `rules:
   - { name: all, allow: [everyone], leaves: ['*'], nodes: ['*'] }
@@ -100,7 +100,7 @@ test(
 );
 
 test('A46: what is kept of a shell has an end, whatever a node prints and in however small pieces', (t) => {
-  const history = new History();
+  const history = new ScrollbackBuffer();
   for (let byte = 0; byte < 50_000; byte += 1) history.add(Buffer.alloc(1, 'x'));
   const { mock } = t.mock.method(Buffer, 'concat');
   assert.equal(history.replay().length, 50_000);

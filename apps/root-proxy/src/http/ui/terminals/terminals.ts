@@ -3,14 +3,14 @@ import type { Target } from '@xylem/base';
 import type { KeptShell } from '@xylem/web';
 import type { Client, ClientChannel } from 'ssh2';
 import type { WebSocket } from 'ws';
-import { NoLoginError } from '../../../ssh/node-ssh.ts';
-import type { NodeSsh } from '../../../ssh/node-ssh.ts';
-import type { Size } from '../../../recordings/recordings.ts';
-import type { PolicyGate } from '../../../auth/authorizer.ts';
-import { untilLoginEnds } from '../../../auth/cookies.ts';
+import { LoginNameRequiredError } from '../../../ssh/node-ssh.ts';
+import type { NodeSshClient } from '../../../ssh/node-ssh.ts';
+import type { TerminalDimensions } from '../../../recordings/recordings.ts';
+import type { DialAuthorizer } from '../../../auth/authorizer.ts';
+import { scheduleLoginExpiry } from '../../../auth/cookies.ts';
 import { Shell } from './shell.ts';
 import { Viewer } from './viewer.ts';
-import type { Visitor } from '../../../auth/principal.ts';
+import type { UserPrincipal } from '../../../auth/principal.ts';
 
 const START_MS = 10_000;
 /** A person looks for the password. */
@@ -27,11 +27,11 @@ const BROWSER = { LANG: 'C.UTF-8' };
 /** The shells that this root proxy keeps for users at browsers. */
 export class Terminals {
   readonly #proxy: string;
-  readonly #ssh: NodeSsh;
-  readonly #gate: Pick<PolicyGate, 'mayDial'>;
+  readonly #ssh: NodeSshClient;
+  readonly #gate: Pick<DialAuthorizer, 'mayDial'>;
   readonly #shells = new Map<string, Shell>();
 
-  constructor(proxy: string, ssh: NodeSsh, gate: Pick<PolicyGate, 'mayDial'>) {
+  constructor(proxy: string, ssh: NodeSshClient, gate: Pick<DialAuthorizer, 'mayDial'>) {
     this.#proxy = proxy;
     this.#ssh = ssh;
     this.#gate = gate;
@@ -42,27 +42,27 @@ export class Terminals {
   }
 
   /** Opens a shell on a node, in the name of the user. Rejects as `entering`; the browser hears of everything else. */
-  async open(socket: WebSocket, target: Target, entering: Promise<Visitor>): Promise<void> {
+  async open(socket: WebSocket, target: Target, entering: Promise<UserPrincipal>): Promise<void> {
     const viewer = new Viewer(socket);
-    const [start, visitor] = await Promise.all([viewer.hears(['start'], START_MS), entering]);
+    const [start, principal] = await Promise.all([viewer.hears(['start'], START_MS), entering]);
     if (start === undefined) return socket.close();
     try {
-      const shell = await this.#connect(viewer, target, visitor, start.login, start);
+      const shell = await this.#connect(viewer, target, principal, start.login, start);
       // Other terminals may have opened meanwhile.
-      if (this.#isFull(visitor.user)) {
+      if (this.#isFull(principal.user)) {
         shell.end(TOO_MANY);
         throw new Error(TOO_MANY);
       }
-      this.#keep(shell, visitor.notAfterMs);
+      this.#keep(shell, principal.notAfterMs);
       shell.show(viewer, start);
     } catch (error) {
-      if (error instanceof NoLoginError) viewer.say({ kind: 'login', login: '', problem: '' });
+      if (error instanceof LoginNameRequiredError) viewer.say({ kind: 'login', login: '', problem: '' });
       viewer.end({ kind: 'ended', detail: messageOf(error) });
     }
   }
 
   /** Shows a shell that is there, to its own user. Rejects as `entering`. */
-  async resume(socket: WebSocket, id: string, entering: Promise<Visitor>): Promise<void> {
+  async resume(socket: WebSocket, id: string, entering: Promise<UserPrincipal>): Promise<void> {
     const viewer = new Viewer(socket);
     const [start, { user }] = await Promise.all([viewer.hears(['start'], START_MS), entering]);
     if (start === undefined) return socket.close();
@@ -72,7 +72,7 @@ export class Terminals {
   }
 
   /** Shows a shell that its user shares to another one, who may reach the node as well. Rejects as `enter`, also later. */
-  async watch(socket: WebSocket, code: string, enter: () => Promise<Visitor>): Promise<void> {
+  async watch(socket: WebSocket, code: string, enter: () => Promise<UserPrincipal>): Promise<void> {
     const viewer = new Viewer(socket);
     const [start, { user }] = await Promise.all([viewer.hears(['start'], START_MS), enter()]);
     if (start === undefined) return socket.close();
@@ -94,17 +94,23 @@ export class Terminals {
 
   #keep(shell: Shell, notAfterMs: number): void {
     this.#shells.set(shell.id, shell);
-    const stop = untilLoginEnds(notAfterMs, () => shell.end('Your session is over. Sign in again.'));
+    const stop = scheduleLoginExpiry(notAfterMs, () => shell.end('Your session is over. Sign in again.'));
     void shell.closed.then(() => {
       stop();
       this.#shells.delete(shell.id);
     });
   }
 
-  async #connect(viewer: Viewer, target: Target, visitor: Visitor, wanted: string, size: Size): Promise<Shell> {
-    const { user } = visitor;
+  async #connect(
+    viewer: Viewer,
+    target: Target,
+    principal: UserPrincipal,
+    wanted: string,
+    size: TerminalDimensions,
+  ): Promise<Shell> {
+    const { user } = principal;
     if (this.#isFull(user)) throw new Error(TOO_MANY);
-    const node = await this.#ssh.connect(target, visitor, wanted, (name, problem) => {
+    const node = await this.#ssh.connect(target, principal, wanted, (name, problem) => {
       viewer.say({ kind: 'login', login: name, problem });
       return viewer.hears(['password', 'key'], PERSON_MS);
     });
@@ -119,7 +125,7 @@ export class Terminals {
   }
 }
 
-function shellOf(client: Client, { columns, rows }: Size): Promise<ClientChannel> {
+function shellOf(client: Client, { columns, rows }: TerminalDimensions): Promise<ClientChannel> {
   const size = { term: 'xterm-256color', cols: columns, rows };
   return new Promise((resolve, reject) => {
     client.shell(size, { env: BROWSER }, (error, channel) => {

@@ -3,13 +3,13 @@ import type { FromBrowser, FromRootProxy } from '@xylem/web';
 import type { WebSocket } from 'ws';
 import * as z from 'zod';
 import { now } from '../../../clock.ts';
-import type { Proof } from '../../../ssh/node-ssh.ts';
+import type { NodeCredential } from '../../../ssh/node-ssh.ts';
 
 const cells = z.int().min(1).max(1_000);
 const password = z.strictObject({ kind: z.literal('password'), password: z.string().max(1_024) });
 const key = z.strictObject({ kind: z.literal('key'), key: z.string().max(32_768), passphrase: z.string().max(1_024) });
 /** What a person shows to a node, as a browser sends it. */
-export const proof: z.ZodType<Proof> = z.discriminatedUnion('kind', [password, key]);
+export const nodeCredentialSchema: z.ZodType<NodeCredential> = z.discriminatedUnion('kind', [password, key]);
 const message: z.ZodType<FromBrowser> = z.discriminatedUnion('kind', [
   z.strictObject({ kind: z.literal('start'), login: z.string().max(64), columns: cells, rows: cells }),
   password,

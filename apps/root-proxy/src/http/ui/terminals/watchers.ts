@@ -2,7 +2,7 @@ import { randomBytes } from 'node:crypto';
 import type { WatchedShell } from '@xylem/web';
 import type { Viewer } from './viewer.ts';
 
-export interface WatchersParts {
+export interface WatchersDeps {
   readonly describe: () => WatchedShell;
   /** What the shell has printed lately. */
   readonly replay: () => Buffer;
@@ -14,13 +14,13 @@ const MAX_WATCHERS = 16;
 
 /** People who look at somebody's shell, and type nothing. None of them can hold it back. */
 export class Watchers {
-  readonly #parts: WatchersParts;
+  readonly #deps: WatchersDeps;
   /** In the link for them; empty while the shell is not shared. */
   #code = '';
   readonly #viewers = new Map<Viewer, { readonly user: string; isBehind: boolean }>();
 
-  constructor(parts: WatchersParts) {
-    this.#parts = parts;
+  constructor(deps: WatchersDeps) {
+    this.#deps = deps;
   }
 
   get state(): { readonly code: string; readonly watchers: readonly string[] } {
@@ -31,7 +31,7 @@ export class Watchers {
   share(isShared: boolean): void {
     this.end('This shell is not shared any more.');
     this.#code = isShared ? randomBytes(16).toString('base64url') : '';
-    this.#parts.onChange();
+    this.#deps.onChange();
   }
 
   add(viewer: Viewer, user: string): void {
@@ -42,13 +42,13 @@ export class Watchers {
     this.#viewers.set(viewer, { user, isBehind: false });
     const gone = (): void => {
       this.#viewers.delete(viewer);
-      this.#parts.onChange();
+      this.#deps.onChange();
     };
     const ignore = (): void => undefined;
     const caughtUp = (): void => this.#draw(viewer);
     viewer.listener = { typed: ignore, resized: ignore, shared: ignore, closed: ignore, caughtUp, gone };
     this.#draw(viewer);
-    this.#parts.onChange();
+    this.#deps.onChange();
   }
 
   /** A browser that is behind misses this, and gets the newest later. */
@@ -58,7 +58,7 @@ export class Watchers {
 
   resized(): void {
     for (const viewer of this.#viewers.keys())
-      viewer.say({ kind: 'watching', isAnew: false, ...this.#parts.describe() });
+      viewer.say({ kind: 'watching', isAnew: false, ...this.#deps.describe() });
   }
 
   end(detail: string): void {
@@ -69,7 +69,7 @@ export class Watchers {
   #draw(viewer: Viewer): void {
     const watcher = this.#viewers.get(viewer);
     if (watcher === undefined) return;
-    viewer.say({ kind: 'watching', isAnew: true, ...this.#parts.describe() });
-    watcher.isBehind = !viewer.print(this.#parts.replay());
+    viewer.say({ kind: 'watching', isAnew: true, ...this.#deps.describe() });
+    watcher.isBehind = !viewer.print(this.#deps.replay());
   }
 }
