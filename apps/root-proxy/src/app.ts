@@ -1,3 +1,7 @@
+// The root proxy accepts tunnels from leaf agents and routes users' connections through them, directly or via a peer.
+// It also serves the web UI, the HTTP CONNECT proxy, the SSH gateway and published ports. This file starts, wires and
+// stops the components. "layers" in package.json lists the order in which the directories may import each other.
+
 import { randomBytes } from 'node:crypto';
 import { join } from 'node:path';
 import { isSea } from 'node:sea';
@@ -81,24 +85,24 @@ import type { Tunnel } from './tunnels/tunnel.ts';
 import type { DeniedRequest } from './telemetry/events.ts';
 import { isAgent } from './auth/roles.ts';
 
-/** What tests replace. */
+/** Dependencies and limits that tests can override. */
 export interface ProxyOverrides extends ProxyTuning {
   readonly telemetry?: Telemetry;
 }
 
 export interface RunningProxy extends RunningService {
-  /** The real ports. */
+  /** The ports that were actually bound. */
   readonly ports: {
     readonly public: number;
     readonly peer: number;
     readonly ops: number;
-    /** Only with `access.listen`. */
+    /** Set only if `access.listen` is configured. */
     readonly access?: number;
-    /** Only with `frontDoor.listen`. */
+    /** Set only if `frontDoor.listen` is configured. */
     readonly frontDoor?: number;
   };
   status(): ProxyStatus;
-  /** Ends at once, as a crash would: the registry is told nothing. */
+  /** Stops immediately without notifying the registry, as a crash would. */
   kill(): Promise<void>;
 }
 
@@ -108,28 +112,28 @@ export interface ProxyStatus {
   readonly dials: ReturnType<DialRouter['status']>;
   /** Names of the other live members. */
   readonly peers: readonly string[];
-  /** Connections that are relayed to peers. */
+  /** Number of connections that are being relayed to peers. */
   readonly relays: number;
-  /** 0 when none was ever set, undefined before the first word of a registry. */
+  /** The active policy version: 0 if no policy was ever set, undefined until a registry has sent one. */
   readonly policyVersion: number | undefined;
 }
 
-/** What tests set, and a configuration does not. */
+/** Limits that tests can set but the configuration does not expose. */
 interface ProxyTuning {
   readonly liveness?: LivenessConfig;
   /** Default 10_000. */
   readonly dialTimeoutMs?: number;
-  /** Default 20_000: about 130 KB each. */
+  /** Defaults to 20,000. Each tunnel uses about 130 KB. */
   readonly maxTunnels?: number;
-  /** Default 20_000: each may hold some 3 MiB when both its ends stop reading. */
+  /** Defaults to 20,000. A connection can buffer about 3 MiB if both ends stop reading. */
   readonly maxOpen?: number;
-  /** For an agent's TLS handshake, and again for its Attach. Default 10_000. */
+  /** Timeout for an agent's TLS handshake and, separately, for its Attach call. Defaults to 10,000. */
   readonly attachTimeoutMs?: number;
-  /** Of connections, beyond the certificates they were made with. */
+  /** Controls how long a connection may outlive the certificate that authenticated it. */
   readonly lifetime?: LifetimeOptions;
 }
 
-/** Everything that runs in a root proxy, wired. */
+/** The components of a running root proxy. */
 interface ProxyComponents {
   readonly runner: ProxyRunner;
   readonly link: RegistryChannel;
@@ -161,26 +165,29 @@ interface BuildContext {
   readonly enrolment: EnrolmentAddresses;
 }
 
-/** PING interval and patience, stated in every welcome. */
+/** The PING interval and timeout that agents receive in the welcome message. */
 const LIVENESS: LivenessConfig = { intervalMs: 5_000, deadAfterMs: 10_000 };
 const ATTACH_TIMEOUT_MS = 10_000;
 const MAX_TUNNELS = 20_000;
 const MAX_OPEN = 20_000;
-/** Connections without a proven identity. Each takes a descriptor. */
+/** Maximum number of unauthenticated connections. Each uses a file descriptor. */
 const MAX_UNAUTHENTICATED = 4_096;
-/** Handshakes of HTTP for each one of gRPC. They check no certificate, and no attach follows them. */
+/** HTTP handshake rate as a multiple of the gRPC rate. HTTP needs no client certificate check and no Attach. */
 const HTTP_HANDSHAKES = 2;
-/** The same for lanes. A user waits for each of them, and the quotas of dials bound them. */
+/** Lane handshake rate as a multiple of the gRPC rate. Users wait for these, and dial quotas already bound them. */
 const LANE_HANDSHAKES = 4;
-/** How long the registry may take to remove our records, and the last messages to leave. */
+/** Time allowed for the registry to remove this proxy's records and for final messages to be sent. */
 const LEAVE_MS = 2_000;
 const PEER_POLL_MS = 200;
-/** Agents whose tunnels are relayed here open others within a second. What the relayed lanes carry goes on over other lanes. */
+/**
+ * Time allowed for relays to finish. Agents replace relayed tunnels within a second, and relayed connections resume on
+ * other lanes.
+ */
 const RELAY_DRAIN_MS = 3_000;
 
 /**
- * Starts one root proxy. Rejects with one clear line when it cannot run at all; registries that are away are no such
- * reason: it serves, and registers when one is there.
+ * Starts a root proxy. Rejects with a one-line error if it cannot run. Unreachable registries are not an error: the
+ * proxy starts serving and registers once one is reachable.
  */
 export async function start(config: ProxyConfig, overrides: ProxyOverrides = {}): Promise<RunningProxy> {
   const { id } = config;
@@ -272,7 +279,10 @@ async function openListeners(
   return { ops, ports: { ...ports, ops: ops.port } };
 }
 
-/** A proxy that no registry ever knew cannot be found by agents, and denies every dial; one that lost its registries serves on. */
+/**
+ * Returns the reasons why the proxy is not ready. A proxy that has never registered is not ready, because agents
+ * cannot discover it and it denies every dial. A proxy that loses its registries later stays ready.
+ */
 function readinessProblems({ link, tunnelServer, security }: ProxyComponents): string[] {
   const { incarnation, problem } = link.status();
   if (tunnelServer.status().draining) return ['draining'];
@@ -291,7 +301,7 @@ function readStatus({ link, tunnelServer, dials, security, peers, relays }: Prox
   };
 }
 
-/** Lets go of everything at once. Idempotent. */
+/** Closes all components immediately. Idempotent. */
 function closeNow(components: ProxyComponents): void {
   const {
     runner,
@@ -322,7 +332,7 @@ function closeNow(components: ProxyComponents): void {
   dials.stop();
 }
 
-/** Has host:port of each port as other root proxies reach it. They dial the peer port alone. */
+/** Builds the registration message, with addresses as seen by other root proxies. Peers dial only the peer port. */
 function buildIntroduction({ id, peer }: ProxyConfig, ports: RunningProxy['ports']): Introduction {
   const peerAddress = peer.advertise ?? withPort(peer.listen, ports.peer);
   const tunnelAddress = withPort(peerAddress, ports.public);
@@ -340,7 +350,7 @@ function rethrowForKey(key: string): (error: unknown) => never {
   };
 }
 
-/** Opens the configured credentials, joins first where that is due, and keeps them current. */
+/** Opens the configured credentials, enrolling first if necessary, and keeps them renewed. */
 async function openOwnCredentials(
   config: ProxyConfig,
   enrolment: EnrolmentAddresses,
@@ -367,7 +377,7 @@ async function openOwnCredentials(
   return credentials;
 }
 
-/** Makes every part; nothing listens or connects yet. */
+/** Constructs and wires all components without listening or connecting. */
 function buildComponents(context: BuildContext): ProxyComponents {
   const { proxy, config, tuning, telemetry, audit, recorder, tls, enrolment } = context;
   const { domain } = config;
@@ -473,7 +483,7 @@ function buildComponents(context: BuildContext): ProxyComponents {
   };
 }
 
-/** Where arrivals wait for their handshakes. */
+/** The rate limiters that incoming connections pass before their TLS handshake. */
 interface HandshakeLimiters {
   readonly handshakes: HandshakeLimiter;
   readonly laneHandshakes: HandshakeLimiter;
@@ -617,7 +627,7 @@ function makeRecordings({ proxy, config, telemetry, recorder }: BuildContext): R
   return new RecordingStore({ folder, maxBytes: recordings.maxBytes, onProblem, onRemoved });
 }
 
-/** For browsers and for plain SSH clients: both have this root proxy log in at nodes. */
+/** Builds the web UI server and the SSH gateway, which both log in to nodes on behalf of users. */
 function makeUserGateways(
   { proxy, config, recorder, audit }: BuildContext,
   services: RpcServiceDeps,
@@ -647,7 +657,7 @@ function makeUserGateways(
     elsewhere: new PeerHttpForwarder(peers),
     terminals: new Terminals(proxy, nodes, gate),
     files: new FilesApi({ logins: new SftpSessionPool(nodes), onMove: (...move) => recorder.fileTransferred(...move) }),
-    // The file that runs, also after another one has taken its place.
+    // This path refers to the running executable even after an upgrade has replaced the file.
     program: new BinaryDownload(isSea() ? '/proc/self/exe' : undefined),
     recordings: new RecordingsApi({ recordings, gate, onOpened: (...who) => recorder.recordingOpened(...who) }),
     onFault,
@@ -656,11 +666,13 @@ function makeUserGateways(
 }
 
 /**
- * Leaves in order: announced first, closed last.
+ * Shuts down gracefully:
  *
- * 1. No new users, no new agents. 2. Connections that can go on elsewhere do. 3. The registry marks us
- * draining, agents are told and claim their replacements. 4. Connections of users whose end is here finish, until the
- * deadline. 5. GOODBYE, and our records are removed.
+ * 1. Stop accepting users and agents.
+ * 2. Redirect resumable connections to other root proxies.
+ * 3. Announce the drain to the registry and to agents, which then claim replacements.
+ * 4. Wait, until the deadline, for connections that terminate here.
+ * 5. Send GOODBYE and remove this proxy's records from the registry.
  */
 async function drainAndStop(
   components: ProxyComponents,
@@ -697,7 +709,7 @@ async function drainAndStop(
   span.end();
 }
 
-/** Resolves when every root proxy stops, so that agents have none to go to and are not waited for. */
+/** Resolves when no other root proxy is ready. Agents then have no replacement, so the drain need not wait for them. */
 async function waitUntilNoPeerIsReady(self: string, link: ProxyComponents['link'], signal: AbortSignal): Promise<void> {
   const others = (): boolean =>
     link

@@ -1,4 +1,4 @@
-/** Milliseconds on the monotonic clock that every core of this process is fed with. */
+/** Returns the monotonic time in milliseconds. All state machines in this process use this clock. */
 export function now(): number {
   return performance.now();
 }

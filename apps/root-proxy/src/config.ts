@@ -20,7 +20,7 @@ const WILDCARDS: ReadonlySet<string> = new Set(['0.0.0.0', '::']);
 const REGISTRY_LIMIT = 16;
 const BALANCERS_LIMIT = 64;
 
-/** Address and length of a prefix. */
+/** A network in CIDR notation. */
 const network = z.union([z.cidrv4(), z.cidrv6()], { error: 'is not a network; write for example 10.0.0.0/24' });
 
 const peerPort = z
@@ -39,7 +39,7 @@ const peerPort = z
     context.addIssue({ code: 'custom', path: ['advertise'], message });
   });
 
-/** Defaults that no person meets; a program that does is worth a look. */
+/** These defaults are high enough that only a misbehaving script should reach them. */
 const PER_USER = { dialsPerSecond: 100, dialBurst: 1_000, connections: 2_000 } as const;
 const PER_LEAF = { dialsPerSecond: 500, dialBurst: 2_000, connections: 10_000 } as const;
 
@@ -175,5 +175,5 @@ export function readConfig(input: ConfigInput): ConfigOutcome<ProxyConfig> {
   return loadConfig(PROXY_CONFIG, input);
 }
 
-/** Shown in hellos and in the health of the deployment. */
+/** The software version reported in hello messages and in the deployment status. */
 export const SOFTWARE = `xylem-root-proxy/${VERSION}`;

@@ -3,7 +3,7 @@ import { runService } from '@xylem/service';
 import { start } from './app.ts';
 import { readConfig } from './config.ts';
 
-/** For leaving the registry and for last messages, beyond the drain deadline. */
+/** Extra time after the drain deadline for deregistering and sending final messages. */
 const STOP_MARGIN_MS = 6_000;
 
 void runService({

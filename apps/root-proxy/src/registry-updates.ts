@@ -36,7 +36,7 @@ export interface RegistryUpdateHandlerDeps {
   readonly recorder: ProxyRecorder;
 }
 
-/** Opens the sessions with registries that ProxyRunner asks for, and passes their news on to the rest of the root proxy. */
+/** Opens the registry sessions that ProxyRunner requests and applies their updates to the other components. */
 export class RegistryUpdateHandler implements SessionHost {
   readonly #deps: RegistryUpdateHandlerDeps;
   readonly #left = Promise.withResolvers<boolean>();
@@ -45,7 +45,7 @@ export class RegistryUpdateHandler implements SessionHost {
     this.#deps = deps;
   }
 
-  /** Removes this proxy's records. Resolves, within the deadline, with whether the registry said so. */
+  /** Removes this proxy's records. Resolves within the deadline to whether the registry confirmed the removal. */
   leave(deadlineMs: number): Promise<boolean> {
     this.#deps.runner.leave(deadlineMs);
     return this.#left.promise;
@@ -99,7 +99,7 @@ export class RegistryUpdateHandler implements SessionHost {
     if (reply.type === 'viewDeltaReceived') this.#viewChanged(reply.delta);
   }
 
-  /** Policy, revocations and trust take effect at once, for open connections as well. */
+  /** Applies policy, revocation and trust changes immediately, including to open connections. */
   #securityChanged(told: wire.Security): void {
     const { tls, tunnelServer, dials, published, recorder } = this.#deps;
     const { certificate, browsers, revoked, gate } = this.#deps.security;
@@ -130,7 +130,7 @@ export class RegistryUpdateHandler implements SessionHost {
     audit.record({ kind: 'identity.cut', actor: `proxy/${proxy}`, subject: identity, outcome: 'done', details });
   }
 
-  /** @param delta undefined: the whole view is new. */
+  /** Applies a membership change. `delta` is undefined if the whole view was replaced. */
   #viewChanged(delta: ViewDelta | undefined): void {
     const { link, dials, peers } = this.#deps;
     const view = link.view();

@@ -12,7 +12,7 @@ import { RevocationChecker } from './revocation-checker.ts';
 import { TokenSessions } from './token-sessions.ts';
 import { SshCredentialProvider } from './ssh-credentials.ts';
 
-/** The policy, revocations, keys and statements that this root proxy has from registries. RegistryUpdateHandler keeps them current. */
+/** Holds the policy, revocations, keys and statements received from registries. RegistryUpdateHandler updates them. */
 export class ProxyAuthState {
   readonly gate: DialAuthorizer;
   readonly revoked: RevocationChecker;

@@ -12,21 +12,21 @@ import {
 import type { DialQuestion, Policy } from '@xylem/trust/policy';
 import type { registry as wire } from '@xylem/wire/registry';
 
-/** Registries' own administrators: `admin@r1`. No policy lists them, and no other user may have such a name. */
+/** Name prefix of a registry's built-in administrator, as in `admin@r1`. It is reserved and appears in no policy. */
 const OWN_ADMIN = 'admin@';
 
-/** A dial that a user asks for. `port` 0: the node's only port, not known yet. */
+/** A dial to authorise. Port 0 stands for the node's only port, which is not resolved yet. */
 export interface DialAccessRequest extends Target {
   readonly user: string;
-  /** This root proxy, or the one it came to, records the shell that the dial is for. */
+  /** Whether the session is recorded, on this root proxy or on the one that forwarded the dial. */
   readonly isRecorded?: boolean | undefined;
 }
 
 type PolicyPart = Pick<wire.Security, 'revision' | 'policyVersion' | 'policy' | 'groups' | 'published'>;
 
-/** What a user lets people without a client reach. */
+/** A target that a user has published for access without a Xylem client. */
 export interface PublishedDial extends DialAccessRequest {
-  /** A port of the root proxies, or a host name. */
+  /** The public port or host name. */
   readonly at: string;
 }
 
@@ -37,43 +37,44 @@ const UNKNOWN =
 const UNREADABLE = 'this root proxy cannot read the policy of the registry, so it allows nothing; update it';
 
 /**
- * Who may dial what, as the registries told last. Denies everything until they have; without them what they told last stays.
+ * Authorises dials against the latest policy. It denies everything until the first policy arrives, and keeps the last
+ * one while no registry is reachable.
  */
 export class DialAuthorizer {
   #policy = NOTHING;
   #groups: ReadonlyMap<string, readonly string[]> = new Map();
   #problem: string | undefined = UNKNOWN;
-  /** Of the newest message; they may come over another session. */
+  /** The highest revision seen. Updates from different sessions can arrive out of order. */
   #revision = -1n;
-  /** Of the policy in force; undefined before the first. */
+  /** Text of the active policy, or undefined before the first one arrives. */
   #text: string | undefined;
   #groupsText = '';
-  /** By place; without those that the policy does not allow. */
+  /** Published targets that the policy allows, by public port or host name. */
   #published: ReadonlyMap<string, PublishedDial> = new Map();
   #version: number | undefined;
   readonly #onProblem: (detail: string) => void;
 
-  /** @param onProblem Told when the policy cannot be read. */
+  /** @param onProblem Called if the policy cannot be parsed. */
   constructor(onProblem: (detail: string) => void) {
     this.#onProblem = onProblem;
   }
 
-  /** Why all dials are refused for now, in words for the user; undefined when the policy decides. */
+  /** A user-facing reason why all dials are currently rejected, or undefined if a policy is active. */
   get problem(): string | undefined {
     return this.#problem;
   }
 
-  /** Of the policy in force here; 0 when none was ever set, undefined before the first word of a registry. */
+  /** The active policy version: 0 if no policy was ever set, undefined until a registry has sent one. */
   get version(): number | undefined {
     return this.#version;
   }
 
-  /** Whether connections that a new policy would deny are to be cut. */
+  /** Whether a policy change closes the open connections that it denies. */
   get cutsOpenConnections(): boolean {
     return this.#policy.cutOpenConnections;
   }
 
-  /** True when somebody may dial more or less than before, or might. */
+  /** Applies an update from the registry. Returns true if permissions may have changed. */
   update({ revision, policyVersion, policy, groups, published }: PolicyPart): boolean {
     if (revision < this.#revision) return false;
     this.#revision = revision;
@@ -89,7 +90,7 @@ export class DialAuthorizer {
     return true;
   }
 
-  /** Takes a tenth of a second for the largest, so only when it is another one. */
+  /** Parses the policy. This takes up to 100 ms, so it is done only when the text changes. */
   #read(policy: string): void {
     this.#text = policy;
     const read = policy === '' ? NOTHING : readCanonicalPolicy(policy);
@@ -98,22 +99,22 @@ export class DialAuthorizer {
     this.#policy = read ?? NOTHING;
   }
 
-  /** Why this may not be dialled, in words for the user; undefined when it may. */
+  /** Returns a user-facing reason why the dial is denied, or undefined if it is allowed. */
   denial(dial: DialAccessRequest): string | undefined {
     if (this.#problem !== undefined) return this.#problem;
     const question = this.#questionOf(dial);
-    // Only the root proxy with the tunnel knows the node's port. It decides again then.
+    // Only the root proxy with the tunnel can resolve the port. It checks the policy again afterwards.
     const isLater = dial.port === 0;
     const decision = isLater ? decideSomePort(this.#policy, question) : decide(this.#policy, question);
     return isOpenWay(decision, isLater || dial.isRecorded === true) ? undefined : denialText(decision, question);
   }
 
-  /** Whether the policy demands that a shell there is recorded. */
+  /** Reports whether the policy requires session recording for the target. */
   mustRecord(dial: DialAccessRequest): boolean {
     return decide(this.#policy, this.#questionOf(dial)).recordedBy !== undefined;
   }
 
-  /** Whether there is a way for this user. */
+  /** Reports whether the user may reach the target, with or without recording. */
   mayDial(dial: DialAccessRequest): boolean {
     return this.denial({ ...dial, isRecorded: true }) === undefined;
   }
@@ -122,7 +123,7 @@ export class DialAuthorizer {
     return user.startsWith(OWN_ADMIN) || isAdmin(this.#policy, user, this.#groups.get(user) ?? []);
   }
 
-  /** By host name. */
+  /** Web apps by host name. */
   get apps(): ReadonlyMap<string, Target> {
     return this.#policy.apps ?? NO_APPS;
   }

@@ -4,21 +4,21 @@ import type { registry as wire } from '@xylem/wire/registry';
 import { Seal } from '@xylem/trust/tokens';
 import { readBearerToken, splitCookies } from './cookies.ts';
 
-/** What a browser shows that was signed in at another root proxy. */
+/** Proof from a browser that it has signed in on another root proxy. */
 export interface BrowserKeyProof {
   readonly challenge: string;
-  /** From its sign-in. */
+  /** The pass that was issued at sign-in. */
   readonly pass: string;
-  /** Of the challenge, by the key that never leaves the browser: Base64. */
+  /** Base64 signature of the challenge, made with the browser's non-exportable key. */
   readonly signature: string;
 }
 
-/** Between the challenge and its answer. */
+/** How long a challenge is valid. */
 const ANSWER_MS = 30_000;
 
 /**
- * What browsers keep, so that their user is known again. A cookie is good at this root proxy alone, and as long as its process runs. With a pass a browser
- * is let in at any root proxy: it has to prove the key that the pass was made for.
+ * Issues and verifies browser credentials. A cookie is valid only for this root proxy process. A pass is valid on
+ * every root proxy, but the browser must prove possession of the key that the pass is bound to.
  */
 export class BrowserSessions {
   readonly #proxy: string;
@@ -29,37 +29,41 @@ export class BrowserSessions {
     this.#proxy = proxy;
   }
 
-  /** By a registry. */
+  /** Installs the keys received from a registry. */
   updateKeys(keys: wire.BrowserKeys | undefined): void {
     this.#shared = keys && { page: keys.page, keySet: keys.keySet, seal: new Seal(keys.sealingKey) };
   }
 
-  /** host:port of the page; empty while no registry has named it. */
+  /** The host:port of the web UI, or empty until a registry has sent it. */
   get page(): string {
     return this.#shared?.page ?? '';
   }
 
-  /** Public keys, by which apps verify who a user is: JSON Web Key Set. */
+  /** The JSON Web Key Set with which apps verify user assertions. */
   get keySet(): string {
     return this.#shared?.keySet ?? '{"keys":[]}';
   }
 
-  /** Opened by every root proxy; undefined before a registry has told the key. */
+  /** The seal that all root proxies share, or undefined until a registry has sent its key. */
   get seal(): Seal | undefined {
     return this.#shared?.seal;
   }
 
-  /** Value of the cookie. */
+  /** Returns the cookie value for an access token. */
   cookieFor(token: string): string {
     return this.#own.close(token, 'cookie');
   }
 
-  /** The access token behind a request: that of a program, or of the user who signed in here. */
+  /** Returns the access token of a request, from its Authorization header or its session cookie. */
   readToken(headers: IncomingMessage['headers']): string | undefined {
     return readBearerToken(headers) ?? this.#own.open(splitCookies(headers).own, 'cookie');
   }
 
-  /** @param key Of the browser: Base64 of SubjectPublicKeyInfo, P-256. Empty: it has none. */
+  /**
+   * Issues a pass that is bound to the browser's key.
+   *
+   * @param key Base64 SubjectPublicKeyInfo of a P-256 key, or empty if the browser has none.
+   */
   passFor(token: string, key: string): string {
     return key === '' ? '' : (this.#shared?.seal.close(`${key} ${token}`, 'pass') ?? '');
   }
@@ -68,7 +72,7 @@ export class BrowserSessions {
     return this.#own.close(String(Date.now()), 'challenge');
   }
 
-  /** The access token and the key of a browser that returns; undefined when it proves nothing. */
+  /** Verifies the proof and returns the browser's access token and key, or undefined if it is invalid. */
   returning({
     challenge,
     pass,
@@ -85,7 +89,7 @@ export class BrowserSessions {
 function isSigned(text: Buffer, key: string, signature: string): boolean {
   try {
     const publicKey = createPublicKey({ key: Buffer.from(key, 'base64'), format: 'der', type: 'spki' });
-    // As Web Cryptography writes signatures.
+    // Web Crypto produces signatures in IEEE P1363 format.
     return verify('sha256', text, { key: publicKey, dsaEncoding: 'ieee-p1363' }, Buffer.from(signature, 'base64'));
   } catch {
     return false;

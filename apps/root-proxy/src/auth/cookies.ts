@@ -1,26 +1,26 @@
 import type { IncomingMessage } from 'node:http';
 import { extractHost, isLoopback } from '../net/listen.ts';
 
-/** Browsers keep the first name from every site but this one, and from plain HTTP. */
+/** The `__Host-` prefix prevents other sites and plain HTTP responses from setting the cookie. */
 const COOKIE = { https: '__Host-xylem', http: 'xylem' } as const;
 const LOCAL_HOST = /^(?:127\.[0-9.]+|\[::1\]|(?:[a-z0-9-]+\.)*localhost)(?::[0-9]+)?$/;
 const BEARER = /^Bearer ([A-Za-z0-9_-]+\.[A-Za-z0-9_-]+\.[A-Za-z0-9_-]+)$/i;
 const MS_PER_SECOND = 1_000;
-/** As every other connection that was made with an access token. */
+/** How long a connection may outlive its access token. */
 const GRACE_MS = 30_000;
 const LONGEST_TIMER_MS = 2 ** 31 - 1;
 
 type Headers = IncomingMessage['headers'];
 
-/** The access token that a program shows. */
+/** Returns the bearer token in the Authorization header, if any. */
 export function readBearerToken({ authorization = '' }: Headers): string | undefined {
   return BEARER.exec(authorization)?.[1];
 }
 
-/** What this root proxy gave to the browser, or an empty text, and the cookies of others. */
+/** Splits the Cookie header into the session cookie's value (empty if absent) and all other cookies. */
 export function splitCookies({ cookie = '', host = '' }: Headers): { readonly own: string; readonly others: string } {
   const pairs = cookie.split(/; */).map((pair) => [pair.slice(0, pair.indexOf('=')), pair] as const);
-  // Any site beside this one can give browsers the second name, except on their own machine.
+  // A sibling domain could set the unprefixed cookie, so it is accepted only on localhost.
   const name = LOCAL_HOST.test(host) ? COOKIE.http : COOKIE.https;
   const own = pairs.find(([each]) => each === name)?.[1] ?? '';
   return {
@@ -34,10 +34,11 @@ export function isSessionCookie(name: string): boolean {
 }
 
 /**
- * Whether the page of this very address makes the request, or a program that shows its own token. Another site's page can neither
- * set this header nor leave it out. On the way to a browser elsewhere, a stranger can write the page of this address for plain HTTP.
+ * Reports whether a request is same-origin, or comes from a non-browser client with its own token. Other sites can
+ * neither forge nor omit the Origin header. An http:// origin is accepted only from loopback, because a network
+ * attacker could inject content into it.
  *
- * @param source host:port of the browser.
+ * @param source Client address as host:port.
  */
 export function isSameOriginRequest({ origin, host, authorization }: Headers, source: string): boolean {
   if (origin === undefined) return authorization !== undefined;
@@ -45,16 +46,16 @@ export function isSameOriginRequest({ origin, host, authorization }: Headers, so
   return origin === `https://${host}` || (isLoopback(extractHost(source)) && origin === `http://${host}`);
 }
 
-/** Plain HTTP is for browsers on this root proxy's own machine, though that may have a certificate as well. */
+/** Reports whether the host is local, where the session cookie must also work over plain HTTP. */
 function isPlain({ host = '' }: Headers): boolean {
   return LOCAL_HOST.test(host);
 }
 
 /**
- * A `Set-Cookie` header.
+ * Formats the `Set-Cookie` header for a session.
  *
- * @param notAfterMs End of the login, milliseconds since 1970.
- * @param sameSite `Lax`: links on other sites lead to what the cookie opens.
+ * @param notAfterMs Expiry of the login in Unix milliseconds.
+ * @param sameSite Use `Lax` if links from other sites must work.
  */
 export function formatSessionCookie(
   value: string,
@@ -67,12 +68,12 @@ export function formatSessionCookie(
   return isPlain(headers) ? `${COOKIE.http}=${value}; ${rules}` : `${COOKIE.https}=${value}; ${rules}; Secure`;
 }
 
-/** Makes the browser forget the login. */
+/** Formats a `Set-Cookie` header that deletes the session cookie. */
 export function formatExpiredCookie(headers: Headers): string {
   return formatSessionCookie('', 0, headers);
 }
 
-/** Ends what a login has opened a little after the login itself. Returns the way to stop waiting. @param notAfterMs As of `cookieOf`. */
+/** Calls `end` a grace period after `notAfterMs` (Unix milliseconds). Returns a function that cancels the timer. */
 export function scheduleLoginExpiry(notAfterMs: number, end: () => void): () => void {
   const timer = setTimeout(end, Math.min(notAfterMs + GRACE_MS - Date.now(), LONGEST_TIMER_MS));
   return () => clearTimeout(timer);

@@ -7,7 +7,7 @@ import type { registry as wire } from '@xylem/wire/registry';
 
 export type RevocationSubject = Pick<StreamPeer, 'uris' | 'notBeforeMs' | 'address'>;
 
-/** The revocations that a registry told last. Without a registry they stay. */
+/** Checks identities against the latest revocation list, which is retained while no registry is reachable. */
 export class RevocationChecker {
   readonly #revocations = new Revocations();
   readonly #self: string;
@@ -30,7 +30,7 @@ export class RevocationChecker {
     return this.#revocations.replace(revision, records);
   }
 
-  /** Why nothing is served to this peer; undefined when it is. Refusals are audited. */
+  /** Returns the rejection message for a revoked peer and audits the rejection. Returns undefined for other peers. */
   refusal(peer: RevocationSubject): string | undefined {
     const record = this.recordOf(peer);
     if (record === undefined) return undefined;
@@ -46,18 +46,20 @@ export class RevocationChecker {
     return formatRevocationMessage(record);
   }
 
-  /** As `refusal`, of a root proxy that was dialled: no request is refused, so nothing is audited. */
+  /** Reports whether a peer is revoked, without an audit record. Used for outgoing connections. */
   isRevoked(peer: RevocationSubject): boolean {
     return this.recordOf(peer) !== undefined;
   }
 
-  /** Why credentials of this identity (`user/alice`), issued at that moment, count no longer; undefined when they do. */
+  /**
+   * Returns the rejection message if credentials issued to `identity` (such as `user/alice`) at that time are revoked.
+   */
   refusalOf(identity: string, issuedAtMs: number): string | undefined {
     const record = this.#revocations.find(identity, issuedAtMs);
     return record === undefined ? undefined : formatRevocationMessage(record);
   }
 
-  /** Certificates begin a fixed time before they are issued. */
+  /** Returns the revocation that covers a certificate. The issue time is `notBeforeMs` plus the fixed backdating. */
   recordOf({ uris, notBeforeMs }: RevocationSubject): RevocationRecord | undefined {
     const [uri] = uris;
     if (uri === undefined || notBeforeMs === undefined || !uri.startsWith(this.#prefix)) return undefined;

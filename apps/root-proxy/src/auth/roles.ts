@@ -6,8 +6,8 @@ import type { Identity } from '@xylem/trust/pki';
 import type { DeniedRequest } from '../telemetry/events.ts';
 
 /**
- * Who may call what: each method has exactly one role, and a method without a row cannot be bound. Health and reflection
- * are served to every peer that passed the TLS handshake.
+ * The role that may call each method. A method without an entry cannot be bound. Health checks and reflection are
+ * available to every peer that completes the TLS handshake.
  */
 export const ROLE_OF_METHOD = {
   '/xylem.tunnel.v1.TunnelService/Attach': 'agent',
@@ -33,8 +33,8 @@ export type GuardedMethod = keyof typeof ROLE_OF_METHOD;
 type Caller<Method extends GuardedMethod> = Extract<Identity, { readonly kind: (typeof ROLE_OF_METHOD)[Method] }>;
 
 /**
- * The identity of the caller, from its verified certificate only. Throws PERMISSION_DENIED for every other role and for
- * certificates without a name.
+ * Returns the caller's identity from its verified certificate. Throws PERMISSION_DENIED if the certificate has another
+ * role or no name.
  */
 export function authorise<Method extends GuardedMethod>(
   method: Method,
@@ -59,7 +59,7 @@ function hasRole<Method extends GuardedMethod>(method: Method, identity: Identit
   return identity.kind === ROLE_OF_METHOD[method];
 }
 
-/** The owner of a lane: an agent, a user or a root proxy. */
+/** Identifies the agent, user or root proxy that opened a lane, and rejects all other identities. */
 export function authoriseLane(
   peer: Pick<StreamPeer, 'uris' | 'address'>,
   { domain, denied }: RoleGuard,

@@ -10,19 +10,19 @@ import { HttpStatusError } from '../net/http-error.ts';
 
 export interface WebSignInDeps {
   readonly proxy: string;
-  /** Hands a login on to the registry of the session. Rejects with a StatusError without one. */
+  /** Forwards a login request to the current registry. Rejects with a StatusError if there is none. */
   readonly logIn: (request: wire.LogInRequest) => Promise<wire.LogInResponse>;
 }
 
 /** The browser that signs in. */
 export interface SignInClient {
-  /** Without the port. */
+  /** Client IP address. */
   readonly address: string;
-  /** What it says of itself. */
+  /** The browser's own description of itself. */
   readonly client: string;
 }
 
-/** A login as a registry gave it. */
+/** A login issued by a registry. */
 export interface SignInSuccess {
   readonly kind: 'signed-in';
   readonly token: string;
@@ -31,25 +31,25 @@ export interface SignInSuccess {
 
 export interface SignInFailure {
   readonly kind: 'refused';
-  /** As of HTTP. */
+  /** HTTP status code. */
   readonly status: number;
-  /** For the person who signs in. */
+  /** Error message for the user. */
   readonly detail: string;
 }
 
-/** A single sign-on whose user is at the provider. */
+/** A single sign-on attempt that is waiting for the OpenID provider's redirect. */
 interface Leaving {
   readonly signOn: SignOn;
   readonly salt: string;
-  /** PKCS #10 of a key that is forgotten at once: the access token is all that a browser can use. */
+  /** A PKCS #10 request for a throwaway key. Browsers use only the access token. */
   readonly request: string;
 }
 
-/** A person opens the link by hand, after having read the terminal. */
+/** Lifetime of a sign-in link, which the user opens by hand from the terminal. */
 const LINK_MS = 60 * 60_000;
 const PROVIDER_MS = 10 * 60_000;
 const MAX_WAITING = 10_000;
-/** Of one user, or of the strangers in one network: they take no place of others. */
+/** Maximum pending entries per user or per unauthenticated network, so that one cannot crowd out the others. */
 const MAX_OF_OWNER = 100;
 const OIDC_PATH = `${LOGIN_PATH}/oidc`;
 const SECRET_BYTES = 32;
@@ -57,7 +57,9 @@ const SECRET_BYTES = 32;
 const granted = z.object({ accessToken: z.string(), accessTokenNotAfterMs: z.number() });
 const refusal = z.object({ error: z.string() });
 
-/** Signs users in at the page, through a registry, or by a link that a program of the user has asked for. Methods reject as `logIn`. */
+/**
+ * Signs users in to the web UI, through a registry or with a one-time link. Methods reject with the errors of `logIn`.
+ */
 export class WebSignIn {
   readonly #deps: WebSignInDeps;
   readonly #links = new Waiting<SignInSuccess>(LINK_MS);
@@ -67,7 +69,7 @@ export class WebSignIn {
     this.#deps = deps;
   }
 
-  /** How users may sign in, as a registry says. */
+  /** Fetches the available sign-in methods from the registry. */
   async ways(): Promise<WaysIn> {
     const { body } = await this.#deps.logIn({ path: LOGIN_PATH, body: '', address: '' });
     return JSON.parse(body) as WaysIn;
@@ -77,12 +79,16 @@ export class WebSignIn {
     return this.#logIn(LOGIN_PATH, { user, password, request: newRequest() }, from);
   }
 
-  /** @param response Of the browser, as WebAuthn has it. */
+  /** Signs in with a passkey. `response` is the browser's WebAuthn response. */
   async withPasskey(response: unknown, from: SignInClient): Promise<SignInSuccess | SignInFailure> {
     return this.#logIn(PASSKEY_PATH, { response, request: newRequest() }, from);
   }
 
-  /** Where the user signs in at the OpenID provider; undefined where there is none. @param redirect Where the provider sends the browser back to. */
+  /**
+   * Starts single sign-on and returns the provider's URL, or undefined if no provider is configured.
+   *
+   * @param redirect The URL that the provider redirects back to.
+   */
   async leave(redirect: string, network: string): Promise<string | undefined> {
     const { oidc: ways } = await this.ways();
     if (ways === undefined) return undefined;
@@ -96,7 +102,7 @@ export class WebSignIn {
     return signOn.address;
   }
 
-  /** @param returned The address that the browser came back with from the OpenID provider. */
+  /** Completes single sign-on. `returned` is the URL that the provider redirected the browser to. */
   async comeBack(returned: URL, from: SignInClient): Promise<SignInSuccess | SignInFailure> {
     const known = this.#leaving.take(codeOf(returned.searchParams.get('state') ?? ''));
     if (known === undefined) return refused('That took too long, or was done already. Sign in again.');
@@ -106,17 +112,22 @@ export class WebSignIn {
     return this.#logIn(OIDC_PATH, { idToken: idToken.reveal(), salt, request }, from);
   }
 
-  /** What a registry keeps of a user. @param path Of enrolment. @param change What is to be done first, as the registry takes it. */
+  /**
+   * Fetches a user's account data from the registry.
+   *
+   * @param path Path of the enrolment endpoint.
+   * @param change A change to apply first, in the registry's request format.
+   */
   async ofUser(path: string, accessToken: string, change: object, address: string): Promise<wire.LogInResponse> {
     return this.#deps.logIn({ path, body: JSON.stringify({ ...change, accessToken }), address });
   }
 
-  /** Ends the login everywhere. */
+  /** Revokes the login on all root proxies. */
   async end(accessToken: string, address: string): Promise<void> {
     await this.#deps.logIn({ path: LOGOUT_PATH, body: JSON.stringify({ accessToken }), address });
   }
 
-  /** A secret that signs one browser in, once, with this login. It names the root proxy that knows it. */
+  /** Creates a one-time secret that signs a browser in with this login. The secret names the issuing root proxy. */
   makeLink({ user, token, notAfterMs }: Pick<UserPrincipal, 'user' | 'token' | 'notAfterMs'>): string {
     const code = randomBytes(24).toString('base64url');
     this.#links.add(user, code, { kind: 'signed-in', token, notAfterMs });
@@ -137,10 +148,10 @@ export class WebSignIn {
   }
 }
 
-/** What waits for somebody who shows its code, once. */
+/** Stores values that can each be redeemed once with a code. */
 class Waiting<Value> {
   readonly #lifetimeMs: number;
-  /** The oldest first. */
+  /** Pending values, oldest first. */
   readonly #values = new Map<string, { readonly owner: string; readonly value: Value; readonly until: number }>();
 
   constructor(lifetimeMs: number) {
@@ -166,7 +177,7 @@ function newRequest(): string {
   return requestFor(makePrivateKey()).request;
 }
 
-/** Behind the name of the root proxy that knows it. */
+/** Returns the code that follows the root proxy's name. */
 function codeOf(text: string): string {
   return text.slice(text.indexOf('.') + 1);
 }

@@ -9,27 +9,30 @@ import type { registry as wire } from '@xylem/wire/registry';
 
 export interface SshCredentialProviderDeps {
   readonly domain: string;
-  /** PEM of every root that is trusted now. */
+  /** Returns the currently trusted CA certificates as PEM. */
   readonly trust: () => string;
-  /** Asks the registry of the present session. Rejects with a StatusError. */
+  /** Requests a certificate from the current registry. Rejects with a StatusError. */
   readonly ask: (request: wire.GetSshCertificateRequest, deadlineMs: number) => Promise<wire.GetSshCertificateResponse>;
 }
 
-/** For one login at one node, within five minutes. */
+/** A credential for one login on one node, valid for five minutes. */
 export interface SshUserCredential {
-  /** P-256. */
+  /** P-256 private key. */
   readonly key: KeyObject;
-  /** As on the wire of SSH; empty where the policy gives the user no login there. */
+  /** The certificate in SSH wire format, or empty if the policy grants the user no login on the node. */
   readonly certificate: Buffer;
   /** Names that the user may log in as. */
   readonly logins: readonly string[];
-  /** Why there are none; empty when there are. */
+  /** The reason why `logins` is empty, if it is. */
   readonly denial: string;
 }
 
 const ANSWER_MS = 5_000;
 
-/** What an SSH client needs that this root proxy runs for a user who is connected here. Nothing of it is written to a disk. */
+/**
+ * Provides the keys, certificates and host key checks with which the root proxy logs in for a user. Nothing is written
+ * to disk.
+ */
 export class SshCredentialProvider {
   readonly #deps: SshCredentialProviderDeps;
 
@@ -37,7 +40,7 @@ export class SshCredentialProvider {
     this.#deps = deps;
   }
 
-  /** A new key with its certificate. Rejects with a StatusError. @param accessToken As the user showed it. */
+  /** Generates a key and requests a certificate for it with the user's access token. Rejects with a StatusError. */
   async login(accessToken: string, target: Target): Promise<SshUserCredential> {
     const { publicKey, privateKey: key } = generateKeyPairSync('ec', { namedCurve: 'P-256' });
     const request = { accessToken, target, key: publicKey.export({ type: 'spki', format: 'der' }) };
@@ -46,9 +49,9 @@ export class SshCredentialProvider {
   }
 
   /**
-   * The node's side of a connection whose request had `wantsHostKey`.
+   * Wraps the node side of a connection that was requested with `wantsHostKey`.
    *
-   * @param take Told the host key that the server has to prove, before the server says anything.
+   * @param take Called with the expected host key before any data from the server is delivered.
    */
   server(node: Side, { signature }: carry.UserRequest, target: Target, take: (hostKey: Buffer) => void): Side {
     const { domain, trust } = this.#deps;

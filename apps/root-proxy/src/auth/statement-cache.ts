@@ -1,51 +1,51 @@
 import { now } from '../clock.ts';
 
 export interface StatementCacheDeps {
-  /** Asks the registry of the present session. Rejects with an Error. */
+  /** Requests a statement from the current registry. Rejects with an Error. */
   readonly ask: (key: string, deadlineMs: number) => Promise<{ readonly statement: string; readonly validMs: number }>;
-  /** A new statement came. */
+  /** Called when a new statement arrives. */
   readonly renewed: (key: string, statement: string) => void;
-  /** For logs: one line on why there is none. */
+  /** Called with a one-line message for the log when a request fails. */
   readonly onProblem: (key: string, detail: string) => void;
 }
 
 interface CacheEntry {
   statement: string;
-  /** Until when it may be shown; 0 while there is none. */
+  /** Expiry time, or 0 if there is no statement yet. */
   until: number;
-  /** When it is to be asked for next. */
+  /** Time of the next renewal. */
   due: number;
-  /** Until when it is renewed. */
+  /** The time after which renewals stop. */
   wantedUntil: number;
-  /** Resolves, never rejects, when the answer that is on its way has come. */
+  /** The request in flight. Never rejects. */
   asking: Promise<void> | undefined;
-  /** Wanted anew before that. */
+  /** Whether the entry was invalidated while a request was in flight. */
   stale: boolean;
-  /** Why the last one did not come, and when. */
+  /** The last error and its time. */
   problem: { readonly error: Error; readonly at: number } | undefined;
 }
 
-/** A registry takes 1 to 5 ms; one that is stopped or cut off takes for ever. */
+/** Request timeout. A healthy registry responds in 1 to 5 ms, but a frozen or partitioned one never does. */
 const ASK_MS = 2_000;
 const RETRY_MS = 10_000;
-/** An earlier request gets the same error again, so that a stopped registry delays one dial and not all. */
+/** Errors are cached this long, so that an unresponsive registry delays one dial rather than all. */
 const PAUSE_MS = 1_000;
-/** One that is good for a few seconds only is not asked for all the time. */
+/** Minimum renewal interval, which keeps short-lived statements from being requested continuously. */
 const MIN_RENEWAL_MS = 1_000;
-/** Asked for after a third of its life: two renewals may fail. */
+/** A statement is renewed after a third of its lifetime, which allows two renewals to fail. */
 const RENEWALS = 3;
-/** Asked for at once; a change of the policy makes all of them due. */
+/** Maximum concurrent requests. A policy change makes all entries due at the same time. */
 const MAX_ASKING = 8;
 const TICK_MS = 1_000;
-/** Those of agents that come together are asked for together, which costs half. */
+/** Requests for agents that attach together are batched for this long, which halves their cost. */
 const GATHER_MS = 50;
 
-/** Caches the statements that a registry signs. The first use asks for a statement, and the cache renews it long before its end. */
+/** Caches registry-signed statements. A statement is fetched on first use and renewed well before it expires. */
 export class StatementCache {
   readonly #deps: StatementCacheDeps;
   readonly #entries = new Map<string, CacheEntry>();
   readonly #timer: NodeJS.Timeout;
-  /** Statements that are due, the longest first. */
+  /** Keys that are due for renewal, oldest first. */
   readonly #queue = new Set<string>();
   #asking = 0;
   #gathering: NodeJS.Timeout | undefined;
@@ -64,9 +64,9 @@ export class StatementCache {
   }
 
   /**
-   * What there is, or what a registry answers now. Rejects with the registry's error.
+   * Returns the cached statement or fetches one. Rejects with the registry's error.
    *
-   * @param wantedMs It is renewed for so long.
+   * @param wantedMs How long to keep renewing the statement.
    */
   async obtain(key: string, wantedMs: number): Promise<string> {
     const held = this.#want(key, now() + wantedMs);
@@ -76,13 +76,13 @@ export class StatementCache {
     throw held.problem?.error ?? new Error('the registry gave nothing that is good');
   }
 
-  /** Asks for missing statements, because a registry answers again. */
+  /** Requests all missing statements. Call it when a registry becomes reachable. */
   fill(): void {
     for (const held of this.#entries.values()) if (held.until <= now()) held.due = 0;
     this.#findDue();
   }
 
-  /** Asks for every statement again after a change. The old ones stay in use until the answer. */
+  /** Renews every statement. The old ones stay in use until the new ones arrive. */
   renewAll(): void {
     for (const held of this.#entries.values()) {
       held.due = 0;
@@ -91,13 +91,13 @@ export class StatementCache {
     this.#findDue();
   }
 
-  /** undefined: there is none that is still good. */
+  /** Returns the cached statement, or undefined if there is no valid one. */
   get(key: string): string | undefined {
     const held = this.#entries.get(key);
     return held !== undefined && now() < held.until ? held.statement : undefined;
   }
 
-  /** For how long there is a statement for every key that is wanted, when no registry answers from now on. */
+  /** Returns how long all wanted statements remain valid without further renewals. */
   validForMs(): number {
     const wanted = [...this.#entries.values()].filter(({ wantedUntil }) => now() < wantedUntil);
     return wanted.length === 0 ? 0 : Math.max(0, Math.min(...wanted.map(({ until }) => until)) - now());
@@ -118,7 +118,7 @@ export class StatementCache {
     return held;
   }
 
-  /** Looks at all of them, once a second and after a change that concerns all. */
+  /** Queues the entries that are due and evicts expired ones. Runs every second and after a global change. */
   #findDue(): void {
     const at = now();
     for (const [key, held] of this.#entries) {

@@ -10,27 +10,31 @@ import { StatementCache } from './statement-cache.ts';
 import type { PublishedDial } from './authorizer.ts';
 
 export interface TokenSessionsDeps extends VerifierOptions {
-  /** This root proxy. */
+  /** Name of this root proxy. */
   readonly proxy: string;
-  /** Asks the registry of the present session. Rejects with a StatusError. */
+  /** Requests a session from the current registry. Rejects with a StatusError. */
   readonly ask: (request: wire.GetSessionRequest, deadlineMs: number) => Promise<wire.GetSessionResponse>;
-  /** Why what this identity (`user/alice`) got at that moment counts no longer; undefined when it does. */
+  /**
+   * Returns the rejection message if credentials issued to `identity` (such as `user/alice`) at that time are revoked.
+   */
   readonly refusal: (identity: string, issuedAtMs: number) => string | undefined;
 }
 
-/** A user who showed an access token. */
+/** A user who presented a valid access token. */
 export interface AuthenticatedUser {
   readonly kind: 'entered';
   readonly user: string;
-  /** Names the login that the token came from. */
+  /** ID of the login that issued the token. */
   readonly login: string;
-  /** End of the token, milliseconds since 1970. */
+  /** Token expiry in Unix milliseconds. */
   readonly notAfterMs: number;
-  /** Tells the app who the user is; empty where the user is at none. */
+  /** Signed identity assertion for a web app, or empty if no app is being accessed. */
   readonly assertion: string;
-  /** Asks for one dial of this user, to be made now. */
+  /** Creates the credentials for one immediate dial. */
   readonly ask: (target: Pick<WantedDial, 'port'>) => carry.UserRequest;
-  /** The same later, when the session has been renewed. Resolves with why not, instead, when the user may do so no longer. */
+  /**
+   * Creates credentials for a later dial, after checking the token again. Resolves to a failure if that check fails.
+   */
   readonly reauthorize: ReauthorizeDial;
 }
 
@@ -38,7 +42,10 @@ export type ReauthorizeDial = (target: Omit<WantedDial, 'user'>) => Promise<carr
 
 export interface TokenAuthFailure {
   readonly kind: 'refused';
-  /** `token`: it counts for nothing; the user has to log in. `unavailable`: no registry says whether it does. */
+  /**
+   * `token` means that the token is invalid and the user must log in. `unavailable` means that no registry could
+   * verify it.
+   */
   readonly cause: 'token' | 'unavailable';
   readonly detail: string;
 }
@@ -49,18 +56,18 @@ export interface AuthorizedPublishedDial extends WantedDial {
   readonly reauthorize: ReauthorizeDial;
 }
 
-/** A user who has not dialled for so long has gone, and waits for a registry once when coming back. */
+/** Sessions stop being renewed after this idle time. The next dial then waits for a registry. */
 const SESSION_IDLE_MS = 30 * 60_000;
 
 /**
- * Signs for users who cannot: those who show an access token, as a proxy password or in metadata. A registry gives a session for each token once, which
- * is kept and renewed while the user is there; agents believe this root proxy's key for that user, and no other's.
+ * Signs dials for users who present an access token instead of a certificate. A registry issues one session per token,
+ * which is cached and renewed while in use. The session makes agents trust this root proxy's key for that user only.
  */
 export class TokenSessions {
   readonly #deps: TokenSessionsDeps;
   readonly #verifier: StatementVerifier;
   readonly #keys = generateKeyPairSync('ec', { namedCurve: 'P-256' });
-  /** Statement and assertion, by app, access token and what is visited; a space between each two. */
+  /** Caches "statement assertion" under the key "app token published-target". */
   readonly #statements: StatementCache;
 
   constructor(deps: TokenSessionsDeps) {
@@ -74,12 +81,16 @@ export class TokenSessions {
         return { statement: `${statement} ${assertion}`, validMs };
       },
       renewed: () => undefined,
-      // Said to the user who waits for it, if one does.
+      // Errors reach the waiting user through `obtain`.
       onProblem: () => undefined,
     });
   }
 
-  /** Never rejects. @param app Host name of the app that the user is at. */
+  /**
+   * Authenticates an access token. Never rejects.
+   *
+   * @param app Host name of the web app being accessed, if any.
+   */
   async enter(token: string, app = ''): Promise<AuthenticatedUser | TokenAuthFailure> {
     const verdict = await this.#verifier.accessToken(token);
     if (verdict.kind === 'refused') {
@@ -108,11 +119,11 @@ export class TokenSessions {
     }
   }
 
-  /** A dial for somebody who comes to what a user has published. Rejects when no registry allows it. */
+  /** Authorises a dial to a published target. Rejects if no registry allows it. */
   async visit({ at, user, leaf, node, port }: PublishedDial): Promise<AuthorizedPublishedDial> {
     const dial = { user, leaf, node, port };
     const ask = async (target: Omit<WantedDial, 'user'>): Promise<carry.UserRequest> => {
-      // Something else may be published there from one moment to the next.
+      // The cache key includes the target, because what is published at an address can change at any time.
       const kept = await this.#statements.obtain(`  ${at} ${user} ${addressOf(dial)}`, SESSION_IDLE_MS);
       return this.#ask(kept.trim(), target);
     };
@@ -125,7 +136,10 @@ export class TokenSessions {
     return { who: { $case: 'session', value: session }, signature: unsignedDial(this.#deps.proxy, port) };
   }
 
-  /** What the next on the way is shown: an agent believes this root proxy's own lane, and a signature elsewhere. */
+  /**
+   * Returns the credentials to send to the next hop. An agent trusts this proxy's own lane, so only dials to a peer
+   * are signed.
+   */
   requestFor(userRequest: carry.UserRequest, dial: WantedDial, nextHop: 'tunnel' | 'peer'): carry.UserRequest {
     const { signature } = userRequest;
     if (signature === undefined || !isUnsigned(signature)) return userRequest;
@@ -133,7 +147,7 @@ export class TokenSessions {
     return { ...userRequest, signature: signDial(this.#keys.privateKey, signature, dial) };
   }
 
-  /** A registry answers again. */
+  /** Requests missing sessions. Call it when a registry becomes reachable. */
   fill(): void {
     this.#statements.fill();
   }

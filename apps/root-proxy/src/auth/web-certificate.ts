@@ -5,14 +5,14 @@ import type { FileTlsSource } from '@xylem/trust/pki';
 import type { registry as wire } from '@xylem/wire/registry';
 
 export interface WebCertificateSourceOptions {
-  /** PEM files; undefined: a registry may have one. */
+  /** Paths of the PEM files. If undefined, a registry may provide the certificate. */
   readonly files: { readonly cert: string; readonly key: string } | undefined;
-  /** The root cluster's own domain: agents and programs go on with certificates of its authority. */
+  /** The cluster's internal domain. Names under it are always served with a certificate from the cluster CA. */
   readonly domain: string;
   readonly onProblem: (detail: string) => void;
 }
 
-/** The certificate that browsers accept: from own files, or from a registry that gets it from an ACME authority. */
+/** Provides the publicly trusted certificate for browsers, from local files or from a registry that uses ACME. */
 export class WebCertificateSource {
   readonly #domain: string;
   readonly #files: FileTlsSource | undefined;
@@ -29,7 +29,7 @@ export class WebCertificateSource {
     ownFiles.onChange((material) => (this.#context = createSecureContext(material)));
   }
 
-  /** Own files come first. */
+  /** Installs the certificate from a registry, unless local files are configured. */
   update(certificate: wire.PageCertificate | undefined): void {
     if (this.#files !== undefined || certificate === undefined || certificate.chain === this.#shown) return;
     const { chain: cert, key } = certificate;
@@ -37,7 +37,7 @@ export class WebCertificateSource {
     this.#shown = cert;
   }
 
-  /** undefined: the root proxy's own certificate is the one to show. */
+  /** Returns the TLS context for a server name, or undefined to use the root proxy's own certificate. */
   for(serverName: string): SecureContext | undefined {
     const isOwn = serverName === this.#domain || serverName.endsWith(`.${this.#domain}`);
     return isOwn ? undefined : this.#context;

@@ -9,9 +9,10 @@ import { clientNetworkKey } from '../net/listen.ts';
 import { HttpStatusError } from '../net/http-error.ts';
 
 /**
- * The terminal writes its colours into a style element, so styles may be inline; scripts never are.
+ * Returns the Content-Security-Policy. Inline styles are allowed because the terminal needs them, but inline scripts
+ * are not.
  *
- * @param formsTo Where forms may be sent.
+ * @param formsTo The value of `form-action`.
  */
 export function contentSecurityPolicy(formsTo = "'none'"): string {
   return [
@@ -30,15 +31,15 @@ const HEADERS: OutgoingHttpHeaders = {
   'Content-Security-Policy': contentSecurityPolicy(),
   'Cross-Origin-Opener-Policy': 'same-origin',
   'Cross-Origin-Resource-Policy': 'same-origin',
-  // An app's entrance has to see where a form comes from.
+  // An app's sign-in path must be able to check the origin of the form.
   'Referrer-Policy': 'strict-origin',
   'X-Content-Type-Options': 'nosniff',
   'Cache-Control': 'no-store',
 };
 
-/** Bodies are small messages; files will come by other ways. */
+/** Size limit for API request bodies. File uploads are streamed separately. */
 const MAX_BODY_BYTES = 1_048_576;
-/** From strangers, who may hold thousands of connections. */
+/** Size limit for unauthenticated requests, of which thousands can be open at a time. */
 export const MAX_FORM_BYTES = 65_536;
 const BODY_MS = 30_000;
 
@@ -73,7 +74,7 @@ export function sendJsonResponse(response: ServerResponse, value: object, header
   sendResponse(response, 200, JSON.stringify(value), { 'Content-Type': 'application/json', ...headers });
 }
 
-/** Sends what is read, as fast as the browser takes it. Rejects when the browser goes away, or reading fails. */
+/** Streams a response with backpressure. Rejects if the client disconnects or the source fails. */
 export async function sendStreamResponse(
   response: ServerResponse,
   status: 200 | 206,
@@ -84,12 +85,12 @@ export async function sendStreamResponse(
   await pipeline([source, ...through, response]);
 }
 
-/** One funnel for what a request ends with. False: it is an error of ours, which the browser does not see. */
+/** Sends the response for an error. Returns false for an internal error, whose details are not sent. */
 export function sendErrorResponse(response: ServerResponse, error: unknown): boolean {
   const refused = refusalOf(error);
   const { status, message, headers } =
     refused ?? new HttpStatusError(500, 'Something went wrong here; the log of the root proxy says what.');
-  // What is left of a body that was not read would be taken for the next request.
+  // Close the connection if the body is unread, or the rest would be parsed as the next request.
   const close = response.req.complete ? {} : { Connection: 'close' };
   const body = JSON.stringify({ error: message });
   sendResponse(response, status, body, { 'Content-Type': 'application/json', ...close, ...headers });
@@ -102,7 +103,7 @@ function refusalOf(error: unknown): HttpStatusError | undefined {
   return undefined;
 }
 
-/** The whole body. Rejects with Refused when it is too long, and otherwise when it does not come in time. */
+/** Reads the whole body. Rejects with HttpStatusError if it is too large, and with another error on timeout. */
 export async function readBody(request: IncomingMessage, mostBytes = MAX_BODY_BYTES): Promise<Buffer> {
   const pieces: Buffer[] = [];
   let bytes = 0;
@@ -120,7 +121,7 @@ export async function readBody(request: IncomingMessage, mostBytes = MAX_BODY_BY
   return Buffer.concat(pieces, bytes);
 }
 
-/** undefined: it is no JSON. */
+/** Parses a body, and returns undefined if it is not valid JSON. */
 export function parseJson(body: Buffer): unknown {
   try {
     return JSON.parse(body.toString('utf8'));
@@ -129,7 +130,11 @@ export function parseJson(body: Buffer): unknown {
   }
 }
 
-/** For what makes registries, the OpenID provider or other root proxies work. Throws Refused. @param source host:port of the browser. */
+/**
+ * Rate limits requests that put load on other services. Throws HttpStatusError.
+ *
+ * @param source Client address as host:port.
+ */
 export function enforceRateLimit(quota: RateQuota, source: string): void {
   const turn = quota.take(clientNetworkKey(source), now());
   if (turn.kind === 'granted') return;

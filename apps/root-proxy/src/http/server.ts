@@ -22,48 +22,48 @@ import type { ProxyAuthorization } from './connect/proxy-authorization.ts';
 import type { WebCertificateSource } from '../auth/web-certificate.ts';
 import type { HttpRejectionCause } from '../telemetry/events.ts';
 
-/** One CONNECT request that means exactly one thing. Nothing behind its head has been read. */
+/** A validated CONNECT request. No data after its headers has been consumed. */
 export interface HttpConnectRequest {
   readonly target: Target;
-  /** What the client speaks through: plain TCP, or TLS. Nothing flows until it is read. */
+  /** The paused client socket, either plain TCP or TLS. */
   readonly socket: Socket;
-  /** The TCP socket itself, where a reset is made. */
+  /** The underlying TCP socket, used to send a reset. */
   readonly rawSocket: Socket;
-  /** host:port of the client. */
+  /** Client address as host:port. */
   readonly source: string;
-  /** As the header of that name says. */
+  /** Value of the `traceparent` header. */
   readonly traceparent: string;
   readonly login: Exclude<ProxyAuthorization, { readonly kind: 'malformed' }>;
-  /** Ends the connection when what was shown for it has been over for the grace. */
+  /** Schedules the connection to close a grace period after its access token expires. */
   readonly endAfter: (notAfterMs: number) => void;
 }
 
 interface ProxyHttpServerOptions {
   readonly tls: TlsSource;
-  /** What browsers are shown. */
+  /** Provides the certificate for browsers. */
   readonly certificate: Pick<WebCertificateSource, 'for'>;
   /** Takes over the request and its sockets. */
   readonly onConnect: (request: HttpConnectRequest) => void;
   readonly onRefused: (source: string, cause: HttpRejectionCause, detail: string) => void;
-  /** Answers everything but CONNECT. */
+  /** Serves all requests except CONNECT. */
   readonly site: Pick<WebUiServer, 'serve' | 'upgrade' | 'close'>;
-  /** To the complete request head, TLS included. Default 10_000. */
+  /** Timeout for the TLS handshake and the request headers. Defaults to 10,000. */
   readonly headTimeoutMs?: number;
-  /** How long a connection may outlive the client's access token. Default 30_000, as everywhere. */
+  /** How long a connection may outlive its access token. Defaults to 30,000. */
   readonly graceMs?: number;
 }
 
-/** A client that was refused may take this long to read our answer before the socket goes. */
+/** Time allowed for a rejected client to read the response before the socket is closed. */
 const LINGER_MS = 1_000;
 const HEAD_TIMEOUT_MS = 10_000;
-/** Cookies of an app may take half of it. */
+/** Large enough for an app's cookies to take half of it. */
 const MAX_HEADER_BYTES = 16 * 1_024;
 const GRACE_MS = 30_000;
-/** Connections of browsers; each page has one or two. */
+/** Maximum browser connections. Each open tab uses one or two. */
 const MAX_BROWSERS = 4_096;
-/** Requests of one connection that wait for their answers. Browsers send one after the other, apt ten at once. */
+/** Maximum pipelined requests per connection. Browsers do not pipeline, but apt sends ten at a time. */
 const MAX_UNANSWERED = 16;
-/** Between two requests of a browser. */
+/** Idle timeout between requests. */
 const KEEP_ALIVE_MS = 30_000;
 
 const HEAD_TOO_LONG: ConnectRejection = {
@@ -73,17 +73,17 @@ const HEAD_TOO_LONG: ConnectRejection = {
 };
 
 /**
- * Speaks HTTP/1.1 over TLS and, to loopback clients only, in plaintext: CONNECT for programs, and the page for browsers. Node's own strict
- * parser reads the head; anything ambiguous is a 400.
+ * Serves HTTP/1.1 over TLS, and in plaintext to loopback clients only. It handles CONNECT requests and the web UI.
+ * Requests are read by Node's strict parser, and ambiguous ones get a 400.
  */
 export class ProxyHttpServer {
   readonly #options: ProxyHttpServerOptions;
   readonly #tls: TlsServer;
   readonly #http: HttpServer;
   readonly #stopRenewing: () => void;
-  /** Clients that have not asked yet, by connection key. */
+  /** Clients that have not sent a request yet, by connection key. */
   readonly #waiting = new Map<string, WaitingClient>();
-  /** host:port of each client that has asked for the page, by its connection. */
+  /** Client address of each connection that has made a web request. */
   readonly #browsers = new WeakMap<Duplex, string>();
   readonly #places = new Gate(MAX_BROWSERS);
   readonly #unanswered = new WeakMap<Duplex, number>();
@@ -103,7 +103,7 @@ export class ProxyHttpServer {
       // Uploads to apps take as long as they take.
       requestTimeout: 0,
     });
-    // The server gets its connections by hand. Node begins to end slow requests when it hears this.
+    // Connections are injected, so emit 'listening' to make Node enforce its request timeouts.
     this.#http.emit('listening');
     this.#http.on('connect', (request: IncomingMessage, socket: Socket, head: Buffer) =>
       this.#connect(request, socket, head),
@@ -118,7 +118,7 @@ export class ProxyHttpServer {
     this.#stopRenewing = options.tls.onChange(() => this.#tls.setSecureContext(this.#tlsOptions()));
   }
 
-  /** Takes over a connection whose first bytes were looked at and put back. */
+  /** Takes ownership of an unread connection. */
   accept(arrival: IncomingConnection, protocol: 'tls' | 'plaintext'): void {
     const settled = (): void => {
       arrival.leave();
@@ -137,7 +137,7 @@ export class ProxyHttpServer {
     }
   }
 
-  /** Takes over a browser's connection that another root proxy relays: plain HTTP. @param source host:port of the browser. */
+  /** Takes ownership of a plain HTTP stream that a peer relays. `source` is the client address as host:port. */
   take(stream: Duplex, source: string): void {
     stream.on('error', ignore);
     this.#browsers.set(stream, source);
@@ -203,7 +203,10 @@ export class ProxyHttpServer {
     this.#options.onConnect({ target: check.target, socket, rawSocket, source, traceparent, login, endAfter });
   }
 
-  /** A request for a path is for the page. One for a whole URL comes from a program that takes this for another kind of proxy. */
+  /**
+   * Passes origin-form requests to the web UI. An absolute URL means that the client expects a forwarding proxy, which
+   * this is not.
+   */
   #browse(request: IncomingMessage, response: ServerResponse): void {
     const { socket, url = '' } = request;
     const client = this.#waiting.get(connectionKey(socket));
@@ -219,7 +222,7 @@ export class ProxyHttpServer {
     this.#starts.begin(clientNetworkKey(source), () => void this.#options.site.serve(request, response, source));
   }
 
-  /** host:port of a browser, which keeps its connection; undefined for one that was turned away. */
+  /** Admits a browser connection and returns its address, or undefined if it was rejected. */
   #browserAt(socket: Socket): string | undefined {
     const known = this.#browsers.get(socket);
     if (known !== undefined) return known;
@@ -262,7 +265,9 @@ export class ProxyHttpServer {
   }
 }
 
-/** Sends the refusal and closes. What the client still sends is thrown away, so that it sees the answer and not a reset. */
+/**
+ * Sends the rejection and closes. Further input is discarded, so that the client sees the response instead of a reset.
+ */
 export function rejectAndClose(socket: Socket, refusal: ConnectRejection): void {
   const linger = setTimeout(() => socket.destroy(), LINGER_MS);
   socket.once('close', () => clearTimeout(linger));
@@ -271,13 +276,16 @@ export function rejectAndClose(socket: Socket, refusal: ConnectRejection): void 
 }
 
 function ignore(): void {
-  // The socket's end is seen through 'close'.
+  // Errors are handled through the 'close' event.
 }
 
-/** An HTTP client between its arrival and its request. Gives its place back when it has asked, gone, or taken too long. */
+/**
+ * An HTTP client that has connected but not sent a request yet. It is released on a request, a disconnect or a
+ * timeout.
+ */
 class WaitingClient {
   readonly raw: Socket;
-  /** host:port of the client. */
+  /** Client address as host:port. */
   readonly source: string;
   readonly loopback: boolean;
   /** The same for the TCP socket and for the TLS socket on top of it; unique among live connections. */
@@ -299,7 +307,7 @@ class WaitingClient {
     socket.once('close', () => this.settle());
   }
 
-  /** False when that had happened before. */
+  /** Stops waiting. Returns false if it was already settled. */
   settle(): boolean {
     if (this.#over) return false;
     this.#over = true;

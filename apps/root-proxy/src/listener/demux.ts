@@ -20,51 +20,51 @@ import type { ConnectionRejectionCause } from '../telemetry/events.ts';
 export interface PublicPortDemuxDeps {
   /** `limits.clientTimeoutMs` */
   readonly clientTimeoutMs?: number | undefined;
-  /** This root proxy. */
+  /** Name of this root proxy. */
   readonly proxy: ProxyId;
   readonly domain: string;
   readonly gate: Gate;
   /** Networks of balancers that send the PROXY protocol. */
   readonly balancers: readonly string[];
-  /** Serves agents and users, who speak gRPC or open lanes. */
+  /** Serves gRPC connections and lanes from agents and users. */
   readonly acceptor: MtlsAcceptor;
   readonly http: ProxyHttpServer;
-  /** Of clients that know nothing of Xylem. */
+  /** Serves standard SSH clients. */
   readonly ssh: SshGateway;
   readonly relays: PeerRelays;
   readonly enrolments: EnrolmentRelay;
-  /** host:port of registries' enrolment, the best first. */
+  /** Returns the registries' enrolment addresses as host:port, in order of preference. */
   readonly enrolmentAddresses: () => readonly string[];
-  /** Of agents and others who speak gRPC, and of those who ask for another root proxy. */
+  /** Limits gRPC handshakes and connections that are relayed to another root proxy. */
   readonly handshakes: HandshakeLimiter;
-  /** Of lanes: one comes for each connection that agents and users have at once. */
+  /** Limits lane handshakes. Every concurrent connection needs its own lane. */
   readonly laneHandshakes: HandshakeLimiter;
-  /** Of HTTP's clients and of machines that enrol: they cost less, because they show no certificate. */
+  /** Limits HTTP and enrolment handshakes, which are cheaper because they have no client certificate. */
   readonly httpHandshakes: HandshakeLimiter;
   readonly isMember: (proxy: ProxyId) => boolean;
   readonly refused: (source: string, cause: ConnectionRejectionCause, detail: string) => void;
 }
 
-/** An ACME authority that checks a name of the page (RFC 8737). Registries know the answer. */
+/** The ALPN protocol of ACME validation (RFC 8737). Registries answer the challenge. */
 const ACME_PROTOCOL = 'acme-tls/1';
-/** A ClientHello is one small write, which a client makes at once. */
+/** Clients send the ClientHello immediately, in one small write. */
 const HELLO_LIMITS = { deadlineMs: 5_000, maxBytes: MAX_CLIENT_HELLO_BYTES } as const;
 /** First byte of a TLS record that carries a handshake (RFC 8446, 5.1). No HTTP method starts with it. */
 const TLS_HANDSHAKE = 0x16;
-/** An SSH client speaks first, too (RFC 4253, 4.2). */
+/** The start of an SSH client's identification string (RFC 4253, 4.2). */
 const SSH = Buffer.from('SSH-');
 
 type FirstBytes =
   | ({ readonly kind: 'tls' } & ClientHello)
   | { readonly kind: 'plaintext' }
   | { readonly kind: 'ssh' }
-  /** From an address that is no balancer's. */
+  /** A PROXY header from an address that is not a configured load balancer. */
   | { readonly kind: 'proxy-header' };
 
 /**
- * The one port for everybody outside: agents, users, browsers, and machines that enrol. The TLS hello tells them apart
- * before the handshake begins. Its server name may ask for another root proxy or for a registry's enrolment, which get the
- * bytes as they are; otherwise the protocols that it offers choose who serves it here.
+ * Demultiplexes the public port, which serves agents, users, browsers and enrolment. It inspects the ClientHello
+ * before the handshake. If the server name selects another root proxy or enrolment, the raw bytes are relayed.
+ * Otherwise ALPN selects the local server.
  */
 export class PublicPortDemux {
   readonly #deps: PublicPortDemuxDeps;
@@ -87,7 +87,7 @@ export class PublicPortDemux {
     return port.listen(address);
   }
 
-  /** Stops accepting; connections that were accepted go on. */
+  /** Stops accepting. Established connections stay open. */
   close(): void {
     for (const port of this.#ports) port.close();
   }
@@ -102,7 +102,7 @@ export class PublicPortDemux {
       case 'plaintext':
         return this.#deps.http.accept(arrival, 'plaintext');
       case 'ssh':
-        // As much work as a handshake of TLS without a client certificate.
+        // An SSH key exchange costs about as much as a TLS handshake without a client certificate.
         if (await this.#turn(this.#deps.httpHandshakes, arrival)) await this.#deps.ssh.accept(arrival);
         return;
       case 'proxy-header':
@@ -110,7 +110,7 @@ export class PublicPortDemux {
     }
   }
 
-  /** To the one that its server name asks for. */
+  /** Routes a connection by its TLS server name. */
   async #steer(arrival: IncomingConnection, hello: ClientHello): Promise<void> {
     const { socket, source, leave } = arrival;
     const { proxy: self, domain, isMember, relays, handshakes } = this.#deps;
@@ -118,7 +118,7 @@ export class PublicPortDemux {
     const destination = destinationOf(hello.name, self, domain, isMember);
     switch (destination.kind) {
       case 'proxy':
-        // It takes a handshake between the two root proxies, before the client has proven anything.
+        // Relaying can cost a handshake with the peer before the client has authenticated, so it is rate limited.
         if (!(await this.#turn(handshakes, arrival))) return;
         leave();
         return relays.relay(socket, destination.proxy, source, hello.protocols.includes(LANE_PROTOCOL));
@@ -136,7 +136,10 @@ export class PublicPortDemux {
     return enrolments.relay(arrival.socket, enrolmentAddresses(), arrival.source);
   }
 
-  /** Lanes and gRPC offer their protocol alone; browsers offer HTTP/1.1 too, and some clients of HTTP proxies nothing. */
+  /**
+   * Dispatches by ALPN. Lane and gRPC clients offer only their own protocol, browsers also offer HTTP/1.1, and some
+   * proxy clients offer none.
+   */
   async #serve(arrival: IncomingConnection, { protocols }: ClientHello): Promise<void> {
     const { handshakes, laneHandshakes, httpHandshakes, acceptor, http } = this.#deps;
     const isLane = protocols.includes(LANE_PROTOCOL);
@@ -146,7 +149,7 @@ export class PublicPortDemux {
     else http.accept(arrival, 'tls');
   }
 
-  /** Whether the handshake may begin now. Otherwise the client has gone, or was told to come later. */
+  /** Waits for the rate limiter. Returns false if the client disconnected or was rejected. */
   async #turn(line: HandshakeLimiter, { socket, source }: IncomingConnection): Promise<boolean> {
     const turn = await line.turn(socket, source);
     if (turn === 'busy') this.#deps.refused(source, 'busy', 'too many handshakes wait already');

@@ -32,7 +32,7 @@ export interface MtlsAcceptorDeps {
 
 const SOURCE = /^[0-9A-Za-z.:[\]%-]{1,64}$/;
 
-/** Every connection that shows a certificate enters here, from either port or through a relay, and leaves as a lane or as gRPC. */
+/** Terminates mTLS for both ports and for relayed connections, and dispatches each connection as a lane or as gRPC. */
 export class MtlsAcceptor {
   readonly #deps: MtlsAcceptorDeps;
   readonly #tls: TlsServer;
@@ -42,7 +42,11 @@ export class MtlsAcceptor {
     this.#tls = new TlsServer(deps.tls, [HTTP2_PROTOCOL, LANE_PROTOCOL], deps.handshakeTimeoutMs);
   }
 
-  /** Never rejects. @param via The root proxy that relays it. */
+  /**
+   * Completes the handshake and serves the connection. Never rejects.
+   *
+   * @param via The relaying root proxy, if any.
+   */
   async accept(arrival: IncomingConnection, port: PortName, via?: ProxyId): Promise<void> {
     const { domain, servers, lanes, tunnelServer, peers, recorder } = this.#deps;
     let secured: Secured;
@@ -63,7 +67,7 @@ export class MtlsAcceptor {
     servers[port].serve(secured);
   }
 
-  /** Another root proxy hands a client on. It is served here whatever name it asks for: there is no second relay. */
+  /** Serves a client that a peer has relayed. It is never relayed again, whatever server name it requests. */
   async #acceptRelayed({ stream: socket, via, relay }: RelayedStream): Promise<void> {
     const { frontDoor, handshakes, laneHandshakes, recorder } = this.#deps;
     const source = SOURCE.test(relay.source) ? relay.source : 'unknown';
@@ -71,7 +75,7 @@ export class MtlsAcceptor {
     if (!isProxyId(via) || !(socket instanceof Socket)) return void socket.destroy();
     const turn = await (relay.lane ? laneHandshakes : handshakes).turn(socket, source);
     if (turn === 'busy') recorder.connectionRejected(source, 'busy', 'too many handshakes wait already');
-    // The address is that root proxy's word, so logs and audit lines name both.
+    // Only the peer vouches for the address, so logs and audit records name both.
     if (turn === 'go')
       await this.accept({ socket, source: `${source} via ${via}`, leave: () => undefined }, 'public', via);
   }
@@ -82,7 +86,7 @@ export class MtlsAcceptor {
     return servers.public.cut(matches, detail) + servers.peer.cut(matches, detail) + lanes.cut(matches, detail);
   }
 
-  /** Ends everything that has entered, at once. */
+  /** Closes all accepted connections immediately. */
   close(): void {
     const { servers, lanes } = this.#deps;
     this.#tls.close();

@@ -57,7 +57,7 @@ async function sweep(): Promise<void> {
   sweeping = next && sweepLater(next.timeoutMs);
 }
 
-/** By remote port, which spares formatting the addresses of all other sockets. */
+/** Returns the sockets with unacknowledged data. They are keyed by remote port to avoid formatting every address. */
 async function unansweredSockets(): Promise<ReadonlyMap<number, readonly SocketRow[]>> {
   const rows: SocketRow[] = [];
   for (const table of ['tcp', 'tcp6'] as const) {

@@ -3,24 +3,23 @@ import { HandshakeAdmission } from '@xylem/control';
 import { now } from '../clock.ts';
 import { clientNetworkKey } from './listen.ts';
 
-/** Handshakes a second that leave the delay of open connections unchanged on one core. */
+/** The handshake rate that one core sustains without adding latency to open connections. */
 export const DEFAULT_HANDSHAKES_PER_SECOND = 50;
-/** While less of the event loop's time is taken, handshakes begin before their time: one at each look, at most 330 a second. */
+/** Below this event loop utilisation, one extra handshake starts per poll, up to 330 per second. */
 const SPARE_BELOW = 0.9;
 const LOOK_MS = 3;
-/** Weight of the last look in the average. */
+/** Weight of the latest sample in the moving average. */
 const LAST_LOOK = 0.1;
-/** Half of an agent's patience with a dial. */
+/** Half of an agent's dial timeout. */
 const MAX_WAIT_MS = 5_000;
-/** Beyond the wait that was told at arrival: other networks may have come in between. */
+/** The hard limit on queueing. It exceeds the estimate made on arrival, because other networks can be served first. */
 const PATIENCE_MS = MAX_WAIT_MS + 1_000;
-/** A shed client has this long to read why and to close. */
+/** Time allowed for a rejected client to read the alert and close. */
 const LINGER_MS = 1_000;
 
 /**
- * A fatal TLS alert in the clear, internal_error: "an internal error unrelated to the peer or the correctness of the protocol"
- * (RFC 8446, 6.2). Every TLS client takes it in place of a ServerHello. Agents know it to mean *busy*: it proves
- * nothing about who is reached, and asks for nothing but patience.
+ * A plaintext fatal `internal_error` alert (RFC 8446, 6.2), which every TLS client accepts in place of a ServerHello.
+ * It is unauthenticated, so agents treat it only as a request to retry later.
  */
 const BUSY_ALERT: Buffer = Buffer.from([0x15, 0x03, 0x03, 0x00, 0x02, 0x02, 0x50]);
 
@@ -30,35 +29,35 @@ interface Waiting {
 }
 
 /**
- * The line in which connections wait for their TLS handshake, so that a herd of agents does not take the whole process.
- * Networks take turns in it: one that sends recorded hellos as fast as it can delays itself alone.
+ * Rate limits TLS handshakes, so that a reconnect storm cannot monopolise the process. Client networks are served
+ * round-robin, so a flood from one network delays only that network.
  */
 export class HandshakeLimiter {
   readonly #admission: HandshakeAdmission;
-  /** By network, the next one first; in each the oldest first. */
+  /** Queues by client network, in serving order. Each queue is oldest first. */
   readonly #waiting = new Map<string, Waiting[]>();
   readonly #load: (() => number) | undefined;
-  /** Turns that were given before their time. */
+  /** Number of handshakes that were started ahead of the rate limit. */
   #early = 0;
   #looks: NodeJS.Timeout | undefined;
 
-  /** @param load The share of its time that this process was busy since the last call. Where it is given, more begin while time is left. */
+  /** @param load Returns the process utilisation since the last call. If set, spare CPU time raises the rate. */
   constructor(handshakesPerSecond: number, load?: () => number) {
     this.#admission = new HandshakeAdmission({ handshakesPerSecond, maxWaitMs: MAX_WAIT_MS }, now());
     this.#load = load;
   }
 
   /**
-   * Resolves with `go` when the handshake may begin, and with `gone` when the connection ended meanwhile. `busy`: the line is
-   * too long, or others had their turn for too long; the client was told and is closed.
+   * Resolves to `go` when the handshake may start, or to `gone` if the client disconnected. Resolves to `busy`, after
+   * rejecting the client, if the queue is full or the wait was too long.
    *
-   * @param source host:port of the client.
+   * @param source Client address as host:port.
    */
   async turn(stream: Duplex, source: string): Promise<'go' | 'gone' | 'busy'> {
     const waitMs = this.#admission.arrive(now());
     if (waitMs === 0 && this.#waiting.size === 0) return stream.destroyed ? 'gone' : 'go';
     const network = clientNetworkKey(source);
-    // A full line has room for a network that holds less of it than another one.
+    // A full queue still admits a network that has fewer entries than another.
     if (waitMs === undefined && !this.#makeRoom(network)) {
       rejectWithTlsAlert(stream);
       return 'busy';
@@ -92,7 +91,7 @@ export class HandshakeLimiter {
     else this.#next();
   }
 
-  /** Looks for time to spare until the line is empty. */
+  /** Polls for spare CPU time until the queue is empty. */
   #hurry(load: () => number): void {
     let average = 1;
     this.#looks ??= setInterval(() => {
@@ -108,7 +107,7 @@ export class HandshakeLimiter {
     }, LOOK_MS);
   }
 
-  /** A handshake may begin: that of the network whose turn it is, which then goes to the end. */
+  /** Starts the next network's oldest handshake and moves that network to the back. */
   #next(): void {
     const [first] = this.#waiting;
     if (first === undefined) return;
@@ -119,7 +118,7 @@ export class HandshakeLimiter {
     waiting?.answer('go');
   }
 
-  /** Sends away the newest of the network that holds the most, unless that is this one. */
+  /** Rejects the newest entry of the network with the most entries, unless that is `network`. */
   #makeRoom(network: string): boolean {
     let largest: Waiting[] = this.#waiting.get(network) ?? [];
     const own = largest.length;
@@ -138,7 +137,7 @@ export class HandshakeLimiter {
   }
 }
 
-/** Measures the event loop: see the constructor of Handshakes. */
+/** Returns a function that measures event loop utilisation since its last call, for HandshakeLimiter. */
 export function createLoopLoadMeter(): () => number {
   let before = performance.eventLoopUtilization();
   return () => {
@@ -149,7 +148,7 @@ export function createLoopLoadMeter(): () => number {
   };
 }
 
-/** Answers with the alert, and closes once the client has, or soon. Nothing more is read of it but its end. */
+/** Sends the busy alert, discards further input, and closes when the client does or after a short delay. */
 export function rejectWithTlsAlert(stream: Duplex): void {
   const linger = setTimeout(() => stream.destroy(), LINGER_MS);
   stream.once('close', () => clearTimeout(linger));

@@ -1,6 +1,6 @@
 import type { OutgoingHttpHeaders } from 'node:http';
 
-/** Why there is no answer; `detail` is for the person at the browser. */
+/** An error that is sent as an HTTP response. Its message is shown to the user. */
 export class HttpStatusError extends Error {
   readonly status: number;
   readonly headers: OutgoingHttpHeaders;

@@ -3,7 +3,7 @@ import type { Server } from 'node:net';
 import { bind, parseHostPort, formatHostPort } from '@xylem/net';
 import { addressGroup } from '@xylem/service';
 
-/** As `bind`, for several servers at one port. The kernel gives each connection to one of them. */
+/** Binds several servers to one port. The kernel distributes connections among them. */
 export async function bindAll(
   servers: readonly Server[],
   address: string,
@@ -13,7 +13,7 @@ export async function bindAll(
   const { host = '', port: wanted = 0 } = parseHostPort(address) ?? {};
   const isShared = servers.length > 1;
   if (isShared && wanted !== 0) {
-    // Another process of this user could share the port unnoticed, but not with a socket that shares with none.
+    // Bind exclusively first, to detect another process of the same user that already shares the port.
     const alone = createServer();
     await bind(alone, address, key, onAcceptFailed);
     stopListening(alone);
@@ -31,12 +31,12 @@ export function stopListening(server: Server): void {
   if (server.listening) server.close();
 }
 
-/** The address in a `host:port` that one of the above made. */
+/** Returns the host part of a `host:port` address. */
 export function extractHost(source: string): string {
   return source.replace(/:\d+$/, '').replace(/^\[(.*)\]$/, '$1');
 }
 
-/** What bounds for each client count by. @param source host:port */
+/** Returns the network key under which per-client limits count a `host:port` address. */
 export function clientNetworkKey(source: string): string {
   return addressGroup(extractHost(source));
 }

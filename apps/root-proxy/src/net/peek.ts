@@ -1,13 +1,13 @@
 import type { Socket } from 'node:net';
 
-/** What a look at the first bytes of a connection came to. */
+/** The result of inspecting the first bytes of a connection. */
 export type PeekResult<T> =
   | { readonly kind: 'seen'; readonly value: T }
-  /** The bytes cannot become what was looked for. */
+  /** The bytes do not match the expected protocol. */
   | { readonly kind: 'malformed'; readonly detail: string }
   | { readonly kind: 'too-long' }
   | { readonly kind: 'deadline' }
-  /** The other end went before it had said enough. */
+  /** The peer closed before sending enough bytes. */
   | { readonly kind: 'gone' };
 
 export type PeekStep<T> =

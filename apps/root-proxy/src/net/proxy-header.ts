@@ -3,17 +3,17 @@ import { formatHostPort } from '@xylem/net';
 import type { PeekStep } from './peek.ts';
 
 /**
- * The PROXY protocol, versions 1 and 2 (HAProxy, doc/proxy-protocol.txt): what a balancer writes before the bytes of its
- * client, to say where that client is.
+ * A PROXY protocol header, version 1 or 2 (HAProxy, doc/proxy-protocol.txt), in which a load balancer reports the
+ * client address.
  */
 export interface ProxyHeader {
-  /** Bytes that belong to the header. */
+  /** Length of the header in bytes. */
   readonly length: number;
-  /** host:port of the client; undefined when the balancer speaks for itself, as in a health check. */
+  /** Client address as host:port, or undefined for the load balancer's own connections, such as health checks. */
   readonly source: string | undefined;
 }
 
-/** Longest header taken. The addresses are at most 52 bytes; the rest are notes that are passed over. */
+/** Maximum header size. The addresses take at most 52 bytes, and the remaining fields are skipped. */
 export const MAX_PROXY_HEADER_BYTES = 4_096;
 
 const SIGNATURE_1 = Buffer.from('PROXY ');
@@ -32,7 +32,7 @@ export function startsLikeProxyHeader(bytes: Buffer): boolean {
   return [SIGNATURE_1, SIGNATURE_2].some((signature) => startsWith(bytes, signature));
 }
 
-/** Looks at the beginning of a balancer's connection. `bytes` is everything that has come so far. */
+/** Parses the PROXY header from the bytes received so far. */
 export function readProxyHeader(bytes: Buffer): PeekStep<ProxyHeader> {
   if (!startsLikeProxyHeader(bytes)) return malformed('no PROXY header');
   return bytes[0] === SIGNATURE_1[0] ? readLine(bytes) : readBinary(bytes);

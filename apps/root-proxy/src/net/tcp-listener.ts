@@ -11,14 +11,14 @@ import { MAX_PROXY_HEADER_BYTES, readProxyHeader } from './proxy-header.ts';
 /** A newly accepted connection. Only a balancer's PROXY header was read from it. */
 export interface IncomingConnection {
   readonly socket: Socket;
-  /** host:port of the client: as the socket says, or as a balancer that is trusted to say it. */
+  /** Client address as host:port, from the socket or from a trusted load balancer. */
   readonly source: string;
-  /** Gives the place at the gate back, because the client has proven its identity. Idempotent; closing does the same. */
+  /** Releases the pre-auth slot once the client has authenticated. Idempotent. Closing the socket also releases it. */
   readonly leave: () => void;
 }
 
 export interface TcpListenerOptions {
-  /** Key of the configuration that holds the address, for messages. */
+  /** The configuration key of the address, for error messages. */
   readonly key: string;
   readonly gate: Gate;
   /** Networks (CIDR) of balancers, which begin each connection with a PROXY header. */
@@ -31,18 +31,18 @@ export interface TcpListenerOptions {
 
 /** For a slow reader to take the rest after the other stream of a pair has closed. */
 const FLUSH_MS = 60_000;
-/** A balancer writes its header before anything of its client. */
+/** Limits for reading the PROXY header, which a load balancer sends before any client data. */
 const HEADER_LIMITS = { deadlineMs: 5_000, maxBytes: MAX_PROXY_HEADER_BYTES } as const;
-/** Clients that vanish without a word are noticed, however long a connection is silent. */
+/** TCP keepalive detects clients that vanish while their connection is idle. */
 const SOCKET = { allowHalfOpen: true, noDelay: true, keepAlive: true, keepAliveInitialDelay: 60_000 } as const;
 
 /**
- * Node accepts one connection in each turn of its event loop from each socket that listens. When a herd of agents comes, turns are long,
- * and users behind it waited for up to 25 s at a single socket. Only Linux spreads connections over sockets that share a port.
+ * Number of listening sockets per port. Node accepts one connection per socket per event loop iteration, so with a
+ * single socket users waited up to 25 s during a reconnect storm. Only Linux balances connections across sockets.
  */
 const LISTENERS = process.platform === 'linux' ? 8 : 1;
 
-/** A listening port. Every connection holds a place at the gate until the client has proven its identity. */
+/** A listening port. Every connection holds a pre-auth slot until the client has authenticated. */
 export class TcpListener {
   readonly #options: TcpListenerOptions;
   readonly #balancers = new BlockList();
@@ -58,13 +58,13 @@ export class TcpListener {
     this.#servers = Array.from({ length: LISTENERS }, () => createServer(SOCKET, accept));
   }
 
-  /** Answers with the real port. Rejects with an error that names the address and the remedy. */
+  /** Resolves to the bound port. Rejects with an error that names the address and the remedy. */
   listen(address: string): Promise<number> {
     const { key, refused } = this.#options;
     return bindAll(this.#servers, address, key, (detail) => refused('unknown', 'limit', detail));
   }
 
-  /** Stops accepting; connections that were accepted go on. */
+  /** Stops accepting. Established connections stay open. */
   close(): void {
     for (const server of this.#servers) stopListening(server);
   }
@@ -86,7 +86,9 @@ export class TcpListener {
     onArrival({ socket, source, leave });
   }
 
-  /** Reads the PROXY header. undefined: there was none, and the connection is closed. */
+  /**
+   * Returns the client address from the PROXY header. If there is no header, closes the socket and returns undefined.
+   */
   async #clientOf(socket: Socket): Promise<string | undefined> {
     const balancer = farAddressOf(socket);
     const header = await peek(socket, HEADER_LIMITS, readProxyHeader);
@@ -108,7 +110,7 @@ function familyOf(address: string): 'ipv4' | 'ipv6' {
 }
 
 function ignore(): void {
-  // The socket's end is seen through 'close'.
+  // Errors are handled through the 'close' event.
 }
 
 /** Pipes each stream into the other until one closes. What was read from a stream that ended in order is still delivered. */
@@ -122,7 +124,7 @@ export function joinStreams(a: Duplex, b: Duplex): void {
       if (!from.readableEnded || to.writableFinished || to.destroyed) return void to.destroy();
       const late = setTimeout(() => to.destroy(), FLUSH_MS).unref();
       to.once('close', () => clearTimeout(late));
-      // Reads on, so that a peer that writes before it reads gets to the rest.
+      // Keep reading, so that a peer that writes before it reads does not block.
       to.once('finish', () => to.destroy())
         .unpipe()
         .resume();

@@ -7,16 +7,17 @@ import type { ProxyRecorder } from '../telemetry/recorder.ts';
 import { clientNetworkKey } from '../net/listen.ts';
 import type { EnrolmentRelayResult } from '../telemetry/events.ts';
 
-/** For each address; whoever enrols waits 5 s for the handshake, so that a second one has its chance. */
+/** Connect timeout per address. Clients wait 5 s for the handshake, which leaves time to try a second registry. */
 const CONNECT_TIMEOUT_MS = 2_000;
-/** A join lasts a second. */
+/** Maximum concurrent enrolments. Each takes about a second. */
 const MAX_OPEN = 256;
 
 const UNREACHABLE: EnrolmentRelayResult = { kind: 'reset', detail: 'no registry can be reached', lostSide: 'node' };
 
 /**
- * Hands connections that ask for enrolment on to a registry, bytes as they are behind a line that names the client: TLS is between whoever enrols and the registry, so that no
- * root proxy learns a token. Anybody may open one; the registry bounds their time and size.
+ * Relays enrolment connections to a registry, prefixed with a PROXY header. TLS runs end to end between the client and
+ * the registry, so the root proxy never sees a join token. The connections are unauthenticated, and the registry
+ * limits their duration and size.
  */
 export class EnrolmentRelay {
   readonly #recorder: Pick<ProxyRecorder, 'enrolmentRelayed'>;
@@ -27,7 +28,7 @@ export class EnrolmentRelay {
     this.#recorder = recorder;
   }
 
-  /** Takes over a socket whose bytes so far were put back; resolves when it is done with. Never rejects. */
+  /** Takes ownership of an unread socket and resolves when the relay ends. Never rejects. */
   async relay(socket: Socket, addresses: readonly string[], source: string): Promise<void> {
     const leave = this.#gate.enter(clientNetworkKey(source), () => socket.destroy());
     this.#open.add(socket);
@@ -51,14 +52,14 @@ export class EnrolmentRelay {
   }
 }
 
-/** Tells the registry where the client is: a line of the PROXY protocol, version 1. Empty where that is not known. */
+/** Formats a PROXY v1 header with the client address. Returns an empty string if the address is unknown. */
 function sourceLine(source: string): string {
   const { host = '', port = 0 } = parseHostPort(source) ?? {};
   const version = isIP(host);
   return version === 0 ? '' : `PROXY TCP${version} ${host} ${host} ${port} ${port}\r\n`;
 }
 
-/** Connected, or undefined. Never rejects. */
+/** Connects to the address. Resolves to undefined on failure. */
 function reach(address: string): Promise<Socket | undefined> {
   const target = parseHostPort(address);
   if (target === undefined) return Promise.resolve(undefined);

@@ -10,16 +10,16 @@ import type { access } from '@xylem/wire/access';
 import type { ProxyRecorder } from '../telemetry/recorder.ts';
 import type { RevocationChecker } from '../auth/revocation-checker.ts';
 
-/** Where another root proxy's peer service is. */
+/** The address of another root proxy's peer service. */
 export interface PeerAddress {
   readonly proxy: string;
-  /** host:port */
+  /** Address as host:port. */
   readonly address: string;
 }
 
-/** What all peers share. */
+/** Dependencies shared by all peers. */
 export interface PeerDeps {
-  /** This root proxy. */
+  /** Name of this root proxy. */
   readonly self: string;
   readonly domain: string;
   readonly tls: TlsSource;
@@ -31,21 +31,21 @@ export interface PeerDeps {
 const BACKOFF = { firstMs: 100, greatestMs: 5_000 } as const;
 
 /**
- * A peer whose host went away without a word is noticed within 10 s: two checks in a row without an answer. The interval
- * is jittered, so that peers do not ask in step.
+ * Health check settings. Two consecutive failures detect a dead host within 10 s. The interval is jittered so that
+ * peers do not synchronise.
  */
 const CHECK = { intervalMs: 2_500, deadlineMs: 3_000, failures: 2 } as const;
 
-/** A connection to one root proxy, kept while it is a member, and the lanes to it. */
+/** Maintains the connection and the lanes to one other root proxy while it is a member. */
 export class Peer {
   readonly at: PeerAddress;
   readonly #deps: PeerDeps;
   readonly #idle = new IdleLanes();
-  /** The open lanes that lead to it or through it. */
+  /** Open lanes that end at the peer or are relayed by it. */
   readonly #lanes = new Set<Lane>();
   #channel: GrpcChannel | undefined;
   #check: NodeJS.Timeout | undefined;
-  /** The attempt that is under way, for dials that come meanwhile. Never rejects. */
+  /** The connection attempt in progress, which new dials wait for. Never rejects. */
   #attempt: Promise<void> = Promise.resolve();
   #retry: NodeJS.Timeout | undefined;
   #failures = 0;
@@ -57,7 +57,7 @@ export class Peer {
     this.#connect();
   }
 
-  /** A free lane; undefined when the peer cannot be reached within the time. */
+  /** Resolves to an idle lane, or to undefined if the peer cannot be reached in time. */
   async takeLane(withinMs: number): Promise<Lane | undefined> {
     const startedAt = performance.now();
     const idle = this.#idle.take();
@@ -65,7 +65,7 @@ export class Peer {
     if ((await this.#ready(withinMs)) === undefined) return undefined;
     const timeoutMs = Math.max(1, Math.ceil(withinMs - (performance.now() - startedAt)));
     const options = { ...this.#to(), timeoutMs };
-    // The dial that asked for the lane tells of the failure.
+    // The dial that requested the lane reports the failure.
     const opened = await openLane(options).catch(() => undefined);
     if (opened === undefined) return undefined;
     const { lane, peer } = opened;
@@ -77,7 +77,7 @@ export class Peer {
     return lane;
   }
 
-  /** The lane fails when this root proxy stops answering: a frozen process closes nothing. */
+  /** Tracks a lane so that it fails if the peer stops responding. A frozen process does not close its sockets. */
   carries(lane: Lane): void {
     this.#lanes.add(lane);
     void lane.closed.then(() => this.#lanes.delete(lane));
@@ -87,14 +87,14 @@ export class Peer {
     this.#idle.put(lane);
   }
 
-  /** The peer's own part of the matrix. Rejects with one line when it does not answer in time. */
+  /** Fetches the peer's status. Rejects with a one-line error on timeout. */
   async describe(withinMs: number): Promise<access.ProxyStatus> {
     const { status } = await this.unary(PeerService.describe, {}, withinMs);
     if (status === undefined) throw new Error(`root proxy ${this.at.proxy} gave an empty answer`);
     return status;
   }
 
-  /** Calls a method of PeerService. Rejects with one line when there is no answer in time. */
+  /** Calls a PeerService method. Rejects with a one-line error on timeout. */
   async unary<Request, Response>(
     method: MethodDefinition<Request, Response>,
     request: Request,
@@ -106,8 +106,8 @@ export class Peer {
   }
 
   /**
-   * Connects no more. The lanes in use go on while it answers: a peer that is no member may only be out of touch with the
-   * registries. Resolves when none is left.
+   * Stops reconnecting and resolves when no lane is left. Lanes in use stay open while the peer responds, because it
+   * may only have lost contact with the registries.
    */
   async retire(): Promise<void> {
     this.#stop();
@@ -115,7 +115,7 @@ export class Peer {
     this.close();
   }
 
-  /** Ends the connection and all lanes, and tries again with the backoff of a failure. */
+  /** Closes the connection and all lanes, then reconnects with backoff. */
   cut(detail: string): void {
     const channel = this.#channel;
     this.#lose(detail);

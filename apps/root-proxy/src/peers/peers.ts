@@ -2,11 +2,11 @@ import type { Lane } from '@xylem/connection';
 import { Peer } from './peer.ts';
 import type { PeerAddress, PeerDeps } from './peer.ts';
 
-/** One kept connection per other live member. */
+/** Maintains one connection to every other live root proxy. */
 export class PeerPool {
   readonly #deps: PeerDeps;
   readonly #peers = new Map<string, Peer>();
-  /** Members no more, with connections of users still running over them. */
+  /** Former members that still carry user connections. */
   readonly #retired = new Set<Peer>();
 
   constructor(deps: PeerDeps) {
@@ -14,8 +14,8 @@ export class PeerPool {
   }
 
   /**
-   * Takes over a membership: connects to who is new, and uses who has left no more. A new incarnation at the same address
-   * changes nothing: when it is another process, its connections have broken by themselves.
+   * Applies a new membership list: connects to new members and retires removed ones. A new incarnation at the same
+   * address needs no action, because a restart has already broken the old connections.
    */
   replace(members: readonly PeerAddress[]): void {
     const wanted = new Map(members.filter(({ proxy }) => proxy !== this.#deps.self).map((at) => [at.proxy, at]));
@@ -35,17 +35,17 @@ export class PeerPool {
     void peer.retire().then(() => this.#retired.delete(peer));
   }
 
-  /** Ends the connection to a root proxy that is trusted no more, with all that runs over it; it is dialled again. */
+  /** Closes the connection and all lanes to a revoked root proxy, then reconnects. */
   cut(proxy: string, detail: string): void {
     for (const peer of [this.#peers.get(proxy), ...this.#retired]) if (peer?.at.proxy === proxy) peer.cut(detail);
   }
 
-  /** A free lane to another root proxy; undefined when there is none within the time. Never rejects. */
+  /** Resolves to an idle lane to a peer, or to undefined if none is available in time. Never rejects. */
   takeLane(proxy: string, withinMs: number): Promise<Lane | undefined> {
     return this.#peers.get(proxy)?.takeLane(withinMs) ?? Promise.resolve(undefined);
   }
 
-  /** The lane may serve the next dial. */
+  /** Returns a lane to the pool for reuse. */
   giveBackLane(proxy: string, lane: Lane): void {
     const peer = this.#peers.get(proxy);
     if (peer === undefined) lane.close();

@@ -5,16 +5,16 @@ import type { PeerPool } from './peers.ts';
 import { rejectWithTlsAlert } from '../net/handshake-limiter.ts';
 
 const CONNECT_TIMEOUT_MS = 5_000;
-/** Each is two sockets. */
+/** Maximum concurrent relays. Each uses two sockets. */
 const MAX_OPEN = 2_048;
 
-/** Hands connections that were steered to a peer on to it: raw bytes, TLS stays between the agent and the peer. */
+/** Relays connections whose server name selects a peer. TLS runs end to end between the client and the peer. */
 export class PeerRelays {
   readonly #peers: PeerPool;
   readonly #recorder: ProxyRecorder;
   readonly #open = new Set<Connection>();
   #whenIdle: (() => void)[] = [];
-  /** Those that wait for a lane included. */
+  /** Number of relays, including those that are waiting for a lane. */
   #taken = 0;
   #tunnels = 0;
 
@@ -33,8 +33,8 @@ export class PeerRelays {
   }
 
   /**
-   * Takes over a socket whose bytes so far were put back; resolves when it is done with. How long it may be silent is
-   * left to its two ends, which ping each other. Never rejects.
+   * Takes ownership of an unread socket and resolves when the relay ends. Never rejects. There is no idle timeout,
+   * because the two ends ping each other.
    */
   async relay(socket: Socket, proxy: string, source: string, isLane: boolean): Promise<void> {
     if (this.#taken >= MAX_OPEN) {
@@ -73,7 +73,7 @@ export class PeerRelays {
     return new Promise((resolve) => this.#whenIdle.push(resolve));
   }
 
-  /** Resets all of them: the agents dial again, and elsewhere. */
+  /** Resets all relays, so that their agents reconnect through another root proxy. */
   abortAll(): void {
     for (const carried of [...this.#open]) carried.abort('shutdown', 'the relaying root proxy stops');
   }

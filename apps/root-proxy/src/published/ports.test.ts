@@ -33,7 +33,7 @@ class Echo implements Side {
 }
 
 /** A published port whose dials all reach an Echo. */
-async function published(t: TestContext, suffix: '' | '/udp', maxVisitors: number, taken?: Server) {
+async function published(t: TestContext, suffix: '' | '/udp', maxClients: number, taken?: Server) {
   const port = Number((await freeAddress()).split(':')[1]);
   if (taken !== undefined) await once(taken.listen(port, '127.0.0.1'), 'listening');
   const opened = Promise.withResolvers<void>();
@@ -41,7 +41,7 @@ async function published(t: TestContext, suffix: '' | '/udp', maxVisitors: numbe
   const ports = new PublishedPorts({
     host: '127.0.0.1',
     balancers: [],
-    maxVisitors,
+    maxClients,
     dials: {
       closeAllFor: () => 0,
       dial: ({ source }: RouterDialRequest) => {
@@ -50,7 +50,7 @@ async function published(t: TestContext, suffix: '' | '/udp', maxVisitors: numbe
         const lane = new Lane(near);
         void new Connection(new LastingSide(new Lane(far)), new Echo()).closed;
         const connection = {
-          carry: (principal: Side) => new Connection(principal, new LastingSide(lane)),
+          carry: (side: Side) => new Connection(side, new LastingSide(lane)),
         } as OpenConnection;
         return { answer: Promise.resolve({ outcome: 'connected', via: [], connection }), abandon: () => undefined };
       },

@@ -13,7 +13,7 @@ import { TcpListener } from '../net/tcp-listener.ts';
 import type { TcpListenerOptions } from '../net/tcp-listener.ts';
 
 export interface PublishedPortsDeps {
-  /** Address of this machine that the ports are opened at. */
+  /** Local address to listen on. */
   readonly host: string;
   readonly balancers: readonly string[];
   /** `limits.clientTimeoutMs` */
@@ -22,16 +22,16 @@ export interface PublishedPortsDeps {
   readonly sessions: Pick<TokenSessions, 'visit'>;
   readonly refused: TcpListenerOptions['refused'];
   /** Default 4_096. */
-  readonly maxVisitors?: number;
+  readonly maxClients?: number;
   readonly opened: (one: PublishedDial) => void;
   /** Default 10_000. */
   readonly retryMs?: number;
-  /** A port cannot be opened yet: another process has it. Told once; it is tried again every `retryMs`. */
+  /** Called once if a port cannot be bound. Binding is retried every `retryMs`. */
   readonly failed: (one: PublishedDial, detail: string) => void;
 }
 
-/** Connections of visitors. When all places are taken, the network that has the most loses its oldest. */
-const MAX_VISITORS = 4_096;
+/** Maximum client connections. At the limit, the oldest connection of the network with the most is closed. */
+const MAX_CLIENTS = 4_096;
 const RETRY_MS = 10_000;
 
 interface OpenPort {
@@ -39,7 +39,7 @@ interface OpenPort {
   readonly close: () => void;
 }
 
-/** Ports of this root proxy that lead to nodes, for people without a client. */
+/** Listens on published ports and forwards their connections to nodes, for clients that do not run Xylem. */
 export class PublishedPorts {
   readonly #deps: PublishedPortsDeps;
   readonly #visitors: Gate;
@@ -48,10 +48,10 @@ export class PublishedPorts {
 
   constructor(deps: PublishedPortsDeps) {
     this.#deps = deps;
-    this.#visitors = new Gate(deps.maxVisitors ?? MAX_VISITORS);
+    this.#visitors = new Gate(deps.maxClients ?? MAX_CLIENTS);
   }
 
-  /** Opens what is published now and closes the rest, with the connections there. */
+  /** Opens newly published ports, and closes unpublished ones along with their connections. */
   update(published: ReadonlyMap<string, PublishedDial>): void {
     if (this.#closed) return;
     for (const [at, { one, close }] of [...this.#open]) {
@@ -82,7 +82,7 @@ export class PublishedPorts {
     );
   }
 
-  /** Takes no more visitors. Connections go on, flows end. */
+  /** Stops accepting clients. TCP connections stay open, and UDP flows end. */
   close(): void {
     this.#closed = true;
     for (const { close } of this.#open.values()) close();
@@ -114,15 +114,15 @@ export class PublishedPorts {
     return [{ one, close }, opened];
   }
 
-  async #carry(one: PublishedDial, source: string, principal: Side): Promise<void> {
+  async #carry(one: PublishedDial, source: string, client: Side): Promise<void> {
     const { dials, sessions, refused } = this.#deps;
     try {
       const order = await sessions.visit(one);
       const opened = await dialInProcess(dials, { ...order, source, traceparent: '' });
-      opened.carry(principal);
+      opened.carry(client);
     } catch (error) {
-      principal.reset('denied', '');
-      // Dials are in the audit log as they are.
+      client.reset('denied', '');
+      // The router has already audited failed dials.
       if (!(error instanceof NotConnectedError)) refused(source, 'limit', String(error));
     }
   }

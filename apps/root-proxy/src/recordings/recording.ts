@@ -5,32 +5,32 @@ import { now } from '../clock.ts';
 
 export interface RecordingDeps {
   readonly file: Pick<FileHandle, 'appendFile' | 'truncate' | 'close'>;
-  /** Makes room for so many bytes more. Rejects where there is none. */
+  /** Reserves storage for more bytes. Rejects if none is available. */
   readonly reserve: (bytes: number) => Promise<void>;
-  /** Removes old recordings when the disk is full. False: there are none left. */
+  /** Deletes old recordings when the disk is full. Resolves to false if there are none left. */
   readonly onDiskFull: () => Promise<boolean>;
 }
 
-/** What a shell prints while the disk is behind. */
+/** Maximum output that is buffered while the disk is slow. */
 const MOST_WAITING_CHARACTERS = 1_048_576;
 const MS_PER_SECOND = 1_000;
 const MICROSECONDS = 1e6;
 
-/** One shell on its way to an asciicast v2 file. Takes what it is given at once, and never makes the shell wait. */
+/** Writes one shell session to an asciicast v2 file. It never blocks the shell. */
 export class Recording {
-  /** Resolves when nothing more can be written, so that the shell has to end: with one line for its user. */
+  /** Resolves to a user-facing message if writing fails, after which the shell must be closed. */
   readonly failed: Promise<string>;
   readonly #fail: (detail: string) => void;
   readonly #deps: RecordingDeps;
   readonly #startedAt = now();
   readonly #decoder = new StringDecoder('utf8');
   #waiting = '';
-  /** Bytes of output that came while too much waited. */
+  /** Bytes of output dropped because the buffer was full. */
   #missing = 0;
-  /** Of the file: all of it are whole lines. */
+  /** Bytes written to the file, always ending at a line boundary. */
   #written = 0;
   #writing: Promise<void> | undefined;
-  /** Set when the shell is over, or nothing more can be written. */
+  /** Set when the shell has ended or writing has failed. */
   #endedAt: number | undefined;
 
   /** @param header First line of the file. */
@@ -48,7 +48,7 @@ export class Recording {
     return (this.#endedAt ?? now()) - this.#startedAt;
   }
 
-  /** What the shell has printed. */
+  /** Records output of the shell. */
   output(bytes: Buffer): void {
     if (this.#waiting.length > MOST_WAITING_CHARACTERS) {
       this.#missing += bytes.length;
@@ -63,7 +63,7 @@ export class Recording {
     this.#event('r', `${columns}x${rows}`);
   }
 
-  /** The shell is over. Resolves when the file is complete. Never rejects. */
+  /** Ends the recording and resolves when the file is complete. Never rejects. */
   async end(): Promise<void> {
     this.#mark();
     const incomplete = this.#decoder.end();
@@ -73,7 +73,7 @@ export class Recording {
     await this.#deps.file.close().catch(() => undefined);
   }
 
-  /** Players show where something is missing. */
+  /** Adds a marker that shows players where output was dropped. */
   #mark(): void {
     if (this.#missing === 0) return;
     const text = `${this.#missing} bytes are missing here: the disk was too slow`;
@@ -97,7 +97,7 @@ export class Recording {
   }
 
   async #write(): Promise<void> {
-    // What is printed in one turn leaves together.
+    // Batch the output of one tick into one write.
     await Promise.resolve();
     while (this.#waiting !== '') {
       const lines = Buffer.from(this.#waiting);
@@ -115,7 +115,7 @@ export class Recording {
       await file.appendFile(lines);
     } catch (error) {
       const isFull = error instanceof Error && 'code' in error && (error.code === 'ENOSPC' || error.code === 'EDQUOT');
-      // Half a line may be there already.
+      // Remove any partially written line.
       await file.truncate(this.#written);
       if (!isFull || !(await onDiskFull())) throw error;
       await this.#append(lines);

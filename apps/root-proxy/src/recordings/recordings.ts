@@ -7,7 +7,7 @@ import * as z from 'zod';
 import { Recording } from './recording.ts';
 import type { RecordedShell } from '../telemetry/events.ts';
 
-/** Of a terminal, in characters. */
+/** The size of a terminal in characters. */
 export interface TerminalDimensions {
   readonly columns: number;
   readonly rows: number;
@@ -16,42 +16,45 @@ export interface TerminalDimensions {
 export interface RecordingStoreOptions {
   readonly folder: string;
   readonly maxBytes: number;
-  /** Told when a shell ends because it cannot be recorded. */
+  /** Called when a shell is closed because it cannot be recorded. */
   readonly onProblem: (detail: string) => void;
-  /** Told when a recording has made room for newer ones. */
+  /** Called when a recording is deleted to free space. */
   readonly onRemoved: (id: string, shell: RecordedShell) => void;
 }
 
 interface Kept extends RecordedShell {
   readonly startedAtMs: number;
-  /** Of the file; grows while the shell is there. */
+  /** File size, which grows while the shell is open. */
   bytes: number;
-  /** Of this process, or what its file says of an earlier one. */
+  /** The live recording, or the values read from the file of an earlier process. */
   recording: Pick<Recording, 'durationMs' | 'isRunning'>;
 }
 
 /** Each takes a few hundred bytes of memory. */
 const MAX_RECORDINGS = 10_000;
-/** Over a long weekend administrators find what a user did, however much that user prints afterwards: */
+/** Recordings younger than this cover a long weekend. A user cannot evict them by producing more output. */
 const RECENT_MS = 3 * 86_400_000;
-/** of all room, so much is for the recent ones of one user, and older ones make room first. */
+/** The share of storage that one user's recent recordings may take. Older recordings are deleted first. */
 const RECENT_SHARE = 0.25;
 const MAX_HEADER_BYTES = 4_096;
 const EXTENSION = '.cast';
 const ID = /^\d{8}T\d{6}-[a-z0-9]{8}$/;
 const MS_PER_SECOND = 1_000;
 
-/** asciicast v2. Players leave out what they do not know. */
+/** The asciicast v2 header. Players ignore unknown fields. */
 const header = z.object({
   version: z.literal(2),
   timestamp: z.number(),
   xylem: z.object({ user: z.string(), login: z.string(), address: z.string() }),
 });
 
-/** The shells that were recorded at this root proxy: one asciicast v2 file each. Of too many, those of the user with most of them go, the oldest first. */
+/**
+ * Stores this root proxy's session recordings, one asciicast v2 file each. When storage is full, it deletes the oldest
+ * recording of the user who has the most.
+ */
 export class RecordingStore {
   readonly #options: RecordingStoreOptions;
-  /** The oldest first. Read from the folder when it is first needed. */
+  /** Recordings by ID, oldest first. Loaded from the directory on first use. */
   #kept: Promise<Map<string, Kept>> | undefined;
   #bytes = 0;
 
@@ -59,7 +62,7 @@ export class RecordingStore {
     this.#options = options;
   }
 
-  /** Begins to record a shell. Rejects with one line for the user when that cannot be done. */
+  /** Starts recording a shell. Rejects with a user-facing message on failure. */
   async start(
     { user, login, address }: RecordedShell,
     { columns: width, rows: height }: TerminalDimensions,
@@ -91,7 +94,7 @@ export class RecordingStore {
     return recording;
   }
 
-  /** The newest first. @param user Only this user's; undefined for all. */
+  /** Lists the recordings of `user`, or of all users if it is undefined, newest first. */
   async list(user?: string): Promise<readonly KeptRecording[]> {
     return [...(await this.#known())]
       .filter(([, entry]) => user === undefined || entry.user === user)
@@ -156,19 +159,19 @@ export class RecordingStore {
     this.#bytes += bytes;
   }
 
-  /** Room that a recording takes: a short one costs memory, too. */
+  /** Returns the storage charged for a recording. There is a minimum, because even a short one uses memory. */
   #roomOf({ bytes }: Kept): number {
     return bytes + this.#options.maxBytes / MAX_RECORDINGS;
   }
 
-  /** Room that the user's recent recordings take. */
+  /** Returns the storage used by the user's recent recordings. */
   #recentOf(kept: ReadonlyMap<string, Kept>, user: string | undefined): number {
     let room = 0;
     for (const entry of kept.values()) if (entry.user === user && isRecent(entry)) room += this.#roomOf(entry);
     return room;
   }
 
-  /** Of those whose shells are over, and of the user with most recordings. False: there are none. */
+  /** Deletes the oldest finished recording of the user who has the most. Returns false if there is none. */
   async #removeOldest(kept: Map<string, Kept>): Promise<boolean> {
     const room = new Map<string, number>();
     for (const entry of kept.values()) room.set(entry.user, (room.get(entry.user) ?? 0) + this.#roomOf(entry));
@@ -192,7 +195,7 @@ function isRecent({ startedAtMs }: Kept): boolean {
   return Date.now() - startedAtMs < RECENT_MS;
 }
 
-/** undefined: the file is none of ours, or too new to say anything. */
+/** Reads a recording's metadata. Returns undefined if the file is not a recording or has no header yet. */
 async function readEntry(path: string): Promise<Kept | undefined> {
   const file = await open(path).catch(() => undefined);
   if (file === undefined) return undefined;

@@ -13,10 +13,10 @@ const EXCERPT = 160;
 const BEFORE = 40;
 
 /**
- * Searches the text that shells have shown, in any case of letters.
+ * Searches recorded output case-insensitively.
  *
- * @param paths By id, in the order in which they are searched.
- * @param signal Ends the search early, with what was found so far.
+ * @param paths File paths by recording ID, in search order.
+ * @param signal Stops the search early and returns the matches so far.
  */
 export async function searchText(
   paths: ReadonlyMap<string, string>,
@@ -41,7 +41,7 @@ export async function searchText(
   return { recordings, isComplete: true };
 }
 
-/** What a person has read, line by line, with the time at which each line began. */
+/** Yields the visible text of a recording line by line, with each line's start time. */
 async function* linesOf(path: string): AsyncGenerator<FoundLine> {
   const file = createReadStream(path);
   try {
@@ -62,7 +62,7 @@ async function* linesOf(path: string): AsyncGenerator<FoundLine> {
     }
     if (rest !== '') yield { seconds, text: readable(rest) };
   } catch {
-    // The file has just made room for a newer one.
+    // The recording was deleted to free space.
   } finally {
     file.destroy();
   }
@@ -74,7 +74,7 @@ function outputOf(entry: string): FoundLine | undefined {
     const [seconds, kind, text] = JSON.parse(entry) as readonly [number, string, string];
     return kind === 'o' ? { seconds, text } : undefined;
   } catch {
-    // The last line of a file that is being written.
+    // The last line of a file that is still being written can be incomplete.
     return undefined;
   }
 }

@@ -2,30 +2,32 @@ import { parseHostPort, formatHostPort } from '@xylem/net';
 
 const DEFAULT_PORT = 7101;
 
-/** Where registries enrol: what the configuration says, and what a registry told of itself in its welcome. */
+/** Tracks the enrolment addresses of the registries, from the configuration and from their welcome messages. */
 export class EnrolmentAddresses {
   readonly #registries: readonly string[];
   readonly #configured: readonly string[] | undefined;
-  /** By the registry's address. 0: it said that it serves no enrolment. */
+  /** Enrolment port by registry address. Port 0 means that the registry does not serve enrolment. */
   readonly #ports = new Map<string, number>();
   #current: string | undefined;
 
   /**
-   * @param registries host:port of each registry's service.
-   * @param configured `identity.enrol`; undefined: the hosts of `registries` at port 7101.
+   * Creates the address list.
+   *
+   * @param registries The host:port of each registry.
+   * @param configured The value of `identity.enrol`. Defaults to port 7101 on the hosts of `registries`.
    */
   constructor(registries: readonly string[], configured: readonly string[] | undefined) {
     this.#registries = registries;
     this.#configured = configured;
   }
 
-  /** The session is with this registry now, and it enrols at `port` of the same host. */
+  /** Records that the current session is with `registry`, which serves enrolment on `port`. */
   welcomed(registry: string, port: number): void {
     this.#current = registry;
     this.#ports.set(registry, port);
   }
 
-  /** host:port, the registry of the session first. */
+  /** Returns the addresses as host:port, starting with the registry of the current session. */
   list(): readonly string[] {
     const current = this.#current === undefined ? undefined : this.#told(this.#current);
     const others = this.#configured ?? this.#registries.flatMap((registry) => this.#told(registry) ?? []);

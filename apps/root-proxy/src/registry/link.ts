@@ -5,12 +5,12 @@ import { StatusError } from '@xylem/grpc';
 import { now } from '../clock.ts';
 import type { RegistrySession } from './session.ts';
 
-/** A registry answers within 5 s. */
+/** Default deadline of a call. Registries respond within 5 s. */
 const ANSWER_MS = 6_000;
 
-/** What the rest of the root proxy asks of its registry. RegistryUpdateHandler keeps it current. */
+/** Gives other components access to the current registry session. RegistryUpdateHandler keeps it up to date. */
 export class RegistryChannel {
-  /** The newest one, open or not. */
+  /** The most recent session, which may be closed. */
   session: RegistrySession | undefined;
   readonly #runner: ProxyRunner;
   /** Set while there is no session. */
@@ -29,14 +29,16 @@ export class RegistryChannel {
     return this.#runner.link.view();
   }
 
-  /** For how long there has been no session with a registry, and why; 0 while there is one. */
+  /** Returns how long there has been no registry session, and why. The duration is 0 while connected. */
   silence(): { readonly silentMs: number; readonly why: string } {
     return this.#silent === undefined
       ? { silentMs: 0, why: '' }
       : { silentMs: now() - this.#silent.since, why: this.#silent.why };
   }
 
-  /** Calls a method of the registry that the session is with. Rejects with a StatusError: UNAVAILABLE at once without a session. */
+  /**
+   * Calls a method on the current registry. Rejects with a StatusError, which is UNAVAILABLE if there is no session.
+   */
   async unary<Request, Response>(
     method: MethodDefinition<Request, Response>,
     request: Request,

@@ -25,7 +25,10 @@ const REFUSALS: ReadonlyMap<wire.RefusalCode, RegistryRefusal> = new Map([
   [RefusalCode.REFUSAL_CODE_SHUTDOWN, 'shutdown'],
 ]);
 
-/** A registry's message in the words of the cores, without entries whose names are invalid. undefined: of a later version. */
+/**
+ * Converts a registry message for the state machines, dropping entries with invalid names. Returns undefined for
+ * unknown message types.
+ */
 export function parseSessionReply(kind: wire.SessionResponse['kind']): SessionReply | undefined {
   switch (kind?.$case) {
     case 'acquireResult':

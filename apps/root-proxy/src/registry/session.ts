@@ -11,14 +11,17 @@ import type { ProxyRecorder } from '../telemetry/recorder.ts';
 /** A whole view of a large deployment has to fit into one message. */
 const MAX_MESSAGE_BYTES = 16 * 1_024 * 1_024;
 const CONNECT_TIMEOUT_MS = 4_000;
-/** Claims wait so long for others: a registry reads, records and answers many for little more than one. Agents do not wait for that. */
+/**
+ * Claims are batched for this long, because a batch costs the registry little more than one claim. This does not delay
+ * agents.
+ */
 const GATHER_MS = 50;
-/** How long what was said last may take to leave. */
+/** Time allowed for the final messages to be sent on close. */
 const CLOSE_GRACE_MS = 500;
 
 /** One session with one registry replica, on a connection of its own. */
 export class RegistrySession implements ProxySession {
-  /** host:port */
+  /** Registry address as host:port. */
   readonly registry: string;
   readonly #channel: GrpcChannel;
   readonly #recorder: ProxyRecorder;
@@ -43,7 +46,7 @@ export class RegistrySession implements ProxySession {
     return !this.#over;
   }
 
-  /** Dropped when the session is not up: its end is told, and the core asks again. */
+  /** Sends a message, or drops it if the session is down. The state machine resends it after the session ends. */
   send(message: Exclude<SessionRequest, { type: 'hello' }>): void {
     switch (message.type) {
       case 'recordClaim': {
@@ -77,7 +80,7 @@ export class RegistrySession implements ProxySession {
     for (const kind of this.#claims.splice(0)) this.#stream?.send({ kind });
   }
 
-  /** One request beside the session. Rejects with a StatusError. */
+  /** Makes a unary call on the session's connection. Rejects with a StatusError. */
   unary<Request, Response>(
     method: MethodDefinition<Request, Response>,
     request: Request,
@@ -86,7 +89,7 @@ export class RegistrySession implements ProxySession {
     return this.#channel.unary(method, request, deadlineMs);
   }
 
-  /** Ends in order; nothing is told of it. */
+  /** Closes the session gracefully without reporting a failure. */
   close(): void {
     if (this.#over) return;
     this.#over = true;
@@ -95,7 +98,7 @@ export class RegistrySession implements ProxySession {
     setTimeout(() => this.#channel.close(), this.#stream === undefined ? 0 : CLOSE_GRACE_MS);
   }
 
-  /** Connects, and reads to the end. Resolves with the reason; with undefined after `close`. */
+  /** Connects and reads until the session ends. Resolves to the reason, or to undefined after `close`. */
   async run(hello: Hello, received: (message: wire.SessionResponse) => void): Promise<string | undefined> {
     try {
       await this.#channel.connect();

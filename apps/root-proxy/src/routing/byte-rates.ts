@@ -8,7 +8,7 @@ const BURST_MS = 1_000;
 const ALLOWANCE_BYTES = 16_384;
 const MIN_SWEEP_KEYS = 1_024;
 
-/** Bytes per second, both directions together. undefined: unlimited. */
+/** A limit in bytes per second for both directions combined. Undefined means unlimited. */
 export interface ByteLimit {
   readonly bytesPerSecond?: number | undefined;
 }

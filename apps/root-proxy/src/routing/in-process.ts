@@ -5,7 +5,7 @@ import type { DialOutcome, Side } from '@xylem/connection';
 import type { DialRouter, OpenConnection } from './router.ts';
 import type { RouterDialRequest } from './types.ts';
 
-/** Why a dial opened no connection. The message is for the user. */
+/** Reports a failed dial. The message is suitable for users. */
 export class NotConnectedError extends Error {
   readonly outcome: Exclude<DialOutcome, 'connected'>;
 
@@ -15,7 +15,7 @@ export class NotConnectedError extends Error {
   }
 }
 
-/** Dials for a user whom this process serves itself. Rejects with a NotConnectedError. */
+/** Dials on behalf of a user whose connection terminates in this process. Rejects with a NotConnectedError. */
 export async function dialInProcess(
   dials: Pick<DialRouter, 'dial'>,
   order: Omit<RouterDialRequest, 'hops' | 'timeoutMs'>,
@@ -25,7 +25,11 @@ export async function dialInProcess(
   throw new NotConnectedError(answer.outcome, answer.detail);
 }
 
-/** Joins a connection that ends in this process instead of at a socket. @param node The node's side of it. */
+/**
+ * Exposes a connection as an in-process stream.
+ *
+ * @param node The node side of the connection.
+ */
 export function toDuplexStream(connection: OpenConnection, node?: Side): Duplex {
   const [near, far] = duplexPair();
   near.once('close', () => far.destroy());

@@ -4,27 +4,30 @@ import { ByteRates } from './byte-rates.ts';
 import type { ByteLimit } from './byte-rates.ts';
 import type { RouterDialRequest } from './types.ts';
 
-/** What one user, or one leaf cluster, may take of this root proxy. */
+/** The limits for one user or one leaf cluster on this root proxy. */
 export interface DialLimits extends ByteLimit {
   readonly dialsPerSecond: number;
   readonly dialBurst: number;
-  /** Open connections and dials under way. */
+  /** Maximum number of open connections and pending dials. */
   readonly connections: number;
 }
 
 export type QuotaAdmission =
-  /** `waitMs`: until its turn. `leave` gives the place back, once: when the dial has failed or the connection has ended. */
+  /** The dial must wait `waitMs` before it starts. Call `leave` once, when the dial fails or the connection closes. */
   | { readonly kind: 'granted'; readonly waitMs: number; readonly leave: () => void }
   | { readonly kind: 'refused'; readonly detail: string };
 
-/** Users and addresses that are remembered; see RateQuota. */
+/** Maximum number of users and addresses tracked; see RateQuota. */
 const MAX_KEYS = 10_000;
-/** Programs take a refused connection for a broken server, and a slow one for a busy server. Below what clients add to the time of a dial. */
+/**
+ * Dials over the rate limit are delayed up to this long, because clients handle a slow server better than a refused
+ * connection. It is below the margin that clients add to the dial timeout.
+ */
 const MAX_WAIT_MS = 2_000;
 
 /**
- * Shares this root proxy among those who use it. Users count at the root proxy they come to; leaf
- * clusters count wherever their dials pass, so that one leaf cluster's users leave room for the others'.
+ * Enforces dial rate and connection limits. A user is counted on the root proxy that the user connects to. A leaf
+ * cluster is counted on every root proxy that its dials pass, so that it cannot starve other leaf clusters.
  */
 export class DialQuotas {
   readonly bytes: ByteRates;
@@ -86,7 +89,7 @@ class Share {
     this.#count = new CountQuota(limits.connections);
   }
 
-  /** Milliseconds until its turn; or why there is no room, for a person. */
+  /** Returns the delay in milliseconds before the dial may start, or an error message if it is over the limit. */
   enter(key: string, now: number): number | string {
     if (this.#count.enter(key).kind === 'refused') {
       return `has ${this.#limits.connections} connections open here, the most it may have; close some`;

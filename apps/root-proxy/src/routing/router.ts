@@ -23,23 +23,25 @@ import { endDialSpan, startDialSpan } from './span.ts';
 import type { RouterDialRequest, LiveConnection } from './types.ts';
 import type { RouteSummary, TunnelEnd } from '../telemetry/events.ts';
 
-/** Root proxies and an agent: longer ways do not exist. */
+/** Maximum length of a reported path, counting root proxies and the agent. */
 const MAX_VIA = 4;
-/** A peer that is a member but not connected yet is waited for this long before the next one is asked. */
+/** How long to wait for a connection to a peer before trying the next one. */
 const PEER_CONNECT_MS = 1_000;
-/** Time for the next station's own `timed-out` to arrive, so that a silent node does not look like a lost way. */
+/**
+ * Extra time for the next hop's `timed-out` to arrive, so that an unresponsive node is not reported as a lost tunnel.
+ */
 const ANSWER_MARGIN_MS = 1_000;
-/** The longest that a requester may ask for: a pending dial holds memory at three places. */
+/** Upper bound on the requested timeout, because a pending dial holds memory on up to three hosts. */
 const MAX_TIMEOUT_MS = 60_000;
-/** Leaf clusters that are remembered, so that `leaf-offline` differs from `no-such-leaf`. */
+/** Maximum number of leaf clusters remembered to distinguish `leaf-offline` from `no-such-leaf`. */
 const MAX_KNOWN_LEAVES = 10_000;
-/** Answers of other root proxies that promise that the node was not dialled: the next one may be asked. */
+/** Peer outcomes that guarantee that the node was not dialled, so that it is safe to try another peer. */
 const NOT_DIALLED: ReadonlySet<AttemptResult['outcome']> = new Set(['leaf-offline', 'no-such-leaf', 'no-such-node']);
 
 /** Grace period in which the last bytes of a gracefully closed tunnel can still reach users. */
 const TUNNEL_FLUSH_MS = 1_000;
 
-/** For one try to go on with a connection over another way. */
+/** Timeout of one attempt to resume a connection on another route. */
 const RESUME_MS = 3_000;
 
 interface AbortCause {
@@ -47,24 +49,23 @@ interface AbortCause {
   readonly detail: string;
 }
 
-/** The facts of a dial that a node has accepted. */
+/** A dial that the node has accepted. */
 interface ConnectedDial {
   readonly id: string;
   readonly request: RouterDialRequest;
-  /** The real one, also where the order names none. */
+  /** The resolved port, even if the request specified none. */
   readonly port: number;
   readonly agent: string;
-  /** Of a connection that goes on: how much the agent has received. */
+  /** For a resumed connection, the number of bytes that the agent has received. */
   readonly receivedBytes: bigint | undefined;
-  /** Gives the place in the quotas back. */
   readonly releaseQuota: () => void;
 }
 
 /** A dial in progress. */
 export interface DialHandle {
-  /** Never rejects, and stays pending for ever after `abandon`. */
+  /** Never rejects, and never settles after `abandon`. */
   readonly answer: Promise<RoutedDialResult>;
-  /** The requester went away. Without effect once the answer is there. */
+  /** Cancels the dial. Has no effect once the result is available. */
   abandon(): void;
 }
 
@@ -72,7 +73,7 @@ export type RoutedDialResult =
   | { readonly outcome: 'connected'; readonly via: readonly string[]; readonly connection: OpenConnection }
   | { readonly outcome: Exclude<DialOutcome, 'connected'>; readonly detail: string; readonly via: readonly string[] };
 
-/** The outcome of a dial. `cancelled`: its asker has gone. */
+/** The result of a dial attempt. The outcome is `cancelled` if the caller abandoned it. */
 interface AttemptResult {
   readonly outcome: DialOutcome | 'cancelled';
   readonly detail: string;
@@ -80,71 +81,81 @@ interface AttemptResult {
 
 const CANCELLED: AttemptResult = { outcome: 'cancelled', detail: '' };
 
-/** A dial without an answer. */
+/** The state of a dial that has no result yet. */
 interface PendingDial {
   readonly id: string;
   readonly request: RouterDialRequest;
   readonly startedAt: number;
   readonly span: SpanHandle;
-  /** Gives the place in the quotas back. */
   readonly releaseQuota: () => void;
-  /** Ends it before an agent or a peer has answered. */
+  /** Ends the dial early, without waiting for the agent or peer. */
   readonly end: (result: AttemptResult) => void;
-  /** By the monotonic clock; 0 until its turn has come. */
+  /** Deadline on the monotonic clock, or 0 while the dial is queued. */
   deadline: number;
   isOver: boolean;
-  /** As asked for, until the tunnel that was chosen says which port it is. */
+  /** The requested port, replaced by the resolved port once a tunnel is selected. */
   port: number;
-  /** The way that is tried now. */
+  /** The route that is being tried. */
   route: DialRoute;
-  /** On which an agent or another root proxy was asked, and has not answered yet or has connected. */
+  /** The lane of the outstanding or successful open request. */
   lane: Lane | undefined;
-  /** What the other root proxy said about the rest of the way. */
+  /** The downstream hops that the peer reported. */
   peerVia: readonly string[];
-  /** What the agent said that it has of a connection that goes on. */
+  /** For a resumed connection, the number of bytes that the agent has received. */
   receivedBytes: bigint | undefined;
 }
 
-/** The stations of a dial: the policy, then a tunnel of this root proxy or a lane to another one. */
+/** The components that the router uses to authorise a dial and to reach the next hop. */
 export interface DialRouterDeps {
   readonly gate: DialAuthorizer;
   readonly sessions: TokenSessions;
-  /** By leaf cluster. TunnelServer keeps them. */
+  /** Open tunnels by leaf cluster, maintained by TunnelServer. */
   readonly tunnels: ReadonlyMap<string, ReadonlySet<Tunnel>>;
-  /** Knows the claims, here and at other root proxies. */
+  /** Tracks the claims on this and other root proxies. */
   readonly runner: ProxyRunner;
   readonly peers: PeerPool;
   readonly lanePool: AgentLanePool;
 }
 
 export interface DialRouterLimits {
-  /** For a requester that names no time. */
+  /** Timeout for requests that specify none. */
   readonly defaultTimeoutMs: number;
   readonly quotas: DialQuotas;
-  /** Open connections and dials under way. */
+  /** Maximum number of open connections and pending dials. */
   readonly maxOpen: number;
-  /** No dial is taken while this log cannot be written. */
+  /** If set, dials are rejected while this audit log cannot be written. */
   readonly requiredAudit: AuditLog | undefined;
 }
 
-/** The one way in which a connection is asked for at this root proxy, wherever it came from. */
+/**
+ * Routes every dial on this root proxy and owns the resulting connections. A dial takes these steps:
+ *
+ * 1. `#startAttempt` starts the span, runs the checks and registers the pending dial.
+ * 2. `#checkAdmission` applies the quotas, before the policy is checked.
+ * 3. `#rejectDial` ends a dial that fails either check.
+ * 4. `#runWithDeadline` waits for the rate limiter and starts the timeout.
+ * 5. `#tryRoutes` selects routes until one gives a final result.
+ * 6. `#dialThroughTunnel` resolves the port and attaches the claim, if the route is a local tunnel.
+ * 7. `#sendOpenRequest` sends the request on a lane to the agent or peer and reads the response.
+ * 8. `#completeDial` records the result and creates the OpenConnection.
+ */
 export class DialRouter {
   readonly #self: string;
   readonly #deps: DialRouterDeps;
   readonly #tracing: Tracing;
   readonly #limits: DialRouterLimits;
   readonly #recorder: ProxyRecorder;
-  /** Gives the connections of each leaf cluster their turns. */
+  /** Schedules reads fairly across leaf clusters. */
   readonly #reads = new Pacer(READS);
   readonly #starts = new Pacer(STARTS);
   readonly #pending = new Map<string, PendingDial>();
-  /** Leaf clusters that were there once, in the order of last mention. */
+  /** Leaf clusters seen so far, least recently seen first. */
   readonly #knownLeaves = new Set<string>();
   readonly #open = new Map<string, OpenConnection>();
-  /** Of connections that have ended. */
+  /** Byte totals of closed connections. */
   readonly #ended = { upBytes: 0, downBytes: 0 };
   #whenIdle: (() => void)[] = [];
-  /** Set when every connection was given up: those that open later are, too. */
+  /** Set on shutdown, so that connections that open later are aborted too. */
   #aborted: AbortCause | undefined;
 
   constructor(self: string, limits: DialRouterLimits, deps: DialRouterDeps, tracing: Tracing, recorder: ProxyRecorder) {
@@ -155,7 +166,7 @@ export class DialRouter {
     this.#recorder = recorder;
   }
 
-  /** Dials of these are answered `leaf-offline` while they are away. */
+  /** Marks leaf clusters as known, so that dials to them fail with `leaf-offline` while they are disconnected. */
   rememberLeaves(leaves: Iterable<string>): void {
     for (const leaf of leaves) {
       this.#knownLeaves.delete(leaf);
@@ -167,7 +178,7 @@ export class DialRouter {
     }
   }
 
-  /** Ends the dials that wait for an answer over this tunnel. */
+  /** Fails the pending dials and open lanes of a tunnel that has closed. */
   tunnelClosed(tunnel: Tunnel, { cause, graceful, detail: closeDetail }: TunnelEnd): void {
     const detail = `the tunnel to leaf cluster ${tunnel.hello.leaf} was lost before the outcome was known`;
     for (const { route, end } of this.#pending.values()) {
@@ -181,8 +192,8 @@ export class DialRouter {
   }
 
   /**
-   * Gives up all lanes of this tunnel, without waiting for them to close. `tunnel-lost`: their connections look for another way. `denied`: the
-   * agent is trusted no more.
+   * Fails all lanes of a tunnel without waiting for them to close. With `tunnel-lost` their connections try to resume
+   * on another route. `denied` means that the agent is no longer trusted.
    */
   #failLanes(tunnel: Tunnel, reason: 'tunnel-lost' | 'denied', detail: string): void {
     for (const { route, lane } of [...this.#open.values()]) {
@@ -228,7 +239,7 @@ export class DialRouter {
     );
   }
 
-  /** The newest first. */
+  /** Returns the open connections, newest first. */
   live(): readonly LiveConnection[] {
     return [...this.#open.values()].map((open) => open.snapshot()).toReversed();
   }
@@ -238,7 +249,7 @@ export class DialRouter {
     this.#open.get(id)?.cut('cancelled', detail);
   }
 
-  /** Asks for a connection. The answer comes within its time, unless the dial is abandoned or this root proxy stops. */
+  /** Starts a dial. It completes within its timeout, unless it is abandoned or this root proxy stops. */
   dial(request: RouterDialRequest): DialHandle {
     let current = this.#startAttempt(request);
     const { leaf, node, port, reauthorize, resume } = request;
@@ -247,7 +258,7 @@ export class DialRouter {
     const answer = async (): Promise<RoutedDialResult> => {
       const first = await current.answer;
       if (first.outcome !== 'tunnel-lost') return first;
-      // Nothing was carried yet, and the user's end is here: one more way may be tried.
+      // No data has been sent yet and the connection terminates here, so one retry is safe.
       const userRequest = await reauthorize({ leaf, node, port });
       if ('kind' in userRequest || isAbandoned) return first;
       current = this.#startAttempt({ ...request, userRequest: { ...request.userRequest, ...userRequest } });
@@ -267,7 +278,7 @@ export class DialRouter {
     const admission = this.#checkAdmission(request);
     if (admission.kind === 'refused')
       return this.#rejectDial(request, connection, 'overloaded', admission.detail, span);
-    // Before anything is looked up: a user without the right must not learn whether the node exists.
+    // Authorise before any lookup, so that an unauthorised user cannot learn whether the node exists.
     const denial = this.#deps.gate.denial(request);
     if (denial !== undefined) {
       admission.leave();
@@ -301,7 +312,7 @@ export class DialRouter {
     return { answer, abandon: () => pending.end(CANCELLED) };
   }
 
-  /** Waits for its turn, then tries ways until the deadline. */
+  /** Waits for the rate limiter, then tries routes until the deadline. */
   async #runWithDeadline(pending: PendingDial, waitMs: number): Promise<AttemptResult> {
     const { request, end } = pending;
     const { leaf, node } = request;
@@ -311,7 +322,7 @@ export class DialRouter {
     const timeoutMs = Math.min(request.timeoutMs || this.#limits.defaultTimeoutMs, MAX_TIMEOUT_MS);
     pending.deadline = now() + timeoutMs;
     const late = (): void => {
-      // The user chooses the time, and a short one says nothing about the agent.
+      // The user chooses the timeout, so missing a short one does not mark the agent as unresponsive.
       const hadTime = timeoutMs >= this.#limits.defaultTimeoutMs / 2;
       if (hadTime && pending.route.kind === 'tunnel') pending.route.tunnel.recordDialResult(false);
       end({ outcome: 'timed-out', detail: `node ${node}.${leaf} gave no answer in time` });
@@ -322,7 +333,7 @@ export class DialRouter {
     return result;
   }
 
-  /** Tries one way after the other. The first agent that is asked is the last. */
+  /** Tries routes in order of preference. Once a request has reached an agent, no other route is tried. */
   async #tryRoutes(pending: PendingDial): Promise<AttemptResult> {
     const { request } = pending;
     const { leaf, node, port, user } = request;
@@ -347,7 +358,7 @@ export class DialRouter {
     const { leaf, node } = pending.request;
     pending.port = port;
     tunnel.use(1);
-    // A dial that named no port has one now, and the policy has not judged that yet.
+    // If the port was only just resolved, the policy has not been checked for it yet.
     const denial = port === pending.request.port ? undefined : this.#deps.gate.denial({ ...pending.request, port });
     if (denial !== undefined) return { outcome: 'denied', detail: denial };
     const fence = this.#deps.runner.markOf(tunnel.id);
@@ -370,20 +381,20 @@ export class DialRouter {
     return { answer, abandon: () => undefined };
   }
 
-  /** Resolves when no connection is open and no dial waits. */
+  /** Resolves when there are no open connections or pending dials. */
   idle(): Promise<void> {
     const idle = new Promise<void>((resolve) => this.#whenIdle.push(resolve));
     this.#notifyIfIdle();
     return idle;
   }
 
-  /** Resets the connections of users whose end is here, and sends the others elsewhere; those that are about to open, too. */
+  /** Resets connections that terminate here and redirects the others. Also applies to connections that open later. */
   abortAll(reason: 'drain-deadline' | 'shutdown', detail: string): void {
     this.#aborted = { reason, detail };
     for (const open of [...this.#open.values()]) open.redirectOrReset(reason, detail);
   }
 
-  /** Resets every open connection that the policy does not allow any more, and denies such dials. Returns how many there were. */
+  /** Closes the connections and pending dials that the current policy denies, and returns their number. */
   closeDenied(): number {
     let total = 0;
     for (const entry of [...this.#open.values()]) {
@@ -401,7 +412,7 @@ export class DialRouter {
     return total;
   }
 
-  /** Resets every open connection of a user or of one login, and denies those that wait. Returns how many there were. */
+  /** Closes the connections and pending dials of a user or a login, and returns their number. */
   closeAllFor(of: 'user' | 'login', name: string, detail: string): number {
     const open = [...this.#open.values()].filter(({ dial }) => dial.request[of] === name);
     for (const entry of open) entry.cut('denied', detail);
@@ -410,16 +421,16 @@ export class DialRouter {
     return open.length + waiting.length;
   }
 
-  /** A connection goes on over the way that `next` was dialled on. */
+  /** Moves a resumed connection to the route and lane of `next`. */
   transferRoute(open: OpenConnection, next: OpenConnection): void {
     this.#open.delete(next.dial.id);
     next.dial.releaseQuota();
-    // The user may have gone meanwhile.
+    // The user may have disconnected during the resume.
     releaseRoute(this.#open.has(open.dial.id) ? open.route : next.route);
     [open.route, open.lane] = [next.route, next.lane];
   }
 
-  /** The one end of every connection. */
+  /** Releases the resources of a connection and records its end. Called once for every connection. */
   closed(open: OpenConnection, end: ConnectionEnd): void {
     const { id, request, releaseQuota: leave } = open.dial;
     const { upBytes, downBytes, ageMs } = open.snapshot();
@@ -454,7 +465,10 @@ export class DialRouter {
     for (const resolve of this.#whenIdle.splice(0)) resolve();
   }
 
-  /** Asks the agent or the other root proxy on a lane. undefined: it was not reached. */
+  /**
+   * Sends the open request to the agent or peer and awaits its response. Returns undefined if no lane was available or
+   * the dial ended first.
+   */
   async #sendOpenRequest(
     pending: PendingDial,
     route: LaneRoute,
@@ -464,7 +478,7 @@ export class DialRouter {
     const giveUpAt = deadline - deadlineMargin(deadline - now());
     const lane = await this.#acquireLane(route, Math.max(1, giveUpAt - now()));
     if (lane === undefined) return undefined;
-    // The dial was given up while the lane was being opened.
+    // The dial ended while the lane was being opened.
     if (pending.isOver) {
       this.#releaseLane(route, lane);
       return undefined;
@@ -494,18 +508,18 @@ export class DialRouter {
   }
 
   #acquireLane(route: LaneRoute, withinMs: number): Promise<Lane | undefined> {
-    // An agent that opens none lets the dial run out of time, as one that does not answer.
+    // If the agent opens no lane, the dial times out just as if the agent had not responded.
     if (route.kind === 'tunnel') return this.#deps.lanePool.take(route.tunnel, withinMs + ANSWER_MARGIN_MS);
     return this.#deps.peers.takeLane(route.proxy, Math.min(withinMs, PEER_CONNECT_MS));
   }
 
-  /** The lane may serve the next dial. */
+  /** Returns a lane to its pool for reuse. */
   #releaseLane(route: LaneRoute, lane: Lane): void {
     if (route.kind === 'tunnel') this.#deps.lanePool.giveBack(route.tunnel, lane);
     else this.#deps.peers.giveBackLane(route.proxy, lane);
   }
 
-  /** The one end of every dial. */
+  /** Records the result of an admitted dial and delivers it to the caller. Called once for every such dial. */
   #completeDial(
     pending: PendingDial,
     { outcome, detail }: AttemptResult,
@@ -529,11 +543,11 @@ export class DialRouter {
       );
       this.#open.set(id, connection);
       answer({ outcome, via, connection });
-      // The user waits for the answer, and for no line of a log.
+      // Log after responding, to keep logging off the latency path.
       setImmediate(() => this.#recorder.dialAnswered(request, id, outcome, detail, summarizeRoute(route), tookMs));
       return;
     }
-    // The agent or peer has not answered: its lane serves nothing else.
+    // A lane with an unanswered request cannot be reused.
     lane?.close();
     releaseRoute(route);
     leave();
@@ -545,11 +559,11 @@ export class DialRouter {
   }
 }
 
-/** A connection whose node has accepted. The asker has to call `carry`, once. */
+/** A connection that the node has accepted. The caller must call `carry` exactly once. */
 export class OpenConnection {
   readonly dial: ConnectedDial;
   readonly openedAt = now();
-  /** Both change when the connection goes on over another way. */
+  /** The route and the lane change when the connection is resumed. */
   route: LaneRoute;
   lane: Lane;
   readonly #router: DialRouter;
@@ -564,18 +578,18 @@ export class OpenConnection {
     this.lane = lane;
   }
 
-  /** To the agent that carries it now; undefined where another root proxy has that tunnel. */
+  /** The tunnel that the connection currently uses, or undefined if it is routed through a peer. */
   get tunnel(): Tunnel | undefined {
     return this.route.kind === 'tunnel' ? this.route.tunnel : undefined;
   }
 
-  /** The side towards the node for a user whose end is here: it outlives the lane. Once. */
+  /** Returns a resumable node side, for a connection that terminates on this root proxy. Call it at most once. */
   usersEnd(): Side {
     this.#isUsersEnd = true;
     return new UsersEnd(this.lane, (from) => this.#resume(from));
   }
 
-  /** Carries bytes between the two sides until both have ended. */
+  /** Forwards bytes between the two sides until both have closed. */
   carry(user: Side, node: Side = this.usersEnd()): Connection {
     const { request } = this.dial;
     const carried = new Connection(user, node, this.#router.createReadThrottle(request));
@@ -587,13 +601,13 @@ export class OpenConnection {
     return carried;
   }
 
-  /** Resets the connection at both ends, now or as soon as it is carried. */
+  /** Resets both ends of the connection, immediately or as soon as forwarding starts. */
   cut(reason: ResetReason, detail: string): void {
     this.#cut = { reason, detail };
     this.#carried?.abort(reason, detail);
   }
 
-  /** This root proxy stops: a user's own client goes on through another one, and other users see a reset. */
+  /** Handles shutdown. A client that can resume is redirected to another root proxy, and other clients are reset. */
   redirectOrReset(reason: ResetReason, detail: string): void {
     if (this.#isUsersEnd) this.#carried?.abort(reason, detail);
     else this.lane.fail('tunnel-lost', detail);
@@ -606,7 +620,7 @@ export class OpenConnection {
     return { id, user, leaf, node, port, source, hops, ageMs: now() - this.openedAt, upBytes, downBytes };
   }
 
-  /** Finds another way to the agent that has this connection. */
+  /** Resumes the connection over another route to the same agent. */
   async #resume({ attempt, receivedBytes }: Parameters<Resume>[0]): Promise<Resumed> {
     const router = this.#router;
     if (router.aborted !== undefined) return { kind: 'over', ...router.aborted };
@@ -628,14 +642,17 @@ export class OpenConnection {
   }
 }
 
-/** The stations behind this root proxy. */
+/** Returns the names of the hops after this root proxy. */
 function downstreamHops({ route, peerVia }: PendingDial): readonly string[] {
   if (route.kind === 'none') return [];
   if (route.kind === 'tunnel') return [route.tunnel.hello.agent];
   return peerVia.length > 0 ? peerVia : [route.proxy];
 }
 
-/** A part of the time is kept back from the next on the way, so that its precise answer arrives before our deadline. */
+/**
+ * Returns the time to subtract from the next hop's timeout, so that its more specific error arrives before our
+ * deadline.
+ */
 function deadlineMargin(leftMs: number): number {
   return Math.min(500, leftMs / 4);
 }

@@ -4,50 +4,50 @@ import type { Holder } from '@xylem/control';
 import type { Tunnel } from '../tunnels/tunnel.ts';
 import type { RouterDialRequest } from './types.ts';
 
-/** Where a dial goes on from this root proxy. */
+/** The next hop of a dial: a local tunnel or a peer. */
 export type LaneRoute =
   | { readonly kind: 'tunnel'; readonly tunnel: Tunnel }
-  /** Another root proxy. */
   | { readonly kind: 'peer'; readonly proxy: string };
 export type DialRoute = LaneRoute | { readonly kind: 'none' };
 
-/** Why there is no way. One line for the user. */
+/** The reason why no route exists, with a one-line message for the user. */
 export interface NoRoute {
   readonly kind: 'none';
   readonly outcome: Exclude<DialOutcome, 'connected'>;
   readonly detail: string;
 }
 
-/** What there is of a leaf cluster now. */
+/** The currently available routes to a leaf cluster. */
 export interface RouteCandidates {
-  /** Here. */
+  /** Tunnels on this root proxy. */
   readonly tunnels: readonly Tunnel[];
-  /** Other root proxies with a claim of it. */
+  /** Returns the other root proxies that hold a claim for the leaf cluster. */
   readonly holders: () => readonly Holder[];
-  /** The leaf cluster was there once. */
+  /** Whether the leaf cluster has been seen before. */
   readonly isKnown: boolean;
 }
 
-/** What became of a dial at other root proxies so far. */
+/** The peers that a dial has already tried. */
 export interface RouteAttempts {
   readonly peers: Set<string>;
-  /** One that serves the leaf cluster does not know the node. */
+  /** Set if a peer that serves the leaf cluster reported that the node does not exist. */
   unlisted: NoRoute | undefined;
 }
 
 type RouteQuery = Pick<RouterDialRequest, 'leaf' | 'node' | 'port' | 'hops' | 'resume'>;
-/** `port`: the real one, once an agent is chosen that says which it is. */
+/** A route with its port, which is resolved if the route is a tunnel. */
 type SelectedRoute = LaneRoute & { readonly port: number };
 
-/** Agents keep a tunnel at nearly every root proxy: a node that so many do not know is a typing error. */
+/** Agents connect to nearly every root proxy, so a node that this many peers do not know is probably a typo. */
 const MAX_ASKED_FOR_NODE = 3;
 const MAX_CONNECTIONS_PER_TUNNEL = 10_000;
 
 /**
- * The best way that is left for a dial. Agents of one leaf cluster may list different nodes, so only tunnels whose agent lists the node count.
+ * Selects the best remaining route for a dial. Agents of one leaf cluster may offer different nodes, so only tunnels
+ * that offer the node are considered.
  *
- * Order of preference: a tunnel here (claimed ones first, then the one with the fewest connections), a ready root proxy that has a claim, a
- * draining or mute tunnel here, a draining root proxy. A dial that came from another root proxy never leaves again.
+ * The order of preference is a local tunnel (claimed ones first, then the least used), a ready peer with a claim, a
+ * draining or unresponsive local tunnel, and a draining peer. A dial from a peer is never forwarded again.
  */
 export function selectRoute(
   dial: RouteQuery,
@@ -55,7 +55,7 @@ export function selectRoute(
   tried: RouteAttempts,
 ): SelectedRoute | NoRoute {
   const { leaf, node, hops, resume } = dial;
-  // A machine joins by its own name. While it is there, no other agent of its leaf cluster gets dials for that name.
+  // An agent that offers a node under its own name takes precedence over other agents that offer the same name.
   const own = tunnels.filter((tunnel) => tunnel.hello.agent === node && offeredPorts(tunnel, node) !== undefined);
   const fitting = (own.length > 0 ? own : tunnels).filter(
     ({ hello }) => resume === undefined || hello.agent === resume.agent,
@@ -78,7 +78,7 @@ export function selectRoute(
     : noRoute('no-such-leaf', `no leaf cluster named ${leaf} is known`);
 }
 
-/** undefined: none of them lists the node with this port. */
+/** Picks one of the tunnels. Returns undefined if none offers the node and port. */
 function chooseTunnel(
   tunnels: readonly Tunnel[],
   { leaf, node, port }: RouteQuery,
@@ -105,7 +105,7 @@ function offeredPorts({ hello }: Tunnel, node: string): readonly number[] | unde
   return hello.nodes.find(({ name }) => name === node)?.ports;
 }
 
-/** The port to dial, or undefined when the node does not offer it, or port 0 leaves a choice. */
+/** Returns the port to dial, or undefined if the node does not offer it or port 0 is ambiguous. */
 function resolvePort(tunnel: Tunnel, node: string, port: number): number | undefined {
   const ports = offeredPorts(tunnel, node) ?? [];
   if (port !== 0) return ports.includes(port) ? port : undefined;
@@ -113,7 +113,7 @@ function resolvePort(tunnel: Tunnel, node: string, port: number): number | undef
   return more.length === 0 ? only : undefined;
 }
 
-/** Why none of these tunnels fits. */
+/** Explains why none of the tunnels offers the requested node and port. */
 function explainMissingNode(tunnels: readonly Tunnel[], { leaf, node, port }: RouteQuery): NoRoute {
   const listed = tunnels.flatMap((tunnel) => offeredPorts(tunnel, node) ?? []);
   const [name, names] = [

@@ -23,7 +23,7 @@ export function startDialSpan(
   });
 }
 
-/** A user's mistake is no error of this service. `cancelled`: the user did not wait. */
+/** Ends the span of a dial. User errors and cancellations do not mark the span as failed. */
 export function endDialSpan(span: SpanHandle, outcome: DialOutcome | 'cancelled', detail: string): void {
   if (outcome === 'cancelled' || USERS_MISTAKES.has(outcome)) span.setAttribute(ATTRIBUTE.errorType, outcome);
   else if (outcome !== 'connected') span.fail(outcome, detail);

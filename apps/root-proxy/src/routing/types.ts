@@ -2,30 +2,30 @@ import type { Target } from '@xylem/base';
 import type { carry } from '@xylem/wire';
 import type { ReauthorizeDial } from '../auth/token-sessions.ts';
 
-/** A connection that a user asks for. The user's identity has been checked; names are DNS labels. */
+/** A request for a connection. The user is already authenticated, and the names are valid DNS labels. */
 export interface RouterDialRequest extends Target {
   readonly user: string;
-  /** The root proxy that the user came to records the shell that the connection is for. */
+  /** Whether the root proxy that the user connected to records this session. */
   readonly isRecorded?: boolean | undefined;
-  /** Of the access token that was shown: the connection ends with it. A certificate ends by itself, with what runs over its connection. */
+  /** Login ID of the access token, if one was used. Revoking the login closes the connection. */
   readonly login?: string;
   /** The user's signature over this dial, for the leaf agent. */
   readonly userRequest: carry.UserRequest;
-  /** Signs again, so that the connection can outlive its way. undefined: the user's own client does, or nothing can. */
+  /** Signs the dial again for a retry or resume. Undefined if the client signs for itself or cannot resume. */
   readonly reauthorize?: ReauthorizeDial;
-  /** The connection is there already, and goes on. */
+  /** Set if the dial resumes an existing connection. */
   readonly resume?: carry.Resume | undefined;
-  /** Where it came from: the user's address, or the root proxy that forwarded it. For logs and audit. */
+  /** The client address or the forwarding root proxy, for logs and audit events. */
   readonly source: string;
-  /** Root proxies passed so far. */
+  /** Number of root proxies that forwarded the dial. */
   readonly hops: number;
-  /** 0: the default. */
+  /** Timeout in milliseconds, or 0 for the default. */
   readonly timeoutMs: number;
-  /** W3C trace context that the user sent, and then that of the dial's own span; empty for none. */
+  /** W3C trace context from the client, later replaced by that of the dial's span. Empty if there is none. */
   readonly traceparent: string;
 }
 
-/** An open connection, for people to look at. */
+/** A snapshot of an open connection, for display. */
 export interface LiveConnection extends Pick<RouterDialRequest, 'user' | 'leaf' | 'node' | 'port' | 'source' | 'hops'> {
   readonly id: string;
   readonly ageMs: number;

@@ -8,7 +8,7 @@ import type { RegistryChannel } from '../registry/link.ts';
 
 export interface ClusterAuditSearchDeps {
   readonly proxy: string;
-  /** undefined: none is kept here. */
+  /** Path of the audit file, or undefined if this root proxy has none. */
   readonly file: string | undefined;
   readonly link: Pick<RegistryChannel, 'unary'>;
   readonly peers: PeerPool;
@@ -17,12 +17,12 @@ export interface ClusterAuditSearchDeps {
 type Asked = access.SearchAuditRequest;
 type Answer = access.SearchAuditResponse;
 
-/** A service reads up to 64 MiB. */
+/** Timeout for one service, which reads up to 64 MiB. */
 const SERVICE_MS = 5_000;
-/** Another root proxy asks its registry. */
+/** Timeout for a peer, which also queries its registry. */
 const PEER_MS = 6_000;
 
-/** The audit files of all root proxies and their registries, as one. */
+/** Searches the audit files of all root proxies and their registries, and merges the results. */
 export class ClusterAuditSearch {
   readonly #deps: ClusterAuditSearchDeps;
 
@@ -30,7 +30,7 @@ export class ClusterAuditSearch {
     this.#deps = deps;
   }
 
-  /** What this root proxy and its registry have written. Never rejects. */
+  /** Searches this root proxy and its registry. Never rejects. */
   async own(asked: Asked): Promise<Answer> {
     const { proxy, file, link } = this.#deps;
     const here = searchAudit(proxy, file, asked);
@@ -39,7 +39,7 @@ export class ClusterAuditSearch {
     return mergeAnswers(await Promise.all(answers), asked.enough);
   }
 
-  /** Never rejects. */
+  /** Searches the whole cluster. Never rejects. */
   async search(asked: Asked): Promise<Answer> {
     const { peers } = this.#deps;
     const others = peers.names().flatMap((name) => {

@@ -28,7 +28,7 @@ export interface ProxyLaneServerDeps {
   readonly clientTimeoutMs?: number | undefined;
 }
 
-/** A lane that another root proxy has turned into the raw bytes of a client. */
+/** A client's raw byte stream that another root proxy relays over a lane. */
 export interface RelayedStream {
   readonly stream: Duplex;
   readonly via: string;
@@ -41,24 +41,24 @@ interface ServedLane {
   readonly life: SessionLife;
 }
 
-/** The other end closes a lane that it does not need long before this. */
+/** Idle timeout. The other end normally closes an unused lane much earlier. */
 const QUIET_MS = 180_000;
-/** A user's client that hears nothing for two such times goes to another root proxy. */
+/** Heartbeat interval. A client fails over to another root proxy after two silent intervals. */
 const BEAT_MS = 5_000;
 
-/** Free lanes of one user or root proxy. Each holds about 50 KB; more are closed. */
+/** Maximum idle lanes per user or root proxy. Each uses about 50 KB, and excess lanes are closed. */
 const MAX_FREE = 256;
 
-/** The user's part of a dial travels in one message on a shared tunnel. Two certificates and a signature take 1.5 KB. */
+/** Size limit for the user's credentials in a dial. Two certificates and a signature take 1.5 KB. */
 const MAX_REQUEST_BYTES = 16 * 1_024;
 
-/** Whose dial it is. */
+/** The identity and credentials of the caller of a dial. */
 export type DialCaller = Pick<
   RouterDialRequest,
   'user' | 'login' | 'userRequest' | 'reauthorize' | 'source' | 'hops' | 'isRecorded'
 >;
 
-/** Why there is no dial, in one line for the user. */
+/** The reason why a dial was rejected, with a one-line message for the user. */
 export interface DialRejection {
   readonly refused: 'invalid' | 'denied' | 'overloaded';
   readonly detail: string;
@@ -70,7 +70,7 @@ const UNSIGNED: DialRejection = {
     'the dial is not signed: use xylem connect, or send the access token in metadata authorization: Bearer <token>',
 };
 
-/** A dial that the user of this connection signed. */
+/** Checks that the dial's signing certificate belongs to the user of this connection, and returns the caller. */
 export function identifyDialSigner(
   { userRequest }: carry.Open,
   user: string,
@@ -79,17 +79,17 @@ export function identifyDialSigner(
   if (userRequest === undefined) return UNSIGNED;
   const signer = userRequest.who?.$case === 'certificate' ? userRequest.who.value.certificates[0] : undefined;
   const isOwn = signer !== undefined && certificate !== undefined && Buffer.compare(signer, certificate) === 0;
-  // A renewed certificate is another one of the same user.
+  // Accept a renewed certificate of the same user.
   if (!isOwn && (signer === undefined || !isDeepStrictEqual(readOwnUris(pemOfDer(signer)), uris))) {
     return { refused: 'denied', detail: 'the dial is signed by another user than that of the connection' };
   }
   return { hops: 0, user, userRequest, source: address };
 }
 
-/** Serves the lanes that come to this root proxy: of agents, users and other root proxies. */
+/** Serves incoming lanes from agents, users and other root proxies. */
 export class ProxyLaneServer {
   readonly #deps: ProxyLaneServerDeps;
-  /** Lanes without a connection, by their holder. */
+  /** Number of idle lanes per identity. */
   readonly #freeOf = new Map<string, number>();
   readonly #served = new Map<Lane, ServedLane>();
   #beats: NodeJS.Timeout | undefined;
@@ -98,7 +98,7 @@ export class ProxyLaneServer {
     this.#deps = deps;
   }
 
-  /** Takes a lane over for its whole life, unless it turns into a relay. */
+  /** Takes ownership of a lane. Returns its stream if the peer turns the lane into a relay. */
   async serve(lane: Lane, peer: Secured['peer'], isRelayed: boolean): Promise<RelayedStream | undefined> {
     const { guard, revoked, lanePool } = this.#deps;
     const refusal = revoked.refusal(peer);
@@ -113,7 +113,7 @@ export class ProxyLaneServer {
     return undefined;
   }
 
-  /** One after the other. */
+  /** Serves the dials on a lane sequentially. */
   async #serveDials(
     lane: Lane,
     peer: StreamPeer,
@@ -133,14 +133,14 @@ export class ProxyLaneServer {
           ? identifyDialSigner(open, holder.user, peer)
           : identifyForwardedCaller(open, holder.proxy));
       const isCarried = open && asker && (await serveDial(lane, open, asker, this.#deps.dials));
-      // A turn of the event loop for each refusal: thousands of dials fit into one read.
+      // Yield to the event loop after each rejection, because one read can contain thousands of dials.
       await (isCarried === true ? done : turnOver());
     }
     lane.close();
     return undefined;
   }
 
-  /** Sends users and other root proxies elsewhere, with the connections that they have here. */
+  /** Fails the lanes of users and peers, so that their connections resume through another root proxy. */
   leave(): void {
     for (const [lane, { kind }] of this.#served) {
       if (kind !== 'agent') lane.fail('tunnel-lost', 'the root proxy is about to stop');
@@ -162,7 +162,7 @@ export class ProxyLaneServer {
   #keep(lane: Lane, peer: Secured['peer'], kind: ServedLane['kind']): void {
     const ending = {
       retire: () => undefined,
-      // After another login the connection goes on over another lane.
+      // After the user logs in again, the connection resumes on another lane.
       destroy: (isExpired: boolean) => lane.fail(isExpired ? 'tunnel-lost' : 'denied', peer.ending ?? ''),
     };
     const life = new SessionLife(peer, ending, { ...this.#deps.lifetime, endsWithCertificate: kind === 'user' });
@@ -174,7 +174,10 @@ export class ProxyLaneServer {
     });
   }
 
-  /** So that a user's client notices when this process is frozen, or cut off. A root proxy's lane may turn into raw bytes at any moment. */
+  /**
+   * Sends heartbeats, so that clients detect a frozen or partitioned proxy. Peer lanes get none, because they can
+   * switch to raw bytes at any time.
+   */
   #beat(): void {
     const { clientTimeoutMs = CLIENT_TIMEOUT_MS } = this.#deps;
     for (const [lane, { kind }] of this.#served) {
@@ -187,7 +190,7 @@ export class ProxyLaneServer {
     }
   }
 
-  /** The message that begins the next connection. */
+  /** Waits on an idle lane for the first message of the next connection. */
   async #whileFree(lane: Lane, holder: string): Promise<LaneMessage | undefined> {
     const others = this.#freeOf.get(holder) ?? 0;
     if (others >= MAX_FREE) return undefined;
@@ -205,16 +208,16 @@ function identifyForwardedCaller(
   proxy: string,
 ): DialCaller | DialRejection {
   if (hops !== 1) return { refused: 'invalid', detail: `a forwarded dial has passed 1 root proxy, not ${hops}` };
-  // An agent takes a dial without a signature from the root proxy of its session, and that may be this one.
+  // Agents accept unsigned dials from the root proxy that holds the user's session, which may be this one.
   if (userRequest?.signature === undefined || isUnsigned(userRequest.signature))
     return { refused: 'denied', detail: 'a forwarded dial must be signed by its user' };
   return { hops, user, userRequest, source: `proxy/${proxy}`, isRecorded };
 }
 
-/** A request for a connection that is well formed. */
+/** A validated open request. */
 export type ValidOpenRequest = carry.Open & { readonly target: carry.Target };
 
-/** undefined: the message is no such request, and the requester was told why. */
+/** Validates an open request. If it is invalid, sends the error to the requester and returns undefined. */
 export function readOpenRequest(requester: Requester, message: LaneMessage | undefined): ValidOpenRequest | undefined {
   const open = message?.$case === 'open' ? validateOpenRequest(message.value) : 'the first message must be open';
   if (typeof open !== 'string') return open;
@@ -222,7 +225,7 @@ export function readOpenRequest(requester: Requester, message: LaneMessage | und
   return undefined;
 }
 
-/** Makes the connection and carries it. False: there is none, and the requester was told why. */
+/** Dials and starts forwarding. Returns false if the dial failed, which is reported, or the requester disconnected. */
 export async function serveDial(
   requester: Requester,
   open: ValidOpenRequest,
@@ -260,7 +263,7 @@ function answer(
   to.send({ $case: 'outcome', value: { code: outcomeToWire(outcome), detail, via: [...via], receivedBytes } });
 }
 
-/** undefined: the requester went away before. */
+/** Waits for the dial's result. Resolves to undefined if the requester disconnects first. */
 async function answerWhileOpen(requester: Requester, dial: DialHandle): Promise<RoutedDialResult | undefined> {
   const { promise, resolve } = Promise.withResolvers<RoutedDialResult | undefined>();
   requester.onClosed = () => resolve(undefined);
@@ -271,7 +274,7 @@ async function answerWhileOpen(requester: Requester, dial: DialHandle): Promise<
   return result;
 }
 
-/** Returns the fault of a malformed request as text. */
+/** Returns the validated request, or an error message. */
 function validateOpenRequest(open: carry.Open): ValidOpenRequest | string {
   const { target, userRequest, resume } = open;
   if (target === undefined) return 'open names no target';

@@ -8,12 +8,14 @@ import type { DialRouter } from '../routing/router.ts';
 import type { LiveConnection } from '../routing/types.ts';
 import type { PeerPool } from '../peers/peers.ts';
 
-/** A peer that is silent for longer is left out. */
+/** Peers that do not respond within this time are omitted. */
 const PEER_MS = 1_000;
-/** In one answer of at most 4 MiB; each takes up to 450 bytes. */
+/** Keeps a response under 4 MiB, at up to 450 bytes per connection. */
 const MOST_LISTED = 8_000;
 
-/** What users have open, at all root proxies. Each connection counts where its user is connected. */
+/**
+ * Lists and closes user connections across all root proxies. Each is reported by the proxy that its user connected to.
+ */
 export class LiveConnections {
   readonly #proxy: string;
   readonly #dials: Pick<DialRouter, 'live' | 'end'>;
@@ -25,7 +27,7 @@ export class LiveConnections {
     this.#peers = peers;
   }
 
-  /** @param user Only this user's; empty for all. */
+  /** Lists the connections on this root proxy for `user`, or for all users if it is empty. */
   own(user: string): access.ListConnectionsResponse {
     const all = this.#dials.live().filter((one) => one.hops === 0 && (user === '' || one.user === user));
     return listed(all.map((one) => toWire(one, this.#proxy)));
@@ -42,14 +44,14 @@ export class LiveConnections {
     );
   }
 
-  /** False: there is no such connection here that this user may end. */
+  /** Closes a connection on this root proxy. Returns false if it does not exist or the user may not close it. */
   endOwn({ id, user, any }: wire.EndConnectionRequest): boolean {
     const found = this.#dials.live().some((one) => one.id === id && one.hops === 0 && (any || one.user === user));
     if (found) this.#dials.end(id, `ended by ${user}`);
     return found;
   }
 
-  /** Rejects with NOT_FOUND. */
+  /** Closes a connection on any root proxy. Rejects with NOT_FOUND if there is none. */
   async end(request: wire.EndConnectionRequest): Promise<void> {
     if (this.endOwn(request)) return;
     const answers = await this.#askPeers(PeerService.endConnection, request);

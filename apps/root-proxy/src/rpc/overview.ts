@@ -17,7 +17,7 @@ import type { RegistryChannel } from '../registry/link.ts';
 import { proxyToWire } from '../tunnels/tunnel.ts';
 import type { TunnelServer } from '../tunnels/tunnel-server.ts';
 
-/** How long a peer may take to describe itself; silence is shown as such. */
+/** Timeout for a peer's status. A peer that misses it is reported as unresponsive. */
 const DESCRIBE_MS = 1_000;
 const AUDIT_PROBLEM = {
   component: 'audit',
@@ -34,19 +34,19 @@ export interface DeploymentOverviewDeps {
   readonly tls: Pick<IdentityKeeper, 'notAfterMs'>;
 }
 
-/** The deployment as this proxy and its peers see it: data of the agent x proxy matrix. */
+/** Collects the status of this root proxy and its peers, for the matrix of agents and proxies. */
 export class DeploymentOverview {
   readonly #ports: DeploymentOverviewDeps;
-  /** One fan-out serves everybody who asks while it runs. */
+  /** The fan-out in progress, which concurrent callers share. */
   #asking: Promise<readonly access.ProxyStatus[]> | undefined;
-  /** Hands the answers out, a few in a turn of the event loop. */
+  /** Limits how many responses are sent per event loop iteration. */
   readonly #answers = new Pacer(STARTS);
 
   constructor(ports: DeploymentOverviewDeps) {
     this.#ports = ports;
   }
 
-  /** This proxy's own part, as long as one answer at most. */
+  /** Returns this root proxy's status, truncated to fit in one response. */
   own(): access.ProxyStatus {
     const own = this.#own();
     const [fitted = own] = truncateStatuses([own]);
@@ -100,10 +100,10 @@ export class DeploymentOverview {
   }
 
   /**
-   * What can be dialled now, by leaf cluster, and what cannot because its agents are away.
+   * Lists the reachable nodes by leaf cluster, and the nodes whose agents are offline.
    *
-   * @param leaf Only this one; empty for all.
-   * @throws StatusError RESOURCE_EXHAUSTED when it is too long for one answer.
+   * @param leaf The leaf cluster to list, or empty for all.
+   * @throws StatusError RESOURCE_EXHAUSTED if the list does not fit in one response.
    */
   async nodes(leaf: string): Promise<access.ListNodesResponse> {
     const leaves = new Map<string, Map<string, Set<number>>>();
@@ -134,7 +134,7 @@ export class DeploymentOverview {
     throw new StatusError(Status.RESOURCE_EXHAUSTED, 'the list is too long for one answer; ask for one leaf cluster');
   }
 
-  /** host:port of the public port of every root proxy that takes new connections. */
+  /** Returns the public host:port of every root proxy that accepts new connections. */
   #rootProxies(): string[] {
     const members = this.#ports.link.view()?.members() ?? [];
     return members.filter(({ record }) => record.state === 'ready').map(({ tunnelAddress }) => tunnelAddress);
@@ -203,7 +203,7 @@ export class DeploymentOverview {
   }
 }
 
-/** Agents without a tunnel at any root proxy that answered. */
+/** Returns the agents that have no tunnel on any root proxy that responded. */
 function absentFrom(
   statuses: readonly access.ProxyStatus[],
   agents: readonly access.KnownAgent[],

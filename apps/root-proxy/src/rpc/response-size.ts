@@ -1,17 +1,17 @@
 import { MAX_ANSWER_BYTES } from '@xylem/wire';
 import { access } from '@xylem/wire/access';
 
-/** For agents that are away. */
+/** Space reserved for offline agents. */
 const AGENTS_BYTES = 512 * 1_024;
-/** Left for what surrounds the tunnels in an answer. */
+/** Space reserved for everything in a response except the tunnels. */
 const MARGIN_BYTES = AGENTS_BYTES + 64 * 1_024;
 /** Tag and length of one entry of a list. */
 const FIELD_BYTES = 8;
 const BUDGET_BYTES = MAX_ANSWER_BYTES - MARGIN_BYTES;
 
 /**
- * The statuses of root proxies so that together they fit into one answer, of which each gets an equal share. What does not fit is left out in this
- * order, and said in `detail`: the agents' own views of their pools, what their nodes are, whole tunnels.
+ * Truncates root proxy statuses to equal shares of one response. It drops pool reports first, then node lists, then
+ * whole tunnels, and notes the omission in `detail`.
  */
 export function truncateStatuses(
   statuses: readonly access.ProxyStatus[],
@@ -42,12 +42,12 @@ function said(status: access.ProxyStatus, what: string): access.ProxyStatus {
   return { ...status, detail: status.detail === '' ? detail : `${status.detail}; ${detail}` };
 }
 
-/** Whether a list of nodes fits into one answer. */
+/** Reports whether a node list fits in one response. */
 export function fitsInResponse(leaves: access.LeafNodes[]): boolean {
   return access.ListNodesResponse.encode({ leaves, absent: [], rootProxies: [] }).finish().length <= BUDGET_BYTES;
 }
 
-/** Those that left last, as many as fit into an answer. */
+/** Returns the most recently disconnected agents that fit in a response. */
 export function truncateAgents(agents: readonly access.KnownAgent[]): access.KnownAgent[] {
   let left = AGENTS_BYTES;
   const newest = agents.toSorted((a, b) => Number(a.absentMs - b.absentMs));

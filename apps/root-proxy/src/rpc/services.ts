@@ -33,7 +33,7 @@ export interface RpcServiceDeps {
   readonly live: LiveConnections;
   readonly trail: ClusterAuditSearch;
   readonly gate: DialAuthorizer;
-  /** Hands a renewal on to the registry of the session. Rejects with a StatusError without one. */
+  /** Forwards a renewal to the current registry. Rejects with a StatusError if there is none. */
   readonly renew: (request: enrolment.RenewRequest) => Promise<enrolment.RenewResponse>;
   readonly sessions: TokenSessions;
 }
@@ -42,7 +42,10 @@ export interface RpcServiceDeps {
 const RENEWALS_OF_AN_AGENT = { perSecond: 1, burst: 10 } as const;
 const MAX_AGENTS = 20_000;
 
-/** On the public port: TunnelService and renewals for leaf agents, AccessService for users and their tools. Certificates tell them apart. */
+/**
+ * Returns the services of the public port: TunnelService and renewal for agents, and AccessService for users. The
+ * client certificate determines the role.
+ */
 export function publicServices(ports: RpcServiceDeps): readonly MethodBinding[] {
   return [...tunnelServices(ports), ...accessServices(ports)];
 }
@@ -64,7 +67,7 @@ function tunnelServices({ guard, tunnelServer, renew }: RpcServiceDeps): readonl
   ];
 }
 
-/** PeerService, for the other root proxies. */
+/** Returns PeerService, which other root proxies call. */
 export function peerServices({ guard, overview, live, trail }: RpcServiceDeps): readonly MethodBinding[] {
   return [
     handleUnary(PeerService.describe, async (_request, { peer }) => {
@@ -135,7 +138,7 @@ function accessServices(ports: RpcServiceDeps): readonly MethodBinding[] {
   ];
 }
 
-/** A program that signs no dial shows the access token of the same user instead. */
+/** Authenticates an unsigned dial with an access token, which must belong to the user of the connection. */
 async function dialByToken(
   open: ValidOpenRequest,
   token: string,
@@ -153,7 +156,7 @@ async function dialByToken(
 
 type Nodes = readonly tunnel.Node[];
 
-/** What a user may hear of the deployment: the nodes and ports that the policy allows to be dialled; administrators hear of all. */
+/** Filters status responses to the nodes and ports that a user may dial. Administrators see everything. */
 class Visible {
   readonly #gate: DialAuthorizer;
   readonly #user: string;
@@ -169,14 +172,14 @@ class Visible {
     return { ...list, leaves: this.#visible(list.leaves), absent: this.#visible(list.absent) };
   }
 
-  /** Tunnels of leaf clusters with nothing to dial are left out: this user may not learn their names and agents. */
+  /** Omits the tunnels of leaf clusters in which the user may dial nothing, to hide their names and agents. */
   status(whole: access.GetStatusResponse): access.GetStatusResponse {
     if (this.#all) return whole;
     const proxies = whole.proxies.map((proxy) => ({ ...proxy, tunnels: this.#visible(proxy.tunnels) }));
     return { ...whole, proxies, absent: this.#visible(whole.absent) };
   }
 
-  /** Without those that have nothing to dial for the user. */
+  /** Omits the entries in which the user may dial nothing. */
   #visible<Entry extends { readonly leaf: string; readonly nodes: tunnel.Node[] }>(entries: readonly Entry[]): Entry[] {
     if (this.#all) return [...entries];
     return entries

@@ -3,7 +3,7 @@ import type { KeyObject } from 'node:crypto';
 import { sshString } from '@xylem/trust/pki';
 import type { Client, ParsedKey } from 'ssh2';
 
-/** What ssh2 keeps to itself, as of 1.17. Only limits.ts reads it, too. */
+/** Private ssh2 internals, as of version 1.17. */
 interface Protocol {
   authPK(username: string, key: ParsedKey, algorithm?: string, signs?: unknown): void;
   readonly _kex: { readonly sessionID: Buffer };
@@ -21,10 +21,10 @@ const USERAUTH_REQUEST = 50;
 const COORDINATE_BYTES = 32;
 
 /**
- * Lets a client log in by an SSH certificate, which ssh2 does not know: a signature bears the plain name of its algorithm, and not that
- * of the certificate. Call it when the client has begun to connect. Returns the key to log in with.
+ * Adds certificate authentication, which ssh2 lacks: the signature must name the key's algorithm, not the
+ * certificate's. Call it after the client has started connecting. Returns the key to log in with.
  *
- * @param certificate As on the wire of SSH.
+ * @param certificate The certificate in SSH wire format.
  */
 export async function certifiedKey(client: Client, key: KeyObject, certificate: Buffer): Promise<ParsedKey> {
   const ssh2 = await import('ssh2');
@@ -58,7 +58,7 @@ export async function certifiedKey(client: Client, key: KeyObject, certificate: 
   return certified;
 }
 
-/** RFC 4251, 5: no superfluous zeros, and one where the number would be read as negative. */
+/** Encodes an mpint (RFC 4251, 5): no leading zeros, except one that keeps the number positive. */
 function positive(number: Buffer): Buffer {
   const from = number.findIndex((byte) => byte !== 0);
   const short = number.subarray(Math.max(0, from));

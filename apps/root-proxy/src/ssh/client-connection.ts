@@ -28,25 +28,25 @@ export interface SshClientConnectionDeps {
   readonly nodes: NodeSshClient;
   readonly audit: Pick<AuditLog, 'record'>;
   readonly socket: Duplex;
-  /** host:port of the client. */
+  /** Client address as host:port. */
   readonly source: string;
-  /** Address of the page that gives users a code for this root proxy. */
+  /** URL where users get a sign-in code for this root proxy. */
   readonly page: string;
-  /** Called when the user is known, perhaps more than once. */
+  /** Called when the user has authenticated, possibly more than once. */
   readonly entered: (user: string) => void;
-  /** Closes the connection, whatever the client does. */
+  /** Closes the connection unconditionally. */
   readonly end: () => void;
 }
 
 const SSH_PORT = 22;
-/** Of one connection, at once; servers take 10 by default. */
+/** Maximum concurrent sessions per connection. OpenSSH allows 10 by default. */
 const MAX_SESSIONS = 64;
 const METHODS = ['publickey', 'keyboard-interactive'] as const;
-/** Each key is a question to a registry; an agent of SSH may hold many. */
+/** Each offered key costs a registry request, and an SSH agent may hold many keys. */
 const MAX_TRIES = 20;
-/** To the end of the login: a person may open the page, sign in, and look for a password. */
+/** Login timeout, long enough to sign in to the web UI and look up a password. */
 const LOGIN_MS = 300_000;
-/** As every other connection that was made with an access token. */
+/** How long a connection may outlive its access token. */
 const GRACE_MS = 30_000;
 /** For the client to read the rest of its sessions after the node has disconnected. */
 const FLUSH_MS = 60_000;
@@ -55,16 +55,16 @@ const NOTHING = Buffer.alloc(0);
 const NO_NODE = 'name a node in front of the address: ssh <login>@<node>.<site>@<address>';
 const OWN_NAMES: ReadonlySet<string> = new Set(['localhost', '127.0.0.1', '::1']);
 
-/** A plain SSH client: its user proves who it is, and is then logged in to the node. */
+/** The connection of a standard SSH client. It authenticates the user and then logs in to the node. */
 export class SshClientConnection {
   readonly #deps: SshClientConnectionDeps;
   readonly #gone = new AbortController();
   #tries = 0;
   #sessions = 0;
   #token: string | undefined;
-  /** The node that the user named in front of the address. */
+  /** The node given in the SSH user name. */
   #target: Target | undefined;
-  /** Where the user is logged in; rejects with an error for the user. */
+  /** The login on the node. Rejects with a user-facing error. */
   #node: Promise<NodeLogin> = Promise.reject(new Error(NO_NODE));
   #timer: NodeJS.Timeout;
   /** Set once the node has disconnected. */
@@ -146,14 +146,17 @@ export class SshClientConnection {
     const proof = { key: key.data, signed, signature, address: extractHost(source) };
     const answer = await link.unary(RegistryService.logInBySsh, proof);
     if (answer.user === '') return this.#refuse(asked, 'unknown SSH key');
-    // Only asks whether the key would do.
+    // A request without a signature only asks whether the key is acceptable.
     if (signature.length === 0) return asked.accept();
     this.#token = answer.accessToken;
-    // This way of logging in has no room for a question.
+    // Public key authentication cannot prompt the user.
     await this.#enter(asked, () => Promise.resolve(undefined));
   }
 
-  /** The code goes from the page to the terminal, so a stranger's terminal gains nothing from a link that it sends to the user. */
+  /**
+   * Authenticates with a code that the user copies from the web UI to the terminal. This direction prevents phishing
+   * with a link.
+   */
   async #byCode(asked: KeyboardAuthContext): Promise<void> {
     if (this.#token === undefined) {
       const code = await answerTo(asked, 'Code: ', `Sign in at ${this.#deps.page}\nand paste the code that it shows.`);
@@ -167,7 +170,10 @@ export class SshClientConnection {
     });
   }
 
-  /** Logs in at the node before the client hears of its success: only now can it be asked for the node's password. */
+  /**
+   * Logs in to the node before reporting success, because the client can be prompted for a password only during
+   * authentication.
+   */
   async #enter(asked: KeyboardAuthContext | PublicKeyAuthContext, ask: CredentialPrompt): Promise<void> {
     const principal = await this.#principal();
     this.#isAuthenticated = true;
@@ -184,7 +190,7 @@ export class SshClientConnection {
       // The client may be gone before the node has answered.
       addAbortListener(this.#gone.signal, () => void this.#node.then(({ end }) => end(), ignore));
       const node = await this.#node.catch(ignore);
-      // Any other problem is told to the first session; forwarding needs no login there.
+      // Other errors are reported to the first session, because port forwarding needs no login on the node.
       if (node === undefined && wasAsked) return asked.reject(['keyboard-interactive'], asked.method === 'publickey');
       node?.client.once('close', () => this.#nodeClosed());
     }
@@ -195,7 +201,7 @@ export class SshClientConnection {
     asked.accept();
   }
 
-  /** `-L` to a port of the node, or of another one by its name; `-J` is the same. */
+  /** Serves `-L` and `-J` forwarding, to a port on this node or on another node by name. */
   async #forward(accept: () => ServerChannel, host: string, port: number): Promise<void> {
     const named = OWN_NAMES.has(host) ? this.#target : targetOf(host);
     if (named === undefined) throw new Error(NO_NODE);
@@ -205,7 +211,7 @@ export class SshClientConnection {
     void carried.closed.then(() => end[Symbol.dispose]());
   }
 
-  /** Anew for each dial: what a registry signed for it is good for minutes. */
+  /** Authenticates again for each dial, because the registry's signed session is valid for only minutes. */
   async #principal(): Promise<UserPrincipal> {
     const { sessions, source } = this.#deps;
     const token = this.#token ?? '';
@@ -224,12 +230,12 @@ function targetOf(name: string): Target | undefined {
 async function answerTo(asked: KeyboardAuthContext, question: string, text: string): Promise<string> {
   const { promise, resolve } = Promise.withResolvers<unknown>();
   asked.prompt([{ prompt: question, echo: false }], '', text, resolve);
-  // An error when the client gives up.
+  // This is an error if the client aborts the prompt.
   const answers = await promise;
   return Array.isArray(answers) ? String(answers[0] ?? '') : '';
 }
 
 function ignore(): undefined {
-  // The end is seen through 'close', and problems are told to the sessions.
+  // Closing is handled through the 'close' event, and errors are reported to the sessions.
   return undefined;
 }

@@ -19,37 +19,43 @@ export interface SshGatewayDeps extends Pick<
   readonly refused: (source: string, cause: 'unreachable', detail: string) => void;
 }
 
-/** Each has keys, buffers and a connection to a node. Strangers are counted by the port. */
+/**
+ * Maximum authenticated clients, each of which holds keys, buffers and a node connection. The listener limits
+ * unauthenticated ones.
+ */
 const MAX_USERS = 2_000;
-/** Every client of the last ten years has one of them. With the largest groups of others, strangers take 50 ms of everybody's time for each key. */
+/**
+ * All clients of the last ten years support one of these. Large Diffie-Hellman groups would let an unauthenticated
+ * client block the process for 50 ms per key.
+ */
 const KEY_EXCHANGES: KexAlgorithm[] = ['curve25519-sha256', 'curve25519-sha256@libssh.org', 'ecdh-sha2-nistp256'];
-/** A try with a key takes a few kilobytes. ssh2 keeps its answers to a client that does not read. */
+/** An authentication attempt takes a few kilobytes, and ssh2 buffers its responses to a client that does not read. */
 const MAX_PRE_AUTH_BYTES = 131_072;
-/** A client that was sent away closes its end, or loses it. */
+/** Time allowed for a rejected client to close its end. */
 const LINGER_MS = 1_000;
 const KEEPALIVE_MS = 15_000;
 const MIN_KEEPALIVES = 4;
 
 /**
- * Serves SSH clients that know nothing of Xylem: `ssh web.berlin@root.example`. The host key is one for all root proxies, and comes from a registry for
- * each connection, so that none is ever out of date.
+ * Serves standard SSH clients, as in `ssh web.berlin@root.example`. All root proxies share one host key, which is
+ * fetched from a registry for each connection so that it is never stale.
  */
 export class SshGateway {
   readonly #deps: SshGatewayDeps;
   readonly #clients = new Set<SshClientConnection>();
-  /** Of clients whose user is known. */
+  /** Limits the number of authenticated clients. */
   readonly #places = new Gate(MAX_USERS);
 
   constructor(deps: SshGatewayDeps) {
     this.#deps = deps;
   }
 
-  /** Never rejects. */
+  /** Serves one SSH connection. Never rejects. */
   async accept({ socket, source, leave }: IncomingConnection): Promise<void> {
     const { proxy, link, refused, clientTimeoutMs = CLIENT_TIMEOUT_MS } = this.#deps;
     try {
       const { hostKey, root } = await link.unary(RegistryService.getSshGateway, {});
-      // Most root proxies never meet such a client.
+      // Load ssh2 lazily, because most root proxies never need it.
       const { Server } = (await import('ssh2')).default;
       const algorithms = { kex: KEY_EXCHANGES, compress: NO_COMPRESSION };
       const options = { hostKeys: [hostKey], ident: 'Xylem', algorithms, ...keepalives(clientTimeoutMs) };
@@ -102,15 +108,15 @@ function keepalives(timeoutMs: number): { readonly keepaliveInterval: number; re
   return { keepaliveInterval: timeoutMs / intervals, keepaliveCountMax: intervals - 1 };
 }
 
-/** The page that signs in SSH clients of this root proxy. Plain HTTP is served on its own machine. */
+/** Returns the URL where SSH users get a sign-in code. Loopback addresses use plain HTTP. */
 function pageAt(address: string, proxy: string): string {
   return `${isLoopback(extractHost(address)) ? 'http' : 'https'}://${address}/ssh/${proxy}`;
 }
 
-/** A greeting and SSH_MSG_DISCONNECT with "service not available", whose text clients print (RFC 4253, 6 and 11.1). */
+/** Builds an identification string and an SSH_MSG_DISCONNECT whose text clients print (RFC 4253, 6 and 11.1). */
 function farewell(text: string): Buffer {
   const payload = Buffer.concat([Buffer.of(1, 0, 0, 0, 7), sshString(text), sshString('')]);
-  // With both lengths before it a packet is a multiple of 8 bytes.
+  // A packet, including its two length fields, must be a multiple of 8 bytes.
   const padding = 16 - ((5 + payload.length) % 8);
   const packet = sshString(Buffer.concat([Buffer.of(padding), payload, Buffer.alloc(padding)]));
   return Buffer.concat([Buffer.from('SSH-2.0-Xylem\r\n'), packet]);

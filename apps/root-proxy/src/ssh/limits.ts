@@ -6,11 +6,11 @@ import type { Client, CompressionAlgorithm, Connection, ServerChannel } from 'ss
 export const NO_COMPRESSION: CompressionAlgorithm[] = ['none'];
 
 const MIB = 1_048_576;
-/** Clients and servers take 16 KiB or more; those of small devices a few hundred bytes. */
+/** Minimum packet size. Most implementations accept 16 KiB or more, and embedded ones a few hundred bytes. */
 const LEAST_PACKET_BYTES = 256;
-/** The windows of sixteen channels of OpenSSH. */
+/** Equal to the windows of 16 OpenSSH channels. */
 const MOST_UNSENT_BYTES = 32 * MIB;
-/** Of one channel: twice its window and its buffer. */
+/** Per-channel limit: twice the window plus the buffer. */
 const MOST_UNREAD_BYTES = 8 * MIB;
 const LOOK_MS = 250;
 
@@ -18,22 +18,22 @@ type Handler = (protocol: unknown, channel: { readonly packetSize: number }) => 
 
 interface Protocol {
   readonly _handlers: Record<'CHANNEL_OPEN' | 'CHANNEL_OPEN_CONFIRMATION', Handler>;
-  /** Packets that wait for the end of an exchange of keys. */
+  /** Packets that are queued during a key exchange. */
   readonly _queue?: readonly Buffer[];
 }
 
 interface Channel {
   readonly readableLength?: number;
   readonly stderr?: Partial<Readable>;
-  /** Of a client's session. */
+  /** The channel of a client's session. */
   readonly _channel?: Channel;
 }
 
 /**
- * Ends the connection of a peer that asks for tiny packets, or lets bytes pile up. For packets of no bytes ssh2 writes without end,
- * and it takes bytes beyond its own window.
+ * Disconnects a peer that requests tiny packets or lets data accumulate. ssh2 loops forever on a packet size of 0, and
+ * accepts data beyond its own window.
  *
- * @param peer A client has begun to connect.
+ * @param peer A server connection, or a client that has started connecting.
  */
 export function limitSshPeer(peer: Client | Connection, stream: Duplex): void {
   const protocol = Reflect.get(peer, '_protocol') as Protocol;

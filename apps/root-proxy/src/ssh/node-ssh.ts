@@ -14,53 +14,53 @@ import { certifiedKey } from './certificate.ts';
 import { limitSshPeer, NO_COMPRESSION } from './limits.ts';
 import type { UserPrincipal } from '../auth/principal.ts';
 
-/** A server that leaves three of them unanswered is gone. By then a lost way was sought for its two minutes. */
+/** Three missed keepalives end the connection. That is longer than the two minutes allowed for resuming it. */
 const KEEPALIVE_MS = 45_000;
-/** For what waits on its way when a user logs out. */
+/** Time allowed for in-flight data on logout. */
 const END_MS = 5_000;
-/** Of the server, apart from the time that a person takes. */
+/** Maximum password or key attempts. */
 const MAX_TRIES = 5;
 /** ssh2 documents `false` for a user who gives up; its types leave that out. */
 const NO_MORE = false as never;
 
-/** What a person shows to a server that does not take the certificate. */
+/** A password or key for a server that does not accept the certificate. */
 export type NodeCredential =
   | { readonly kind: 'password'; readonly password: string }
   | { readonly kind: 'key'; readonly key: string; readonly passphrase: string };
 
 /**
- * Asks the person, and resolves with undefined when the person gives up or takes too long.
+ * Prompts the user for a credential. Resolves to undefined if the user cancels or times out.
  *
- * @param login Name on the node.
- * @param problem Why the last proof was not taken; empty the first time.
+ * @param login Login name on the node.
+ * @param problem Why the previous credential was rejected, or empty on the first prompt.
  */
 export type CredentialPrompt = (login: string, problem: string) => Promise<NodeCredential | undefined>;
 
-/** A user who has logged in to a node. */
+/** An authenticated SSH connection to a node. */
 export interface NodeLogin {
   readonly user: string;
   readonly client: Client;
-  /** Name on the node. */
+  /** Login name on the node. */
   readonly login: string;
-  /** `web.berlin:22` */
+  /** Node address, such as `web.berlin:22`. */
   readonly address: string;
   readonly tunnel: () => OpenConnection['tunnel'];
-  /** The policy wants shells there recorded: what is done with `client` has to be. */
+  /** Whether the policy requires sessions on `client` to be recorded. */
   readonly isRecorded: boolean;
   /**
-   * Records one shell that has just opened; undefined where the policy does not want it. Rejects with one line for the user, and then the shell has to
-   * end.
+   * Starts recording a new shell, or resolves to undefined if that is not required. If it rejects, the shell must be
+   * closed and the message shown to the user.
    */
   readonly record: (size: TerminalDimensions) => Promise<Recording | undefined>;
-  /** Logs out. The connection ends in order, or a moment later in any case. */
+  /** Logs out gracefully, and forces the connection closed after a short delay. */
   readonly end: () => void;
 }
 
-/** The way to an SSH server. */
+/** A connection to an SSH server. */
 interface Server {
   readonly stream: Duplex;
   readonly tunnel: () => OpenConnection['tunnel'];
-  /** The key that the server has to prove, as the leaf agent vouches for it; there before the server says anything. */
+  /** Returns the host key that the agent vouches for. It is available before the server sends any data. */
   readonly hostKey: () => Buffer | undefined;
 }
 
@@ -72,7 +72,7 @@ export interface NodeSshClientDeps {
   readonly audit: Pick<AuditLog, 'record'>;
 }
 
-/** Logs users in to the SSH servers of nodes: by certificate where the server takes it, else as the person says. */
+/** Logs users in to SSH servers on nodes, by certificate if possible and otherwise with a password or key. */
 export class NodeSshClient {
   readonly #deps: NodeSshClientDeps;
 
@@ -81,14 +81,15 @@ export class NodeSshClient {
   }
 
   /**
-   * What the person shows is kept nowhere. Rejects with an error for that person: LoginNameRequiredError when a name has to be chosen.
+   * Logs in to a node without storing the user's credentials. Rejects with a user-facing error, which is
+   * LoginNameRequiredError if the user must choose a login name.
    *
-   * @param wanted Name on the node; empty for the one that the policy gives the user.
+   * @param wanted Login name on the node, or empty for the policy's default.
    */
   async connect(target: Target, principal: UserPrincipal, wanted: string, ask: CredentialPrompt): Promise<NodeLogin> {
     const { logins: authority, gate, recordings } = this.#deps;
     const { user } = principal;
-    // Without a certificate the user's own password or key will do.
+    // Without a certificate, fall back to the user's password or key.
     const own = await authority.login(principal.token, target).catch(() => undefined);
     const logins = own?.logins ?? [];
     const login = wanted !== '' ? wanted : logins.includes(user) ? user : (logins[0] ?? '');
@@ -107,9 +108,9 @@ export class NodeSshClient {
   }
 
   /**
-   * The way of every user's connection. The one who asks has to join it. Rejects with an error for the user.
+   * Dials a target for the user. The caller must start forwarding on the connection. Rejects with a user-facing error.
    *
-   * @param wish What the connection has beside its target.
+   * @param wish Additional fields of the dial request.
    */
   async dial(
     target: Target,
@@ -152,21 +153,21 @@ export class NodeSshClient {
     }
   }
 
-  /** Ends in this process instead of at a socket. */
+  /** Opens an in-process stream to the node's SSH server. */
   async #reach(target: Target, principal: UserPrincipal, isRecorded: boolean): Promise<Server> {
     const userRequest = { ...principal.ask(target), wantsHostKey: true };
     const connection = await this.dial(target, principal, { userRequest, isRecorded });
     let hostKey: Buffer | undefined;
-    // A dial that was made again has another signature.
+    // A retried dial has a different signature.
     const signed = connection.dial.request.userRequest;
     const node = this.#deps.logins.server(connection.usersEnd(), signed, target, (key) => (hostKey = key));
     return { stream: toDuplexStream(connection, node), tunnel: () => connection.tunnel, hostKey: () => hostKey };
   }
 }
 
-/** The person has to say under which name. */
+/** Reports that the user must specify a login name. */
 export class LoginNameRequiredError extends Error {
-  /** @param denial What the policy says, where it was asked. */
+  /** @param denial The policy's reason for granting no login, if it was consulted. */
   constructor(denial = '') {
     super(denial === '' ? 'The policy gives you no name on this node.' : denial);
   }
@@ -178,7 +179,7 @@ async function logIn(
   own: SshUserCredential | undefined,
   ask: CredentialPrompt,
 ): Promise<Client> {
-  // Most root proxies carry connections all their life and log in nowhere.
+  // Load ssh2 lazily, because most root proxies never need it.
   const { default: ssh2 } = await import('ssh2');
   const client = new ssh2.Client();
   const ready = Promise.withResolvers<void>();
@@ -207,7 +208,7 @@ async function logIn(
   }
 }
 
-/** Shows the certificate, then asks the person for a password or a key, until one is taken or the node has had enough. */
+/** Offers the certificate, then prompts for a password or key until one is accepted or the attempts run out. */
 function proofs(ask: CredentialPrompt, username: string, certified: Promise<ParsedKey | undefined>) {
   let [tries, isCertificateShown] = [0, false];
   const next = async (methodsLeft: readonly string[], answer: NextAuthHandler): Promise<void> => {
@@ -229,7 +230,7 @@ function proofs(ask: CredentialPrompt, username: string, certified: Promise<Pars
     });
   };
   return (methodsLeft: readonly string[] | null, _isPartial: boolean | null, answer: NextAuthHandler): void => {
-    // The first round says which methods there are.
+    // The first round discovers the available methods.
     if (methodsLeft === null) answer('none');
     else next(methodsLeft, answer).catch(() => answer(NO_MORE));
   };

@@ -9,22 +9,22 @@ import { closeWhenStalled } from './stalled.ts';
 
 type Client = NodeLogin['client'];
 type Open = (client: Client, done: (error: Error | undefined, channel: ClientChannel) => void) => void;
-/** No code: the node sent no exit status. null: a signal ended the command. */
+/** The code is undefined if the node sent no exit status, and null if a signal ended the command. */
 type Exit = readonly [code?: number | null, signal?: string, isCoreDumped?: boolean, detail?: string];
 
 const NOTHING = Buffer.alloc(0);
 /** For the node to read the remaining input of a session that the client has closed. */
 const INPUT_TIMEOUT_MS = 60_000;
-/** Names and values of one session. */
+/** Maximum total size of one session's environment variables. */
 const MAX_ENVIRONMENT = 16_384;
-/** As ssh itself says that it has failed. */
+/** The exit status that ssh uses for its own failures. */
 const FAILED = 255;
 
 /**
- * Passes one session of a plain SSH client on to the node: a shell, a command, or a subsystem such as SFTP.
+ * Relays one SSH session (a shell, a command or a subsystem such as SFTP) to the node.
  *
- * @param node Where the user is logged in. Rejects with an error for the user.
- * @param gone The client's connection has ended.
+ * @param node The login on the node. Rejects with a user-facing error.
+ * @param gone Signals that the client has disconnected.
  * @param closed Called when the client has closed the session.
  */
 export function relaySession(
@@ -82,7 +82,7 @@ export function relaySession(
     inner?.signal(name);
     accept?.();
   });
-  /** A session runs one thing (RFC 4254, 6.5), and has no channel for a second one. */
+  /** A session runs only one program (RFC 4254, 6.5). */
   const start = (accept: () => ServerChannel, reject: (() => void) | undefined, command: string, how: Open): void => {
     if (isStarted) return reject?.();
     isStarted = true;
@@ -108,7 +108,7 @@ function endWithClient(
   end: () => void,
   closed: () => void,
 ): void {
-  // A channel whose reader has stopped says nothing of its end.
+  // A paused channel does not emit its end.
   const listener = addAbortListener(gone, end);
   outer.once('close', () => {
     void inputDelivered(inner(), gone).then(() => {
@@ -125,7 +125,7 @@ function abort(outer: ServerChannel, end: () => void): void {
   outer.unpipe().resume().close();
 }
 
-/** Fills as the client sets variables. */
+/** Returns an object that collects the environment variables as the client sets them. */
 function environmentOf(session: Session): Record<string, string> {
   const env: Record<string, string> = {};
   let characters = 0;

@@ -2,15 +2,15 @@ import { MEMORY_BYTES } from '@xylem/connection';
 import { Gate } from '@xylem/base';
 import type { Readable } from 'node:stream';
 
-/** What a node sends before it waits, with the buffers around it. */
+/** Memory that a stalled session can hold, including buffers. */
 const SESSION_BYTES = 16 * 1_048_576;
 const stalled = new Gate(Math.ceil(MEMORY_BYTES / SESSION_BYTES));
 
 /**
- * When too many SSH clients do not read, the user with the most such sessions loses the oldest.
+ * Limits the sessions whose clients have stopped reading. At the limit, the user with the most loses the oldest one.
  *
- * @param node What the node says, piped to the client.
- * @param end Ends the session.
+ * @param node The node's output, piped to the client.
+ * @param end Closes the session.
  */
 export function closeWhenStalled(node: Readable, user: string, end: () => void): void {
   let flows: (() => void) | undefined;

@@ -43,30 +43,30 @@ export interface AuditedUser {
 
 /** How a tunnel ended. */
 export interface TunnelEnd {
-  /** A GOODBYE was said, by either side. */
+  /** Whether either side sent GOODBYE. */
   readonly graceful: boolean;
-  /** `lost`, `silent`, or why a GOODBYE was said. */
+  /** `lost`, `silent`, or the reason for the GOODBYE. */
   readonly cause: string;
-  /** One line for a person. */
+  /** One-line human-readable description. */
   readonly detail: string;
 }
 
-/** Why a client was turned away before it had asked for a connection. Bounded: it labels a metric. */
+/** Why an HTTP client was rejected before it requested a connection. Used as a metric label. */
 export type HttpRejectionCause = 'deadline' | 'plaintext' | 'malformed' | 'method' | 'handshake';
 
-/** A caller that asked for something outside its role. */
+/** A request that the caller's role does not permit. */
 export interface DeniedRequest {
-  /** As in certificates, or `anonymous`. */
+  /** The identity in the caller's certificate, or `anonymous`. */
   readonly actor: string;
   readonly subject: string;
   readonly source: string;
   readonly detail: string;
 }
 
-/** How one ended. */
+/** How a relayed enrolment connection ended. */
 export type EnrolmentRelayResult = Pick<ConnectionEnd, 'kind' | 'detail' | 'lostSide'>;
 
-/** Why a connection was closed before anything served it. Bounded: it labels a metric. */
+/** Why an incoming connection was closed before it was served. Used as a metric label. */
 export type ConnectionRejectionCause =
   | 'limit'
   | 'malformed'
@@ -74,29 +74,29 @@ export type ConnectionRejectionCause =
   | 'deadline'
   | 'gone'
   | 'relay-limit'
-  /** More handshakes at once than this process begins. */
+  /** The handshake rate limit was exceeded. */
   | 'busy'
   | 'unreachable';
 
-/** What is said of a recorded shell. */
+/** Metadata of a recorded shell session. */
 export interface RecordedShell {
   readonly user: string;
   /** The user's name on the node. */
   readonly login: string;
-  /** `web.berlin:22` */
+  /** Node address, such as `web.berlin:22`. */
   readonly address: string;
 }
 
-/** A file that is about to move between a browser and a node. */
+/** A file transfer between a browser and a node that is about to start. */
 export interface FileTransferEvent {
   readonly kind: 'file.uploaded' | 'file.downloaded';
-  /** `web.berlin:22` */
+  /** Node address, such as `web.berlin:22`. */
   readonly address: string;
   /** The user's name on the node. */
   readonly login: string;
-  /** Ends in `/` for a folder. */
+  /** Path on the node. A directory path ends in `/`. */
   readonly path: string;
   readonly bytes: number;
-  /** The policy wants nothing unseen there. */
+  /** Whether the policy requires session recording on the node. */
   readonly isRecorded: boolean;
 }

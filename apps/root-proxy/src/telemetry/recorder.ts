@@ -29,24 +29,25 @@ const CROSS_TENANT = 'cross_tenant';
 const MAX_FAILURES = 100;
 
 /**
- * Every log line, metric and span of the root proxy that reports what happened: who calls here says what, this file says
- * how it is shown. Fields of log lines are stable: leaf, agent, tunnel, source, via, token, connection, target, user,
- * outcome, cause, detail, proxy, registry, incarnation, trace_id; counts and times end in their unit.
+ * Turns the events of a root proxy into log lines, metrics, spans and audit records.
  *
- * Label values come from closed sets: outcomes, causes, states. Names of nodes and users are never labels.
+ * These log fields are stable: leaf, agent, tunnel, source, via, token, connection, target, user, outcome, cause,
+ * detail, proxy, registry, incarnation and trace_id. Counts and durations end in their unit.
+ *
+ * Label values come from closed sets such as outcomes, causes and states. Node and user names are never labels.
  */
 export class ProxyRecorder {
   readonly #telemetry: Telemetry;
   readonly #audit: AuditLog;
   readonly #tracing: Tracing;
   readonly #counters: ProxyCounters;
-  /** By tunnel: from its hello until its claim is recorded, or another agent has it. */
+  /** Attach spans by tunnel ID. A span lasts from the hello until the claim is recorded or found to be held. */
   readonly #attachSpans = new Map<string, SpanHandle>();
-  /** Those that have the claim of a leaf cluster, which is being recorded. */
+  /** Attach spans by leaf cluster, for granted claims that the registry has not recorded yet. */
   readonly #claiming = new Map<string, SpanHandle>();
   /** Unanswered claim requests to the registry. */
   readonly #claimRequests = new Map<number, { readonly leaf: string; readonly sentAt: number }>();
-  /** Registries and why there is no session with them, since the last one began. */
+  /** Session failures that were already logged since the last successful session. */
   readonly #failedSessions = new Set<string>();
 
   constructor(telemetry: Telemetry, audit: AuditLog) {
@@ -133,7 +134,9 @@ export class ProxyRecorder {
     this.#endAttach(tunnel, end.cause);
   }
 
-  /** Answers with the trace context to hand on; empty when no attach waits for this. */
+  /**
+   * Tracks a claim request and returns the trace context to propagate, which is empty if no attach is waiting for it.
+   */
   claimRequested({ type, leaf, request }: RecordRequest | ReleaseRequest): string {
     this.#claimRequests.set(request, { leaf, sentAt: now() });
     return type === 'recordClaim' ? (this.#claiming.get(leaf)?.traceparent ?? '') : '';
@@ -175,7 +178,7 @@ export class ProxyRecorder {
       way: formatRoute(way),
       durationMs: Math.round(durationMs),
     };
-    // Thousands a second when a program loops: the metric tells of those. In the audit log they would push out all others.
+    // A looping client can cause thousands of these per second, so they are counted but kept out of the audit log.
     if (outcome === 'overloaded') return this.#telemetry.log.debug(EVENT.connectionRefused, { ...fields, detail });
     if (outcome === 'connected') this.#telemetry.log.info(EVENT.connectionOpened, fields);
     else this.#telemetry.log.info(EVENT.connectionRefused, { ...fields, detail });
@@ -218,7 +221,7 @@ export class ProxyRecorder {
 
   #auditDial(order: DialSummary, outcome: DialOutcome, details: Readonly<Record<string, string>>): void {
     const denied = outcome === 'denied';
-    // Another root proxy may lie about the user, and only the agent finds out.
+    // A peer could forge the user name, and only the agent verifies it.
     const isProven = order.hops === 0 || outcome === 'connected';
     this.#audit.record({
       kind: denied ? 'dial.denied' : 'dial.allowed',
@@ -239,7 +242,10 @@ export class ProxyRecorder {
     this.#audit.record({ kind: 'recording.removed', actor: `proxy/${proxy}`, subject: id, outcome: 'done', details });
   }
 
-  /** Resolves at once, but where the policy wants nothing unseen only when the line is on the disk; and rejects when it cannot be. */
+  /**
+   * Audits a file transfer. If recording is required, waits until the record is on disk and rejects if it cannot be
+   * written.
+   */
   async fileTransferred({ user, source }: AuditedUser, move: FileTransferEvent): Promise<void> {
     const { kind, address, path, login, bytes, isRecorded } = move;
     const details = { source, login, bytes };
@@ -280,7 +286,7 @@ export class ProxyRecorder {
   }
 
   enrolmentRelayed(source: string, registry: string, end: EnrolmentRelayResult): void {
-    // Clients close the connection without a word when they have read the answer.
+    // Clients close the connection abruptly after reading the response.
     const level = end.kind === 'clean' || end.lostSide === 'user' ? 'info' : 'warn';
     const cause = enrolmentResult(registry, end);
     this.#counters.enrolmentsRelayed.add(cause);
@@ -295,7 +301,7 @@ export class ProxyRecorder {
   ): void {
     if (cause === 'unreachable' || cause === 'relay-limit') this.#counters.relays.add(cause);
     else this.#counters.handshakesRefused.add({ plane: PLANE_OF_PORT[port], cause });
-    // Thousands a second when a herd comes: the metric tells of those.
+    // A reconnect storm causes thousands of these per second, so they are logged at debug level only.
     const log = cause === 'gone' || cause === 'busy' || cause === 'limit' ? 'debug' : 'warn';
     this.#telemetry.log[log](EVENT.handshakeFailed, { source, cause, detail });
   }
@@ -336,7 +342,7 @@ export class ProxyRecorder {
     });
   }
 
-  /** It goes on trying, every second or two: a reason is said once. */
+  /** Logs a failed registry session. Reconnects happen every second or two, so each distinct failure is logged once. */
   sessionFailed(registry: string, detail: string): void {
     const failure = `${registry} ${detail}`;
     if (this.#failedSessions.has(failure)) return;
@@ -357,7 +363,7 @@ export class ProxyRecorder {
     this.#telemetry.log.warn(EVENT.handshakeFailed, { plane, source: where, cause: kind, detail });
   }
 
-  /** @param problem Why the agent does not serve. */
+  /** Ends the attach span of a tunnel. `problem` is the reason why the agent did not get the claim. */
   #endAttach({ id, leaf }: TunnelSummary, problem?: string): void {
     const span = this.#attachSpans.get(id);
     if (span === undefined) return;

@@ -14,23 +14,23 @@ export interface AgentInventoryDeps {
 
 interface PendingReport {
   readonly hello: Pick<AcceptedHello, 'leaf' | 'agent' | 'nodes'>;
-  /** undefined: it came. */
+  /** When and why the agent disconnected, or undefined if it connected. */
   readonly left: { readonly at: number; readonly why: string } | undefined;
 }
 
-/** An agent that was cut off is back by then, and nothing needs to be written. */
+/** Reports are delayed this long, so that an agent that reconnects quickly causes no write. */
 const REPORT_MS = 5_000;
 const MAX_REPORTED = 500;
 const MAX_DUE = 20_000;
 
-/** Ends of a tunnel after which an agent may be gone. It is still there when it, or this root proxy, had another reason. */
+/** The close causes that suggest that the agent is offline, with their descriptions. */
 const DEPARTURES: ReadonlyMap<string, string> = new Map([
   ['goodbye', 'the agent was stopped'],
   ['lost', 'the connection broke'],
   ['silent', 'the agent fell silent'],
 ]);
 
-/** Tells registries which agents came and went, and asks them which they know. */
+/** Reports agent connects and disconnects to the registry, and fetches the list of known agents. */
 export class AgentInventory {
   readonly #deps: AgentInventoryDeps;
   readonly #startedAt = now();
@@ -52,7 +52,7 @@ export class AgentInventory {
     this.#add({ hello, left: { at: now(), why } });
   }
 
-  /** What a registry says now; without one, the agents that were known last. */
+  /** Fetches the known agents from the registry. Falls back to the last response if no registry is reachable. */
   async describe(deadlineMs: number): Promise<{
     readonly answer: wire.DescribeResponse | undefined;
     readonly agents: readonly access.KnownAgent[];
@@ -88,14 +88,14 @@ export class AgentInventory {
       if (agents.length > 0) await this.#deps.link.unary(RegistryService.reportAgents, { agents });
       for (const [key, due] of batch) if (this.#pending.get(key) === due) this.#pending.delete(key);
     } catch {
-      // There is no registry now, or its store is away: the next time.
+      // The registry or its store is unavailable. The next report retries.
     }
     this.#timer = this.#pending.size === 0 ? undefined : setTimeout(() => void this.#report(), REPORT_MS).unref();
   }
 
   /**
-   * A registry does not know yet of an agent that has just left. Of an agent that no root proxy saw leave it knows only when the agent came:
-   * what is certain is the time since this root proxy started.
+   * Updates a registry entry with a disconnect that has not been reported yet. If no root proxy observed the
+   * disconnect, the registry knows only the connect time, so the absence is capped at this proxy's uptime.
    */
   #newest(known: access.KnownAgent): access.KnownAgent {
     const due = this.#pending.get(`${known.leaf}/${known.agent}`);

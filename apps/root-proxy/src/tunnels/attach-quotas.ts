@@ -1,23 +1,23 @@
 import { CountQuota, RateQuota } from '@xylem/base';
 
-/** An honest agent attaches once for each life of a root proxy, and a few times more on a bad network. */
+/** A well-behaved agent attaches once per root proxy restart, and a few more times on an unreliable network. */
 const PER_AGENT = { perSecond: 1, burst: 60 } as const;
 /** Each attach may cost two writes in the store, which all leaf clusters share. */
 const PER_LEAF = { perSecond: 20, burst: 400 } as const;
-/** One claimed or standby, one that takes over from it, and replaced ones that still carry connections. */
+/** Allows for the active tunnel, its replacement, and replaced tunnels that still have connections. */
 const TUNNELS_PER_AGENT = 32;
-/** An honest agent says something once a second at most. The longest list of nodes takes three milliseconds to read. */
+/** A well-behaved agent sends at most one message per second. Parsing the longest node list takes 3 ms. */
 const MESSAGES = { perSecond: 5, burst: 10 } as const;
 const MAX_KEYS = 20_000;
 
-/** What one agent, and one leaf cluster, may ask of a root proxy. */
+/** Limits the attach rate, tunnel count and message rate of agents and leaf clusters. */
 export class AttachQuotas {
   readonly #agents = new RateQuota(PER_AGENT, MAX_KEYS);
   readonly #leaves = new RateQuota(PER_LEAF, MAX_KEYS);
   readonly #tunnels = new CountQuota(TUNNELS_PER_AGENT);
   readonly #messages = new RateQuota(MESSAGES, MAX_KEYS);
 
-  /** Takes a place that `left` gives back; when there is none, says why and how long to wait. */
+  /** Reserves a tunnel slot, which `left` releases. If none is available, returns the reason and a retry delay. */
   enter(
     leaf: string,
     agent: string,
@@ -35,7 +35,7 @@ export class AttachQuotas {
     };
   }
 
-  /** Takes one message of an agent. Returns the time until its next one may be read; meanwhile it waits at the agent's end. */
+  /** Counts a message from an agent and returns how long to pause before reading the next one. */
   restMs(leaf: string, agent: string, now: number): number {
     const answer = this.#messages.take(`${leaf}/${agent}`, now, Infinity);
     return answer.kind === 'granted' ? answer.waitMs : 0;

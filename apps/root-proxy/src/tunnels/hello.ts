@@ -7,13 +7,13 @@ import type { tunnel as wire } from '@xylem/wire';
 /** Versions of the tunnel protocol that this build speaks. */
 const PROTOCOL = { lowest: 2, highest: 2 } as const;
 
-/** Bounds of what an agent may say about itself, each far above honest use. */
+/** Size limits for the fields of a hello, all far above normal use. */
 const MAX_TEXT = 128;
 const MAX_TRACEPARENT = 64;
 const MAX_AHEAD_MS = 1e13;
 const TOKEN = /^[A-Za-z0-9._-]{1,64}$/;
 
-/** A hello that names exactly what the certificate allows. */
+/** A validated hello that matches the agent's certificate. */
 export interface AcceptedHello {
   readonly version: number;
   readonly leaf: LeafId;
@@ -24,13 +24,13 @@ export interface AcceptedHello {
   readonly nodes: readonly wire.Node[];
   readonly software: string;
   readonly traceparent: string;
-  /** The agent's clock against ours. */
+  /** How far the agent's clock is ahead of ours. */
   readonly clockAheadMs: number;
 }
 
 export interface HelloRejection {
   readonly reason: carry.Reason;
-  /** One line for a person; what came from the agent is quoted. */
+  /** One-line message in which text from the agent is quoted. */
   readonly detail: string;
 }
 
@@ -39,10 +39,10 @@ export type HelloCheck =
   | { readonly ok: false; readonly refusal: HelloRejection };
 
 /**
- * Checks a hello against the identity of the verified certificate. The message never adds to the identity: a leaf or
- * agent other than the certificate's is refused, so that an agent can only ever name itself.
+ * Validates a hello against the verified certificate. A hello that names a different leaf cluster or agent is
+ * rejected, so an agent cannot impersonate another.
  *
- * @param self Own id, to tell an agent that a steered attempt ended up at the wrong root proxy.
+ * @param self This root proxy's ID, used to detect a connection that was meant for another root proxy.
  */
 export function checkHello(
   hello: wire.AgentHello,
@@ -81,7 +81,7 @@ function malformed(hello: wire.AgentHello, self: string): string | undefined {
   return undefined;
 }
 
-/** The nodes that an agent offers, or one line that says why there can be no such nodes. */
+/** Returns the nodes that an agent offers, or a one-line error message if they are invalid. */
 export function parseOfferedNodes(nodes: readonly wire.Node[]): readonly wire.Node[] | string {
   const problem = malformedNodes(nodes);
   return (
@@ -120,7 +120,7 @@ function accepted(hello: wire.AgentHello, version: number, nodes: readonly wire.
   };
 }
 
-/** The agent's own name of a tunnel is unique within its instance; here it has to be among all agents. */
+/** Qualifies a tunnel ID, which is unique only within one agent instance, so that it is unique across all agents. */
 function tunnelName(hello: wire.AgentHello, tunnelId: string): TunnelId {
   return `${hello.leaf}/${hello.agent}/${hello.instanceNonce}/${tunnelId}` as TunnelId;
 }

@@ -5,18 +5,18 @@ import type { Tunnel } from './tunnel.ts';
 interface Agent {
   tunnels: number;
   readonly idle: IdleLanes;
-  /** Dials that wait for a lane, the longest first. */
+  /** Dials that are waiting for a lane, oldest first. */
   readonly waiting: Set<(lane: Lane) => void>;
 }
 
-/** Free lanes of one agent. Each holds about 50 KB; more are closed. */
+/** Maximum number of idle lanes per agent. Each uses about 50 KB, and excess lanes are closed. */
 const MAX_FREE = 256;
 
-/** The free lanes of leaf agents. An agent opens one when a dial finds none. */
+/** Pools the idle lanes of leaf agents. An agent opens a new lane when a dial finds none. */
 export class AgentLanePool {
-  /** By `leaf/agent`. */
+  /** Keyed by `leaf/agent`. */
   readonly #agents = new Map<string, Agent>();
-  /** Those that come through another root proxy. */
+  /** Lanes that are relayed through another root proxy. */
   readonly #relayed = new WeakSet<Lane>();
 
   tunnelOpened(tunnel: Tunnel): void {
@@ -36,7 +36,7 @@ export class AgentLanePool {
     agent.idle.close();
   }
 
-  /** A free lane of the tunnel's agent; undefined when it opens none within the time. */
+  /** Resolves to an idle lane of the tunnel's agent, or to undefined if the agent opens none in time. */
   async take(tunnel: Tunnel, withinMs: number): Promise<Lane | undefined> {
     const agent = this.#agents.get(agentOf(tunnel));
     if (agent === undefined) return undefined;
@@ -56,12 +56,12 @@ export class AgentLanePool {
     });
   }
 
-  /** Takes a lane back after its connection. */
+  /** Returns a lane to the pool after its connection has closed. */
   giveBack(tunnel: Tunnel, lane: Lane): void {
     this.#put(agentOf(tunnel), lane);
   }
 
-  /** An agent has opened a lane. */
+  /** Adds a lane that an agent has opened. */
   opened(leaf: string, agent: string, lane: Lane, isRelayed: boolean): void {
     if (isRelayed) this.#relayed.add(lane);
     this.#put(`${leaf}/${agent}`, lane);

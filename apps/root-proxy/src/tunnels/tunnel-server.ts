@@ -31,7 +31,7 @@ import type { TunnelEnd } from '../telemetry/events.ts';
 
 export interface TunnelServerOptions {
   readonly maxTunnels: number;
-  /** From the TLS handshake to Attach. */
+  /** Maximum time between the TLS handshake and the Attach call. */
   readonly attachTimeoutMs: number;
   readonly proxy: ProxyId;
   readonly software: string;
@@ -40,7 +40,7 @@ export interface TunnelServerOptions {
 
 export interface TunnelServerDeps {
   readonly lanePool: AgentLanePool;
-  /** The tunnels of each leaf cluster: kept here, and read by dials. */
+  /** Open tunnels by leaf cluster. The tunnel server writes this map and the router reads it. */
   readonly leaves: Map<string, Set<Tunnel>>;
   readonly runner: ProxyRunner;
   readonly recorder: ProxyRecorder;
@@ -55,7 +55,7 @@ interface TunnelServerEvents {
 
 const { Reason } = carry;
 
-/** What agents are told; the codes that agents look for are in these reasons. */
+/** Maps each close reason to the wire code that is sent to the agent. */
 const REASON_OF_CLOSE: Readonly<Record<RootCloseReason, carry.Reason>> = {
   'duplicate-id': Reason.REASON_DUPLICATE_ID,
   replaced: Reason.REASON_REPLACED,
@@ -67,11 +67,11 @@ const REASON_OF_CLOSE: Readonly<Record<RootCloseReason, carry.Reason>> = {
 };
 
 const HELLO_TIMEOUT_MS = 5_000;
-/** From the end of Attach to the end of its connection. */
+/** Time allowed for final messages between the end of Attach and closing its connection. */
 const LAST_MESSAGES_MS = 1_000;
 const RETRY_AFTER_MS = { draining: 1_000, overloaded: 20_000, refused: 5_000 } as const;
 
-/** Takes tunnels in, reports them to ProxyRunner, and tells its decisions to agents. */
+/** Accepts tunnels from agents, reports them to ProxyRunner, and sends its decisions to the agents. */
 export class TunnelServer extends EventEmitter<TunnelServerEvents> implements TunnelHost, TunnelObserver {
   readonly #options: TunnelServerOptions;
   readonly #deps: TunnelServerDeps;
@@ -82,7 +82,7 @@ export class TunnelServer extends EventEmitter<TunnelServerEvents> implements Tu
   /** Connections of agents that have not attached yet. */
   readonly #expected = new Map<StreamPeer, TunnelConnection>();
   readonly inventory: AgentInventory;
-  /** Signed by a registry, for each leaf cluster with a tunnel here. */
+  /** The registry-signed policy of each leaf cluster that has a tunnel here. */
   readonly leafPolicies: StatementCache;
   #trustGeneration = 0n;
   readonly #drained = Promise.withResolvers<void>();
@@ -119,7 +119,7 @@ export class TunnelServer extends EventEmitter<TunnelServerEvents> implements Tu
     return [...this.#tunnels.values()].filter(({ connection }) => connection.via !== undefined).length;
   }
 
-  /** Tells every agent, those that attach later included, that a renewal is due. An agent that knows this generation ignores it. */
+  /** Notifies current and future agents that they should renew. Agents that already have this generation ignore it. */
   trustChanged(generation: bigint): void {
     if (generation <= this.#trustGeneration) return;
     this.#trustGeneration = generation;
@@ -136,7 +136,7 @@ export class TunnelServer extends EventEmitter<TunnelServerEvents> implements Tu
     for (const tunnel of this.#leaves.get(leaf) ?? []) tunnel.send({ $case: 'leafPolicy', value: { statement } });
   }
 
-  /** Announces that this proxy is about to stop. Resolves when every tunnel has gone, at the deadline at the latest. */
+  /** Announces the shutdown. Resolves when all tunnels have closed or the deadline has passed. */
   drain(spreadMs: number, deadlineMs: number): Promise<void> {
     this.#runner.feed({ type: 'drainRequested', spreadMs, deadlineMs });
     return this.#drained.promise;
@@ -151,7 +151,7 @@ export class TunnelServer extends EventEmitter<TunnelServerEvents> implements Tu
     this.#drained.resolve();
   }
 
-  /** An agent has connected for gRPC. Its connection is closed unless it attaches in time. */
+  /** Registers an agent's gRPC connection, and closes it unless the agent attaches in time. */
   expect(peer: StreamPeer, connection: TunnelConnection): void {
     this.#expected.set(peer, connection);
     const late = (): void => {
@@ -202,7 +202,7 @@ export class TunnelServer extends EventEmitter<TunnelServerEvents> implements Tu
     return kind.value;
   }
 
-  /** Why a well-formed hello is not welcome now. */
+  /** Returns the reason, message and retry delay if a valid hello must be rejected for now. */
   #checkAdmission(hello: AcceptedHello): [carry.Reason, string, number] | undefined {
     const { proxy, maxTunnels } = this.#options;
     if (this.#runner.claims.status().draining)
@@ -253,7 +253,7 @@ export class TunnelServer extends EventEmitter<TunnelServerEvents> implements Tu
     this.#adviseRenewal(tunnel);
     const statement = this.leafPolicies.get(leaf);
     if (statement !== undefined) tunnel.send({ $case: 'leafPolicy', value: { statement } });
-    // What the agent sees when it dials again says whether it may come back.
+    // The agent finds out whether it is still authorised when it reconnects.
     stream.peer.onEnding((detail) => tunnel.goodbye(Reason.REASON_DENIED, 'cut', detail));
     return tunnel;
   }
@@ -275,20 +275,18 @@ export class TunnelServer extends EventEmitter<TunnelServerEvents> implements Tu
     this.leafPolicies.keep(leaf, false);
   }
 
-  /** A tunnel that was replaced finishes what it carries. */
+  /** Stops routing new dials to a replaced tunnel. Its open connections continue. */
   #stopDialling(replaced: string | undefined): void {
     const tunnel = replaced === undefined ? undefined : this.#tunnels.get(replaced);
     if (tunnel === undefined || !this.#runner.claims.isFinishing(tunnel.id)) return;
     tunnel.isDraining = true;
   }
 
-  /** The agent is about to leave. */
   leaving(tunnel: Tunnel): void {
     tunnel.isDraining = true;
     this.#runner.feed({ type: 'agentDraining', tunnel: tunnel.id });
   }
 
-  /** Counts a message that this end has not asked for. Returns how long to wait before the next one is read. */
   restMs({ hello }: Tunnel): number {
     return this.#quotas.restMs(hello.leaf, hello.agent, now());
   }
@@ -301,12 +299,10 @@ export class TunnelServer extends EventEmitter<TunnelServerEvents> implements Tu
     this.#runner.feed({ type: 'challengeAnswered', tunnel: tunnel.id });
   }
 
-  /** The agent sent a message that has no place here; the tunnel goes on. */
   rejected(tunnel: Tunnel, detail: string): void {
     this.#deps.recorder.rejected(tunnel.summary, detail);
   }
 
-  /** A tunnel's last call. */
   ended(tunnel: Tunnel, end: TunnelEnd): void {
     this.#tunnels.delete(tunnel.id);
     this.#removeFromLeaf(tunnel);
@@ -355,7 +351,7 @@ export class TunnelServer extends EventEmitter<TunnelServerEvents> implements Tu
   }
 }
 
-/** `REASON_CLAIM_HELD` as `claim-held`. */
+/** Formats a reason for logs, for example `REASON_CLAIM_HELD` as `claim-held`. */
 function formatReason(reason: carry.Reason): string {
   const name = Object.entries(Reason).find(([, code]) => code === reason)?.[0] ?? 'REASON_UNKNOWN';
   return name.slice('REASON_'.length).toLowerCase().replaceAll('_', '-');

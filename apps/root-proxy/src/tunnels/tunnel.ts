@@ -18,7 +18,7 @@ import type { TunnelSummary, TunnelEnd } from '../telemetry/events.ts';
 export type ControlStream = MessageStream<wire.AttachResponse, wire.AttachRequest>;
 export type AgentMessage = NonNullable<wire.AttachRequest['kind']>;
 
-/** The connection under a tunnel. */
+/** The transport connection of a tunnel. */
 export interface TunnelConnection {
   readonly socket: Socket;
   /** The root proxy that relays it; undefined for a direct one. */
@@ -40,12 +40,12 @@ export interface TunnelObserver {
   ended(tunnel: Tunnel, end: TunnelEnd): void;
 }
 
-/** An agent that holds the claim and answers no dials costs one user in this time a wait. */
+/** How long an agent that ignored a dial is avoided, so that it delays at most one user per period. */
 const MUTE_MS = 60_000;
-/** How long GOODBYE may take to leave before the connection goes. */
+/** Time allowed for GOODBYE to be sent before the socket is closed. */
 const GOODBYE_GRACE_MS = 1_000;
 
-/** One tunnel of this root proxy, from its welcome to its end: reads the control stream, answers and sends PINGs. */
+/** An attached tunnel. It reads the control stream and exchanges PINGs with the agent. */
 export class Tunnel implements PingHost {
   #hello: AcceptedHello;
   readonly connection: TunnelConnection;
@@ -54,16 +54,16 @@ export class Tunnel implements PingHost {
   readonly #stream: ControlStream;
   readonly #observer: TunnelObserver;
   readonly #pings: Pings;
-  /** The last one that was sent. */
+  /** The most recently sent PING. */
   #ping = { nonce: 0n, sentAt: 0 };
-  /** Each of many open terminals sends some. */
+  /** Several PINGs can be outstanding, because every open web terminal sends its own. */
   #unansweredPings = 0;
   #roundTripMs: number | undefined;
   #pool: wire.PoolReport | undefined;
   #uses = 0;
-  /** Its agent was granted the claim of the leaf cluster. */
+  /** Whether the agent was granted the claim for its leaf cluster. */
   hasClaim = false;
-  /** Dialled only when nothing else serves the leaf cluster. */
+  /** A draining tunnel is used only if there is no better route to the leaf cluster. */
   isDraining = false;
   #unresponsiveUntil = 0;
   #ended = false;
@@ -83,7 +83,7 @@ export class Tunnel implements PingHost {
     this.#pings = new Pings(new Liveness(liveness, SYSTEM_RANDOM, now()), SYSTEM_CLOCK, this);
   }
 
-  /** As the agent would say it now. */
+  /** The agent's hello, with its latest node list. */
   get hello(): AcceptedHello {
     return this.#hello;
   }
@@ -108,12 +108,12 @@ export class Tunnel implements PingHost {
     return this.#stream.peer;
   }
 
-  /** Milliseconds to the agent and back, as measured last; undefined in the first seconds. */
+  /** The latest round-trip time to the agent in milliseconds, or undefined before the first measurement. */
   get roundTripMs(): number | undefined {
     return this.#roundTripMs;
   }
 
-  /** What the agent said last about its pool. */
+  /** The agent's latest report on its tunnel pool. */
   get pool(): wire.PoolReport | undefined {
     return this.#pool;
   }
@@ -122,39 +122,39 @@ export class Tunnel implements PingHost {
     if (!this.#ended) this.#stream.send({ kind });
   }
 
-  /** Connections, and dials without an answer, that go this way. */
+  /** Number of open connections and pending dials that use this tunnel. */
   get uses(): number {
     return this.#uses;
   }
 
-  /** One more or one less. While there are any, silence is noticed sooner. */
+  /** Adjusts the use count. A tunnel that is in use has a shorter liveness timeout. */
   use(by: 1 | -1): void {
     this.#uses += by;
     this.#pings.setUsed(this.#uses > 0);
   }
 
-  /** A dial was made over it. */
+  /** Records whether the agent responded to a dial. */
   recordDialResult(isAnswered: boolean): void {
     this.#unresponsiveUntil = isAnswered ? 0 : now() + MUTE_MS;
   }
 
-  /** The agent has left a dial unanswered: others get the next ones. */
+  /** Whether the agent recently failed to respond to a dial, in which case other routes are preferred. */
   get isUnresponsive(): boolean {
     return now() < this.#unresponsiveUntil;
   }
 
-  /** Asks for a sign of life now. */
+  /** Sends a liveness probe immediately. */
   challenge(): void {
     this.#pings.challenge();
   }
 
-  /** Says GOODBYE and ends the tunnel. */
+  /** Sends GOODBYE and closes the tunnel. */
   goodbye(reason: carry.Reason, cause: string, detail: string): void {
     this.send({ $case: 'goodbye', value: { reason, detail } });
     this.#end({ graceful: true, cause, detail });
   }
 
-  /** Reads until the tunnel is over. */
+  /** Reads messages until the tunnel closes. */
   async run(messages: AsyncIterator<wire.AttachRequest>): Promise<void> {
     for (let next = await messages.next(); next.done !== true && !this.#ended; next = await messages.next()) {
       this.#receive(next.value.kind);
@@ -196,7 +196,7 @@ export class Tunnel implements PingHost {
       case 'hello':
         return this.#observer.rejected(this, 'a second hello');
       case undefined:
-        // A kind of message that a later version knows.
+        // Ignore message types from newer versions.
         return;
     }
   }
@@ -227,7 +227,7 @@ export class Tunnel implements PingHost {
     this.#ended = true;
     this.#pings.stop();
     this.#stream.end();
-    // Whatever the agent does with its end: the descriptors on this side are given back.
+    // Release the socket even if the agent never closes its end.
     const close = setTimeout(() => this.connection.socket.destroy(), end.graceful ? GOODBYE_GRACE_MS : 0);
     close.unref();
     this.#observer.ended(this, end);
@@ -236,7 +236,7 @@ export class Tunnel implements PingHost {
 
 const { ProxyState } = wire;
 
-/** What agents are told of the other root proxies, in the words of tunnel.proto. */
+/** Converts a membership snapshot to the gossip message that is sent to agents. */
 export function gossipToWire({ revision, proxies, statement = '' }: Snapshot): wire.DiscoveryRequest {
   return { revision, proxies: proxies.map(proxyToWire), statement };
 }
@@ -246,12 +246,12 @@ export function proxyToWire(proxy: ProxyRecord): wire.ProxyInfo {
   return { id: proxy.id, incarnation: proxy.incarnation, state };
 }
 
-/** An agent knows as many root proxies; a report with more is cut. */
+/** The most root proxies that an agent tracks. Longer reports are truncated. */
 const MAX_ENTRIES = 1_024;
 const MAX_WHY = 128;
 const STATES: ReadonlySet<string> = new Set(['seeking', 'claimed', 'backoff', 'standby', 'draining', 'gone']);
 
-/** Cuts an agent's report on its pool to size, because every user who asks for the matrix gets it. */
+/** Validates and truncates an agent's pool report, because it is included in every status response. */
 function readPool({ entries, dialsTotal, wastedDials }: wire.PoolReport): wire.PoolReport {
   return {
     entries: entries

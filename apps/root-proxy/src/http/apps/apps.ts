@@ -28,7 +28,7 @@ export interface WebAppProxyDeps {
   readonly dials: Pick<DialRouter, 'dial'>;
   readonly sessions: Pick<TokenSessions, 'enter' | 'visit'>;
   readonly gate: Pick<DialAuthorizer, 'apps' | 'mayDial' | 'published'>;
-  /** An error of ours, which the browser does not see. */
+  /** Reports an internal error. Its details are not sent to the browser. */
   readonly onFault: (where: string, cause: unknown) => void;
 }
 
@@ -36,7 +36,7 @@ export interface WebAppProxyDeps {
 export interface AccessibleApp {
   /** Host name. */
   readonly host: string;
-  /** `grafana.berlin:3000` */
+  /** Target address, such as `grafana.berlin:3000`. */
   readonly address: string;
 }
 
@@ -44,30 +44,30 @@ export interface AccessibleApp {
 interface Visit {
   readonly request: IncomingMessage;
   readonly app: Target;
-  /** Everybody may come, without signing in. */
+  /** Set if the app is published and needs no sign-in. */
   readonly published: PublishedDial | undefined;
   readonly host: string;
   readonly scheme: 'http' | 'https';
-  /** host:port of the browser. */
+  /** Client address as host:port. */
   readonly source: string;
 }
 
-/** Who asks. */
-interface Visitor extends Pick<ForwardedIdentity, 'user' | 'assertion'> {
-  /** Tells connections to the app apart. */
+/** The client on whose behalf a request is made. */
+interface AppClient extends Pick<ForwardedIdentity, 'user' | 'assertion'> {
+  /** The key under which connections to the app are pooled. */
   readonly name: string;
-  /** When the connections end; undefined: with the browser's. */
+  /** When the connections to the app expire. If undefined, they close with the browser's connection. */
   readonly notAfterMs?: number;
   readonly order: () => Promise<AuthorizedPublishedDial>;
 }
 
-/** Where the page hands a signed-in browser over. No app can serve this path. */
+/** The reserved path to which the web UI sends a signed-in browser. It is never forwarded to the app. */
 const ENTRANCE = '/.xylem/enter';
-/** The page sends the browser on at once. */
+/** Lifetime of a sign-in pass, which the web UI submits immediately. */
 const PASS_MS = 60_000;
 const GRACE_MS = 30_000;
 
-/** Web applications behind nodes, each under a host name of its own. */
+/** A reverse proxy for web apps on nodes. Each app has its own host name. */
 export class WebAppProxy {
   readonly #deps: WebAppProxyDeps;
   readonly #connections = new KeptConnections();
@@ -76,7 +76,7 @@ export class WebAppProxy {
     this.#deps = deps;
   }
 
-  /** Whether a request with this Host header is for an app. The page's own name never is. */
+  /** Reports whether a Host header selects an app. The web UI's own host name never does. */
   isApp(host: string | undefined): boolean {
     const name = nameOf(host ?? '');
     const { browsers, gate } = this.#deps;
@@ -87,7 +87,7 @@ export class WebAppProxy {
     return parsePort(host) === undefined ? this.#deps.gate.published.get(host) : undefined;
   }
 
-  /** What this user may open. */
+  /** Returns the apps that the user may open. */
   of(user: string): readonly AccessibleApp[] {
     const { apps, published, mayDial } = this.#deps.gate;
     const hosts = [...published].filter(([at]) => parsePort(at) === undefined);
@@ -96,14 +96,14 @@ export class WebAppProxy {
       .map(([host, { node, leaf, port }]) => ({ host, address: `${node}.${leaf}:${port}` }));
   }
 
-  /** What the page posts to the app's entrance, for the user whose token this is. Throws Refused. */
+  /** Issues the pass that the web UI posts to the app's sign-in path. Throws HttpStatusError. */
   passFor(host: string, token: string): string {
     const { browsers, gate } = this.#deps;
     if (browsers.seal === undefined || !gate.apps.has(host)) throw new HttpStatusError(404, 'There is no such app.');
     return browsers.seal.close(`${Date.now()} ${token}`, `pass ${host}`);
   }
 
-  /** Answers one request. Never rejects. @param source host:port of the browser. */
+  /** Serves one request. Never rejects. `source` is the client address as host:port. */
   async serve(request: IncomingMessage, response: ServerResponse, source: string): Promise<void> {
     try {
       const visit = this.#visitOf(request, source);
@@ -115,12 +115,12 @@ export class WebAppProxy {
     }
   }
 
-  /** Takes over a request for a WebSocket. Never rejects. */
+  /** Serves a WebSocket upgrade request. Never rejects. */
   async upgrade(request: IncomingMessage, socket: Duplex, head: Buffer, source: string): Promise<void> {
     const response = new ServerResponse(request);
     response.shouldKeepAlive = false;
     try {
-      // Throws while an earlier request of this connection has no answer.
+      // This throws if an earlier request on the connection is still unanswered.
       response.assignSocket(socket as TLSSocket);
       const visit = this.#visitOf(request, source);
       if (hasBody(request)) throw new HttpStatusError(400, 'A request for a WebSocket has no body.');
@@ -160,8 +160,8 @@ export class WebAppProxy {
     return { request, app, published, host, scheme: isPlain ? 'http' : 'https', source };
   }
 
-  /** Who asks, by the cookie of this host or as a program shows it. Throws Refused. */
-  async #enter(visit: Visit): Promise<Visitor> {
+  /** Authenticates a request by its cookie or access token. Throws HttpStatusError. */
+  async #enter(visit: Visit): Promise<AppClient> {
     const { request, host, app, published, source } = visit;
     const { sessions } = this.#deps;
     if (published !== undefined) {
@@ -193,7 +193,7 @@ export class WebAppProxy {
     throw isByCookie ? this.#signInFirst(visit) : new HttpStatusError(401, entered.detail);
   }
 
-  /** Leads a person to the page, and tells a program what to do. */
+  /** Redirects a browser to the sign-in page, and gives other clients instructions. */
   #signInFirst({ request, scheme, host }: Visit): HttpStatusError {
     const { headers, url = '/' } = request;
     const { page } = this.#deps.browsers;
@@ -203,7 +203,7 @@ export class WebAppProxy {
       const way = 'show an access token (xylem login --print-token): Proxy-Authorization: Bearer <token>';
       return new HttpStatusError(401, `Sign in at ${scheme}://${page}, or ${way}`, { 'WWW-Authenticate': 'Bearer' });
     }
-    // Behind the # no server sees it.
+    // The URL fragment is never sent to a server.
     const location = `${originOf(scheme, page)}/open/${host}#${encodeURIComponent(url)}`;
     return new HttpStatusError(302, 'Sign in first.', {
       Location: location,
@@ -211,11 +211,11 @@ export class WebAppProxy {
     });
   }
 
-  /** The page has signed the user in, and sends the browser back. */
+  /** Redeems the pass from the web UI, sets the app's cookie and redirects to the original URL. */
   async #letIn(visit: Visit, response: ServerResponse): Promise<void> {
     const { request, host, scheme } = visit;
     const { page, seal } = this.#deps.browsers;
-    // Another page could sign the user in as somebody else.
+    // Prevent login CSRF: another site could sign the user in to a different account.
     if (request.method !== 'POST' || request.headers.origin !== originOf(scheme, page)) {
       throw new HttpStatusError(403, 'Only the page where users sign in leads here.');
     }
@@ -227,11 +227,11 @@ export class WebAppProxy {
     const path = form.get('path') ?? '/';
     const { href } = new URL(`${scheme}://${request.headers.host}${path.startsWith('/') ? path : '/'}`);
     const cookie = formatSessionCookie(seal.close(token, `cookie ${host}`), entered.notAfterMs, request.headers, 'Lax');
-    // Browsers hold redirects after a form to what the page with the form allows, and the app may lead anywhere.
+    // Use Refresh, because the form's CSP also applies to redirects and the app may redirect anywhere.
     response.writeHead(200, { Refresh: `0; url=${href}`, 'Set-Cookie': cookie, 'Cache-Control': 'no-store' }).end();
   }
 
-  async #answer(visit: Visit, user: Visitor, response: ServerResponse): Promise<IncomingMessage> {
+  async #answer(visit: Visit, user: AppClient, response: ServerResponse): Promise<IncomingMessage> {
     const { request } = visit;
     const isLong = hasBody(request);
     const asked = this.#ask(visit, user, {});
@@ -239,7 +239,7 @@ export class WebAppProxy {
     try {
       return await answerOf(asked, (fail) => (isLong ? void pipeline(request, asked).catch(fail) : asked.end()));
     } catch (error) {
-      // The app closed an idle connection in the moment in which it was used again.
+      // Retry if the app closed an idle connection just as it was reused.
       const isRepeatable = !isLong && (request.method === 'GET' || request.method === 'HEAD');
       if (!asked.reusedSocket || !isRepeatable || response.destroyed) throw error;
       return this.#answer(visit, user, response);
@@ -248,7 +248,7 @@ export class WebAppProxy {
 
   #ask(
     { request, host, scheme, source }: Visit,
-    user: Visitor,
+    user: AppClient,
     own: Record<string, string | undefined>,
   ): ClientRequest {
     const { dials } = this.#deps;
@@ -275,7 +275,7 @@ export class WebAppProxy {
     if (response.headersSent || response.destroyed) return void response.destroy();
     const { status, message, headers } = refusedOf(error);
     if (status === 500) this.#deps.onFault('apps', error);
-    // What is left of a body that was not read would be taken for the next request.
+    // Close the connection if the body is unread, or the rest would be parsed as the next request.
     const close = response.req.complete ? {} : { Connection: 'close' };
     const type = { 'Content-Type': 'text/plain; charset=utf-8', 'Cache-Control': 'no-store' };
     response.writeHead(status, { ...type, ...close, ...headers }).end(`${message}\n`);
@@ -294,7 +294,7 @@ function refusedOf(error: unknown): HttpStatusError {
     : new HttpStatusError(500, 'Something went wrong here.');
 }
 
-/** Sends the request by `start`. Resolves with an answer that is no upgrade; rejects when there is none. */
+/** Sends the request with `start`. Resolves to a non-upgrade response, and rejects if none arrives. */
 function answerOf(asked: ClientRequest, start: (fail: (error: Error) => void) => void): Promise<IncomingMessage> {
   return new Promise((resolve, reject) => {
     asked.once('response', (answer) => resolve(failWhenCut(asked, answer)));
@@ -305,22 +305,22 @@ function answerOf(asked: ClientRequest, start: (fail: (error: Error) => void) =>
 
 async function passOn(answer: IncomingMessage, response: ServerResponse): Promise<void> {
   response.writeHead(answer.statusCode ?? 502, buildBrowserResponseHeaders(answer));
-  // Events may come much later than the head.
+  // Flush now, because server-sent events may follow much later.
   response.flushHeaders();
   await pipeline(answer, response);
 }
 
-/** `grafana.apps.example:443` and `Grafana.apps.example.` are one host. */
+/** Normalises a host, so that `grafana.apps.example:443` and `Grafana.apps.example.` are equal. */
 function nameOf(host: string): string {
   return host.toLowerCase().replace(/\.?(?::\d+)?$/, '');
 }
 
-/** As browsers write it: without the usual port. */
+/** Formats an origin as browsers do, without the default port. */
 function originOf(scheme: Visit['scheme'], page: string): string {
   return URL.parse(`${scheme}://${page}`)?.origin ?? '';
 }
 
-/** Whether a person looks at what is answered. */
+/** Reports whether a request is a browser navigation. */
 function isNavigation({ method, headers }: IncomingMessage): boolean {
   const mode = headers['sec-fetch-mode'];
   return (
@@ -328,7 +328,10 @@ function isNavigation({ method, headers }: IncomingMessage): boolean {
   );
 }
 
-/** Apps are one site for a browser, and would get each other's cookies. Links from elsewhere may lead to an app, and nothing else. */
+/**
+ * Reports whether a request is cross-origin and not a navigation. SameSite cookies do not separate apps, because they
+ * share a site.
+ */
 function isFromElsewhere({ request, scheme }: Visit): boolean {
   const { headers } = request;
   const { origin, host } = headers;

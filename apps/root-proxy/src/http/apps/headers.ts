@@ -2,18 +2,18 @@ import type { IncomingHttpHeaders, IncomingMessage, OutgoingHttpHeaders } from '
 import { OF_CONNECTION } from '@xylem/connection';
 import { isSessionCookie, splitCookies } from '../../auth/cookies.ts';
 
-/** Only this root proxy says these. Some apps take `_` for `-`. */
+/** Headers that only the root proxy may set. Some apps treat `_` as `-`. */
 const OF_PROXY = /^(?:xylem|x[-_]forwarded|x[-_]real|forwarded)(?:[-_]|$)/;
-/** Would act on more than the app: on all cookies of its domain, and on the port that leads to it. */
+/** Response headers that would affect other apps on the same domain or port. */
 const OF_SITE: ReadonlySet<string> = new Set(['clear-site-data', 'alt-svc']);
 
-/** What a root proxy tells an app beside what the browser says. */
+/** The identity that the root proxy adds to a request for an app. */
 export interface ForwardedIdentity {
-  /** Empty where everybody may come. */
+  /** User name, or empty for a published app. */
   readonly user: string;
-  /** JWT. */
+  /** Signed identity assertion (a JWT). */
   readonly assertion: string;
-  /** Of the browser, without the port. */
+  /** Client IP address. */
   readonly address: string;
   readonly scheme: 'http' | 'https';
 }
@@ -23,15 +23,15 @@ export function hasBody({ headers }: Pick<IncomingMessage, 'headers'>): boolean 
 }
 
 /**
- * Where the body ends, whatever the browser says of this header in `Connection`. Without it an app takes the body for another request, whose headers this
- * root proxy has never seen.
+ * Returns the body framing header, which is forwarded even if `Connection` lists it. Otherwise the app would parse the
+ * body as a smuggled request.
  */
 function lengthOf({ 'content-length': length, 'transfer-encoding': coding }: IncomingHttpHeaders): OutgoingHttpHeaders {
   if (coding !== undefined) return { 'transfer-encoding': 'chunked' };
   return length === undefined ? {} : { 'content-length': length };
 }
 
-/** The headers of a request as the app gets them. */
+/** Returns the request headers to send to the app. */
 export function buildAppRequestHeaders(
   { headers }: Pick<IncomingMessage, 'headers'>,
   { user, assertion, address, scheme }: ForwardedIdentity,
@@ -52,7 +52,7 @@ export function buildAppRequestHeaders(
   };
 }
 
-/** The headers of an answer as the browser gets them: names and values in turn. */
+/** Returns the response headers to send to the browser, as alternating names and values. */
 export function buildBrowserResponseHeaders({
   headers,
   rawHeaders,
@@ -69,7 +69,7 @@ export function buildBrowserResponseHeaders({
   return passed;
 }
 
-/** A cookie for the app's host alone, whatever domain it was meant for; undefined for one with a name of ours. */
+/** Restricts a cookie to the app's host. Returns undefined if it uses the name of the session cookie. */
 function ownCookie(cookie: string): string | undefined {
   const [pair = '', ...attributes] = cookie.split(';');
   if (isSessionCookie(pair.split('=', 1)[0]?.trim() ?? '')) return undefined;

@@ -23,7 +23,7 @@ type Admission =
   | { readonly ok: true; readonly user: AuthenticatedUser }
   | { readonly ok: false; readonly refusal: ConnectRejection };
 
-/** Turns CONNECT requests into dials, and their outcomes into HTTP answers: success only after the node answered. */
+/** Turns CONNECT requests into dials. It responds with success only after the node has accepted the connection. */
 export class ConnectHandler {
   readonly #ports: ConnectHandlerDeps;
 
@@ -34,7 +34,7 @@ export class ConnectHandler {
   /** Takes over the request's sockets. */
   async serve(request: HttpConnectRequest): Promise<void> {
     const admission = await this.#admit(request);
-    // The client went away meanwhile.
+    // The client may have disconnected during authentication.
     if (request.socket.destroyed) return;
     if (!admission.ok) return this.#refuse(request, '', admission.refusal);
     const { user } = admission.user;
@@ -67,7 +67,7 @@ export class ConnectHandler {
     return { ok: true, user };
   }
 
-  /** undefined: the client went away first. */
+  /** Dials the target. Resolves to undefined if the client disconnects first. */
   async #dial(
     { target, socket, source, traceparent }: HttpConnectRequest,
     { user, login, ask, reauthorize }: AuthenticatedUser,

@@ -1,22 +1,22 @@
-/** The login that a CONNECT request shows. */
+/** The credentials of a CONNECT request. */
 export type ProxyAuthorization =
   | { readonly kind: 'none' }
-  /** `user`: whom the token must belong to; undefined where the scheme does not say. */
+  /** `user` is the Basic user name, which must match the token. It is undefined for Bearer. */
   | { readonly kind: 'token'; readonly token: string; readonly user: string | undefined }
-  /** One line for the person at the other end; holds nothing of what was sent. */
+  /** `problem` is a one-line message that never includes the credentials. */
   | { readonly kind: 'malformed'; readonly problem: string };
 
 const HEADER = 'proxy-authorization';
 /** RFC 6750, 2.1, and RFC 7617: scheme, one space, token68. */
 const CREDENTIALS = /^([A-Za-z]{1,16}) ([A-Za-z0-9._~+/-]+=*)$/;
-/** A statement is longer than a password that somebody took for one. */
+/** Matches the shape of an access token, to detect a password that was sent by mistake. */
 const TOKEN = /^[A-Za-z0-9_-]+\.[A-Za-z0-9_-]+\.[A-Za-z0-9_-]+$/;
 
 /**
- * Reads the access token of a request: `Bearer <token>`, or `Basic` with the user's name and the token as password, for clients that know
- * nothing else. Exactly one header; two could be read differently by two readers.
+ * Parses the Proxy-Authorization header: `Bearer <token>`, or `Basic` with the token as the password. Duplicate
+ * headers are rejected as ambiguous.
  *
- * @param rawHeaders Names and values in turn, as sent.
+ * @param rawHeaders Alternating names and values, as received.
  */
 export function parseProxyAuthorization(rawHeaders: readonly string[]): ProxyAuthorization {
   const values: string[] = [];

@@ -5,11 +5,11 @@ import type { Socket } from 'node:net';
 import type { Duplex } from 'node:stream';
 import type { PeekStep } from '../../net/peek.ts';
 
-/** RFC 9112, 3: one space between the parts, nothing more. Node's parser takes several, and so could read another target. */
+/** RFC 9112, 3 requires single spaces. Node's parser accepts several, so it could read a different target. */
 const REQUEST_LINE = /^[A-Z]{1,32} [\x21-\x7e]+ HTTP\/\d\.\d$/;
 const END_OF_LINE = '\r\n';
 
-/** Looks at the raw beginning of a request. `bytes` is all that came so far. */
+/** Validates the request line in the bytes received so far. */
 export function checkRequestLine(bytes: Buffer): PeekStep<undefined> {
   const end = bytes.indexOf(END_OF_LINE);
   if (end === -1) return bytes.includes('\n') ? NO_REQUEST_LINE : { kind: 'more' };
@@ -23,18 +23,18 @@ export interface ConnectHead {
   /** Request target, raw. */
   readonly target: string;
   readonly httpVersion: string;
-  /** Names and values in turn, as sent. */
+  /** Alternating names and values, as received. */
   readonly rawHeaders: readonly string[];
 }
 
 export type ConnectCheck =
   | { readonly ok: true; readonly target: Target }
-  /** One line for the person at the other end; foreign text is quoted and escaped. */
+  /** `problem` is a one-line message in which client input is quoted and escaped. */
   | { readonly ok: false; readonly problem: string };
 
 /**
- * Whether a CONNECT request means exactly one thing. Anything that two parsers could read differently is refused: the
- * request may have passed another proxy that read it its own way (RFC 9110, 9.3.6; RFC 9112, 3.2.3 and 6.3).
+ * Validates a CONNECT request. Anything that two parsers could read differently is rejected, because the request may
+ * have passed through another proxy (RFC 9110, 9.3.6; RFC 9112, 3.2.3 and 6.3).
  */
 export function checkConnect(head: ConnectHead): ConnectCheck {
   const problem = checkVersion(head.httpVersion) ?? checkHeaders(head);
@@ -80,11 +80,11 @@ function valuesOf(rawHeaders: readonly string[], name: string): string[] {
 const LONGEST_WAIT_MS = 2 ** 31 - 1;
 
 /**
- * Resets a user's connection at the end of the login it was made with: HTTP/1.1 has no way to show a newer one. The rest of the
- * login's time is counted on the monotonic clock from now on.
+ * Resets a connection when its login expires, because HTTP/1.1 cannot present a new token. The remaining time is
+ * measured on the monotonic clock.
  *
- * @param tcp Where the reset is made, when `socket` is TLS on top of it.
- * @param endMs Milliseconds since 1970.
+ * @param tcp The underlying socket to reset, if `socket` is TLS.
+ * @param endMs Expiry in Unix milliseconds.
  */
 export function closeAtLoginExpiry(socket: Duplex, tcp: Socket | undefined, endMs: number): void {
   const end = performance.now() + endMs - Date.now();

@@ -1,12 +1,12 @@
 import { STATUS_CODES } from 'node:http';
 import type { DialOutcome } from '@xylem/connection';
 
-/** What the front door tells a client whose request opened no connection. */
+/** The error response to a CONNECT request. */
 export interface ConnectRejection {
   readonly status: number;
   /** Machine-readable cause, sent as `Xylem-Outcome`: a dial outcome, or why no dial was made. */
   readonly outcome: string;
-  /** One line for a person. */
+  /** One-line human-readable reason. */
   readonly reason: string;
   readonly headers?: Readonly<Record<string, string>>;
 }
@@ -27,7 +27,7 @@ const STATUS: Readonly<Record<Exclude<DialOutcome, 'connected'>, number>> = {
 /** RFC 9110, 11.7.1. */
 const CHALLENGE = { 'Proxy-Authenticate': 'Bearer realm="xylem", Basic realm="xylem", charset="UTF-8"' };
 
-/** Said to a client that must come back as somebody. */
+/** The response to a client that sent no credentials. */
 export const PROXY_AUTH_REQUIRED: ConnectRejection = {
   status: 407,
   outcome: 'login-wanted',
@@ -35,7 +35,7 @@ export const PROXY_AUTH_REQUIRED: ConnectRejection = {
   headers: CHALLENGE,
 };
 
-/** @param reason One line that holds nothing of the token. */
+/** @param reason A one-line message that must not include the token. */
 export function invalidTokenRejection(reason: string): ConnectRejection {
   return { status: 407, outcome: 'token-refused', reason, headers: CHALLENGE };
 }
@@ -60,7 +60,10 @@ export function badRequest(reason: string): ConnectRejection {
   return { status: 400, outcome: 'invalid', reason };
 }
 
-/** The whole answer, connection-closing. Control characters in the reason are replaced: it may quote what a peer sent. */
+/**
+ * Renders a complete response with `Connection: close`. Control characters in the reason are replaced, because it may
+ * quote a peer.
+ */
 export function renderRejection(refusal: ConnectRejection): string {
   const body = `${oneLine(refusal.reason)}\n`;
   const headers = {
@@ -74,7 +77,7 @@ export function renderRejection(refusal: ConnectRejection): string {
   return `HTTP/1.1 ${refusal.status} ${STATUS_CODES[refusal.status] ?? 'Error'}\r\n${lines.join('')}\r\n${body}`;
 }
 
-/** @param via Root proxies and then the agent that the connection passes; names only, all of them checked ones. */
+/** Renders the success response. `via` holds the validated names of the root proxies and the agent on the path. */
 export function renderConnected(via: readonly string[]): string {
   const way = via.length === 0 ? '' : `Xylem-Via: ${via.join(', ')}\r\n`;
   return `HTTP/1.1 200 Connection established\r\n${way}\r\n`;

@@ -7,14 +7,14 @@ import type { OwnProgram } from '@xylem/web';
 import { sendStreamResponse } from '../respond.ts';
 import { HttpStatusError } from '../../net/http-error.ts';
 
-/** `xylem` itself, for machines that do not have it yet. */
+/** Serves the `xylem` executable to machines that do not have it yet. */
 export class BinaryDownload {
   readonly #file: string | undefined;
-  /** Users hear of it. Strangers do not, so they cannot keep a root proxy busy with so large a file. */
+  /** A random path that only signed-in users learn, so that unauthenticated clients cannot download this large file. */
   readonly #path = `/xylem/${randomBytes(16).toString('base64url')}`;
   #sha256: Promise<string> | undefined;
 
-  /** @param file The executable; undefined for a root proxy that runs from several files. */
+  /** @param file Path of the executable, or undefined if the root proxy is not running as a single executable. */
   constructor(file: string | undefined) {
     this.#file = file;
   }
@@ -25,7 +25,7 @@ export class BinaryDownload {
     return { path: this.#path, platform: `${process.platform}-${process.arch}`, sha256: await this.#sha256 };
   }
 
-  /** Rejects with Refused for any path but its own. */
+  /** Sends the executable. Rejects with HttpStatusError for any other path. */
   async send(path: string, response: ServerResponse): Promise<void> {
     if (this.#file === undefined || path !== this.#path) throw new HttpStatusError(404, 'There is no such file.');
     const { size } = await stat(this.#file);

@@ -10,23 +10,23 @@ import { joinStreams } from '../../net/tcp-listener.ts';
 import { enforceRateLimit } from '../respond.ts';
 import { HttpStatusError } from '../../net/http-error.ts';
 
-/** Another root proxy of the same cluster answers within milliseconds, or is gone. */
+/** Connect timeout. A healthy peer responds within milliseconds. */
 const CONNECT_MS = 3_000;
-/** What the page of another root proxy looks at. All else is the browser's own connection, or a stranger's play with this one. */
+/** The request headers that are forwarded. All others are hop-by-hop or untrusted. */
 const PASSED_ON = /^(?:host|origin|cookie|authorization|accept-encoding|(?:if-)?range|sec-websocket-.*)$/;
-/** Connections to other root proxies for the browsers of one network, which may be an office: each takes a handshake of TLS there and here. */
+/** Rate limit on new peer connections per client network. Each costs a TLS handshake on both root proxies. */
 const LANES = { perSecond: 50, burst: 100 } as const;
 const MAX_NETWORKS = 10_000;
 
-/** What another root proxy is asked for. */
+/** The destination of a forwarded request. */
 export interface ForwardingTarget {
   readonly proxy: string;
   readonly url: string;
-  /** Of a user who signed in here; undefined: the other one may know who asks. */
+  /** The access token of a user who signed in here. If undefined, the peer authenticates the request. */
   readonly token: string | undefined;
 }
 
-/** Hands requests on to the root proxy that knows the answer: over a lane for each connection of a browser, as plain HTTP within the lane's TLS. */
+/** Forwards web UI requests to another root proxy as plain HTTP, over one lane per browser connection. */
 export class PeerHttpForwarder {
   readonly #peers: Pick<PeerPool, 'takeLane'>;
   readonly #lanes = new RateQuota(LANES, MAX_NETWORKS);
@@ -36,24 +36,24 @@ export class PeerHttpForwarder {
     this.#peers = peers;
   }
 
-  /** Rejects with Refused when the root proxy cannot be reached. */
+  /** Forwards a request. Rejects with HttpStatusError if the root proxy is unreachable. */
   async serve(
     aim: ForwardingTarget,
     request: IncomingMessage,
     response: ServerResponse,
     source: string,
   ): Promise<void> {
-    // Without an end, a body would be taken for the next request on this lane.
+    // The body must be delimited, or the peer would parse it as the next request on this lane.
     const asked = this.#ask(aim, request, source, hasBody(request) ? { 'transfer-encoding': 'chunked' } : {});
     response.once('close', () => asked.destroy());
     const answer = await new Promise<IncomingMessage>((resolve, reject) => {
       asked.once('response', resolve);
       asked.on('error', (error) => reject(error instanceof HttpStatusError ? error : gone(aim.proxy, 'went away')));
-      // Its end without an answer is an error of `asked`.
+      // If the lane closes before a response, the outgoing request emits an error.
       pipeline(request, asked).catch(() => asked.destroy());
     });
     const { connection: _ofLane, 'keep-alive': _alsoOfLane, ...headers } = answer.headers;
-    // What is left of a body that was not read would be taken for the next request.
+    // Close the connection if the body is unread, or the rest would be parsed as the next request.
     response.writeHead(answer.statusCode ?? 502, { ...headers, ...(request.complete ? {} : { connection: 'close' }) });
     await pipeline(answer, response);
   }
@@ -98,7 +98,10 @@ export class PeerHttpForwarder {
   }
 }
 
-/** The page then signs its user on elsewhere, when this was the one that knew the user. */
+/**
+ * Builds the error for an unreachable peer. If the user signed in there, the web UI then signs in on another root
+ * proxy.
+ */
 function gone(proxy: string, detail: string): HttpStatusError {
   return new HttpStatusError(502, `Root proxy ${proxy} ${detail}.`, { 'Xylem-Gone': proxy });
 }

@@ -12,19 +12,19 @@ import { HttpStatusError } from '../../net/http-error.ts';
 export interface RecordingsApiDeps {
   readonly recordings: Pick<RecordingStore, 'list' | 'pathOf'>;
   readonly gate: Pick<DialAuthorizer, 'isAdmin'>;
-  /** A user has got a recording of somebody's shell. */
+  /** Called when a user opens a recording. */
   readonly onOpened: (principal: UserPrincipal, recording: KeptRecording) => void;
 }
 
-/** A gigabyte takes about as long. */
+/** Search timeout, which allows about a gigabyte to be searched. */
 const SEARCH_MS = 10_000;
 const MAX_TEXT = 200;
 const MAX_SEARCHES = 16;
 
-/** Shows browsers the recordings that lie here: administrators all, other users those of their own shells. */
+/** Serves this root proxy's recordings. Administrators see all of them, and other users see their own. */
 export class RecordingsApi {
   readonly #deps: RecordingsApiDeps;
-  /** One search reads at a time, so that many of them delay no connection. */
+  /** Searches run one at a time, so that they do not delay connections. */
   #searching: Promise<unknown> = Promise.resolve();
   #searches = 0;
 
@@ -32,7 +32,7 @@ export class RecordingsApi {
     this.#deps = deps;
   }
 
-  /** Rejects with Refused. @param path Behind `/api/recordings`. */
+  /** Serves one request. Rejects with HttpStatusError. `path` is the part after `/api/recordings`. */
   async serve(
     path: string,
     request: IncomingMessage,

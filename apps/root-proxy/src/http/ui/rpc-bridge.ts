@@ -10,28 +10,28 @@ import { HttpStatusError } from '../../net/http-error.ts';
 
 export interface BrowserRpcBridgeDeps {
   readonly domain: string;
-  /** What this root proxy serves to users; found by their paths. */
+  /** The methods available to users, looked up by path. */
   readonly methods: readonly MethodBinding[];
-  /** Hands a call of AdminService on to a registry, which decides about the user. Rejects with a StatusError. */
+  /** Forwards an AdminService call to a registry, which authorises it. Rejects with a StatusError. */
   readonly administer: (request: wire.AdministerRequest) => Promise<wire.AdministerResponse>;
 }
 
 const ADMIN = '/xylem.admin.v1.AdminService/';
 
-/** Between two answers; a long one is sent more seldom, so that one browser gets some 100 KB/s at most. */
+/** Minimum interval between updates. Large responses are sent less often, to stay near 100 KB/s per browser. */
 const LIVE_MS = 1_000;
 const LIVE_BYTES_PER_MS = 100;
-/** Of one user: windows that can be seen. */
+/** Maximum subscriptions per user. Each visible window has its own. */
 const MAX_LIVE = 32;
-/** A browser that takes nothing for so long is gone. */
+/** A browser with this much unread data is considered disconnected. */
 const MAX_WAITING_BYTES = 4_194_304;
 
-/** Lets browsers call the unary methods that `xylem` calls by gRPC: the same messages, and the same rules about users. */
+/** Exposes the unary gRPC methods to browsers, with the same messages and authorisation as for the CLI. */
 export class BrowserRpcBridge {
   readonly #domain: string;
   readonly #methods: ReadonlyMap<string, MethodBinding>;
   readonly #administer: BrowserRpcBridgeDeps['administer'];
-  /** How many browsers of each user hear of what changes. */
+  /** Number of subscriptions per user. */
   readonly #live = new Map<string, number>();
 
   constructor({ domain, methods, administer }: BrowserRpcBridgeDeps) {
@@ -40,7 +40,7 @@ export class BrowserRpcBridge {
     this.#methods = new Map(methods.map((method) => [method.path, method]));
   }
 
-  /** Rejects with a StatusError. @param path `/package.Service/Method` */
+  /** Calls the method at `path` (`/package.Service/Method`). Rejects with a StatusError. */
   async call(path: string, request: Buffer, principal: UserPrincipal): Promise<Buffer> {
     if (path.startsWith(ADMIN)) {
       const { response } = await this.#administer({ accessToken: principal.token, method: path, request });
@@ -53,10 +53,10 @@ export class BrowserRpcBridge {
   }
 
   /**
-   * Sends the answer to an empty request again and again, until the browser goes away. Rejects as `call`, or as `again`, and with Refused for a user who
-   * has too many of these.
+   * Calls a method repeatedly with an empty request and sends each response until the browser disconnects. Rejects if
+   * `call` or `again` does, or with HttpStatusError if the user has too many subscriptions.
    *
-   * @param again Whether the user still counts: asked before each answer.
+   * @param again Authenticates the user again before each response.
    */
   async repeat(path: string, socket: WebSocket, again: () => Promise<UserPrincipal>): Promise<void> {
     const closed = Promise.withResolvers<void>();
@@ -82,7 +82,7 @@ export class BrowserRpcBridge {
     }
   }
 
-  /** A user who shows a token passes as one who shows a certificate: both say who it is, and nothing more. */
+  /** Presents a token-authenticated user to the handlers as a certificate-authenticated peer with the same identity. */
   #peerOf({ user, source, notAfterMs }: UserPrincipal): StreamPeer {
     return {
       address: source,

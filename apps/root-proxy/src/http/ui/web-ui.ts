@@ -46,20 +46,20 @@ export interface WebUiServerDeps {
   readonly recordings: RecordingsApi;
   readonly files: FilesApi;
   readonly program: BinaryDownload;
-  /** An error of ours, which the browser does not see. */
+  /** Reports an internal error. Its details are not sent to the browser. */
   readonly onFault: (where: string, cause: unknown) => void;
 }
 
 /** A browser that has just signed in. */
 interface Login {
   readonly token: string;
-  /** As of `Browsers.passFor`. */
+  /** The browser's public key, in the format of `BrowserSessions.passFor`. */
   readonly key: string;
   readonly notAfterMs: number;
 }
 
 const FORWARD_PATH = /^\/at\/([a-z0-9-]{1,63})(\/.*)$/;
-/** Nobody needs three root proxies in a row. */
+/** Matches paths that would be forwarded three or more times, which is never necessary. */
 const TOO_MANY_HOPS = /^(?:\/at\/[^/]+){3}/;
 const OPEN = '/open/';
 const RPC = '/rpc';
@@ -67,21 +67,21 @@ const RECORDINGS = '/api/recordings';
 const FILES = '/api/files/';
 const PROGRAM = '/xylem/';
 const LIVE = '/live';
-/** What a browser sends at once: keys, and pieces of what is pasted. */
+/** Maximum size of a WebSocket message, which holds keystrokes or a chunk of pasted text. */
 const MAX_MESSAGE_BYTES = 65_536;
 const UNAUTHENTICATED_ROUTES: ReadonlySet<string> = new Set(['GET /api/ways', 'POST /api/leave', 'POST /api/sign-in']);
-/** Of one network, which may be a whole office. */
+/** Rate limit per client network, sized for an office behind one address. */
 const UNAUTHENTICATED_RATE = { perSecond: 2, burst: 60 } as const;
 const MAX_NETWORKS = 10_000;
 const YEAR = 'public, max-age=31536000, immutable';
-/** WebSocket close codes from 4000 on are ours (RFC 6455, 7.4.2). */
+/** WebSocket close codes from the private-use range (RFC 6455, 7.4.2). */
 const CLOSE = { signedOut: 4_401, failed: 4_500 } as const;
 const MAX_REASON_BYTES = 120;
 
 const browser = {
-  /** P-256 takes 124. */
+  /** A P-256 key takes 124 characters. */
   key: z.base64().max(200).default(''),
-  /** For its user, who sees where else there is a login. */
+  /** Describes the browser in the user's list of active logins. */
   client: z.string().max(64).default(''),
 };
 const credentials = z.union([
@@ -94,7 +94,7 @@ const credentials = z.union([
 
 const wantedApp = z.strictObject({ host: z.string() });
 
-/** The page that this root proxy serves to browsers, and what the page asks for. */
+/** Serves the web UI: its static files, API and WebSockets. */
 export class WebUiServer {
   readonly #deps: WebUiServerDeps;
   readonly #strangers = new RateQuota(UNAUTHENTICATED_RATE, MAX_NETWORKS);
@@ -102,7 +102,7 @@ export class WebUiServer {
     noServer: true,
     maxPayload: MAX_MESSAGE_BYTES,
     clientTracking: true,
-    // One message in each turn of the event loop: thousands of a byte, for a shell, would hold everybody up for seconds.
+    // Deliver one message per event loop iteration, so that a flood of tiny messages cannot block other clients.
     allowSynchronousEvents: false,
   });
 
@@ -110,7 +110,7 @@ export class WebUiServer {
     this.#deps = deps;
   }
 
-  /** Answers one request. Never rejects. @param source host:port of the browser. */
+  /** Serves one request. Never rejects. `source` is the client address as host:port. */
   async serve(request: IncomingMessage, response: ServerResponse, source: string): Promise<void> {
     const { apps } = this.#deps;
     if (apps.isApp(request.headers.host)) return apps.serve(request, response, source);
@@ -124,7 +124,7 @@ export class WebUiServer {
     }
   }
 
-  /** Takes over a request for a WebSocket. Never rejects. */
+  /** Serves a WebSocket upgrade request. Never rejects. */
   async upgrade(request: IncomingMessage, socket: Duplex, head: Buffer, source: string): Promise<void> {
     socket.on('error', () => socket.destroy());
     const { apps } = this.#deps;
@@ -140,7 +140,7 @@ export class WebUiServer {
     });
   }
 
-  /** What a WebSocket at this path is for. */
+  /** Returns the WebSocket handler for a path. */
   #socketAt(path: string): ((socket: WebSocket, enter: () => Promise<UserPrincipal>) => Promise<void>) | undefined {
     const { calls, terminals } = this.#deps;
     if (path.startsWith(`${LIVE}/`)) return (socket, enter) => calls.repeat(path.slice(LIVE.length), socket, enter);
@@ -160,8 +160,9 @@ export class WebUiServer {
   }
 
   /**
-   * What only one root proxy knows is asked for below `/at/<its name>`: the load balancer may lead the browser to any of them. First comes the one where the
-   * user signed in, which vouches for the user at the other.
+   * Returns the root proxy to forward a request to. State that lives on one root proxy is addressed as `/at/<name>`,
+   * because the load balancer may pick any proxy. The first hop is the proxy where the user signed in, which vouches
+   * for the user.
    */
   #aimOf({ url = '/', headers }: Pick<IncomingMessage, 'url' | 'headers'>): {
     readonly path: string;
@@ -245,7 +246,10 @@ export class WebUiServer {
     });
   }
 
-  /** Where the document at this path may send a form: to the app that it opens, at the port of the page. Any other may belong to a stranger. */
+  /**
+   * Returns the CSP `form-action` for a path. Only the app being opened, on the web UI's port, is allowed, because
+   * other ports may be untrusted.
+   */
   #formsTo(path: string, { headers }: IncomingMessage): string {
     const host = path.startsWith(OPEN) ? path.slice(OPEN.length) : '';
     if (host.includes(':') || !this.#deps.apps.isApp(host)) return "'none'";
@@ -293,7 +297,7 @@ export class WebUiServer {
     return signIn.withPassword(shown.user, shown.password, from);
   }
 
-  /** What a registry keeps of the user, after what the page wants changed. */
+  /** Applies the requested change to the user's account and responds with the account data. */
   async #ofUser(path: string, request: IncomingMessage, response: ServerResponse, source: string): Promise<void> {
     const { token } = await this.#enter(request, source);
     const asked = parseJson(await readBody(request));
@@ -302,9 +306,9 @@ export class WebUiServer {
     sendResponse(response, status, body, { 'Content-Type': 'application/json' });
   }
 
-  /** The browser forgets its login in any case; without a registry the token itself counts until its end. */
+  /** Always clears the cookie. If no registry is reachable, the token itself stays valid until it expires. */
   async #signOut(request: IncomingMessage, response: ServerResponse, source: string): Promise<void> {
-    // No registry hears of a token that counts for nothing.
+    // Invalid tokens are not forwarded to a registry.
     const principal = await this.#enter(request, source).catch(() => undefined);
     if (principal !== undefined)
       await this.#deps.signIn.end(principal.token, extractHost(source)).catch(() => undefined);
@@ -323,7 +327,7 @@ function refuseUpgrade(socket: Duplex, status: string): void {
   socket.end(`HTTP/1.1 ${status}\r\nConnection: close\r\nContent-Length: 0\r\n\r\n`);
 }
 
-/** Every screen has an address of its own, and the one document draws it. */
+/** Sends a static file. All client-side routes are served the same HTML document. */
 async function sendFile(
   path: string,
   request: IncomingMessage,
@@ -346,7 +350,7 @@ async function sendFile(
 
 const contents = new WeakMap<PageFile, Buffer>();
 
-/** Unpacked once: strangers may ask without end. */
+/** Returns the decompressed content, which is cached because unauthenticated clients can request it repeatedly. */
 function contentOf(file: PageFile): Buffer {
   const content = contents.get(file) ?? gunzipSync(file.gzipped);
   contents.set(file, content);

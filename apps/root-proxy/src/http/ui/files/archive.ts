@@ -5,25 +5,28 @@ import type { RemoteEntry } from '@xylem/web';
 import type { RemoteFiles } from './remote-files.ts';
 import { HttpStatusError } from '../../../net/http-error.ts';
 
-/** The root proxy packs for many; more would cost it three times the processor's time for a tenth of the size. */
+/** Higher levels cost three times the CPU time and save only a tenth of the size. */
 const COMPRESSION = 1;
-/** Files near 4 GiB need the newer format. */
+/** Files near 4 GiB need ZIP64. */
 const ZIP64_BYTES = 0xf000_0000;
-/** A ZIP file names all its files again at its end, and a hostile node has folders in folders without end. Enough for 200,000 files. */
+/**
+ * Memory limit for the ZIP central directory, because a malicious node could list files forever. It allows 200,000
+ * files.
+ */
 const MOST_NAME_BYTES = 134_217_728;
-/** Of memory, beside the name. */
+/** Memory per entry, excluding its name. */
 const ENTRY_BYTES = 500;
-/** Files that are read, or wait for their turn. */
+/** Maximum number of files that are being read or queued. */
 const AT_ONCE = 64;
-/** As one answer of SFTP has it. */
+/** The size of one SFTP response. */
 const SMALL_BYTES = 65_536;
 const MISSING = 'FILES THAT ARE MISSING HERE.txt';
-/** Separators and drives of other systems, and what no file name should have. */
+/** Path and drive separators of other systems, and control characters. */
 const ODD = /[\\:\p{Cc}\p{Cf}]/gu;
 
 /**
- * A folder as a ZIP file, packed while it is read. Files that the user may not read are listed in one of their own. Links to folders are left out,
- * because they may lead in a circle.
+ * Streams a directory as a ZIP file. Unreadable files are listed in an extra entry. Symlinks to directories are
+ * skipped to avoid loops.
  */
 export class Archive {
   readonly output = new PassThrough().setMaxListeners(2 * AT_ONCE);
@@ -72,12 +75,12 @@ export class Archive {
       compressionLevel: COMPRESSION,
       forceZip64Format: bytes > ZIP64_BYTES,
     };
-    // Files that a kernel makes up, as in /proc, say that they are empty.
+    // Virtual files, such as those in /proc, report a size of 0.
     const content = Readable.from(this.#read(path, bytes || Infinity), { objectMode: false });
     const stop = (): void => void content.destroy();
     this.output.once('close', stop);
     content.on('error', (error) => this.output.destroy(error));
-    // Begins to read: the round trips of many small files pass at once.
+    // Prefetch small files, so that their round trips overlap.
     if (bytes > 0 && bytes <= SMALL_BYTES) content.read(0);
     this.#zip.addReadStreamLazy(inside, options, (take) => take(undefined, content));
     return new Promise((resolve) => {
@@ -98,7 +101,7 @@ export class Archive {
 
   #leaveOut(path: string) {
     return (error: unknown): { readonly entries: readonly RemoteEntry[]; readonly isCut: boolean } => {
-      // Gone since it was listed, or forbidden.
+      // Skip files that were deleted after the listing or are not readable.
       if (!(error instanceof HttpStatusError) || (error.status !== 403 && error.status !== 404)) throw error;
       this.#missing.push(path);
       return { entries: [], isCut: false };

@@ -15,7 +15,7 @@ import { HttpStatusError } from '../../../net/http-error.ts';
 
 const PATH = /^([^/]+)\/(log-in|list|file|archive|folder|upload)$/;
 const MS_PER_SECOND = 1_000;
-/** Browsers save such names without harm, but people misread them. */
+/** Control and format characters, which can make a file name misleading. */
 const ODD = /[\p{Cc}\p{Cf}]/gu;
 const logIn = z.strictObject({ login: z.string().max(64), proof: nodeCredentialSchema.optional() });
 const whole = z.coerce.number().int().min(0);
@@ -23,19 +23,19 @@ const upload = z.object({ path: z.string().min(1), bytes: whole, modified: z.coe
 
 export interface FilesApiDeps {
   readonly logins: SftpSessionPool;
-  /** Writes it down. Rejects where that has to be done, and cannot. */
+  /** Audits a transfer. Rejects if auditing is required and fails. */
   readonly onMove: (principal: UserPrincipal, move: FileTransferEvent) => Promise<void>;
 }
 
-/** What one request is about. */
+/** The context of one file request. */
 interface Order {
   readonly files: RemoteFiles;
   readonly request: IncomingMessage;
   readonly response: ServerResponse;
   readonly query: URLSearchParams;
-  /** On the node. */
+  /** Path on the node. */
   readonly path: string;
-  /** Comes before any byte moves. */
+  /** Audits the transfer. Must be called before any data is sent. */
   readonly note: (kind: FileTransferEvent['kind'], path: string, bytes: number) => Promise<void>;
 }
 
@@ -63,7 +63,7 @@ const ACTIONS: Readonly<Record<string, (order: Order) => Promise<void>>> = {
   },
 };
 
-/** Lets users at browsers work with the files of nodes. What moves is held back by whichever end is slower. */
+/** Serves the web UI's file browser. Transfers are streamed with backpressure. */
 export class FilesApi {
   readonly #deps: FilesApiDeps;
 
@@ -71,7 +71,11 @@ export class FilesApi {
     this.#deps = deps;
   }
 
-  /** Rejects with Refused. @param what `web.berlin:22/list`, say. */
+  /**
+   * Serves one request. Rejects with HttpStatusError.
+   *
+   * @param what The target and action, such as `web.berlin:22/list`.
+   */
   async serve(
     what: string,
     request: IncomingMessage,
@@ -120,7 +124,7 @@ function uploadOf(query: URLSearchParams): Upload & { readonly at: number } {
   return { ...about, modifiedMs };
 }
 
-/** The whole file, or what a browser lacks that was interrupted. */
+/** Sends a file, or the requested range of an interrupted download. */
 async function sendFile({ files, request: { headers }, response, path, note }: Order): Promise<void> {
   const about = await files.stat(path);
   if (!about.isFile()) throw new HttpStatusError(409, 'This is no file.');
@@ -133,7 +137,7 @@ async function sendFile({ files, request: { headers }, response, path, note }: O
   const from = isPart ? at : 0;
   await note('file.downloaded', path, size - from);
   const common = { ...attached(posix.basename(path)), ETag: tag, 'Accept-Ranges': 'bytes' };
-  // Files that a kernel makes up, as in /proc, say that they are empty.
+  // Virtual files, such as those in /proc, report a size of 0.
   if (size === 0) return sendStreamResponse(response, 200, [Readable.from(files.read(path, 0))], common);
   const part = isPart ? { 'Content-Range': `bytes ${at}-${size - 1}/${size}` } : {};
   await sendStreamResponse(response, isPart ? 206 : 200, [Readable.from(files.read(path, from, size))], {
@@ -144,7 +148,7 @@ async function sendFile({ files, request: { headers }, response, path, note }: O
   });
 }
 
-/** Whatever a node sends is saved by the browser, and never run. */
+/** Returns headers that make the browser download the content instead of rendering it. */
 function attached(name: string) {
   const safe = encodeURIComponent(name.toWellFormed().replace(ODD, '_')).replace(
     /['()*]/g,

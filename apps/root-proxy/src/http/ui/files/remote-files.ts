@@ -4,36 +4,38 @@ import type { Listing, RemoteEntry, UploadState } from '@xylem/web';
 import type { Client, FileEntryWithStats, SFTPWrapper, Stats } from 'ssh2';
 import { HttpStatusError } from '../../../net/http-error.ts';
 
-/** A browser draws no more of them, and a hostile node might list without end. */
+/** Maximum entries in a listing. The web UI shows no more, and a malicious node could list forever. */
 const MOST_ENTRIES = 10_000;
-/** As many entries counts an answer that names none but the folder itself. There is one of them in each folder at most. */
+/**
+ * A response without usable names counts as this many entries. A well-behaved server sends at most one per directory.
+ */
 const NO_NAME = 1_000;
-/** As Linux has them. SFTP takes 256 KiB for each. */
+/** The Linux limits. SFTP itself allows 256 KiB for each. */
 const [LONGEST_NAME, LONGEST_PATH] = [255, 4_096];
 const PIECE_BYTES = 65_536;
-/** Two mebibytes are under way, as an SSH channel takes them: enough for 40 MB/s over 50 ms. */
+/** Keeps 2 MiB in flight, the window of an SSH channel. That allows 40 MB/s at a 50 ms round trip. */
 const MOST_PIECES = 32;
-/** As in the SFTP protocol, version 3. */
+/** SFTP version 3 status codes. */
 const [NO_SUCH_FILE, PERMISSION_DENIED] = [2, 3];
 const MS_PER_SECOND = 1_000;
 const PERMISSIONS = 0o7777;
 
 type Done<Answer> = (error: Error | null | undefined, answer: Answer) => void;
 
-/** A file as the browser has it. It is the same one when all three are. */
+/** Describes a file to upload. Path, size and modification time together identify it. */
 export interface Upload {
-  /** Where it belongs, absolute. */
+  /** Absolute destination path. */
   readonly path: string;
   readonly bytes: number;
   readonly modifiedMs: number;
 }
 
-/** The files of a node, as one of its users may use them. Rejects with Refused, for the person at the browser. */
+/** Accesses a node's files over SFTP as one user. Methods reject with a user-facing HttpStatusError. */
 export class RemoteFiles {
   readonly closed: Promise<void>;
   readonly #client: Client;
   readonly #sftp: SFTPWrapper;
-  /** Requests without an answer. */
+  /** Reject functions of the outstanding requests. */
   readonly #waiting = new Set<(error: Error) => void>();
   #isOver = false;
 
@@ -68,7 +70,7 @@ export class RemoteFiles {
     this.#client.end();
   }
 
-  /** @param path Relative to the user's folder, where it is not absolute. */
+  /** Lists a directory. A relative path is resolved against the user's home directory. */
   async list(path: string): Promise<Listing> {
     const absolute = await this.#ask<string>((done) => this.#sftp.realpath(path === '' ? '.' : path, done));
     if (absolute.length > LONGEST_PATH) throw new HttpStatusError(409, 'The path of this folder is too long.');
@@ -83,7 +85,7 @@ export class RemoteFiles {
         if (some === undefined) break;
         heard += some.length || NO_NAME;
         for (const { filename, attrs } of some) {
-          // Extended attributes and the long name are as long as the node likes.
+          // Drop extended attributes and the long name, whose size the node controls.
           if (isOwnName(filename))
             found.push({ filename, longname: '', attrs: Object.assign(attrs, { extended: {} }) });
         }
@@ -103,7 +105,7 @@ export class RemoteFiles {
     return this.#ask((done) => this.#sftp.mkdir(path, (error) => done(error)));
   }
 
-  /** The bytes from `at` up to `end`, or up to the end of the file. What is not taken is not read. */
+  /** Yields the bytes from `at` to `end` or to the end of the file, reading on demand. */
   async *read(path: string, at: number, end = Infinity): AsyncGenerator<Buffer> {
     const handle = await this.#ask<Buffer>((done) => this.#sftp.open(path, 'r', done));
     const ahead: Promise<Buffer>[] = [];
@@ -112,7 +114,7 @@ export class RemoteFiles {
       for (;;) {
         for (; ahead.length < MOST_PIECES && next < end; next += PIECE_BYTES) {
           const piece = this.#readPiece(handle, next, Math.min(PIECE_BYTES, end - next));
-          // The first that fails is told; the others would go unheard.
+          // Only the first failure is reported. This keeps the others from becoming unhandled rejections.
           piece.catch(() => undefined);
           ahead.push(piece);
         }
@@ -127,7 +129,7 @@ export class RemoteFiles {
     }
   }
 
-  /** How much of a file is there already. As rsync does, it takes one of the same size and time for the same. */
+  /** Returns how much of a file is already uploaded. Like rsync, it treats equal size and time as the same file. */
   async uploaded(upload: Upload): Promise<UploadState> {
     const part = await this.stat(partOf(upload)).catch(() => undefined);
     if (part !== undefined) return { bytes: part.size, isDone: false };
@@ -136,7 +138,11 @@ export class RemoteFiles {
     return { bytes: isDone ? upload.bytes : 0, isDone };
   }
 
-  /** Takes some bytes of a file, and puts it in its place when it is complete. @param at Must be what `uploaded` told. */
+  /**
+   * Appends data to an upload and moves the file into place once complete.
+   *
+   * @param at The offset that `uploaded` returned.
+   */
   async upload(upload: Upload, at: number, source: AsyncIterable<Buffer>): Promise<UploadState> {
     const part = partOf(upload);
     const { bytes: known, isDone } = await this.uploaded(upload);
@@ -147,7 +153,7 @@ export class RemoteFiles {
       bytes = await this.#write(handle, at, source);
       if (bytes > upload.bytes) throw new HttpStatusError(400, 'This is more than the file had.');
     } catch (error) {
-      // A piece may be missing in the middle.
+      // The partial file may have a gap.
       const cut = this.#ask<void>((done) => this.#sftp.fsetstat(handle, { size: at }, (problem) => done(problem)));
       await cut.catch(() => undefined);
       this.#release(handle);
@@ -185,7 +191,7 @@ export class RemoteFiles {
     return at;
   }
 
-  /** In one step, where the server can: nobody sees half a file. One that is replaced keeps its permissions. */
+  /** Moves the file into place, atomically if the server supports it. A replaced file keeps its permissions. */
   async #put(part: string, upload: Upload): Promise<void> {
     const { path } = upload;
     const earlier = await this.stat(path).catch(() => undefined);
@@ -197,7 +203,7 @@ export class RemoteFiles {
       await this.#ask<void>((done) => this.#sftp.ext_openssh_rename(part, path, (error) => done(error)));
     } catch (error) {
       if (earlier !== undefined) throw error;
-      // Old servers cannot replace a file in one step, and need not.
+      // Fall back to a plain rename for servers without atomic replace.
       await this.#ask<void>((done) => this.#sftp.rename(part, path, (problem) => done(problem)));
     }
   }
@@ -244,7 +250,7 @@ function secondsOf({ modifiedMs }: Upload): number {
   return Math.floor(modifiedMs / MS_PER_SECOND);
 }
 
-/** In the same folder, so that it can take its place in one step. */
+/** Returns the temporary path of an upload. It is in the destination directory, so that the rename is atomic. */
 function partOf({ path, bytes, modifiedMs }: Upload): string {
   const name = createHash('sha256')
     .update(`${bytes} ${modifiedMs} ${posix.basename(path)}`)
@@ -252,7 +258,7 @@ function partOf({ path, bytes, modifiedMs }: Upload): string {
   return posix.join(posix.dirname(path), `.${name.slice(0, 16)}.part`);
 }
 
-/** A node that lies could name files of other folders. */
+/** Rejects names with which a malicious node could refer to other directories. */
 function isOwnName(name: string): boolean {
   return name.length <= LONGEST_NAME && name !== '' && name !== '.' && name !== '..' && !/[/\0]/.test(name);
 }

@@ -10,21 +10,21 @@ import { HttpStatusError } from '../../../net/http-error.ts';
 
 interface Kept extends Pick<NodeLogin, 'login' | 'isRecorded'> {
   readonly files: RemoteFiles;
-  /** Requests that are being answered. */
+  /** Number of requests in progress. */
   uses: number;
   idle: NodeJS.Timeout | undefined;
 }
 
-/** So long a connection waits for the user's next click. */
+/** Idle timeout of a connection. */
 const IDLE_MS = 10 * 60_000;
-/** Each holds an SSH connection, and some megabytes while files move. */
+/** Each session holds an SSH connection, and several megabytes during a transfer. */
 const MAX_LOGINS = 500;
 const MAX_LOGINS_OF_USER = 16;
 
-/** Users who look at the files of nodes: one SSH connection for each user and node. */
+/** Pools the file browser's SFTP sessions, one per user and node. */
 export class SftpSessionPool {
   readonly #ssh: Pick<NodeSshClient, 'connect'>;
-  /** By user and address. */
+  /** Keyed by user and node address. */
   readonly #kept = new Map<string, Kept>();
 
   constructor(ssh: Pick<NodeSshClient, 'connect'>) {
@@ -32,10 +32,10 @@ export class SftpSessionPool {
   }
 
   /**
-   * Rejects with Refused.
+   * Logs in to a node. Rejects with HttpStatusError.
    *
-   * @param wanted Name on the node; empty for the one that the policy gives.
-   * @param proof Where the node takes no certificate. It is kept nowhere.
+   * @param wanted Login name on the node, or empty for the policy's default.
+   * @param proof A password or key for nodes that do not accept the certificate. It is not stored.
    */
   async logIn(principal: UserPrincipal, target: Target, wanted = '', proof?: NodeCredential): Promise<FilesLogin> {
     const key = keyOf(principal, target);
@@ -60,7 +60,9 @@ export class SftpSessionPool {
     }
   }
 
-  /** Does something with the files of a user who has logged in, or whom the node knows by certificate. Rejects with Refused. */
+  /**
+   * Runs an operation on the user's session, logging in by certificate if there is none. Rejects with HttpStatusError.
+   */
   async use(
     principal: UserPrincipal,
     target: Target,

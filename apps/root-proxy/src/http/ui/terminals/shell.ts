@@ -9,9 +9,9 @@ import type { NodeLogin } from '../../../ssh/node-ssh.ts';
 import type { Viewer } from './viewer.ts';
 import { Watchers } from './watchers.ts';
 
-/** So long a shell waits for its user to come back, after a reload or a closed laptop. */
+/** How long a detached shell waits for its user to reconnect, for example after a reload. */
 const KEPT_MS = 10 * 60_000;
-/** A browser tells each step of a window that is drawn larger, and no node says when it has taken one. */
+/** Resizes are throttled, because browsers report every step of a drag and nodes do not acknowledge them. */
 const RESIZE_MS = 50;
 
 export interface ShellDeps {
@@ -20,13 +20,13 @@ export interface ShellDeps {
   readonly proxy: string;
   readonly user: string;
   readonly target: Target;
-  /** Of the browser that opened it. */
+  /** Initial terminal size. */
   readonly size: TerminalDimensions;
-  /** undefined where the policy demands none. */
+  /** Undefined if the policy does not require recording. */
   readonly recording: Recording | undefined;
 }
 
-/** One shell on a node. It outlives the browser that shows it. */
+/** A shell on a node. It survives browser disconnects. */
 export class Shell {
   readonly id = randomBytes(16).toString('base64url');
   readonly user: string;
@@ -87,7 +87,7 @@ export class Shell {
     return { proxy, id: this.id, login, address, isRecorded, ageMs: Math.round(now() - this.#openedAt) };
   }
 
-  /** Shows the shell in a browser. One that showed it before is told that it has moved. @param size Of the browser. */
+  /** Attaches a browser with the given terminal size. A previously attached browser is notified and detached. */
   show(viewer: Viewer, size: TerminalDimensions): void {
     const { channel, node, proxy } = this.#deps;
     clearTimeout(this.#leaving);
@@ -135,7 +135,7 @@ export class Shell {
     if (this.#viewer?.print(piece) === false) this.#deps.channel.pause();
   }
 
-  /** What runs in the shell goes on. */
+  /** Detaches the browser and leaves the shell running. */
   #left(): void {
     this.#viewer = undefined;
     this.#deps.channel.resume();
@@ -145,10 +145,10 @@ export class Shell {
 
 const EVERY_MS = 5_000;
 
-/** Tells a browser how long a key takes on each leg of its way, as long as it shows the shell. */
+/** Periodically reports the latency of each hop to the attached browser. */
 async function tellDelays(viewer: Viewer, proxy: string, node: NodeLogin): Promise<void> {
   while (viewer.isOpen) {
-    // The way to the agent is measured while the others are.
+    // Measure the tunnel concurrently with the other hops.
     node.tunnel()?.challenge();
     const [browserMs, nodeMs] = await Promise.all([viewer.delay(), delayOf(node.client)]);
     if (browserMs === undefined || nodeMs === undefined || !viewer.isOpen) return;
@@ -157,24 +157,24 @@ async function tellDelays(viewer: Viewer, proxy: string, node: NodeLogin): Promi
   }
 }
 
-/** The agent is on the way to the node. */
+/** Splits the round-trip time to the node into its hops. */
 function legsTo({ address, tunnel }: NodeLogin, nodeMs: number): readonly Leg[] {
   const to = address.replace(/:22$/, '');
   const { hello, roundTripMs } = tunnel() ?? {};
   if (hello === undefined || roundTripMs === undefined) return [{ to, ms: nodeMs }];
-  // They were measured at different moments.
+  // The measurements were taken at different times, so they can be inconsistent.
   const agentLeg = { to: hello.agent, ms: Math.min(roundTripMs, nodeMs) };
   return [agentLeg, { to, ms: nodeMs - agentLeg.ms }];
 }
 
-/** Of the way through the tunnel to the SSH server and back; undefined when it is lost. */
+/** Measures the round-trip time to the SSH server. Resolves to undefined if the connection is lost. */
 function delayOf(client: Client): Promise<number | undefined> {
   const sent = now();
   return new Promise((resolve) => {
     const lost = (): void => resolve(undefined);
     client.once('close', lost);
     try {
-      // Servers refuse at once to end a forward that there never was.
+      // Cancelling a nonexistent forward gets an immediate response, which serves as a ping.
       client.unforwardIn('', 0, () => {
         client.off('close', lost);
         resolve(now() - sent);
@@ -185,18 +185,18 @@ function delayOf(client: Client): Promise<number | undefined> {
   });
 }
 
-/** A few hundred screens: enough to read on where a reload interrupted. */
+/** Scrollback size: a few hundred screens, enough to restore the terminal after a reload. */
 const MOST_BYTES = 524_288;
-/** Private modes of a terminal, such as the alternate screen (1049) or reports of the mouse: `ESC [ ? 1049 h`. */
+/** Matches private terminal modes such as the alternate screen (`ESC [ ? 1049 h`) and mouse reporting. */
 const MODES = /\u001b\[\?(\d{1,4}(?:;\d{1,4}){0,15})([hl])/g;
-/** A hostile node sends each byte by itself, and each piece takes memory of its own. */
+/** Smaller chunks are merged, because a malicious node could send single bytes that each cost an allocation. */
 const SMALL_BYTES = 4_096;
 
-/** The end of what a shell has printed, so that another browser can draw it again. */
+/** Stores the most recent output of a shell, so that a newly attached browser can redraw it. */
 export class ScrollbackBuffer {
   #pieces: Buffer[] = [];
   #bytes = 0;
-  /** Modes that were switched on in what is forgotten, and not off again. Numbers have four digits at most, so there is an end to them. */
+  /** Modes that discarded output left enabled. The set is bounded, because mode numbers have at most four digits. */
   readonly #modes = new Set<string>();
 
   add(piece: Buffer): void {
@@ -207,7 +207,7 @@ export class ScrollbackBuffer {
     while (this.#bytes > MOST_BYTES) this.#forgetFirst();
   }
 
-  /** All that is remembered, as one text for an empty terminal. */
+  /** Returns the output that restores the stored state on an empty terminal. */
   replay(): Buffer {
     const modes = [...this.#modes].map((mode) => `\u001b[?${mode}h`).join('');
     return Buffer.concat([Buffer.from(modes), ...this.#pieces]);

@@ -13,18 +13,18 @@ import { Viewer } from './viewer.ts';
 import type { UserPrincipal } from '../../../auth/principal.ts';
 
 const START_MS = 10_000;
-/** A person looks for the password. */
+/** Time allowed for the user to enter a password. */
 const PERSON_MS = 180_000;
-/** A user who may watch no more is cut off within that time. */
+/** Interval at which a viewer's permission is checked again. */
 const RECHECK_MS = 5_000;
-/** Each holds half a megabyte of what was printed, and its SSH connection. */
+/** Each shell holds 512 KiB of scrollback and an SSH connection. */
 const MAX_SHELLS = 500;
 const MAX_SHELLS_OF_USER = 32;
 const TOO_MANY = 'Too many terminals are open. Close one of them first.';
-/** Without a language most programs take letters beyond ASCII for rubbish. The node's own settings come first. */
+/** Without a UTF-8 locale, most programs garble non-ASCII text. The node's own settings take precedence. */
 const BROWSER = { LANG: 'C.UTF-8' };
 
-/** The shells that this root proxy keeps for users at browsers. */
+/** Manages the shells of web terminal users on this root proxy. */
 export class Terminals {
   readonly #proxy: string;
   readonly #ssh: NodeSshClient;
@@ -41,7 +41,7 @@ export class Terminals {
     return [...this.#shells.values()].filter((shell) => shell.user === user).map((shell) => shell.describe());
   }
 
-  /** Opens a shell on a node, in the name of the user. Rejects as `entering`; the browser hears of everything else. */
+  /** Opens a shell on a node. Rejects if `entering` does. All other errors are sent to the browser. */
   async open(socket: WebSocket, target: Target, entering: Promise<UserPrincipal>): Promise<void> {
     const viewer = new Viewer(socket);
     const [start, principal] = await Promise.all([viewer.hears(['start'], START_MS), entering]);
@@ -61,7 +61,7 @@ export class Terminals {
     }
   }
 
-  /** Shows a shell that is there, to its own user. Rejects as `entering`. */
+  /** Reattaches the owner to an existing shell. Rejects if `entering` does. */
   async resume(socket: WebSocket, id: string, entering: Promise<UserPrincipal>): Promise<void> {
     const viewer = new Viewer(socket);
     const [start, { user }] = await Promise.all([viewer.hears(['start'], START_MS), entering]);
@@ -71,7 +71,10 @@ export class Terminals {
     else viewer.end({ kind: 'ended', detail: 'This shell is over.' });
   }
 
-  /** Shows a shell that its user shares to another one, who may reach the node as well. Rejects as `enter`, also later. */
+  /**
+   * Attaches a read-only viewer, who must also have access to the node. Rejects if `enter` does, including on a later
+   * check.
+   */
   async watch(socket: WebSocket, code: string, enter: () => Promise<UserPrincipal>): Promise<void> {
     const viewer = new Viewer(socket);
     const [start, { user }] = await Promise.all([viewer.hears(['start'], START_MS), enter()]);

@@ -8,7 +8,7 @@ import type { NodeCredential } from '../../../ssh/node-ssh.ts';
 const cells = z.int().min(1).max(1_000);
 const password = z.strictObject({ kind: z.literal('password'), password: z.string().max(1_024) });
 const key = z.strictObject({ kind: z.literal('key'), key: z.string().max(32_768), passphrase: z.string().max(1_024) });
-/** What a person shows to a node, as a browser sends it. */
+/** Validates the password or key that a browser sends for a node. */
 export const nodeCredentialSchema: z.ZodType<NodeCredential> = z.discriminatedUnion('kind', [password, key]);
 const message: z.ZodType<FromBrowser> = z.discriminatedUnion('kind', [
   z.strictObject({ kind: z.literal('start'), login: z.string().max(64), columns: cells, rows: cells }),
@@ -23,27 +23,27 @@ const message: z.ZodType<FromBrowser> = z.discriminatedUnion('kind', [
 type Answer = Exclude<FromBrowser['kind'], 'size' | 'share' | 'drawn' | 'end'>;
 type Of<Kind extends Answer> = Extract<FromBrowser, { readonly kind: Kind }>;
 
-/** A browser draws 5 to 35 MB/s, and xterm.js loses what comes faster. */
+/** Flow control limit. Browsers render 5 to 35 MB/s, and xterm.js drops output that arrives faster. */
 const MOST_UNDRAWN_BYTES = 1_048_576;
 const FEW_UNDRAWN_BYTES = 262_144;
 const LONGEST_DELAY_MS = 10_000;
-/** Of a browser that asks and does not read the answers. What is printed is held back long before. */
+/** Send buffer limit for a browser that does not read its responses. Shell output is paused long before this. */
 const MOST_UNREAD_BYTES = 4_194_304;
 
-/** What a shell hears from the browser that shows it. */
+/** The events that a browser sends to its shell. */
 export interface ViewerListener {
   typed(bytes: Buffer): void;
   resized(columns: number, rows: number): void;
-  /** The browser has drawn most of what was printed, after `print` had said that it is behind. */
+  /** The browser has rendered most of the backlog after `print` returned false. */
   caughtUp(): void;
   gone(): void;
-  /** The user lets others watch, or no more. */
+  /** The user turned sharing on or off. */
   shared(isShared: boolean): void;
-  /** The user is done with the shell. */
+  /** The user closed the terminal. */
   closed(): void;
 }
 
-/** One browser that shows one terminal. */
+/** The WebSocket connection of one browser to one terminal. */
 export class Viewer {
   readonly #socket: WebSocket;
   readonly #answers = new Map<Answer, (answer: FromBrowser | undefined) => void>();
@@ -72,14 +72,14 @@ export class Viewer {
     else this.#socket.send(JSON.stringify(said));
   }
 
-  /** The next answer of one of these kinds; undefined when the browser goes away, or takes longer. */
+  /** Resolves to the next message of one of these kinds, or to undefined on disconnect or timeout. */
   hears<Kind extends Answer>(kinds: readonly Kind[], withinMs: number): Promise<Of<Kind> | undefined> {
     return new Promise((resolve) => {
       const timer = setTimeout(() => this.#settle(undefined), withinMs);
       const settle = (answer: FromBrowser | undefined): void => {
         clearTimeout(timer);
         this.#answers.clear();
-        // Only what was asked for gets here.
+        // Only messages of the requested kinds reach this point.
         resolve(answer as Of<Kind> | undefined);
       };
       for (const kind of kinds) this.#answers.set(kind, settle);
@@ -87,7 +87,7 @@ export class Viewer {
     });
   }
 
-  /** Milliseconds there and back; undefined when the browser goes away, or answers too late. */
+  /** Measures the round-trip time in milliseconds. Resolves to undefined on disconnect or timeout. */
   async delay(): Promise<number | undefined> {
     const sent = now();
     if (!this.isOpen) return undefined;
@@ -99,23 +99,23 @@ export class Viewer {
     );
   }
 
-  /** False: the browser is behind; wait for `caughtUp`. */
+  /** Sends output. Returns false if the browser has fallen behind, in which case the caller waits for `caughtUp`. */
   print(bytes: Buffer): boolean {
     this.#socket.send(bytes);
     this.#undrawn += bytes.length;
     return this.#undrawn <= MOST_UNDRAWN_BYTES;
   }
 
-  /** Reads no more of what is typed or pasted, or reads on: the node is slow. */
+  /** Pauses or resumes reading input, to apply backpressure from the node. */
   hold(isHeld: boolean): void {
     if (isHeld) this.#socket.pause();
     else this.#socket.resume();
   }
 
-  /** Says it, and closes. */
+  /** Sends a final message, then closes the socket. */
   end(last: FromRootProxy): void {
     this.#listener = undefined;
-    // Not by `say`, whose bound would discard the output that is still queued.
+    // Bypass `say`, whose buffer limit would discard the output that is still queued.
     if (this.isOpen) this.#socket.send(JSON.stringify(last));
     this.#socket.close();
   }
@@ -129,7 +129,7 @@ export class Viewer {
         return this.#listener?.resized(said.columns, said.rows);
       case 'drawn': {
         const wasBehind = this.#undrawn > FEW_UNDRAWN_BYTES;
-        // What has not left yet cannot be drawn, whatever the browser says.
+        // Bytes still in the send buffer cannot have been rendered, whatever the browser reports.
         this.#undrawn = Math.max(this.#socket.bufferedAmount, this.#undrawn - said.bytes);
         if (wasBehind && this.#undrawn <= FEW_UNDRAWN_BYTES) this.#listener?.caughtUp();
         return;

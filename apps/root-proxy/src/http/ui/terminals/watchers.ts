@@ -4,18 +4,18 @@ import type { Viewer } from './viewer.ts';
 
 export interface WatchersDeps {
   readonly describe: () => WatchedShell;
-  /** What the shell has printed lately. */
+  /** Returns the shell's recent output. */
   readonly replay: () => Buffer;
-  /** Somebody came or went, or the shell is shared, or no more. */
+  /** Called when a viewer joins or leaves, or when sharing is turned on or off. */
   readonly onChange: () => void;
 }
 
 const MAX_WATCHERS = 16;
 
-/** People who look at somebody's shell, and type nothing. None of them can hold it back. */
+/** The read-only viewers of a shared shell. A slow viewer never blocks the shell. */
 export class Watchers {
   readonly #deps: WatchersDeps;
-  /** In the link for them; empty while the shell is not shared. */
+  /** The secret in the share link, or empty while the shell is not shared. */
   #code = '';
   readonly #viewers = new Map<Viewer, { readonly user: string; isBehind: boolean }>();
 
@@ -27,7 +27,7 @@ export class Watchers {
     return { code: this.#code, watchers: [...this.#viewers.values()].map(({ user }) => user) };
   }
 
-  /** A new link each time: the earlier one leads nowhere any more. */
+  /** Turns sharing on or off. Each call invalidates the previous link. */
   share(isShared: boolean): void {
     this.end('This shell is not shared any more.');
     this.#code = isShared ? randomBytes(16).toString('base64url') : '';
@@ -51,7 +51,7 @@ export class Watchers {
     this.#deps.onChange();
   }
 
-  /** A browser that is behind misses this, and gets the newest later. */
+  /** Sends output to the viewers. One that has fallen behind skips it and receives the latest output later. */
   print(piece: Buffer): void {
     for (const [viewer, watcher] of this.#viewers) if (!watcher.isBehind) watcher.isBehind = !viewer.print(piece);
   }
