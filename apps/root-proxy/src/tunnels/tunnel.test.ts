@@ -24,6 +24,7 @@ test('answers to PINGs of the root proxy are read as they come, and whatever els
         others += 1;
         return 0;
       },
+      pinged: () => undefined,
       alive: () => undefined,
       rejected: () => undefined,
       ended: () => undefined,
