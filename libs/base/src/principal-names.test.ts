@@ -14,7 +14,7 @@ test('user names may be e-mail addresses in any letter case', () => {
   assert.equal(normalizeUserName(' Alice '), 'alice');
   assert.equal(normalizeUserName("Sean.O'Brien@example.com"), "sean.o'brien@example.com");
   assert.equal(normalizeUserName('first+tag@example.com'), 'first+tag@example.com');
-  assert.equal(normalizeUserName('bo_x.com#EXT#@t.example'), 'bo_x.com#ext#@t.example');
+  assert.equal(normalizeUserName('bo_x.com#EXT#@t.example'), undefined);
   for (const text of ['', '..', 'a/b', 'a b', 'a;b', '$(x)', 'ou=g', '\u212Aate', 'a'.repeat(129)]) {
     assert.equal(normalizeUserName(text), undefined, text);
   }
@@ -22,7 +22,7 @@ test('user names may be e-mail addresses in any letter case', () => {
 
 test('an escaped user name is valid in format 2, reversible, and not available as a name', () => {
   assert.equal(escapeUserName('a_27b'), 'a_27b');
-  for (const name of ["o'brien@x.com", 'a+b_27', 'a#_5f']) {
+  for (const name of ["o'brien@x.com", 'a+b_27', 'a+_5f']) {
     const escaped = escapeUserName(name);
     assert.match(escaped, /^[a-z0-9._@-]{1,128}$/);
     assert.equal(unescapeUserName(escaped), name);

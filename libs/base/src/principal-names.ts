@@ -5,14 +5,14 @@ const MAX_GROUP_LENGTH = 512;
 /** The names that formats 1 and 2 accept. */
 const BASIC_USER = /^[a-z0-9._@-]+$/;
 const BASIC_GROUP = /^(?!__)[A-Za-z0-9._@/+: -]{1,128}$/;
-/** Adds the characters of e-mail addresses (`'`, `+`) and of Entra ID guest accounts (`#`). */
-const USER = /^[a-z0-9._@-][a-z0-9._@'+#-]*$/;
+/** Adds the characters of e-mail addresses (`'`, `+`). `#` is excluded because it would start a fragment in the identity URI. */
+const USER = /^[a-z0-9._@-][a-z0-9._@'+-]*$/;
 /** Control characters, line separators, lone surrogates and bidirectional overrides. */
 const UNPRINTABLE = /[\p{Cc}\p{Cs}\p{Zl}\p{Zp}\u202a-\u202e\u2066-\u2069]/u;
 const ESCAPED_PREFIX = '@@';
 
 /** What a valid user name looks like, for error messages. */
-export const USER_NAME_RULE = "use 1 to 128 of a-z 0-9 . _ @ - ' + #";
+export const USER_NAME_RULE = "use 1 to 128 of a-z 0-9 . _ @ - ' +";
 /** What a valid group name looks like, for error messages. */
 export const GROUP_NAME_RULE = `use 1 to ${MAX_GROUP_LENGTH} printable characters`;
 
@@ -38,7 +38,7 @@ export function normalizeUserName(text: string): string | undefined {
  */
 export function escapeUserName(name: string): string {
   if (BASIC_USER.test(name)) return name;
-  return ESCAPED_PREFIX + name.replaceAll(/['+#_]/g, (character) => `_${character.charCodeAt(0).toString(16)}`);
+  return ESCAPED_PREFIX + name.replaceAll(/['+_]/g, (character) => `_${character.charCodeAt(0).toString(16)}`);
 }
 
 /** Reverses `escapeUserName`. Any other text is returned unchanged. */
@@ -46,7 +46,7 @@ export function unescapeUserName(text: string): string {
   if (!text.startsWith(ESCAPED_PREFIX)) return text;
   const name = text
     .slice(ESCAPED_PREFIX.length)
-    .replaceAll(/_(27|2b|23|5f)/g, (_, hex: string) => String.fromCharCode(Number.parseInt(hex, 16)));
+    .replaceAll(/_(27|2b|5f)/g, (_, hex: string) => String.fromCharCode(Number.parseInt(hex, 16)));
   return escapeUserName(name) === text ? name : text;
 }
 
