@@ -5,14 +5,14 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, test } from 'node:test';
 import { promisify } from 'node:util';
-import { ownProgram } from '@xylem/harness';
+import { REPOSITORY } from '@xylem/harness';
 
 const SMALL = ['--rounds', '1', '--rest', '0', '--mib', '1', '--only', 'xylem,relay'];
 const folder = mkdtempSync(join(tmpdir(), 'xylem-bench-'));
 after(() => rmSync(folder, { recursive: true, force: true }));
 
 test('a benchmark compares the whole chain with two plain relays, and keeps every sample', async () => {
-  const args = [ownProgram('../bench/main.ts'), 'throughput', ...SMALL, '--results', folder];
+  const args = [join(REPOSITORY, 'apps/bench/src/main.ts'), 'throughput', ...SMALL, '--results', folder];
   const { stdout } = await promisify(execFile)(process.execPath, args);
   assert.match(stdout, /^\| +\| xylem +\| relay +\|$/m);
   assert.match(stdout, /^\| MB\/s, 1 connection up, rested +\| [\d.]+ \([\d.]+\) +\| [\d.]+ +\|$/m);
