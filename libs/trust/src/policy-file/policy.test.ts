@@ -210,7 +210,7 @@ rules:
     name: both
 `;
     assert.deepEqual(problemsOf(text), [
-      `line 2, column 9: groups: invalid user name "Al/ce"; use 1 to 128 of a-z 0-9 . _ @ - ' + #`,
+      `line 2, column 9: groups: invalid user name "Al/ce"; use 1 to 128 of a-z 0-9 . _ @ - ' +`,
       'line 2, column 16: groups: groups do not nest; list the users',
       'line 3, column 10: admins[1]: everyone cannot be an administrator; list users and groups',
       'line 4, column 1: unknown key "rule"; valid keys are groups, admins, rules, apps, cutOpenConnections',
