@@ -191,7 +191,7 @@ const RELAY_DRAIN_MS = 3_000;
  */
 export async function start(config: ProxyConfig, overrides: ProxyOverrides = {}): Promise<RunningProxy> {
   const { id } = config;
-  if (!isProxyId(id)) throw new OperatingError(`id: ${JSON.stringify(id)} cannot name a root proxy`);
+  if (!isProxyId(id)) throw new OperatingError(`id: invalid root proxy name ${JSON.stringify(id)}`);
   const telemetry = overrides.telemetry ?? (await openTelemetry(config));
   const audit = await openOwnAudit(config, telemetry);
   const enrolment = new EnrolmentAddresses(config.registries, config.identity.enrol);
@@ -287,7 +287,7 @@ function readinessProblems({ link, tunnelServer, security }: ProxyComponents): s
   const { incarnation, problem } = link.status();
   if (tunnelServer.status().draining) return ['draining'];
   if (incarnation === 0n) return [problem ?? 'no registry has registered this root proxy yet'];
-  return security.gate.version === undefined ? ['no registry has told the policy yet'] : [];
+  return security.gate.version === undefined ? ['no policy has been received from a registry yet'] : [];
 }
 
 function readStatus({ link, tunnelServer, dials, security, peers, relays }: ProxyComponents): ProxyStatus {
@@ -324,7 +324,7 @@ function closeNow(components: ProxyComponents): void {
   security.sessions.close();
   published.close();
   tunnelServer.stop();
-  dials.abortAll('shutdown', 'the root proxy stops');
+  dials.abortAll('shutdown', 'the root proxy is shutting down');
   relays.abortAll();
   enrolments.abortAll();
   peers.close();
@@ -689,7 +689,7 @@ async function drainAndStop(
   ports.public.close();
   published.close();
   frontDoor.close();
-  servers.public.retire((peer) => !isAgent(peer, domain), 'the root proxy is leaving; dial another one');
+  servers.public.retire((peer) => !isAgent(peer, domain), 'the root proxy is draining; connect to another one');
   lanes.leave();
   const deadline = performance.now() + drain.deadlineMs;
   const stopped = new AbortController();
@@ -702,7 +702,7 @@ async function drainAndStop(
   await withDeadline(Promise.all([left, delivered, relayed]), drain.deadlineMs);
   stopped.abort();
   const cut = dials.openConnections;
-  dials.abortAll('drain-deadline', 'the root proxy stops and the time to finish is over');
+  dials.abortAll('drain-deadline', 'the root proxy is shutting down and its drain deadline has passed');
   tunnelServer.stop();
   await withDeadline(Promise.all([dials.idle(), registryUpdates.leave(LEAVE_MS)]), LEAVE_MS);
   telemetry.log.info(EVENT.drainFinished, { cutConnections: cut });

@@ -28,7 +28,7 @@ test('wants an address for the other root proxies where the peer port listens on
 
 test('takes networks of balancers, and nothing that only looks like one', () => {
   assert.ok(!problemsOf('--balancers', '10.0.0.0/24,2001:db8::/32').has('balancers.0'));
-  assert.match([...problemsOf('--balancers', 'haproxy')].join(' '), /balancers.*write for example 10\.0\.0\.0\/24/);
+  assert.match([...problemsOf('--balancers', 'haproxy')].join(' '), /balancers.*use a value such as 10\.0\.0\.0\/24/);
 });
 
 test('refuses names that mean something else as a server name', () => {

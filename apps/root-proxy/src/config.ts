@@ -21,16 +21,18 @@ const REGISTRY_LIMIT = 16;
 const BALANCERS_LIMIT = 64;
 
 /** A network in CIDR notation. */
-const network = z.union([z.cidrv4(), z.cidrv6()], { error: 'is not a network; write for example 10.0.0.0/24' });
+const network = z.union([z.cidrv4(), z.cidrv6()], {
+  error: 'is not a valid CIDR range; use a value such as 10.0.0.0/24',
+});
 
 const peerPort = z
   .strictObject({
     listen: listenAddress('0.0.0.0:7201')
       .default('0.0.0.0:7201')
-      .describe('private address, for the other root proxies'),
+      .describe('private listen address for connections from other root proxies'),
     advertise: address({ example: 'p1:7201' })
       .optional()
-      .describe('host:port where other root proxies reach it; needed when listening on a wildcard'),
+      .describe('host:port that other root proxies connect to; required when listening on a wildcard address'),
   })
   .superRefine((value, context) => {
     const host = parseHostPort(value.listen)?.host;
@@ -57,9 +59,13 @@ function share(defaults: {
   const count = (max: number) => z.number().int().min(1).max(max);
   return z
     .strictObject({
-      dialsPerSecond: count(100_000).default(defaults.dialsPerSecond).describe('dials, over time'),
-      dialBurst: count(100_000).default(defaults.dialBurst).describe('dials at once, after a rest'),
-      connections: count(20_000).default(defaults.connections).describe('open connections and dials under way'),
+      dialsPerSecond: count(100_000)
+        .default(defaults.dialsPerSecond)
+        .describe('sustained rate limit in dials per second'),
+      dialBurst: count(100_000).default(defaults.dialBurst).describe('maximum burst of dials after an idle period'),
+      connections: count(20_000)
+        .default(defaults.connections)
+        .describe('maximum number of open connections and pending dials'),
       bytesPerSecond: z
         .number()
         .int()
@@ -75,13 +81,13 @@ const web = z
   .strictObject({
     cert: readableFile()
       .optional()
-      .describe('PEM file: a certificate that browsers accept, with its chain; read again when it changes'),
-    key: readableFile().optional().describe('PEM file: its private key'),
+      .describe('PEM file with the web UI certificate and its chain; reloaded when it changes'),
+    key: readableFile().optional().describe('PEM file with the private key of the web UI certificate'),
   })
   .refine(({ cert, key }) => (cert === undefined) === (key === undefined), {
-    error: 'has cert without key, or key without cert; give both or none',
+    error: 'requires both cert and key; set both or neither',
   })
-  .describe('The page for browsers');
+  .describe('web UI settings');
 
 /** A format 1 listener. It serves the same protocols as `listen`. */
 function extraListener(example: string) {
@@ -96,15 +102,15 @@ const schema = z.strictObject({
     .refine((text) => !isName(text) || isProxyName(text), {
       error: ({ input }) => `${JSON.stringify(input)} is a server name of the registries; choose another`,
     })
-    .describe('own name, unique among root proxies; the certificate must say the same'),
+    .describe('unique name of this root proxy; must match its certificate'),
   registries: z
     .array(address({ example: 'registry:7100' }))
     .min(1)
     .max(REGISTRY_LIMIT)
-    .describe('registry replicas, tried in turn'),
+    .describe('addresses of the registry replicas, tried in order'),
   listen: listenAddress('0.0.0.0:7200')
     .default('0.0.0.0:7200')
-    .describe('public address, for agents, users and enrolment, straight or through the load balancer'),
+    .describe('public listen address for agents, users and enrolment, reached directly or through a load balancer'),
   access: extraListener('0.0.0.0:7202'),
   frontDoor: extraListener('127.0.0.1:7280'),
   balancers: z
@@ -112,27 +118,31 @@ const schema = z.strictObject({
     .max(BALANCERS_LIMIT)
     .default([])
     .describe(
-      'networks (CIDR) of load balancers, which must send the PROXY protocol; all their clients count as one without it',
+      'networks (CIDR) of load balancers, which must send the PROXY protocol; without it, all clients of a load balancer share one IP address for rate limiting',
     ),
   peer: peerPort.prefault({}),
   web: web.prefault({}),
   recordings: z
     .strictObject({
-      dir: z.string().min(1).optional().describe('folder; by default "recordings" in identity.dir'),
+      dir: z
+        .string()
+        .min(1)
+        .optional()
+        .describe('directory for session recordings (default: "recordings" in identity.dir)'),
       maxBytes: z
         .number()
         .int()
         .min(MIN_RECORDINGS_BYTES)
         .max(Number.MAX_SAFE_INTEGER)
         .default(RECORDINGS_BYTES)
-        .describe('of all recordings here; the oldest go first'),
+        .describe('maximum total size of the recordings on this root proxy; the oldest are deleted first'),
     })
     .prefault({})
-    .describe('shells that the policy wants recorded'),
+    .describe('storage for the session recordings that the policy requires'),
   limits: z
     .strictObject({
-      perUser: share(PER_USER).describe('of one user'),
-      perLeaf: share(PER_LEAF).describe('of all users of one leaf cluster together'),
+      perUser: share(PER_USER).describe('limits for each user'),
+      perLeaf: share(PER_LEAF).describe('limits for each leaf cluster, shared by all its users'),
       clientTimeoutMs: durationMs({ min: 20_000, max: 900_000 })
         .optional()
         .describe('connections of a client that has stopped responding are reset after this (default 5 minutes)'),
@@ -143,7 +153,7 @@ const schema = z.strictObject({
         .max(100_000)
         .optional()
         .describe(
-          'TLS handshakes of agents begun within a second (default 50, and more while the process has time left), and twice as many of HTTP clients; others wait, or are told to come later',
+          'agent TLS handshakes started per second (default 50, or more while CPU time is available); HTTP clients get twice as many; excess handshakes are queued or rejected',
         ),
     })
     .prefault({}),
@@ -151,10 +161,10 @@ const schema = z.strictObject({
     .strictObject({
       spreadMs: durationMs({ min: 0, max: 600_000 })
         .default(1_000)
-        .describe('agents act within this time after a drain was announced'),
+        .describe('period over which agents spread their reconnects after a drain is announced'),
       deadlineMs: durationMs({ min: 0, max: 3_600_000 })
         .default(30_000)
-        .describe('open connections are reset after this'),
+        .describe('time after which a drain resets the remaining connections'),
     })
     .prefault({}),
 });
@@ -165,7 +175,8 @@ export type ProxyConfig = z.output<typeof schema>;
 export const PROXY_CONFIG = {
   service: 'xylem root-proxy',
   version: VERSION,
-  summary: 'Serves tunnels to leaf agents and connections to users; one of a group of equals behind a load balancer.',
+  summary:
+    'Serves tunnels to leaf agents and connections to users; runs as one of several equal peers behind a load balancer.',
   schema,
   legacy: LEGACY_KEYS,
   legacyDefaults,

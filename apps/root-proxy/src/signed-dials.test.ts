@@ -52,7 +52,7 @@ describe('a dial', { timeout: 60_000 }, () => {
     const { code, detail } = await outcomeOf(lane, openOf(signed(alice, 'p3')));
     await early.stop();
     assert.equal(code, OutcomeCode.OUTCOME_CODE_OVERLOADED);
-    assert.match(detail, /not heard from a registry yet/);
+    assert.match(detail, /not received the policy from a registry yet/);
   });
 
   test('goes through with an access token in metadata, at once and over one hop', async (t) => {
@@ -69,7 +69,7 @@ describe('a dial', { timeout: 60_000 }, () => {
       assert.equal(code, DENIED);
       assert.match(detail, /not signed: use xylem connect, or send the access token/);
     }
-    assert.match((await dialWithToken(channel, 'bob')).detail, /the access token is that of user bob/);
+    assert.match((await dialWithToken(channel, 'bob')).detail, /the access token belongs to user bob/);
   });
 
   test('is denied with what was signed for another node', async (t) => {

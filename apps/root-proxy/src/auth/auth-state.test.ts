@@ -28,7 +28,7 @@ const DIAL = { user: 'alice', leaf: 'berlin', node: 'web', port: 80 };
 describe('the policy gate', () => {
   it('is shut until a registry has spoken, and keeps what the newest said', () => {
     const gate = new DialAuthorizer(() => undefined);
-    assert.match(gate.denial(DIAL) ?? '', /not heard from a registry yet/);
+    assert.match(gate.denial(DIAL) ?? '', /not received the policy from a registry yet/);
     assert.equal(gate.update(told(OPEN_POLICY, 5n)), true);
     assert.equal(gate.denial(DIAL), undefined);
     assert.equal(gate.update(told('rules: []', 4n)), false, 'older than what is known');

@@ -33,8 +33,9 @@ export interface PublishedDial extends DialAccessRequest {
 const NOTHING: Policy = { groups: new Map(), admins: [], rules: [], cutOpenConnections: true };
 const NO_APPS: ReadonlyMap<string, Target> = new Map();
 const UNKNOWN =
-  'this root proxy has not heard from a registry yet, so it allows nothing; try again soon or another one';
-const UNREADABLE = 'this root proxy cannot read the policy of the registry, so it allows nothing; update it';
+  'this root proxy has not received the policy from a registry yet, so it denies all connections; try again soon or use another root proxy';
+const UNREADABLE =
+  'this root proxy cannot read the policy from the registry, so it denies all connections; upgrade the root proxy';
 
 /**
  * Authorises dials against the latest policy. It denies everything until the first policy arrives, and keeps the last

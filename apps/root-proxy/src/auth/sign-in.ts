@@ -96,7 +96,7 @@ export class WebSignIn {
     const nonce = loginNonce(await requestedKeyFingerprint(request), salt);
     const code = randomBytes(SECRET_BYTES).toString('base64url');
     const signOn = await SignOn.start({ ways, nonce, redirect, state: `${this.#deps.proxy}.${code}` }).catch(() => {
-      throw new HttpStatusError(503, 'The OpenID provider does not answer. Sign in another way, or try again later.');
+      throw new HttpStatusError(503, 'The OpenID provider is not responding. Sign in another way, or try again later.');
     });
     this.#leaving.add(network, code, { signOn, salt, request });
     return signOn.address;
@@ -105,7 +105,8 @@ export class WebSignIn {
   /** Completes single sign-on. `returned` is the URL that the provider redirected the browser to. */
   async comeBack(returned: URL, from: SignInClient): Promise<SignInSuccess | SignInFailure> {
     const known = this.#leaving.take(codeOf(returned.searchParams.get('state') ?? ''));
-    if (known === undefined) return refused('That took too long, or was done already. Sign in again.');
+    if (known === undefined)
+      return refused('This sign-in attempt has expired or was already completed. Sign in again.');
     const { signOn, salt, request } = known;
     const idToken = await signOn.finish(returned).catch(() => undefined);
     if (idToken === undefined) return refused('The OpenID provider did not sign you in.');
@@ -136,7 +137,7 @@ export class WebSignIn {
 
   withLink(link: string): SignInSuccess | SignInFailure {
     const known = this.#links.take(codeOf(link));
-    return known ?? refused('This link has been used, or is too old. Ask for a new one, or sign in.');
+    return known ?? refused('This link has been used or has expired. Request a new one, or sign in.');
   }
 
   async #logIn(path: string, proof: object, { address, client }: SignInClient): Promise<SignInSuccess | SignInFailure> {

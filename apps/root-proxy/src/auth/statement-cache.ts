@@ -73,7 +73,7 @@ export class StatementCache {
     const isPausing = held.problem !== undefined && now() - held.problem.at < PAUSE_MS;
     if (now() >= held.until && !isPausing) await (held.asking ?? this.#ask(key, held));
     if (now() < held.until) return held.statement;
-    throw held.problem?.error ?? new Error('the registry gave nothing that is good');
+    throw held.problem?.error ?? new Error('the registry returned no valid statement');
   }
 
   /** Requests all missing statements. Call it when a registry becomes reachable. */

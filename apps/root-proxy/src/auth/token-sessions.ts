@@ -112,10 +112,7 @@ export class TokenSessions {
     } catch (error) {
       if (error instanceof StatusError && error.code === Status.PERMISSION_DENIED)
         return refused('token', error.detail);
-      return refused(
-        'unavailable',
-        'no registry answers, so nobody new can come in by an access token; try again soon',
-      );
+      return refused('unavailable', 'cannot verify the access token because no registry is reachable; try again soon');
     }
   }
 

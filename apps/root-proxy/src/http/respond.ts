@@ -89,7 +89,7 @@ export async function sendStreamResponse(
 export function sendErrorResponse(response: ServerResponse, error: unknown): boolean {
   const refused = refusalOf(error);
   const { status, message, headers } =
-    refused ?? new HttpStatusError(500, 'Something went wrong here; the log of the root proxy says what.');
+    refused ?? new HttpStatusError(500, 'Internal error. See the root proxy log for details.');
   // Close the connection if the body is unread, or the rest would be parsed as the next request.
   const close = response.req.complete ? {} : { Connection: 'close' };
   const body = JSON.stringify({ error: message });
@@ -112,7 +112,8 @@ export async function readBody(request: IncomingMessage, mostBytes = MAX_BODY_BY
   try {
     for await (const piece of body) {
       bytes += piece.length;
-      if (bytes > mostBytes) throw new HttpStatusError(413, `This request may have ${mostBytes} bytes.`);
+      if (bytes > mostBytes)
+        throw new HttpStatusError(413, `The request body exceeds the limit of ${mostBytes} bytes.`);
       pieces.push(piece);
     }
   } finally {
@@ -139,5 +140,7 @@ export function enforceRateLimit(quota: RateQuota, source: string): void {
   const turn = quota.take(clientNetworkKey(source), now());
   if (turn.kind === 'granted') return;
   const seconds = Math.ceil(turn.retryAfterMs / MS_PER_SECOND);
-  throw new HttpStatusError(429, 'Too many tries from your network. Wait a moment.', { 'Retry-After': seconds });
+  throw new HttpStatusError(429, 'Too many attempts from your network. Try again in a moment.', {
+    'Retry-After': seconds,
+  });
 }

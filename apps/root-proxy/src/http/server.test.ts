@@ -124,7 +124,7 @@ test('answers a browser that comes without TLS from another machine with what to
   elsewhere = '10.0.0.9:4000';
   const client = await RawClient.connect(port);
   client.say('GET / HTTP/1.1\r\nHost: 10.0.0.1:7200\r\n\r\n');
-  assert.match(await client.closes(), /^HTTP\/1\.1 403 [^]*write https:\/\/ in front of this address/);
+  assert.match(await client.closes(), /^HTTP\/1\.1 403 [^]*this address requires https:\/\//);
 });
 
 test('answers 431 to a head longer than 16 KiB', async () => {

@@ -132,7 +132,7 @@ export class ProxyHttpServer {
     } else if (client.loopback) {
       void this.#awaitRequest(client.raw);
     } else {
-      const reason = 'write https:// in front of this address, also where it is a proxy (curl -x https://...)';
+      const reason = 'this address requires https://, also when it is used as a proxy (curl -x https://...)';
       this.#turnAway(client, client.raw, 'plaintext', { status: 403, outcome: 'plaintext', reason });
     }
   }
@@ -242,13 +242,12 @@ export class ProxyHttpServer {
       socket.destroy();
       return;
     }
-    const refusal =
-      error.code === 'HPE_HEADER_OVERFLOW' ? HEAD_TOO_LONG : badRequest('this is not a well-formed request head');
+    const refusal = error.code === 'HPE_HEADER_OVERFLOW' ? HEAD_TOO_LONG : badRequest('malformed HTTP request');
     this.#turnAway(client, socket, 'malformed', refusal);
   }
 
   #tooSlow({ source, raw }: WaitingClient): void {
-    this.#options.onRefused(source, 'deadline', 'no complete request came in time');
+    this.#options.onRefused(source, 'deadline', 'timed out waiting for a complete request');
     raw.destroy();
   }
 

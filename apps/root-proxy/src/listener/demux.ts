@@ -106,7 +106,11 @@ export class PublicPortDemux {
         if (await this.#turn(this.#deps.httpHandshakes, arrival)) await this.#deps.ssh.accept(arrival);
         return;
       case 'proxy-header':
-        return this.#refuse(arrival, 'malformed', `a PROXY header, but balancers does not list ${extractHost(source)}`);
+        return this.#refuse(
+          arrival,
+          'malformed',
+          `received a PROXY header, but balancers does not list ${extractHost(source)}`,
+        );
     }
   }
 
@@ -152,7 +156,7 @@ export class PublicPortDemux {
   /** Waits for the rate limiter. Returns false if the client disconnected or was rejected. */
   async #turn(line: HandshakeLimiter, { socket, source }: IncomingConnection): Promise<boolean> {
     const turn = await line.turn(socket, source);
-    if (turn === 'busy') this.#deps.refused(source, 'busy', 'too many handshakes wait already');
+    if (turn === 'busy') this.#deps.refused(source, 'busy', 'too many TLS handshakes are queued');
     if (turn !== 'go') return false;
     await this.#starts.turn(clientNetworkKey(source));
     return !socket.destroyed;

@@ -74,7 +74,7 @@ export class MtlsAcceptor {
     if (relay.page) return frontDoor.take(socket, source);
     if (!isProxyId(via) || !(socket instanceof Socket)) return void socket.destroy();
     const turn = await (relay.lane ? laneHandshakes : handshakes).turn(socket, source);
-    if (turn === 'busy') recorder.connectionRejected(source, 'busy', 'too many handshakes wait already');
+    if (turn === 'busy') recorder.connectionRejected(source, 'busy', 'too many TLS handshakes are queued');
     // Only the peer vouches for the address, so logs and audit records name both.
     if (turn === 'go')
       await this.accept({ socket, source: `${source} via ${via}`, leave: () => undefined }, 'public', via);

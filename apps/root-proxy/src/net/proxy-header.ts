@@ -40,12 +40,12 @@ export function readProxyHeader(bytes: Buffer): PeekStep<ProxyHeader> {
 
 function readLine(bytes: Buffer): PeekStep<ProxyHeader> {
   const end = bytes.subarray(0, MAX_LINE_BYTES).indexOf('\r\n');
-  if (end === -1) return bytes.length < MAX_LINE_BYTES ? { kind: 'more' } : malformed('a PROXY line without an end');
+  if (end === -1) return bytes.length < MAX_LINE_BYTES ? { kind: 'more' } : malformed('unterminated PROXY header');
   const line = bytes.toString('latin1', 0, end);
   const length = end + 2;
   if (line.startsWith('PROXY UNKNOWN')) return { kind: 'seen', value: { length, source: undefined } };
   const [, host = '', port = ''] = LINE.exec(line) ?? [];
-  if (isIP(host) === 0 || Number(port) > 65_535) return malformed('a PROXY line without an address');
+  if (isIP(host) === 0 || Number(port) > 65_535) return malformed('PROXY v1 header has no source address');
   return { kind: 'seen', value: { length, source: formatHostPort({ host, port: Number(port) }) } };
 }
 
@@ -53,12 +53,12 @@ function readBinary(bytes: Buffer): PeekStep<ProxyHeader> {
   if (bytes.length < FIXED_BYTES) return { kind: 'more' };
   const [command, family] = [bytes[12], bytes[13]];
   const length = FIXED_BYTES + bytes.readUInt16BE(14);
-  if (length > MAX_PROXY_HEADER_BYTES) return malformed('a PROXY header that is too long');
+  if (length > MAX_PROXY_HEADER_BYTES) return malformed('PROXY header is too long');
   if (bytes.length < length) return { kind: 'more' };
   if (command === LOCAL) return { kind: 'seen', value: { length, source: undefined } };
   const source = command === PROXIED ? readSource(family, bytes.subarray(FIXED_BYTES, length)) : undefined;
   return source === undefined
-    ? malformed('a PROXY header without an address')
+    ? malformed('PROXY v2 header has no source address')
     : { kind: 'seen', value: { length, source } };
 }
 

@@ -79,7 +79,7 @@ export class TcpListener {
     const source = behindBalancer ? await this.#clientOf(socket) : farAddressOf(socket);
     if (source === undefined || socket.destroyed) return;
     const leave = gate.enter(clientNetworkKey(source), () => {
-      refused(source, 'limit', 'too many connections that do not say who they are; this was the oldest of its network');
+      refused(source, 'limit', 'too many unauthenticated connections; closed the oldest one from this network');
       socket.destroy();
     });
     socket.once('close', leave);

@@ -90,7 +90,7 @@ export class Peer {
   /** Fetches the peer's status. Rejects with a one-line error on timeout. */
   async describe(withinMs: number): Promise<access.ProxyStatus> {
     const { status } = await this.unary(PeerService.describe, {}, withinMs);
-    if (status === undefined) throw new Error(`root proxy ${this.at.proxy} gave an empty answer`);
+    if (status === undefined) throw new Error(`root proxy ${this.at.proxy} returned an empty response`);
     return status;
   }
 
@@ -128,7 +128,7 @@ export class Peer {
     const channel = this.#channel;
     this.#stop();
     clearTimeout(this.#check);
-    this.#lose('this root proxy stops');
+    this.#lose('this root proxy is shutting down');
     channel?.close();
   }
 

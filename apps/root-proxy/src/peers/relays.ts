@@ -50,7 +50,7 @@ export class PeerRelays {
     const lane = await this.#peers.takeLane(proxy, CONNECT_TIMEOUT_MS);
     if (lane === undefined || socket.destroyed) {
       lane?.close();
-      const detail = lane === undefined ? `root proxy ${proxy} cannot be reached` : 'the agent went away';
+      const detail = lane === undefined ? `root proxy ${proxy} cannot be reached` : 'the agent disconnected';
       this.#recorder.connectionRejected(source, 'unreachable', detail);
       socket.destroy();
       return;
@@ -75,6 +75,6 @@ export class PeerRelays {
 
   /** Resets all relays, so that their agents reconnect through another root proxy. */
   abortAll(): void {
-    for (const carried of [...this.#open]) carried.abort('shutdown', 'the relaying root proxy stops');
+    for (const carried of [...this.#open]) carried.abort('shutdown', 'the relaying root proxy is shutting down');
   }
 }

@@ -58,7 +58,7 @@ export class PublishedPorts {
       if (isDeepStrictEqual(published.get(at), one)) continue;
       close();
       this.#open.delete(at);
-      this.#deps.dials.closeAllFor('login', publishedLogin(at), 'it is not published any more');
+      this.#deps.dials.closeAllFor('login', publishedLogin(at), 'the port is no longer published');
     }
     for (const [at, one] of published) {
       if (!this.#open.has(at)) this.#start(at, one, this.#deps.failed);

@@ -92,7 +92,7 @@ export class Recording {
     this.#writing ??= this.#write().catch((error: unknown) => {
       this.#endedAt = now();
       const detail = messageOf(error);
-      this.#fail(`This shell has to be recorded, and cannot be any more: ${detail}.`);
+      this.#fail(`This session must be recorded, but recording failed: ${detail}.`);
     });
   }
 

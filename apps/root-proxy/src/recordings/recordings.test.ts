@@ -87,7 +87,7 @@ describe('recordings', () => {
     const recordings = makeRecordings(folderFor(t), 100_000);
     for (const user of ['alice', 'mallory']) assert.equal(await record(recordings, user, 20_000), undefined);
     for (let shell = 0; shell < 3; shell += 1)
-      assert.match((await record(recordings, 'mallory', 60_000)) ?? '', /have printed more than there is room for/);
+      assert.match((await record(recordings, 'mallory', 60_000)) ?? '', /used up your recording quota/);
     for (const user of ['bob', 'carol']) assert.equal(await record(recordings, user, 20_000), undefined);
     const left = (await recordings.list()).filter(({ bytes }) => bytes > 1_000).map(({ user }) => user);
     assert.deepEqual(left, ['carol', 'bob', 'mallory', 'alice']);

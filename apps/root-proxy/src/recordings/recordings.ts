@@ -151,9 +151,9 @@ export class RecordingStore {
   async #reserve(kept: Map<string, Kept>, id: string, bytes: number): Promise<void> {
     const entry = kept.get(id);
     if (this.#recentOf(kept, entry?.user) + bytes > this.#options.maxBytes * RECENT_SHARE)
-      throw new Error('your shells of the last three days have printed more than there is room for');
+      throw new Error('your sessions of the last three days have used up your recording quota');
     while (this.#bytes + bytes > this.#options.maxBytes) {
-      if (!(await this.#removeOldest(kept))) throw new Error('all room for recordings is taken');
+      if (!(await this.#removeOldest(kept))) throw new Error('the recording storage is full');
     }
     if (entry !== undefined) entry.bytes += bytes;
     this.#bytes += bytes;
@@ -216,5 +216,7 @@ async function readEntry(path: string): Promise<Kept | undefined> {
 
 function unwritable(error: unknown): never {
   const detail = messageOf(error);
-  throw new Error(`Shells on this node have to be recorded, and this root proxy cannot: ${detail}`, { cause: error });
+  throw new Error(`Sessions on this node must be recorded, but this root proxy cannot record: ${detail}`, {
+    cause: error,
+  });
 }

@@ -31,7 +31,7 @@ test('a user who dials too often waits, and beyond 2 s is told when to come back
   assert.deepEqual(waits, [0, 0, ...Array.from({ length: 20 }, (_, index) => 100 * (index + 1))]);
   assert.match(
     refusal(quotas.enter(order(), 0)),
-    /^user alice dials more than 10 times a second; try again in 100 ms$/,
+    /^user alice exceeded the rate limit of 10 dials per second; try again in 100 ms$/,
   );
   assert.equal(quotas.enter(order({ user: 'bob' }), 0).kind, 'granted');
   assert.equal(quotas.enter(order(), 100).kind, 'granted');

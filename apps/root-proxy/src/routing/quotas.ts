@@ -92,12 +92,12 @@ class Share {
   /** Returns the delay in milliseconds before the dial may start, or an error message if it is over the limit. */
   enter(key: string, now: number): number | string {
     if (this.#count.enter(key).kind === 'refused') {
-      return `has ${this.#limits.connections} connections open here, the most it may have; close some`;
+      return `has ${this.#limits.connections} connections open on this root proxy, which is the limit; close some and try again`;
     }
     const answer = this.#rate.take(key, now, MAX_WAIT_MS);
     if (answer.kind === 'granted') return answer.waitMs;
     this.#count.leave(key);
-    return `dials more than ${this.#limits.dialsPerSecond} times a second; try again in ${answer.retryAfterMs} ms`;
+    return `exceeded the rate limit of ${this.#limits.dialsPerSecond} dials per second; try again in ${answer.retryAfterMs} ms`;
   }
 
   leave(key: string): void {

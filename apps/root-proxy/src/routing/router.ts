@@ -325,7 +325,7 @@ export class DialRouter {
       // The user chooses the timeout, so missing a short one does not mark the agent as unresponsive.
       const hadTime = timeoutMs >= this.#limits.defaultTimeoutMs / 2;
       if (hadTime && pending.route.kind === 'tunnel') pending.route.tunnel.recordDialResult(false);
-      end({ outcome: 'timed-out', detail: `node ${node}.${leaf} gave no answer in time` });
+      end({ outcome: 'timed-out', detail: `node ${node}.${leaf} did not respond in time` });
     };
     const timer = setTimeout(late, timeoutMs);
     const result = await this.#tryRoutes(pending);
@@ -365,7 +365,7 @@ export class DialRouter {
     const claim = { tunnelId: tunnel.ownName, connection: pending.id, ...fence };
     const open = { target: { leaf, node, port }, hops: 0, user: '', claim };
     const answer = await this.#sendOpenRequest(pending, { kind: 'tunnel', tunnel }, open);
-    return answer ?? { outcome: 'tunnel-lost', detail: `leaf agent ${tunnel.hello.agent} opened no lane in time` };
+    return answer ?? { outcome: 'tunnel-lost', detail: `leaf agent ${tunnel.hello.agent} did not open a lane in time` };
   }
 
   #rejectDial(
@@ -456,7 +456,7 @@ export class DialRouter {
     const { problem } = this.#deps.gate;
     if (problem !== undefined) return { kind: 'refused', detail: problem };
     if (this.#open.size + this.#pending.size < maxOpen) return quotas.enter(request, now());
-    const detail = `root proxy ${this.#self} carries ${maxOpen} connections, try again later or another root proxy`;
+    const detail = `root proxy ${this.#self} has reached its limit of ${maxOpen} connections; try again later or use another root proxy`;
     return { kind: 'refused', detail };
   }
 
@@ -629,7 +629,11 @@ export class OpenConnection {
     const connection = userRequest.signature?.nonce ?? Buffer.alloc(0);
     const renewed = await reauthorize?.({ leaf, node, port, resumes: { connection, attempt } });
     if (renewed === undefined)
-      return { kind: 'over', reason: 'tunnel-lost', detail: 'only its user could go on with it' };
+      return {
+        kind: 'over',
+        reason: 'tunnel-lost',
+        detail: 'only the client that opened the connection can resume it',
+      };
     if ('kind' in renewed) {
       const { cause, detail } = renewed;
       return cause === 'token' ? { kind: 'over', reason: 'denied', detail } : { kind: 'no-way', detail };

@@ -75,7 +75,7 @@ export function selectRoute(
   if (unlisted !== undefined) return unlisted;
   return isKnown
     ? noRoute('leaf-offline', `no agent of leaf cluster ${leaf} is connected`)
-    : noRoute('no-such-leaf', `no leaf cluster named ${leaf} is known`);
+    : noRoute('no-such-leaf', `no site named ${leaf} is known`);
 }
 
 /** Picks one of the tunnels. Returns undefined if none offers the node and port. */
@@ -126,7 +126,7 @@ function explainMissingNode(tunnels: readonly Tunnel[], { leaf, node, port }: Ro
   if (!tunnels.some((tunnel) => offeredPorts(tunnel, node) !== undefined))
     return noRoute('no-such-node', `leaf cluster ${leaf} offers no node ${node} now`);
   if (port !== 0) return noRoute('no-such-node', `node ${name} has no port ${portName(port)}, only: ${names}`);
-  return noRoute('invalid', `name a port of node ${name}, one of: ${names}`);
+  return noRoute('invalid', `specify a port of node ${name}, one of: ${names}`);
 }
 
 export function noRoute(outcome: NoRoute['outcome'], detail: string): NoRoute {

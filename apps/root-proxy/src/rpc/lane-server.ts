@@ -81,7 +81,10 @@ export function identifyDialSigner(
   const isOwn = signer !== undefined && certificate !== undefined && Buffer.compare(signer, certificate) === 0;
   // Accept a renewed certificate of the same user.
   if (!isOwn && (signer === undefined || !isDeepStrictEqual(readOwnUris(pemOfDer(signer)), uris))) {
-    return { refused: 'denied', detail: 'the dial is signed by another user than that of the connection' };
+    return {
+      refused: 'denied',
+      detail: 'the dial is signed by a different user than the one who opened the connection',
+    };
   }
   return { hops: 0, user, userRequest, source: address };
 }
@@ -156,7 +159,7 @@ export class ProxyLaneServer {
 
   close(): void {
     clearInterval(this.#beats);
-    for (const lane of this.#served.keys()) lane.fail('shutdown', 'the root proxy stops');
+    for (const lane of this.#served.keys()) lane.fail('shutdown', 'the root proxy is shutting down');
   }
 
   #keep(lane: Lane, peer: Secured['peer'], kind: ServedLane['kind']): void {
@@ -207,7 +210,8 @@ function identifyForwardedCaller(
   { hops, user, userRequest, recorded: isRecorded }: carry.Open,
   proxy: string,
 ): DialCaller | DialRejection {
-  if (hops !== 1) return { refused: 'invalid', detail: `a forwarded dial has passed 1 root proxy, not ${hops}` };
+  if (hops !== 1)
+    return { refused: 'invalid', detail: `invalid hop count ${hops}: a forwarded dial must have exactly 1 hop` };
   // Agents accept unsigned dials from the root proxy that holds the user's session, which may be this one.
   if (userRequest?.signature === undefined || isUnsigned(userRequest.signature))
     return { refused: 'denied', detail: 'a forwarded dial must be signed by its user' };
@@ -277,10 +281,10 @@ async function answerWhileOpen(requester: Requester, dial: DialHandle): Promise<
 /** Returns the validated request, or an error message. */
 function validateOpenRequest(open: carry.Open): ValidOpenRequest | string {
   const { target, userRequest, resume } = open;
-  if (target === undefined) return 'open names no target';
-  if (!isName(target.leaf)) return 'target.leaf is not a name: 1 to 63 of a-z, 0-9 and "-"';
-  if (!isName(target.node)) return 'target.node is not a name: 1 to 63 of a-z, 0-9 and "-"';
-  if (target.port !== 0 && !isPort(target.port)) return `target.port ${target.port} is no port`;
+  if (target === undefined) return 'open.target is missing';
+  if (!isName(target.leaf)) return 'target.leaf is not a valid name: use 1 to 63 characters from a-z, 0-9 and "-"';
+  if (!isName(target.node)) return 'target.node is not a valid name: use 1 to 63 characters from a-z, 0-9 and "-"';
+  if (target.port !== 0 && !isPort(target.port)) return `target.port ${target.port} is not a valid port`;
   if (resume !== undefined && carry.Resume.encode(resume).finish().length > MAX_REQUEST_BYTES)
     return 'open.resume is too long';
   const tooLong =

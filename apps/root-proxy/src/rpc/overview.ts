@@ -131,7 +131,10 @@ export class DeploymentOverview {
         .filter(({ nodes }) => nodes.length > 0),
     );
     if (fitsInResponse(listed)) return { leaves: listed, absent, rootProxies: this.#rootProxies() };
-    throw new StatusError(Status.RESOURCE_EXHAUSTED, 'the list is too long for one answer; ask for one leaf cluster');
+    throw new StatusError(
+      Status.RESOURCE_EXHAUSTED,
+      'the node list is too large for one response; request a single site',
+    );
   }
 
   /** Returns the public host:port of every root proxy that accepts new connections. */

@@ -133,7 +133,7 @@ function accessServices(ports: RpcServiceDeps): readonly MethodBinding[] {
     handleUnary(AccessService.searchAudit, async (request, { peer }) => {
       const { user } = authorise('/xylem.access.v1.AccessService/SearchAudit', peer, guard);
       if (gate.isAdmin(user)) return trail.search(request);
-      throw new StatusError(status.PERMISSION_DENIED, 'only administrators read the audit log');
+      throw new StatusError(status.PERMISSION_DENIED, 'only administrators can read the audit log');
     }),
   ];
 }
@@ -149,7 +149,7 @@ async function dialByToken(
   const entered = await sessions.enter(token);
   if (entered.kind === 'refused')
     return { refused: entered.cause === 'token' ? 'denied' : 'overloaded', detail: entered.detail };
-  if (entered.user !== user) return { refused: 'denied', detail: `the access token is that of user ${entered.user}` };
+  if (entered.user !== user) return { refused: 'denied', detail: `the access token belongs to user ${entered.user}` };
   const { login, ask, reauthorize } = entered;
   return { hops: 0, user, source, login, userRequest: ask(open.target), reauthorize };
 }

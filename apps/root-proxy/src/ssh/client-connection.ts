@@ -52,7 +52,7 @@ const GRACE_MS = 30_000;
 const FLUSH_MS = 60_000;
 const LONGEST_TIMER_MS = 2 ** 31 - 1;
 const NOTHING = Buffer.alloc(0);
-const NO_NODE = 'name a node in front of the address: ssh <login>@<node>.<site>@<address>';
+const NO_NODE = 'no node specified; use: ssh <login>@<node>.<site>@<address>';
 const OWN_NAMES: ReadonlySet<string> = new Set(['localhost', '127.0.0.1', '::1']);
 
 /** The connection of a standard SSH client. It authenticates the user and then logs in to the node. */
@@ -207,7 +207,7 @@ export class SshClientConnection {
     if (named === undefined) throw new Error(NO_NODE);
     const connection = await this.#deps.nodes.dial({ ...named, port }, await this.#principal());
     const carried = connection.carry(new SocketSide(withBackpressure(allowHalfOpen(accept()), this.#deps.socket)));
-    const end = addAbortListener(this.#gone.signal, () => carried.abort('peer-reset', 'the SSH client is gone'));
+    const end = addAbortListener(this.#gone.signal, () => carried.abort('peer-reset', 'the SSH client disconnected'));
     void carried.closed.then(() => end[Symbol.dispose]());
   }
 

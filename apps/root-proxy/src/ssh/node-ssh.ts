@@ -169,7 +169,7 @@ export class NodeSshClient {
 export class LoginNameRequiredError extends Error {
   /** @param denial The policy's reason for granting no login, if it was consulted. */
   constructor(denial = '') {
-    super(denial === '' ? 'The policy gives you no name on this node.' : denial);
+    super(denial === '' ? 'The policy does not grant you a login on this node.' : denial);
   }
 }
 
@@ -217,7 +217,7 @@ function proofs(ask: CredentialPrompt, username: string, certified: Promise<Pars
     if (certificate !== undefined) return answer({ type: 'publickey', username, key: certificate });
     tries += 1;
     if (tries > MAX_TRIES) return answer(NO_MORE);
-    const proof = await ask(username, tries === 1 ? '' : 'The node did not take that.');
+    const proof = await ask(username, tries === 1 ? '' : 'The node rejected the password or key.');
     if (proof === undefined) return answer(NO_MORE);
     if (proof.kind === 'key')
       return answer({ type: 'publickey', username, key: proof.key, passphrase: proof.passphrase });
@@ -237,8 +237,8 @@ function proofs(ask: CredentialPrompt, username: string, certified: Promise<Pars
 }
 
 function explained({ message }: Error): string {
-  if (message.includes('All configured authentication methods failed'))
-    return 'The node let nobody in with what was given.';
-  if (message.includes('Host denied')) return 'The node shows another key than its agent vouches for.';
+  if (message.includes('All configured authentication methods failed')) return 'Authentication to the node failed.';
+  if (message.includes('Host denied'))
+    return 'The host key of the node does not match the key that its agent reported.';
   return `SSH failed: ${message}`;
 }

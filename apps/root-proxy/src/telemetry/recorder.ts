@@ -338,7 +338,7 @@ export class ProxyRecorder {
   registryLost(): void {
     this.#claimRequests.clear();
     this.#telemetry.log.warn(EVENT.registryLost, {
-      detail: 'tunnels and connections go on; claims are provisional until it is back',
+      detail: 'tunnels and connections stay open; claims are provisional until a registry is reachable',
     });
   }
 

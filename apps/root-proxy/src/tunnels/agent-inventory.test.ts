@@ -29,6 +29,6 @@ test('an agent that was there when its root proxy stopped is not away since it c
   for (isUp of [true, false]) {
     const [agent] = (await restarted.describe(1_000)).agents;
     assert.ok(agent !== undefined && agent.absentMs < 60_000n);
-    assert.equal(agent.detail, 'no root proxy saw it leave');
+    assert.equal(agent.detail, 'no root proxy observed the disconnect');
   }
 });

@@ -27,7 +27,7 @@ const MAX_DUE = 20_000;
 const DEPARTURES: ReadonlyMap<string, string> = new Map([
   ['goodbye', 'the agent was stopped'],
   ['lost', 'the connection broke'],
-  ['silent', 'the agent fell silent'],
+  ['silent', 'the agent stopped responding'],
 ]);
 
 /** Reports agent connects and disconnects to the registry, and fetches the list of known agents. */
@@ -104,7 +104,7 @@ export class AgentInventory {
     if (known.lastProxy === '' || known.detail !== '') return known;
     const upMs = BigInt(Math.max(1, Math.round(now() - this.#startedAt)));
     if (upMs >= known.absentMs) return known;
-    return { ...known, absentMs: upMs, detail: 'no root proxy saw it leave' };
+    return { ...known, absentMs: upMs, detail: 'no root proxy observed the disconnect' };
   }
 
   #message({ hello: { leaf, agent, nodes }, left }: PendingReport): access.KnownAgent | undefined {

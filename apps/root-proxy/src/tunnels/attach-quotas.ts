@@ -30,7 +30,7 @@ export class AttachQuotas {
     if (all.kind === 'refused') return tooOften(`leaf cluster ${leaf}`, all.retryAfterMs);
     if (this.#tunnels.enter(name).kind === 'granted') return undefined;
     return {
-      detail: `agent ${name} has ${TUNNELS_PER_AGENT} tunnels here, the most it may have`,
+      detail: `agent ${name} has ${TUNNELS_PER_AGENT} tunnels on this root proxy, which is the limit`,
       retryAfterMs: 10_000,
     };
   }

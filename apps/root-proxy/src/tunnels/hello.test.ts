@@ -58,7 +58,7 @@ const refused: readonly (readonly [string, Partial<wire.AgentHello>, carry.Reaso
     'another proxy wanted',
     { wantedProxy: 'p2' },
     Reason.REASON_PROTOCOL_ERROR,
-    /"p2" was wanted, this is root proxy p1/,
+    /"p2" was requested, but this is root proxy p1/,
   ],
   [
     'a node that is no label',

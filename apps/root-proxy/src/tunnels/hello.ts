@@ -77,7 +77,7 @@ function malformed(hello: wire.AgentHello, self: string): string | undefined {
     return 'replaces_tunnel_id is not a tunnel id';
   if (hello.replacesTunnelId === hello.tunnelId) return 'a tunnel cannot replace itself';
   if (hello.wantedProxy !== '' && hello.wantedProxy !== self)
-    return `${quote(hello.wantedProxy)} was wanted, this is root proxy ${self}`;
+    return `${quote(hello.wantedProxy)} was requested, but this is root proxy ${self}`;
   return undefined;
 }
 
@@ -94,13 +94,13 @@ function malformedNodes(nodes: readonly wire.Node[]): string | undefined {
     return `${nodes.length} nodes are offered, the limit is ${MAX_NODES_PER_AGENT}`;
   const names = new Set<string>();
   for (const { name, ports } of nodes) {
-    if (!isName(name)) return `${quote(name)} cannot name a node: 1 to 63 of a-z, 0-9 and "-"`;
+    if (!isName(name)) return `${quote(name)} is not a valid node name: use 1 to 63 characters from a-z, 0-9 and "-"`;
     if (names.has(name)) return `node ${name} is offered twice`;
     names.add(name);
     if (ports.length === 0 || ports.length > MAX_PORTS_PER_NODE)
-      return `node ${name} offers ${ports.length} ports, 1 to ${MAX_PORTS_PER_NODE} can be`;
+      return `node ${name} offers ${ports.length} ports; it must offer 1 to ${MAX_PORTS_PER_NODE}`;
     const stray = ports.find((port) => !isPort(port));
-    if (stray !== undefined) return `node ${name} offers port ${stray}, which is none`;
+    if (stray !== undefined) return `node ${name} offers invalid port ${stray}`;
   }
   return undefined;
 }

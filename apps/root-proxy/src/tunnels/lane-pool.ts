@@ -42,7 +42,7 @@ export class AgentLanePool {
     if (agent === undefined) return undefined;
     for (let lane = agent.idle.take(); lane !== undefined; lane = agent.idle.take()) {
       if (!lane.hasUnasked) return lane;
-      lane.fail('protocol-error', 'an agent speaks when it is asked');
+      lane.fail('protocol-error', 'unexpected message from the agent on an idle lane');
     }
     tunnel.send({ $case: 'laneWanted', value: {} });
     return new Promise((resolve) => {

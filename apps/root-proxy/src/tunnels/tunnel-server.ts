@@ -147,7 +147,7 @@ export class TunnelServer extends EventEmitter<TunnelServerEvents> implements Tu
     this.inventory.close();
     this.leafPolicies.close();
     for (const tunnel of [...this.#tunnels.values()])
-      tunnel.goodbye(Reason.REASON_SHUTDOWN, 'shutdown', 'the root proxy stops');
+      tunnel.goodbye(Reason.REASON_SHUTDOWN, 'shutdown', 'the root proxy is shutting down');
     this.#drained.resolve();
   }
 
@@ -168,7 +168,7 @@ export class TunnelServer extends EventEmitter<TunnelServerEvents> implements Tu
     if (connection === undefined)
       throw new StatusError(
         status.FAILED_PRECONDITION,
-        'this connection has had its Attach; a tunnel is one connection',
+        'Attach was already called on this connection; open a new connection for each tunnel',
       );
     this.#expected.delete(stream.peer);
     try {
@@ -194,7 +194,10 @@ export class TunnelServer extends EventEmitter<TunnelServerEvents> implements Tu
   }
 
   async #awaitHello(stream: ControlStream, messages: AsyncIterator<wire.AttachRequest>): Promise<wire.AgentHello> {
-    const timer = setTimeout(() => stream.cancel('no hello in time', status.DEADLINE_EXCEEDED), HELLO_TIMEOUT_MS);
+    const timer = setTimeout(
+      () => stream.cancel('timed out waiting for the hello message', status.DEADLINE_EXCEEDED),
+      HELLO_TIMEOUT_MS,
+    );
     const first = await messages.next();
     clearTimeout(timer);
     const kind = first.done === true ? undefined : first.value.kind;

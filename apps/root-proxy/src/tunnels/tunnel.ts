@@ -194,7 +194,7 @@ export class Tunnel implements PingHost {
       case 'goodbye':
         return this.#end({ graceful: true, cause: 'goodbye', detail: plainText(message.value.detail) });
       case 'hello':
-        return this.#observer.rejected(this, 'a second hello');
+        return this.#observer.rejected(this, 'duplicate hello message');
       case undefined:
         // Ignore message types from newer versions.
         return;

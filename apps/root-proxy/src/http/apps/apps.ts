@@ -99,7 +99,7 @@ export class WebAppProxy {
   /** Issues the pass that the web UI posts to the app's sign-in path. Throws HttpStatusError. */
   passFor(host: string, token: string): string {
     const { browsers, gate } = this.#deps;
-    if (browsers.seal === undefined || !gate.apps.has(host)) throw new HttpStatusError(404, 'There is no such app.');
+    if (browsers.seal === undefined || !gate.apps.has(host)) throw new HttpStatusError(404, 'App not found.');
     return browsers.seal.close(`${Date.now()} ${token}`, `pass ${host}`);
   }
 
@@ -123,7 +123,7 @@ export class WebAppProxy {
       // This throws if an earlier request on the connection is still unanswered.
       response.assignSocket(socket as TLSSocket);
       const visit = this.#visitOf(request, source);
-      if (hasBody(request)) throw new HttpStatusError(400, 'A request for a WebSocket has no body.');
+      if (hasBody(request)) throw new HttpStatusError(400, 'A WebSocket request must not have a body.');
       const user = await this.#enter(visit);
       const { upgrade } = request.headers;
       const asked = this.#ask(visit, user, { Connection: 'Upgrade', Upgrade: upgrade });
@@ -155,7 +155,7 @@ export class WebAppProxy {
     const host = nameOf(request.headers.host ?? '');
     const published = this.#publishedAt(host);
     const app = this.#deps.gate.apps.get(host) ?? published;
-    if (app === undefined) throw new HttpStatusError(404, 'There is no such app any more.');
+    if (app === undefined) throw new HttpStatusError(404, 'This app no longer exists.');
     const isPlain = isLoopback(extractHost(source)) && !(request.socket instanceof TLSSocket);
     return { request, app, published, host, scheme: isPlain ? 'http' : 'https', source };
   }
@@ -167,7 +167,7 @@ export class WebAppProxy {
     if (published !== undefined) {
       const order = (): Promise<AuthorizedPublishedDial> => {
         return sessions.visit(published).catch(() => {
-          throw new HttpStatusError(503, 'This is not open now. Try again soon.');
+          throw new HttpStatusError(503, 'This app is temporarily unavailable. Try again soon.');
         });
       };
       return { user: '', assertion: '', name: extractHost(source), order };
@@ -180,7 +180,7 @@ export class WebAppProxy {
       : shown.token;
     if (token === undefined) throw this.#signInFirst(visit);
     if (isByCookie && isFromElsewhere(visit)) {
-      throw new HttpStatusError(403, 'Another site made this request. Only the app itself may do that.');
+      throw new HttpStatusError(403, 'Cross-site requests to this app are not allowed.');
     }
     const entered = await sessions.enter(token, host);
     if (entered.kind === 'entered') {
@@ -198,9 +198,9 @@ export class WebAppProxy {
     const { headers, url = '/' } = request;
     const { page } = this.#deps.browsers;
     if (page === '')
-      return new HttpStatusError(503, 'No registry knows where users sign in: set root in its configuration.');
+      return new HttpStatusError(503, 'The sign-in address is not configured. Set root in the registry configuration.');
     if (!isNavigation(request)) {
-      const way = 'show an access token (xylem login --print-token): Proxy-Authorization: Bearer <token>';
+      const way = 'send an access token (xylem login --print-token): Proxy-Authorization: Bearer <token>';
       return new HttpStatusError(401, `Sign in at ${scheme}://${page}, or ${way}`, { 'WWW-Authenticate': 'Bearer' });
     }
     // The URL fragment is never sent to a server.
@@ -217,7 +217,7 @@ export class WebAppProxy {
     const { page, seal } = this.#deps.browsers;
     // Prevent login CSRF: another site could sign the user in to a different account.
     if (request.method !== 'POST' || request.headers.origin !== originOf(scheme, page)) {
-      throw new HttpStatusError(403, 'Only the page where users sign in leads here.');
+      throw new HttpStatusError(403, 'This address can only be opened from the sign-in page.');
     }
     const form = new URLSearchParams((await readBody(request, MAX_FORM_BYTES)).toString('utf8'));
     const [madeAt = '', token = ''] = seal?.open(form.get('pass') ?? '', `pass ${host}`)?.split(' ') ?? [];
@@ -291,7 +291,7 @@ function refusedOf(error: unknown): HttpStatusError {
   const isOfApp = error instanceof Error && 'code' in error;
   return isOfApp
     ? new HttpStatusError(502, 'The app ended the connection.')
-    : new HttpStatusError(500, 'Something went wrong here.');
+    : new HttpStatusError(500, 'Internal error.');
 }
 
 /** Sends the request with `start`. Resolves to a non-upgrade response, and rejects if none arrives. */

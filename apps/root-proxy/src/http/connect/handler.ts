@@ -60,7 +60,9 @@ export class ConnectHandler {
     if (login.user !== undefined && login.user !== user.user) {
       return {
         ok: false,
-        refusal: invalidTokenRejection(`the access token is that of user ${user.user}, not of who shows it`),
+        refusal: invalidTokenRejection(
+          `the access token belongs to user ${user.user}, which does not match the proxy user name`,
+        ),
       };
     }
     endAfter(user.notAfterMs);

@@ -40,13 +40,13 @@ export function parseProxyAuthorization(rawHeaders: readonly string[]): ProxyAut
 function shownPair(credentials: string): ProxyAuthorization {
   const pair = Buffer.from(credentials, 'base64').toString('utf8');
   const colon = pair.indexOf(':');
-  if (colon === -1) return malformed('Basic credentials are a user name, a colon and the access token');
+  if (colon === -1) return malformed('Basic credentials must have the form <user>:<access token>');
   return shownToken(pair.slice(colon + 1), pair.slice(0, colon));
 }
 
 function shownToken(token: string, user: string | undefined): ProxyAuthorization {
   if (TOKEN.test(token)) return { kind: 'token', token, user };
-  return malformed('that is no access token; passwords are taken by xylem login only, which gives one');
+  return malformed('invalid access token; passwords are not accepted here, so run xylem login to get a token');
 }
 
 function malformed(problem: string): ProxyAuthorization {

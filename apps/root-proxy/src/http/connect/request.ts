@@ -43,7 +43,7 @@ export function checkConnect(head: ConnectHead): ConnectCheck {
 }
 
 function checkVersion(version: string): string | undefined {
-  return version === '1.1' || version === '1.0' ? undefined : `HTTP/${version} is not spoken here; use HTTP/1.1`;
+  return version === '1.1' || version === '1.0' ? undefined : `HTTP/${version} is not supported; use HTTP/1.1`;
 }
 
 function checkHeaders(head: ConnectHead): string | undefined {
@@ -52,7 +52,7 @@ function checkHeaders(head: ConnectHead): string | undefined {
   if (hosts.length === 0 && head.httpVersion === '1.1') return 'the request has no Host header';
   // A proxy in between that routed by Host may have meant another node.
   if (hosts[0] !== undefined && !namesTarget(hosts[0], head.target))
-    return 'the Host header names something else than the target of CONNECT';
+    return 'the Host header does not match the CONNECT target';
   if (valuesOf(head.rawHeaders, 'transfer-encoding').length > 0)
     return 'CONNECT has no body: Transfer-Encoding is not allowed';
   const lengths = valuesOf(head.rawHeaders, 'content-length');

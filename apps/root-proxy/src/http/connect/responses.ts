@@ -31,7 +31,7 @@ const CHALLENGE = { 'Proxy-Authenticate': 'Bearer realm="xylem", Basic realm="xy
 export const PROXY_AUTH_REQUIRED: ConnectRejection = {
   status: 407,
   outcome: 'login-wanted',
-  reason: 'log in with xylem login, then show the access token as proxy password: xylem login --print-token',
+  reason: 'log in with xylem login, then use the access token as the proxy password: xylem login --print-token',
   headers: CHALLENGE,
 };
 
@@ -48,7 +48,7 @@ export function authUnavailableRejection(reason: string): ConnectRejection {
 export const ONLY_CONNECT: ConnectRejection = {
   status: 405,
   outcome: 'method',
-  reason: 'only CONNECT is served here; try: curl -p -x <this address> http://<node>.<leaf>/',
+  reason: 'only CONNECT is supported; try: curl -p -x <this address> http://<node>.<site>/',
   headers: { Allow: 'CONNECT' },
 };
 

@@ -27,7 +27,7 @@ export class BinaryDownload {
 
   /** Sends the executable. Rejects with HttpStatusError for any other path. */
   async send(path: string, response: ServerResponse): Promise<void> {
-    if (this.#file === undefined || path !== this.#path) throw new HttpStatusError(404, 'There is no such file.');
+    if (this.#file === undefined || path !== this.#path) throw new HttpStatusError(404, 'File not found.');
     const { size } = await stat(this.#file);
     const headers = { 'Content-Type': 'application/octet-stream', 'Content-Length': size };
     await sendStreamResponse(response, 200, [createReadStream(this.#file)], headers);

@@ -48,7 +48,7 @@ export class PeerHttpForwarder {
     response.once('close', () => asked.destroy());
     const answer = await new Promise<IncomingMessage>((resolve, reject) => {
       asked.once('response', resolve);
-      asked.on('error', (error) => reject(error instanceof HttpStatusError ? error : gone(aim.proxy, 'went away')));
+      asked.on('error', (error) => reject(error instanceof HttpStatusError ? error : gone(aim.proxy, 'disconnected')));
       // If the lane closes before a response, the outgoing request emits an error.
       pipeline(request, asked).catch(() => asked.destroy());
     });

@@ -44,7 +44,7 @@ export class RecordingsApi {
     if (path === '') return sendJsonResponse(response, shown);
     if (path === '/search') return sendJsonResponse(response, await this.#search(shown, request, response));
     const recording = shown.find(({ id }) => path === `/${id}.cast`);
-    if (recording === undefined) throw new HttpStatusError(404, 'There is no such recording here any more.');
+    if (recording === undefined) throw new HttpStatusError(404, 'Recording not found. It may have been deleted.');
     this.#deps.onOpened(principal, recording);
     return this.#send(recording, request, response);
   }
@@ -53,8 +53,7 @@ export class RecordingsApi {
     const text = new URLSearchParams(url.slice(url.indexOf('?'))).get('text')?.trim() ?? '';
     if (text === '' || text.length > MAX_TEXT)
       throw new HttpStatusError(400, `Search for 1 to ${MAX_TEXT} characters.`);
-    if (this.#searches >= MAX_SEARCHES)
-      throw new HttpStatusError(429, 'Too many searches are going on here. Try again.');
+    if (this.#searches >= MAX_SEARCHES) throw new HttpStatusError(429, 'Too many searches are in progress. Try again.');
     const gone = new AbortController();
     response.once('close', () => gone.abort());
     const signal = AbortSignal.any([gone.signal, AbortSignal.timeout(SEARCH_MS)]);
@@ -67,7 +66,7 @@ export class RecordingsApi {
 
   async #send({ id, address }: KeptRecording, { headers }: IncomingMessage, response: ServerResponse): Promise<void> {
     const file = await open(this.#deps.recordings.pathOf(id)).catch(() => {
-      throw new HttpStatusError(404, 'This recording has just made room for newer ones.');
+      throw new HttpStatusError(404, 'This recording was deleted to free space for newer ones.');
     });
     const isPacked = /\bgzip\b/.test(headers['accept-encoding']?.toString() ?? '');
     await sendStreamResponse(response, 200, [file.createReadStream(), ...(isPacked ? [createGzip()] : [])], {

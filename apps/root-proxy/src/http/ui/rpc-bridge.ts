@@ -63,7 +63,7 @@ export class BrowserRpcBridge {
     socket.once('close', () => closed.resolve());
     const { user } = await again();
     const open = this.#live.get(user) ?? 0;
-    if (open >= MAX_LIVE) throw new HttpStatusError(429, 'Too many windows show this page. Close some of them.');
+    if (open >= MAX_LIVE) throw new HttpStatusError(429, 'The web UI is open in too many windows. Close some of them.');
     this.#live.set(user, open + 1);
     try {
       while (socket.readyState === socket.OPEN) {

@@ -178,7 +178,7 @@ export class WebUiServer {
   async #route(path: string, request: IncomingMessage, response: ServerResponse, source: string): Promise<void> {
     const isReading = request.method === 'GET' || request.method === 'HEAD';
     if (!isReading && !isSameOriginRequest(request.headers, source))
-      throw new HttpStatusError(403, 'Only the page of this address may ask for that.');
+      throw new HttpStatusError(403, 'Cross-origin requests are not allowed.');
     const route = `${request.method} ${path}`;
     if (UNAUTHENTICATED_ROUTES.has(route)) enforceRateLimit(this.#strangers, source);
     if (route === 'GET /api/session') return this.#session(request, response, source);
@@ -206,7 +206,7 @@ export class WebUiServer {
     if (route === 'GET /api/ways') return sendJsonResponse(response, await this.#deps.signIn.ways());
     if (route === 'POST /api/leave') {
       const address = await this.#deps.signIn.leave(`${request.headers.origin}/signed-in`, clientNetworkKey(source));
-      if (address === undefined) throw new HttpStatusError(404, 'There is no single sign-on here.');
+      if (address === undefined) throw new HttpStatusError(404, 'Single sign-on is not configured.');
       return sendJsonResponse(response, { address });
     }
     if (route === 'POST /api/passkeys') return this.#ofUser(PASSKEYS_PATH, request, response, source);
@@ -230,7 +230,7 @@ export class WebUiServer {
       return sendResponse(response, 200, body, { 'Content-Type': 'application/octet-stream' });
     }
     if (isReading && !path.startsWith('/api/')) return sendFile(path, request, response, this.#formsTo(path, request));
-    throw new HttpStatusError(404, 'There is no such thing here.');
+    throw new HttpStatusError(404, 'Not found.');
   }
 
   async #enter({ headers }: IncomingMessage, source: string): Promise<UserPrincipal> {
@@ -241,7 +241,7 @@ export class WebUiServer {
       return { ...entered, token, source, traceparent: String(headers['traceparent'] ?? '') };
     }
     if (entered.cause === 'unavailable') throw new HttpStatusError(503, entered.detail);
-    throw new HttpStatusError(401, 'Your session is over. Sign in again.', {
+    throw new HttpStatusError(401, 'Your session has expired. Sign in again.', {
       'Set-Cookie': formatExpiredCookie(headers),
     });
   }
@@ -279,7 +279,10 @@ export class WebUiServer {
       if (known === undefined) throw new HttpStatusError(401, 'Sign in first.');
       const entered = await sessions.enter(known.token);
       if (entered.kind === 'entered') return { ...known, notAfterMs: entered.notAfterMs };
-      throw new HttpStatusError(entered.cause === 'unavailable' ? 503 : 401, 'Your session is over. Sign in again.');
+      throw new HttpStatusError(
+        entered.cause === 'unavailable' ? 503 : 401,
+        'Your session has expired. Sign in again.',
+      );
     }
     const outcome = await this.#proven(shown, { address: extractHost(source), client: shown.client });
     if (outcome.kind === 'refused') throw new HttpStatusError(outcome.status, outcome.detail);
@@ -337,7 +340,7 @@ async function sendFile(
   const files = await pageFiles();
   const isAsset = path.startsWith('/assets/');
   const file = files.get(isAsset ? path : '/index.html');
-  if (file === undefined) throw new HttpStatusError(404, 'There is no such file.');
+  if (file === undefined) throw new HttpStatusError(404, 'File not found.');
   const isPacked = /\bgzip\b/.test(request.headers['accept-encoding']?.toString() ?? '');
   sendResponse(response, 200, isPacked ? file.gzipped : contentOf(file), {
     'Content-Type': file.type,

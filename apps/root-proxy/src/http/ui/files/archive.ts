@@ -55,7 +55,7 @@ export class Archive {
   async #addFolder(path: string, inside: string): Promise<void> {
     const { entries, isCut } = await this.#files.list(path).catch(this.#leaveOut(path));
     this.#nameBytes += (entries.length + 1) * (inside.length + ENTRY_BYTES);
-    if (isCut || this.#nameBytes > MOST_NAME_BYTES) throw new HttpStatusError(409, `Too many files are in ${path}.`);
+    if (isCut || this.#nameBytes > MOST_NAME_BYTES) throw new HttpStatusError(409, `${path} contains too many files.`);
     this.#zip.addEmptyDirectory(inside);
     for (const entry of entries) {
       if (this.output.destroyed) return;

@@ -85,10 +85,10 @@ export class FilesApi {
     const [, address = '', verb = ''] = PATH.exec(what) ?? [];
     const action = `${request.method} ${verb}`;
     const parsed = parseTarget(address, 'required');
-    if (!parsed.ok) throw new HttpStatusError(404, 'There is no such node.');
+    if (!parsed.ok) throw new HttpStatusError(404, 'Node not found.');
     if (action === 'POST log-in') return this.#logIn(parsed.target, request, response, principal);
     const act = Object.hasOwn(ACTIONS, action) ? ACTIONS[action] : undefined;
-    if (act === undefined) throw new HttpStatusError(404, 'There is no such thing here.');
+    if (act === undefined) throw new HttpStatusError(404, 'Not found.');
     const { url = '' } = request;
     const query = new URLSearchParams(url.slice(url.indexOf('?')));
     const path = query.get('path') ?? '';
@@ -98,7 +98,7 @@ export class FilesApi {
         onMove(principal, { kind, address, login, path: moved, bytes, isRecorded }).catch(() => {
           throw new HttpStatusError(
             503,
-            'What happens to files on this node has to be written down, and cannot be now.',
+            'File transfers on this node must be audited, but the audit log cannot be written.',
           );
         });
       return act({ files, request, response, query, path, note });
@@ -112,14 +112,14 @@ export class FilesApi {
     principal: UserPrincipal,
   ): Promise<void> {
     const asked = logIn.safeParse(parseJson(await readBody(request)));
-    if (!asked.success) throw new HttpStatusError(400, 'Say by which name and proof you log in.');
+    if (!asked.success) throw new HttpStatusError(400, 'Provide a login name and a password or key.');
     sendJsonResponse(response, await this.#deps.logins.logIn(principal, target, asked.data.login, asked.data.proof));
   }
 }
 
 function uploadOf(query: URLSearchParams): Upload & { readonly at: number } {
   const asked = upload.safeParse(Object.fromEntries(query));
-  if (!asked.success) throw new HttpStatusError(400, 'Say which file this is.');
+  if (!asked.success) throw new HttpStatusError(400, 'The file details are missing or invalid.');
   const { modified: modifiedMs, ...about } = asked.data;
   return { ...about, modifiedMs };
 }
@@ -127,7 +127,7 @@ function uploadOf(query: URLSearchParams): Upload & { readonly at: number } {
 /** Sends a file, or the requested range of an interrupted download. */
 async function sendFile({ files, request: { headers }, response, path, note }: Order): Promise<void> {
   const about = await files.stat(path);
-  if (!about.isFile()) throw new HttpStatusError(409, 'This is no file.');
+  if (!about.isFile()) throw new HttpStatusError(409, 'This path is not a regular file.');
   const { size, mtime } = about;
   const tag = `"${size}-${mtime}"`;
   const { range = '', 'if-range': known = tag } = headers;

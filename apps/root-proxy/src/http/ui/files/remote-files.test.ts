@@ -57,7 +57,7 @@ test('A43: a node whose folders hold folders without end fills no archive', { ti
     return { path, entries, isCut: false };
   };
   const { output } = new Archive({ list } as unknown as RemoteFiles, '/home');
-  await assert.rejects(once(output.resume(), 'end'), /Too many files/);
+  await assert.rejects(once(output.resume(), 'end'), /contains too many files/);
 });
 
 test('an upload fails, and replaces nothing, when the node reports an error at close', async (t) => {

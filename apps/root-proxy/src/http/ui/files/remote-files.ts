@@ -60,7 +60,7 @@ export class RemoteFiles {
       client.once('close', () => reject(lost()));
       client.sftp((error, sftp) => {
         if (error === undefined) return resolve(new RemoteFiles(client, sftp));
-        reject(new HttpStatusError(409, 'This node offers no SFTP.'));
+        reject(new HttpStatusError(409, 'This node does not support SFTP.'));
         client.destroy();
       });
     });
@@ -73,7 +73,7 @@ export class RemoteFiles {
   /** Lists a directory. A relative path is resolved against the user's home directory. */
   async list(path: string): Promise<Listing> {
     const absolute = await this.#ask<string>((done) => this.#sftp.realpath(path === '' ? '.' : path, done));
-    if (absolute.length > LONGEST_PATH) throw new HttpStatusError(409, 'The path of this folder is too long.');
+    if (absolute.length > LONGEST_PATH) throw new HttpStatusError(409, 'The directory path is too long.');
     const handle = await this.#ask<Buffer>((done) => this.#sftp.opendir(absolute, done));
     const found: FileEntryWithStats[] = [];
     let heard = 0;
@@ -146,12 +146,12 @@ export class RemoteFiles {
   async upload(upload: Upload, at: number, source: AsyncIterable<Buffer>): Promise<UploadState> {
     const part = partOf(upload);
     const { bytes: known, isDone } = await this.uploaded(upload);
-    if (isDone || known !== at) throw new HttpStatusError(409, 'Another window is sending this file, too.');
+    if (isDone || known !== at) throw new HttpStatusError(409, 'This file is also being uploaded from another window.');
     const handle = await this.#ask<Buffer>((done) => this.#sftp.open(part, at === 0 ? 'w' : 'r+', done));
     let bytes: number;
     try {
       bytes = await this.#write(handle, at, source);
-      if (bytes > upload.bytes) throw new HttpStatusError(400, 'This is more than the file had.');
+      if (bytes > upload.bytes) throw new HttpStatusError(400, 'The upload exceeds the declared file size.');
     } catch (error) {
       // The partial file may have a gap.
       const cut = this.#ask<void>((done) => this.#sftp.fsetstat(handle, { size: at }, (problem) => done(problem)));
@@ -195,7 +195,7 @@ export class RemoteFiles {
   async #put(part: string, upload: Upload): Promise<void> {
     const { path } = upload;
     const earlier = await this.stat(path).catch(() => undefined);
-    if (earlier?.isDirectory() === true) throw new HttpStatusError(409, 'A folder has this name.');
+    if (earlier?.isDirectory() === true) throw new HttpStatusError(409, 'A directory with this name already exists.');
     const time = secondsOf(upload);
     const about = { atime: time, mtime: time, ...(earlier === undefined ? {} : { mode: earlier.mode & PERMISSIONS }) };
     await this.#ask<void>((done) => this.#sftp.setstat(part, about, (error) => done(error)));
@@ -273,7 +273,7 @@ function lost(): HttpStatusError {
 
 function explained(error: Error): HttpStatusError {
   const code = 'code' in error ? error.code : undefined;
-  if (code === NO_SUCH_FILE) return new HttpStatusError(404, 'There is no such file or folder on the node.');
-  if (code === PERMISSION_DENIED) return new HttpStatusError(403, 'The node does not allow you that.');
-  return new HttpStatusError(409, `The node could not do it: ${error.message}`);
+  if (code === NO_SUCH_FILE) return new HttpStatusError(404, 'No such file or directory on the node.');
+  if (code === PERMISSION_DENIED) return new HttpStatusError(403, 'Permission denied on the node.');
+  return new HttpStatusError(409, `The operation failed on the node: ${error.message}`);
 }

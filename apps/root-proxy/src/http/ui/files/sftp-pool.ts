@@ -85,7 +85,7 @@ export class SftpSessionPool {
   #check({ user }: UserPrincipal): void {
     const own = [...this.#kept.keys()].filter((key) => key.startsWith(`${user} `)).length;
     if (this.#kept.size >= MAX_LOGINS || own >= MAX_LOGINS_OF_USER)
-      throw new HttpStatusError(429, 'The files of too many nodes are open. Try again in ten minutes.');
+      throw new HttpStatusError(429, 'Too many file sessions are open. Try again in ten minutes.');
   }
 
   #keep(key: string, { notAfterMs }: UserPrincipal, open: Pick<Kept, 'files' | 'login' | 'isRecorded'>): void {

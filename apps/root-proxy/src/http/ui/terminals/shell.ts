@@ -139,7 +139,10 @@ export class Shell {
   #left(): void {
     this.#viewer = undefined;
     this.#deps.channel.resume();
-    this.#leaving = setTimeout(() => this.end('The shell was left alone for too long.'), KEPT_MS);
+    this.#leaving = setTimeout(
+      () => this.end('The shell was closed because no browser reconnected to it in time.'),
+      KEPT_MS,
+    );
   }
 }
 

@@ -70,7 +70,7 @@ test(
     const shared = () => second.heard.says.findLast(({ kind }) => kind === 'shared');
     const code = await eventually('a link', () => String(shared()?.['code']) || undefined);
     const [bob, mallory] = [open(`watch/${code}`, 'bob'), open(`watch/${code}`, 'mallory')];
-    assert.match(String((await mallory.hears('ended'))['detail']), /Nobody shares/);
+    assert.match(String((await mallory.hears('ended'))['detail']), /not shared with you/);
     assert.equal((await bob.hears('watching'))['user'], 'alice');
     bob.socket.send(Buffer.from('echo typed by bob\n'));
     bob.say({ kind: 'end' });

@@ -68,7 +68,7 @@ export class Terminals {
     if (start === undefined) return socket.close();
     const shell = this.#shells.get(id);
     if (shell?.user === user) shell.show(viewer, start);
-    else viewer.end({ kind: 'ended', detail: 'This shell is over.' });
+    else viewer.end({ kind: 'ended', detail: 'This shell has ended.' });
   }
 
   /**
@@ -82,12 +82,12 @@ export class Terminals {
     const shell = [...this.#shells.values()].find(({ watchers }) => watchers.state.code === code);
     const mayWatch = (): boolean => shell !== undefined && this.#gate.mayDial({ user, ...shell.target });
     if (shell === undefined || !mayWatch())
-      return viewer.end({ kind: 'ended', detail: 'Nobody shares this shell with you.' });
+      return viewer.end({ kind: 'ended', detail: 'This shell is not shared with you.' });
     shell.watchers.add(viewer, user);
     while (viewer.isOpen) {
       await new Promise((resolve) => setTimeout(resolve, RECHECK_MS).unref());
       await enter();
-      if (!mayWatch()) viewer.end({ kind: 'ended', detail: 'The policy does not let you watch any more.' });
+      if (!mayWatch()) viewer.end({ kind: 'ended', detail: 'The policy no longer allows you to watch this shell.' });
     }
   }
 
@@ -97,7 +97,7 @@ export class Terminals {
 
   #keep(shell: Shell, notAfterMs: number): void {
     this.#shells.set(shell.id, shell);
-    const stop = scheduleLoginExpiry(notAfterMs, () => shell.end('Your session is over. Sign in again.'));
+    const stop = scheduleLoginExpiry(notAfterMs, () => shell.end('Your session has expired. Sign in again.'));
     void shell.closed.then(() => {
       stop();
       this.#shells.delete(shell.id);
@@ -133,7 +133,7 @@ function shellOf(client: Client, { columns, rows }: TerminalDimensions): Promise
   return new Promise((resolve, reject) => {
     client.shell(size, { env: BROWSER }, (error, channel) => {
       if (error === undefined) resolve(channel);
-      else reject(new Error(`The node opens no shell: ${error.message}`));
+      else reject(new Error(`Could not open a shell on the node: ${error.message}`));
     });
   });
 }

@@ -122,7 +122,7 @@ export class Viewer {
 
   #hear(data: Buffer): void {
     const heard = message.safeParse(parse(data));
-    if (!heard.success) return this.#socket.close(1_008, 'this is no message of a terminal');
+    if (!heard.success) return this.#socket.close(1_008, 'invalid terminal message');
     const said = heard.data;
     switch (said.kind) {
       case 'size':
