@@ -190,7 +190,7 @@ const schema = keys.refine(({ acme: wanted, root }) => wanted === undefined || H
 
 export type RegistrySettings = z.output<typeof schema>;
 
-/** Names that browsers use, those of `root` first. */
+/** Returns the web UI's host names, starting with the host in `root`. */
 export function pageNamesOf({ root, acme: wanted }: RegistrySettings): readonly string[] {
   return [...new Set([hostOf(root), ...(wanted?.names ?? [])])];
 }
@@ -199,7 +199,7 @@ function hostOf(root: string | undefined): string {
   return parseHostPort(root ?? '')?.host ?? '';
 }
 
-/** Where the administrator's credentials are kept. */
+/** Returns the registry's data directory, which holds the administrator's credentials. */
 export function dataDirOf({ dataDir, store, id }: RegistrySettings): string {
   return dataDir ?? (store.kind === 'embedded' ? store.dataDir : `/var/lib/xylem/${id}`);
 }
@@ -213,7 +213,7 @@ export const REGISTRY_CONFIG = {
   legacy: LEGACY_KEYS,
 };
 
-/** Reads file, environment and flags; every problem is listed with its key. */
+/** Loads the configuration from the file, environment and flags. Each problem is reported with its key. */
 export function loadRegistryConfig(input: ConfigInput): ConfigOutcome<RegistrySettings> {
   return loadConfig(REGISTRY_CONFIG, input);
 }

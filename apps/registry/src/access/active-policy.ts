@@ -8,16 +8,16 @@ import { UnconfirmedGroups, withUnconfirmedGroups } from './unconfirmed-groups.t
 import { decodeUser, groupsOf, sshKeyOf } from '../state/user-record.ts';
 import type { Published, UserRecord } from '../state/user-record.ts';
 
-/** What the store says about who may do what, ready for deciding. Never changes; a newer one replaces it. */
+/** An immutable snapshot of the policy, group memberships and publications, ready for access decisions. */
 export interface Rules {
-  /** 0: none was ever set. */
+  /** Policy version, or 0 if no policy has been set. */
   readonly version: number;
   readonly policy: Policy;
-  /** The policy as canonical JSON: what root proxies get, who read it ten times faster than YAML. */
+  /** The policy as canonical JSON, which root proxies parse ten times faster than YAML. */
   readonly canonical: string;
-  /** Groups of users that are kept by the registry, for users in any; by name. */
+  /** Group memberships by user name. Users without groups are omitted. */
   readonly groups: ReadonlyMap<string, readonly string[]>;
-  /** By place, the newest first; of two at the same one the earlier counts. */
+  /** Publications by public port or host name, newest first. If two conflict, the older one wins. */
   readonly published: ReadonlyMap<string, PublishedBy>;
 }
 
@@ -26,28 +26,28 @@ export type PublishedBy = Published & { readonly user: string };
 type PolicyRules = Omit<Rules, 'groups' | 'published'>;
 
 export interface InForceHooks {
-  /** The store holds something that is no policy of this version: everything is denied until it is corrected. */
+  /** Called if the stored policy cannot be parsed. All access is denied until it is replaced. */
   readonly onUnreadable: (detail: string) => void;
   /** The stored policy was loaded, but part of it needs an administrator's attention. */
   readonly onNotice?: (detail: string) => void;
-  /** Wall clock. */
+  /** Returns the wall-clock time in milliseconds. */
   readonly now: () => number;
 }
 
 const NOTHING: Policy = { groups: new Map(), admins: [], rules: [], cutOpenConnections: true };
 const NONE_SET: PolicyRules = { version: 0, policy: NOTHING, canonical: canonicalPolicy(NOTHING) };
 const NO_RULES: Rules = { ...NONE_SET, groups: new Map(), published: new Map() };
-/** Changes of other records come in hundreds when agents renew: after one look the next comes so much later. */
+/** Minimum interval between refreshes. Agent renewals change unrelated records in bursts of hundreds. */
 const SETTLE_MS = 50;
-/** A watch takes milliseconds. */
+/** How long to wait for a write to reach the mirror, which normally takes milliseconds. */
 const SETTLED_MS = 2_000;
-/** Groups of single sign-on end by themselves. */
+/** SSO group memberships expire without a store change, so they are re-evaluated at this interval. */
 const RECHECK_MS = 15_000;
 const MAX_NOTICES = 50;
 
 /**
- * The policy and the users as this replica's mirror of the store has them: at most a moment old. Decides everything that is
- * not a login: the admins of AdminService, `policy check`.
+ * The policy and users in this replica's store mirror, which may lag the store slightly. It makes every access
+ * decision except logins, including administrator checks and `xylem policy check`.
  */
 export class PolicyInForce {
   readonly #mirror: Mirror;
@@ -57,11 +57,11 @@ export class PolicyInForce {
   #rules = NO_RULES;
   #policyText: string | undefined;
   #unconfirmed = new UnconfirmedGroups(NOTHING);
-  /** Records by their text, so that only changed ones are read. */
+  /** Decoded user records by their stored text, so that only changed records are decoded again. */
   #users: ReadonlyMap<string, UserRecord> = new Map();
-  /** Users' names by their keys. */
+  /** User names by SSH public key. */
   #sshKeys: ReadonlyMap<string, string> = new Map();
-  /** Runs after each look; what changes meanwhile is looked at when it ends. */
+  /** Runs after each refresh. Changes that arrive in the meantime are applied when it fires. */
   #settling: NodeJS.Timeout | undefined;
   #missed = false;
   readonly #recheck: NodeJS.Timeout;
@@ -78,31 +78,31 @@ export class PolicyInForce {
     return this.#rules;
   }
 
-  /** The groups of a user besides those of the policy. */
+  /** Returns the user's groups, excluding those that the policy itself defines. */
   groupsOf(user: string): readonly string[] {
     return this.#rules.groups.get(user) ?? [];
   }
 
   /**
-   * The one answer that everybody gets.
+   * Decides whether the policy allows a dial.
    *
-   * @param extra Groups that a single sign-on would bring; for trying out only.
+   * @param extra Additional groups to assume, for simulating an SSO login in `xylem policy check`.
    */
   decide(question: Omit<DialQuestion, 'groups'>, extra: readonly string[] = []): Decision {
     return decide(this.#rules.policy, { ...question, groups: [...this.groupsOf(question.user), ...extra] });
   }
 
-  /** The names that a user may log in as by SSH certificate. @param extra As for `decide`. */
+  /** Returns the SSH login names that the policy allows. `extra` has the same meaning as in `decide`. */
   loginsFor(question: Omit<DialQuestion, 'groups'>, extra: readonly string[] = []): readonly string[] {
     return loginsFor(this.#rules.policy, { ...question, groups: [...this.groupsOf(question.user), ...extra] });
   }
 
-  /** undefined for a name that was never added, and has not come by single sign-on. */
+  /** Returns the user's record, or undefined if the user does not exist. */
   user(name: string): UserRecord | undefined {
     return [...this.#users.values()].find((record) => record.name === name);
   }
 
-  /** Whose SSH key this is. @param key In base64, as on the wire of SSH. */
+  /** Returns the name of the user who owns an SSH key, given in base64-encoded SSH wire format. */
   userOfSshKey(key: string): string | undefined {
     return this.#sshKeys.get(key);
   }
@@ -111,12 +111,12 @@ export class PolicyInForce {
     return isAdmin(this.#rules.policy, user, this.groupsOf(user));
   }
 
-  /** False until the store's records have been read once: what is said before is not what they say. */
+  /** Whether the records have been loaded from the store. Decisions made before that are not meaningful. */
   get known(): boolean {
     return this.#mirror.revision > 0n;
   }
 
-  /** Resolves with whether the store's records have been read once: at once when they have, after `waitMs` at the latest. */
+  /** Waits up to `waitMs` for the records to be loaded, and resolves with whether they were. */
   async becomesKnown(waitMs: number): Promise<boolean> {
     if (this.known) return true;
     const { promise, resolve } = Promise.withResolvers<void>();
@@ -128,7 +128,7 @@ export class PolicyInForce {
     return this.known;
   }
 
-  /** Resolves when what was changed in the store is in force here; after 2 s in any case. This replica answers by it from then on. */
+  /** Waits up to 2 s for the rules to satisfy a predicate, so that callers can read their own writes. */
   async until(isSo: (rules: Rules) => boolean): Promise<void> {
     if (isSo(this.#rules)) return;
     const { promise, resolve } = Promise.withResolvers<void>();
@@ -141,14 +141,14 @@ export class PolicyInForce {
     stop();
   }
 
-  /** Called after each change; returns the way to stop. */
+  /** Registers a change listener and returns a function that removes it. */
   onChange(listener: (rules: Rules) => void): () => void {
     const entry = (rules: Rules): void => listener(rules);
     this.#listeners.add(entry);
     return () => void this.#listeners.delete(entry);
   }
 
-  /** Idempotent. */
+  /** Stops following the store. Safe to call more than once. */
   close(): void {
     this.#stop();
     clearTimeout(this.#settling);
@@ -179,7 +179,7 @@ export class PolicyInForce {
     for (const listener of [...this.#listeners]) listener(this.#rules);
   }
 
-  /** undefined: as before. */
+  /** Parses the stored policy. Returns undefined if it has not changed. */
   #policy(): PolicyRules | undefined {
     const text = this.#mirror.get(POLICY_KEY);
     if (text === this.#policyText) return undefined;

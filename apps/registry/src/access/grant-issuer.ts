@@ -14,32 +14,32 @@ import type { LeafPolicies } from './leaf-policies.ts';
 export interface PermissionParts {
   readonly signer: Pick<StatementSigner, 'session'>;
   readonly verifier: Pick<StatementVerifier, 'accessToken'>;
-  /** Why what this identity (`user/alice`) got at that moment counts no longer; undefined when it does. */
+  /** Returns why a credential issued to `identity` at that time is revoked, or undefined if it is valid. */
   readonly refusal: (identity: string, issuedAtMs: number) => string | undefined;
   readonly leafPolicies: Pick<LeafPolicies, 'get'>;
   readonly browserKeys: Pick<BrowserKeys, 'assertion'>;
-  /** What is published there now; undefined: nothing. */
+  /** Looks up the publication at a public port or host name. */
   readonly published: Publications['at'];
   readonly ssh: Pick<SshCertificates, 'answer'>;
-  /** Resolves, within `waitMs`, with whether the records of the store are known: nothing is signed without them. */
+  /** Waits up to `waitMs` for the store's records to load. Nothing is signed until they have. */
   readonly ready: (waitMs: number) => Promise<boolean>;
-  /** A leaf policy cannot be made, so that its leaf cluster has no dials. */
+  /** Called when a leaf policy cannot be signed, which blocks all dials to that leaf cluster. */
   readonly onProblem: (detail: string) => void;
-  /** Monotonic milliseconds, for quotas. Default: `performance.now()`. */
+  /** Monotonic clock in milliseconds, used for rate limits. Defaults to `performance.now()`. */
   readonly now?: () => number;
 }
 
-/** Per root proxy, which holds one for each leaf cluster that has a tunnel there, and asks for all when the policy changes. */
+/** Rate limit per root proxy. After a policy change it refetches the policy of every connected leaf cluster. */
 const POLICY_LIMITS = { perSecond: 200, burst: 10_000 } as const;
-/** Per root proxy, which asks for one when a user comes, and every few minutes while the user is there. */
+/** Rate limit per root proxy. It requests a session when a user connects and refreshes it every few minutes. */
 const SESSION_LIMITS = { perSecond: 200, burst: 2_000 } as const;
-/** An uncompressed point of P-256 with its header: 91 bytes. */
+/** An uncompressed P-256 public key in SPKI format takes 91 bytes. */
 const MAX_KEY_BYTES = 128;
 const MAX_PROXIES = 4_096;
-/** Reading the store takes milliseconds when it answers. */
+/** How long a request waits for the initial load from the store, which normally takes milliseconds. */
 const READY_WAIT_MS = 1_000;
 
-/** What root proxies get signed, so that leaf agents can decide about dials. Every method rejects with a StatusError. */
+/** Signs the statements that leaf agents use to authorize dials. Every method rejects with a StatusError. */
 export class Permission {
   readonly #parts: PermissionParts;
   readonly #policies = new RateQuota(POLICY_LIMITS, MAX_PROXIES);
@@ -49,7 +49,7 @@ export class Permission {
     this.#parts = parts;
   }
 
-  /** @param proxy The calling root proxy, by its certificate. */
+  /** Returns a signed leaf policy. `proxy` is the name in the calling root proxy's certificate. */
   async leafPolicy({ leaf }: wire.GetLeafPolicyRequest, proxy: string): Promise<wire.GetLeafPolicyResponse> {
     this.#take(this.#policies, proxy);
     if (!isName(leaf)) throw new StatusError(Status.INVALID_ARGUMENT, 'the leaf cluster has no valid name');
@@ -68,7 +68,7 @@ export class Permission {
     );
   }
 
-  /** PERMISSION_DENIED: the access token counts for nothing, or not any more. @param proxy As for `leafPolicy`. */
+  /** Returns a signed session. Rejects with PERMISSION_DENIED if the access token is invalid, expired or revoked. */
   async session(request: wire.GetSessionRequest, proxy: string): Promise<wire.GetSessionResponse> {
     const { accessToken, key, app, published } = request;
     this.#take(this.#sessions, proxy);
@@ -87,7 +87,7 @@ export class Permission {
     return { statement: signer.session({ user, proxy, login, loginAtMs, key }, validMs), validMs, assertion };
   }
 
-  /** A certificate for a login at an SSH server. Rejects as `session`. @param proxy As for `leafPolicy`. */
+  /** Issues an SSH user certificate. Rejects with the same errors as `session`. */
   async sshCertificate(
     { accessToken, target, key: der }: wire.GetSshCertificateRequest,
     proxy: string,
@@ -103,7 +103,7 @@ export class Permission {
     return { certificate, logins: [...logins], denial };
   }
 
-  /** For whoever comes to what a user has published. */
+  /** Signs a session for anonymous clients of a published service. */
   #visit(at: string, key: Buffer, proxy: string): wire.GetSessionResponse {
     const one = this.#parts.published(at);
     if (one === undefined) throw denied(`nothing is published at ${at}`);

@@ -22,23 +22,23 @@ export interface SignedPolicy {
 
 interface Signed {
   readonly statement: string;
-  /** Monotonic. */
+  /** Signing time on the monotonic clock. */
   readonly signedAt: number;
   readonly endsAt: number;
 }
 
-/** Root proxies that ask at the same time get the same statement, which an agent then verifies once. */
+/** How long a signed statement is reused. Root proxies then share one, which each agent verifies only once. */
 const SHARED_MS = 60_000;
-/** Revocations last as long as certificates do, so that there are few; those made last are kept. */
+/** Only the newest revocations are included. They expire with the certificates, so there are normally few. */
 const MAX_REVOKED = 1_000;
-/** Agents meet no other identities. */
+/** Matches the kinds of identity that agents authenticate. */
 const MET_BY_AGENTS = /^(?:user|proxy|login)\//;
 
-/** Signs what the agents of each leaf cluster decide by. */
+/** Signs and caches the part of the policy that each leaf cluster's agents enforce. */
 export class LeafPolicies {
   readonly #parts: LeafPolicyParts;
   readonly #signed = new Map<string, Signed>();
-  /** What `#signed` says is true as long as these are the same. */
+  /** The inputs of the cached statements. The cache is cleared when they change. */
   #rules: Rules | undefined;
   #records: readonly string[] = [];
   #whole: Policy | undefined;
@@ -49,8 +49,8 @@ export class LeafPolicies {
   }
 
   /**
-   * Good for less than the full time when this registry has lost the store: it says what was true then. `validMs` 0: for too long.
-   * Throws a StatementError when the policy is too long.
+   * Returns the signed policy of a leaf cluster. Its validity is reduced by the time that the store has been
+   * unreachable, down to a `validMs` of 0. Throws a StatementError if the policy is too large.
    */
   get(leaf: string): SignedPolicy {
     const { signer, mirror } = this.#parts;

@@ -7,7 +7,7 @@ import type { Mirror } from '../state/mirror.ts';
 
 const MAX_PLACES = 8;
 
-/** The warning for a user who has just been removed; none if the policy does not name them. */
+/** Returns a warning if the policy still refers to a user who has just been removed. */
 export function removalWarnings(policy: Policy, user: string): string[] {
   const places = placesOf(policy, user);
   if (places === undefined) return [];
@@ -16,7 +16,7 @@ export function removalWarnings(policy: Policy, user: string): string[] {
   ];
 }
 
-/** The warning for a user who has just been created; none if the policy does not name them. */
+/** Returns a warning if the policy already refers to a user who has just been created. */
 export function creationWarnings(policy: Policy, user: string): string[] {
   const places = placesOf(policy, user);
   if (places === undefined) return [];

@@ -16,14 +16,14 @@ import { Policies } from './policies.ts';
 import { Publications } from './publications.ts';
 import { Users } from './users.ts';
 
-/** Who may do what: users, the policy, and both as they are in force. */
+/** The services that manage users, the policy and publications. */
 export interface Access {
   readonly users: Users;
   readonly passwords: Passwords;
   readonly policies: Policies;
   readonly inForce: PolicyInForce;
   readonly publications: Publications;
-  /** Sets the first policy, as soon as the store answers. Idempotent. */
+  /** Stores the initial policy, if there is none, once the store is reachable. Safe to call more than once. */
   start(): void;
   close(): void;
 }
@@ -33,13 +33,13 @@ export interface AccessOptions {
   readonly records: AuthorityStore;
   readonly audit: AuditLog;
   readonly telemetry: Telemetry;
-  /** Cheaper in tests. */
+  /** Overrides the scrypt cost, to speed up tests. */
   readonly passwordCost?: PasswordCost | undefined;
 }
 
 const RETRY_MS = 1_000;
 
-/** Throws an OperatingError when `policy.file` holds no policy; every problem is listed with its place. */
+/** Creates the access services. Throws an OperatingError that lists every problem if `policy.file` is invalid. */
 export function openAccess({ settings, records, audit, telemetry, passwordCost }: AccessOptions): Access {
   const first = settings.policy?.file === undefined ? undefined : readFirstPolicy(settings.policy.file);
   const now = (): number => Date.now();

@@ -2,25 +2,25 @@ import { randomBytes, scrypt, timingSafeEqual } from 'node:crypto';
 import { AuthorityError } from '../state/request-error.ts';
 import type { PasswordHash } from '../state/user-record.ts';
 
-/** Cost of one hash. OWASP's values for 32 MiB of memory: about a quarter of a second on one core. */
+/** OWASP's scrypt parameters for 32 MiB of memory. One hash takes about 250 ms of CPU time. */
 const PASSWORD_COST = { N: 2 ** 15, r: 8, p: 3 } as const;
 
 export type PasswordCost = Pick<PasswordHash, 'N' | 'r' | 'p'>;
 
 const SALT_BYTES = 16;
 const HASH_BYTES = 32;
-/** Of libuv's four threads two stay free for files and names; 64 MiB in all. */
+/** Leaves two of libuv's four threads free for file I/O and DNS, and limits memory use to 64 MiB. */
 const AT_ONCE = 2;
-/** At a quarter of a second each, the last one waits four seconds: shorter than whoever asked. */
+/** At 250 ms per hash, the last queued request waits 4 s, which is less than the client's timeout. */
 const MAX_WAITING = 32;
-/** 128 * N * r bytes and what OpenSSL adds; a record that asks for more is not believed. */
+/** Limit on scrypt's memory (128 * N * r bytes plus overhead). A record that needs more is rejected. */
 const MAX_MEMORY_BYTES = 192 * 1024 * 1024;
 
 /** Hashes passwords with scrypt outside the event loop, a bounded number at a time. */
 export class Passwords {
   readonly #cost: PasswordCost;
   readonly #waiting: (() => void)[] = [];
-  /** Compared with where there is no password, so that an unknown user takes as long as a known one. */
+  /** Compared against when no password is stored, so that timing does not reveal whether a user exists. */
   readonly #nobody: PasswordHash;
   #running = 0;
 
@@ -30,7 +30,7 @@ export class Passwords {
     this.#nobody = { ...cost, salt: random(SALT_BYTES), hash: random(HASH_BYTES) };
   }
 
-  /** Rejects with an AuthorityError when too many wait, or when the password was decoded with the wrong encoding. */
+  /** Rejects with an AuthorityError if the queue is full or the password was decoded with the wrong encoding. */
   async hash(password: string): Promise<PasswordHash> {
     // Older clients replace each byte that is not UTF-8 with U+FFFD, so different passwords would get the same hash.
     if (password.includes('\uFFFD'))
@@ -40,7 +40,10 @@ export class Passwords {
     return { ...this.#cost, salt: salt.toString('base64'), hash: hash.toString('base64') };
   }
 
-  /** Whether this is the password; takes the same time when there is none. `first`: before all that wait, and never too many. Rejects as `hash`. */
+  /**
+   * Checks a password, taking the same time whether or not a hash is stored. Rejects if the queue is full, unless
+   * `first` is set, which puts the request at the front of the queue.
+   */
   async matches(password: string, kept: PasswordHash | undefined, first = false): Promise<boolean> {
     const against = kept ?? this.#nobody;
     const expected = Buffer.from(against.hash, 'base64');
@@ -55,7 +58,7 @@ export class Passwords {
     await this.#enter(first);
     try {
       const { promise, resolve, reject } = Promise.withResolvers<Buffer>();
-      // One spelling of a password, whatever keyboard it came from.
+      // Normalize so that the same password matches regardless of the input method.
       const text = Buffer.from(password.normalize('NFC'), 'utf8');
       scrypt(text, salt, HASH_BYTES, { N, r, p, maxmem: MAX_MEMORY_BYTES }, (error, key) => {
         if (error === null) resolve(key);

@@ -16,11 +16,11 @@ import type { UserRecord } from '../state/user-record.ts';
 export interface PoliciesParts {
   readonly store: AuthorityStore;
   readonly audit: AuditLog;
-  /** Wall clock. */
+  /** Returns the wall-clock time in milliseconds. */
   readonly now: () => number;
 }
 
-/** A policy as it was set; version 0 with an empty text while none was. */
+/** A stored policy version. If no policy has been set, the version is 0 and the text is empty. */
 export interface StoredPolicy {
   readonly version: number;
   readonly yaml: string;
@@ -30,15 +30,15 @@ export interface StoredPolicy {
 
 export type SetOutcome =
   | { readonly kind: 'set'; readonly version: number; readonly warnings: readonly string[] }
-  /** Valid, and not set because only a check was asked for. */
+  /** The policy is valid, but was not stored because the request was a dry run. */
   | { readonly kind: 'valid'; readonly warnings: readonly string[] }
   | { readonly kind: 'invalid'; readonly problems: readonly string[] };
 
-/** etcd takes 1.5 MiB per transaction by default, and the record has a frame and a history. */
+/** Stays below etcd's default transaction limit of 1.5 MiB, with room for overhead. */
 const MAX_RECORD_BYTES = 1_400_000;
 const NONE: StoredPolicy = { version: 0, yaml: '', setBy: '', setAtMs: 0 };
 
-/** The policy in the store, version by version. Every method rejects with an AuthorityError or a StoreDownError. */
+/** Stores the policy and its version history. Every method rejects with an AuthorityError or a StoreDownError. */
 export class Policies {
   readonly #parts: PoliciesParts;
 
@@ -46,7 +46,7 @@ export class Policies {
     this.#parts = parts;
   }
 
-  /** @param version 0: the one in force. */
+  /** Returns the given policy version, or the active one if `version` is 0. */
   async get(version = 0): Promise<StoredPolicy> {
     const { record } = await this.#read();
     if (version === 0) return record ?? NONE;
@@ -58,15 +58,15 @@ export class Policies {
     return { ...kept, yaml: text.record };
   }
 
-  /** The version in force and those before it, the newest first. */
+  /** Returns the active version and the retained earlier ones, newest first. */
   async history(): Promise<readonly PolicyVersion[]> {
     const { record } = await this.#read();
     return record === undefined ? [] : [record, ...record.history];
   }
 
   /**
-   * Replaces the policy when `expected` is the version in force; AuthorityError `conflict` otherwise. A policy without an
-   * administrator is taken with a warning: the registries' own administrators always remain.
+   * Replaces the policy if `expected` is the active version, and rejects with a `conflict` error otherwise. A policy
+   * without administrators is accepted with a warning, because each registry's local administrator keeps access.
    */
   async set(yaml: string, expected: number, actor: string, checkOnly = false): Promise<SetOutcome> {
     const users = await this.#users();
@@ -83,9 +83,9 @@ export class Policies {
   }
 
   /**
-   * Sets the first policy. False when there is one already, whoever set it: from then on it changes through `set` only.
+   * Stores the initial policy. Returns false if a policy already exists; only `set` can replace it.
    *
-   * @param source For the history, e.g. `policy.file`.
+   * @param source The author to record in the history, such as `policy.file`.
    */
   async initialise(yaml: string, source: string): Promise<boolean> {
     const read = await this.#read();
@@ -113,7 +113,7 @@ export class Policies {
         'the policy is too long for the store; use groups and patterns to make it shorter',
       );
     }
-    // The text first, under a name that nobody else makes up: a record never points to nothing.
+    // Write the text first, under a random key, so that the record never refers to a missing text.
     const copy = { type: 'put' as const, key: policyTextKey(text), value: yaml, lease: 0n };
     await store.commit({ compares: [], steps: [copy] });
     const details = { version, before: version - 1 };
@@ -127,7 +127,7 @@ export class Policies {
     throw conflict(undefined, version - 1);
   }
 
-  /** What stays behind when this fails is a text that nobody finds. */
+  /** Deletes policy texts. Errors are ignored, because they only leave unreferenced texts behind. */
   async #forget(entries: readonly { readonly text: string }[]): Promise<void> {
     const steps = entries.map(({ text }) => ({ type: 'delete' as const, key: policyTextKey(text) }));
     if (steps.length > 0) await this.#parts.store.commit({ compares: [], steps }).catch(() => false);

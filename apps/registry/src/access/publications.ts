@@ -9,11 +9,14 @@ import type { Users } from './users.ts';
 export interface PublicationParts {
   readonly users: Pick<Users, 'changePublished'>;
   readonly inForce: PolicyInForce;
-  /** Host names of the page, that of the root cluster first; empty: not configured. */
+  /** Host names of the web UI, starting with the root cluster's own. Empty if none is configured. */
   readonly hosts: readonly string[];
 }
 
-/** What users let people without a client reach, at ports and host names that the policy gives them. Every method rejects with an AuthorityError. */
+/**
+ * Manages the services that users expose publicly, on the ports and host names that the policy allows them.
+ * Every method rejects with an AuthorityError.
+ */
 export class Publications {
   readonly #parts: PublicationParts;
 
@@ -34,7 +37,7 @@ export class Publications {
     };
   }
 
-  /** What a visitor there reaches; undefined when nothing is published, or the policy does not allow it any more. */
+  /** Returns the publication at a port or host name, or undefined if there is none or the policy now denies it. */
   at(place: string): PublishedBy | undefined {
     const { rules } = this.#parts.inForce;
     const one = rules.published.get(place);
@@ -84,7 +87,7 @@ export class Publications {
     throw new AuthorityError('denied', `you may reach ${addressOf(question)}, but publish it nowhere; ${remedy}`);
   }
 
-  /** The lowest port that nothing is published at. */
+  /** Returns the lowest allowed port that is not in use. */
   #free(places: readonly Place[], port: number): string {
     const { published } = this.#parts.inForce.rules;
     for (const place of places) {
@@ -100,7 +103,7 @@ export class Publications {
   #check(user: string, at: string, places: readonly Place[], port: number): void {
     const { policy, published } = this.#parts.inForce.rules;
     const wanted = parsePort(at);
-    // It gets into the certificate that all browsers see.
+    // Validate the host name, because it is added to the shared browser certificate.
     const name = parseHostName(at);
     if (wanted === undefined && !name.ok) throw new AuthorityError('invalid', name.why);
     if (this.#parts.hosts.includes(at)) throw new AuthorityError('exists', `${at} is the page of Xylem itself`);
@@ -117,7 +120,7 @@ function textOf(places: readonly Place[]): string {
   return places.map(placeText).join(', ');
 }
 
-/** Publications are keyed by this text, so `80` and `80/tcp` must not be two places. */
+/** Normalizes a port or host name. Publications are keyed by it, so `80` and `80/tcp` must give the same key. */
 function canonicalPlace(place: string): string {
   const port = parsePort(place);
   return port === undefined ? place.toLowerCase() : String(portName(port));

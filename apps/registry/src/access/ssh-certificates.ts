@@ -7,26 +7,26 @@ import { denialText } from '@xylem/trust/policy';
 import type { PolicyInForce } from './active-policy.ts';
 import type { Keyring } from '../ca/keyring.ts';
 
-/** One user at one node, and the key that the user will log in with. */
+/** A request for a certificate that lets a user log in to one node with the given key. */
 export interface SshQuestion extends Target {
   readonly user: string;
   readonly key: KeyObject;
-  /** The account that the user wants; no certificate is issued unless the policy gives it. */
+  /** The requested login name. No certificate is issued unless the policy allows it. */
   readonly login?: string | undefined;
 }
 
 export interface SshAnswer {
-  /** Empty where the policy gives the user no login there. */
+  /** The certificate, or an empty string if the request was denied. */
   readonly certificate: string;
   readonly logins: readonly string[];
   readonly notAfterMs: number;
-  /** As `SshCertificates.authorities`. */
+  /** The node's CA public keys, as returned by `SshCertificates.authorities`. */
   readonly authorities: readonly string[];
-  /** Why there are no logins; empty when there are. */
+  /** The reason for a denial, or an empty string if a certificate was issued. */
   readonly denial: string;
 }
 
-/** A login begins within that time; it may last longer. */
+/** Certificate lifetime. An SSH session must start within it, but may last longer. */
 const LIFETIME_MS = 5 * 60_000;
 
 export interface SshParts {
@@ -35,7 +35,7 @@ export interface SshParts {
   readonly audit: AuditLog;
 }
 
-/** Lets users log in at SSH servers, under the names that the policy gives them. */
+/** Issues SSH user certificates for the login names that the policy allows. */
 export class SshCertificates {
   readonly #parts: SshParts;
 
@@ -43,7 +43,7 @@ export class SshCertificates {
     this.#parts = parts;
   }
 
-  /** Lines for the node's `TrustedUserCAKeys`: two while the root rotates. */
+  /** Returns the lines for the node's `TrustedUserCAKeys` file. There are two during a CA rotation. */
   authorities(node: string, leaf: string): readonly string[] {
     return this.#authoritiesOf(`${node}.${leaf}`).map(({ line }) => line);
   }
@@ -77,7 +77,7 @@ export class SshCertificates {
     return { certificate, logins, notAfterMs, authorities, denial: '' };
   }
 
-  /** The first one signs. */
+  /** Returns the node's SSH CAs. The first one signs new certificates. */
   #authoritiesOf(node: string): readonly SshNodeAuthority[] {
     return this.#parts.keyring.secrets.map((secret) => new SshNodeAuthority(secret, node));
   }

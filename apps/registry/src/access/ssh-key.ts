@@ -4,11 +4,11 @@ import type { ParsedKey } from 'ssh2';
 import { AuthorityError } from '../state/request-error.ts';
 import { parseSecurityKey, verifySecurityKey } from './security-key.ts';
 
-/** How a user has proven a key to an SSH server (RFC 4252, 7). */
+/** The signature from SSH public key authentication (RFC 4252, section 7). */
 export interface SshProof {
-  /** The signed bytes: the session, and the request to log in. */
+  /** The signed bytes: the session identifier followed by the authentication request. */
   readonly signed: Buffer;
-  /** As OpenSSL has it. */
+  /** The signature in OpenSSL's encoding. */
   readonly signature: Buffer;
 }
 
@@ -52,21 +52,21 @@ async function keyProblem(type: string, body: string): Promise<string | undefine
   }
 }
 
-/** Whether the holder of the key has signed a login. @param body The key in base64. */
+/** Reports whether an authentication request was signed by the base64-encoded key `body`. */
 export async function isSignedBy(body: string, { signed, signature }: SshProof): Promise<boolean> {
   const blob = Buffer.from(body, 'base64');
   const securityKey = parseSecurityKey(blob);
   if (securityKey !== undefined) return verifySecurityKey(securityKey, signed, signature) && signed.includes(blob);
   const key = await parse(`${blob.toString('latin1', 4, 4 + blob.readUInt32BE())} ${body}`);
   const hash = key?.type !== 'ssh-rsa' ? undefined : signed.includes('rsa-sha2-256') ? 'sha256' : 'sha512';
-  // An Error for a signature that is none, whatever its type says.
+  // Despite its declared type, verify returns an Error for a malformed signature.
   const isValid: unknown = key?.verify(signed, signature, hash);
-  // The request names the key, too, so that the signature is for a login and for nothing else.
+  // An authentication request contains the key. Requiring it rejects signatures made for other purposes.
   return isValid === true && signed.includes(blob);
 }
 
 async function parse(line: string): Promise<ParsedKey | undefined> {
-  // Most registries never see one.
+  // Loaded lazily, because most registries never handle an SSH key.
   const { utils } = (await import('ssh2')).default;
   const key = utils.parseKey(line);
   return key instanceof Error ? undefined : key;

@@ -15,29 +15,29 @@ export interface UsersParts {
   readonly store: AuthorityStore;
   readonly passwords: Passwords;
   readonly audit: AuditLog;
-  /** Longest life of what a login gives out: revocations are kept so long. */
+  /** Lifetime of user credentials, and therefore how long revocations are retained. */
   readonly userTtlMs: number;
-  /** Wall clock. */
+  /** Returns the wall-clock time in milliseconds. */
   readonly now: () => number;
   /** Called when a single sign-on has created a user. */
   readonly onExternalUser?: (name: string) => void;
 }
 
-/** What an administrator asks for. */
+/** An administrator's request to create or update a user. */
 export interface UserWish {
   readonly name: string;
-  /** undefined: those there are. */
+  /** The new groups, or undefined to leave them unchanged. */
   readonly groups: readonly string[] | undefined;
-  /** undefined: the one there is. */
+  /** The new password, or undefined to leave it unchanged. */
   readonly password: string | undefined;
-  /** Lines as in `authorized_keys`; undefined: those there are. */
+  /** The new keys in `authorized_keys` format, or undefined to leave them unchanged. */
   readonly sshKeys: readonly string[] | undefined;
   readonly disabled: boolean;
-  /** False: the user must be new. */
+  /** Whether an existing user may be updated. */
   readonly replace: boolean;
 }
 
-/** Who somebody is by the word of another: an OpenID provider's. */
+/** A user identity asserted by an OpenID provider. */
 export interface ExternalLogin {
   readonly user: string;
   readonly issuer: string;
@@ -47,9 +47,9 @@ export interface ExternalLogin {
 
 interface Change {
   readonly record: UserRecord;
-  /** Done in the same transaction. */
+  /** Additional writes for the same transaction. */
   readonly steps: readonly PlanStep[];
-  /** undefined: a login, which is recorded by itself. */
+  /** The audit entry, or undefined for logins, which are audited separately. */
   readonly line: Omit<AuditEntry, 'outcome'> | undefined;
 }
 
@@ -58,10 +58,10 @@ const MAX_PASSWORD_BYTES = 1_024;
 const MAX_GROUPS = 256;
 const MAX_SSH_KEYS = 32;
 const MAX_ROUNDS = 5;
-/** Words of the policy, of now or once, which no user may bear as a name. */
+/** Current and former policy keywords, which cannot be used as user names. */
 export const RESERVED_NAMES: ReadonlySet<string> = new Set(['anonymous', 'everyone']);
 
-/** The users that the registry keeps. Every method rejects with an AuthorityError or a StoreDownError. */
+/** Manages user records. Every method rejects with an AuthorityError or a StoreDownError. */
 export class Users {
   readonly #parts: UsersParts;
 
@@ -73,13 +73,13 @@ export class Users {
     return this.#parts.store.read(userKey(user), decodeUser);
   }
 
-  /** All of them, by name. */
+  /** Returns all users, sorted by name. */
   async list(): Promise<readonly UserRecord[]> {
     const reads = await this.#parts.store.list(USERS_PREFIX, decodeUser);
     return reads.flatMap(({ record }) => record ?? []);
   }
 
-  /** Creates or changes a user. Who is disabled by it loses what is open and what was given out. */
+  /** Creates or updates a user. Disabling a user revokes their credentials and closes their connections. */
   async put(wish: UserWish, actor: string): Promise<UserRecord> {
     const { passwords, now } = this.#parts;
     checkUserName(wish.name);
@@ -98,7 +98,7 @@ export class Users {
         ...(kept === undefined ? {} : { password: kept }),
         ...(record?.external === undefined ? {} : { external: record.external }),
         sshKeys: sshKeys ?? record?.sshKeys ?? [],
-        // A thief of the old password may have added them.
+        // A password reset clears these, because an attacker who knew the old password may have added them.
         passkeys: password === undefined ? (record?.passkeys ?? []) : [],
         published: password === undefined && !wish.disabled ? (record?.published ?? []) : [],
         disabled: wish.disabled,
@@ -111,7 +111,7 @@ export class Users {
         password: password === undefined ? 'kept' : 'set',
         sshKeys: changed.sshKeys.length,
       };
-      // A new password ends what was got with the old one: somebody may have known it. So does a key that is taken away.
+      // Changing the password or removing an SSH key revokes existing credentials, in case it was compromised.
       const isKeyGone = record?.sshKeys.some((line) => !changed.sshKeys.includes(line)) === true;
       const ends = changed.disabled || isKeyGone || (password !== undefined && record?.password !== undefined);
       const reason = changed.disabled ? 'the user was disabled' : 'the password was changed';
@@ -120,7 +120,7 @@ export class Users {
     });
   }
 
-  /** False: there was none. What the user has open is cut. */
+  /** Deletes a user and closes their connections. Returns false if the user does not exist. */
   async remove(name: string, actor: string): Promise<boolean> {
     const { store, audit } = this.#parts;
     for (let rounds = 0; rounds < MAX_ROUNDS; rounds += 1) {
@@ -135,9 +135,9 @@ export class Users {
   }
 
   /**
-   * Takes over what an OpenID provider says of a user; makes the user when there is none. A name belongs to the first
-   * subject that came with it, and one with a password here to nobody from elsewhere: a provider at which people choose
-   * their names must not be able to give them somebody else's.
+   * Creates or updates a user from an SSO login. A name stays bound to the first subject that used it, and users with
+   * a password cannot log in through SSO. Otherwise, a provider that lets people choose their names would allow
+   * account takeover.
    */
   async recordExternal(login: ExternalLogin): Promise<UserRecord> {
     const { now, userTtlMs, onExternalUser } = this.#parts;
@@ -175,7 +175,7 @@ export class Users {
     return stored;
   }
 
-  /** @param change Throws an AuthorityError for what cannot be. */
+  /** Updates a user's passkeys. `change` may throw an AuthorityError to reject the update. */
   changePasskeys(
     name: string,
     change: (passkeys: readonly Passkey[]) => Passkey[],
@@ -190,7 +190,7 @@ export class Users {
     });
   }
 
-  /** @param subject What changes, for the audit log. */
+  /** Updates a user's publications. `subject` identifies the change in the audit log. */
   changePublished(
     name: string,
     actor: string,
@@ -207,7 +207,7 @@ export class Users {
     });
   }
 
-  /** For a user whose logins end, as after a theft: takes away what the thief may have published, and the passkeys. */
+  /** Removes a revoked user's publications and passkeys, which an attacker may have added. */
   async withdraw(name: string, actor: string): Promise<void> {
     const { record } = await this.find(name);
     if (record === undefined) return;
@@ -215,7 +215,7 @@ export class Users {
     if (record.passkeys.length > 0) await this.changePasskeys(name, () => [], actor);
   }
 
-  /** A key says who its user is, so it belongs to one. */
+  /** Validates SSH keys. A key identifies its user at login, so two users cannot share one. */
   async #checkedSshKeys(name: string, lines: readonly string[]): Promise<string[]> {
     const keys = await readSshKeys(lines, MAX_SSH_KEYS);
     const own = new Set(keys.map(sshKeyOf));
@@ -238,7 +238,7 @@ export class Users {
     throw keepsChanging();
   }
 
-  /** Certificates and tokens from before now count no longer; in the same transaction as the reason for it. */
+  /** Returns a write that revokes the user's existing credentials. Commit it with the change that causes it. */
   #revocation(name: string, reason: string): PlanStep {
     const identity = `user/${name}`;
     const value = encodeRecord({ identity, beforeMs: this.#parts.now(), reason });

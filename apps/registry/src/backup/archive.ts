@@ -12,7 +12,7 @@ import * as z from 'zod';
  * SHA-256 of all lines before it.
  */
 const ARCHIVE_VERSION = 1;
-/** Above the largest record with every character escaped. */
+/** Larger than the largest record with every character escaped. */
 const MAX_LINE_BYTES = 16 * 1024 * 1024;
 const PIECE_BYTES = 256 * 1024;
 const NEWLINE = 0x0a;
@@ -68,7 +68,7 @@ function* piecesOf({ records, revision, ...facts }: Backup): Generator<string> {
 /**
  * Reads and verifies a whole backup. Rejects with a BackupError.
  *
- * @param name For messages.
+ * @param name The file name to use in error messages.
  */
 export async function decodeBackup(bytes: Uint8Array, name: string): Promise<Backup> {
   if (bytes[0] !== 0x1f || bytes[1] !== 0x8b) throw notABackup(name);

@@ -1,3 +1,4 @@
+/** Reads, writes, encrypts and restores registry backups, for `xylem backup` and `xylem restore`. */
 export { RestoreRefusedError } from '@xylem/store';
 export { BackupError, decodeBackup } from './archive.ts';
 export type { Backup } from './archive.ts';

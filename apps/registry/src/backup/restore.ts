@@ -16,7 +16,7 @@ export interface RestoreOptions {
   /** A registry's configuration, or the directory of an embedded store that has none yet. */
   readonly target: RegistrySettings | { readonly directory: string };
   readonly force: boolean;
-  /** For the audit log: the backup file, and who restores it. */
+  /** The backup file and the user who restores it, for the audit log. */
   readonly file: string;
   readonly actor: string;
 }
@@ -32,7 +32,7 @@ export function rootCertificateOf({ records }: Backup, name: string): string {
 }
 
 /**
- * Writes a backup into a store that no registry is using. Resolves with the file that keeps what was replaced, if anything was.
+ * Writes a backup into a store that no registry is using. Resolves with the path of a copy of any replaced data.
  * Rejects with a one-line Error; after a BackupError or a RestoreRefusedError nothing was changed.
  */
 export async function restoreBackup(

@@ -100,7 +100,7 @@ export class BackupSchedule {
       await rm(join(settings.dir, name), { force: true });
   }
 
-  /** Newest first. */
+  /** Lists this registry's backups, newest first. */
   async #existing(): Promise<readonly { readonly name: string; readonly atMs: number }[]> {
     const { settings, registry } = this.#deps;
     const found = (await readdir(settings.dir)).flatMap((name) => {

@@ -8,14 +8,14 @@ import type { AuthorityStore } from '../state/registry-store.ts';
 
 export interface PageCertificateOptions {
   readonly store: AuthorityStore;
-  /** Of the ACME authority. */
+  /** ACME directory URL. */
   readonly directory: string;
   readonly contact: string;
-  /** Names of the page. */
+  /** Host names of the web UI. */
   readonly names: readonly string[];
-  /** Host names of apps, as the policy has them now, then those that users publish, the oldest first. */
+  /** Returns the host names of the policy's apps, followed by published host names, oldest first. */
   readonly apps: () => Iterable<string>;
-  /** Whether a root proxy is there, which an authority could ask. */
+  /** Reports whether a root proxy is connected to receive ACME challenges. */
   readonly isServed: () => boolean;
   readonly onNews: (news: PageCertificateNews) => void;
 }
@@ -27,51 +27,51 @@ export type PageCertificateNews =
 const CERTIFICATE_KEY = `${PAGE_CERTIFICATE_PREFIX}current`;
 const ACCOUNT_KEY = `${PAGE_CERTIFICATE_PREFIX}account`;
 const ORDER_KEY = `${PAGE_CERTIFICATE_PREFIX}order`;
-/** Authorities allow a few failures an hour: one replica tries at a time, and not again for this long. */
+/** Lifetime of the order lock. ACME CAs limit failures per hour, so a failed order holds the lock until it expires. */
 const ORDER_MS = 15 * 60_000;
-/** Of one certificate, at Let's Encrypt. */
+/** Let's Encrypt's limit on names per certificate. */
 const MAX_NAMES = 100;
-/** Let's Encrypt gives 50 in a week for one domain. The rest is for renewals: users who publish at new names must not use it up. */
+/** Let's Encrypt issues 50 certificates per domain per week. The remainder is reserved for renewals. */
 const MOST_OF_WEEK = 40;
 const WEEK_MS = 7 * 24 * 3_600_000;
 const CHALLENGE_MS = 10 * 60_000;
 const LOOK_MS = 60_000;
 const UNSERVED_LOOK_MS = 1_000;
-/** A load balancer takes some seconds to find a new root proxy. */
+/** Time for a load balancer to discover a new root proxy. */
 const FOUND_MS = 5_000;
-/** Of each request to the authority. */
+/** Timeout of each request to the ACME server. */
 const ANSWER_MS = 15_000;
-/** Of a certificate's life. */
+/** Fraction of its lifetime after which a certificate is renewed. */
 const RENEWED_AFTER = 2 / 3;
 
 const pageCertificate = z.object({
   names: z.array(z.string()),
-  /** PEM: the whole chain. */
+  /** The full certificate chain in PEM format. */
   cert: z.string(),
   key: z.string(),
   notBeforeMs: z.number(),
   notAfterMs: z.number(),
-  /** When each of the last week was ordered. */
+  /** Times of the orders placed in the last week. */
   orderedMs: z.array(z.number()).default([]),
 });
 const challenge = z.object({ cert: z.string(), key: z.string() });
 
-/** The certificate that every root proxy shows to browsers. */
+/** The certificate that every root proxy presents to browsers. */
 type PageCertificate = z.output<typeof pageCertificate>;
 
 function decodePageCertificate(text: string): PageCertificate | undefined {
   return decode(pageCertificate, text);
 }
 
-/** What the mirror of the store knows of it; undefined before there is one. */
+/** Returns the certificate from the store mirror, or undefined if none has been issued. */
 export function knownPageCertificate(mirror: Pick<Mirror, 'get'>): PageCertificate | undefined {
   const text = mirror.get(CERTIFICATE_KEY);
   return text === undefined ? undefined : decodePageCertificate(text);
 }
 
 /**
- * Gets the certificate from an ACME authority (RFC 8555) and renews it. The authority checks the names by a TLS handshake at the public port
- * (RFC 8737). Any root proxy passes that on to any registry: the answer is in the store.
+ * Obtains and renews the browser certificate through ACME (RFC 8555), using TLS-ALPN-01 challenges (RFC 8737) on the
+ * public port. Challenge responses are in the store, so a root proxy can forward a challenge to any registry.
  */
 export class PageCertificates {
   readonly #options: PageCertificateOptions;
@@ -82,27 +82,27 @@ export class PageCertificates {
     this.#options = options;
   }
 
-  /** Looks after the certificate as soon as there is a root proxy. */
+  /** Starts managing the certificate once a root proxy has connected. */
   start(): void {
     const isServed = this.#options.isServed();
     const next = isServed ? (): void => void this.#tend() : (): void => this.start();
     this.#timer = setTimeout(next, isServed ? FOUND_MS : UNSERVED_LOOK_MS);
   }
 
-  /** Idempotent. */
+  /** Stops renewing. Safe to call more than once. */
   close(): void {
     this.#closed = true;
     clearTimeout(this.#timer);
   }
 
-  /** What to show to an authority that checks the name now; undefined when none does. Rejects with a StoreDownError. */
+  /** Returns the TLS context for a pending challenge for `name`, if any. Rejects with a StoreDownError. */
   async challengeFor(name: string): Promise<SecureContext | undefined> {
     if (!this.#wanted().includes(name)) return undefined;
     const { record } = await this.#options.store.read(challengeKey(name), (text) => decode(challenge, text));
     return record && createSecureContext(record);
   }
 
-  /** One certificate has them all. */
+  /** Returns all the names that the certificate should cover. */
   #wanted(): readonly string[] {
     const { names, apps } = this.#options;
     return [...new Set([...names, ...apps()])].slice(0, MAX_NAMES);
@@ -112,7 +112,7 @@ export class PageCertificates {
     const wanted = this.#wanted();
     await this.#told(wanted, async () => {
       const { record } = await this.#options.store.read(CERTIFICATE_KEY, decodePageCertificate);
-      // A name that is not wanted any more goes with the next renewal: authorities count certificates.
+      // Obsolete names are dropped only at the next renewal, because ACME CAs rate-limit issuance.
       const isComplete = wanted.every((name) => record?.names.includes(name));
       if ((isComplete && record !== undefined && !isDue(record)) || !(await this.#takeTurn())) return;
       if (await this.#told(wanted, () => this.#order(wanted))) {
@@ -124,7 +124,7 @@ export class PageCertificates {
     if (!this.#closed) this.#timer = setTimeout(() => void this.#tend(), LOOK_MS);
   }
 
-  /** One name that does not lead here takes the certificate from no other. */
+  /** Retries a failed order so that a name that fails validation does not block the others. */
   async #orderWithout(wanted: readonly string[], known: PageCertificate | undefined): Promise<void> {
     const proven = wanted.filter((name) => this.#options.names.includes(name) || known?.names.includes(name));
     const fresh = wanted.filter((name) => !proven.includes(name));
@@ -132,7 +132,7 @@ export class PageCertificates {
     await this.#orderHalves(proven, fresh);
   }
 
-  /** For fresh names that have failed together: few certificates, however many names there are. Returns the names of the last one. */
+  /** Bisects new names that failed together, to keep the number of orders low. Returns the names finally covered. */
   async #orderHalves(proven: readonly string[], fresh: readonly string[]): Promise<readonly string[]> {
     if (fresh.length < 2) return proven;
     const half = fresh.length >> 1;
@@ -144,7 +144,7 @@ export class PageCertificates {
     return names;
   }
 
-  /** Whether it succeeded. Never rejects. */
+  /** Runs an action, reports any error, and resolves with whether it succeeded. */
   async #told(names: readonly string[], act: () => Promise<void>): Promise<boolean> {
     try {
       await act();
@@ -167,7 +167,7 @@ export class PageCertificates {
     const ordered = record?.orderedMs.filter((at) => at > Date.now() - WEEK_MS) ?? [];
     if (record !== undefined && !isDue(record) && ordered.length >= MOST_OF_WEEK)
       throw new Error(`${MOST_OF_WEEK} certificates were ordered within a week; new names wait`);
-    // Its libraries take 20 MB, which most registries have no use for.
+    // Loaded lazily, because it takes 20 MB of memory and most registries do not use ACME.
     const { axios, Client, crypto } = (await import('acme-client')).default;
     axios.defaults.timeout = ANSWER_MS;
     const client = new Client({ directoryUrl: directory, accountKey: await this.#accountKey() });
@@ -177,7 +177,7 @@ export class PageCertificates {
       email: contact,
       termsOfServiceAgreed: true,
       challengePriority: ['tls-alpn-01'],
-      // This machine may not reach its own public address.
+      // This machine may be unable to reach its own public address.
       skipChallengeVerification: true,
       challengeCreateFn: async (authorization, _challenge, keyAuthorization) => {
         const [ownKey, shown] = await crypto.createAlpnCertificate(authorization, keyAuthorization);
@@ -198,7 +198,7 @@ export class PageCertificates {
     onNews({ kind: 'renewed', names: names.join(' '), notAfterMs: times.notAfterMs });
   }
 
-  /** One account for all replicas and renewals: authorities count new ones. */
+  /** Returns the account key that all replicas share, because ACME CAs rate-limit new accounts. */
   async #accountKey(): Promise<string> {
     const { store } = this.#options;
     const { record } = await store.read(ACCOUNT_KEY, (text) => text);

@@ -5,10 +5,10 @@ import type { AuthorityStore } from '../state/registry-store.ts';
 import { assertNoEarlierAuthority } from '../state/ca-marker.ts';
 
 /**
- * The trust of the domain, as soon as the store answers. Rejects with an OperatingError when it does not for a minute.
+ * Loads or creates the CA record. Rejects with an OperatingError if the store is unreachable for a minute.
  *
- * @param dataDir Searched for traces of an earlier CA. undefined with an external CA, whose store has records but no CA.
- * @param onAwaited Told once, when the store does not answer at first.
+ * @param dataDir The directory to search for traces of an earlier CA, or undefined when an external CA is used.
+ * @param onAwaited Called once if the first attempt to reach the store fails.
  */
 export async function awaitTrust(
   store: AuthorityStore,
@@ -19,7 +19,7 @@ export async function awaitTrust(
   return awaitStore(() => settleTrust(store, domain, dataDir), onAwaited);
 }
 
-/** What the store says, or, in a store without any, a new root. Of registries that start at once, one makes it. */
+/** Reads the CA record, creating it if it is missing. If registries start concurrently, only one creates it. */
 async function settleTrust(store: AuthorityStore, domain: string, dataDir: string | undefined): Promise<TrustRecord> {
   const read = await store.read(TRUST_KEY, decodeTrust);
   if (read.record !== undefined) return read.record;

@@ -7,16 +7,16 @@ import type { Keyring } from './keyring.ts';
 
 export interface BrowserKeysOptions {
   readonly keyring: Pick<Keyring, 'secrets'>;
-  /** Names the root cluster to apps. */
+  /** The trust domain, used as the issuer of app assertions. */
   readonly domain: string;
-  /** host:port of the page; empty: not known. */
+  /** The web UI's host:port, or an empty string if it is not configured. */
   readonly page: string;
 }
 
 const ALGORITHM = 'ES256';
 const MS_PER_SECOND = 1_000;
 
-/** Keys for what browsers keep, and for what apps hear of their users. The same for all registries, and only they sign. */
+/** Derives the keys that seal browser cookies and sign identity assertions for apps. Only registries can sign. */
 export class BrowserKeys {
   readonly #options: BrowserKeysOptions;
 
@@ -24,19 +24,19 @@ export class BrowserKeys {
     this.#options = options;
   }
 
-  /** For root proxies. */
+  /** The key material that is sent to root proxies. */
   get shown(): wire.BrowserKeys {
     const { publicKey, kid } = this.#signing();
     const key = { ...publicKey.export({ format: 'jwk' }), kid, alg: ALGORITHM, use: 'sig' };
     return { page: this.#options.page, sealingKey: this.#sealingKey(), keySet: JSON.stringify({ keys: [key] }) };
   }
 
-  /** For what only registries look at again. */
+  /** Seals values that a registry later reads back, such as passkey challenges. */
   get seal(): Seal {
     return new Seal(this.#sealingKey());
   }
 
-  /** Tells one app who the user is. @param app Its host name. */
+  /** Signs a JWT that identifies the user to the app with the host name `app`. */
   async assertion(user: string, app: string, lifetimeMs: number): Promise<string> {
     const { key, kid } = this.#signing();
     const nowS = Math.floor(Date.now() / MS_PER_SECOND);

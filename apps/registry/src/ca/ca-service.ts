@@ -22,12 +22,12 @@ export interface PlaneOptions {
   readonly absenceMs: number;
   readonly store: AuthorityStore;
   readonly audit: AuditLog;
-  /** Where join lines lead: agents to the load balancer, root proxies to enrolment, which listens on `enrolPort`. */
+  /** Returns the address for a join token: the load balancer for agents, the enrolment listener for root proxies. */
   readonly addressFor: (role: JoinRole, enrolPort: number) => EnrolmentAddress | undefined;
   readonly onNews: (news: PlaneNews) => void;
 }
 
-/** What is worth a log line; `detail` is one line without secrets. */
+/** An event to log. `detail` is a single line that contains no secrets. */
 export type PlaneNews =
   | { readonly kind: 'store-awaited'; readonly detail: string }
   | { readonly kind: 'renewed'; readonly notAfterMs: number }
@@ -39,7 +39,7 @@ const TEND_MAX_MS = 60_000;
 const TEND_RETRY_MS = 5_000;
 const SWEEP_INTERVAL_MS = 6 * 60 * 60_000;
 
-/** The certificate authority as one registry replica serves it: own certificates, and what it gives out. */
+/** Runs the CA on one replica: issues certificates and join tokens, and renews the replica's own certificates. */
 export class AuthorityPlane {
   readonly store: AuthorityStore;
   readonly keyring: Keyring;
@@ -82,7 +82,7 @@ export class AuthorityPlane {
     });
   }
 
-  /** Opens the authority, making it when the store knows none. Rejects with an OperatingError when the store does not answer for a minute. */
+  /** Loads or creates the CA. Rejects with an OperatingError if the store is unreachable for a minute. */
   static async open(options: PlaneOptions): Promise<AuthorityPlane> {
     const { store, domain, onNews } = options;
     const dataDir = options.hasExternalCa === true ? undefined : dirname(options.adminDirectory);
@@ -91,12 +91,12 @@ export class AuthorityPlane {
     return new AuthorityPlane(options, keyring, await OwnIdentity.open({ ...options, keyring, now: () => Date.now() }));
   }
 
-  /** Own certificates, renewed before they end. */
+  /** The replica's own TLS credentials, which are renewed automatically. */
   get tls(): TlsSource {
     return this.#own.tls;
   }
 
-  /** What the enrolment listener shows: the root is in it, so that somebody who knows only its pin can find it there. */
+  /** TLS credentials for the enrolment listener. The chain includes the root, so that clients can check their pin. */
   get enrolTls(): { readonly ca: string; readonly cert: string; readonly key: string } {
     const { ca, cert, key } = this.#own.tls.current();
     return { ca, cert: `${cert}${this.keyring.rootPem}`, key };
@@ -106,12 +106,12 @@ export class AuthorityPlane {
     return this.#own.notAfterMs;
   }
 
-  /** Where enrolment listens; 0 before it does. */
+  /** The enrolment listener's port, or 0 before it is listening. */
   get enrolPort(): number {
     return this.#enrolPort;
   }
 
-  /** Begins to follow the store's mirror and to renew. Resolves when the administrator's credentials are there. */
+  /** Starts watching the store and renewing certificates. Resolves once the administrator credentials are written. */
   async start(enrolPort: number): Promise<void> {
     this.#enrolPort = enrolPort;
     this.store.mirror.onChange(() => this.#storeChanged());
@@ -120,18 +120,18 @@ export class AuthorityPlane {
     this.#tend(false);
   }
 
-  /** Called after the own certificates or what is trusted have changed; returns the way to stop. */
+  /** Registers a listener for changes to the certificates or trusted roots. Returns a function that removes it. */
   onChange(listener: () => void): () => void {
     const entry = (): void => listener();
     this.#listeners.add(entry);
     return () => void this.#listeners.delete(entry);
   }
 
-  /** Closes the records with it. Idempotent. */
+  /** Stops renewals and closes the store client. Safe to call more than once. */
   async close(): Promise<void> {
     this.#closed = true;
     clearTimeout(this.#timer);
-    // What is under way would wait for a store that may be gone, too.
+    // Close the store first, so that maintenance in progress does not wait for an unreachable store.
     this.store.close();
     await this.#tending;
   }
@@ -139,14 +139,14 @@ export class AuthorityPlane {
   #storeChanged(): void {
     const text = this.store.mirror.get(TRUST_KEY);
     const trust = text === undefined ? undefined : decodeTrust(text);
-    // The roots in their order tell the phases apart.
+    // Each rotation phase has a different ordered list of roots, so comparing the PEM detects every step.
     if (trust === undefined || trustPem(trust) === trustPem(this.keyring.trust)) return;
     this.keyring.follow(trust);
     this.#options.onNews({ kind: 'trust-changed', phase: trust.phase, generation: trust.generation });
     this.#tend(true);
   }
 
-  /** One after the other; `changed`: whatever was issued is issued anew. */
+  /** Queues a maintenance run. If `changed` is set, the replica's own certificates are reissued. */
   #tend(changed: boolean): void {
     clearTimeout(this.#timer);
     this.#tending = this.#tending.then(() => this.#tendNow(changed));
@@ -181,10 +181,10 @@ const DAY_MS = 24 * 60 * 60_000;
 const BATCH = 64;
 
 /**
- * Deletes identities that are too long absent to renew. Until then a record is what keeps a revoked one out. Returns how many. Rejects
- * with a StoreDownError.
+ * Deletes identities that expired too long ago to renew, and returns their number. Records must be retained until
+ * then, because they block revoked identities from renewing. Rejects with a StoreDownError.
  *
- * @param absenceMs How long after its end a certificate still renews.
+ * @param absenceMs How long after expiry a certificate can still be renewed.
  */
 export async function forgetLongGone(store: AuthorityStore, nowMs: number, absenceMs: number): Promise<number> {
   const isGone = (notAfterMs: number): boolean => notAfterMs + absenceMs + DAY_MS < nowMs;
@@ -194,7 +194,7 @@ export async function forgetLongGone(store: AuthorityStore, nowMs: number, absen
   for (let at = 0; at < gone.length; at += BATCH) {
     const batch = gone.slice(at, at + BATCH);
     const steps = batch.map(({ key }) => ({ type: 'delete' as const, key }));
-    // One that renews at this very moment keeps its whole batch for the next time.
+    // If an identity renews concurrently, its whole batch is left for the next sweep.
     if (await store.commit({ compares: batch.map(unchanged), steps })) forgotten += batch.length;
   }
   return forgotten;

@@ -38,9 +38,9 @@ import type { AuthorityStore } from '../state/registry-store.ts';
 import { sourceRefusal } from './token-sources.ts';
 import type { JoinOrigin } from './token-sources.ts';
 
-/** What goes back to who joined, renewed or logged in. */
+/** The result of a join, renewal or login. */
 export interface Enrolled {
-  /** As in certificates: `leaf/berlin/agent/a1`. */
+  /** The identity path in the certificate, such as `leaf/berlin/agent/a1`. */
   readonly identity: string;
   readonly generation: number;
   readonly certificate: SignedCertificate;
@@ -64,27 +64,27 @@ export interface EnrolmentParts {
   /** Lifetimes of certificates. */
   readonly certificateTtlMs: number;
   readonly userTtlMs: number;
-  /** How long after its end a certificate still renews. */
+  /** How long after expiry a certificate can still be renewed. */
   readonly absenceMs: number;
-  /** Wall clock. */
+  /** Returns the wall-clock time in milliseconds. */
   readonly now: () => number;
-  /** Two machines hold keys of one identity. */
+  /** Called when two machines hold keys for the same identity. */
   readonly onRivals: (rivals: Rivals) => void;
 }
 
-/** The machine that got the newest certificate of an identity, and one that asked with an older key; empty: not known. */
+/** The addresses (empty if unknown) of the machine with an identity's newest key and of one that used an older key. */
 export interface Rivals {
   readonly identity: string;
   readonly newer: string;
   readonly older: string;
 }
 
-/** How often a decision is made again because somebody else changed what it was made on. */
+/** Maximum number of attempts when a transaction conflicts with concurrent writes. */
 const MAX_ROUNDS = 8;
 const MS_PER_SECOND = 1_000;
 const MAX_CLOCK_WAIT_MS = 2_000;
 
-/** Gives certificates to who has a right to one: each decision and its record are one transaction. */
+/** Issues certificates for joins, renewals and logins. Each decision is committed atomically with its record. */
 export class Enrolments {
   readonly #parts: EnrolmentParts;
 
@@ -92,7 +92,7 @@ export class Enrolments {
     this.#parts = parts;
   }
 
-  /** Rejects with an AuthorityError, a StoreDownError, or what the audit log rejects with. */
+  /** Redeems a join token. Rejects with an AuthorityError, a StoreDownError or an AuditError. */
   async join(
     asked: JoinRequest,
     address: string,
@@ -123,7 +123,7 @@ export class Enrolments {
     });
   }
 
-  /** Rejects as `join`. An old key raises the alarm before this rejects. */
+  /** Renews a certificate. Rejects like `join`, and reports a duplicate identity if the key has been superseded. */
   async renew(
     shown: ShownCertificate & { readonly isFormat1?: boolean },
     generation: number,
@@ -154,9 +154,9 @@ export class Enrolments {
   }
 
   /**
-   * A certificate for a user who has logged in: the caller knows who it is. Rejects as `join`.
+   * Issues a certificate to a user whom the caller has authenticated. Rejects like `join`.
    *
-   * @param user The user's record as it was judged: when it has changed since, nothing is given.
+   * @param user The record that authentication was based on. No certificate is issued if it has changed since.
    */
   async issueUser(user: Read<{ readonly name: string }>, request: string, address: string): Promise<Enrolled> {
     const { store } = this.#parts;
@@ -183,7 +183,7 @@ export class Enrolments {
     });
   }
 
-  /** A decision is made anew as long as what it was made on changes under it. */
+  /** Repeats an attempt until it commits without a conflict. */
   async #rounds(round: () => Promise<Enrolled | undefined>): Promise<Enrolled> {
     for (let rounds = 0; rounds < MAX_ROUNDS; rounds += 1) {
       const enrolled = await round();
@@ -212,7 +212,7 @@ export class Enrolments {
     const certificate = await keyring.issuer.sign(identity, request, ttlMs);
     const { keyFingerprint: key, issuedAtMs, notAfterMs, root } = certificate;
     if (!(await store.commit(planOf({ key, issuedAtMs, notAfterMs, root, trust, address })))) return undefined;
-    // Not recorded: not given. Asking again with the same key gets the same answer, and another try to record it.
+    // Withhold the certificate unless the audit entry is written. The client can safely retry with the same key.
     await audit.commit({
       kind: line.kind,
       actor: line.actor,
@@ -224,8 +224,8 @@ export class Enrolments {
   }
 
   /**
-   * Certificates tell their issue to the second: one from the second of a revocation would not count, and nobody would see why. Also
-   * passes the difference of replicas' clocks, within reason.
+   * Waits until the second after the identity's revocation. Issue times have one-second precision, so an earlier
+   * certificate would already be revoked. The wait also covers a small clock skew between replicas.
    */
   async #passRevocation(name: string): Promise<void> {
     const { store, now } = this.#parts;
@@ -265,7 +265,7 @@ export class Enrolments {
   }
 
   #recordRefusal(code: string, actor: string, subject: string): void {
-    // A hash is a fingerprint when it is cut; of an unknown token nothing else is known.
+    // Shorten a token hash to its fingerprint, which is all that identifies an unknown token.
     const shown = /^[0-9a-f]{64}$/.test(subject) ? subject.slice(0, 8) : subject;
     this.#parts.audit.record({ kind: 'identity.refused', actor, subject: shown, outcome: 'denied', details: { code } });
   }
@@ -282,7 +282,7 @@ export class Enrolments {
   }
 }
 
-/** As in certificates, without the domain in front. */
+/** Returns an identity's SPIFFE path without the domain, such as `user/alice`. */
 export function nameOf(identity: Identity, domain: string): string {
   return identityUri(identity, domain).slice(`spiffe://${domain}/`.length);
 }

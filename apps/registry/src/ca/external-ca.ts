@@ -12,7 +12,7 @@ export interface ExternalCa {
   readonly issuer: () => StatementKey;
 }
 
-/** undefined without `tls.*`. Throws a CredentialError or KeyFileError if agents would reject the certificate. */
+/** Loads the `tls.*` files, if configured. Throws a CredentialError or KeyFileError if agents would reject them. */
 export function openExternalCa(
   { tls: files, domain, id }: RegistrySettings,
   telemetry: Telemetry,

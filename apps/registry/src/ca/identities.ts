@@ -9,18 +9,18 @@ export interface IdentitiesParts {
   readonly domain: string;
   readonly store: AuthorityStore;
   readonly audit: AuditLog;
-  /** Longest life of any certificate: so long revocations are remembered. */
+  /** The longest certificate lifetime, and therefore how long revocations are retained. */
   readonly longestTtlMs: number;
-  /** Wall clock. */
+  /** Returns the wall-clock time in milliseconds. */
   readonly now: () => number;
 }
 
 const MAX_ROUNDS = 8;
 const MAX_REASON = 200;
-/** A reason may be in any script, but it is one line of logs and lists. */
+/** A reason may contain any Unicode text, but must fit on one line in logs and listings. */
 const REASON = /^[^\p{Cc}\p{Zl}\p{Zp}]*$/u;
 
-/** Who has joined, and what an administrator does about it. Rejects with an AuthorityError, a StoreDownError or an AuditError. */
+/** Lists and revokes enrolled identities. Methods reject with an AuthorityError, a StoreDownError or an AuditError. */
 export class Identities {
   readonly #parts: IdentitiesParts;
 
@@ -28,13 +28,13 @@ export class Identities {
     this.#parts = parts;
   }
 
-  /** By name. */
+  /** Returns all identities, sorted by name. */
   async list(): Promise<readonly IdentityRecord[]> {
     const all = await this.#parts.store.list(IDENTITIES_PREFIX, decodeIdentity);
     return all.flatMap(({ record }) => record ?? []);
   }
 
-  /** Certificates of this identity count no longer; a user may log in again, others join again with a token that names them. */
+  /** Revokes an identity's certificates. A user can log in again; a service needs a new join token for its name. */
   async revoke(identity: string, reason: string, actor: string): Promise<void> {
     this.#check(identity);
     if (reason.length > MAX_REASON || !REASON.test(reason)) {
@@ -42,7 +42,7 @@ export class Identities {
     }
     const { store, audit, now, longestTtlMs } = this.#parts;
     const line = { kind: 'identity.revoked', actor, subject: identity, details: { reason } } as const;
-    // First the line: what it says is meant, and a repeat of it does no harm.
+    // Write the audit entry first. Revocation is idempotent, so a retry is harmless.
     await recorded(audit, line, () =>
       this.#rounds(async () => {
         const read = await store.read(identityKey(identity), decodeIdentity);

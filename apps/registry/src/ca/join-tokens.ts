@@ -24,29 +24,29 @@ export interface TokenWish {
   readonly role: JoinRole;
   readonly leaf: string;
   readonly name: string;
-  /** 0: the default. */
+  /** Token lifetime, or 0 for the default. */
   readonly ttlSeconds: number;
   /** Addresses or CIDR ranges from which the token works; default: any. */
   readonly sources?: readonly string[];
 }
 
 export interface MadeToken {
-  /** The join line. */
+  /** The join token in the form that `xylem join` accepts. */
   readonly text: Secret<string>;
   readonly fingerprint: string;
   readonly expiresAtMs: number;
-  /** CIDR; empty for any address. */
+  /** Allowed source ranges in CIDR notation. An empty list allows any address. */
   readonly ranges: readonly string[];
 }
 
 export interface TokenParts {
   readonly domain: string;
-  /** Where such a token can be used; undefined: the registry was not told. */
+  /** Returns the address at which a token for this role is redeemed, or undefined if none is configured. */
   readonly addressFor: (role: JoinRole) => EnrolmentAddress | undefined;
   readonly store: AuthorityStore;
   readonly keyring: Keyring;
   readonly audit: AuditLog;
-  /** Wall clock. */
+  /** Returns the wall-clock time in milliseconds. */
   readonly now: () => number;
 }
 
@@ -56,10 +56,10 @@ const MAX_ROUNDS = 8;
 const MS_PER_SECOND = 1_000;
 const FINGERPRINT = /^[0-9a-f]{8}$/;
 const FINGERPRINT_LENGTH = 8;
-/** Tokens that may be open at once: more would be a mistake in a script. */
+/** Limit on unused tokens, as a guard against runaway scripts. */
 const MAX_TOKENS = 10_000;
 
-/** Join tokens: made, listed, taken back. Every method rejects with an AuthorityError, a StoreDownError or an AuditError. */
+/** Manages join tokens. Every method rejects with an AuthorityError, a StoreDownError or an AuditError. */
 export class Tokens {
   readonly #parts: TokenParts;
 
@@ -67,7 +67,7 @@ export class Tokens {
     this.#parts = parts;
   }
 
-  /** A new token, shown this once. */
+  /** Creates a token. Only its hash is stored, so it cannot be retrieved later. */
   async add(wish: TokenWish, actor: string): Promise<MadeToken> {
     checkWish(wish);
     const ranges = parseSourceRanges(wish.sources ?? []);
@@ -101,21 +101,21 @@ export class Tokens {
     } as const;
     const put = { type: 'putFor' as const, key: tokenKey(hash), value: encodeRecord(record), ttlMs };
     const plan = { compares: [{ key: put.key, modRevision: 0n }], steps: [put] };
-    // First the line: a token that works and that nobody knows of must not exist.
+    // Write the audit entry first, so that a usable token never exists without one.
     const made = await recorded(audit, line, () => store.commit(plan));
     if (!made) throw new AuthorityError('unavailable', 'the token could not be written', 'try again');
     const text = joinLineText({ token, role, address: addressFor(role), domain });
     return { text, fingerprint, expiresAtMs, ranges };
   }
 
-  /** Those that can still be used, by fingerprint. */
+  /** Returns the unused, unexpired tokens, sorted by fingerprint. */
   async list(): Promise<readonly TokenRecord[]> {
     const now = this.#parts.now();
     const all = await this.#parts.store.list(TOKENS_PREFIX, decodeToken);
     return all.flatMap(({ record }) => (record !== undefined && isUsable(record, now) ? [record] : []));
   }
 
-  /** False when there is none with this fingerprint that could still be used. */
+  /** Deletes a token. Returns false if no unused token has this fingerprint. */
   async remove(fingerprint: string, actor: string): Promise<boolean> {
     if (!FINGERPRINT.test(fingerprint)) {
       throw new AuthorityError('invalid', 'that is no fingerprint of a token: 8 hex digits', 'see: xylem tokens ls');
@@ -128,7 +128,7 @@ export class Tokens {
       if (found.length === 0) return false;
       const steps = found.map(({ key }) => ({ type: 'delete' as const, key }));
       const plan = { compares: found.map(unchanged), steps };
-      // First the line, as for everything that an administrator does; somebody who has just used it is seen in the next round.
+      // If the token is redeemed concurrently, the commit fails and the next attempt sees that it is used.
       const line = { kind: 'token.removed', actor, subject: fingerprint } as const;
       if (await recorded(audit, line, () => store.commit(plan))) return true;
     }

@@ -2,7 +2,7 @@ import { createPrivateKey } from 'node:crypto';
 import { activeRoot, trustPem, CertificateIssuer, derivedSecret } from '@xylem/trust/pki';
 import type { TrustRecord, TrustRoot } from '@xylem/trust/pki';
 
-/** What signs for the domain: the keys of its roots, which all registries have from the store. */
+/** Holds the CA's root keys, which all registries load from the store. */
 export class Keyring {
   readonly #domain: string;
   #trust: TrustRecord;
@@ -14,7 +14,7 @@ export class Keyring {
     this.#issuer = this.#issuerOf(trust);
   }
 
-  /** Signs with the active root. Its `ca` is what the domain trusts now. */
+  /** Signs with the active root. Its `ca` property holds all currently trusted roots. */
   get issuer(): CertificateIssuer {
     return this.#issuer;
   }
@@ -23,18 +23,18 @@ export class Keyring {
     return this.#trust;
   }
 
-  /** PEM of the root that certificates signed here lead to. */
+  /** The active root certificate in PEM format. */
   get rootPem(): string {
     return activeRoot(this.#trust).pem;
   }
 
-  /** What all other keys come from, by root, the oldest first: those who know them have the whole of a rotation to learn the next. */
+  /** One key-derivation secret per root, oldest first, so that peers have a whole rotation to learn the new keys. */
   get secrets(): readonly [Buffer, ...Buffer[]] {
     const [first = activeRoot(this.#trust), ...others] = this.#trust.roots;
     return [secretOf(first), ...others.map(secretOf)];
   }
 
-  /** Signs by this trust from now on. */
+  /** Switches to an updated CA record. */
   follow(trust: TrustRecord): void {
     this.#trust = trust;
     this.#issuer = this.#issuerOf(trust);

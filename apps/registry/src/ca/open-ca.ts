@@ -18,7 +18,7 @@ const MS_PER_SECOND = 1_000;
 const RIVALS_REMEDY =
   'a machine that was replaced: stop the older one; otherwise its key was copied: xylem identities revoke, then join again';
 
-/** The certificate authority that the configuration asks for; see AuthorityPlane.open. */
+/** Migrates the store if necessary and opens the CA service. See `AuthorityPlane.open`. */
 export async function openPlane(
   settings: RegistrySettings,
   recordStore: RecordStore,
@@ -51,12 +51,12 @@ export async function openPlane(
   return plane;
 }
 
-/** Where agents and users connect, if that is configured. */
+/** Returns the address that agents and users connect to, if it is configured. */
 function rootOf({ root }: RegistrySettings): EnrolmentAddress | undefined {
   return root === undefined ? undefined : parseHostPort(root);
 }
 
-/** Where root proxies reach enrolment. */
+/** Returns the address at which root proxies reach the enrolment listener. */
 function enrolmentOf({ enrol: { listen, advertise } }: RegistrySettings, port: number): EnrolmentAddress | undefined {
   return advertise === undefined ? { host: reachableHost(listen), port } : parseHostPort(advertise);
 }

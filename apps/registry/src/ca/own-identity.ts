@@ -3,27 +3,27 @@ import { installIssued, memoryTlsSource } from '@xylem/trust/pki';
 import type { Identity, IssuedCertificate, TlsSource } from '@xylem/trust/pki';
 import type { Keyring } from './keyring.ts';
 
-/** Users with this prefix are the registries' own administrators. */
+/** User name prefix of each registry's local administrator. */
 export const ADMIN_PREFIX = 'admin@';
 
-/** The wall clock is corrected by small steps all the time. */
+/** Tolerance for small backward corrections of the wall clock. */
 const CLOCK_STEP_MS = 1_000;
 
 export interface OwnIdentityOptions {
   readonly domain: string;
   readonly registry: string;
-  /** Folder of the administrator's credentials. */
+  /** Directory for the local administrator's credentials. */
   readonly adminDirectory: string;
   readonly keyring: Keyring;
   readonly certificateTtlMs: number;
   readonly userTtlMs: number;
-  /** Wall clock. */
+  /** Returns the wall-clock time in milliseconds. */
   readonly now: () => number;
 }
 
 /**
- * The certificates that a replica gives itself: its own, kept in memory, and its administrator's, kept in a folder that only its system
- * user can read. Both with a new key each time.
+ * The certificates that a replica issues to itself: its own, held in memory, and the local administrator's, written to
+ * a directory that only the service account can read. Each renewal generates a new key.
  */
 export class OwnIdentity {
   readonly tls: TlsSource;
@@ -48,13 +48,16 @@ export class OwnIdentity {
     return this.#own.notAfterMs;
   }
 
-  /** Writes the administrator's credentials; `enrolPort`: where they say that enrolment is. */
+  /** Writes the administrator's credentials, which record `enrolPort` as the enrolment port. */
   async start(enrolPort: number): Promise<void> {
     this.#enrolPort = enrolPort;
     await this.#renewAdmin();
   }
 
-  /** Renews certificates past half their life, or all of them when the trusted roots or the signing key have changed. True when the own certificate is a new one. */
+  /**
+   * Renews the certificates that are past half their lifetime, or all of them if the CA has `changed`. Returns whether
+   * the replica's own certificate was renewed.
+   */
   async tend(changed: boolean): Promise<boolean> {
     const now = this.#options.now();
     const isOwnDue = changed || isDue(this.#own, now);
@@ -83,7 +86,7 @@ async function issueOwn({ keyring, registry, certificateTtlMs }: OwnIdentityOpti
   return keyring.issuer.issue({ kind: 'registry', registry }, certificateTtlMs);
 }
 
-/** Past half its life; or from ahead of a clock that was set back since: nobody else takes that for valid yet. */
+/** Reports whether a certificate is past half its lifetime, or is not yet valid because the clock was set back. */
 function isDue({ issuedAtMs, notAfterMs }: IssuedCertificate, now: number): boolean {
   return now >= (issuedAtMs + notAfterMs) / 2 || now < issuedAtMs - CLOCK_STEP_MS;
 }

@@ -4,12 +4,12 @@ import type { StreamPeer } from '@xylem/connection';
 import { nameOf } from './enrolments.ts';
 import type { Mirror } from '../state/mirror.ts';
 
-/** What is revoked, and its effect on who is connected to this registry: cut at once, and refused from then on. */
+/** Tracks revocations, disconnects revoked clients immediately, and rejects their later requests. */
 export class Revoked {
   readonly #revocations = new Revocations();
   readonly #mirror: Mirror;
   readonly #domain: string;
-  /** Counts lists, so that a restored store, whose revisions go back, is believed. */
+  /** A local version counter. Store revisions are unsuitable, because they go backwards after a restore. */
   #lists = 0n;
   #server: Pick<GrpcServer, 'cut'> | undefined;
 
@@ -19,17 +19,17 @@ export class Revoked {
     mirror.onChange(() => this.#changed());
   }
 
-  /** Whose sessions are to be cut. */
+  /** Sets the server whose revoked clients are disconnected. */
   attach(server: Pick<GrpcServer, 'cut'>): void {
     this.#server = server;
   }
 
-  /** Why nothing is served to this peer; undefined when it is. */
+  /** Returns why the peer must be rejected, or undefined if its certificate is not revoked. */
   refusal(identity: string, { notBeforeMs }: StreamPeer): string | undefined {
     return this.refusalOf(identity, (notBeforeMs ?? 0) + BACKDATE_MS);
   }
 
-  /** The same for credentials that were issued at this moment, wherever they were shown. */
+  /** Like `refusal`, for any credential that was issued at the given time. */
   refusalOf(identity: string, issuedAtMs: number): string | undefined {
     const record = this.#revocations.find(identity, issuedAtMs);
     return record === undefined ? undefined : 'its certificate was revoked';

@@ -22,19 +22,19 @@ export interface RotationParts {
   readonly domain: string;
   readonly identities: Identities;
   readonly audit: AuditLog;
-  /** Wall clock. */
+  /** Returns the wall-clock time in milliseconds. */
   readonly now: () => number;
 }
 
 export interface RotationState {
   readonly trust: TrustRecord;
-  /** Whom a step forward would cut off. */
+  /** The identities that would lose access if the rotation advanced now. */
   readonly behind: Behind;
 }
 
 const SHOWN = 5;
 
-/** Steps of a rotation of the root. Rejects with an AuthorityError, a StoreDownError or an AuditError. */
+/** Steps through a root CA rotation. Methods reject with an AuthorityError, a StoreDownError or an AuditError. */
 export class Rotation {
   readonly #parts: RotationParts;
 
@@ -47,7 +47,7 @@ export class Rotation {
     return { trust: record, behind: await this.#behind(record, 'forward') };
   }
 
-  /** One phase forward or back; refused while identities would be cut off by it, unless forced. */
+  /** Moves one phase forward or back. Unless `force` is set, rejects if any identity would lose access. */
   async step(direction: 'forward' | 'back', force: boolean, actor: string): Promise<RotationState> {
     const { store, audit, domain } = this.#parts;
     const read = await this.#read();

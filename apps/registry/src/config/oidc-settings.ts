@@ -2,7 +2,7 @@ import { createRemoteJWKSet } from 'jose';
 import type { JWTVerifyGetKey } from 'jose';
 import * as z from 'zod';
 
-/** The OpenID provider cannot be used now. The message is one line. */
+/** The OpenID provider is unreachable or misconfigured. The message is a single line. */
 export class ProviderError extends Error {
   constructor(detail: string, options?: ErrorOptions) {
     super(`the OpenID provider cannot be used: ${detail}`, options);
@@ -10,20 +10,20 @@ export class ProviderError extends Error {
   }
 }
 
-/** What a provider says about itself, as far as it is needed. */
+/** The parts of a provider's discovery document that the registry uses. */
 export interface ProviderMetadata {
   readonly issuer: string;
   readonly keys: JWTVerifyGetKey;
 }
 
 const FETCH_MS = 5_000;
-/** Keys and endpoints are asked for anew so often, and keys at most twice a minute when an unknown one signs. */
+/** Cache lifetime of discovery results and keys. An unknown key ID causes a refetch at most once per cooldown. */
 const CACHE_MS = 600_000;
 const COOLDOWN_MS = 30_000;
 
 const discovery = z.object({ issuer: z.string(), jwks_uri: z.url() });
 
-/** https, or http to this very machine. */
+/** Reports whether a URL uses HTTPS, or HTTP to a loopback address. */
 export function isSafeUrl(text: string): boolean {
   const url = URL.canParse(text) ? new URL(text) : undefined;
   if (url === undefined || url.username !== '' || url.hash !== '') return false;
@@ -31,7 +31,7 @@ export function isSafeUrl(text: string): boolean {
   return url.protocol === 'http:' && ['localhost', '127.0.0.1', '[::1]'].includes(url.hostname);
 }
 
-/** One OpenID provider: its keys, found by discovery and cached. */
+/** Discovers and caches an OpenID provider's signing keys. */
 export class OidcProvider {
   readonly #issuer: string;
   #known: { readonly metadata: ProviderMetadata; readonly untilMs: number } | undefined;
@@ -41,7 +41,7 @@ export class OidcProvider {
     this.#issuer = issuer;
   }
 
-  /** Rejects with a ProviderError. Calls at the same time share one request. */
+  /** Returns the provider's metadata. Concurrent calls share one request. Rejects with a ProviderError. */
   async metadata(): Promise<ProviderMetadata> {
     if (this.#known !== undefined && performance.now() < this.#known.untilMs) return this.#known.metadata;
     this.#asking ??= this.#discover().finally(() => {
@@ -52,7 +52,7 @@ export class OidcProvider {
 
   async #discover(): Promise<ProviderMetadata> {
     const base = this.#issuer.replace(/\/$/, '');
-    // Who sends us elsewhere could send us anywhere.
+    // Do not follow redirects, which could lead to an arbitrary host.
     const options = { signal: AbortSignal.timeout(FETCH_MS), redirect: 'error' } as const;
     const response = await fetch(`${base}/.well-known/openid-configuration`, options).catch((cause: unknown) => {
       throw new ProviderError('it does not answer', { cause });

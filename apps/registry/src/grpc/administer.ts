@@ -11,11 +11,11 @@ export interface AdministerParts {
   readonly domain: string;
   readonly guard: Guard;
   readonly verifier: Pick<StatementVerifier, 'accessToken'>;
-  /** Those of AdminService. */
+  /** The AdminService handlers to dispatch to. */
   readonly methods: readonly MethodBinding[];
 }
 
-/** What needs no new login. */
+/** Read-only methods, which do not require a recent login. */
 const READING: ReadonlySet<string> = new Set(
   [
     AdminService.listTokens,
@@ -27,10 +27,10 @@ const READING: ReadonlySet<string> = new Set(
     AdminService.getAuthority,
   ].map(({ path }) => path),
 );
-/** So long a login is good for changes. A root proxy sees the tokens of all who are signed in there, for hours. */
+/** Changes require a login this recent, because a root proxy holds its users' access tokens for hours. */
 const FRESH_MS = 15 * 60_000;
 
-/** Administer: a method of AdminService, for root proxies in the name of an administrator who is signed in there. */
+/** Handles Administer, by which a root proxy calls AdminService for an administrator signed in to its web UI. */
 export function administerMethod({ domain, guard, verifier, methods }: AdministerParts): MethodBinding {
   const byPath = new Map(methods.map((method) => [method.path, method]));
   return handleUnary(RegistryService.administer, async ({ accessToken, method, request }, { peer }) => {
@@ -49,7 +49,7 @@ export function administerMethod({ domain, guard, verifier, methods }: Administe
     const administrator = {
       ...peer,
       uris: [identityUri({ kind: 'user', user: content.user }, domain)],
-      // As a certificate of the same login has it.
+      // Backdate the time in the same way as the certificate of that login.
       notBeforeMs: issuedAtMs - BACKDATE_MS,
       notAfterMs: expiresAtMs,
       certificate: undefined,
@@ -58,7 +58,7 @@ export function administerMethod({ domain, guard, verifier, methods }: Administe
   });
 }
 
-/** A root proxy that was broken into is not to make others of its kind. */
+/** Allows only agent join tokens, so that a compromised root proxy cannot enrol more root proxies. */
 function assertForAgents(method: string, request: Uint8Array): void {
   if (method !== AdminService.addToken.path) return;
   if (admin.AddTokenRequest.decode(request).role === admin.Role.ROLE_AGENT) return;

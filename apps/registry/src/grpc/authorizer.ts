@@ -9,11 +9,11 @@ import { RateQuota, upgradeRequired } from '@xylem/base';
 import { nameOf } from '../ca/enrolments.ts';
 import { ADMIN_PREFIX } from '../ca/own-identity.ts';
 
-/** `admin`: the registries' own administrators, and users whom the policy lists as such. */
+/** A caller's role. `admin` covers the registries' local administrators and those listed in the policy. */
 export type Role = 'proxy' | 'admin';
 
 /**
- * Who may call what: each method has exactly one role, and a method without a row cannot be bound. Health and reflection
+ * The role that each method requires. A method that is not listed cannot be bound. Health and reflection
  * are served to every client that passed the TLS handshake.
  */
 export const ROLE_OF_METHOD = {
@@ -54,21 +54,21 @@ type MethodOf<R extends Role> = {
 
 export interface GuardOptions {
   readonly domain: string;
-  /** Whether a user is an administrator, beside the registries' own. */
+  /** Reports whether a user is an administrator. */
   readonly isAdmin: (user: string) => boolean;
-  /** Why nothing is served to this peer, such as a revocation; undefined when it is. */
+  /** Returns why the peer must be rejected, such as a revocation, or undefined to accept it. */
   readonly refusal: (identity: string, peer: StreamPeer) => string | undefined;
   readonly audit: Pick<AuditLog, 'record'>;
 }
 
-/** Of one administrator: more than a script asks one after the other. */
+/** Rate limit per administrator, high enough for a script that makes sequential requests. */
 const ADMIN_LIMITS = { perSecond: 200, burst: 5_000 } as const;
-/** While a policy is read, all other requests wait, for a quarter of a second at most. */
+/** SetPolicy has a lower limit, because parsing a policy blocks the event loop for up to 250 ms. */
 const POLICY_LIMITS = { perSecond: 1, burst: 60 } as const;
 const POLICY_METHOD: GuardedMethod = '/xylem.admin.v1.AdminService/SetPolicy';
 const MAX_ADMINS = 1_000;
 
-/** Decides who may call a method, from the verified certificate only. What it refuses is audited. */
+/** Authorizes gRPC calls based on the verified client certificate alone. Denials are audited. */
 export class Guard {
   readonly #options: GuardOptions;
   readonly #admins = new RateQuota(ADMIN_LIMITS, MAX_ADMINS);
@@ -78,9 +78,9 @@ export class Guard {
     this.#options = options;
   }
 
-  /** Who may have a session: a root proxy under its own name. */
+  /** Authorizes a Session stream. Only a root proxy may open one, under the name in its certificate. */
   session(peer: StreamPeer): SessionIdentity {
-    // Later root proxies replace a format 1 certificate before they connect. Their hellos cannot be told apart.
+    // Newer root proxies replace a format 1 certificate before connecting. Their hello messages look the same.
     if (isFormat1Certificate(peer.certificate)) return { kind: 'denied', detail: upgradeRequired('root proxy') };
     try {
       return { kind: 'proxy', proxy: this.proxy('/xylem.registry.v1.RegistryService/Session', peer) };
@@ -90,14 +90,14 @@ export class Guard {
     }
   }
 
-  /** The calling root proxy's name. Throws PERMISSION_DENIED. */
+  /** Returns the calling root proxy's name. Throws PERMISSION_DENIED for any other caller. */
   proxy(method: MethodOf<'proxy'>, peer: StreamPeer): string {
     const identity = this.#identity(method, peer);
     if (identity.kind === 'proxy') return identity.proxy;
     throw this.#denied(method, identity, peer, 'it is for root proxies');
   }
 
-  /** The calling administrator's identity, such as `user/alice`. Throws PERMISSION_DENIED, or RESOURCE_EXHAUSTED. */
+  /** Returns the administrator's identity, such as `user/alice`. Throws PERMISSION_DENIED or RESOURCE_EXHAUSTED. */
   admin(method: MethodOf<'admin'>, peer: StreamPeer): string {
     const identity = this.#identity(method, peer);
     if (identity.kind === 'user' && this.#options.isAdmin(identity.user)) {
@@ -112,10 +112,10 @@ export class Guard {
   }
 
   /**
-   * For what would make somebody the certificate authority, or take it from a registry: throws PERMISSION_DENIED for administrators whom
-   * the policy names.
+   * Throws PERMISSION_DENIED unless the caller is a registry's local administrator. This protects the methods that
+   * expose or replace the CA key.
    *
-   * @param actor As `admin` gave it.
+   * @param actor The identity returned by `admin`.
    */
   ownAdmin(method: MethodOf<'admin'>, actor: string): void {
     if (actor.startsWith(`user/${ADMIN_PREFIX}`)) return;

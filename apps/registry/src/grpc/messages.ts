@@ -10,9 +10,9 @@ import type {
 import { tunnel } from '@xylem/wire';
 import { registry } from '@xylem/wire/registry';
 
-/** Between xylem.registry.v1 and the words of the cores. */
+/* Converts between xylem.registry.v1 messages and the protocol core's types. */
 
-/** undefined for a message of a kind that is not known here, or with a number that no answer could repeat. */
+/** Returns undefined for an unknown message kind, or a request number too large to echo in the response. */
 export function requestFromWire({ kind }: registry.SessionRequest): SessionRequest | undefined {
   if (kind !== undefined && 'request' in kind.value && kind.value.request > Number.MAX_SAFE_INTEGER) return undefined;
   switch (kind?.$case) {
@@ -33,11 +33,11 @@ export function requestFromWire({ kind }: registry.SessionRequest): SessionReque
   }
 }
 
-/** What the shell adds to the core's messages. */
+/** Response fields that do not come from the protocol core. */
 export interface Additions {
-  /** What is signed about the members that a view or delta leads to; empty for none. */
+  /** The signed member list that results from a view or delta, or an empty string if there is none. */
   readonly statement: string;
-  /** Where enrolment is; 0 for nowhere. */
+  /** The enrolment port, or 0 if enrolment is disabled. */
   readonly enrolPort: number;
 }
 

@@ -20,7 +20,7 @@ import { EnrolmentProblem } from '../login/http-error.ts';
 import type { Logins } from '../login/logins.ts';
 import { statusOf } from './admin/method.ts';
 
-/** What root proxies get signed: each gets sessions in its own name only. */
+/** Returns the handlers that issue signed statements. A session is always bound to the calling root proxy. */
 export function permissionMethods(permission: Permission, guard: Guard): readonly MethodBinding[] {
   return [
     handleUnary(RegistryService.getLeafPolicy, async (request, { peer }) =>
@@ -37,7 +37,7 @@ export function permissionMethods(permission: Permission, guard: Guard): readonl
 
 const MAX_REPORTED = 500;
 
-/** ReportAgents and Describe, for root proxies. */
+/** Returns the handlers for ReportAgents and Describe. */
 export function rosterMethods(
   registry: string,
   roster: Roster,
@@ -69,7 +69,7 @@ export function rosterMethods(
   ];
 }
 
-/** What root proxies may pass on from the page that they serve. */
+/** The paths that root proxies may forward from the web UI. */
 const LOGIN_PATHS: ReadonlySet<string> = new Set([
   LOGIN_PATH,
   `${LOGIN_PATH}/oidc`,
@@ -79,7 +79,7 @@ const LOGIN_PATHS: ReadonlySet<string> = new Set([
   LOGOUT_PATH,
 ]);
 
-/** Requests of enrolment that root proxies pass on: renewals, which the renewed key has signed, and logins at their page. */
+/** Returns the handlers for requests that root proxies forward: signed renewals and web UI sign-ins. */
 export function enrolmentMethods(desk: Desk, guard: Guard): readonly MethodBinding[] {
   return [
     handleUnary(RenewalService.renew, async ({ body, address }, { peer }) => {
@@ -108,7 +108,7 @@ export function enrolmentMethods(desk: Desk, guard: Guard): readonly MethodBindi
   ];
 }
 
-/** undefined for text that is no JSON: the caller refuses it as a malformed renewal or login. */
+/** Returns undefined for invalid JSON, which the route then rejects as a malformed request. */
 function parse(text: string): unknown {
   try {
     return JSON.parse(text);
@@ -122,11 +122,11 @@ interface SshGatewayParts {
   readonly keyring: Keyring;
   readonly inForce: PolicyInForce;
   readonly logins: Logins;
-  /** host:port of the load balancer; empty: not configured. */
+  /** The load balancer's host:port, or an empty string if it is not configured. */
   readonly root: string;
 }
 
-/** What root proxies need to serve plain SSH clients. */
+/** Returns the handlers that root proxies need to serve standard SSH clients. */
 export function sshGatewayMethods(parts: SshGatewayParts): readonly MethodBinding[] {
   const { guard, keyring, inForce, logins, root } = parts;
   return [
@@ -150,7 +150,7 @@ export function sshGatewayMethods(parts: SshGatewayParts): readonly MethodBindin
   ];
 }
 
-/** SearchAudit, for root proxies, who let administrators ask. @param file undefined: this registry keeps none. */
+/** Handles SearchAudit, which root proxies call for administrators. `file` is undefined if there is no audit file. */
 export function auditMethod(registry: string, file: string | undefined, guard: Guard): MethodBinding {
   return handleUnary(RegistryService.searchAudit, async (request, { peer }) => {
     guard.proxy('/xylem.registry.v1.RegistryService/SearchAudit', peer);

@@ -4,17 +4,17 @@ import { knownPageCertificate } from '../ca/acme-certificates.ts';
 import type { BrowserKeys } from '../ca/browser-keys.ts';
 import type { Mirror } from '../state/mirror.ts';
 
-/** The part of a `Security` message that says who may do what. */
+/** The access control fields of a `Security` message. */
 export type PolicyPart = Pick<wire.Security, 'policyVersion' | 'policy' | 'groups' | 'published'>;
 
 export interface HubOptions {
   readonly mirror: Mirror;
-  /** Who may do what, as it is now. */
+  /** Returns the current access control fields. */
   readonly policy: () => PolicyPart;
   readonly browserKeys: Pick<BrowserKeys, 'shown'>;
 }
 
-/** Tells every root proxy with a session what is trusted, revoked and allowed: after the welcome, and at once after each change. */
+/** Sends the trusted roots, revocations and policy to each root proxy after its welcome and after every change. */
 export class SecurityHub {
   readonly #options: HubOptions;
   readonly #listeners = new Set<(security: wire.Security) => void>();
@@ -26,7 +26,7 @@ export class SecurityHub {
     this.#stop = options.mirror.onChange(() => this.#changed());
   }
 
-  /** Calls back with what is known now, if anything is, and with every change; returns the way to stop. */
+  /** Calls the listener with the current state, if loaded, and on every change. Returns an unsubscribe function. */
   subscribe(listener: (security: wire.Security) => void): () => void {
     const entry = (security: wire.Security): void => listener(security);
     this.#listeners.add(entry);
@@ -34,9 +34,9 @@ export class SecurityHub {
     return () => void this.#listeners.delete(entry);
   }
 
-  /** Looks again, because of something that the mirror does not tell. */
+  /** Checks for changes that do not come from the store mirror. */
   refresh(): void {
-    // Before the first list nothing is known, and nothing must not be told as if it were known.
+    // Send nothing before the initial load, because root proxies would take the empty state as authoritative.
     if (this.#last !== undefined) this.#changed();
   }
 
@@ -48,7 +48,7 @@ export class SecurityHub {
   #changed(): void {
     const next = this.#read();
     const last = this.#last;
-    // Joins and renewals change the store all the time, and nothing of this.
+    // Most store changes are joins and renewals, which do not affect this message.
     if (last !== undefined && sameContent(last, next)) return;
     this.#last = next;
     for (const listener of [...this.#listeners]) listener(next);
@@ -74,7 +74,7 @@ export class SecurityHub {
   }
 }
 
-/** A policy of a megabyte is compared as what it is, not written out first: joins and renewals come by the second. */
+/** Compares two messages. The policy can be a megabyte and this runs often, so it is not serialized again. */
 function sameContent(a: wire.Security, b: wire.Security): boolean {
   return a.policy === b.policy && contentOf(a) === contentOf(b);
 }

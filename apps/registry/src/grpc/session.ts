@@ -16,12 +16,12 @@ export interface SessionParts {
   readonly replica: RegistryRunner;
   readonly guard: Guard;
   readonly hub: SecurityHub;
-  /** Told in the welcome; 0 for none. */
+  /** Returns the enrolment port for the welcome message, or 0 if enrolment is disabled. */
   readonly enrolPort: () => number;
   readonly tracing: Tracing;
 }
 
-/** RegistryService.Session: one stream of one root proxy, handed to the replica message by message. */
+/** Handles RegistryService.Session by passing each message of a root proxy's stream to the replica. */
 export function sessionHandler(parts: SessionParts): MethodBinding {
   const { replica, guard } = parts;
   return handleStream(RegistryService.session, async (stream) => {
@@ -31,7 +31,7 @@ export function sessionHandler(parts: SessionParts): MethodBinding {
     try {
       for await (const message of stream) {
         const request = requestFromWire(message);
-        // Newer root proxies may say more than we understand.
+        // Ignore unknown messages, which newer root proxies may send.
         if (request === undefined) continue;
         if (message.kind?.$case === 'acquire') port.recording(message.kind.value);
         replica.received(session, request);
@@ -43,14 +43,14 @@ export function sessionHandler(parts: SessionParts): MethodBinding {
   });
 }
 
-/** What the replica says goes out as it comes; once it has said welcome, so does what the hub says. */
+/** Writes the replica's replies to the stream and, after the welcome, security updates as well. */
 class StreamPort implements SessionPort {
   readonly #stream: SessionStream;
   readonly #parts: SessionParts;
   readonly #onFlowing: () => void;
   #stalled = false;
   #unsubscribe: (() => void) | undefined;
-  /** Of claims that are being recorded, by request. */
+  /** Spans of pending claim requests, by request number. */
   readonly #spans = new Map<number, SpanHandle>();
 
   constructor(stream: SessionStream, parts: SessionParts, onFlowing: () => void) {
@@ -110,7 +110,7 @@ class StreamPort implements SessionPort {
   }
 }
 
-/** A status may overtake messages, so a stream whose last message says why ends with OK. */
+/** Closes the stream. An error status can overtake queued messages, so it uses OK if the reason was already sent. */
 function close(stream: SessionStream, reason: CloseReason, detail: string): void {
   switch (reason) {
     case 'answered':

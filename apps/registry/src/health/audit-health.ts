@@ -3,7 +3,7 @@ import { diskProblem } from '@xylem/store';
 
 const INTERVAL_MS = 2_000;
 
-/** Whether the audit file can be written. The log itself only finds out with its next line, so this watches the disk too. */
+/** Tracks whether the audit file is writable. It also polls the disk, because the log only notices on a write. */
 export class AuditHealth {
   readonly #file: string | undefined;
   readonly #onChange: (problem: Error | undefined) => void;
@@ -17,12 +17,12 @@ export class AuditHealth {
     this.#timer = setInterval(() => this.#check(), INTERVAL_MS).unref();
   }
 
-  /** One line with the cause and the remedy. */
+  /** The current problem as one line with its cause and remedy, if there is one. */
   get problem(): string | undefined {
     return this.#problem;
   }
 
-  /** For the audit log's `onAlarm`. */
+  /** Pass this as the audit log's `onAlarm` callback. */
   readonly onAlarm = (problem: Error | undefined): void => {
     this.#logProblem = problem?.message;
     this.#check();

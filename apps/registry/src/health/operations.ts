@@ -26,7 +26,7 @@ interface Problem {
   readonly detail: string;
 }
 
-/** What keeps a registry's data safe: write checks, compaction and backups. */
+/** Runs the registry's background maintenance: write checks, compaction and scheduled backups. */
 export class Operations {
   readonly #deps: OperationsDeps;
   readonly #monitor: StoreMonitor;
@@ -45,14 +45,14 @@ export class Operations {
   async start(records: AuthorityStore): Promise<void> {
     const { audit, telemetry } = this.#deps;
     await this.#monitor.start();
-    // The notice stays in the store for the next start.
+    // If this fails, the restore notice stays in the store and the next start retries.
     await auditRestore(records, audit).catch((error: unknown) => {
       telemetry.log.warn(EVENT.auditFailed, { detail: `cannot record the restore: ${messageOf(error)}` });
     });
     this.#schedule?.start();
   }
 
-  /** What makes logins, renewals and revocations fail although the store can be read. */
+  /** Returns the problems that make logins, renewals and revocations fail even though the store is readable. */
   writeProblems(): Problem[] {
     const store = this.#monitor.problem;
     const audit = this.#deps.auditHealth.problem;
@@ -62,7 +62,7 @@ export class Operations {
     ];
   }
 
-  /** Everything for `xylem doctor`. */
+  /** Returns all problems, for `xylem doctor`. */
   problems(): Problem[] {
     const backup = this.#schedule?.failure;
     return [...this.writeProblems(), ...(backup === undefined ? [] : [{ component: 'backup', detail: backup }])];

@@ -57,7 +57,7 @@ export class StoreMonitor {
     this.#schedule();
   }
 
-  /** False when the store is unreachable. */
+  /** Updates the store's write status. Returns false if the store is unreachable. */
   async #check(): Promise<boolean> {
     const condition = await this.#maintenance.check();
     if (this.#closed || condition.kind === 'unreachable') return false;

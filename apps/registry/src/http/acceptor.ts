@@ -2,9 +2,9 @@ import type { Socket } from 'node:net';
 import { Gate, RateQuota } from '@xylem/base';
 import { addressGroup } from '@xylem/service';
 
-/** Of all sources together: a tenth of a core, so that strangers take nothing from the sessions of root proxies. */
+/** Global TLS handshake limit. It uses about 10 % of a CPU, so that a flood cannot starve root proxy sessions. */
 const HANDSHAKES = { perSecond: 100, burst: 100 } as const;
-/** Connections that wait or are served. */
+/** Limit on queued and active connections combined. */
 const MAX_CONNECTIONS = 1_024;
 
 interface Visitor {
@@ -13,8 +13,8 @@ interface Visitor {
 }
 
 /**
- * Lets in strangers' connections, each source in turn, however many connections it opens. Within one source the newest comes first, so
- * that an honest client behind the address of a flood gets in after some tries. No source is ever locked out.
+ * Admits unauthenticated connections round-robin by source, so that no source is ever locked out. Within a source the
+ * newest connection goes first, so that a legitimate client that shares an address with a flood succeeds on a retry.
  */
 export class Entrance {
   readonly #rate = new RateQuota(HANDSHAKES, 1);
@@ -23,7 +23,7 @@ export class Entrance {
   readonly #waiting = new Map<string, Visitor[]>();
   #timer: NodeJS.Timeout | undefined;
 
-  /** Counts a connection as soon as there is one. `address`: of its other end. */
+  /** Counts a new connection from the remote `address` against the connection limit. */
   arrive(socket: Socket, address: string): void {
     const leave = this.#gate.enter(addressGroup(address), () => socket.destroy());
     this.#open.add(socket);
@@ -34,9 +34,9 @@ export class Entrance {
   }
 
   /**
-   * Calls `enter` when it is the connection's turn.
+   * Queues a connection and calls `enter` when it is admitted.
    *
-   * @param address Where its client is.
+   * @param address The client IP address.
    */
   wait(socket: Socket, address: string, enter: () => void): void {
     const source = addressGroup(address);
@@ -62,7 +62,7 @@ export class Entrance {
       }
       this.#waiting.delete(source);
       const next = present.pop();
-      // Behind all others.
+      // Move this source to the back of the queue.
       if (present.length > 0) this.#waiting.set(source, present);
       next?.enter();
     }

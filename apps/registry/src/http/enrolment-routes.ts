@@ -6,16 +6,16 @@ import type { AuthorityPlane } from '../ca/ca-service.ts';
 import type { JoinOrigin } from '../ca/token-sources.ts';
 import { EnrolmentProblem } from '../login/http-error.ts';
 
-/** One way to call enrolment. */
+/** An HTTP route of the enrolment API. */
 export interface EnrolmentRoute {
   readonly method: 'GET' | 'POST';
-  /** `/v1/join` */
+  /** The request path, such as `/v1/join`. */
   readonly path: string;
   /**
-   * What is answered with 200, as JSON. Rejects with an EnrolmentProblem, an AuthorityError or a StoreDownError; anything
-   * else is an error of ours and hidden.
+   * Resolves with the JSON body of a 200 response. Rejects with an EnrolmentProblem, an AuthorityError or a
+   * StoreDownError. Any other error is internal, and is hidden from the client.
    *
-   * @param request `body`: parsed JSON of a POST. `address`: where the client is, without the port.
+   * @param request `body` is the parsed JSON of a POST, and `address` is the client IP address.
    */
   readonly handle: (request: {
     readonly address: string;
@@ -25,7 +25,7 @@ export interface EnrolmentRoute {
 }
 
 const MAX_REQUEST_TEXT = 6_000;
-/** ASN.1 of two 32-byte numbers in Base64. */
+/** Fits a base64-encoded DER ECDSA P-256 signature. */
 const MAX_SIGNATURE_TEXT = 100;
 const SECRET = /^[A-Za-z0-9_-]{43}$/;
 
@@ -58,11 +58,11 @@ const RENEW_SHAPE = 'send {"generation", "certificate", "request", "signature"} 
 export interface RouteParts {
   readonly domain: string;
   readonly plane: AuthorityPlane;
-  /** Where root proxies reach the registry afterwards. */
+  /** The gRPC port that root proxies connect to after joining. */
   readonly port: number;
 }
 
-/** Joins and renewals: docs/reference/protocol.md, "Enrolment". */
+/** Returns the join and renewal routes. See "Enrolment" in docs/reference/protocol.md. */
 export function enrolmentRoutes({ domain, plane, port }: RouteParts): readonly EnrolmentRoute[] {
   const { enrolments, keyring } = plane;
   return [
@@ -94,7 +94,7 @@ export function enrolmentRoutes({ domain, plane, port }: RouteParts): readonly E
   ];
 }
 
-/** Throws an EnrolmentProblem that says what the body should be, and nothing of what it is. */
+/** Validates a request body. Throws an EnrolmentProblem that describes the expected shape without echoing values. */
 export function parseBody<Schema extends z.ZodType>(schema: Schema, body: unknown, shape: string): z.output<Schema> {
   const parsed = schema.safeParse(body);
   if (parsed.success) return parsed.data;
@@ -104,7 +104,7 @@ export function parseBody<Schema extends z.ZodType>(schema: Schema, body: unknow
   throw new EnrolmentProblem(400, 'invalid', `${which} cannot be used`, shape);
 }
 
-/** What goes back to who joined or renewed. */
+/** Builds the response body for a successful join, renewal or login. */
 export function answerOf({ identity, generation, certificate, trustGeneration }: Enrolled, domain: string): object {
   return {
     identity,

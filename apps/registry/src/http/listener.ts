@@ -16,33 +16,33 @@ import { EnrolmentProblem } from '../login/http-error.ts';
 const MAX_BODY_BYTES = 8 * 1024;
 const MAX_HEADER_BYTES = 8 * 1024;
 const MAX_HEADERS = 32;
-/** For handshake and request, and for the body alone. */
+/** Time allowed for the handshake and request together, and also for reading the body. */
 const REQUEST_MS = 5_000;
-/** What the socket lives beyond request and answer, for the answer to be read. */
+/** Extra time that the socket stays open for the client to read the response. */
 const GRACE_MS = 1_000;
-/** What root proxies write before the bytes of a client: version 1 of the PROXY protocol. */
+/** The PROXY protocol v1 header that root proxies send before a client's data. */
 const SOURCE_LINE = /^PROXY TCP[46] ([0-9A-Fa-f:.]{2,45}) [^\r]*\r\n/;
 const MAX_LINE = 107;
 
 export interface ListenerOptions {
-  /** PEM; `cert` has the root as last certificate. */
+  /** The certificate chain, ending with the root, and its key, both in PEM format. */
   readonly tls: { readonly cert: string; readonly key: string };
   readonly desk: Desk;
-  /** Whether an address is that of a root proxy with a session: it is believed where its clients are. */
+  /** Reports whether an address belongs to a connected root proxy, whose PROXY headers are trusted. */
   readonly isRelay: (address: string) => boolean;
-  /** What to show to an ACME authority that checks this name; undefined when none does. */
+  /** Returns the TLS context for a pending ACME challenge for this name, if any. */
   readonly challengeFor: (name: string) => Promise<SecureContext | undefined>;
-  /** Told of errors of ours; clients never see them. */
+  /** Called with internal errors, which are never sent to clients. */
   readonly onError: (where: string, cause: unknown) => void;
 }
 
-/** The only place where a peer without a certificate is listened to: docs/reference/protocol.md, "Enrolment". */
+/** The only listener that accepts clients without a certificate. See "Enrolment" in docs/reference/protocol.md. */
 export class EnrolmentListener {
   readonly #options: ListenerOptions;
   readonly #door: Door;
   readonly #server: Server;
   readonly #entrance = new Entrance();
-  /** Where the client of a connection is. */
+  /** The client and peer addresses of each connection. */
   readonly #origins = new WeakMap<Socket, JoinOrigin>();
   #context: SecureContext;
 
@@ -55,12 +55,12 @@ export class EnrolmentListener {
     this.#server.maxHeadersCount = MAX_HEADERS;
     this.#server.maxRequestsPerSocket = 1;
     this.#server.on('clientError', (_error, socket) => socket.destroy());
-    // No body is waited for that the headers do not promise within the bounds.
+    // Handle requests with an Expect header immediately, instead of inviting the client to send a body.
     this.#server.on('checkContinue', serve).on('checkExpectation', serve);
     this.#server.on('upgrade', (_request, socket) => socket.destroy());
   }
 
-  /** Answers with the real port. Rejects with an Error that names the address. */
+  /** Starts listening and resolves with the bound port. Rejects with an Error that names the address. */
   async listen(address: string): Promise<number> {
     const parsed = parseHostPort(address);
     if (parsed === undefined) throw new Error(`${address} is no address to listen on`);
@@ -79,7 +79,7 @@ export class EnrolmentListener {
     return bound !== null && typeof bound === 'object' ? bound.port : parsed.port;
   }
 
-  /** A connection is nobody's before its first bytes: those may name the client, and silence takes no turn. */
+  /** Queues a connection only after its first bytes, which may be a PROXY header. Idle ones use no handshake quota. */
   #accepted(socket: Socket): void {
     const near = plainAddress(socket.remoteAddress ?? '');
     const deadline = setTimeout(() => socket.destroy(), REQUEST_MS + ANSWER_MS + GRACE_MS);
@@ -113,19 +113,19 @@ export class EnrolmentListener {
     });
   }
 
-  /** For connections from now on. */
+  /** Replaces the TLS credentials for new connections. */
   useTls(tls: ListenerOptions['tls']): void {
     this.#context = contextOf(tls);
   }
 
-  /** Idempotent. */
+  /** Stops listening and closes all connections. Safe to call more than once. */
   async close(): Promise<void> {
     const closed = new Promise<void>((resolve) => this.#door.close(() => resolve()));
     this.#entrance.close();
     await closed;
   }
 
-  /** Ends in an answer or a closed connection: what goes wrong on the way, in a hook too, costs this one request. */
+  /** Responds or closes the connection. An error, even in a callback, affects only this request. */
   #handle(request: IncomingMessage, response: ServerResponse): void {
     this.#answer(request, response).catch((cause: unknown) => {
       if (!response.headersSent) request.socket.destroy();

@@ -24,13 +24,13 @@ import type { LoggedIn, Logins } from '../login/logins.ts';
 import type { SshCertificates } from '../access/ssh-certificates.ts';
 
 const MAX_REQUEST_TEXT = 2_000;
-/** What a listener takes leaves this much beside the certificate request. */
+/** The space that the body size limit leaves after the certificate request. */
 const MAX_ID_TOKEN = 6_000;
 const MAX_ACCESS_TOKEN = 4_096;
 const SALT = /^[A-Za-z0-9_-]{43}$/;
 
 const certificateRequest = z.string().min(1).max(MAX_REQUEST_TEXT);
-/** What the program says of itself, for its user to know it by. */
+/** The client's self-reported name, which helps users recognize their logins. */
 const clientName = z.string().max(64).default('');
 const passwordBody = z.strictObject({
   user: z
@@ -49,7 +49,7 @@ const oidcBody = z.strictObject({
   request: certificateRequest,
 });
 
-/** What the browser says is read by the library that verifies it. */
+/** Checks only the outline of a WebAuthn response. The WebAuthn library validates the rest. */
 const saidByBrowser = <Kind extends object>() =>
   z.custom<Kind>((value) => typeof value === 'object' && value !== null && 'id' in value && 'response' in value);
 const passkeyBody = z.strictObject({
@@ -65,7 +65,7 @@ const passkeysBody = z.strictObject({
 
 const loginsBody = z.strictObject({
   accessToken: z.string().min(1).max(MAX_ACCESS_TOKEN),
-  /** As it is named in the list. */
+  /** The `issuedAtMs` of the login to revoke. */
   end: z.int().optional(),
 });
 
@@ -76,7 +76,7 @@ const signedBody = z.strictObject({
 });
 const logoutBody = z.union([
   signedBody,
-  /** A browser has no key: whoever holds the token may end its login. */
+  /** Browsers have no private key, so the access token alone authorizes a logout. */
   z.strictObject({ accessToken: z.string().min(1).max(MAX_ACCESS_TOKEN) }),
 ]);
 
@@ -84,7 +84,7 @@ const logoutBody = z.union([
 const SSH_TARGET = /^(?:(.{1,256})@)?([a-z0-9-]{1,63})\.([a-z0-9-]{1,63}):([1-9][0-9]{0,4})$/;
 const sshBody = signedBody.extend({ request: z.string().regex(SSH_TARGET) });
 
-/** JSON is checked by who reads it. */
+/** The route validates the contents of the JSON request. */
 const publishBody = signedBody.extend({ request: z.string().max(1_000).refine(isJson) });
 
 const approveBody = signedBody.extend({ request: z.string().max(64) });
@@ -101,7 +101,7 @@ const PASSKEYS_SHAPE =
   'send {"accessToken", "add": {"name", "response"} (optional), "remove" (optional)} and nothing else';
 const MS_PER_SECOND = 1_000;
 const LOGINS_SHAPE = 'send {"accessToken", "end" (optional)} and nothing else';
-/** So long a login is good for changes, as for those of administrators. */
+/** Passkey changes require a login this recent, as administrative changes do. */
 const FRESH_MS = 15 * 60_000;
 const OIDC_SHAPE = 'send {"idToken", "salt", "request"} and nothing else';
 
@@ -110,14 +110,14 @@ export interface LoginRouteParts {
   readonly publications: Publications;
   readonly ssh: SshCertificates;
   readonly domain: string;
-  /** PEM of the roots that are trusted now. */
+  /** Returns the currently trusted roots in PEM format. */
   readonly trust: () => string;
   readonly verifier: Pick<StatementVerifier, 'accessToken'>;
-  /** Why what this identity (`user/alice`) got at that moment counts no longer; undefined when it does. */
+  /** Returns why a credential issued to `identity` at that time is revoked, or undefined if it is valid. */
   readonly refusal: (identity: string, issuedAtMs: number) => string | undefined;
 }
 
-/** Logins: docs/reference/protocol.md, "Enrolment". */
+/** Returns the login and user self-service routes. See "Enrolment" in docs/reference/protocol.md. */
 export function loginRoutes(parts: LoginRouteParts): readonly EnrolmentRoute[] {
   const { logins, domain, trust, verifier } = parts;
   return [
@@ -184,7 +184,7 @@ export function loginRoutes(parts: LoginRouteParts): readonly EnrolmentRoute[] {
   ];
 }
 
-/** Whose access token was shown. Rejects with an EnrolmentProblem when it counts for nothing. */
+/** Verifies an access token. Rejects with an EnrolmentProblem if it is invalid, expired or revoked. */
 async function signedIn(
   { verifier, refusal }: LoginRouteParts,
   accessToken: string,
@@ -196,7 +196,7 @@ async function signedIn(
   return token;
 }
 
-/** The passkeys of a user who is signed in, after what was asked for was done. */
+/** Returns the route that adds or removes a signed-in user's passkey and lists their passkeys. */
 function passkeysRoute(parts: LoginRouteParts): EnrolmentRoute {
   const { passkeys } = parts.logins;
   return {
@@ -206,7 +206,7 @@ function passkeysRoute(parts: LoginRouteParts): EnrolmentRoute {
       const { accessToken, add, remove } = parseBody(passkeysBody, body, PASSKEYS_SHAPE);
       const { content, issuedAtMs } = await signedIn(parts, accessToken);
       const { user } = content;
-      // A root proxy sees the tokens of all who are signed in there, for hours. A passkey would outlive them.
+      // Require a recent login: a root proxy holds its users' tokens for hours, and a passkey would outlive them.
       const isFresh = Date.now() - issuedAtMs < FRESH_MS && content.by === undefined;
       if ((add ?? remove) !== undefined && !isFresh) {
         throw new EnrolmentProblem(403, 'login-too-old', 'Sign in again to change your passkeys.', '');
@@ -241,7 +241,7 @@ function approvePasskeyRoute(parts: LoginRouteParts): EnrolmentRoute {
   };
 }
 
-/** The logins of a user who is signed in, after one was ended. */
+/** Returns the route that lists a signed-in user's logins, optionally revoking one first. */
 function loginsRoute(parts: LoginRouteParts): EnrolmentRoute {
   const { logins } = parts;
   return {
@@ -268,7 +268,7 @@ function sshRoute(parts: LoginRouteParts): EnrolmentRoute {
       const [, login, node = '', leaf = '', port = ''] = SSH_TARGET.exec(asked.request) ?? [];
       const shown = shownBy(parts, SSH_PATH, asked);
       const { identity, publicKey: key } = shown;
-      // An agent tells the servers of its leaf cluster what to trust.
+      // Agents fetch the CA keys to configure the SSH servers in their own leaf cluster.
       if (identity.kind === 'agent' && identity.leaf === leaf) {
         const denial = 'only users log in at servers';
         return { certificate: '', logins: [], notAfterMs: 0, authorities: ssh.authorities(node, leaf), denial };
@@ -278,7 +278,7 @@ function sshRoute(parts: LoginRouteParts): EnrolmentRoute {
   };
 }
 
-/** What a user publishes: libs/trust/src/users/publish.ts. */
+/** Returns the route that manages a user's publications. See libs/trust/src/users/publish.ts. */
 function publishRoute(parts: LoginRouteParts): EnrolmentRoute {
   return {
     method: 'POST',
@@ -297,7 +297,7 @@ function shownBy({ trust, domain }: LoginRouteParts, path: string, asked: Signed
   return shown;
 }
 
-/** The user of a login that still counts. Throws an EnrolmentProblem. */
+/** Returns the certificate's user name. Throws an EnrolmentProblem unless it belongs to a valid user login. */
 function userOf({ refusal }: LoginRouteParts, shown: ShownCertificate): string {
   const { identity, issuedAtMs, notAfterMs } = shown;
   if (identity.kind !== 'user') throw new EnrolmentProblem(400, 'invalid', 'only users may ask for that', '');
@@ -320,7 +320,7 @@ async function answerLogin(
   isRelayed: boolean,
 ): Promise<object> {
   const { notAfterMs } = accessToken;
-  // As the access token has it, which tells its own login from the others.
+  // Round to seconds as the access token does, so that the token can be matched to this login record.
   const issuedAtMs = Math.floor(enrolled.certificate.issuedAtMs / MS_PER_SECOND) * MS_PER_SECOND;
   const { certificate, trustGeneration: trust } = enrolled;
   const approver = isRelayed || isFromWeb ? {} : { approverKey: certificate.keyFingerprint };

@@ -12,19 +12,19 @@ import type { EnrolmentRoute } from './enrolment-routes.ts';
 
 export interface EnrolmentOptions {
   readonly domain: string;
-  /** Of the registry's service. */
+  /** The registry's gRPC port. */
   readonly port: number;
   readonly plane: AuthorityPlane;
-  /** Further ways to call, such as logging in. */
+  /** Additional routes, such as those for login. */
   readonly routes: readonly EnrolmentRoute[];
-  /** As the listener asks for it. */
+  /** Looks up pending ACME challenges for the listener. */
   readonly challengeFor: ListenerOptions['challengeFor'];
-  /** Whose sessions say which addresses are those of root proxies. */
+  /** The replica, whose sessions identify the addresses of root proxies. */
   readonly replica: Pick<RegistryRunner, 'status'>;
   readonly telemetry: Telemetry;
 }
 
-/** Enrolment for strangers at the listener, which is not listening yet, and for members at the desk. */
+/** The enrolment API: a request handler, which gRPC also uses, and an HTTPS listener that is not yet started. */
 export interface Enrolment {
   readonly desk: Desk;
   readonly listener: EnrolmentListener;
@@ -53,7 +53,7 @@ export function openEnrolment({
       if (code !== 'ok') telemetry.log.info(EVENT.enrolmentRefused, { path, code, address });
     },
   });
-  // The listener shows the replica's own certificates, and follows them.
+  // The listener presents the replica's own certificate and picks up renewals.
   const isRelay = (address: string): boolean =>
     replica.status().sessions.some((session) => hostOf(session.address) === address);
   const listener = new EnrolmentListener({ tls: plane.enrolTls, desk, isRelay, challengeFor, onError });

@@ -2,29 +2,29 @@ import type { JoinOrigin } from '../ca/token-sources.ts';
 import { EnrolmentProblem, problemOf } from '../login/http-error.ts';
 import type { EnrolmentRoute } from './enrolment-routes.ts';
 
-/** How long an answer may take; a client waits 6 s for it. */
+/** Deadline for handling a request. Clients time out after 6 s. */
 export const ANSWER_MS = 5_000;
 const RETRY_AFTER_S = 2;
 
 export interface DeskOptions {
   readonly routes: readonly EnrolmentRoute[];
-  /** Told of errors of ours; clients never see them. */
+  /** Called with internal errors, which are never sent to clients. */
   readonly onError: (where: string, cause: unknown) => void;
-  /** Told of each answer; `code` is `ok` for success. */
+  /** Called for each response. `code` is `ok` on success. */
   readonly onAnswer: (path: string, code: string, address: string) => void;
 }
 
-/** One request, by whatever way it came. */
+/** A request that was received over HTTPS or forwarded over gRPC. */
 export interface DeskRequest {
   readonly method: string;
   readonly path: string;
-  /** Where the client is, as far as that is known; without the port. */
+  /** Client IP address, if known. */
   readonly address: string;
   /** A root proxy composed the request, or saw it in the clear. */
   readonly isRelayed?: boolean;
   /** Default: the client connected directly from `address`. */
   readonly origin?: JoinOrigin | undefined;
-  /** Parsed JSON; asked for when there is such a path. */
+  /** Reads and parses the JSON body. It is called only if a route matches. */
   readonly body: () => Promise<unknown>;
 }
 
@@ -32,14 +32,14 @@ export interface DeskRequest {
 export type RouteRequest = Pick<DeskRequest, 'address' | 'isRelayed' | 'origin'> & { readonly body: unknown };
 
 export interface DeskAnswer {
-  /** As of HTTP. */
+  /** HTTP status code. */
   readonly status: number;
-  /** Seconds; undefined: no advice. */
+  /** Value of the Retry-After header in seconds, if any. */
   readonly retryAfter: number | undefined;
   readonly text: string;
 }
 
-/** Answers enrolment requests of docs/reference/protocol.md, those of strangers and those that root proxies pass on. */
+/** Dispatches enrolment requests, whether direct or forwarded by a root proxy. See docs/reference/protocol.md. */
 export class Desk {
   readonly #options: DeskOptions;
 
@@ -47,10 +47,10 @@ export class Desk {
     this.#options = options;
   }
 
-  /** Never rejects for what the client sent. */
+  /** Handles a request. Invalid input produces an error response, never a rejection. */
   async answer(request: DeskRequest): Promise<DeskAnswer> {
     const { routes, onAnswer } = this.#options;
-    // Only paths that exist are named anywhere: what a stranger makes up stays out of metrics and logs.
+    // Report only known paths, so that clients cannot inject arbitrary values into metrics and logs.
     const where = routes.find(({ path }) => path === request.path)?.path ?? 'unknown';
     const { code, ...answer } = await this.#settle(request, where);
     onAnswer(where, code, request.address);
@@ -82,7 +82,7 @@ export class Desk {
   }
 }
 
-/** What comes too late is done all the same: a client that asks again with the same key gets the answer. */
+/** Applies the deadline. The work continues after a timeout, so a retry with the same key gets its result. */
 async function inTime<T>(answer: Promise<T>): Promise<T> {
   const late = Promise.withResolvers<never>();
   const problem = new EnrolmentProblem(503, 'unavailable', 'the store is slow to answer', 'try again', RETRY_AFTER_S);

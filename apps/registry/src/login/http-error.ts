@@ -3,12 +3,12 @@ import { AuthorityError } from '../state/request-error.ts';
 import type { AuthorityCode } from '../state/request-error.ts';
 import { StoreDownError } from '../state/registry-store.ts';
 
-/** A request that is answered with an error. `message` and `remedy` hold nothing that the client sent. */
+/** An error response of the enrolment API. `message` and `remedy` never echo client input. */
 export class EnrolmentProblem extends Error {
   readonly status: number;
   readonly code: string;
   readonly remedy: string;
-  /** Seconds; undefined: no such header. */
+  /** Value of the Retry-After header in seconds, if any. */
   readonly retryAfter: number | undefined;
 
   constructor(status: number, code: string, message: string, remedy: string, retryAfter?: number) {
@@ -39,7 +39,7 @@ const STATUS: Readonly<Record<AuthorityCode, number>> = {
 
 const RETRY_AFTER_S = 2;
 
-/** The funnel: what the client is told about something a route threw; undefined for an error of ours. */
+/** Converts an error thrown by a route to an error response. Returns undefined for internal errors. */
 export function problemOf(error: unknown): EnrolmentProblem | undefined {
   if (error instanceof EnrolmentProblem) return error;
   if (error instanceof AuthorityError) {

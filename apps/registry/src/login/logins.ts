@@ -35,19 +35,19 @@ export interface LoginParts {
   readonly domain: string;
   readonly userTtlMs: number;
   readonly audit: AuditLog;
-  /** undefined: no single sign-on. */
+  /** The ID token verifier, or undefined if SSO is not configured. */
   readonly oidc: OidcVerifier | undefined;
   readonly passkeys: Passkeys;
   readonly kept: KeptLogins;
 }
 
-/** An access token and its end, milliseconds since 1970. */
+/** An access token and its expiry time in Unix milliseconds. */
 interface IssuedToken {
   readonly token: Secret<string>;
   readonly notAfterMs: number;
 }
 
-/** What a login gives. */
+/** The credentials issued by a successful login. */
 export interface LoggedIn {
   readonly user: string;
   readonly enrolled: Enrolled;
@@ -57,15 +57,15 @@ export interface LoggedIn {
 }
 
 const MS_PER_SECOND = 1_000;
-/** Of one device that has logged in before, and of all others in one network that name one user; at one replica. */
+/** Per-replica login rate limit, applied per known device, or otherwise per user and source network. */
 const LOGINS = { perSecond: 0.25, burst: 20 } as const;
-/** Passwords for one user from all networks together where that user has no login now; at one replica. */
+/** Per-replica limit on a user's password attempts from all networks in which they have no active login. */
 const ELSEWHERE = { perSecond: 0.25, burst: 60 } as const;
 const MAX_COUNTED = 10_000;
-/** How far ahead the clock of the replica that revoked may be. */
+/** Maximum clock skew tolerated between this replica and the one that wrote a revocation. */
 const MAX_SKEW_MS = 3_000;
 
-/** Lets users in, by password or by the word of an OpenID provider. Every method rejects as an EnrolmentRoute does. */
+/** Authenticates users by password, SSO, passkey or SSH key. Methods reject like `EnrolmentRoute.handle`. */
 export class Logins {
   readonly #parts: LoginParts;
   readonly #rate = new RateQuota(LOGINS, MAX_COUNTED);
@@ -88,10 +88,10 @@ export class Logins {
   }
 
   /**
-   * Guesses at a user's password are slowed, and never keep the user out at a device that has logged in before.
+   * Logs in with a password. Attempts are rate-limited, but an attacker cannot lock out a previously used device.
    *
    * @param request PKCS #10 in PEM.
-   * @param device Fingerprint of the key of an earlier login of this user, whose holder asks; undefined: none was shown.
+   * @param device The key fingerprint of an earlier login by this user, if the client proved that it holds the key.
    */
   async withPassword(
     user: string,
@@ -112,7 +112,7 @@ export class Logins {
     return this.#enter(read, record, request, address);
   }
 
-  /** @param salt What the token's nonce was made from, together with the requested key; see `loginNonce`. */
+  /** Logs in through SSO. The token's nonce must derive from `salt` and the requested key; see `loginNonce`. */
   async withIdToken(idToken: string, salt: string, request: string, address: string): Promise<LoggedIn> {
     const { oidc, users } = this.#parts;
     if (oidc === undefined) {
@@ -149,9 +149,9 @@ export class Logins {
   }
 
   /**
-   * An access token for a user who has proven an SSH key, and nothing else, so that a program may log in many times a second.
+   * Logs in with an SSH key. It issues only an access token, which is cheap enough for many logins per second.
    *
-   * @param key In base64, as on the wire of SSH.
+   * @param key The public key in base64-encoded SSH wire format.
    */
   async withSshKey(user: string, key: string, proof: SshProof, address: string): Promise<IssuedToken> {
     const { store, users, audit } = this.#parts;
@@ -161,7 +161,7 @@ export class Logins {
     if (read.record?.disabled !== false) throw this.#refused(user, address, 'disabled', problem);
     await this.#pastRevocation(user);
     const token = this.#accessToken(user, Date.now(), 'ssh-key');
-    // A user who loses the key, or is disabled, at the same moment gets nothing.
+    // Fail if the key is removed or the user is disabled concurrently.
     const isHeld = read.record.sshKeys.some((line) => sshKeyOf(line) === key);
     if (!isHeld || !(await store.commit({ compares: [unchanged(read)], steps: [] }))) {
       throw this.#refused(user, address, 'changed meanwhile', problem);
@@ -178,7 +178,7 @@ export class Logins {
   }
 
   #takePermit(user: string, address: string, device?: string): void {
-    // Strangers use up their own network's tries, and not the user's.
+    // Count attempts per network, so that an attacker elsewhere cannot exhaust the user's quota.
     this.#take(this.#rate, device ?? `user/${user} ${addressGroup(address)}`, user, address);
   }
 
@@ -208,7 +208,7 @@ export class Logins {
     throw this.#refused(undefined, address, verdict.detail, new EnrolmentProblem(status, code, verdict.detail, ''));
   }
 
-  /** The record as read is part of the transaction that gives the certificate: whoever is disabled meanwhile gets none. */
+  /** Issues credentials. The transaction checks that the record is unchanged, in case the user was just disabled. */
   async #enter(read: Read<UserRecord>, record: UserRecord, request: string, address: string): Promise<LoggedIn> {
     const user = record.name;
     if (record.disabled) {
@@ -220,20 +220,20 @@ export class Logins {
     return { user, enrolled, accessToken: this.#accessToken(user, enrolled.certificate.issuedAtMs) };
   }
 
-  /** @param issuedAtMs When the login's certificate was issued: what ends one ends the other. */
+  /** Signs an access token. It shares `issuedAtMs` with the login's certificate, so one revocation covers both. */
   #accessToken(user: string, issuedAtMs: number, by?: AccessToken['by']): IssuedToken {
     const { signer, domain, userTtlMs } = this.#parts;
     const token = signer.accessToken({ user, domain, login: loginId(user, issuedAtMs), by }, userTtlMs, issuedAtMs);
     return { token: new Secret(token), notAfterMs: issuedAtMs + userTtlMs };
   }
 
-  /** Ends one login everywhere: its certificate and its access token, of which one was shown. */
+  /** Revokes both the certificate and the access token of one login. */
   async end(name: string, issuedAtMs: number, notAfterMs: number, address: string): Promise<void> {
     const { store, audit, kept } = this.#parts;
     const user = `user/${name}`;
     const login = loginOf(user, issuedAtMs);
     const value = encodeRecord({ identity: login, beforeMs: issuedAtMs + 1, reason: 'logged out' });
-    // The access token ends a moment later than the certificate.
+    // Add a margin, because the access token expires slightly after the certificate.
     const ttlMs = Math.max(0, notAfterMs - Date.now()) + MAX_SKEW_MS;
     const put = { type: 'putFor' as const, key: revocationKey(login), value, ttlMs };
     const line = { kind: 'user.logout', actor: user, subject: user, details: { address } } as const;
@@ -241,8 +241,8 @@ export class Logins {
   }
 
   /**
-   * Certificates and tokens count their age in whole seconds. One that is made in the second of a revocation, as after a
-   * new password, would be refused with what it replaces.
+   * Waits until the second after the user's last revocation, such as a password change. Issue times have one-second
+   * precision, so credentials issued earlier would already be revoked.
    */
   async #pastRevocation(user: string): Promise<void> {
     const { record } = await this.#parts.store.read(revocationKey(`user/${user}`), decodeRevocation);
@@ -286,7 +286,7 @@ interface LoginOptions {
   readonly signer: StatementSigner;
 }
 
-/** Logins as the configuration says. */
+/** Creates the login service from the registry's configuration. */
 export function openLogins({ settings, plane, access, audit, browserKeys, signer }: LoginOptions): Logins {
   const { domain, root: page = '', authority, oidc } = settings;
   const { users, passwords } = access;

@@ -6,21 +6,21 @@ import type { JWTPayload } from 'jose';
 import { readGroupsClaim } from './groups-claim.ts';
 import { OidcProvider, ProviderError } from '../config/oidc-settings.ts';
 
-/** `oidc` of the configuration. */
+/** The `oidc` section of the configuration. */
 export interface OidcSettings {
   readonly issuer: string;
   readonly clientId: string;
-  /** The client that root proxies use for the web UI. undefined: `clientId`. */
+  /** The client that root proxies use for the web UI. Defaults to `clientId`. */
   readonly webClientId?: string | undefined;
   readonly userClaim: string;
-  /** undefined: the provider says nothing about groups. */
+  /** The claim that lists the user's groups, or undefined to ignore the provider's groups. */
   readonly groupsClaim: string | undefined;
   /** Refuse a token without the groups claim, instead of reading that as no groups. */
   readonly requireGroupsClaim?: boolean | undefined;
   readonly scopes: readonly string[];
 }
 
-/** Who somebody is by the word of the provider. */
+/** A user identity from a verified ID token. */
 export interface ExternalIdentity {
   readonly kind: 'identity';
   readonly user: string;
@@ -31,13 +31,13 @@ export interface ExternalIdentity {
   readonly isFromWeb: boolean;
 }
 
-/** `detail` is one line and holds nothing that the client sent. */
+/** The result of verifying an ID token. `detail` is a single line that never echoes client input. */
 export type OidcVerdict =
   | ExternalIdentity
   | { readonly kind: 'refused'; readonly detail: string }
   | { readonly kind: 'unavailable'; readonly detail: string };
 
-/** Asymmetric ones only: a client's secret must never make a signature, and `none` is no algorithm. */
+/** Only asymmetric algorithms are accepted, which rules out `none` and signatures made with a client secret. */
 const ALGORITHMS = [
   'RS256',
   'RS384',
@@ -51,9 +51,9 @@ const ALGORITHMS = [
   'EdDSA',
   'Ed25519',
 ];
-/** How far the provider's clock may be off. */
+/** Maximum clock skew tolerated between the provider and the registry. */
 const CLOCK_TOLERANCE_S = 60;
-/** A login takes as long as a person needs between the provider and here. */
+/** Maximum age of an ID token, which allows time for the user to finish logging in. */
 const MAX_AGE_S = 600;
 const MAX_CLAIM = 512;
 
@@ -69,7 +69,7 @@ export class OidcVerifier {
     this.#clients = [settings.clientId, settings.webClientId ?? settings.clientId];
   }
 
-  /** @param request PKCS #10 in PEM: the key that the login is for. */
+  /** Verifies an ID token. `request` is the PEM-encoded certificate request whose key the token must be bound to. */
   async verify(idToken: string, salt: string, request: string): Promise<OidcVerdict> {
     try {
       const { issuer, keys } = await this.#provider.metadata();
@@ -90,7 +90,7 @@ export class OidcVerifier {
 
   #flawOf(payload: JWTPayload, nonce: string): string | undefined {
     if (payload['nonce'] !== nonce) return 'the ID token was made for another login; log in again';
-    // With several audiences the token has to say whom it was given to.
+    // A token with several audiences must name the authorized party.
     const audiences = Array.isArray(payload.aud) ? payload.aud.length : 1;
     const { azp } = payload;
     if ((audiences > 1 || azp !== undefined) && !this.#clients.some((client) => client === azp))
@@ -105,7 +105,7 @@ export class OidcVerifier {
       return refused(`the ID token has no ${userClaim}; see oidc.userClaim and oidc.scopes`);
     const unverified = verificationFlaw(payload, userClaim);
     if (unverified !== undefined) return refused(unverified);
-    // Not trimmed: at the provider, " alice" may be somebody else than "alice".
+    // Do not trim the name: at the provider, " alice" and "alice" may be different users.
     const name = user === user.trim() ? normalizeUserName(user) : undefined;
     if (name === undefined) return refused(`invalid user name in claim "${userClaim}"; ${USER_NAME_RULE}`);
     const subject = payload.sub ?? '';
@@ -119,8 +119,8 @@ export class OidcVerifier {
 }
 
 /**
- * Why the claim is not to be believed. At many providers people write any address they like into their account: an address that is
- * not said to be verified would be whoever's policy names it. Some providers write booleans as text.
+ * Returns why the user claim cannot be trusted, if it cannot. Many providers let users enter any email address, so an
+ * unverified one would allow impersonation. Some providers encode booleans as strings.
  */
 function verificationFlaw(payload: JWTPayload, userClaim: string): string | undefined {
   const verified = payload[`${userClaim}_verified`];
@@ -130,12 +130,12 @@ function verificationFlaw(payload: JWTPayload, userClaim: string): string | unde
   return 'the provider does not say that it verified email; let it send email_verified, or choose another oidc.userClaim';
 }
 
-/** Which check failed; never what the token holds. */
+/** Converts a verification error to a result that names the failed check without revealing the token's contents. */
 function verdictOf(error: unknown): OidcVerdict {
   if (error instanceof ProviderError) return unavailable(error.message);
   if (error instanceof RequestError) return refused(error.message);
   if (error instanceof errors.JWKSTimeout) return unavailable('the OpenID provider does not answer');
-  // The second: jose's for an answer that is no JSON, or not 200. The third: that of fetch.
+  // jose throws a generic JOSEError for a non-200 or non-JSON response, and fetch a TypeError for a network failure.
   if (
     error instanceof errors.JWKSInvalid ||
     (error instanceof errors.JOSEError && error.code === errors.JOSEError.code) ||

@@ -11,27 +11,27 @@ export interface PasskeysParts {
   readonly users: Users;
   readonly pending: PendingPasskeys;
   readonly keys: Pick<BrowserKeys, 'seal'>;
-  /** host:port of the page. */
+  /** The web UI's host:port. */
   readonly page: string;
 }
 
-/** What a browser needs to ask its user for a passkey. */
+/** The parameters that a browser needs to prompt for a passkey. */
 export interface PasskeyQuestion {
-  /** Base64url. */
+  /** The challenge, encoded as base64url. */
   readonly challenge: string;
-  /** Host name that passkeys are for. */
+  /** The WebAuthn relying party ID, which is the web UI's host name. */
   readonly rpId: string;
 }
 
-/** A person looks for the phone. */
+/** Lifetime of a challenge, long enough for the user to fetch their authenticator. */
 const ANSWER_MS = 5 * 60_000;
 const MAX_PASSKEYS = 16;
-/** Browsers give a passkey's user back in so many bytes. */
+/** WebAuthn's limit on the size of a user handle. */
 const MAX_NAME_BYTES = 64;
 const PURPOSE = 'passkey';
 const DOMAIN = /[a-z]/;
 
-/** Signing in by passkey (WebAuthn). The browser binds a passkey to the page's host name, so that no other site gets an answer. */
+/** Implements passkey (WebAuthn) sign-in. Browsers bind a passkey to the web UI's host name, preventing phishing. */
 export class Passkeys {
   readonly #parts: PasskeysParts;
   readonly #rpId: string;
@@ -41,23 +41,23 @@ export class Passkeys {
     this.#parts = parts;
     const { hostname = '', origin = '' } = URL.parse(`https://${parts.page}`) ?? {};
     this.#rpId = hostname;
-    // Browsers trust plain HTTP on their own machine only.
+    // Browsers treat plain HTTP as a secure context only on localhost.
     this.#origins = hostname === 'localhost' ? [origin, `http://${parts.page}`] : [origin];
   }
 
-  /** undefined where the page has no host name. */
+  /** Creates a challenge. Returns undefined if the web UI has no host name, which WebAuthn requires. */
   question(): PasskeyQuestion | undefined {
     if (!DOMAIN.test(this.#rpId)) return undefined;
     return { challenge: this.#parts.keys.seal.close(String(Date.now()), PURPOSE), rpId: this.#rpId };
   }
 
-  /** The user whom the browser names. It has proven nothing yet. */
+  /** Returns the user name claimed in the response, without verifying it. */
   userOf({ response }: AuthenticationResponseJSON): string | undefined {
     const name = Buffer.from(response.userHandle ?? '', 'base64url').toString('utf8');
     return isUserName(name) ? name : undefined;
   }
 
-  /** Whether the browser has a passkey of this user, and the user was there and unlocked it. */
+  /** Verifies that the response comes from one of the user's passkeys, with user presence and verification. */
   async isProven(record: UserRecord, response: AuthenticationResponseJSON): Promise<boolean> {
     const passkey = record.passkeys.find(({ id }) => id === response.id);
     if (passkey === undefined) return false;
@@ -72,9 +72,9 @@ export class Passkeys {
 
   /**
    * Stores a passkey as pending and returns its approval code. A root proxy serves the web UI and could have made the passkey
-   * itself, so it counts only after `approve`. Rejects with an AuthorityError if the response is invalid.
+   * itself, so it becomes usable only after `approve`. Rejects with an AuthorityError if the response is invalid.
    *
-   * @param name For the user, to tell it from others.
+   * @param name A label that helps the user tell their passkeys apart.
    */
   async propose(user: string, name: string, response: RegistrationResponseJSON): Promise<string> {
     if (Buffer.byteLength(user) > MAX_NAME_BYTES) {
@@ -101,7 +101,7 @@ export class Passkeys {
     return pending && approvalCode(pending);
   }
 
-  /** Activates the pending passkey and returns its name. The caller has verified that the user asks, not a root proxy. */
+  /** Activates the pending passkey and returns its name. The caller must ensure that no root proxy made the request. */
   async approve(user: string, code: string): Promise<string> {
     const added = await this.#parts.pending.get(user);
     if (added === undefined || approvalCode(added).replaceAll('-', '') !== code.toLowerCase().replaceAll('-', '')) {
@@ -135,7 +135,7 @@ export class Passkeys {
     };
   }
 
-  /** Root proxies know the key, too. One that dates a question ahead would have an answer for that day. */
+  /** Validates a challenge. Root proxies also hold the sealing key, so future-dated challenges are rejected too. */
   #isOurs(challenge: string): boolean {
     const madeAt = Number(this.#parts.keys.seal.open(challenge, PURPOSE) ?? 0);
     return Math.abs(Date.now() - madeAt) < ANSWER_MS;

@@ -5,7 +5,7 @@ import { membershipDigest } from '@xylem/trust/tokens';
 import type { StatementSigner } from '@xylem/trust/tokens';
 import type { TlsSource } from '@xylem/trust/pki';
 
-/** Signs member lists for agents: each list once per revision, however many root proxies it goes to. */
+/** Signs member lists for agents. Each revision is signed once and shared by all root proxies. */
 export class Attestor {
   readonly #signer: Pick<StatementSigner, 'membership'>;
   readonly #lifetimeMs: number;
@@ -18,7 +18,7 @@ export class Attestor {
     this.#onProblem = onProblem;
   }
 
-  /** Empty when it cannot be signed: agents then keep what they know. */
+  /** Returns the signed member list, or an empty string if signing fails. Agents then keep their current list. */
   attest(revision: bigint, members: readonly Member[]): string {
     const proxies = normalise(members.map(({ record }) => record));
     const sha256 = membershipDigest(canonicalText(proxies));
@@ -36,16 +36,16 @@ export class Attestor {
     }
   }
 
-  /** What was signed with the key before is not used any more. */
+  /** Discards the cached statement, so that the next one is signed with the current key. */
   renewed(): void {
     this.#last = undefined;
   }
 }
 
-/** Each root proxy keeps what was signed last, so it is signed again this often: it must outlast the replica that goes away. */
+/** Root proxies cache the last statement. Re-signing at this interval keeps it fresh in case the replica fails. */
 const ATTEST_INTERVAL_MS = 300_000;
 
-/** Has statements signed anew with each new certificate, and every five minutes. Returns the way to stop. */
+/** Re-signs the member list after each certificate renewal and every five minutes. Returns a stop function. */
 export function attestAnew(
   attestor: Attestor,
   replica: Pick<RegistryRunner, 'attestAgain'>,

@@ -9,27 +9,27 @@ const record = z.object({
   leaf: z.string(),
   agent: z.string(),
   nodes: z.array(z.object({ name: z.string(), ports: z.array(z.int()) })),
-  /** When it was last known to be attached, and to which root proxy. */
+  /** When the agent was last known to be connected, and to which root proxy. */
   seenAtMs: z.int(),
   proxy: z.string(),
-  /** How its last tunnel ended; empty while it is attached. */
+  /** Why the agent's last tunnel closed, or an empty string while it is connected. */
   detail: z.string(),
 });
 
 type Entry = z.output<typeof record>;
 
 const MAX_AGENTS = 20_000;
-/** What is kept of one agent's list, which is for people to read. */
+/** Limits on the details stored per agent, which are used only for display. */
 const MAX_NODES = 64;
 const MAX_PORTS = 16;
 const MAX_DETAIL = 120;
-/** Every root proxy tells of the same departure. */
+/** Every root proxy reports the same disconnect, so reports within this window are treated as duplicates. */
 const SAME_DEPARTURE_MS = 10_000;
 const BATCH = 64;
-/** Reading a long list takes milliseconds, and everybody may ask. */
+/** How long the listing is cached. Building it takes milliseconds, and any user can request it. */
 const FRESH_MS = 2_000;
 
-/** Remembers in the store which agents there are, so that one that is gone is shown as gone. Writes when an agent comes, goes or changes. */
+/** Records agents in the store as they connect, disconnect or change, so that offline agents can be listed. */
 export class Roster {
   readonly #store: AuthorityStore;
   #listed: { readonly at: number; readonly agents: readonly access.KnownAgent[] } | undefined;
@@ -38,7 +38,7 @@ export class Roster {
     this.#store = store;
   }
 
-  /** Takes what a root proxy tells. Rejects with a StoreDownError. */
+  /** Stores the changes in a root proxy's report. Rejects with a StoreDownError. */
   async report(proxy: string, agents: readonly access.KnownAgent[]): Promise<void> {
     const due = agents.flatMap((agent) => this.#due(proxy, agent) ?? []);
     for (let at = 0; at < due.length; at += BATCH) {
@@ -52,7 +52,7 @@ export class Roster {
     }
   }
 
-  /** Every agent that joined or was attached, and is not revoked. */
+  /** Returns every agent that has joined or connected and is not revoked. */
   list(): readonly access.KnownAgent[] {
     const known = this.#listed;
     if (known !== undefined && performance.now() - known.at < FRESH_MS) return known.agents;
@@ -74,7 +74,7 @@ export class Roster {
     return this.#listed.agents;
   }
 
-  /** What is to be written; undefined: it is known already, or not to be believed. */
+  /** Returns the entry to store, or undefined if the report is redundant or invalid. */
   #due(proxy: string, told: access.KnownAgent): Entry | undefined {
     const { mirror } = this.#store;
     const { leaf, agent } = told;
@@ -105,7 +105,7 @@ function identityOf({ leaf, agent }: { readonly leaf: string; readonly agent: st
   return `leaf/${leaf}/agent/${agent}`;
 }
 
-/** @param issuedAtMs Of its newest certificate: it was there then, whatever root proxies could tell. */
+/** Converts an entry for the API. `issuedAtMs`, the agent's last renewal, also counts as a time it was online. */
 function shown({ leaf, agent, nodes, seenAtMs, proxy, detail }: Entry, issuedAtMs: number): access.KnownAgent {
   const absentMs = absence(Math.max(seenAtMs, issuedAtMs));
   const named = nodes.map((node) => ({ ...node, machine: '' }));
@@ -117,7 +117,7 @@ function neverAttached({ identity, issuedAtMs }: IdentityRecord): access.KnownAg
   return { leaf, agent, nodes: [], absentMs: absence(issuedAtMs), lastProxy: '', detail: '' };
 }
 
-/** 0 would say that it is there. */
+/** Returns the time offline, which is at least 1 ms because 0 means that the agent is connected. */
 function absence(sinceMs: number): bigint {
   return BigInt(Math.max(1, Date.now() - sinceMs));
 }

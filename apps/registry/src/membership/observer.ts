@@ -3,7 +3,7 @@ import { EVENT, METRIC } from '@xylem/service';
 import type { Metrics, Telemetry } from '@xylem/service';
 import type { Roster } from './inventory.ts';
 
-/** Turns what the replica tells into log lines and metrics. */
+/** Turns the replica's events into logs and metrics. */
 export class Observer {
   readonly #telemetry: Telemetry;
   readonly #counters: ReturnType<typeof createCounters>;

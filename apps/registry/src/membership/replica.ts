@@ -6,7 +6,7 @@ import type { RecordStore } from '@xylem/store';
 import type { Attestor } from './attestor.ts';
 import type { Observer } from './observer.ts';
 
-/** Starts this registry's membership and claims on a real store. */
+/** Runs the registry protocol core, which manages membership and claims, against a real store. */
 export function startReplica(
   config: Omit<RegistryConfig, 'boot'>,
   store: RecordStore,

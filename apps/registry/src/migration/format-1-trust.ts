@@ -35,7 +35,7 @@ export function decodeFormat1Trust(text: string): Format1Trust | undefined {
 
 /** Adds the private keys from `<authorityDir>/roots`. Throws an OperatingError when one is missing or belongs to another root. */
 export function convertTrust({ phase, generation, roots }: Format1Trust, authorityDir: string): TrustRecord {
-  // A prepared root is trusted by nobody and has signed nothing, so the rotation can start over.
+  // A prepared root is not yet trusted and has signed nothing, so the rotation can start over.
   const needed = phase === 'prepared' ? roots.filter(({ state }) => state === 'active') : roots;
   return {
     phase: phase === 'prepared' ? 'steady' : phase,

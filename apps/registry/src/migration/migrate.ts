@@ -14,7 +14,7 @@ import { readStamp } from './stamp.ts';
 export interface MigrationOptions {
   readonly store: RecordStore;
   readonly records: AuthorityStore;
-  /** Receives the backup. */
+  /** The directory in which the pre-migration backup is written. */
   readonly dataDir: string;
   /** Format 1's `authority.dir`. It is only read. */
   readonly authorityDir: string;

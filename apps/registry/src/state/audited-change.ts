@@ -1,8 +1,8 @@
 import type { AuditEntry, AuditLog } from '@xylem/trust/audit';
 
 /**
- * Does something that must not happen unrecorded: the line is on disk first, and a second one says so when it did not
- * happen after all. Rejects with an AuditError, and does nothing, when the line cannot be written.
+ * Runs a change that must be audited. The audit entry is written to disk first, and a second entry follows if the
+ * change fails. If the first entry cannot be written, this rejects with an AuditError without running the change.
  */
 export async function recorded(
   audit: AuditLog,

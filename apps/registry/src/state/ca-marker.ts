@@ -14,10 +14,10 @@ const MAX_NAMED = 5;
  * existing agent and user while the registry looks healthy.
  */
 export async function assertNoEarlierAuthority(store: AuthorityStore, dataDir: string): Promise<void> {
-  // The files first: a registry writes the CA before any of them, so the list below then shows it.
+  // Check the files first. A registry stores the CA before writing them, so the listing below will include it.
   const files = tracesIn(dataDir);
   const keys = (await store.list(RECORDS_PREFIX, () => true)).map(({ key }) => key);
-  // Another registry has just created it.
+  // Another registry has just created the CA.
   if (keys.includes(TRUST_KEY)) return;
   const traces = [...files, ...keys.map((key) => `the record ${key}`)];
   if (traces.length === 0) return;
@@ -42,7 +42,7 @@ function holdsCredentials(directory: string): boolean {
     // A copy that followed symbolic links has no `current` link; format 1 kept its CA keys in authority/roots.
     return hasIdentity(directory) || ['identity.json', 'roots'].some((name) => existsSync(join(directory, name)));
   } catch {
-    // Not ours to read, such as lost+found.
+    // Ignore directories that the registry cannot read, such as lost+found.
     return false;
   }
 }

@@ -4,25 +4,25 @@ import * as z from 'zod';
 import type { AuthorityStore } from './registry-store.ts';
 
 const keptLogin = z.object({
-  /** Milliseconds since 1970: names the login among those of its user. */
+  /** Issue time in Unix milliseconds, which also identifies the login among the user's logins. */
   issuedAtMs: z.int(),
   notAfterMs: z.int(),
   by: z.enum(['password', 'single sign-on', 'passkey']),
-  /** Where the user was, without the port. */
+  /** Client IP address. */
   address: z.string(),
-  /** What the program says of itself; empty when it says nothing. */
+  /** The client's self-reported name, which may be empty. */
   client: z.string(),
-  /** Fingerprint of the root that signed, and generation of the trust that came with it: a rotation waits for those that are behind. */
+  /** The signing root's fingerprint and the trust generation. CA rotation uses them to wait for older logins. */
   root: z.string(),
   trust: z.int(),
   /** Fingerprint of the login's key, if the login may approve passkeys: no root proxy took part in it. */
   approverKey: z.string().optional(),
 });
 
-/** A login that counts, for the eyes of its user. */
+/** An active login, as listed for its user. */
 export type KeptLogin = z.output<typeof keptLogin>;
 
-/** The logins that each user has, until they end. */
+/** Stores each user's active logins until they expire or are revoked. */
 export class KeptLogins {
   readonly #store: AuthorityStore;
 
@@ -37,13 +37,13 @@ export class KeptLogins {
     await this.#store.commit({ compares: [], steps: [put] });
   }
 
-  /** The newest first. Rejects with a StoreDownError. */
+  /** Returns a user's logins, newest first. Rejects with a StoreDownError. */
   async of(user: string): Promise<readonly KeptLogin[]> {
     const reads = await this.#store.list(`${LOGINS_PREFIX}${user}/`, decode);
     return reads.flatMap(({ record }) => record ?? []).toSorted((a, b) => b.issuedAtMs - a.issuedAtMs);
   }
 
-  /** Those of all users. Rejects with a StoreDownError. */
+  /** Returns the logins of all users. Rejects with a StoreDownError. */
   async all(): Promise<readonly Follower[]> {
     const reads = await this.#store.list(LOGINS_PREFIX, decode);
     return reads.flatMap(({ key, record }) => {
@@ -52,13 +52,13 @@ export class KeptLogins {
     });
   }
 
-  /** Belongs to the transaction that ends the login. */
+  /** Returns the write that deletes a login record, for the transaction that revokes the login. */
   removal(user: string, issuedAtMs: number): { readonly type: 'delete'; readonly key: string } {
     return { type: 'delete', key: keyOf(user, issuedAtMs) };
   }
 }
 
-/** Certificates and tokens know the second. */
+/** Returns a login's store key. It uses whole seconds, which is the precision of certificates and tokens. */
 function keyOf(user: string, issuedAtMs: number): string {
   return `${LOGINS_PREFIX}${user}/${Math.floor(issuedAtMs / 1_000)}`;
 }

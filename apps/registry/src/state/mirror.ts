@@ -2,10 +2,10 @@ import { messageOf } from '@xylem/base';
 import type { KeyValue, StoreNews } from '@xylem/store/types';
 
 export interface MirrorPorts {
-  /** Everything there is, and the revision it is of. */
+  /** Lists all records, together with the store revision of the listing. */
   readonly list: () => Promise<{ readonly kvs: readonly KeyValue[]; readonly revision: bigint }>;
   readonly openWatch: (watch: number, fromRevision: bigint) => void;
-  /** Told of each loss of the watch, and of each list that failed. */
+  /** Called whenever the watch is lost or a listing fails. */
   readonly onLost: (detail: string) => void;
 }
 
@@ -13,38 +13,38 @@ const RETRY_MIN_MS = 100;
 const RETRY_MAX_MS = 2_000;
 
 /**
- * A copy of the records of authority that follows the store. Whenever the watch ends, everything is listed again: that needs no
- * trust in revisions, which go back when a store is restored.
+ * An in-memory copy of the registry's records, updated by a store watch. When the watch is lost, all records are
+ * listed again. Resuming would be unsafe, because revisions go backwards when a store is restored.
  */
 export class Mirror {
   readonly #ports: MirrorPorts;
   readonly #listeners = new Set<() => void>();
   #values = new Map<string, string>();
-  /** By prefix, as long as nothing under it changes: renewals come all the time, and hardly anything else. */
+  /** Cached results of `under`. Most changes are renewals, which leave the other prefixes cached. */
   readonly #sorted = new Map<string, readonly string[]>();
   #revision = 0n;
   #watch = 0;
   #failures = 0;
   #retry: NodeJS.Timeout | undefined;
   #closed = false;
-  /** Monotonic; undefined while the store is followed. */
+  /** Monotonic time at which the watch was lost, or undefined while it is healthy. */
   #lostAt: number | undefined;
 
   constructor(ports: MirrorPorts) {
     this.#ports = ports;
   }
 
-  /** Begins to follow. */
+  /** Loads the records and starts watching for changes. */
   start(): void {
     void this.#follow();
   }
 
-  /** For how long the store has not been followed, milliseconds: this copy may be that old. 0 while it is. */
+  /** Milliseconds since the watch was lost, which bounds how stale this copy is. It is 0 while the watch is healthy. */
   get behindMs(): number {
     return this.#lostAt === undefined ? 0 : performance.now() - this.#lostAt;
   }
 
-  /** The revision that this copy is of; 0n before the first list. */
+  /** The store revision of this copy, or 0n before the initial load. */
   get revision(): bigint {
     return this.#revision;
   }
@@ -53,7 +53,7 @@ export class Mirror {
     return this.#values.get(key);
   }
 
-  /** Values of the keys that start with `prefix`, in key order; the same array until one of them changes. */
+  /** Returns the values under `prefix` in key order. The same array is returned until one of them changes. */
   under(prefix: string): readonly string[] {
     const known = this.#sorted.get(prefix);
     if (known !== undefined) return known;
@@ -65,14 +65,14 @@ export class Mirror {
     return sorted;
   }
 
-  /** Called after each change; returns the way to stop. */
+  /** Registers a change listener and returns a function that removes it. */
   onChange(listener: () => void): () => void {
     const entry = (): void => listener();
     this.#listeners.add(entry);
     return () => void this.#listeners.delete(entry);
   }
 
-  /** Events of the watch. */
+  /** Applies an event from the store watch. */
   told(event: StoreNews): void {
     if (this.#closed || !('watch' in event) || event.watch !== this.#watch) return;
     switch (event.type) {

@@ -9,8 +9,8 @@ import type { RegistrySettings } from '../config.ts';
 type EtcdSettings = Extract<RegistrySettings['store'], { readonly kind: 'etcd' }>;
 
 /**
- * Opens the store that the configuration names. An etcd without records gets those of the embedded store that this registry had before.
- * Rejects when it is an etcd that answers clients without a certificate.
+ * Opens the configured store. An empty etcd is seeded from this registry's previous embedded store, if there is one.
+ * Rejects if etcd accepts clients without a certificate.
  */
 export async function openStore(settings: RegistrySettings): Promise<RecordStore> {
   const { store } = settings;
@@ -22,7 +22,7 @@ export async function openStore(settings: RegistrySettings): Promise<RecordStore
   return openEtcdStore(etcd);
 }
 
-/** Reads the TLS files. Rejects for an etcd that answers clients without a certificate. */
+/** Builds the etcd client options from the TLS files. Rejects if etcd accepts clients without a certificate. */
 export async function checkedEtcdOptions(store: EtcdSettings): Promise<Parameters<typeof openEtcdStore>[0]> {
   const { endpoints, tls } = store;
   const etcd = { endpoints, tls: tls && readTls(tls) };

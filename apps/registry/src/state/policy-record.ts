@@ -4,9 +4,9 @@ import * as z from 'zod';
 const entry = z.object({
   version: z.int().positive(),
   setBy: z.string().max(256),
-  /** Milliseconds since 1970. */
+  /** When the version was set, in Unix milliseconds. */
   setAtMs: z.int().nonnegative(),
-  /** Names the text; see `policyTextKey`. */
+  /** ID of the stored policy text; see `policyTextKey`. */
   text: z.string().regex(/^[0-9a-f]{32}$/),
 });
 
@@ -20,13 +20,13 @@ const policyRecord = z.object({
 /** One version of the policy, without its text. */
 export type PolicyVersion = z.output<typeof entry>;
 
-/** The policy in force, and where earlier ones are kept. */
+/** The active policy, with references to earlier versions. */
 export type PolicyRecord = z.output<typeof policyRecord>;
 
-/** Versions that are kept besides the one in force. */
+/** Number of earlier versions to retain. */
 export const MAX_HISTORY = 20;
 
-/** Outside the prefix that every replica mirrors: up to 20 MiB that are hardly ever read. */
+/** Policy texts total up to 20 MiB and are rarely read, so they are stored outside the mirrored prefix. */
 const TEXTS_PREFIX = `${AUTHORITY_PREFIX.slice(0, -'v1/'.length)}policy-texts/v1/`;
 
 export function policyTextKey(text: string): string {
@@ -37,7 +37,7 @@ export function encodePolicyRecord(record: PolicyRecord): string {
   return JSON.stringify(record);
 }
 
-/** undefined for a text that is no such record. */
+/** Returns undefined if the value is not a valid policy record. */
 export function decodePolicyRecord(value: string): PolicyRecord | undefined {
   try {
     return policyRecord.safeParse(JSON.parse(value)).data;

@@ -5,7 +5,7 @@ import type { KeyValue, StoreOperation, StoreResult, TxnStep } from '@xylem/stor
 import type { RecordStore, StoreClient } from '@xylem/store';
 import { Mirror } from './mirror.ts';
 
-/** The store did not do what was asked, for now. The message is one line. */
+/** The store is temporarily unable to complete an operation. The message is a single line. */
 export class StoreDownError extends Error {
   constructor(detail: string) {
     super(`the store does not answer: ${detail}`);
@@ -13,7 +13,7 @@ export class StoreDownError extends Error {
   }
 }
 
-/** A record that cannot be read is never taken for an absent one. */
+/** A stored record is invalid. This is an error so that a corrupt record is never mistaken for a missing one. */
 export class RecordError extends Error {
   constructor(key: string) {
     super(
@@ -23,28 +23,28 @@ export class RecordError extends Error {
   }
 }
 
-/** undefined for a text that is no such record. */
+/** Decodes a stored value, returning undefined if it is invalid. */
 export type Decode<Record> = (text: string) => Record | undefined;
 
 /**
- * Records of authority in the store, for every replica alike. Reads are linearizable; writes are transactions that hold
- * only while what was read is still so. Nothing waits longer than `BUDGET_MS`.
+ * Access to the records that all replicas share. Reads are linearizable, and writes are compare-and-swap transactions.
+ * No operation waits longer than `BUDGET_MS`.
  */
 export interface AuthorityStore {
-  /** Rejects with a StoreDownError, or a RecordError when there is something else under the key. */
+  /** Reads one record. Rejects with a StoreDownError, or with a RecordError if the value is invalid. */
   read<Record>(key: string, decode: Decode<Record>): Promise<Read<Record>>;
-  /** Everything under a prefix that ends in `/`, in key order. Unreadable records are left out. */
+  /** Returns the records under a prefix that ends in `/`, in key order. Invalid records are skipped. */
   list<Record>(prefix: string, decode: Decode<Record>): Promise<readonly Read<Record>[]>;
   /** Iterates over the keys under a prefix that sort after `prefix + after`, reading from the store on demand. */
   scan(prefix: string, after: string): AsyncIterable<KeyValue>;
   /**
-   * Whether the plan was carried out; false: something it compares with has changed, read again. Rejects with a
-   * StoreDownError when that cannot be found out.
+   * Commits a transaction. Resolves with false if a compared key has changed, in which case the caller should read
+   * again. Rejects with a StoreDownError if the outcome cannot be determined.
    */
   commit(plan: Plan): Promise<boolean>;
-  /** What a watch says, at most a moment old: for what is pushed to others, never for a decision. */
+  /** A watched copy that may lag slightly. Use it for data pushed to clients, never as the basis of a write. */
   readonly mirror: Mirror;
-  /** No watch and no operation any more. Idempotent. */
+  /** Cancels the watch and all operations. Safe to call more than once. */
   close(): void;
 }
 
@@ -54,7 +54,7 @@ interface Range {
 }
 
 const OPERATION_MS = 1_500;
-/** Of one read or write with everything that is tried for it. */
+/** Total time allowed for one read or write, including retries. */
 const BUDGET_MS = 4_000;
 const RETRY_MS = 100;
 const PAGE_SIZE = 1_000;
@@ -115,7 +115,7 @@ class Store implements AuthorityStore {
       const outcome = await this.#store.run({ type: 'txn', compares, success, failure: [] }, OPERATION_MS);
       if (outcome.status === 'done') return outcome.result.type === 'txn' && outcome.result.succeeded;
       if (outcome.status === 'unknown') return this.#wasDone(success);
-      // A lease that lapsed meanwhile took its record along: the compares would have failed as well.
+      // An expired lease has deleted its record, so the comparisons would have failed too.
       if (outcome.cause === 'lease-not-found') return false;
       if (outcome.cause !== 'unavailable' || !this.#mayRetry(deadline)) throw new StoreDownError(outcome.detail);
       await sleep(RETRY_MS);
@@ -129,8 +129,8 @@ class Store implements AuthorityStore {
   }
 
   /**
-   * After an unknown outcome. Values hold keys and instants that no other transaction puts, so finding one is proof. Not finding it is
-   * none, but whatever is decided next compares with what is read next, and so excludes that it comes true after all.
+   * Checks whether a transaction with an unknown outcome was applied. Its values are unique, so finding them proves it.
+   * Otherwise it may still be in flight, but the caller's retry compares revisions, so at most one of the two applies.
    */
   async #wasDone(steps: readonly TxnStep[]): Promise<boolean> {
     for (const step of steps) {
@@ -171,7 +171,7 @@ class Store implements AuthorityStore {
     for (let key = start; ;) {
       const page = await this.#done({ type: 'range', key, end, revision, limit: PAGE_SIZE });
       if (page.result.type !== 'range') throw new StoreDownError('a list was answered with something else');
-      // All pages as of the first one's revision.
+      // Read all pages at the revision of the first one.
       if (revision === 0n) revision = page.header.revision;
       yield { kvs: page.result.kvs, revision };
       const last = page.result.kvs.at(-1);
@@ -184,7 +184,7 @@ class Store implements AuthorityStore {
     return (await this.#done(operation)).result;
   }
 
-  /** Tries an operation that may be done twice until it is answered or the budget is used up. */
+  /** Retries an idempotent operation until it succeeds or the time budget runs out. */
   async #done(
     operation: StoreOperation,
   ): Promise<Extract<Awaited<ReturnType<StoreClient['run']>>, { status: 'done' }>> {

@@ -1,6 +1,6 @@
 import type { RefusalCode } from '@xylem/trust/pki';
 
-/** Codes of docs/reference/protocol.md, "Enrolment", and of administration. */
+/** Error codes of the admin API and the enrolment API. See "Enrolment" in docs/reference/protocol.md. */
 export type AuthorityCode =
   | RefusalCode
   | 'certificate-refused'
@@ -10,10 +10,10 @@ export type AuthorityCode =
   | 'conflict'
   | 'denied';
 
-/** A registry refuses a request, or cannot fulfil it. Message and remedy are a line each, and safe to show. */
+/** The registry rejected or could not complete a request. The message and remedy are safe to show to the client. */
 export class AuthorityError extends Error {
   readonly code: AuthorityCode;
-  /** Empty when there is none. */
+  /** How to fix the problem, or an empty string. */
   readonly remedy: string;
 
   constructor(code: AuthorityCode, message: string, remedy = '', options?: ErrorOptions) {

@@ -10,14 +10,14 @@ import {
 import * as z from 'zod';
 
 const ENCODED_GROUP = 'b64:';
-/** What fits a format 2 group name once it is encoded. */
+/** The longest group name whose encoded form is a valid format 2 group name. */
 export const MAX_ENCODED_GROUP_BYTES = 93;
 
 const text = z.string();
 const instant = z.int().nonnegative();
 
 const passwordHash = z.object({
-  /** Base64. */
+  /** The salt and the hash are base64-encoded. */
   salt: text.min(1).max(128),
   hash: text.min(1).max(256),
   /** Cost of scrypt (RFC 7914): memory is 128 * N * r bytes. */
@@ -27,10 +27,10 @@ const passwordHash = z.object({
 });
 
 const external = z.object({
-  /** Who answers for the user, and the user's unchanging name there. */
+  /** The OpenID provider, and the user's stable identifier at that provider. */
   issuer: text.min(1).max(512),
   subject: text.min(1).max(512),
-  /** Groups as of the last login, good until `untilMs`: the end of what was given out at it. */
+  /** Groups from the last SSO login. They are valid until `untilMs`, when that login's credentials expire. */
   groups: z.array(text).max(256),
   untilMs: instant,
   /** Absent if an earlier format recorded the login, which dropped the group names that it did not accept. */
@@ -38,13 +38,13 @@ const external = z.object({
 });
 
 export const passkey = z.object({
-  /** As the browser names it; base64url. */
+  /** WebAuthn credential ID, encoded as base64url. */
   id: text.min(1).max(2_048),
-  /** COSE, in base64. */
+  /** COSE public key, encoded as base64. */
   publicKey: text.min(1).max(4_096),
-  /** How often it had signed when it was added. */
+  /** Signature counter at the time of registration. */
   counter: instant,
-  /** For its user. */
+  /** Label chosen by the user. */
   name: text.max(64),
   addedAtMs: instant,
 });
@@ -63,7 +63,7 @@ const userRecord = z.object({
   groups: z.array(text.transform(decodeGroup).refine(isGroupName)).max(256),
   password: passwordHash.optional(),
   external: external.optional(),
-  /** Lines as in `authorized_keys`, with which the user logs in by plain SSH. */
+  /** Public keys in `authorized_keys` format, for logins with a standard SSH client. */
   sshKeys: z.array(text.max(2_048)).max(32).default([]),
   passkeys: z.array(passkey).max(16).default([]),
   published: z.array(published).max(32).default([]),
@@ -72,19 +72,19 @@ const userRecord = z.object({
   changedAtMs: instant,
 });
 
-/** How a password is kept. Never leaves the registry. */
+/** A stored scrypt hash and its parameters. It is never sent to clients. */
 export type PasswordHash = z.output<typeof passwordHash>;
 
-/** A key with which the user signs in at the page, without a password. */
+/** A WebAuthn credential for signing in to the web UI without a password. */
 export type Passkey = z.output<typeof passkey>;
 
-/** What the user lets people without a client reach. */
+/** A service that a user exposes on a public port or host name. */
 export type Published = z.output<typeof published>;
 
-/** What is kept of a user. Instants in milliseconds since 1970. */
+/** A stored user. Timestamps are in Unix milliseconds. */
 export type UserRecord = z.output<typeof userRecord>;
 
-/** Spells names so that a format 2 registry on the same store keeps the record, and the groups that deny rules match. */
+/** Encodes a user, escaping names so that a format 2 registry on the same store preserves the record and its groups. */
 export function encodeUser(record: UserRecord): string {
   return JSON.stringify({ ...record, name: escapeUserName(record.name), groups: record.groups.map(encodeGroup) });
 }
@@ -101,7 +101,7 @@ function decodeGroup(stored: string): string {
   return isGroupName(group) && encodeGroup(group) === stored ? group : stored;
 }
 
-/** Passes over what it does not know; undefined for a text that is no such record. */
+/** Decodes a user, ignoring unknown fields. Returns undefined if the value is not a valid user record. */
 export function decodeUser(value: string): UserRecord | undefined {
   try {
     return userRecord.safeParse(JSON.parse(value)).data;
@@ -110,14 +110,14 @@ export function decodeUser(value: string): UserRecord | undefined {
   }
 }
 
-/** The groups that count now, sorted: those an administrator gave, and those of a single sign-on that still holds. */
+/** Returns the user's assigned groups and unexpired SSO groups, sorted. A disabled user has none. */
 export function groupsOf(record: UserRecord, nowMs: number): readonly string[] {
   if (record.disabled) return [];
   const from = record.external === undefined || record.external.untilMs <= nowMs ? [] : record.external.groups;
   return [...new Set([...record.groups, ...from])].sort();
 }
 
-/** The key itself, in base64. @param line As in `authorized_keys`. */
+/** Returns the base64-encoded key from an `authorized_keys` line. */
 export function sshKeyOf(line: string): string {
   return line.split(' ')[1] ?? '';
 }

@@ -26,17 +26,17 @@ import type { Tokens } from '../../ca/join-tokens.ts';
 
 export interface AdminParts {
   readonly domain: string;
-  /** host:port of the load balancer in front of the root proxies; empty: not configured. */
+  /** The host:port of the root proxies' load balancer, or an empty string if it is not configured. */
   readonly root: string;
   readonly guard: Guard;
   readonly access: Access;
   readonly audit: AuditLog;
   readonly plane: AuthorityPlane;
-  /** Longest life of any certificate. */
+  /** The longest lifetime of any certificate. */
   readonly longestTtlMs: number;
 }
 
-/** Every method of AdminService that this registry serves. */
+/** Returns the handlers for the unary AdminService methods. */
 export function adminMethods(parts: AdminParts): readonly MethodBinding[] {
   const { domain, root, guard, access, audit, plane, longestTtlMs } = parts;
   const { store, tokens, keyring } = plane;
@@ -53,7 +53,7 @@ export function adminMethods(parts: AdminParts): readonly MethodBinding[] {
   ];
 }
 
-/** ListIdentities, Unlock, Revoke. */
+/** Returns the handlers for ListIdentities, Unlock and Revoke. */
 function identityMethods(
   guard: Guard,
   store: AuthorityStore,
@@ -93,10 +93,10 @@ function identityToWire(record: IdentityRecord): admin.IdentityRecord {
 }
 
 /**
- * PutUser, ListUsers, RemoveUser.
+ * Returns the handlers for PutUser, ListUsers and RemoveUser.
  *
- * @param root Where users log in, host:port; empty: not configured.
- * @param pin Of the root certificate in force.
+ * @param root The host:port at which users log in, or an empty string if it is not configured.
+ * @param pin Returns the pin of the active root certificate.
  */
 function userMethods(
   guard: Guard,
@@ -108,7 +108,7 @@ function userMethods(
   return [
     adminMethod(guard, AdminService.putUser, async (request, actor) => {
       const { password, disabled, replace, keepGroups, sshKeys } = request;
-      // What cannot be normalized is refused by `put`.
+      // Names that cannot be normalized are passed through, so that `put` rejects them.
       const name = normalizeUserName(request.name) ?? request.name;
       const groups = request.groups.map((group) => normalizeGroupName(group) ?? group);
       const isNew = !replace || (await users.find(name)).record === undefined;
@@ -146,7 +146,7 @@ function userToWire(record: UserRecord, nowMs: number): admin.User {
   };
 }
 
-/** AddToken, ListTokens, RemoveToken. */
+/** Returns the handlers for AddToken, ListTokens and RemoveToken. */
 function tokenMethods(guard: Guard, store: AuthorityStore, tokens: Tokens): readonly MethodBinding[] {
   return [
     adminMethod(guard, AdminService.addToken, async (request, actor) => {
@@ -200,7 +200,7 @@ function roleFrom(role: admin.Role): JoinRole {
   }
 }
 
-/** GetAuthority, RotateAuthority. */
+/** Returns the handlers for GetAuthority and RotateAuthority. */
 function authorityMethods(guard: Guard, domain: string, rotation: Rotation): readonly MethodBinding[] {
   return [
     adminMethod(guard, AdminService.getAuthority, async () => {

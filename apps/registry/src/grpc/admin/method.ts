@@ -12,9 +12,9 @@ import { RecordError, StoreDownError } from '../../state/registry-store.ts';
 type AdminMethod = Parameters<Guard['admin']>[0];
 
 /**
- * One method of AdminService: for administrators only, with what authority refuses turned into a status.
+ * Binds an AdminService method. The binding requires an administrator and converts errors to gRPC statuses.
  *
- * @param handle Gets the administrator's identity, such as `user/alice`, for the audit log.
+ * @param handle Receives the administrator's identity, such as `user/alice`, for the audit log.
  */
 export function adminMethod<Request, Response>(
   guard: Guard,
@@ -53,7 +53,7 @@ const CODES: Readonly<Record<AuthorityCode, number>> = {
   denied: Status.PERMISSION_DENIED,
 };
 
-/** Errors of ours stay what they are: they are logged, and hidden from the peer. */
+/** Converts an expected error to a StatusError. Others pass through; the server logs them and hides the details. */
 export function statusOf(error: unknown): unknown {
   if (error instanceof AuthorityError) {
     const detail = error.remedy === '' ? error.message : `${error.message}; ${error.remedy}`;

@@ -10,7 +10,7 @@ import { StoreDownError } from '../../state/registry-store.ts';
 import type { Guard } from '../authorizer.ts';
 import { adminMethod } from './method.ts';
 
-/** GetPolicy, SetPolicy, ListPolicies, CheckPolicy. */
+/** Returns the handlers for GetPolicy, SetPolicy, ListPolicies and CheckPolicy. */
 export function policyMethods(guard: Guard, policies: Policies, inForce: PolicyInForce): readonly MethodBinding[] {
   return [
     adminMethod(guard, AdminService.getPolicy, async ({ version }) => {
@@ -38,7 +38,7 @@ export function policyMethods(guard: Guard, policies: Policies, inForce: PolicyI
   ];
 }
 
-/** The answer that a user's dial would get, by the policy that this replica decides with. Throws an AuthorityError. */
+/** Evaluates a hypothetical dial against this replica's active policy. Throws an AuthorityError for invalid input. */
 function checkPolicy(inForce: PolicyInForce, request: admin.CheckPolicyRequest): admin.CheckPolicyResponse {
   if (!inForce.known) throw new StoreDownError('the policy has not been read yet; try again');
   const { leaf, node, port } = request;
