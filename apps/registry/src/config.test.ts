@@ -41,7 +41,7 @@ test('certificates live for ten seconds at least', () => {
 test('A31: etcd without TLS or without a client certificate is refused, unless a flag names the danger', () => {
   const plain = ['--store-endpoints', 'http://etcd:2379'];
   for (const argv of [plain, [...plain, ...PEM], ETCD.slice(0, 2), ETCD.slice(0, 4)])
-    assert.match(refusal(...argv), /store\.tls  etcd is used with TLS and a client certificate only/);
+    assert.match(refusal(...argv), /store\.tls  etcd requires TLS and a client certificate/);
   assert.equal(load(...plain, '--store-any-etcd-client-becomes-administrator').store.kind, 'etcd');
 });
 

@@ -29,33 +29,31 @@ function endpoint() {
 
 const etcd = z
   .strictObject({
-    kind: z.literal('etcd').default('etcd').describe('etcd, or a file of the registry itself: embedded'),
+    kind: z.literal('etcd').default('etcd').describe('store type: etcd, or embedded for a local file'),
     endpoints: z
       .array(endpoint())
       .min(1)
       .max(ENDPOINT_LIMIT)
-      .describe('client URLs of one etcd cluster, tried in turn'),
+      .describe('client URLs of the etcd cluster, tried in order'),
     tls: z
       .strictObject({
-        ca: readableFile().describe('PEM file: authorities of https endpoints'),
-        cert: readableFile().optional().describe('PEM file: client certificate for etcd'),
-        key: readableFile().optional().describe('PEM file: its private key'),
+        ca: readableFile().describe('PEM file with the CA certificates for https endpoints'),
+        cert: readableFile().optional().describe('PEM file with the etcd client certificate'),
+        key: readableFile().optional().describe('PEM file with the private key of the etcd client certificate'),
       })
       .optional(),
     compact: z.boolean().optional().describe('compact the history of the whole etcd cluster; default: true'),
     anyEtcdClientBecomesAdministrator: z
       .boolean()
       .default(false)
-      .describe(
-        'use an etcd without TLS or client certificates: every program that reaches it can take over the domain',
-      ),
+      .describe('allow etcd without mTLS; any process that can reach etcd can then take over the cluster'),
   })
   .refine(({ endpoints, tls, ...danger }) => danger.anyEtcdClientBecomesAdministrator || isSecured(endpoints, tls), {
     path: ['tls'],
     error:
-      'etcd is used with TLS and a client certificate only, because every program that reaches it can take over the domain; ' +
-      'write https:// endpoints and set store.tls.ca, store.tls.cert and store.tls.key, ' +
-      'or store.anyEtcdClientBecomesAdministrator where no other program reaches it',
+      'etcd requires TLS and a client certificate, because any process that can reach it could take over the cluster; ' +
+      'use https:// endpoints and set store.tls.ca, store.tls.cert and store.tls.key, ' +
+      'or set store.anyEtcdClientBecomesAdministrator if no other process can reach etcd',
   });
 
 function isSecured(
@@ -67,7 +65,7 @@ function isSecured(
 
 const embedded = z.strictObject({
   kind: z.literal('embedded'),
-  dataDir: z.string().min(1).describe('folder of the embedded store; made when missing'),
+  dataDir: z.string().min(1).describe('directory of the embedded store; created if missing'),
 });
 
 const HOUR_MS = 3_600_000;
@@ -76,15 +74,15 @@ const MINUTE_MS = 60_000;
 function issuerUrl() {
   return z.string().superRefine((text, context) => {
     if (isSafeUrl(text)) return;
-    const message = `${JSON.stringify(text)} is no issuer; write https://host/path, or http:// for one on this machine`;
+    const message = `${JSON.stringify(text)} is not a valid issuer URL; use https://host/path, or http:// for localhost`;
     context.addIssue({ code: 'custom', message });
   });
 }
 
 const oidc = z
   .strictObject({
-    issuer: issuerUrl().describe('issuer of ID tokens, letter by letter as the provider names itself'),
-    clientId: z.string().min(1).max(256).describe('public client of the provider that uses PKCE and no secret'),
+    issuer: issuerUrl().describe('issuer URL; must exactly match the issuer in the discovery document'),
+    clientId: z.string().min(1).max(256).describe('ID of a public OIDC client (PKCE, no client secret)'),
     webClientId: z
       .string()
       .min(1)
@@ -93,8 +91,13 @@ const oidc = z
       .describe(
         'separate public client for the web UI, so that a root proxy cannot pass its ID tokens off as CLI logins; default: clientId',
       ),
-    userClaim: z.string().min(1).max(64).default('email').describe('claim of the ID token that names the user'),
-    groupsClaim: z.string().min(1).max(64).optional().describe('claim that lists groups; default: none are taken'),
+    userClaim: z.string().min(1).max(64).default('email').describe('ID token claim that contains the user name'),
+    groupsClaim: z
+      .string()
+      .min(1)
+      .max(64)
+      .optional()
+      .describe('ID token claim that lists groups; by default no groups are imported'),
     requireGroupsClaim: z
       .boolean()
       .optional()
@@ -103,7 +106,7 @@ const oidc = z
       .array(z.string().regex(/^[A-Za-z0-9._:/-]{1,128}$/))
       .max(16)
       .default(['openid', 'email'])
-      .describe('what clients ask the provider for'),
+      .describe('scopes that clients request from the provider'),
   })
   .describe('Single sign-on for users: xylem login --oidc');
 
@@ -113,60 +116,66 @@ const MAX_PAGE_NAMES = 100;
 
 const acme = z
   .strictObject({
-    contact: z.email().describe("your mail address for the authority; to set it is to accept the authority's terms"),
+    contact: z
+      .email()
+      .describe("contact email address for the ACME account; setting it accepts the CA's terms of service"),
     directory: z
       .url({ protocol: /^https$/ })
       .default(LETS_ENCRYPT)
-      .describe('URL of an ACME authority'),
+      .describe('ACME directory URL'),
     names: z
       .array(z.string().regex(HOST_NAME))
       .max(MAX_PAGE_NAMES)
       .default([])
-      .describe('further names that browsers use, beside that of root'),
+      .describe('additional host names for the web UI, besides the host in root'),
   })
-  .describe('A certificate that browsers accept, for the page; needs port 443 at that name');
+  .describe('Automatic web UI certificate through ACME; port 443 must be reachable at each host name');
 
 const keys = z.strictObject({
   ...commonKeys({ opsListen: '127.0.0.1:9100' }),
-  id: name().describe('name of this replica, unique among registries; the certificate must say the same'),
+  id: name().describe('unique name of this replica; must match its certificate'),
   listen: listenAddress('0.0.0.0:7100')
     .default('0.0.0.0:7100')
-    .describe('address for root proxies and administrators, mTLS'),
+    .describe('mTLS listen address for root proxies and administrators'),
   root: address({ example: 'root.example.com:7200' })
     .optional()
-    .describe('the load balancer in front of the root proxies, as agents and users reach it; join lines name it'),
+    .describe('public address of the load balancer in front of the root proxies; included in join tokens'),
   dataDir: z
     .string()
     .min(1)
     .optional()
-    .describe("folder of the administrator's credentials; default: store.dataDir, or /var/lib/xylem/<id> with etcd"),
+    .describe(
+      "directory for the administrator's credentials; default: store.dataDir, or /var/lib/xylem/<id> with etcd",
+    ),
   authority: z
     .strictObject({
       dir: z.string().min(1).optional().describe('format 1 CA directory; default: authority in dataDir'),
       certificateTtlMs: durationMs({ min: 10_000, max: 30 * 24 * HOUR_MS })
         .default(HOUR_MS)
-        .describe('life of the certificates of agents, root proxies and registries; renewed at half of it'),
+        .describe('lifetime of agent, root proxy and registry certificates; they are renewed halfway through'),
       userTtlMs: durationMs({ min: MINUTE_MS, max: 30 * 24 * HOUR_MS })
         .default(12 * HOUR_MS)
-        .describe('life of the certificates of users; then they log in again'),
+        .describe('lifetime of user certificates; users must log in again after it'),
       absenceMs: durationMs({ min: 0, max: 365 * 24 * HOUR_MS })
         .default(30 * 24 * HOUR_MS)
-        .describe('how long a service that was off may come back with its old key, unless it was revoked'),
+        .describe('how long after its certificate expires an offline service can still renew, unless it was revoked'),
     })
     .prefault({}),
   enrol: z
     .strictObject({
       listen: listenAddress('0.0.0.0:7101')
         .default('0.0.0.0:7101')
-        .describe('address for who joins, renews and logs in; TLS, no client certificate needed'),
+        .describe('TLS listen address for joins, renewals and logins; no client certificate is required'),
       advertise: address({ example: 'r1.internal:7101' })
         .optional()
-        .describe('where root proxies reach it; default: an address of this machine'),
+        .describe('enrolment address advertised to root proxies; default: an address of this machine'),
     })
     .prefault({}),
   policy: z
     .strictObject({
-      file: readableFile().optional().describe('YAML file: the first policy, for a store that has none yet'),
+      file: readableFile()
+        .optional()
+        .describe('YAML file with the initial policy; used only if the store has no policy'),
     })
     .optional(),
   tls: tlsFileKeys(),
@@ -179,13 +188,15 @@ const keys = z.strictObject({
   store: z.discriminatedUnion('kind', [etcd, embedded]),
   leaseTtlMs: durationMs({ min: 2_000, max: 600_000 })
     .default(10_000)
-    .describe('records of a root proxy that was lost lapse after this'),
-  heartbeatIntervalMs: durationMs({ min: 100, max: 60_000 }).default(2_500).describe('how often root proxies report'),
+    .describe('time after which the membership and claims of an unreachable root proxy expire'),
+  heartbeatIntervalMs: durationMs({ min: 100, max: 60_000 })
+    .default(2_500)
+    .describe('interval between root proxy heartbeats'),
 });
 
 const schema = keys.refine(({ acme: wanted, root }) => wanted === undefined || HOST_NAME.test(hostOf(root)), {
   path: ['acme'],
-  error: 'needs a name that browsers use: set root, for example root.example.com:443',
+  error: 'requires a public host name: set root, for example root.example.com:443',
 });
 
 export type RegistrySettings = z.output<typeof schema>;
@@ -208,7 +219,7 @@ export function dataDirOf({ dataDir, store, id }: RegistrySettings): string {
 export const REGISTRY_CONFIG = {
   service: 'xylem registry',
   version: VERSION,
-  summary: 'Keeps membership and claims in etcd, and streams every change to the root proxies.',
+  summary: 'Stores membership and claims, and streams every change to the root proxies.',
   schema,
   legacy: LEGACY_KEYS,
 };

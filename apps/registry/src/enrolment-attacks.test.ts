@@ -250,7 +250,7 @@ test('A32: an administrator whom the policy names adds agents, and changes nothi
     (await eve.unary(AdminService.addToken, { ...wish, leaf: 'berlin', role: admin.Role.ROLE_AGENT }, DEADLINE_MS))
       .token !== '',
   );
-  const denied = /only a registry's own administrator/;
+  const denied = /only a registry's local administrator/;
   const step = { step: admin.RotationStep.ROTATION_STEP_FORWARD, force: true };
   await assert.rejects(eve.unary(AdminService.rotateAuthority, step, DEADLINE_MS), denied);
 });
@@ -260,7 +260,7 @@ test('a registry is not revoked by its name, for it has the key of the authority
   const registry = await authorityRegistry(t, 'r1', await embedded(t), { dataDir });
   const own = adminChannel(t, registry, dataDir);
   const change = { identity: 'registry/r2', reason: 'its disk was stolen' };
-  await assert.rejects(own.unary(AdminService.revoke, change, DEADLINE_MS), /take its access to the store away, and/);
+  await assert.rejects(own.unary(AdminService.revoke, change, DEADLINE_MS), /remove its access to the store, then/);
 });
 
 test('A13: a handshake, a head or a body at no speed at all is given up', { timeout: 30_000 }, async (t) => {

@@ -133,7 +133,7 @@ it('A33: renews for root proxies over their own connection, as what they pass on
   const other = requestFor(makePrivateKey());
   assert.equal((await ask(relay, { generation: 1, ...signed, request: other.request })).status, 401);
   assert.equal((await relay.unary(RenewalService.renew, { body: '{', address: '' }, DEADLINE_MS)).status, 400);
-  await assert.rejects(ask(channelOf(stored), { generation: 1, ...signed }), /it is for root proxies/);
+  await assert.rejects(ask(channelOf(stored), { generation: 1, ...signed }), /the method is restricted to root proxies/);
 });
 
 it('answers the same join again for the same key', async (t) => {

@@ -64,7 +64,7 @@ for (const kind of STORES) {
       assert.deepEqual(await behind(), ['leaf/berlin/agent/a1']);
       await assert.rejects(
         step(),
-        /FAILED_PRECONDITION: 1 identities have not followed yet: leaf\/berlin\/agent\/a1; .*--force/,
+        /FAILED_PRECONDITION: 1 identities have not renewed in this phase yet: leaf\/berlin\/agent\/a1; .*--force/,
       );
       const both = await renewIdentity(agent.directory, addressesOf(second));
       assert.equal(derOfPem(both.material.ca).length, 2);
@@ -108,7 +108,7 @@ test('a rotation is taken back from every phase before the last', { timeout: 60_
   assert.deepEqual(phases, ['trusted', 'signing', 'trusted', 'steady']);
   const after = await renewIdentity(agent.directory, addressesOf(registry));
   assert.equal(after.material.ca, agent.stored.material.ca);
-  await assert.rejects(rotate(BACK), /INVALID_ARGUMENT: no rotation is under way/);
+  await assert.rejects(rotate(BACK), /INVALID_ARGUMENT: no CA rotation is in progress/);
 });
 
 test(
@@ -139,7 +139,7 @@ test(
       assert.ok(Math.abs(Number(usersUntilMs) - endMs - 60_000) < 1_000);
       await assert.rejects(
         rotate(false),
-        /FAILED_PRECONDITION: 1 users logged in before this phase: user\/alice; wait until .*Z, .* or give --force/,
+        /FAILED_PRECONDITION: 1 users logged in before this phase: user\/alice; wait until .*Z, .* or use --force/,
       );
       await logIn();
     }

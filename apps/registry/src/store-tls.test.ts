@@ -62,7 +62,7 @@ test('A31: an etcd that asks clients for no certificate is refused at start', { 
   const { endpoint, files } = await securedEtcd(t, false);
   await assert.rejects(
     authorityRegistry(t, 'r1', settings(endpoint, files)),
-    /^OperatingError: store.endpoints: etcd at https:\/\/localhost:\d+ answers clients without a certificate.*--client-cert-auth/,
+    /^OperatingError: store.endpoints: etcd at https:\/\/localhost:\d+ accepts clients without a certificate.*--client-cert-auth/,
   );
 });
 

@@ -102,7 +102,7 @@ for (const kind of STORES) {
     it('are created once, changed and removed, and each change is recorded', async (t) => {
       const { users, passwords, audit } = await openBench(t, kind);
       await users.put(ALICE, ADMIN);
-      await assert.rejects(users.put(ALICE, ADMIN), isAccess('exists', /alice is there already/));
+      await assert.rejects(users.put(ALICE, ADMIN), isAccess('exists', /alice already exists/));
       const { record } = await users.find('alice');
       assert.ok(await passwords.matches('correct horse', record?.password));
       assert.ok(!(await passwords.matches('correct horses', record?.password)));
@@ -144,10 +144,10 @@ for (const kind of STORES) {
       await users.recordExternal({ ...login, groups: ['ops'] });
       await rules(({ groups }) => groups.get('carol')?.join() === 'ops');
       const other = users.recordExternal({ ...login, subject: 's2' });
-      await assert.rejects(other, isAccess('denied', /belongs to another subject/));
+      await assert.rejects(other, isAccess('denied', /belongs to a different single sign-on account/));
       await users.put(ALICE, ADMIN);
       const local = users.recordExternal({ ...login, user: 'alice' });
-      await assert.rejects(local, isAccess('denied', /logs in with a password/));
+      await assert.rejects(local, isAccess('denied', /has a password and cannot use single sign-on/));
       await users.put({ ...ALICE, name: 'carol', password: undefined, disabled: true, replace: true }, ADMIN);
       await assert.rejects(users.recordExternal(login), isAccess('denied', /disabled/));
       await rules(({ groups }) => !groups.has('carol'));
@@ -160,7 +160,7 @@ for (const kind of STORES) {
       assert.deepEqual(await policies.get(), { version: 0, yaml: '', setBy: '', setAtMs: 0 });
       assert.equal(await policies.initialise(POLICY, 'policy.file'), true);
       assert.equal(await policies.initialise('', 'policy.file'), false);
-      await assert.rejects(policies.set('', 0, ADMIN), isAccess('conflict', /version 0 is not in force.*version 1 is/));
+      await assert.rejects(policies.set('', 0, ADMIN), isAccess('conflict', /version 0 is out of date: the current version is 1/));
       for (let version = 1; version < MAX_HISTORY + 4; version += 1) {
         const outcome = await policies.set(`${POLICY}# ${version}\n`, version, ADMIN);
         assert.equal(outcome.kind === 'set' && outcome.version, version + 1);
@@ -170,7 +170,7 @@ for (const kind of STORES) {
       assert.equal(history[0]?.version, MAX_HISTORY + 4);
       const oldest = history.at(-1)?.version ?? 0;
       assert.equal((await policies.get(oldest)).yaml, `${POLICY}# ${oldest - 1}\n`);
-      await assert.rejects(policies.get(oldest - 1), isAccess('invalid', /is not kept/));
+      await assert.rejects(policies.get(oldest - 1), isAccess('invalid', /not found/));
       assert.equal(audit.filter(({ outcome }) => outcome === 'done').length, MAX_HISTORY + 4);
     });
 
@@ -209,8 +209,8 @@ for (const kind of STORES) {
       assert.equal(await warned('admins: [alice]', 'user/alice'), '');
       assert.equal(await warned('admins: [group:dba]', 'user/alice'), '');
       assert.equal(await warned('admins: [alice]', ADMIN), '');
-      assert.equal(await warned('admins: [alice]', 'user/bob'), 'you (bob) are no administrator under this policy');
-      assert.match(await warned('admins: [group:nobody]', ADMIN), /the admins are nobody that is known/);
+      assert.equal(await warned('admins: [alice]', 'user/bob'), 'you (bob) are not an administrator under this policy');
+      assert.match(await warned('admins: [group:nobody]', ADMIN), /admins matches no known user/);
     });
 
     it('stays in force while a long one is read, and the newest of several is the one that counts', async (t) => {

@@ -193,7 +193,9 @@ export class PolicyInForce {
       const policy = withUnconfirmedGroups(outcome.policy);
       return { version: record.version, policy, canonical: canonicalPolicy(policy) };
     }
-    this.#hooks.onUnreadable(`${POLICY_KEY} holds no policy of this version; all is denied; set the policy again`);
+    this.#hooks.onUnreadable(
+      `${POLICY_KEY} is not a valid policy for this release, so all access is denied; set the policy again`,
+    );
     return { ...NONE_SET, version: record?.version ?? 0 };
   }
 

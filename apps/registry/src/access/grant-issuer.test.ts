@@ -104,7 +104,7 @@ test('a leaf policy that cannot be signed is a problem that an administrator hea
   };
   const { permission, problems } = await opened({ leafPolicies });
   await assert.rejects(permission.leafPolicy({ leaf: 'berlin' }, 'p1'), { code: Status.FAILED_PRECONDITION });
-  assert.match(problems.join(), /berlin has no policy that is signed, and so no dials: it is too long/);
+  assert.match(problems.join(), /berlin, so dials to it will fail: it is too long/);
 });
 
 test('one root proxy that asks without end is told to come later; another one is served', async () => {

@@ -52,19 +52,19 @@ export class Permission {
   /** Returns a signed leaf policy. `proxy` is the name in the calling root proxy's certificate. */
   async leafPolicy({ leaf }: wire.GetLeafPolicyRequest, proxy: string): Promise<wire.GetLeafPolicyResponse> {
     this.#take(this.#policies, proxy);
-    if (!isName(leaf)) throw new StatusError(Status.INVALID_ARGUMENT, 'the leaf cluster has no valid name');
+    if (!isName(leaf)) throw new StatusError(Status.INVALID_ARGUMENT, 'invalid leaf cluster name');
     await this.#assertReady();
     try {
       const signed = this.#parts.leafPolicies.get(leaf);
       if (signed.validMs > 0) return signed;
     } catch (error) {
       const detail = messageOf(error);
-      this.#parts.onProblem(`leaf cluster ${leaf} has no policy that is signed, and so no dials: ${detail}`);
+      this.#parts.onProblem(`cannot sign the policy for leaf cluster ${leaf}, so dials to it will fail: ${detail}`);
       throw new StatusError(Status.FAILED_PRECONDITION, detail, { cause: error });
     }
     throw new StatusError(
       Status.FAILED_PRECONDITION,
-      'this registry has lost the store for too long to know what is allowed',
+      'cannot sign the leaf policy: the store has been unreachable for too long',
     );
   }
 
@@ -73,7 +73,7 @@ export class Permission {
     const { accessToken, key, app, published } = request;
     this.#take(this.#sessions, proxy);
     if (key.length === 0 || key.length > MAX_KEY_BYTES) {
-      throw new StatusError(Status.INVALID_ARGUMENT, 'the root proxy shows no key for its signatures');
+      throw new StatusError(Status.INVALID_ARGUMENT, 'the root proxy sent a missing or invalid signing key');
     }
     await this.#assertReady();
     if (published !== '') return this.#visit(published, key, proxy);
@@ -83,7 +83,8 @@ export class Permission {
     const validMs = Math.floor(Math.min(MAX_SESSION_LIFETIME_MS, expiresAtMs - Date.now()));
     if (validMs < 1_000) throw denied('the access token has expired');
     const assertion = app === '' ? '' : await browserKeys.assertion(user, app, validMs);
-    if (assertion === undefined) throw new StatusError(Status.FAILED_PRECONDITION, 'there are no keys for apps yet');
+    if (assertion === undefined)
+      throw new StatusError(Status.FAILED_PRECONDITION, 'app signing keys are not available yet');
     return { statement: signer.session({ user, proxy, login, loginAtMs, key }, validMs), validMs, assertion };
   }
 
@@ -95,7 +96,10 @@ export class Permission {
     this.#take(this.#sessions, proxy);
     const key = publicKeyOf(der);
     if (key === undefined || target === undefined || !isName(target.leaf) || !isName(target.node)) {
-      throw new StatusError(Status.INVALID_ARGUMENT, 'name a node, its leaf cluster, and a P-256 or Ed25519 key');
+      throw new StatusError(
+        Status.INVALID_ARGUMENT,
+        'invalid request: a node, a leaf cluster and a P-256 or Ed25519 key are required',
+      );
     }
     await this.#assertReady();
     const { user } = (await this.#login(accessToken)).content;
@@ -127,13 +131,13 @@ export class Permission {
   #take(quota: RateQuota, proxy: string): void {
     const answer = quota.take(proxy, this.#parts.now?.() ?? performance.now());
     if (answer.kind === 'granted') return;
-    const detail = `root proxy ${proxy} asks for more than it may; try again in ${answer.retryAfterMs} ms`;
+    const detail = `rate limit exceeded for root proxy ${proxy}; try again in ${answer.retryAfterMs} ms`;
     throw new StatusError(Status.RESOURCE_EXHAUSTED, detail);
   }
 
   async #assertReady(): Promise<void> {
     if (await this.#parts.ready(READY_WAIT_MS)) return;
-    throw new StatusError(Status.FAILED_PRECONDITION, 'this registry does not know the policy yet; try again');
+    throw new StatusError(Status.FAILED_PRECONDITION, 'the registry has not loaded the policy yet; try again');
   }
 }
 

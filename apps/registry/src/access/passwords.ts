@@ -74,7 +74,7 @@ export class Passwords {
   async #enter(first: boolean): Promise<void> {
     if (this.#running >= AT_ONCE) {
       if (!first && this.#waiting.length >= MAX_WAITING)
-        throw new AuthorityError('unavailable', 'too many passwords are being checked', 'try again');
+        throw new AuthorityError('unavailable', 'too many password checks are in progress', 'try again');
       await new Promise<void>((resolve) => (first ? this.#waiting.unshift(resolve) : this.#waiting.push(resolve)));
     }
     this.#running += 1;

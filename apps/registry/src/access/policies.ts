@@ -52,9 +52,14 @@ export class Policies {
     if (version === 0) return record ?? NONE;
     if (record?.version === version) return record;
     const kept = record?.history.find((entry) => entry.version === version);
-    if (kept === undefined) throw new AuthorityError('invalid', `version ${version} is not kept; see the history`);
+    if (kept === undefined)
+      throw new AuthorityError(
+        'invalid',
+        `policy version ${version} not found; see the policy history for available versions`,
+      );
     const text = await this.#parts.store.read(policyTextKey(kept.text), (value) => value);
-    if (text.record === undefined) throw new AuthorityError('invalid', `the text of version ${version} is gone`);
+    if (text.record === undefined)
+      throw new AuthorityError('invalid', `the text of policy version ${version} is missing from the store`);
     return { ...kept, yaml: text.record };
   }
 
@@ -154,8 +159,11 @@ function versionOf({ version, setBy, setAtMs, text }: PolicyVersion): PolicyVers
 }
 
 function conflict(found: number | undefined, expected: number): AuthorityError {
-  const is = found === undefined ? 'another one was set meanwhile' : `version ${found} is`;
-  return new AuthorityError('conflict', `version ${expected} is not in force any more, ${is}; get it, and change that`);
+  const is = found === undefined ? 'another version was set concurrently' : `the current version is ${found}`;
+  return new AuthorityError(
+    'conflict',
+    `policy version ${expected} is out of date: ${is}; fetch the current policy and reapply your changes`,
+  );
 }
 
 function knownNames(users: readonly UserRecord[], nowMs: number): Omit<KnownNames, 'leaves'> {
@@ -174,8 +182,9 @@ function lockOuts(policy: Policy, users: readonly UserRecord[], actor: string, n
   const somebody = [...new Set([...members, ...named, ...groups.keys()])].some((user) =>
     isAdmin(policy, user, groups.get(user) ?? []),
   );
-  if (!somebody) return ["the admins are nobody that is known: only the registry's own administrator remains"];
+  if (!somebody)
+    return ["admins matches no known user, so only the registry's local administrator will have admin access"];
   const user = actor.startsWith('user/') ? actor.slice('user/'.length) : undefined;
   if (user === undefined || user.startsWith('admin@') || isAdmin(policy, user, groups.get(user) ?? [])) return [];
-  return [`you (${user}) are no administrator under this policy`];
+  return [`you (${user}) are not an administrator under this policy`];
 }

@@ -50,7 +50,7 @@ export class Publications {
     const parsed = parseTarget(to);
     if (!parsed.ok) throw new AuthorityError('invalid', parsed.problem);
     const { leaf, node, port } = parsed.target;
-    if (port === 0) throw new AuthorityError('invalid', `name the port, as in ${node}.${leaf}:80`);
+    if (port === 0) throw new AuthorityError('invalid', `a port is required, for example ${node}.${leaf}:80`);
     const places = this.#placesFor(this.#questionOf(user, parsed.target));
     const at = wanted === '' ? this.#free(places, port) : canonicalPlace(wanted);
     this.#check(user, at, places, port);
@@ -68,7 +68,7 @@ export class Publications {
     const { users, inForce } = this.#parts;
     const one = inForce.rules.published.get(at);
     if (one === undefined || (one.user !== user && !inForce.isAdmin(user)))
-      throw new AuthorityError('invalid', `nothing of yours is published at ${at}; see: xylem publish ls`);
+      throw new AuthorityError('invalid', `you have not published anything at ${at}; see: xylem publish ls`);
     await users.changePublished(one.user, `user/${user}`, at, (own) => own.filter((each) => each.at !== at));
     await inForce.until((rules) => rules.published.get(at)?.sinceMs !== one.sinceMs);
   }
@@ -84,7 +84,10 @@ export class Publications {
     const decision = inForce.decide(question);
     if (!decision.allowed) throw new AuthorityError('denied', denialText(decision, question));
     const remedy = `an administrator can add "publish: [20000-20099]" to rule ${decision.rule} of the policy`;
-    throw new AuthorityError('denied', `you may reach ${addressOf(question)}, but publish it nowhere; ${remedy}`);
+    throw new AuthorityError(
+      'denied',
+      `the policy allows you to connect to ${addressOf(question)} but not to publish it; ${remedy}`,
+    );
   }
 
   /** Returns the lowest allowed port that is not in use. */
@@ -97,7 +100,7 @@ export class Publications {
         if (!published.has(name)) return name;
       }
     }
-    throw new AuthorityError('denied', `no port is free for you; you may publish it at ${textOf(places)}`);
+    throw new AuthorityError('denied', `no free port is available; the policy allows publishing at ${textOf(places)}`);
   }
 
   #check(user: string, at: string, places: readonly Place[], port: number): void {
@@ -106,13 +109,17 @@ export class Publications {
     // Validate the host name, because it is added to the shared browser certificate.
     const name = parseHostName(at);
     if (wanted === undefined && !name.ok) throw new AuthorityError('invalid', name.why);
-    if (this.#parts.hosts.includes(at)) throw new AuthorityError('exists', `${at} is the page of Xylem itself`);
+    if (this.#parts.hosts.includes(at)) throw new AuthorityError('exists', `${at} is reserved for the Xylem web UI`);
     if (isUdp(wanted ?? 0) !== isUdp(port))
-      throw new AuthorityError('invalid', `one of ${at} and port ${portName(port)} is UDP, the other is not`);
+      throw new AuthorityError(
+        'invalid',
+        `protocol mismatch: ${at} and port ${portName(port)} must both be TCP or both be UDP`,
+      );
     if (!places.some((place) => isAt(place, wanted ?? at)))
-      throw new AuthorityError('denied', `you may not publish it at ${at}, but at ${textOf(places)}`);
-    const holder = published.get(at)?.user ?? (policy.apps?.has(at) === true ? 'an app of the policy' : user);
-    if (holder !== user) throw new AuthorityError('exists', `${at} is taken by ${holder}; choose another place`);
+      throw new AuthorityError('denied', `the policy does not allow publishing at ${at}; allowed: ${textOf(places)}`);
+    const holder = published.get(at)?.user ?? (policy.apps?.has(at) === true ? 'an app in the policy' : user);
+    if (holder !== user)
+      throw new AuthorityError('exists', `${at} is taken by ${holder}; choose another port or host name`);
   }
 }
 

@@ -25,7 +25,7 @@ export async function readSshKeys(lines: readonly string[], maxKeys: number): Pr
   if (!parsed.ok) throw new AuthorityError('invalid', `invalid SSH key: ${parsed.problem}`);
   // Logins look a key up by its canonical base64.
   const keys = new Map(parsed.keys.map((key) => [Buffer.from(key.body, 'base64').toString('base64'), key]));
-  if (keys.size > maxKeys) throw new AuthorityError('invalid', `a user has at most ${maxKeys} SSH keys`);
+  if (keys.size > maxKeys) throw new AuthorityError('invalid', `a user can have at most ${maxKeys} SSH keys`);
   return Promise.all(
     [...keys].map(async ([body, key], index) => {
       const line = formatSshPublicKey({ ...key, body });
@@ -46,7 +46,7 @@ async function keyProblem(type: string, body: string): Promise<string | undefine
   if (key === undefined) return damaged;
   try {
     const { modulusLength = MIN_RSA_BITS } = createPublicKey(key.getPublicPEM()).asymmetricKeyDetails ?? {};
-    return modulusLength < MIN_RSA_BITS ? `an RSA key has at least ${MIN_RSA_BITS} bits` : undefined;
+    return modulusLength < MIN_RSA_BITS ? `RSA keys must have at least ${MIN_RSA_BITS} bits` : undefined;
   } catch {
     return damaged;
   }

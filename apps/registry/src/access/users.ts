@@ -89,7 +89,7 @@ export class Users {
     const password = wish.password === undefined ? undefined : await passwords.hash(checkedPassword(wish.password));
     return this.#change(wish.name, ({ record }) => {
       if (record !== undefined && !wish.replace) {
-        throw new AuthorityError('exists', `user ${wish.name} is there already; replace it or choose another name`);
+        throw new AuthorityError('exists', `user ${wish.name} already exists; replace the user or choose another name`);
       }
       const kept = password ?? record?.password;
       const changed: UserRecord = {
@@ -150,12 +150,15 @@ export class Users {
       if (record?.password !== undefined) {
         throw new AuthorityError(
           'denied',
-          `user ${login.user} logs in with a password; an administrator can change that`,
+          `user ${login.user} has a password and cannot use single sign-on; ask an administrator`,
         );
       }
       const { issuer, subject } = record?.external ?? login;
       if (issuer !== login.issuer || subject !== login.subject) {
-        throw new AuthorityError('denied', `the name ${login.user} belongs to another subject; ask an administrator`);
+        throw new AuthorityError(
+          'denied',
+          `the name ${login.user} belongs to a different single sign-on account; ask an administrator`,
+        );
       }
       const groups = [...new Set(login.groups)].sort();
       const changed: UserRecord = {
@@ -199,7 +202,7 @@ export class Users {
   ): Promise<UserRecord> {
     return this.#change(name, ({ record }) => {
       if (record === undefined || record.disabled)
-        throw new AuthorityError('denied', `${name} is no user whom the registry keeps, or is disabled`);
+        throw new AuthorityError('denied', `user ${name} does not exist or is disabled`);
       const published = change(record.published);
       const details = { published: published.map(({ at }) => at).join(' ') };
       const line = { kind: 'user.published', actor, subject, details } as const;
@@ -221,7 +224,7 @@ export class Users {
     const own = new Set(keys.map(sshKeyOf));
     const others = (await this.list()).filter((other) => other.name !== name);
     const holder = others.find((other) => other.sshKeys.some((line) => own.has(sshKeyOf(line))));
-    if (holder !== undefined) throw new AuthorityError('exists', `this SSH key is that of user ${holder.name}`);
+    if (holder !== undefined) throw new AuthorityError('exists', `this SSH key already belongs to user ${holder.name}`);
     return keys;
   }
 
@@ -249,17 +252,17 @@ export class Users {
 function checkUserName(name: string): void {
   if (!isUserName(name)) throw new AuthorityError('invalid', `invalid user name; ${USER_NAME_RULE}`);
   if (RESERVED_NAMES.has(name))
-    throw new AuthorityError('invalid', `${name} has a meaning in policies; choose another name`);
+    throw new AuthorityError('invalid', `${name} is a reserved word in policies; choose another name`);
   if (name.startsWith(ADMIN_PREFIX)) {
     throw new AuthorityError(
       'invalid',
-      `names that begin with ${ADMIN_PREFIX} are those of registries' own administrators`,
+      `names that begin with ${ADMIN_PREFIX} are reserved for the registries' local administrators`,
     );
   }
 }
 
 function checkGroups(groups: readonly string[]): void {
-  if (groups.length > MAX_GROUPS) throw new AuthorityError('invalid', `a user has at most ${MAX_GROUPS} groups`);
+  if (groups.length > MAX_GROUPS) throw new AuthorityError('invalid', `a user can have at most ${MAX_GROUPS} groups`);
   if (!groups.every(isGroupName)) {
     throw new AuthorityError('invalid', `invalid group name; ${GROUP_NAME_RULE}`);
   }
@@ -276,14 +279,14 @@ function checkAssignable(groups: readonly string[]): void {
 
 function checkedPassword(password: string): string {
   if (password.length < MIN_PASSWORD_CHARACTERS) {
-    throw new AuthorityError('invalid', `a password has at least ${MIN_PASSWORD_CHARACTERS} characters`);
+    throw new AuthorityError('invalid', `the password must have at least ${MIN_PASSWORD_CHARACTERS} characters`);
   }
   if (Buffer.byteLength(password) > MAX_PASSWORD_BYTES) {
-    throw new AuthorityError('invalid', `a password has at most ${MAX_PASSWORD_BYTES} bytes`);
+    throw new AuthorityError('invalid', `the password must have at most ${MAX_PASSWORD_BYTES} bytes`);
   }
   return password;
 }
 
 function keepsChanging(): AuthorityError {
-  return new AuthorityError('conflict', 'the record kept changing; try again');
+  return new AuthorityError('conflict', 'the user was modified concurrently; try again');
 }

@@ -31,5 +31,5 @@ test('A50: names that users publish get no more certificates than leave some of 
     certificates.start();
   });
   assert.equal(news.kind, 'failed');
-  assert.match(JSON.stringify(news), /40 certificates were ordered within a week; new names wait/);
+  assert.match(JSON.stringify(news), /40 certificates were ordered in the last week; new host names are deferred/);
 });

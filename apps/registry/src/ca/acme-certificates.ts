@@ -166,7 +166,9 @@ export class PageCertificates {
     const { record } = await store.read(CERTIFICATE_KEY, decodePageCertificate);
     const ordered = record?.orderedMs.filter((at) => at > Date.now() - WEEK_MS) ?? [];
     if (record !== undefined && !isDue(record) && ordered.length >= MOST_OF_WEEK)
-      throw new Error(`${MOST_OF_WEEK} certificates were ordered within a week; new names wait`);
+      throw new Error(
+        `${MOST_OF_WEEK} certificates were ordered in the last week; new host names are deferred to stay within the ACME rate limit`,
+      );
     // Loaded lazily, because it takes 20 MB of memory and most registries do not use ACME.
     const { axios, Client, crypto } = (await import('acme-client')).default;
     axios.defaults.timeout = ANSWER_MS;

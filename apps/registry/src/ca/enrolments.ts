@@ -105,7 +105,8 @@ export class Enrolments {
     return this.#rounds(async () => {
       const token = await store.read(tokenKey(hash), decodeToken);
       const { record } = token;
-      if (record !== undefined && !sameHash(record.hash, hash)) throw new Error('a token lies under another hash');
+      if (record !== undefined && !sameHash(record.hash, hash))
+        throw new Error('join token record does not match its store key');
       const name = record === undefined ? undefined : identityToJoin(record, ask);
       const identity = name === undefined ? undefined : await store.read(identityKey(name), decodeIdentity);
       const decision = decideJoin(ask, token, identity, now());
@@ -132,7 +133,7 @@ export class Enrolments {
   ): Promise<Enrolled> {
     const { store, domain, absenceMs, now } = this.#parts;
     if (shown.identity.kind === 'user') {
-      throw new AuthorityError('invalid', 'users do not renew', 'log in again: xylem login');
+      throw new AuthorityError('invalid', 'user certificates cannot be renewed', 'log in again: xylem login');
     }
     const name = nameOf(shown.identity, domain);
     const key = await this.#keyOf(request);
@@ -189,7 +190,7 @@ export class Enrolments {
       const enrolled = await round();
       if (enrolled !== undefined) return enrolled;
     }
-    throw new AuthorityError('unavailable', 'the records kept changing', 'try again');
+    throw new AuthorityError('unavailable', 'the request conflicted with concurrent changes', 'try again');
   }
 
   async #give(
@@ -205,7 +206,7 @@ export class Enrolments {
   ): Promise<Enrolled | undefined> {
     const { keyring, store, audit, domain } = this.#parts;
     const identity = parseIdentity([`spiffe://${domain}/${grant.identity}`], domain);
-    if (identity.kind === 'problem') throw new AuthorityError('invalid', 'that is no name', '');
+    if (identity.kind === 'problem') throw new AuthorityError('invalid', 'invalid name', '');
     const ttlMs = identity.kind === 'user' ? this.#parts.userTtlMs : this.#parts.certificateTtlMs;
     await this.#passRevocation(grant.identity);
     const trust = keyring.trust.generation;
@@ -236,7 +237,7 @@ export class Enrolments {
     if (waitMs > MAX_CLOCK_WAIT_MS) {
       throw new AuthorityError(
         'unavailable',
-        'the revocation of this identity is dated ahead of the clock',
+        "this identity's revocation time is in the future; the registries' clocks may be out of sync",
         'try again',
       );
     }

@@ -38,7 +38,7 @@ export class Identities {
   async revoke(identity: string, reason: string, actor: string): Promise<void> {
     this.#check(identity);
     if (reason.length > MAX_REASON || !REASON.test(reason)) {
-      throw new AuthorityError('invalid', `a reason is one line of at most ${MAX_REASON} characters`, '');
+      throw new AuthorityError('invalid', `the reason must be a single line of at most ${MAX_REASON} characters`, '');
     }
     const { store, audit, now, longestTtlMs } = this.#parts;
     const line = { kind: 'identity.revoked', actor, subject: identity, details: { reason } } as const;
@@ -61,16 +61,16 @@ export class Identities {
     const { domain } = this.#parts;
     const parsed = parseIdentity([`spiffe://${domain}/${identity}`], domain);
     if (parsed.kind === 'registry') {
-      const remedy = 'take its access to the store away, and replace that key: xylem ca rotate';
-      throw new AuthorityError('invalid', 'a registry has the key of the certificate authority', remedy);
+      const remedy = 'remove its access to the store, then rotate the CA: xylem ca rotate';
+      throw new AuthorityError('invalid', 'cannot revoke a registry, because it holds the CA key', remedy);
     }
     if (parsed.kind !== 'problem') return;
-    const remedy = 'write leaf/<leaf>/agent/<agent>, proxy/<name> or user/<name>';
-    throw new AuthorityError('invalid', 'that is no identity', remedy);
+    const remedy = 'use leaf/<leaf>/agent/<agent>, proxy/<name> or user/<name>';
+    throw new AuthorityError('invalid', 'invalid identity', remedy);
   }
 
   async #rounds(round: () => Promise<boolean>): Promise<true> {
     for (let rounds = 0; rounds < MAX_ROUNDS; rounds += 1) if (await round()) return true;
-    throw new AuthorityError('unavailable', 'the records kept changing', 'try again');
+    throw new AuthorityError('unavailable', 'the request conflicted with concurrent changes', 'try again');
   }
 }

@@ -74,7 +74,11 @@ export class Tokens {
     const restriction = ranges.length > 0 && { sources: { ranges, matchesRelay: false } };
     const { domain, addressFor, store, keyring, audit, now } = this.#parts;
     if ((await this.list()).length >= MAX_TOKENS) {
-      throw new AuthorityError('invalid', `there are ${MAX_TOKENS} open tokens already`, 'let some of them expire');
+      throw new AuthorityError(
+        'invalid',
+        `the limit of ${MAX_TOKENS} unused join tokens has been reached`,
+        'remove some or wait for them to expire',
+      );
     }
     const pins = trustedRoots(keyring.trust).flatMap(({ pem }) => derOfPem(pem).map(pinOf));
     const token = makeJoinToken(pins);
@@ -103,7 +107,7 @@ export class Tokens {
     const plan = { compares: [{ key: put.key, modRevision: 0n }], steps: [put] };
     // Write the audit entry first, so that a usable token never exists without one.
     const made = await recorded(audit, line, () => store.commit(plan));
-    if (!made) throw new AuthorityError('unavailable', 'the token could not be written', 'try again');
+    if (!made) throw new AuthorityError('unavailable', 'failed to store the join token', 'try again');
     const text = joinLineText({ token, role, address: addressFor(role), domain });
     return { text, fingerprint, expiresAtMs, ranges };
   }
@@ -118,7 +122,7 @@ export class Tokens {
   /** Deletes a token. Returns false if no unused token has this fingerprint. */
   async remove(fingerprint: string, actor: string): Promise<boolean> {
     if (!FINGERPRINT.test(fingerprint)) {
-      throw new AuthorityError('invalid', 'that is no fingerprint of a token: 8 hex digits', 'see: xylem tokens ls');
+      throw new AuthorityError('invalid', 'invalid token fingerprint: expected 8 hex digits', 'see: xylem tokens ls');
     }
     const { store, audit } = this.#parts;
     for (let rounds = 0; rounds < MAX_ROUNDS; rounds += 1) {
@@ -132,20 +136,21 @@ export class Tokens {
       const line = { kind: 'token.removed', actor, subject: fingerprint } as const;
       if (await recorded(audit, line, () => store.commit(plan))) return true;
     }
-    throw new AuthorityError('unavailable', 'the records kept changing', 'try again');
+    throw new AuthorityError('unavailable', 'the request conflicted with concurrent changes', 'try again');
   }
 }
 
 function checkWish({ role, leaf, name, ttlSeconds }: TokenWish): void {
   const invalid = (detail: string, remedy: string): AuthorityError => new AuthorityError('invalid', detail, remedy);
-  const names = 'use 1 to 63 of a-z 0-9 -, with no - at the ends';
-  if (role === 'agent' && !isName(leaf)) throw invalid('a token for agents needs the name of a leaf cluster', names);
-  if (role !== 'agent' && leaf !== '') throw invalid('only tokens for agents have a leaf cluster', 'leave leaf out');
-  if (name !== '' && !isName(name)) throw invalid('that is no name', names);
+  const names = 'use 1 to 63 lowercase letters, digits or hyphens, with no hyphen at the start or end';
+  if (role === 'agent' && !isName(leaf)) throw invalid('an agent join token requires a valid site name', names);
+  if (role !== 'agent' && leaf !== '') throw invalid('only agent join tokens can specify a site', 'omit the site');
+  if (name !== '' && !isName(name)) throw invalid('invalid name', names);
   if (role === 'proxy' && name !== '' && !isProxyName(name)) {
-    throw invalid('enrol, registry and join are no names for root proxies', 'choose another name');
+    throw invalid('invalid root proxy name: enrol, registry and join are reserved', 'choose another name');
   }
-  if (ttlSeconds > MAX_TTL_S) throw invalid(`a token lives for at most ${MAX_TTL_S / 3600} h`, 'choose a shorter life');
+  if (ttlSeconds > MAX_TTL_S)
+    throw invalid(`the join token lifetime must be at most ${MAX_TTL_S / 3600} h`, 'choose a shorter lifetime');
 }
 
 /** Whether the token is unused and has not expired. */

@@ -16,7 +16,7 @@ import type { PlaneNews, PlaneOptions } from './ca-service.ts';
 
 const MS_PER_SECOND = 1_000;
 const RIVALS_REMEDY =
-  'a machine that was replaced: stop the older one; otherwise its key was copied: xylem identities revoke, then join again';
+  'if the machine was replaced, stop the old one; otherwise its key was copied: run xylem identities revoke, then join again';
 
 /** Migrates the store if necessary and opens the CA service. See `AuthorityPlane.open`. */
 export async function openPlane(

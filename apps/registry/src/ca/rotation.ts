@@ -56,7 +56,7 @@ export class Rotation {
     if (count > 0 && !force) throw tooEarly(left);
     const made = direction === 'forward' && needsNewRoot(read.record) ? await makeRoot(domain) : undefined;
     const next = direction === 'forward' ? stepForward(read.record, made) : stepBack(read.record);
-    if (next === undefined) throw new AuthorityError('invalid', 'no rotation is under way', '');
+    if (next === undefined) throw new AuthorityError('invalid', 'no CA rotation is in progress', '');
     const line = {
       kind: 'authority.rotated',
       actor,
@@ -66,7 +66,11 @@ export class Rotation {
     const put = { type: 'put' as const, key: TRUST_KEY, value: encodeRecord(next), lease: 0n };
     const commit = (): Promise<boolean> => store.commit({ compares: [unchanged(read)], steps: [put] });
     if (!(await recorded(audit, line, commit)))
-      throw new AuthorityError('unavailable', 'somebody else has just made a step', 'look again: xylem ca status');
+      throw new AuthorityError(
+        'unavailable',
+        'the CA rotation phase was changed concurrently',
+        'check the current phase: xylem ca status',
+      );
     return { trust: next, behind: await this.#behind(next, 'forward') };
   }
 
@@ -77,7 +81,8 @@ export class Rotation {
     readonly lease: bigint;
   }> {
     const { record, ...read } = await this.#parts.store.read(TRUST_KEY, decodeTrust);
-    if (record === undefined) throw new AuthorityError('unavailable', 'the store holds no trust', 'restart a registry');
+    if (record === undefined)
+      throw new AuthorityError('unavailable', 'the store has no CA record', 'restart a registry');
     return { ...read, record };
   }
 
@@ -91,12 +96,16 @@ export class Rotation {
 function tooEarly({ members, users, usersUntilMs }: Behind): AuthorityError {
   if (members.length === 0) {
     const until = new Date(usersUntilMs).toISOString();
-    const remedy = `wait until ${until}, when the last of their certificates has ended, or give --force: they log in again then`;
+    const remedy = `wait until ${until}, when their certificates have expired, or use --force, which requires them to log in again`;
     return new AuthorityError('behind', `${users.length} users logged in before this phase: ${shown(users)}`, remedy);
   }
-  const remedy = 'wait for their renewals, or give --force: they are cut off then and have to join again';
-  const detail = `${members.length} identities have not followed yet: ${shown(members)}`;
-  return new AuthorityError('behind', users.length === 0 ? detail : `${detail}, nor ${users.length} users`, remedy);
+  const remedy = 'wait for them to renew, or use --force, which disconnects them until they join again';
+  const detail = `${members.length} identities have not renewed in this phase yet: ${shown(members)}`;
+  return new AuthorityError(
+    'behind',
+    users.length === 0 ? detail : `${detail}, and neither have ${users.length} users`,
+    remedy,
+  );
 }
 
 function shown(left: readonly string[]): string {

@@ -17,7 +17,7 @@ const RANGE = /^([0-9A-Fa-f:.]{2,45})(?:\/([0-9]{1,3}))?$/;
 /** Validates addresses and CIDR ranges, and returns them as CIDR. Throws an AuthorityError. */
 export function parseSourceRanges(texts: readonly string[]): readonly string[] {
   if (texts.length > MAX_SOURCES) {
-    throw new AuthorityError('invalid', `a token has at most ${MAX_SOURCES} source ranges`, 'use wider ranges');
+    throw new AuthorityError('invalid', `a token can have at most ${MAX_SOURCES} source ranges`, 'use wider ranges');
   }
   return texts.map((text) => {
     const range = parseRange(text.trim());

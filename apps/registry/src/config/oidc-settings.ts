@@ -55,13 +55,14 @@ export class OidcProvider {
     // Do not follow redirects, which could lead to an arbitrary host.
     const options = { signal: AbortSignal.timeout(FETCH_MS), redirect: 'error' } as const;
     const response = await fetch(`${base}/.well-known/openid-configuration`, options).catch((cause: unknown) => {
-      throw new ProviderError('it does not answer', { cause });
+      throw new ProviderError('the discovery request failed', { cause });
     });
-    if (response.status !== 200) throw new ProviderError(`discovery answered ${response.status}`);
+    if (response.status !== 200) throw new ProviderError(`discovery returned HTTP ${response.status}`);
     const parsed = discovery.safeParse(await response.json().catch(() => undefined));
-    if (!parsed.success) throw new ProviderError('discovery answered something else');
+    if (!parsed.success) throw new ProviderError('discovery returned an invalid document');
     const { issuer, jwks_uri: jwks } = parsed.data;
-    if (issuer !== this.#issuer) throw new ProviderError('it names itself otherwise than oidc.issuer does');
+    if (issuer !== this.#issuer)
+      throw new ProviderError('the issuer in its discovery document does not match oidc.issuer');
     if (!isSafeUrl(jwks)) throw new ProviderError('its keys are not served over https');
     const keys = createRemoteJWKSet(new URL(jwks), {
       timeoutDuration: FETCH_MS,

@@ -75,15 +75,15 @@ test('A39: administrators at a page change things by a new login, and read by an
 test('A39: a root proxy gets nothing by the token of another user, or by one that an SSH key gave', async () => {
   await assert.rejects(
     administer(AdminService.listTokens, AGENT, { user: 'ada' }),
-    refuses(/it is for administrators/),
+    refuses(/restricted to administrators/),
   );
   await assert.rejects(
     administer(AdminService.listTokens, AGENT, { by: 'ssh-key' }),
-    refuses(/opens connections only/),
+    refuses(/cannot be used for administration/),
   );
 });
 
 test('A39: a page gives join lines for agents only', async () => {
   const proxy = { ...AGENT, role: admin.Role.ROLE_PROXY, leaf: '' };
-  await assert.rejects(administer(AdminService.addToken, proxy), refuses(/adds agents only/));
+  await assert.rejects(administer(AdminService.addToken, proxy), refuses(/can only create agent join tokens/));
 });

@@ -38,9 +38,10 @@ export function administerMethod({ domain, guard, verifier, methods }: Administe
     const token = await verifier.accessToken(accessToken);
     if (token.kind === 'refused') throw new StatusError(Status.PERMISSION_DENIED, token.detail);
     const { content, issuedAtMs, expiresAtMs } = token;
-    if (content.by === 'ssh-key') throw new StatusError(Status.PERMISSION_DENIED, 'an SSH key opens connections only');
+    if (content.by === 'ssh-key')
+      throw new StatusError(Status.PERMISSION_DENIED, 'an SSH key login cannot be used for administration');
     const found = byPath.get(method);
-    if (found?.call === undefined) throw new StatusError(Status.UNIMPLEMENTED, 'there is no such method here');
+    if (found?.call === undefined) throw new StatusError(Status.UNIMPLEMENTED, 'unknown admin method');
     if (!READING.has(method)) {
       if (Date.now() - issuedAtMs > FRESH_MS)
         throw new StatusError(Status.UNAUTHENTICATED, 'Sign in again to change this.');
@@ -62,6 +63,6 @@ export function administerMethod({ domain, guard, verifier, methods }: Administe
 function assertForAgents(method: string, request: Uint8Array): void {
   if (method !== AdminService.addToken.path) return;
   if (admin.AddTokenRequest.decode(request).role === admin.Role.ROLE_AGENT) return;
-  const detail = 'the page adds agents only; for a root proxy or a registry run: xylem tokens add';
+  const detail = 'the web UI can only create agent join tokens; for a root proxy, run: xylem tokens add';
   throw new StatusError(Status.PERMISSION_DENIED, detail);
 }

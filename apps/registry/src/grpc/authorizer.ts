@@ -94,7 +94,7 @@ export class Guard {
   proxy(method: MethodOf<'proxy'>, peer: StreamPeer): string {
     const identity = this.#identity(method, peer);
     if (identity.kind === 'proxy') return identity.proxy;
-    throw this.#denied(method, identity, peer, 'it is for root proxies');
+    throw this.#denied(method, identity, peer, 'the method is restricted to root proxies');
   }
 
   /** Returns the administrator's identity, such as `user/alice`. Throws PERMISSION_DENIED or RESOURCE_EXHAUSTED. */
@@ -105,10 +105,10 @@ export class Guard {
       const quota = method === POLICY_METHOD ? this.#policies : this.#admins;
       const answer = quota.take(name, performance.now());
       if (answer.kind === 'granted') return name;
-      const detail = `${name} calls ${method} more often than it may; try again in ${answer.retryAfterMs} ms`;
+      const detail = `rate limit exceeded for ${name} calling ${method}; try again in ${answer.retryAfterMs} ms`;
       throw new StatusError(Status.RESOURCE_EXHAUSTED, detail);
     }
-    throw this.#denied(method, identity, peer, 'it is for administrators: see admins in the policy');
+    throw this.#denied(method, identity, peer, 'the method is restricted to administrators; see admins in the policy');
   }
 
   /**
@@ -121,7 +121,7 @@ export class Guard {
     if (actor.startsWith(`user/${ADMIN_PREFIX}`)) return;
     const details = { cause: 'role' };
     this.#options.audit.record({ kind: 'request.denied', actor, subject: method, outcome: 'denied', details });
-    const detail = "only a registry's own administrator may do this: run it on the machine of a registry";
+    const detail = "only a registry's local administrator may do this; run the command on a registry host";
     throw new StatusError(Status.PERMISSION_DENIED, detail);
   }
 

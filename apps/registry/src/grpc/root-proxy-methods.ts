@@ -94,7 +94,7 @@ export function enrolmentMethods(desk: Desk, guard: Guard): readonly MethodBindi
     }),
     handleUnary(RegistryService.logIn, async ({ path, body, address }, { peer }) => {
       guard.proxy('/xylem.registry.v1.RegistryService/LogIn', peer);
-      if (!LOGIN_PATHS.has(path)) throw new StatusError(Status.INVALID_ARGUMENT, 'this is no path of a login');
+      if (!LOGIN_PATHS.has(path)) throw new StatusError(Status.INVALID_ARGUMENT, 'invalid login path');
       const method = body === '' ? 'GET' : 'POST';
       const { status, text } = await desk.answer({
         method,

@@ -86,7 +86,7 @@ class StreamPort implements SessionPort {
   #answered(message: Extract<SessionReply, { readonly request: number }>): void {
     const span = this.#spans.get(message.request);
     if (message.type === 'claimRefused') span?.setAttribute(ATTRIBUTE.errorType, message.cause);
-    if (message.type === 'claimUnknown') span?.fail('store-unavailable', 'the store did not answer');
+    if (message.type === 'claimUnknown') span?.fail('store-unavailable', 'the store did not respond');
     span?.end();
     this.#spans.delete(message.request);
   }

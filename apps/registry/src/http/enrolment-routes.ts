@@ -52,8 +52,9 @@ const renewBody = z.strictObject({
 /** Format 1 authenticated renewals by a TLS client certificate. */
 const format1RenewBody = z.strictObject({ generation: z.int(), request: certificateRequest });
 
-const JOIN_SHAPE = 'send {"secret", "role": "agent" | "proxy", "leaf" (agents), "name", "request"} and nothing else';
-const RENEW_SHAPE = 'send {"generation", "certificate", "request", "signature"} and nothing else';
+const JOIN_SHAPE =
+  'send {"secret", "role": "agent" | "proxy", "leaf" (agents), "name", "request"} with no other fields';
+const RENEW_SHAPE = 'send {"generation", "certificate", "request", "signature"} with no other fields';
 
 export interface RouteParts {
   readonly domain: string;
@@ -101,7 +102,7 @@ export function parseBody<Schema extends z.ZodType>(schema: Schema, body: unknow
   const keys = new Set(parsed.error.issues.map(({ path }) => path[0]).filter((key) => typeof key === 'string'));
   const known = [...keys].filter((key) => /^[a-z]{1,20}$/i.test(key)).sort();
   const which = known.length === 0 ? 'the body' : known.join(', ');
-  throw new EnrolmentProblem(400, 'invalid', `${which} cannot be used`, shape);
+  throw new EnrolmentProblem(400, 'invalid', `invalid request: check ${which}`, shape);
 }
 
 /** Builds the response body for a successful join, renewal or login. */

@@ -63,7 +63,7 @@ export class EnrolmentListener {
   /** Starts listening and resolves with the bound port. Rejects with an Error that names the address. */
   async listen(address: string): Promise<number> {
     const parsed = parseHostPort(address);
-    if (parsed === undefined) throw new Error(`${address} is no address to listen on`);
+    if (parsed === undefined) throw new Error(`invalid listen address: ${address}`);
     const { promise, resolve, reject } = Promise.withResolvers<void>();
     this.#door.once('error', reject);
     this.#door.listen(parsed.port, parsed.host, resolve);
@@ -162,12 +162,17 @@ async function readJson(request: IncomingMessage): Promise<unknown> {
   }
   const promised = headers['content-length'];
   if (promised === undefined || !/^[0-9]{1,9}$/.test(promised) || headers['transfer-encoding'] !== undefined) {
-    throw new EnrolmentProblem(400, 'invalid', 'the length of the body is not given', 'send Content-Length, no chunks');
+    throw new EnrolmentProblem(
+      400,
+      'invalid',
+      'missing or invalid Content-Length',
+      'send Content-Length and do not use chunked encoding',
+    );
   }
   if (headers.expect !== undefined)
-    throw new EnrolmentProblem(400, 'invalid', 'Expect is not known here', 'leave it out');
+    throw new EnrolmentProblem(400, 'invalid', 'the Expect header is not supported', 'omit it');
   if (Number(promised) > MAX_BODY_BYTES) {
-    throw new EnrolmentProblem(413, 'too-large', `a body has at most ${MAX_BODY_BYTES} bytes`, '');
+    throw new EnrolmentProblem(413, 'too-large', `the request body must be at most ${MAX_BODY_BYTES} bytes`, '');
   }
   const chunks: Buffer[] = [];
   const late = setTimeout(() => request.destroy(), REQUEST_MS);

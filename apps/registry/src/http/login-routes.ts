@@ -89,21 +89,21 @@ const publishBody = signedBody.extend({ request: z.string().max(1_000).refine(is
 
 const approveBody = signedBody.extend({ request: z.string().max(64) });
 
-const APPROVE_SHAPE = 'send {"certificate", "request": "<code>", "signature"} and nothing else';
+const APPROVE_SHAPE = 'send {"certificate", "request": "<code>", "signature"} with no other fields';
 const PUBLISH_SHAPE =
   'send {"certificate", "request", "signature"}, the request being JSON: {"at", "to"}, {"remove"} or {}';
-const SSH_SHAPE = 'send {"certificate", "request": "<node>.<leaf>:<port>", "signature"} and nothing else';
+const SSH_SHAPE = 'send {"certificate", "request": "<node>.<leaf>:<port>", "signature"} with no other fields';
 const LOG_IN = 'run: xylem login';
-const PASSWORD_SHAPE = 'send {"user", "password", "request", "device" (optional)} and nothing else';
-const LOGOUT_SHAPE = 'send {"certificate", "request": "", "signature"}, or {"accessToken"}, and nothing else';
-const PASSKEY_SHAPE = 'send {"response", "request"} and nothing else';
+const PASSWORD_SHAPE = 'send {"user", "password", "request", "device" (optional)} with no other fields';
+const LOGOUT_SHAPE = 'send {"certificate", "request": "", "signature"}, or {"accessToken"}, with no other fields';
+const PASSKEY_SHAPE = 'send {"response", "request"} with no other fields';
 const PASSKEYS_SHAPE =
-  'send {"accessToken", "add": {"name", "response"} (optional), "remove" (optional)} and nothing else';
+  'send {"accessToken", "add": {"name", "response"} (optional), "remove" (optional)} with no other fields';
 const MS_PER_SECOND = 1_000;
-const LOGINS_SHAPE = 'send {"accessToken", "end" (optional)} and nothing else';
+const LOGINS_SHAPE = 'send {"accessToken", "end" (optional)} with no other fields';
 /** Passkey changes require a login this recent, as administrative changes do. */
 const FRESH_MS = 15 * 60_000;
-const OIDC_SHAPE = 'send {"idToken", "salt", "request"} and nothing else';
+const OIDC_SHAPE = 'send {"idToken", "salt", "request"} with no other fields';
 
 export interface LoginRouteParts {
   readonly logins: Logins;
@@ -162,7 +162,7 @@ export function loginRoutes(parts: LoginRouteParts): readonly EnrolmentRoute[] {
         }
         const shown = verifySignedRequest(LOGOUT_PATH, asked, trust(), domain);
         if (shown.kind === 'problem') throw new EnrolmentProblem(401, 'certificate-refused', shown.detail, '');
-        if (shown.identity.kind !== 'user') throw new EnrolmentProblem(400, 'invalid', 'only users log out', '');
+        if (shown.identity.kind !== 'user') throw new EnrolmentProblem(400, 'invalid', 'only users can log out', '');
         await logins.end(shown.identity.user, shown.issuedAtMs, shown.notAfterMs, address);
         return {};
       },
@@ -270,7 +270,7 @@ function sshRoute(parts: LoginRouteParts): EnrolmentRoute {
       const { identity, publicKey: key } = shown;
       // Agents fetch the CA keys to configure the SSH servers in their own leaf cluster.
       if (identity.kind === 'agent' && identity.leaf === leaf) {
-        const denial = 'only users log in at servers';
+        const denial = 'only users can log in to SSH servers';
         return { certificate: '', logins: [], notAfterMs: 0, authorities: ssh.authorities(node, leaf), denial };
       }
       return ssh.answer({ user: userOf(parts, shown), leaf, node, port: Number(port), key, login });
@@ -300,9 +300,10 @@ function shownBy({ trust, domain }: LoginRouteParts, path: string, asked: Signed
 /** Returns the certificate's user name. Throws an EnrolmentProblem unless it belongs to a valid user login. */
 function userOf({ refusal }: LoginRouteParts, shown: ShownCertificate): string {
   const { identity, issuedAtMs, notAfterMs } = shown;
-  if (identity.kind !== 'user') throw new EnrolmentProblem(400, 'invalid', 'only users may ask for that', '');
+  if (identity.kind !== 'user')
+    throw new EnrolmentProblem(400, 'invalid', 'this request requires a user certificate', '');
   const { user } = identity;
-  const ended = notAfterMs < Date.now() ? 'your login has ended' : refusal(`user/${user}`, issuedAtMs);
+  const ended = notAfterMs < Date.now() ? 'your login has expired' : refusal(`user/${user}`, issuedAtMs);
   if (ended !== undefined) throw new EnrolmentProblem(403, 'revoked', ended, LOG_IN);
   return user;
 }

@@ -68,9 +68,9 @@ export class Desk {
 
   async #handle({ method, path, address, origin, body, isRelayed = false }: DeskRequest): Promise<object> {
     const at = this.#options.routes.filter((route) => route.path === path);
-    if (at.length === 0) throw new EnrolmentProblem(404, 'unknown', 'there is no such path here', '');
+    if (at.length === 0) throw new EnrolmentProblem(404, 'unknown', 'path not found', '');
     const route = at.find((each) => each.method === method);
-    if (route === undefined) throw new EnrolmentProblem(405, 'unknown', 'the path is not for this method', '');
+    if (route === undefined) throw new EnrolmentProblem(405, 'unknown', 'method not allowed', '');
     const asked = method === 'POST' ? await body() : undefined;
     const request: RouteRequest = { address, origin, body: asked, isRelayed };
     return inTime(route.handle(request));
@@ -78,14 +78,14 @@ export class Desk {
 
   #hidden(where: string, cause: unknown): EnrolmentProblem {
     this.#options.onError(where, cause);
-    return new EnrolmentProblem(500, 'internal', 'internal error', 'see the log of the registry');
+    return new EnrolmentProblem(500, 'internal', 'internal error', 'see the registry log');
   }
 }
 
 /** Applies the deadline. The work continues after a timeout, so a retry with the same key gets its result. */
 async function inTime<T>(answer: Promise<T>): Promise<T> {
   const late = Promise.withResolvers<never>();
-  const problem = new EnrolmentProblem(503, 'unavailable', 'the store is slow to answer', 'try again', RETRY_AFTER_S);
+  const problem = new EnrolmentProblem(503, 'unavailable', 'the store timed out', 'try again', RETRY_AFTER_S);
   const timer = setTimeout(() => late.reject(problem), ANSWER_MS);
   try {
     return await Promise.race([answer, late.promise]);

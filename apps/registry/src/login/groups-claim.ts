@@ -40,7 +40,8 @@ export function readGroupsClaim(claims: Claims, name: string, isRequired: boolea
     if (group === undefined) return unknown(`has an invalid group name; ${GROUP_NAME_RULE}`);
     groups.add(group);
   }
-  if (groups.size > MAX_GROUPS) return unknown(`has more than ${MAX_GROUPS} groups; let the provider send fewer`);
+  if (groups.size > MAX_GROUPS)
+    return unknown(`has more than ${MAX_GROUPS} groups; configure the provider to send fewer`);
   return { groups: [...groups] };
 }
 

@@ -47,10 +47,10 @@ export function problemOf(error: unknown): EnrolmentProblem | undefined {
     return new EnrolmentProblem(STATUS[error.code], error.code, error.message, error.remedy, retryAfter);
   }
   if (error instanceof StoreDownError) {
-    return new EnrolmentProblem(503, 'unavailable', 'the store does not answer', 'try again', RETRY_AFTER_S);
+    return new EnrolmentProblem(503, 'unavailable', 'the store is unavailable', 'try again', RETRY_AFTER_S);
   }
   if (error instanceof AuditError) {
-    const message = 'the audit line cannot be written, and nobody joins unrecorded';
+    const message = 'cannot issue credentials because the audit log is not writable';
     return new EnrolmentProblem(503, 'unavailable', message, 'try again', RETRY_AFTER_S);
   }
   return undefined;

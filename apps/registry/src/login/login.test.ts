@@ -121,7 +121,7 @@ describe('a login with a password', () => {
   it('is refused in the same words for a wrong password and an unknown user', async (t) => {
     const bench = await openBench(t);
     for (const proof of [password('wrong horse'), password('correct horse', 'mallory')]) {
-      await assert.rejects(enter(t, bench, proof), isRefused('login-refused', /^user name or password is wrong$/));
+      await assert.rejects(enter(t, bench, proof), isRefused('login-refused', /^incorrect user name or password$/));
     }
   });
 
@@ -303,15 +303,15 @@ describe('a login with an ID token', () => {
   it('is refused when anything about the token is not as it has to be', async (t) => {
     const { bench, token, nowS } = await openSso(t);
     const cases: readonly (readonly [object, RegExp])[] = [
-      [{ nonce: 'somebody-elses' }, /made for another login/],
-      [{ aud: 'other' }, /'s aud cannot be taken/],
-      [{ aud: ['xylem', 'other'] }, /given to another client/],
-      [{ azp: 'other' }, /given to another client/],
-      [{ iss: 'http://127.0.0.1:1' }, /'s iss cannot be taken/],
+      [{ nonce: 'somebody-elses' }, /issued for a different login attempt/],
+      [{ aud: 'other' }, /'s aud failed validation/],
+      [{ aud: ['xylem', 'other'] }, /issued to a different client/],
+      [{ azp: 'other' }, /issued to a different client/],
+      [{ iss: 'http://127.0.0.1:1' }, /'s iss failed validation/],
       [{ exp: nowS - 120 }, /has expired/],
-      [{ iat: nowS - 1_200 }, /has expired|'s iat cannot be taken/],
-      [{ iat: nowS + 600 }, /'s iat cannot be taken/],
-      [{ sub: undefined }, /'s sub cannot be taken/],
+      [{ iat: nowS - 1_200 }, /has expired|'s iat failed validation/],
+      [{ iat: nowS + 600 }, /'s iat failed validation/],
+      [{ sub: undefined }, /'s sub failed validation/],
       [{ email: undefined }, /has no email/],
       [{ email: 'a b' }, /invalid user name in claim "email"/],
       [{ email_verified: false }, /has not verified email/],
@@ -335,7 +335,7 @@ describe('a login with an ID token', () => {
 
   it('does not take over a user who has a password', async (t) => {
     const { bench, token } = await openSso(t);
-    await assert.rejects(enter(t, bench, token({ email: 'alice' })), isRefused('denied', /logs in with a password/));
+    await assert.rejects(enter(t, bench, token({ email: 'alice' })), isRefused('denied', /has a password and cannot use single sign-on/));
   });
 
   it('is put off, not refused, while the provider cannot be reached', async (t) => {
@@ -344,7 +344,7 @@ describe('a login with an ID token', () => {
     const proof: LoginProof = { kind: 'idToken', fetch: () => Promise.resolve(new Secret('a.b.c')) };
     await assert.rejects(
       enter(t, bench, proof),
-      isRefused('unavailable', /provider cannot be used: it does not answer/),
+      isRefused('unavailable', /provider cannot be used: the discovery request failed/),
     );
   });
 });

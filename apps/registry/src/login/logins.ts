@@ -106,7 +106,7 @@ export class Logins {
     const { record } = read;
     const matches = await this.#parts.passwords.matches(password, record?.password, device !== undefined);
     if (record === undefined || !matches) {
-      const problem = new EnrolmentProblem(401, 'login-refused', 'user name or password is wrong', '');
+      const problem = new EnrolmentProblem(401, 'login-refused', 'incorrect user name or password', '');
       throw this.#refused(user, address, record === undefined ? 'unknown user' : 'wrong password', problem);
     }
     return this.#enter(read, record, request, address);
@@ -119,7 +119,7 @@ export class Logins {
       throw new EnrolmentProblem(
         404,
         'no-single-sign-on',
-        'there is no single sign-on here',
+        'single sign-on is not configured',
         'xylem login --user NAME',
       );
     }
@@ -144,7 +144,12 @@ export class Logins {
     if (read?.record !== undefined && (await passkeys.isProven(read.record, response))) {
       return { ...(await this.#enter(read, read.record, request, address)), isFromWeb: true };
     }
-    const problem = new EnrolmentProblem(401, 'login-refused', 'this passkey lets no user in', 'sign in another way');
+    const problem = new EnrolmentProblem(
+      401,
+      'login-refused',
+      'the passkey was not recognized',
+      'use another sign-in method',
+    );
     throw this.#refused(user, address, 'wrong passkey', problem);
   }
 
@@ -155,7 +160,7 @@ export class Logins {
    */
   async withSshKey(user: string, key: string, proof: SshProof, address: string): Promise<IssuedToken> {
     const { store, users, audit } = this.#parts;
-    const problem = new EnrolmentProblem(401, 'login-refused', 'the key lets no user in', '');
+    const problem = new EnrolmentProblem(401, 'login-refused', 'the SSH key was not accepted', '');
     if (!(await isSignedBy(key, proof))) throw this.#refused(user, address, 'wrong signature', problem);
     const read = await users.find(user);
     if (read.record?.disabled !== false) throw this.#refused(user, address, 'disabled', problem);
@@ -249,7 +254,7 @@ export class Logins {
     if (record === undefined) return;
     const waitMs = Math.ceil(record.beforeMs / MS_PER_SECOND) * MS_PER_SECOND - Date.now();
     if (waitMs > MAX_SKEW_MS) {
-      const problem = 'the clocks of the registries differ';
+      const problem = "the registries' clocks are out of sync";
       throw new EnrolmentProblem(503, 'unavailable', problem, 'try again', Math.ceil(waitMs / MS_PER_SECOND));
     }
     if (waitMs > 0) await sleep(waitMs);
@@ -269,12 +274,12 @@ export class Logins {
 
 function tooMany(waitMs: number): EnrolmentProblem {
   const seconds = Math.ceil(waitMs / MS_PER_SECOND);
-  const remedy = `try again in ${seconds} s; a machine that has logged in before does not wait`;
-  return new EnrolmentProblem(429, 'too-many', 'too many logins of this user', remedy, seconds);
+  const remedy = `try again in ${seconds} s; devices that have logged in before are not affected`;
+  return new EnrolmentProblem(429, 'too-many', 'too many login attempts for this user', remedy, seconds);
 }
 
 function gone(): EnrolmentProblem {
-  return new EnrolmentProblem(401, 'login-refused', 'the user was removed meanwhile', '');
+  return new EnrolmentProblem(401, 'login-refused', 'the user was removed during login', '');
 }
 
 interface LoginOptions {

@@ -89,12 +89,12 @@ export class OidcVerifier {
   }
 
   #flawOf(payload: JWTPayload, nonce: string): string | undefined {
-    if (payload['nonce'] !== nonce) return 'the ID token was made for another login; log in again';
+    if (payload['nonce'] !== nonce) return 'the ID token was issued for a different login attempt; log in again';
     // A token with several audiences must name the authorized party.
     const audiences = Array.isArray(payload.aud) ? payload.aud.length : 1;
     const { azp } = payload;
     if ((audiences > 1 || azp !== undefined) && !this.#clients.some((client) => client === azp))
-      return 'the ID token was given to another client';
+      return 'the ID token was issued to a different client';
     return undefined;
   }
 
@@ -109,7 +109,7 @@ export class OidcVerifier {
     const name = user === user.trim() ? normalizeUserName(user) : undefined;
     if (name === undefined) return refused(`invalid user name in claim "${userClaim}"; ${USER_NAME_RULE}`);
     const subject = payload.sub ?? '';
-    if (subject === '' || subject.length > MAX_CLAIM) return refused('the ID token has no subject that can be kept');
+    if (subject === '' || subject.length > MAX_CLAIM) return refused('the ID token has a missing or invalid subject');
     const claimed =
       groupsClaim === undefined ? { groups: [] } : readGroupsClaim(payload, groupsClaim, requireGroupsClaim);
     if ('problem' in claimed) return refused(claimed.problem);
@@ -127,24 +127,24 @@ function verificationFlaw(payload: JWTPayload, userClaim: string): string | unde
   if (verified === true || verified === 'true') return undefined;
   if (verified === undefined && userClaim !== 'email') return undefined;
   if (verified !== undefined) return `the provider has not verified ${userClaim}`;
-  return 'the provider does not say that it verified email; let it send email_verified, or choose another oidc.userClaim';
+  return 'the ID token has no email_verified claim; configure the provider to send it, or choose another oidc.userClaim';
 }
 
 /** Converts a verification error to a result that names the failed check without revealing the token's contents. */
 function verdictOf(error: unknown): OidcVerdict {
   if (error instanceof ProviderError) return unavailable(error.message);
   if (error instanceof RequestError) return refused(error.message);
-  if (error instanceof errors.JWKSTimeout) return unavailable('the OpenID provider does not answer');
+  if (error instanceof errors.JWKSTimeout) return unavailable('the OpenID provider did not respond');
   // jose throws a generic JOSEError for a non-200 or non-JSON response, and fetch a TypeError for a network failure.
   if (
     error instanceof errors.JWKSInvalid ||
     (error instanceof errors.JOSEError && error.code === errors.JOSEError.code) ||
     (error instanceof TypeError && error.message === 'fetch failed')
   )
-    return unavailable('the OpenID provider serves no keys that can be read');
+    return unavailable("cannot read the OpenID provider's signing keys");
   if (error instanceof errors.JWTExpired) return refused('the ID token has expired; log in again');
   if (error instanceof errors.JWTClaimValidationFailed) {
-    return refused(`the ID token's ${/^[a-z]{1,10}$/.test(error.claim) ? error.claim : 'claims'} cannot be taken`);
+    return refused(`the ID token's ${/^[a-z]{1,10}$/.test(error.claim) ? error.claim : 'claims'} failed validation`);
   }
   if (error instanceof errors.JOSEError) return refused('the ID token is not signed by the OpenID provider');
   throw error;

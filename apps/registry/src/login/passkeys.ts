@@ -78,7 +78,7 @@ export class Passkeys {
    */
   async propose(user: string, name: string, response: RegistrationResponseJSON): Promise<string> {
     if (Buffer.byteLength(user) > MAX_NAME_BYTES) {
-      throw new AuthorityError('invalid', `a user name of more than ${MAX_NAME_BYTES} characters has no passkeys`);
+      throw new AuthorityError('invalid', `passkeys require a user name of at most ${MAX_NAME_BYTES} bytes`);
     }
     const { verifyRegistrationResponse } = await import('@simplewebauthn/server');
     const verdict = await verifyRegistrationResponse({ response, ...this.#expected() }).catch(() => undefined);
@@ -110,7 +110,7 @@ export class Passkeys {
     }
     await this.#parts.users.changePasskeys(user, (passkeys) => {
       if (passkeys.length >= MAX_PASSKEYS)
-        throw new AuthorityError('invalid', `a user has at most ${MAX_PASSKEYS} passkeys`);
+        throw new AuthorityError('invalid', `a user can have at most ${MAX_PASSKEYS} passkeys`);
       return [...passkeys.filter((each) => each.id !== added.id), added];
     });
     await this.#parts.pending.delete(user);

@@ -90,7 +90,8 @@ export class Roster {
       .filter(({ name }) => isName(name))
       .slice(0, MAX_NODES)
       .map(({ name, ports }) => ({ name, ports: ports.slice(0, MAX_PORTS) }));
-    const detail = absentMs === 0 ? '' : told.detail.slice(0, MAX_DETAIL).replaceAll(/[^\x20-\x7e]/g, '?') || 'it left';
+    const detail =
+      absentMs === 0 ? '' : told.detail.slice(0, MAX_DETAIL).replaceAll(/[^\x20-\x7e]/g, '?') || 'disconnected';
     const entry = { leaf, agent, nodes, seenAtMs: Date.now() - absentMs, proxy, detail };
     const isSame = known !== undefined && JSON.stringify(known.nodes) === JSON.stringify(nodes);
     if (isSame && absentMs === 0 && known.detail === '') return undefined;

@@ -81,7 +81,7 @@ export class Observer {
       case 'malformedRecord':
         return log.error(EVENT.internalError, {
           where: report.key,
-          detail: 'the record cannot be read and counts as absent',
+          detail: 'ignoring an invalid record',
         });
     }
   }

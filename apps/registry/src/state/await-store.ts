@@ -19,7 +19,9 @@ export async function awaitStore<T>(step: () => Promise<T>, onAwaited: (detail: 
       if (!(error instanceof StoreDownError)) throw error;
       if (performance.now() > deadline) {
         const remedy = 'start the store or correct store.endpoints';
-        throw new OperatingError(`${error.message}; it has the key of the certificate authority; ${remedy}`);
+        throw new OperatingError(
+          `${error.message}; the registry cannot start without the CA key in the store; ${remedy}`,
+        );
       }
       if (!reported) onAwaited(error.message);
     }

@@ -88,7 +88,7 @@ export class Mirror {
         if (event.events.length > 0) this.#notify();
         return;
       case 'watchCompacted':
-        return this.#again('the revisions it needed were compacted');
+        return this.#again('the watched revisions were compacted');
       case 'watchLost':
         return this.#again(event.detail);
     }

@@ -30,7 +30,7 @@ export async function checkedEtcdOptions(store: EtcdSettings): Promise<Parameter
     const unguarded = await openToStrangers(etcd);
     if (unguarded.length > 0) {
       throw new OperatingError(
-        `store.endpoints: etcd at ${unguarded.join(', ')} answers clients without a certificate, and each of them could make itself ` +
+        `store.endpoints: etcd at ${unguarded.join(', ')} accepts clients without a certificate, so any client could become an ` +
           'administrator; start etcd with --client-cert-auth and --trusted-ca-file',
       );
     }

@@ -8,7 +8,7 @@ import { Mirror } from './mirror.ts';
 /** The store is temporarily unable to complete an operation. The message is a single line. */
 export class StoreDownError extends Error {
   constructor(detail: string) {
-    super(`the store does not answer: ${detail}`);
+    super(`the store is unavailable: ${detail}`);
     this.name = 'StoreDownError';
   }
 }
@@ -170,7 +170,7 @@ class Store implements AuthorityStore {
     let revision = 0n;
     for (let key = start; ;) {
       const page = await this.#done({ type: 'range', key, end, revision, limit: PAGE_SIZE });
-      if (page.result.type !== 'range') throw new StoreDownError('a list was answered with something else');
+      if (page.result.type !== 'range') throw new StoreDownError('unexpected response to a range request');
       // Read all pages at the revision of the first one.
       if (revision === 0n) revision = page.header.revision;
       yield { kvs: page.result.kvs, revision };

@@ -196,7 +196,7 @@ function roleFrom(role: admin.Role): JoinRole {
     case admin.Role.ROLE_PROXY:
       return 'proxy';
     default:
-      throw new AuthorityError('invalid', 'a token needs a role', 'agent or proxy');
+      throw new AuthorityError('invalid', 'a join token requires a role', 'use agent or proxy');
   }
 }
 
@@ -240,6 +240,6 @@ function directionFrom(step: admin.RotationStep): 'forward' | 'back' {
     case admin.RotationStep.ROTATION_STEP_BACK:
       return 'back';
     default:
-      throw new AuthorityError('invalid', 'a rotation goes forward or back', 'name the step');
+      throw new AuthorityError('invalid', 'invalid rotation step', 'specify forward or back');
   }
 }

@@ -22,7 +22,7 @@ export function adminMethod<Request, Response>(
   handle: (request: Request, actor: string) => Promise<Response>,
 ): MethodBinding {
   const { path } = method;
-  if (!isAdminMethod(path)) throw new Error(`bug in registry: ${path} has no row for administrators`);
+  if (!isAdminMethod(path)) throw new Error(`bug in registry: ${path} is not listed as an admin method`);
   return handleUnary(method, async (request, { peer }) => {
     const actor = guard.admin(path, peer);
     try {

@@ -45,9 +45,10 @@ function checkPolicy(inForce: PolicyInForce, request: admin.CheckPolicyRequest):
   const user = normalizeUserName(request.user);
   const groups = request.groups.map((group) => normalizeGroupName(group) ?? group);
   if (user === undefined || (RESERVED_NAMES.has(user) && user !== 'anonymous'))
-    throw new AuthorityError('invalid', 'that is no user name');
-  if (!isName(leaf) || !isName(node)) throw new AuthorityError('invalid', 'name a node and its leaf cluster');
-  if (!isPort(port)) throw new AuthorityError('invalid', 'a port is a number from 1 to 65535');
+    throw new AuthorityError('invalid', 'invalid user name');
+  if (!isName(leaf) || !isName(node))
+    throw new AuthorityError('invalid', 'a valid node name and site name are required');
+  if (!isPort(port)) throw new AuthorityError('invalid', 'invalid port: must be a number from 1 to 65535');
   const version = BigInt(inForce.rules.version);
   if (user === 'anonymous') {
     return { allowed: false, rule: '', reason: 'every dial requires a login', version, logins: [] };
@@ -58,7 +59,7 @@ function checkPolicy(inForce: PolicyInForce, request: admin.CheckPolicyRequest):
   const question = { user, leaf, node, port };
   const { allowed, rule = '', reason } = inForce.decide(question, groups);
   const logins = [...inForce.loginsFor(question, groups)];
-  const unknown = record === undefined ? `; there is no user ${user} yet` : '';
+  const unknown = record === undefined ? `; user ${user} does not exist yet` : '';
   return { allowed, rule, reason: `${reason}${unknown}`, version, logins };
 }
 
