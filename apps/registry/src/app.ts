@@ -19,50 +19,50 @@ import { openAudit } from '@xylem/trust/audit';
 import type { AuditLog } from '@xylem/trust/audit';
 import type { TlsSource } from '@xylem/trust/pki';
 import { StatementSigner, StatementVerifier } from '@xylem/trust/tokens';
-import { Permission } from './access/grant-issuer.ts';
-import { LeafPolicies } from './access/leaf-policies.ts';
+import { GrantIssuer } from './access/grant-issuer.ts';
+import { LeafPolicySigner } from './access/leaf-policies.ts';
 import { openAccess } from './access/open-access.ts';
 import type { Access } from './access/open-access.ts';
 import type { PasswordCost } from './access/passwords.ts';
-import { SshCertificates } from './access/ssh-certificates.ts';
-import { PageCertificates } from './ca/acme-certificates.ts';
+import { SshCertificateIssuer } from './access/ssh-certificates.ts';
+import { AcmeManager } from './ca/acme-certificates.ts';
 import { BrowserKeys } from './ca/browser-keys.ts';
-import type { AuthorityPlane } from './ca/ca-service.ts';
+import type { CaService } from './ca/ca-service.ts';
 import { openExternalCa } from './ca/external-ca.ts';
-import { openPlane } from './ca/open-ca.ts';
+import { openCaService } from './ca/open-ca.ts';
 import { ADMIN_PREFIX } from './ca/own-identity.ts';
-import { Revoked } from './ca/revocation-checker.ts';
-import { pageNamesOf } from './config.ts';
+import { RevocationChecker } from './ca/revocation-checker.ts';
+import { getWebUiHostNames } from './config.ts';
 import type { RegistrySettings } from './config.ts';
 import { adminMethods } from './grpc/admin/admin-methods.ts';
 import { administerMethod } from './grpc/administer.ts';
-import { Guard } from './grpc/authorizer.ts';
+import { RegistryAuthorizer } from './grpc/authorizer.ts';
 import { backupMethod } from './grpc/backup-method.ts';
 import { restrictMethods } from './grpc/restrictions.ts';
 import {
   auditMethod,
   enrolmentMethods,
-  permissionMethods,
-  rosterMethods,
+  grantMethods,
+  inventoryMethods,
   sshGatewayMethods,
 } from './grpc/root-proxy-methods.ts';
-import { SecurityHub } from './grpc/security-broadcaster.ts';
-import type { PolicyPart } from './grpc/security-broadcaster.ts';
+import { SecurityBroadcaster } from './grpc/security-broadcaster.ts';
+import type { SecurityPolicyFields } from './grpc/security-broadcaster.ts';
 import { sessionHandler } from './grpc/session.ts';
 import { AuditHealth } from './health/audit-health.ts';
-import { Operations } from './health/operations.ts';
+import { RegistryMaintenance } from './health/operations.ts';
 import { loginRoutes } from './http/login-routes.ts';
 import { openEnrolment } from './http/open-enrolment.ts';
 import type { Enrolment } from './http/open-enrolment.ts';
 import { openLogins } from './login/logins.ts';
-import type { Logins } from './login/logins.ts';
-import { Attestor, attestAnew } from './membership/attestor.ts';
-import { Roster } from './membership/inventory.ts';
-import { Observer } from './membership/observer.ts';
+import type { LoginService } from './login/logins.ts';
+import { MembershipSigner, startReattesting } from './membership/attestor.ts';
+import { AgentInventory } from './membership/inventory.ts';
+import { ReplicaObserver } from './membership/observer.ts';
 import { startReplica } from './membership/replica.ts';
 import { openStore } from './state/open-store.ts';
-import { openAuthorityStore } from './state/registry-store.ts';
-import type { AuthorityStore } from './state/registry-store.ts';
+import { openRegistryStore } from './state/registry-store.ts';
+import type { RegistryStore } from './state/registry-store.ts';
 
 /** Dependencies that tests can replace. */
 export interface RegistryOverrides {
@@ -78,7 +78,7 @@ export interface RunningRegistry extends RunningService {
   readonly port: number;
   readonly opsPort: number;
   readonly enrolPort: number;
-  readonly authority: AuthorityPlane;
+  readonly authority: CaService;
   status(): RegistryStatus;
   /** Resolves once the replica is serving views. */
   ready(): Promise<void>;
@@ -94,25 +94,25 @@ interface Context {
   readonly telemetry: Telemetry;
   readonly audit: AuditLog;
   readonly store: RecordStore;
-  readonly operations: Operations;
+  readonly operations: RegistryMaintenance;
   /** Cleanup functions, which run in reverse order of registration. */
   readonly closers: Closer[];
 }
 
 /** The domain services that the HTTP and gRPC servers expose. */
 interface Services {
-  readonly records: AuthorityStore;
-  readonly plane: AuthorityPlane;
+  readonly records: RegistryStore;
+  readonly caService: CaService;
   readonly tls: TlsSource;
   readonly signer: StatementSigner;
   readonly verifier: StatementVerifier;
   readonly replica: RegistryRunner;
-  readonly roster: Roster;
+  readonly roster: AgentInventory;
   readonly access: Access;
-  readonly revoked: Revoked;
+  readonly revoked: RevocationChecker;
   readonly browserKeys: BrowserKeys;
-  readonly ssh: SshCertificates;
-  readonly logins: Logins;
+  readonly ssh: SshCertificateIssuer;
+  readonly logins: LoginService;
 }
 
 const CLOSE_LIMIT_MS = 1_000;
@@ -125,23 +125,23 @@ const ACME_FAILURE_REMEDY =
 /** Starts one registry replica. The CA is loaded from the store, so this rejects if the store is down for a minute. */
 export async function start(settings: RegistrySettings, overrides: RegistryOverrides = {}): Promise<RunningRegistry> {
   const telemetry = overrides.telemetry ?? (await openTelemetry(settings));
-  const observer = new Observer(telemetry);
+  const observer = new ReplicaObserver(telemetry);
   const closers: Closer[] = [];
   try {
     const context = await openContext({ settings, telemetry, closers, sharedStore: overrides.store });
     const services = await openServices({ context, observer, overrides });
-    const { records, plane, replica, roster, access } = services;
+    const { records, caService, replica, roster, access } = services;
     const enrolment = createHttpServer(context, services);
     const server = createGrpcServer(context, services, enrolment);
     records.mirror.start();
     access.start();
     await context.operations.start(records);
-    const ports = await listen({ context, replica, plane, server, enrolment });
+    const ports = await listen({ context, replica, caService, server, enrolment });
     observer.attach(replica, roster);
     telemetry.log.info(EVENT.serviceStarted, { ...ports, store: context.store.name });
     return {
       ...ports,
-      authority: plane,
+      authority: caService,
       status: () => replica.status(),
       ready: () => observer.whenReady(),
       async stop() {
@@ -178,7 +178,7 @@ async function openContext({
   closers.push(() => audit.close());
   const store = sharedStore ?? (await openStore(settings));
   if (sharedStore === undefined) closers.push(() => store.close());
-  const operations = new Operations({ settings, telemetry, audit, auditHealth, store });
+  const operations = new RegistryMaintenance({ settings, telemetry, audit, auditHealth, store });
   closers.push(() => operations.close());
   return { settings, telemetry, audit, store, operations, closers };
 }
@@ -189,56 +189,56 @@ async function openServices({
   overrides,
 }: {
   readonly context: Context;
-  readonly observer: Observer;
+  readonly observer: ReplicaObserver;
   readonly overrides: RegistryOverrides;
 }): Promise<Services> {
   const { settings, telemetry, audit, store, closers } = context;
   const { domain } = settings;
-  const records = openAuthorityStore(store, (detail) => telemetry.log.info(EVENT.watchRestarted, { detail }));
+  const records = openRegistryStore(store, (detail) => telemetry.log.info(EVENT.watchRestarted, { detail }));
   closers.push(() => records.close());
   const external = openExternalCa(settings, telemetry);
   closers.push(() => external?.tls.close());
   // With an external CA the built-in one issues nothing; its key only seeds derived secrets.
-  const plane = await openPlane(settings, store, records, audit, telemetry);
-  closers.push(() => plane.close());
-  const { keyring } = plane;
-  const { tls, issuer } = external ?? { tls: plane.tls, issuer: () => keyring.issuer };
+  const caService = await openCaService(settings, store, records, audit, telemetry);
+  closers.push(() => caService.close());
+  const { keyring } = caService;
+  const { tls, issuer } = external ?? { tls: caService.tls, issuer: () => keyring.issuer };
   const signer = new StatementSigner({ issuer });
-  const attestor = new Attestor(signer, settings.authority.certificateTtlMs, (detail) =>
+  const attestor = new MembershipSigner(signer, settings.authority.certificateTtlMs, (detail) =>
     telemetry.log.error(EVENT.statementFailed, { detail }),
   );
   const replica = startReplica(buildCoreConfig(settings, store, overrides.core), store, attestor, observer);
-  closers.push(() => replica.stop(), attestAnew(attestor, replica, tls));
+  closers.push(() => replica.stop(), startReattesting(attestor, replica, tls));
   const access = openAccess({ settings, records, audit, telemetry, passwordCost: overrides.passwordCost });
   closers.push(() => access.close());
-  const revoked = new Revoked(records.mirror, domain);
+  const revoked = new RevocationChecker(records.mirror, domain);
   const verifier = new StatementVerifier({ domain, trust: () => tls.current().ca });
   const browserKeys = new BrowserKeys({ keyring, domain, page: settings.root ?? '' });
-  const ssh = new SshCertificates({ keyring, policy: access.inForce, audit });
-  const logins = openLogins({ settings, plane, access, audit, browserKeys, signer });
-  const roster = new Roster(records);
-  return { records, plane, tls, signer, verifier, replica, roster, access, revoked, browserKeys, ssh, logins };
+  const ssh = new SshCertificateIssuer({ keyring, policy: access.activePolicy, audit });
+  const logins = openLogins({ settings, caService, access, audit, browserKeys, signer });
+  const roster = new AgentInventory(records);
+  return { records, caService, tls, signer, verifier, replica, roster, access, revoked, browserKeys, ssh, logins };
 }
 
 function createHttpServer(context: Context, services: Services): Enrolment {
   const { settings, telemetry, closers } = context;
-  const { plane, ssh, logins, replica, access, revoked, verifier } = services;
+  const { caService, ssh, logins, replica, access, revoked, verifier } = services;
   const { domain } = settings;
   const routes = loginRoutes({
     logins,
     publications: access.publications,
     ssh,
     domain,
-    trust: () => plane.keyring.issuer.ca,
+    trust: () => caService.keyring.issuer.ca,
     verifier,
-    refusal: (identity, issuedAtMs) => revoked.refusalOf(identity, issuedAtMs),
+    refusal: (identity, issuedAtMs) => revoked.checkCredential(identity, issuedAtMs),
   });
   const certificates = startAcme(context, services);
   closers.push(() => certificates?.close());
   const enrolment = openEnrolment({
     domain,
     port: parseHostPort(settings.listen)?.port ?? 0,
-    plane,
+    caService,
     routes,
     challengeFor: async (name) => certificates?.challengeFor(name),
     replica,
@@ -250,31 +250,41 @@ function createHttpServer(context: Context, services: Services): Enrolment {
 
 function createGrpcServer(context: Context, services: Services, enrolment: Enrolment): GrpcServer {
   const { settings, telemetry, audit, operations, closers } = context;
-  const { records, plane, tls, verifier, replica, roster, access, revoked, browserKeys, logins } = services;
+  const { records, caService, tls, verifier, replica, roster, access, revoked, browserKeys, logins } = services;
   const { domain, root = '', authority } = settings;
-  const hub = new SecurityHub({ mirror: records.mirror, policy: () => encodePolicy(access), browserKeys });
-  access.inForce.onChange(() => hub.refresh());
-  plane.onChange(() => hub.refresh());
-  const guard = new Guard({
+  const broadcaster = new SecurityBroadcaster({
+    mirror: records.mirror,
+    policy: () => encodePolicy(access),
+    browserKeys,
+  });
+  access.activePolicy.onChange(() => broadcaster.refresh());
+  caService.onChange(() => broadcaster.refresh());
+  const authorizer = new RegistryAuthorizer({
     domain,
     audit,
-    isAdmin: (user) => user.startsWith(ADMIN_PREFIX) || access.inForce.isAdmin(user),
+    isAdmin: (user) => user.startsWith(ADMIN_PREFIX) || access.activePolicy.isAdmin(user),
     refusal: (identity, peer) => revoked.refusal(identity, peer),
   });
   const longestTtlMs = Math.max(authority.certificateTtlMs, authority.userTtlMs);
-  const methods = adminMethods({ guard, access, plane, domain, root, audit, longestTtlMs });
+  const methods = adminMethods({ authorizer, access, caService, domain, root, audit, longestTtlMs });
   const server = new GrpcServer({
     tls,
     services: restrictMethods(settings, [
-      sessionHandler({ replica, guard, hub, enrolPort: () => plane.enrolPort, tracing: telemetry.tracing }),
-      ...permissionMethods(createGrantIssuer(context, services), guard),
-      ...rosterMethods(settings.id, roster, records, guard, () => operations.problems()),
-      auditMethod(settings.id, settings.audit.file, guard),
-      ...enrolmentMethods(enrolment.desk, guard),
-      ...sshGatewayMethods({ guard, keyring: plane.keyring, inForce: access.inForce, logins, root }),
-      administerMethod({ domain, guard, verifier, methods }),
+      sessionHandler({
+        replica,
+        authorizer,
+        broadcaster,
+        enrolPort: () => caService.enrolPort,
+        tracing: telemetry.tracing,
+      }),
+      ...grantMethods(createGrantIssuer(context, services), authorizer),
+      ...inventoryMethods(settings.id, roster, records, authorizer, () => operations.problems()),
+      auditMethod(settings.id, settings.audit.file, authorizer),
+      ...enrolmentMethods(enrolment.handler, authorizer),
+      ...sshGatewayMethods({ authorizer, keyring: caService.keyring, activePolicy: access.activePolicy, logins, root }),
+      administerMethod({ domain, authorizer, verifier, methods }),
       ...methods,
-      backupMethod(guard, audit, operations.take),
+      backupMethod(authorizer, audit, operations.take),
     ]),
     maxMessageBytes: MAX_MESSAGE_BYTES,
     queueLimitBytes: QUEUE_LIMIT_BYTES,
@@ -289,20 +299,20 @@ function createGrpcServer(context: Context, services: Services, enrolment: Enrol
 async function listen({
   context,
   replica,
-  plane,
+  caService,
   server,
   enrolment,
 }: {
   readonly context: Context;
   readonly replica: RegistryRunner;
-  readonly plane: AuthorityPlane;
+  readonly caService: CaService;
   readonly server: GrpcServer;
   readonly enrolment: Enrolment;
 }): Promise<Pick<RunningRegistry, 'port' | 'opsPort' | 'enrolPort'>> {
   const { settings, telemetry, operations, closers } = context;
   const usesBuiltInCa = settings.tls === undefined;
   const enrolPort = usesBuiltInCa ? await enrolment.listener.listen(settings.enrol.listen) : 0;
-  if (usesBuiltInCa) await plane.start(enrolPort);
+  if (usesBuiltInCa) await caService.start(enrolPort);
   const ready = (): readonly string[] => (replica.status().ready ? [] : [replica.status().why]);
   server.reportReadiness(() => ready().length === 0);
   const ops = await serveOps({
@@ -317,19 +327,19 @@ async function listen({
 
 function startAcme(
   { settings, telemetry: { log } }: Context,
-  { plane, replica, access }: Services,
-): PageCertificates | undefined {
+  { caService, replica, access }: Services,
+): AcmeManager | undefined {
   const { acme } = settings;
   if (acme === undefined) return undefined;
-  const certificates = new PageCertificates({
+  const certificates = new AcmeManager({
     ...acme,
-    names: pageNamesOf(settings),
+    names: getWebUiHostNames(settings),
     apps: () => [
-      ...(access.inForce.rules.policy.apps?.keys() ?? []),
-      ...[...access.inForce.rules.published.keys()].filter((at) => parsePort(at) === undefined).toReversed(),
+      ...(access.activePolicy.rules.policy.apps?.keys() ?? []),
+      ...[...access.activePolicy.rules.published.keys()].filter((at) => parsePort(at) === undefined).toReversed(),
     ],
-    store: plane.store,
-    isServed: () => replica.status().sessions.length > 0,
+    store: caService.store,
+    hasRootProxy: () => replica.status().sessions.length > 0,
     onNews: ({ kind, ...fields }) => {
       if (kind === 'renewed') log.info(EVENT.pageCertificateRenewed, fields);
       else log.error(EVENT.pageCertificateFailed, { ...fields, remedy: ACME_FAILURE_REMEDY });
@@ -339,18 +349,18 @@ function startAcme(
   return certificates;
 }
 
-function createGrantIssuer({ telemetry }: Context, services: Services): Permission {
+function createGrantIssuer({ telemetry }: Context, services: Services): GrantIssuer {
   const { signer, verifier, revoked, access, browserKeys, ssh, records } = services;
-  const policy = access.inForce;
-  return new Permission({
+  const policy = access.activePolicy;
+  return new GrantIssuer({
     signer,
     verifier,
-    refusal: (identity, issuedAtMs) => revoked.refusalOf(identity, issuedAtMs),
-    leafPolicies: new LeafPolicies({ signer, policy, mirror: records.mirror }),
+    refusal: (identity, issuedAtMs) => revoked.checkCredential(identity, issuedAtMs),
+    leafPolicies: new LeafPolicySigner({ signer, policy, mirror: records.mirror }),
     browserKeys,
     ssh,
     published: (at) => access.publications.at(at),
-    ready: (waitMs) => policy.becomesKnown(waitMs),
+    ready: (waitMs) => policy.waitUntilLoaded(waitMs),
     onProblem: (detail) => telemetry.log.error(EVENT.statementFailed, { detail }),
   });
 }
@@ -359,8 +369,8 @@ function createGrantIssuer({ telemetry }: Context, services: Services): Permissi
  * Encodes the active policy for root proxies. It is sent as canonical JSON, which is also valid YAML. Until a policy
  * has been set the text is empty, which denies everything.
  */
-function encodePolicy({ inForce }: Access): PolicyPart {
-  const { version, canonical, groups, published } = inForce.rules;
+function encodePolicy({ activePolicy }: Access): SecurityPolicyFields {
+  const { version, canonical, groups, published } = activePolicy.rules;
   return {
     policyVersion: BigInt(version),
     policy: version === 0 ? '' : canonical,

@@ -112,7 +112,7 @@ const oidc = z
 
 const HOST_NAME = /^(?=.{1,253}$)(?:[a-z0-9](?:[a-z0-9-]{0,61}[a-z0-9])?\.)+[a-z](?:[a-z0-9-]*[a-z0-9])$/;
 const LETS_ENCRYPT = 'https://acme-v02.api.letsencrypt.org/directory';
-const MAX_PAGE_NAMES = 100;
+const MAX_ACME_NAMES = 100;
 
 const acme = z
   .strictObject({
@@ -125,7 +125,7 @@ const acme = z
       .describe('ACME directory URL'),
     names: z
       .array(z.string().regex(HOST_NAME))
-      .max(MAX_PAGE_NAMES)
+      .max(MAX_ACME_NAMES)
       .default([])
       .describe('additional host names for the web UI, besides the host in root'),
   })
@@ -194,7 +194,7 @@ const keys = z.strictObject({
     .describe('interval between root proxy heartbeats'),
 });
 
-const schema = keys.refine(({ acme: wanted, root }) => wanted === undefined || HOST_NAME.test(hostOf(root)), {
+const schema = keys.refine(({ acme: wanted, root }) => wanted === undefined || HOST_NAME.test(parseHost(root)), {
   path: ['acme'],
   error: 'requires a public host name: set root, for example root.example.com:443',
 });
@@ -202,11 +202,11 @@ const schema = keys.refine(({ acme: wanted, root }) => wanted === undefined || H
 export type RegistrySettings = z.output<typeof schema>;
 
 /** Returns the web UI's host names, starting with the host in `root`. */
-export function pageNamesOf({ root, acme: wanted }: RegistrySettings): readonly string[] {
-  return [...new Set([hostOf(root), ...(wanted?.names ?? [])])];
+export function getWebUiHostNames({ root, acme: wanted }: RegistrySettings): readonly string[] {
+  return [...new Set([parseHost(root), ...(wanted?.names ?? [])])];
 }
 
-function hostOf(root: string | undefined): string {
+function parseHost(root: string | undefined): string {
   return parseHostPort(root ?? '')?.host ?? '';
 }
 

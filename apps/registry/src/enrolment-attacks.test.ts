@@ -245,9 +245,9 @@ test('A32: an administrator whom the policy names adds agents, and changes nothi
   const tls = memoryTlsSource({ ca, cert, key: key.reveal() });
   const eve = new GrpcChannel({ address: `127.0.0.1:${registry.port}`, tls, serverName: `registry.${DOMAIN}` });
   t.after(() => eve.close());
-  const wish = { leaf: '', name: '', ttlSeconds: 60 };
+  const update = { leaf: '', name: '', ttlSeconds: 60 };
   assert.ok(
-    (await eve.unary(AdminService.addToken, { ...wish, leaf: 'berlin', role: admin.Role.ROLE_AGENT }, DEADLINE_MS))
+    (await eve.unary(AdminService.addToken, { ...update, leaf: 'berlin', role: admin.Role.ROLE_AGENT }, DEADLINE_MS))
       .token !== '',
   );
   const denied = /only a registry's local administrator/;

@@ -80,8 +80,8 @@ it('gives its administrator credentials that open AdminService', async (t) => {
   const dataDir = await folder(t);
   const registry = await authorityRegistry(t, 'r1', await embedded.open(t), { dataDir });
   const admin = adminChannel(t, registry, dataDir);
-  const wish = { role: 1, leaf: 'berlin', name: '', ttlSeconds: 60 } as const;
-  const made = await admin.unary(AdminService.addToken, wish, DEADLINE_MS);
+  const update = { role: 1, leaf: 'berlin', name: '', ttlSeconds: 60 } as const;
+  const made = await admin.unary(AdminService.addToken, update, DEADLINE_MS);
   const { tokens } = await admin.unary(AdminService.listTokens, { pageSize: 0, pageToken: '' }, DEADLINE_MS);
   assert.deepEqual(
     tokens.map(({ fingerprint, leaf, createdBy }) => [fingerprint, leaf, createdBy]),
@@ -133,7 +133,10 @@ it('A33: renews for root proxies over their own connection, as what they pass on
   const other = requestFor(makePrivateKey());
   assert.equal((await ask(relay, { generation: 1, ...signed, request: other.request })).status, 401);
   assert.equal((await relay.unary(RenewalService.renew, { body: '{', address: '' }, DEADLINE_MS)).status, 400);
-  await assert.rejects(ask(channelOf(stored), { generation: 1, ...signed }), /the method is restricted to root proxies/);
+  await assert.rejects(
+    ask(channelOf(stored), { generation: 1, ...signed }),
+    /the method is restricted to root proxies/,
+  );
 });
 
 it('answers the same join again for the same key', async (t) => {

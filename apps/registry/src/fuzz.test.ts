@@ -14,7 +14,7 @@ import { authorityRegistry, embedded, makeWorld } from './testing/world.ts';
 /** Rubbish on what a registry listens to: sessions of root proxies, and enrolment. */
 
 const world = await makeWorld();
-const ANSWER_MS = 5_000;
+const RESPONSE_TIMEOUT_MS = 5_000;
 const ROUNDS = 120;
 const asBytes = (bytes: Buffer): Buffer => bytes;
 
@@ -48,7 +48,7 @@ async function session(address: string, tls: TlsSource, ...messages: readonly Bu
   const stream = channel.stream(raw(RegistryService.session));
   for (const message of messages) stream.send(message);
   stream.end();
-  const late = setTimeout(() => stream.cancel('no end in time'), ANSWER_MS);
+  const late = setTimeout(() => stream.cancel('no end in time'), RESPONSE_TIMEOUT_MS);
   await stream.closed;
   clearTimeout(late);
   channel.close();

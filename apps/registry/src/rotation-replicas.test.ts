@@ -68,8 +68,8 @@ class Member {
 
   step(direction: admin.RotationStep): Promise<string> {
     return this.call(async (channel) => {
-      const wish = { step: direction, force: false };
-      return (await channel.unary(AdminService.rotateAuthority, wish, DEADLINE_MS)).phase;
+      const update = { step: direction, force: false };
+      return (await channel.unary(AdminService.rotateAuthority, update, DEADLINE_MS)).phase;
     });
   }
 

@@ -273,7 +273,10 @@ test('A3: agents, users and other registries have no session', { timeout: 30_000
     const client = await world.client(t, registry, identity);
     const refused = await client.next('refused');
     assert.equal(refused.code, RefusalCode.REFUSAL_CODE_DENIED);
-    assert.match(refused.detail, new RegExp(`${identity.kind} .* may not call .*Session: the method is restricted to root proxies`));
+    assert.match(
+      refused.detail,
+      new RegExp(`${identity.kind} .* may not call .*Session: the method is restricted to root proxies`),
+    );
   }
   assert.equal(registry.status().members, 0);
 });

@@ -4,23 +4,23 @@ import type { TestContext } from 'node:test';
 import { REVOCATIONS_PREFIX, decodeRevocation, userKey } from '@xylem/trust/pki';
 import { decide, readCanonicalPolicy } from '@xylem/trust/policy';
 import type { AuditEntry, AuditLog } from '@xylem/trust/audit';
-import { openAuthorityStore } from '../state/registry-store.ts';
-import type { AuthorityStore } from '../state/registry-store.ts';
+import { openRegistryStore } from '../state/registry-store.ts';
+import type { RegistryStore } from '../state/registry-store.ts';
 import { embedded, STORES } from '../testing/world.ts';
-import { AuthorityError } from '../state/request-error.ts';
-import { PolicyInForce } from './active-policy.ts';
-import type { Rules } from './active-policy.ts';
-import { Passwords } from './passwords.ts';
-import { Policies } from './policies.ts';
+import { RegistryRequestError } from '../state/request-error.ts';
+import { ActivePolicy } from './active-policy.ts';
+import type { AccessSnapshot } from './active-policy.ts';
+import { PasswordHasher } from './passwords.ts';
+import { PolicyStore } from './policies.ts';
 import { MAX_HISTORY } from '../state/policy-record.ts';
-import { Publications } from './publications.ts';
-import { Users } from './users.ts';
-import type { UserWish } from './users.ts';
+import { PublicationService } from './publications.ts';
+import { UserStore } from './users.ts';
+import type { UserUpdate } from './users.ts';
 
 const CHEAP = { N: 1_024, r: 8, p: 1 } as const;
 const HOUR_MS = 3_600_000;
 const ADMIN = 'user/admin@r1';
-const ALICE: UserWish = {
+const ALICE: UserUpdate = {
   name: 'alice',
   groups: ['dba'],
   password: 'correct horse',
@@ -35,18 +35,18 @@ rules:
 `;
 
 interface Bench {
-  readonly store: AuthorityStore;
-  readonly users: Users;
-  readonly policies: Policies;
-  readonly inForce: PolicyInForce;
-  readonly passwords: Passwords;
+  readonly store: RegistryStore;
+  readonly users: UserStore;
+  readonly policies: PolicyStore;
+  readonly activePolicy: ActivePolicy;
+  readonly passwords: PasswordHasher;
   readonly audit: AuditEntry[];
   /** Resolves when the rules fulfil it; rejects after ten seconds. */
-  until(holds: (rules: Rules) => boolean): Promise<void>;
+  until(holds: (rules: AccessSnapshot) => boolean): Promise<void>;
 }
 
 async function openBench(t: TestContext, kind: (typeof STORES)[number]): Promise<Bench> {
-  const store = openAuthorityStore(await kind.open(t), () => undefined);
+  const store = openRegistryStore(await kind.open(t), () => undefined);
   const lines: AuditEntry[] = [];
   const audit: AuditLog = {
     record: (entry) => void lines.push(entry),
@@ -54,43 +54,43 @@ async function openBench(t: TestContext, kind: (typeof STORES)[number]): Promise
     healthy: true,
     close: () => Promise.resolve(),
   };
-  const passwords = new Passwords(CHEAP);
+  const passwords = new PasswordHasher(CHEAP);
   const now = (): number => Date.now();
-  const parts = { store, audit, now };
-  const inForce = new PolicyInForce(store.mirror, { onUnreadable: () => undefined, now });
+  const deps = { store, audit, now };
+  const activePolicy = new ActivePolicy(store.mirror, { onUnreadable: () => undefined, now });
   store.mirror.start();
   t.after(() => {
-    inForce.close();
+    activePolicy.close();
     store.close();
   });
   return {
     store,
     passwords,
-    inForce,
+    activePolicy,
     audit: lines,
-    users: new Users({ ...parts, passwords, userTtlMs: 12 * HOUR_MS }),
-    policies: new Policies(parts),
-    until: (holds) => until(inForce, holds),
+    users: new UserStore({ ...deps, passwords, userTtlMs: 12 * HOUR_MS }),
+    policies: new PolicyStore(deps),
+    until: (holds) => until(activePolicy, holds),
   };
 }
 
-async function until(inForce: PolicyInForce, holds: (rules: Rules) => boolean): Promise<void> {
+async function until(activePolicy: ActivePolicy, holds: (rules: AccessSnapshot) => boolean): Promise<void> {
   const { promise, resolve, reject } = Promise.withResolvers<void>();
   const late = setTimeout(() => reject(new Error('the rules never came')), 10_000);
-  const check = (rules: Rules): void => {
+  const check = (rules: AccessSnapshot): void => {
     if (holds(rules)) resolve();
   };
-  const stop = inForce.onChange(check);
-  check(inForce.rules);
+  const stop = activePolicy.onChange(check);
+  check(activePolicy.rules);
   await promise.finally(() => {
     clearTimeout(late);
     stop();
   });
 }
 
-function isAccess(code: AuthorityError['code'], text: RegExp) {
+function isAccess(code: RegistryRequestError['code'], text: RegExp) {
   return (error: unknown): boolean => {
-    assert.ok(error instanceof AuthorityError, String(error));
+    assert.ok(error instanceof RegistryRequestError, String(error));
     assert.equal(error.code, code);
     assert.match(error.message, text);
     return true;
@@ -135,12 +135,12 @@ for (const kind of STORES) {
     });
 
     it('of an OpenID provider keep their names to themselves', async (t) => {
-      const { users, inForce, until: rules } = await openBench(t, kind);
+      const { users, activePolicy, until: rules } = await openBench(t, kind);
       const login = { user: 'carol', issuer: 'https://id.example', subject: 's1', groups: ['web'] };
       await assert.rejects(users.recordExternal({ ...login, groups: ['a\nb'] }), isAccess('invalid', /group name/));
       await users.recordExternal(login);
       await rules(({ groups }) => groups.get('carol')?.join() === 'web');
-      assert.deepEqual(inForce.groupsOf('carol'), ['web']);
+      assert.deepEqual(activePolicy.getUserGroups('carol'), ['web']);
       await users.recordExternal({ ...login, groups: ['ops'] });
       await rules(({ groups }) => groups.get('carol')?.join() === 'ops');
       const other = users.recordExternal({ ...login, subject: 's2' });
@@ -160,7 +160,10 @@ for (const kind of STORES) {
       assert.deepEqual(await policies.get(), { version: 0, yaml: '', setBy: '', setAtMs: 0 });
       assert.equal(await policies.initialise(POLICY, 'policy.file'), true);
       assert.equal(await policies.initialise('', 'policy.file'), false);
-      await assert.rejects(policies.set('', 0, ADMIN), isAccess('conflict', /version 0 is out of date: the current version is 1/));
+      await assert.rejects(
+        policies.set('', 0, ADMIN),
+        isAccess('conflict', /version 0 is out of date: the current version is 1/),
+      );
       for (let version = 1; version < MAX_HISTORY + 4; version += 1) {
         const outcome = await policies.set(`${POLICY}# ${version}\n`, version, ADMIN);
         assert.equal(outcome.kind === 'set' && outcome.version, version + 1);
@@ -215,7 +218,7 @@ for (const kind of STORES) {
 
     it('stays in force while a long one is read, and the newest of several is the one that counts', async (t) => {
       const bench = await openBench(t, kind);
-      const { policies, inForce } = bench;
+      const { policies, activePolicy } = bench;
       await policies.set(POLICY, 0, ADMIN);
       await bench.until(({ version }) => version === 1);
       const filler = Array.from(
@@ -225,13 +228,13 @@ for (const kind of STORES) {
       const long = POLICY + filler.join('');
       assert.ok(long.length > 16_384);
       const seen: number[] = [];
-      inForce.onChange(({ version, policy }) => seen.push(version * 1_000 + policy.rules.length));
+      activePolicy.onChange(({ version, policy }) => seen.push(version * 1_000 + policy.rules.length));
       await policies.set(long, 1, ADMIN);
-      assert.ok(inForce.decide({ user: 'bob', leaf: 'berlin', node: 'db-1', port: 1 }).allowed);
+      assert.ok(activePolicy.decide({ user: 'bob', leaf: 'berlin', node: 'db-1', port: 1 }).allowed);
       await policies.set(`${long}# again`, 2, ADMIN);
       await policies.set(POLICY, 3, ADMIN);
       await bench.until(({ version }) => version === 4);
-      assert.equal(inForce.rules.policy.rules.length, 1);
+      assert.equal(activePolicy.rules.policy.rules.length, 1);
       assert.deepEqual(
         seen,
         seen.toSorted((a, b) => a - b),
@@ -242,24 +245,24 @@ for (const kind of STORES) {
     });
 
     it('decides with the groups of the registry, and denies all when it cannot be read', async (t) => {
-      const { policies, users, inForce, store, until: rules } = await openBench(t, kind);
+      const { policies, users, activePolicy, store, until: rules } = await openBench(t, kind);
       const question = { user: 'alice', leaf: 'berlin', node: 'db-1', port: 5432 };
-      assert.equal(inForce.decide(question).allowed, false);
+      assert.equal(activePolicy.decide(question).allowed, false);
       await policies.set(POLICY, 0, ADMIN);
       await rules(({ version }) => version === 1);
-      assert.equal(inForce.decide({ ...question, user: 'bob' }).allowed, true);
-      assert.equal(inForce.decide(question).allowed, false);
-      assert.equal(inForce.decide(question, ['dba']).allowed, true);
+      assert.equal(activePolicy.decide({ ...question, user: 'bob' }).allowed, true);
+      assert.equal(activePolicy.decide(question).allowed, false);
+      assert.equal(activePolicy.decide(question, ['dba']).allowed, true);
       await users.put(ALICE, ADMIN);
       await rules(({ groups }) => groups.has('alice'));
-      assert.equal(inForce.decide(question).allowed, true);
-      assert.equal(inForce.isAdmin('alice'), true);
-      assert.equal(inForce.isAdmin('bob'), false);
+      assert.equal(activePolicy.decide(question).allowed, true);
+      assert.equal(activePolicy.isAdmin('alice'), true);
+      assert.equal(activePolicy.isAdmin('bob'), false);
       const { modRevision } = await store.read('/xylem/authority/v1/policy', (text) => text);
       const key = '/xylem/authority/v1/policy';
       await store.commit({ compares: [{ key, modRevision }], steps: [{ type: 'put', key, value: '{}', lease: 0n }] });
       await rules(({ version }) => version === 0);
-      assert.equal(inForce.decide({ ...question, user: 'bob' }).allowed, false);
+      assert.equal(activePolicy.decide({ ...question, user: 'bob' }).allowed, false);
     });
   });
 }
@@ -270,16 +273,16 @@ describe('names and passwords', () => {
     assert.ok(kind !== undefined);
     const { users } = await openBench(t, kind);
     for (const name of ['anonymous', 'everyone', 'admin@r1', 'Alice', '', '..', 'a/b']) {
-      await assert.rejects(users.put({ ...ALICE, name }, ADMIN), AuthorityError, name);
+      await assert.rejects(users.put({ ...ALICE, name }, ADMIN), RegistryRequestError, name);
     }
     for (const password of ['', 'seven77', 'x'.repeat(1_025)]) {
-      await assert.rejects(users.put({ ...ALICE, password }, ADMIN), AuthorityError);
+      await assert.rejects(users.put({ ...ALICE, password }, ADMIN), RegistryRequestError);
     }
-    await assert.rejects(users.put({ ...ALICE, groups: ['a\nb'] }, ADMIN), AuthorityError);
+    await assert.rejects(users.put({ ...ALICE, groups: ['a\nb'] }, ADMIN), RegistryRequestError);
   });
 
   it('take as long to check for nobody as for somebody, and never match', async () => {
-    const passwords = new Passwords();
+    const passwords = new PasswordHasher();
     const kept = await passwords.hash('correct horse');
     // Processor time: others may share the machine.
     const took = async (of: typeof kept | undefined): Promise<number> => {
@@ -310,7 +313,7 @@ describe('a deny rule for an SSO group', () => {
     await bench.policies.set(policy(group), 0, ADMIN);
     await bench.until(({ version }) => version === 1);
     // As a root proxy decides.
-    const { canonical, groups } = bench.inForce.rules;
+    const { canonical, groups } = bench.activePolicy.rules;
     const distributed = readCanonicalPolicy(canonical);
     assert.ok(distributed);
     const question = { user: 'ben', groups: groups.get('ben') ?? [], leaf: 'berlin', port: 22 };
@@ -344,16 +347,21 @@ test('a user record with new kinds of names stays valid for a format 2 registry'
 });
 
 test('A50: no user publishes anything at a host name of the page, or of an app', async (t) => {
-  const { users, policies, inForce, until: whenever } = await openBench(t, { name: 'embedded store', open: embedded });
+  const {
+    users,
+    policies,
+    activePolicy,
+    until: whenever,
+  } = await openBench(t, { name: 'embedded store', open: embedded });
   await users.put(ALICE, ADMIN);
   const rule = "{name: all, allow: [everyone], leaves: ['*'], nodes: ['*'], publish: ['*.example']}";
   await policies.initialise(`apps: {wiki.example: 'web.berlin:80'}\nrules: [${rule}]`, ADMIN);
   await whenever(({ version }) => version > 0);
-  const publications = new Publications({ users, inForce, hosts: ['root.example', 'www.example'] });
+  const publications = new PublicationService({ users, activePolicy, hosts: ['root.example', 'www.example'] });
   const publish = (at: string): Promise<unknown> => publications.answer('alice', { at, to: 'web.berlin:80' });
   await publish('shop.example');
   for (const taken of ['root.example', 'www.example', 'wiki.example'])
-    await assert.rejects(publish(taken), AuthorityError);
+    await assert.rejects(publish(taken), RegistryRequestError);
 });
 
 test('a user whose logins an administrator ends keeps no passkey: a thief may have it, or have added it', async (t) => {

@@ -2,14 +2,14 @@ import { isDeepStrictEqual } from 'node:util';
 import { POLICY_KEY, USERS_PREFIX } from '@xylem/trust/pki';
 import { canonicalPolicy, readPolicy, decide, isAdmin, loginsFor } from '@xylem/trust/policy';
 import type { Decision, DialQuestion, Policy } from '@xylem/trust/policy';
-import type { Mirror } from '../state/mirror.ts';
+import type { StoreMirror } from '../state/mirror.ts';
 import { decodePolicyRecord } from '../state/policy-record.ts';
 import { UnconfirmedGroups, withUnconfirmedGroups } from './unconfirmed-groups.ts';
-import { decodeUser, groupsOf, sshKeyOf } from '../state/user-record.ts';
+import { decodeUser, getUserGroups, extractSshKey } from '../state/user-record.ts';
 import type { Published, UserRecord } from '../state/user-record.ts';
 
 /** An immutable snapshot of the policy, group memberships and publications, ready for access decisions. */
-export interface Rules {
+export interface AccessSnapshot {
   /** Policy version, or 0 if no policy has been set. */
   readonly version: number;
   readonly policy: Policy;
@@ -18,14 +18,14 @@ export interface Rules {
   /** Group memberships by user name. Users without groups are omitted. */
   readonly groups: ReadonlyMap<string, readonly string[]>;
   /** Publications by public port or host name, newest first. If two conflict, the older one wins. */
-  readonly published: ReadonlyMap<string, PublishedBy>;
+  readonly published: ReadonlyMap<string, UserPublication>;
 }
 
-export type PublishedBy = Published & { readonly user: string };
+export type UserPublication = Published & { readonly user: string };
 
-type PolicyRules = Omit<Rules, 'groups' | 'published'>;
+type PolicyRules = Omit<AccessSnapshot, 'groups' | 'published'>;
 
-export interface InForceHooks {
+export interface ActivePolicyHooks {
   /** Called if the stored policy cannot be parsed. All access is denied until it is replaced. */
   readonly onUnreadable: (detail: string) => void;
   /** The stored policy was loaded, but part of it needs an administrator's attention. */
@@ -34,13 +34,13 @@ export interface InForceHooks {
   readonly now: () => number;
 }
 
-const NOTHING: Policy = { groups: new Map(), admins: [], rules: [], cutOpenConnections: true };
-const NONE_SET: PolicyRules = { version: 0, policy: NOTHING, canonical: canonicalPolicy(NOTHING) };
-const NO_RULES: Rules = { ...NONE_SET, groups: new Map(), published: new Map() };
+const DENY_ALL_POLICY: Policy = { groups: new Map(), admins: [], rules: [], cutOpenConnections: true };
+const UNSET_POLICY: PolicyRules = { version: 0, policy: DENY_ALL_POLICY, canonical: canonicalPolicy(DENY_ALL_POLICY) };
+const NO_RULES: AccessSnapshot = { ...UNSET_POLICY, groups: new Map(), published: new Map() };
 /** Minimum interval between refreshes. Agent renewals change unrelated records in bursts of hundreds. */
-const SETTLE_MS = 50;
+const REFRESH_INTERVAL_MS = 50;
 /** How long to wait for a write to reach the mirror, which normally takes milliseconds. */
-const SETTLED_MS = 2_000;
+const PROPAGATION_TIMEOUT_MS = 2_000;
 /** SSO group memberships expire without a store change, so they are re-evaluated at this interval. */
 const RECHECK_MS = 15_000;
 const MAX_NOTICES = 50;
@@ -49,24 +49,24 @@ const MAX_NOTICES = 50;
  * The policy and users in this replica's store mirror, which may lag the store slightly. It makes every access
  * decision except logins, including administrator checks and `xylem policy check`.
  */
-export class PolicyInForce {
-  readonly #mirror: Mirror;
-  readonly #hooks: InForceHooks;
-  readonly #listeners = new Set<(rules: Rules) => void>();
+export class ActivePolicy {
+  readonly #mirror: StoreMirror;
+  readonly #hooks: ActivePolicyHooks;
+  readonly #listeners = new Set<(rules: AccessSnapshot) => void>();
   readonly #stop: () => void;
   #rules = NO_RULES;
   #policyText: string | undefined;
-  #unconfirmed = new UnconfirmedGroups(NOTHING);
+  #unconfirmed = new UnconfirmedGroups(DENY_ALL_POLICY);
   /** Decoded user records by their stored text, so that only changed records are decoded again. */
   #users: ReadonlyMap<string, UserRecord> = new Map();
   /** User names by SSH public key. */
   #sshKeys: ReadonlyMap<string, string> = new Map();
   /** Runs after each refresh. Changes that arrive in the meantime are applied when it fires. */
-  #settling: NodeJS.Timeout | undefined;
-  #missed = false;
+  #throttle: NodeJS.Timeout | undefined;
+  #refreshPending = false;
   readonly #recheck: NodeJS.Timeout;
 
-  constructor(mirror: Mirror, hooks: InForceHooks) {
+  constructor(mirror: StoreMirror, hooks: ActivePolicyHooks) {
     this.#mirror = mirror;
     this.#hooks = hooks;
     this.#stop = mirror.onChange(() => this.#mirrorChanged());
@@ -74,12 +74,12 @@ export class PolicyInForce {
     this.#refresh();
   }
 
-  get rules(): Rules {
+  get rules(): AccessSnapshot {
     return this.#rules;
   }
 
   /** Returns the user's groups, excluding those that the policy itself defines. */
-  groupsOf(user: string): readonly string[] {
+  getUserGroups(user: string): readonly string[] {
     return this.#rules.groups.get(user) ?? [];
   }
 
@@ -89,12 +89,12 @@ export class PolicyInForce {
    * @param extra Additional groups to assume, for simulating an SSO login in `xylem policy check`.
    */
   decide(question: Omit<DialQuestion, 'groups'>, extra: readonly string[] = []): Decision {
-    return decide(this.#rules.policy, { ...question, groups: [...this.groupsOf(question.user), ...extra] });
+    return decide(this.#rules.policy, { ...question, groups: [...this.getUserGroups(question.user), ...extra] });
   }
 
   /** Returns the SSH login names that the policy allows. `extra` has the same meaning as in `decide`. */
   loginsFor(question: Omit<DialQuestion, 'groups'>, extra: readonly string[] = []): readonly string[] {
-    return loginsFor(this.#rules.policy, { ...question, groups: [...this.groupsOf(question.user), ...extra] });
+    return loginsFor(this.#rules.policy, { ...question, groups: [...this.getUserGroups(question.user), ...extra] });
   }
 
   /** Returns the user's record, or undefined if the user does not exist. */
@@ -108,7 +108,7 @@ export class PolicyInForce {
   }
 
   isAdmin(user: string): boolean {
-    return isAdmin(this.#rules.policy, user, this.groupsOf(user));
+    return isAdmin(this.#rules.policy, user, this.getUserGroups(user));
   }
 
   /** Whether the records have been loaded from the store. Decisions made before that are not meaningful. */
@@ -117,7 +117,7 @@ export class PolicyInForce {
   }
 
   /** Waits up to `waitMs` for the records to be loaded, and resolves with whether they were. */
-  async becomesKnown(waitMs: number): Promise<boolean> {
+  async waitUntilLoaded(waitMs: number): Promise<boolean> {
     if (this.known) return true;
     const { promise, resolve } = Promise.withResolvers<void>();
     const late = setTimeout(resolve, waitMs);
@@ -129,12 +129,12 @@ export class PolicyInForce {
   }
 
   /** Waits up to 2 s for the rules to satisfy a predicate, so that callers can read their own writes. */
-  async until(isSo: (rules: Rules) => boolean): Promise<void> {
-    if (isSo(this.#rules)) return;
+  async until(predicate: (rules: AccessSnapshot) => boolean): Promise<void> {
+    if (predicate(this.#rules)) return;
     const { promise, resolve } = Promise.withResolvers<void>();
-    const late = setTimeout(resolve, SETTLED_MS);
+    const late = setTimeout(resolve, PROPAGATION_TIMEOUT_MS);
     const stop = this.onChange((rules) => {
-      if (isSo(rules)) resolve();
+      if (predicate(rules)) resolve();
     });
     await promise;
     clearTimeout(late);
@@ -142,8 +142,8 @@ export class PolicyInForce {
   }
 
   /** Registers a change listener and returns a function that removes it. */
-  onChange(listener: (rules: Rules) => void): () => void {
-    const entry = (rules: Rules): void => listener(rules);
+  onChange(listener: (rules: AccessSnapshot) => void): () => void {
+    const entry = (rules: AccessSnapshot): void => listener(rules);
     this.#listeners.add(entry);
     return () => void this.#listeners.delete(entry);
   }
@@ -151,28 +151,28 @@ export class PolicyInForce {
   /** Stops following the store. Safe to call more than once. */
   close(): void {
     this.#stop();
-    clearTimeout(this.#settling);
+    clearTimeout(this.#throttle);
     clearInterval(this.#recheck);
     this.#listeners.clear();
   }
 
   #mirrorChanged(): void {
-    if (this.#settling !== undefined) {
-      this.#missed = true;
+    if (this.#throttle !== undefined) {
+      this.#refreshPending = true;
       return;
     }
     this.#refresh();
-    this.#settling = setTimeout(() => {
-      this.#settling = undefined;
-      if (!this.#missed) return;
-      this.#missed = false;
+    this.#throttle = setTimeout(() => {
+      this.#throttle = undefined;
+      if (!this.#refreshPending) return;
+      this.#refreshPending = false;
       this.#mirrorChanged();
-    }, SETTLE_MS);
+    }, REFRESH_INTERVAL_MS);
   }
 
   #refresh(): void {
-    const policy = this.#policy();
-    const [groups, published] = [this.#groups(), publishedBy(this.#users.values())];
+    const policy = this.#loadPolicy();
+    const [groups, published] = [this.#loadGroups(), indexPublications(this.#users.values())];
     const isSame = sameGroups(groups, this.#rules.groups) && isDeepStrictEqual(published, this.#rules.published);
     if (policy === undefined && isSame) return;
     this.#rules = { ...(policy ?? this.#rules), groups, published };
@@ -180,11 +180,11 @@ export class PolicyInForce {
   }
 
   /** Parses the stored policy. Returns undefined if it has not changed. */
-  #policy(): PolicyRules | undefined {
+  #loadPolicy(): PolicyRules | undefined {
     const text = this.#mirror.get(POLICY_KEY);
     if (text === this.#policyText) return undefined;
     this.#policyText = text;
-    if (text === undefined) return NONE_SET;
+    if (text === undefined) return UNSET_POLICY;
     const record = decodePolicyRecord(text);
     const outcome = record && readPolicy(record.yaml);
     if (record !== undefined && outcome?.ok === true) {
@@ -196,10 +196,10 @@ export class PolicyInForce {
     this.#hooks.onUnreadable(
       `${POLICY_KEY} is not a valid policy for this release, so all access is denied; set the policy again`,
     );
-    return { ...NONE_SET, version: record?.version ?? 0 };
+    return { ...UNSET_POLICY, version: record?.version ?? 0 };
   }
 
-  #groups(): ReadonlyMap<string, readonly string[]> {
+  #loadGroups(): ReadonlyMap<string, readonly string[]> {
     const users = new Map<string, UserRecord>();
     for (const text of this.#mirror.under(USERS_PREFIX)) {
       const record = this.#users.get(text) ?? decodeUser(text);
@@ -207,19 +207,19 @@ export class PolicyInForce {
     }
     this.#users = users;
     this.#sshKeys = new Map(
-      [...users.values()].flatMap(({ name, sshKeys }) => sshKeys.map((line) => [sshKeyOf(line), name])),
+      [...users.values()].flatMap(({ name, sshKeys }) => sshKeys.map((line) => [extractSshKey(line), name])),
     );
     const nowMs = this.#hooks.now();
     const groups = new Map<string, readonly string[]>();
     for (const record of users.values()) {
-      const own = [...groupsOf(record, nowMs), ...this.#unconfirmed.of(record, nowMs)];
+      const own = [...getUserGroups(record, nowMs), ...this.#unconfirmed.of(record, nowMs)];
       if (own.length > 0) groups.set(record.name, own);
     }
     return groups;
   }
 }
 
-function publishedBy(users: Iterable<UserRecord>): ReadonlyMap<string, PublishedBy> {
+function indexPublications(users: Iterable<UserRecord>): ReadonlyMap<string, UserPublication> {
   const all = [...users].flatMap(({ name: user, published, disabled }) =>
     disabled ? [] : published.map((one) => ({ ...one, user })),
   );

@@ -3,19 +3,19 @@ import { test } from 'node:test';
 import { status as Status } from '@grpc/grpc-js';
 import { CertificateIssuer, makeRoot } from '@xylem/trust/pki';
 import { StatementSigner, StatementVerifier } from '@xylem/trust/tokens';
-import { Permission } from './grant-issuer.ts';
-import type { PermissionParts } from './grant-issuer.ts';
+import { GrantIssuer } from './grant-issuer.ts';
+import type { GrantIssuerDeps } from './grant-issuer.ts';
 
 const DOMAIN = 'xylem.internal';
 const HOUR_MS = 3_600_000;
 const KEY = Buffer.alloc(91, 7);
 
-async function opened(changes: Partial<PermissionParts> = {}) {
+async function opened(changes: Partial<GrantIssuerDeps> = {}) {
   const authority = new CertificateIssuer({ domain: DOMAIN, root: await makeRoot(DOMAIN) });
   const signer = new StatementSigner({ issuer: () => authority });
   const verifier = new StatementVerifier({ domain: DOMAIN, trust: () => authority.ca });
   const problems: string[] = [];
-  const permission = new Permission({
+  const permission = new GrantIssuer({
     signer,
     verifier,
     refusal: () => undefined,

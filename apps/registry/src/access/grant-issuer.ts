@@ -6,21 +6,21 @@ import { StatusError } from '@xylem/grpc';
 import { MAX_SESSION_LIFETIME_MS, publishedLogin } from '@xylem/trust/tokens';
 import type { AccessToken, StatementSigner, StatementVerifier, VerifiedStatement } from '@xylem/trust/tokens';
 import type { registry as wire } from '@xylem/wire/registry';
-import type { Publications } from './publications.ts';
-import type { SshCertificates } from './ssh-certificates.ts';
+import type { PublicationService } from './publications.ts';
+import type { SshCertificateIssuer } from './ssh-certificates.ts';
 import type { BrowserKeys } from '../ca/browser-keys.ts';
-import type { LeafPolicies } from './leaf-policies.ts';
+import type { LeafPolicySigner } from './leaf-policies.ts';
 
-export interface PermissionParts {
+export interface GrantIssuerDeps {
   readonly signer: Pick<StatementSigner, 'session'>;
   readonly verifier: Pick<StatementVerifier, 'accessToken'>;
   /** Returns why a credential issued to `identity` at that time is revoked, or undefined if it is valid. */
   readonly refusal: (identity: string, issuedAtMs: number) => string | undefined;
-  readonly leafPolicies: Pick<LeafPolicies, 'get'>;
+  readonly leafPolicies: Pick<LeafPolicySigner, 'get'>;
   readonly browserKeys: Pick<BrowserKeys, 'assertion'>;
   /** Looks up the publication at a public port or host name. */
-  readonly published: Publications['at'];
-  readonly ssh: Pick<SshCertificates, 'answer'>;
+  readonly published: PublicationService['at'];
+  readonly ssh: Pick<SshCertificateIssuer, 'answer'>;
   /** Waits up to `waitMs` for the store's records to load. Nothing is signed until they have. */
   readonly ready: (waitMs: number) => Promise<boolean>;
   /** Called when a leaf policy cannot be signed, which blocks all dials to that leaf cluster. */
@@ -40,26 +40,26 @@ const MAX_PROXIES = 4_096;
 const READY_WAIT_MS = 1_000;
 
 /** Signs the statements that leaf agents use to authorize dials. Every method rejects with a StatusError. */
-export class Permission {
-  readonly #parts: PermissionParts;
+export class GrantIssuer {
+  readonly #deps: GrantIssuerDeps;
   readonly #policies = new RateQuota(POLICY_LIMITS, MAX_PROXIES);
   readonly #sessions = new RateQuota(SESSION_LIMITS, MAX_PROXIES);
 
-  constructor(parts: PermissionParts) {
-    this.#parts = parts;
+  constructor(deps: GrantIssuerDeps) {
+    this.#deps = deps;
   }
 
   /** Returns a signed leaf policy. `proxy` is the name in the calling root proxy's certificate. */
   async leafPolicy({ leaf }: wire.GetLeafPolicyRequest, proxy: string): Promise<wire.GetLeafPolicyResponse> {
-    this.#take(this.#policies, proxy);
+    this.#checkRateLimit(this.#policies, proxy);
     if (!isName(leaf)) throw new StatusError(Status.INVALID_ARGUMENT, 'invalid leaf cluster name');
     await this.#assertReady();
     try {
-      const signed = this.#parts.leafPolicies.get(leaf);
+      const signed = this.#deps.leafPolicies.get(leaf);
       if (signed.validMs > 0) return signed;
     } catch (error) {
       const detail = messageOf(error);
-      this.#parts.onProblem(`cannot sign the policy for leaf cluster ${leaf}, so dials to it will fail: ${detail}`);
+      this.#deps.onProblem(`cannot sign the policy for leaf cluster ${leaf}, so dials to it will fail: ${detail}`);
       throw new StatusError(Status.FAILED_PRECONDITION, detail, { cause: error });
     }
     throw new StatusError(
@@ -71,15 +71,15 @@ export class Permission {
   /** Returns a signed session. Rejects with PERMISSION_DENIED if the access token is invalid, expired or revoked. */
   async session(request: wire.GetSessionRequest, proxy: string): Promise<wire.GetSessionResponse> {
     const { accessToken, key, app, published } = request;
-    this.#take(this.#sessions, proxy);
+    this.#checkRateLimit(this.#sessions, proxy);
     if (key.length === 0 || key.length > MAX_KEY_BYTES) {
       throw new StatusError(Status.INVALID_ARGUMENT, 'the root proxy sent a missing or invalid signing key');
     }
     await this.#assertReady();
-    if (published !== '') return this.#visit(published, key, proxy);
-    const { content, issuedAtMs: loginAtMs, expiresAtMs } = await this.#login(accessToken);
+    if (published !== '') return this.#signPublishedSession(published, key, proxy);
+    const { content, issuedAtMs: loginAtMs, expiresAtMs } = await this.#verifyAccessToken(accessToken);
     const { user, login } = content;
-    const { signer, browserKeys } = this.#parts;
+    const { signer, browserKeys } = this.#deps;
     const validMs = Math.floor(Math.min(MAX_SESSION_LIFETIME_MS, expiresAtMs - Date.now()));
     if (validMs < 1_000) throw denied('the access token has expired');
     const assertion = app === '' ? '' : await browserKeys.assertion(user, app, validMs);
@@ -93,8 +93,8 @@ export class Permission {
     { accessToken, target, key: der }: wire.GetSshCertificateRequest,
     proxy: string,
   ): Promise<wire.GetSshCertificateResponse> {
-    this.#take(this.#sessions, proxy);
-    const key = publicKeyOf(der);
+    this.#checkRateLimit(this.#sessions, proxy);
+    const key = parsePublicKey(der);
     if (key === undefined || target === undefined || !isName(target.leaf) || !isName(target.node)) {
       throw new StatusError(
         Status.INVALID_ARGUMENT,
@@ -102,25 +102,25 @@ export class Permission {
       );
     }
     await this.#assertReady();
-    const { user } = (await this.#login(accessToken)).content;
-    const { certificate, logins, denial } = this.#parts.ssh.answer({ ...target, user, key });
+    const { user } = (await this.#verifyAccessToken(accessToken)).content;
+    const { certificate, logins, denial } = this.#deps.ssh.answer({ ...target, user, key });
     return { certificate, logins: [...logins], denial };
   }
 
   /** Signs a session for anonymous clients of a published service. */
-  #visit(at: string, key: Buffer, proxy: string): wire.GetSessionResponse {
-    const one = this.#parts.published(at);
+  #signPublishedSession(at: string, key: Buffer, proxy: string): wire.GetSessionResponse {
+    const one = this.#deps.published(at);
     if (one === undefined) throw denied(`nothing is published at ${at}`);
     const { user, sinceMs: loginAtMs } = one;
-    const revoked = this.#parts.refusal(`user/${user}`, loginAtMs);
+    const revoked = this.#deps.refusal(`user/${user}`, loginAtMs);
     if (revoked !== undefined) throw denied(revoked);
     const session = { user, proxy, login: publishedLogin(at), loginAtMs, key, only: addressOf(one) };
     const validMs = MAX_SESSION_LIFETIME_MS;
-    return { statement: this.#parts.signer.session(session, validMs), validMs, assertion: '' };
+    return { statement: this.#deps.signer.session(session, validMs), validMs, assertion: '' };
   }
 
-  async #login(accessToken: string): Promise<VerifiedStatement<AccessToken>> {
-    const { verifier, refusal } = this.#parts;
+  async #verifyAccessToken(accessToken: string): Promise<VerifiedStatement<AccessToken>> {
+    const { verifier, refusal } = this.#deps;
     const token = await verifier.accessToken(accessToken);
     if (token.kind === 'refused') throw denied(`the access token was refused: ${token.detail}`);
     const revoked = refusal(`user/${token.content.user}`, token.issuedAtMs);
@@ -128,20 +128,20 @@ export class Permission {
     return token;
   }
 
-  #take(quota: RateQuota, proxy: string): void {
-    const answer = quota.take(proxy, this.#parts.now?.() ?? performance.now());
+  #checkRateLimit(quota: RateQuota, proxy: string): void {
+    const answer = quota.take(proxy, this.#deps.now?.() ?? performance.now());
     if (answer.kind === 'granted') return;
     const detail = `rate limit exceeded for root proxy ${proxy}; try again in ${answer.retryAfterMs} ms`;
     throw new StatusError(Status.RESOURCE_EXHAUSTED, detail);
   }
 
   async #assertReady(): Promise<void> {
-    if (await this.#parts.ready(READY_WAIT_MS)) return;
+    if (await this.#deps.ready(READY_WAIT_MS)) return;
     throw new StatusError(Status.FAILED_PRECONDITION, 'the registry has not loaded the policy yet; try again');
   }
 }
 
-function publicKeyOf(der: Uint8Array): KeyObject | undefined {
+function parsePublicKey(der: Uint8Array): KeyObject | undefined {
   try {
     const key = createPublicKey({ key: Buffer.from(der), format: 'der', type: 'spki' });
     const { asymmetricKeyType: type, asymmetricKeyDetails: details } = key;

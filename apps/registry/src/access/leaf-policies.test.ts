@@ -4,8 +4,8 @@ import { encodeRecord, CertificateIssuer, makeRoot } from '@xylem/trust/pki';
 import { StatementError, StatementSigner, StatementVerifier } from '@xylem/trust/tokens';
 import type { LeafPolicy } from '@xylem/trust/tokens';
 import type { Policy, Rule } from '@xylem/trust/policy';
-import type { Rules } from './active-policy.ts';
-import { LeafPolicies } from './leaf-policies.ts';
+import type { AccessSnapshot } from './active-policy.ts';
+import { LeafPolicySigner } from './leaf-policies.ts';
 
 const DOMAIN = 'xylem.internal';
 const MINUTE_MS = 60_000;
@@ -18,7 +18,7 @@ const rule = (name: string, leaf: string): Rule => ({
   targets: [{ node: 'db', ports: [5432] }],
 });
 
-function rulesOf(policy: Partial<Policy>, groups: Rules['groups'] = new Map()): Rules {
+function rulesOf(policy: Partial<Policy>, groups: AccessSnapshot['groups'] = new Map()): AccessSnapshot {
   return {
     version: 3,
     policy: { groups: new Map(), admins: [], rules: [], cutOpenConnections: true, ...policy },
@@ -29,12 +29,12 @@ function rulesOf(policy: Partial<Policy>, groups: Rules['groups'] = new Map()): 
 }
 
 /** Leaf policies over records that tests change, and what agents would read in them. */
-async function signing(rules: Rules) {
+async function signing(rules: AccessSnapshot) {
   const authority = new CertificateIssuer({ domain: DOMAIN, root: await makeRoot(DOMAIN) });
   const signer = new StatementSigner({ issuer: () => authority });
   const verifier = new StatementVerifier({ domain: DOMAIN, trust: () => authority.ca });
   const store = { rules, records: [] as readonly string[], behindMs: 0, revision: 7n, now: 0 };
-  const policies = new LeafPolicies({
+  const policies = new LeafPolicySigner({
     signer,
     policy: {
       get rules() {

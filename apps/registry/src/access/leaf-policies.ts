@@ -4,18 +4,18 @@ import { MAX_POLICY_LIFETIME_MS } from '@xylem/trust/tokens';
 import type { StatementSigner } from '@xylem/trust/tokens';
 import { sliceFor, withMembers } from '@xylem/trust/policy';
 import type { Policy } from '@xylem/trust/policy';
-import type { PolicyInForce, Rules } from './active-policy.ts';
-import type { Mirror } from '../state/mirror.ts';
+import type { ActivePolicy, AccessSnapshot } from './active-policy.ts';
+import type { StoreMirror } from '../state/mirror.ts';
 
-export interface LeafPolicyParts {
+export interface LeafPolicySignerDeps {
   readonly signer: Pick<StatementSigner, 'leafPolicy'>;
-  readonly policy: Pick<PolicyInForce, 'rules'>;
-  readonly mirror: Pick<Mirror, 'under' | 'behindMs' | 'revision'>;
+  readonly policy: Pick<ActivePolicy, 'rules'>;
+  readonly mirror: Pick<StoreMirror, 'under' | 'behindMs' | 'revision'>;
   /** Monotonic milliseconds. Default: `performance.now()`. */
   readonly now?: () => number;
 }
 
-export interface SignedPolicy {
+export interface LeafPolicyStatement {
   readonly statement: string;
   readonly validMs: number;
 }
@@ -24,74 +24,76 @@ interface Signed {
   readonly statement: string;
   /** Signing time on the monotonic clock. */
   readonly signedAt: number;
-  readonly endsAt: number;
+  readonly expiresAt: number;
 }
 
 /** How long a signed statement is reused. Root proxies then share one, which each agent verifies only once. */
-const SHARED_MS = 60_000;
+const CACHE_TTL_MS = 60_000;
 /** Only the newest revocations are included. They expire with the certificates, so there are normally few. */
 const MAX_REVOKED = 1_000;
 /** Matches the kinds of identity that agents authenticate. */
-const MET_BY_AGENTS = /^(?:user|proxy|login)\//;
+const AGENT_VISIBLE_IDENTITY = /^(?:user|proxy|login)\//;
 
 /** Signs and caches the part of the policy that each leaf cluster's agents enforce. */
-export class LeafPolicies {
-  readonly #parts: LeafPolicyParts;
+export class LeafPolicySigner {
+  readonly #deps: LeafPolicySignerDeps;
   readonly #signed = new Map<string, Signed>();
   /** The inputs of the cached statements. The cache is cleared when they change. */
-  #rules: Rules | undefined;
+  #rules: AccessSnapshot | undefined;
   #records: readonly string[] = [];
-  #whole: Policy | undefined;
+  #fullPolicy: Policy | undefined;
   #revoked: ReadonlyMap<string, number> = new Map();
 
-  constructor(parts: LeafPolicyParts) {
-    this.#parts = parts;
+  constructor(deps: LeafPolicySignerDeps) {
+    this.#deps = deps;
   }
 
   /**
    * Returns the signed policy of a leaf cluster. Its validity is reduced by the time that the store has been
    * unreachable, down to a `validMs` of 0. Throws a StatementError if the policy is too large.
    */
-  get(leaf: string): SignedPolicy {
-    const { signer, mirror } = this.#parts;
-    this.#look();
-    const now = (this.#parts.now ?? performance.now.bind(performance))();
+  get(leaf: string): LeafPolicyStatement {
+    const { signer, mirror } = this.#deps;
+    this.#refresh();
+    const now = (this.#deps.now ?? performance.now.bind(performance))();
     const known = this.#signed.get(leaf);
-    if (known !== undefined && now - known.signedAt < SHARED_MS) return told(known, now);
+    if (known !== undefined && now - known.signedAt < CACHE_TTL_MS) return withRemainingValidity(known, now);
     const validMs = Math.floor(MAX_POLICY_LIFETIME_MS - mirror.behindMs);
     if (validMs < 1_000 || this.#rules === undefined) return { statement: '', validMs: 0 };
-    this.#whole ??= withMembers(this.#rules.policy, this.#rules.groups);
+    this.#fullPolicy ??= withMembers(this.#rules.policy, this.#rules.groups);
     const { version: policyVersion } = this.#rules;
-    const policy = sliceFor(this.#whole, leaf);
+    const policy = sliceFor(this.#fullPolicy, leaf);
     const statement = signer.leafPolicy(
       { leaf, revision: mirror.revision, policyVersion, policy, revoked: this.#revoked },
       validMs,
     );
-    const signed = { statement, signedAt: now, endsAt: now + validMs };
+    const signed = { statement, signedAt: now, expiresAt: now + validMs };
     this.#signed.set(leaf, signed);
-    return told(signed, now);
+    return withRemainingValidity(signed, now);
   }
 
-  #look(): void {
-    const { policy, mirror } = this.#parts;
+  #refresh(): void {
+    const { policy, mirror } = this.#deps;
     const records = mirror.under(REVOCATIONS_PREFIX);
     if (policy.rules === this.#rules && records === this.#records) return;
     this.#signed.clear();
-    this.#whole = undefined;
+    this.#fullPolicy = undefined;
     this.#rules = policy.rules;
     this.#records = records;
-    this.#revoked = revokedIn(records);
+    this.#revoked = selectRevocations(records);
   }
 }
 
-function told({ statement, endsAt }: Signed, now: number): SignedPolicy {
-  return { statement, validMs: Math.max(0, Math.floor(endsAt - now)) };
+function withRemainingValidity({ statement, expiresAt }: Signed, now: number): LeafPolicyStatement {
+  return { statement, validMs: Math.max(0, Math.floor(expiresAt - now)) };
 }
 
-function revokedIn(records: readonly string[]): ReadonlyMap<string, number> {
-  const met = records
+function selectRevocations(records: readonly string[]): ReadonlyMap<string, number> {
+  const relevant = records
     .map(decodeRevocation)
-    .filter((record): record is RevocationRecord => record !== undefined && MET_BY_AGENTS.test(record.identity));
-  const newest = met.toSorted((a, b) => b.beforeMs - a.beforeMs).slice(0, MAX_REVOKED);
+    .filter(
+      (record): record is RevocationRecord => record !== undefined && AGENT_VISIBLE_IDENTITY.test(record.identity),
+    );
+  const newest = relevant.toSorted((a, b) => b.beforeMs - a.beforeMs).slice(0, MAX_REVOKED);
   return new Map(newest.map(({ identity, beforeMs }) => [identity, beforeMs]));
 }

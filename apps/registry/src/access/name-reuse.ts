@@ -1,15 +1,15 @@
 import { IDENTITIES_PREFIX, decodeIdentity } from '@xylem/trust/pki';
 import { mentionsOfUsers } from '@xylem/trust/policy';
 import type { Policy } from '@xylem/trust/policy';
-import type { Mirror } from '../state/mirror.ts';
+import type { StoreMirror } from '../state/mirror.ts';
 
 /* The policy grants rights to names, so they outlive a user and pass to the next user of the same name. */
 
-const MAX_PLACES = 8;
+const MAX_MENTIONS = 8;
 
 /** Returns a warning if the policy still refers to a user who has just been removed. */
 export function removalWarnings(policy: Policy, user: string): string[] {
-  const places = placesOf(policy, user);
+  const places = formatMentions(policy, user);
   if (places === undefined) return [];
   return [
     `the policy still names ${user} (${places}); delete the name there, or a new user of that name inherits these rights`,
@@ -18,7 +18,7 @@ export function removalWarnings(policy: Policy, user: string): string[] {
 
 /** Returns a warning if the policy already refers to a user who has just been created. */
 export function creationWarnings(policy: Policy, user: string): string[] {
-  const places = placesOf(policy, user);
+  const places = formatMentions(policy, user);
   if (places === undefined) return [];
   return [
     `the policy already names ${user} (${places}), so the new user inherits these rights; if they were meant for an earlier user of that name, edit the policy`,
@@ -26,14 +26,14 @@ export function creationWarnings(policy: Policy, user: string): string[] {
 }
 
 /** Names of everyone who has ever logged in, whether or not the user still exists. */
-export function namesEverLoggedIn(mirror: Pick<Mirror, 'under'>): readonly string[] {
+export function namesEverLoggedIn(mirror: Pick<StoreMirror, 'under'>): readonly string[] {
   const records = mirror.under(`${IDENTITIES_PREFIX}user/`).flatMap((text) => decodeIdentity(text) ?? []);
   return records.map(({ identity }) => identity.slice('user/'.length));
 }
 
-function placesOf(policy: Policy, user: string): string | undefined {
+function formatMentions(policy: Policy, user: string): string | undefined {
   const places = mentionsOfUsers(policy).get(user);
   if (places === undefined) return undefined;
-  const more = places.length > MAX_PLACES ? ` and ${places.length - MAX_PLACES} more` : '';
-  return `${places.slice(0, MAX_PLACES).join(', ')}${more}`;
+  const more = places.length > MAX_MENTIONS ? ` and ${places.length - MAX_MENTIONS} more` : '';
+  return `${places.slice(0, MAX_MENTIONS).join(', ')}${more}`;
 }

@@ -1,5 +1,5 @@
 import { randomBytes, scrypt, timingSafeEqual } from 'node:crypto';
-import { AuthorityError } from '../state/request-error.ts';
+import { RegistryRequestError } from '../state/request-error.ts';
 import type { PasswordHash } from '../state/user-record.ts';
 
 /** OWASP's scrypt parameters for 32 MiB of memory. One hash takes about 250 ms of CPU time. */
@@ -10,31 +10,34 @@ export type PasswordCost = Pick<PasswordHash, 'N' | 'r' | 'p'>;
 const SALT_BYTES = 16;
 const HASH_BYTES = 32;
 /** Leaves two of libuv's four threads free for file I/O and DNS, and limits memory use to 64 MiB. */
-const AT_ONCE = 2;
+const MAX_CONCURRENT = 2;
 /** At 250 ms per hash, the last queued request waits 4 s, which is less than the client's timeout. */
 const MAX_WAITING = 32;
 /** Limit on scrypt's memory (128 * N * r bytes plus overhead). A record that needs more is rejected. */
 const MAX_MEMORY_BYTES = 192 * 1024 * 1024;
 
 /** Hashes passwords with scrypt outside the event loop, a bounded number at a time. */
-export class Passwords {
+export class PasswordHasher {
   readonly #cost: PasswordCost;
   readonly #waiting: (() => void)[] = [];
   /** Compared against when no password is stored, so that timing does not reveal whether a user exists. */
-  readonly #nobody: PasswordHash;
+  readonly #dummyHash: PasswordHash;
   #running = 0;
 
   constructor(cost: PasswordCost = PASSWORD_COST) {
     this.#cost = cost;
     const random = (bytes: number): string => randomBytes(bytes).toString('base64');
-    this.#nobody = { ...cost, salt: random(SALT_BYTES), hash: random(HASH_BYTES) };
+    this.#dummyHash = { ...cost, salt: random(SALT_BYTES), hash: random(HASH_BYTES) };
   }
 
-  /** Rejects with an AuthorityError if the queue is full or the password was decoded with the wrong encoding. */
+  /** Rejects with a RegistryRequestError if the queue is full or the password was decoded with the wrong encoding. */
   async hash(password: string): Promise<PasswordHash> {
     // Older clients replace each byte that is not UTF-8 with U+FFFD, so different passwords would get the same hash.
     if (password.includes('\uFFFD'))
-      throw new AuthorityError('invalid', 'invalid password: it is not UTF-8 text; save the password file as UTF-8');
+      throw new RegistryRequestError(
+        'invalid',
+        'invalid password: it is not UTF-8 text; save the password file as UTF-8',
+      );
     const salt = randomBytes(SALT_BYTES);
     const hash = await this.#derive(password, salt, this.#cost);
     return { ...this.#cost, salt: salt.toString('base64'), hash: hash.toString('base64') };
@@ -44,18 +47,18 @@ export class Passwords {
    * Checks a password, taking the same time whether or not a hash is stored. Rejects if the queue is full, unless
    * `first` is set, which puts the request at the front of the queue.
    */
-  async matches(password: string, kept: PasswordHash | undefined, first = false): Promise<boolean> {
-    const against = kept ?? this.#nobody;
+  async matches(password: string, stored: PasswordHash | undefined, first = false): Promise<boolean> {
+    const against = stored ?? this.#dummyHash;
     const expected = Buffer.from(against.hash, 'base64');
     const derived = await this.#derive(password, Buffer.from(against.salt, 'base64'), against, first);
     return (
       timingSafeEqual(derived, expected.length === HASH_BYTES ? expected : randomBytes(HASH_BYTES)) &&
-      kept !== undefined
+      stored !== undefined
     );
   }
 
   async #derive(password: string, salt: Buffer, { N, r, p }: PasswordCost, first = false): Promise<Buffer> {
-    await this.#enter(first);
+    await this.#acquireSlot(first);
     try {
       const { promise, resolve, reject } = Promise.withResolvers<Buffer>();
       // Normalize so that the same password matches regardless of the input method.
@@ -71,10 +74,10 @@ export class Passwords {
     }
   }
 
-  async #enter(first: boolean): Promise<void> {
-    if (this.#running >= AT_ONCE) {
+  async #acquireSlot(first: boolean): Promise<void> {
+    if (this.#running >= MAX_CONCURRENT) {
       if (!first && this.#waiting.length >= MAX_WAITING)
-        throw new AuthorityError('unavailable', 'too many password checks are in progress', 'try again');
+        throw new RegistryRequestError('unavailable', 'too many password checks are in progress', 'try again');
       await new Promise<void>((resolve) => (first ? this.#waiting.unshift(resolve) : this.#waiting.push(resolve)));
     }
     this.#running += 1;

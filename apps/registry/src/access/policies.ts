@@ -4,17 +4,17 @@ import { IDENTITIES_PREFIX, POLICY_KEY, USERS_PREFIX, decodeIdentity, unchanged 
 import type { Read } from '@xylem/trust/pki';
 import { problemText, readNewPolicy, isAdmin } from '@xylem/trust/policy';
 import type { KnownNames, Policy } from '@xylem/trust/policy';
-import type { AuthorityStore } from '../state/registry-store.ts';
-import { AuthorityError } from '../state/request-error.ts';
+import type { RegistryStore } from '../state/registry-store.ts';
+import { RegistryRequestError } from '../state/request-error.ts';
 import { namesEverLoggedIn } from './name-reuse.ts';
 import { recorded } from '../state/audited-change.ts';
 import { MAX_HISTORY, decodePolicyRecord, encodePolicyRecord, policyTextKey } from '../state/policy-record.ts';
 import type { PolicyRecord, PolicyVersion } from '../state/policy-record.ts';
-import { decodeUser, groupsOf } from '../state/user-record.ts';
+import { decodeUser, getUserGroups } from '../state/user-record.ts';
 import type { UserRecord } from '../state/user-record.ts';
 
-export interface PoliciesParts {
-  readonly store: AuthorityStore;
+export interface PolicyStoreDeps {
+  readonly store: RegistryStore;
   readonly audit: AuditLog;
   /** Returns the wall-clock time in milliseconds. */
   readonly now: () => number;
@@ -28,7 +28,7 @@ export interface StoredPolicy {
   readonly setAtMs: number;
 }
 
-export type SetOutcome =
+export type SetPolicyResult =
   | { readonly kind: 'set'; readonly version: number; readonly warnings: readonly string[] }
   /** The policy is valid, but was not stored because the request was a dry run. */
   | { readonly kind: 'valid'; readonly warnings: readonly string[] }
@@ -38,12 +38,12 @@ export type SetOutcome =
 const MAX_RECORD_BYTES = 1_400_000;
 const NONE: StoredPolicy = { version: 0, yaml: '', setBy: '', setAtMs: 0 };
 
-/** Stores the policy and its version history. Every method rejects with an AuthorityError or a StoreDownError. */
-export class Policies {
-  readonly #parts: PoliciesParts;
+/** Stores the policy and its version history. Every method rejects with a RegistryRequestError or a StoreDownError. */
+export class PolicyStore {
+  readonly #deps: PolicyStoreDeps;
 
-  constructor(parts: PoliciesParts) {
-    this.#parts = parts;
+  constructor(deps: PolicyStoreDeps) {
+    this.#deps = deps;
   }
 
   /** Returns the given policy version, or the active one if `version` is 0. */
@@ -51,16 +51,16 @@ export class Policies {
     const { record } = await this.#read();
     if (version === 0) return record ?? NONE;
     if (record?.version === version) return record;
-    const kept = record?.history.find((entry) => entry.version === version);
-    if (kept === undefined)
-      throw new AuthorityError(
+    const retained = record?.history.find((entry) => entry.version === version);
+    if (retained === undefined)
+      throw new RegistryRequestError(
         'invalid',
         `policy version ${version} not found; see the policy history for available versions`,
       );
-    const text = await this.#parts.store.read(policyTextKey(kept.text), (value) => value);
+    const text = await this.#deps.store.read(policyTextKey(retained.text), (value) => value);
     if (text.record === undefined)
-      throw new AuthorityError('invalid', `the text of policy version ${version} is missing from the store`);
-    return { ...kept, yaml: text.record };
+      throw new RegistryRequestError('invalid', `the text of policy version ${version} is missing from the store`);
+    return { ...retained, yaml: text.record };
   }
 
   /** Returns the active version and the retained earlier ones, newest first. */
@@ -73,13 +73,13 @@ export class Policies {
    * Replaces the policy if `expected` is the active version, and rejects with a `conflict` error otherwise. A policy
    * without administrators is accepted with a warning, because each registry's local administrator keeps access.
    */
-  async set(yaml: string, expected: number, actor: string, checkOnly = false): Promise<SetOutcome> {
+  async set(yaml: string, expected: number, actor: string, checkOnly = false): Promise<SetPolicyResult> {
     const users = await this.#users();
-    const known = knownNames(users, this.#parts.now());
-    const removedUsers = new Set(namesEverLoggedIn(this.#parts.store.mirror).filter((name) => !known.users.has(name)));
+    const known = knownNames(users, this.#deps.now());
+    const removedUsers = new Set(namesEverLoggedIn(this.#deps.store.mirror).filter((name) => !known.users.has(name)));
     const outcome = readNewPolicy(yaml, { ...known, removedUsers, leaves: this.#leaves() });
     if (!outcome.ok) return { kind: 'invalid', problems: outcome.problems.map(problemText) };
-    const warnings = [...outcome.warnings, ...lockOuts(outcome.policy, users, actor, this.#parts.now())];
+    const warnings = [...outcome.warnings, ...findLockoutWarnings(outcome.policy, users, actor, this.#deps.now())];
     if (checkOnly) return { kind: 'valid', warnings };
     const read = await this.#read();
     if ((read.record?.version ?? 0) !== expected) throw conflict(read.record?.version ?? 0, expected);
@@ -99,21 +99,21 @@ export class Policies {
       await this.#replace(read, yaml, source);
       return true;
     } catch (error) {
-      if (error instanceof AuthorityError && error.code === 'conflict') return false;
+      if (error instanceof RegistryRequestError && error.code === 'conflict') return false;
       throw error;
     }
   }
 
   async #replace(read: Read<PolicyRecord>, yaml: string, actor: string): Promise<number> {
-    const { store, audit, now } = this.#parts;
+    const { store, audit, now } = this.#deps;
     const before = read.record;
     const version = (before?.version ?? 0) + 1;
     const text = randomBytes(16).toString('hex');
-    const earlier = before === undefined ? [] : [versionOf(before), ...before.history];
+    const earlier = before === undefined ? [] : [toPolicyVersion(before), ...before.history];
     const history = earlier.slice(0, MAX_HISTORY);
     const value = encodePolicyRecord({ version, yaml, setBy: actor, setAtMs: now(), text, history });
     if (Buffer.byteLength(value) > MAX_RECORD_BYTES) {
-      throw new AuthorityError(
+      throw new RegistryRequestError(
         'invalid',
         'the policy is too long for the store; use groups and patterns to make it shorter',
       );
@@ -127,62 +127,67 @@ export class Policies {
     const done = await recorded(audit, { kind: 'policy.set', actor, subject: 'policy', details }, () =>
       store.commit(plan),
     );
-    await this.#forget(done ? earlier.slice(MAX_HISTORY) : [{ text }]);
+    await this.#deleteTexts(done ? earlier.slice(MAX_HISTORY) : [{ text }]);
     if (done) return version;
     throw conflict(undefined, version - 1);
   }
 
   /** Deletes policy texts. Errors are ignored, because they only leave unreferenced texts behind. */
-  async #forget(entries: readonly { readonly text: string }[]): Promise<void> {
+  async #deleteTexts(entries: readonly { readonly text: string }[]): Promise<void> {
     const steps = entries.map(({ text }) => ({ type: 'delete' as const, key: policyTextKey(text) }));
-    if (steps.length > 0) await this.#parts.store.commit({ compares: [], steps }).catch(() => false);
+    if (steps.length > 0) await this.#deps.store.commit({ compares: [], steps }).catch(() => false);
   }
 
   #read(): Promise<Read<PolicyRecord>> {
-    return this.#parts.store.read(POLICY_KEY, decodePolicyRecord);
+    return this.#deps.store.read(POLICY_KEY, decodePolicyRecord);
   }
 
   #leaves(): ReadonlySet<string> {
-    const identities = this.#parts.store.mirror.under(`${IDENTITIES_PREFIX}leaf/`).map(decodeIdentity);
+    const identities = this.#deps.store.mirror.under(`${IDENTITIES_PREFIX}leaf/`).map(decodeIdentity);
     const joined = identities.flatMap((record) => (record?.revoked === undefined ? (record?.identity ?? []) : []));
     return new Set(joined.map((identity) => identity.split('/')[1] ?? ''));
   }
 
   async #users(): Promise<readonly UserRecord[]> {
-    const reads = await this.#parts.store.list(USERS_PREFIX, decodeUser);
+    const reads = await this.#deps.store.list(USERS_PREFIX, decodeUser);
     return reads.flatMap(({ record }) => record ?? []);
   }
 }
 
-function versionOf({ version, setBy, setAtMs, text }: PolicyVersion): PolicyVersion {
+function toPolicyVersion({ version, setBy, setAtMs, text }: PolicyVersion): PolicyVersion {
   return { version, setBy, setAtMs, text };
 }
 
-function conflict(found: number | undefined, expected: number): AuthorityError {
-  const is = found === undefined ? 'another version was set concurrently' : `the current version is ${found}`;
-  return new AuthorityError(
+function conflict(found: number | undefined, expected: number): RegistryRequestError {
+  const cause = found === undefined ? 'another version was set concurrently' : `the current version is ${found}`;
+  return new RegistryRequestError(
     'conflict',
-    `policy version ${expected} is out of date: ${is}; fetch the current policy and reapply your changes`,
+    `policy version ${expected} is out of date: ${cause}; fetch the current policy and reapply your changes`,
   );
 }
 
 function knownNames(users: readonly UserRecord[], nowMs: number): Omit<KnownNames, 'leaves'> {
   return {
     users: new Set(users.map(({ name }) => name)),
-    groups: new Set(users.flatMap((user) => groupsOf(user, nowMs))),
+    groups: new Set(users.flatMap((user) => getUserGroups(user, nowMs))),
   };
 }
 
-function lockOuts(policy: Policy, users: readonly UserRecord[], actor: string, nowMs: number): readonly string[] {
+function findLockoutWarnings(
+  policy: Policy,
+  users: readonly UserRecord[],
+  actor: string,
+  nowMs: number,
+): readonly string[] {
   if (policy.admins.length === 0) return [];
   const members = new Set([...policy.groups.values()].flat());
   const named = policy.admins.flatMap((subject) => (subject.kind === 'user' ? [subject.user] : []));
   const known = users.filter(({ disabled }) => !disabled);
-  const groups = new Map(known.map((user) => [user.name, groupsOf(user, nowMs)]));
-  const somebody = [...new Set([...members, ...named, ...groups.keys()])].some((user) =>
+  const groups = new Map(known.map((user) => [user.name, getUserGroups(user, nowMs)]));
+  const hasKnownAdmin = [...new Set([...members, ...named, ...groups.keys()])].some((user) =>
     isAdmin(policy, user, groups.get(user) ?? []),
   );
-  if (!somebody)
+  if (!hasKnownAdmin)
     return ["admins matches no known user, so only the registry's local administrator will have admin access"];
   const user = actor.startsWith('user/') ? actor.slice('user/'.length) : undefined;
   if (user === undefined || user.startsWith('admin@') || isAdmin(policy, user, groups.get(user) ?? [])) return [];

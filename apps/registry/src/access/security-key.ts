@@ -16,7 +16,7 @@ export interface SecurityKey {
 /** Returns undefined unless `blob` is a valid security key in SSH wire format. */
 export function parseSecurityKey(blob: Buffer): SecurityKey | undefined {
   const fields = splitStrings(blob) ?? [];
-  const [key, application] = [jwkOf(fields), fields.at(-1)];
+  const [key, application] = [toJwk(fields), fields.at(-1)];
   if (key === undefined || application === undefined) return undefined;
   try {
     return { key: createPublicKey({ format: 'jwk', key }), application };
@@ -25,7 +25,7 @@ export function parseSecurityKey(blob: Buffer): SecurityKey | undefined {
   }
 }
 
-function jwkOf(fields: readonly Buffer[]): JsonWebKeyInput['key'] | undefined {
+function toJwk(fields: readonly Buffer[]): JsonWebKeyInput['key'] | undefined {
   const [type, first, point] = fields;
   if (String(type) === 'sk-ssh-ed25519@openssh.com' && first !== undefined && fields.length === 3)
     return { kty: 'OKP', crv: 'Ed25519', x: first.toString('base64url') };

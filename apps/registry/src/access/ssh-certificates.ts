@@ -4,23 +4,23 @@ import type { AuditLog } from '@xylem/trust/audit';
 import { CLOCK_TOLERANCE_MS } from '@xylem/trust/tokens';
 import { SshNodeAuthority } from '@xylem/trust/pki';
 import { denialText } from '@xylem/trust/policy';
-import type { PolicyInForce } from './active-policy.ts';
+import type { ActivePolicy } from './active-policy.ts';
 import type { Keyring } from '../ca/keyring.ts';
 
 /** A request for a certificate that lets a user log in to one node with the given key. */
-export interface SshQuestion extends Target {
+export interface SshCertificateIssueRequest extends Target {
   readonly user: string;
   readonly key: KeyObject;
   /** The requested login name. No certificate is issued unless the policy allows it. */
   readonly login?: string | undefined;
 }
 
-export interface SshAnswer {
+export interface SshCertificateIssueResult {
   /** The certificate, or an empty string if the request was denied. */
   readonly certificate: string;
   readonly logins: readonly string[];
   readonly notAfterMs: number;
-  /** The node's CA public keys, as returned by `SshCertificates.authorities`. */
+  /** The node's CA public keys, as returned by `SshCertificateIssuer.authorities`. */
   readonly authorities: readonly string[];
   /** The reason for a denial, or an empty string if a certificate was issued. */
   readonly denial: string;
@@ -29,29 +29,29 @@ export interface SshAnswer {
 /** Certificate lifetime. An SSH session must start within it, but may last longer. */
 const LIFETIME_MS = 5 * 60_000;
 
-export interface SshParts {
+export interface SshCertificateIssuerDeps {
   readonly keyring: Keyring;
-  readonly policy: PolicyInForce;
+  readonly policy: ActivePolicy;
   readonly audit: AuditLog;
 }
 
 /** Issues SSH user certificates for the login names that the policy allows. */
-export class SshCertificates {
-  readonly #parts: SshParts;
+export class SshCertificateIssuer {
+  readonly #deps: SshCertificateIssuerDeps;
 
-  constructor(parts: SshParts) {
-    this.#parts = parts;
+  constructor(deps: SshCertificateIssuerDeps) {
+    this.#deps = deps;
   }
 
   /** Returns the lines for the node's `TrustedUserCAKeys` file. There are two during a CA rotation. */
   authorities(node: string, leaf: string): readonly string[] {
-    return this.#authoritiesOf(`${node}.${leaf}`).map(({ line }) => line);
+    return this.#deriveCas(`${node}.${leaf}`).map(({ line }) => line);
   }
 
-  answer({ user, leaf, node, port, key, login }: SshQuestion): SshAnswer {
-    const { policy, audit } = this.#parts;
+  answer({ user, leaf, node, port, key, login }: SshCertificateIssueRequest): SshCertificateIssueResult {
+    const { policy, audit } = this.#deps;
     const question = { user, leaf, node, port };
-    const [authority] = this.#authoritiesOf(`${node}.${leaf}`);
+    const [authority] = this.#deriveCas(`${node}.${leaf}`);
     const authorities = this.authorities(node, leaf);
     const logins = policy.loginsFor(question);
     const isWrongLogin = login !== undefined && logins.length > 0 && !logins.includes(login);
@@ -78,7 +78,7 @@ export class SshCertificates {
   }
 
   /** Returns the node's SSH CAs. The first one signs new certificates. */
-  #authoritiesOf(node: string): readonly SshNodeAuthority[] {
-    return this.#parts.keyring.secrets.map((secret) => new SshNodeAuthority(secret, node));
+  #deriveCas(node: string): readonly SshNodeAuthority[] {
+    return this.#deps.keyring.secrets.map((secret) => new SshNodeAuthority(secret, node));
   }
 }

@@ -1,11 +1,11 @@
 import { createPublicKey } from 'node:crypto';
 import { formatSshPublicKey, parseSshPublicKeys } from '@xylem/base';
 import type { ParsedKey } from 'ssh2';
-import { AuthorityError } from '../state/request-error.ts';
+import { RegistryRequestError } from '../state/request-error.ts';
 import { parseSecurityKey, verifySecurityKey } from './security-key.ts';
 
 /** The signature from SSH public key authentication (RFC 4252, section 7). */
-export interface SshProof {
+export interface SshAuthSignature {
   /** The signed bytes: the session identifier followed by the authentication request. */
   readonly signed: Buffer;
   /** The signature in OpenSSL's encoding. */
@@ -18,14 +18,14 @@ const MAX_LINE_LENGTH = 2_048;
 
 /**
  * Returns one canonical `authorized_keys` line for each distinct key in `lines`, where a key may span several lines.
- * Rejects with an AuthorityError if a key is malformed or weak, or if there are more than `maxKeys`.
+ * Rejects with a RegistryRequestError if a key is malformed or weak, or if there are more than `maxKeys`.
  */
 export async function readSshKeys(lines: readonly string[], maxKeys: number): Promise<string[]> {
   const parsed = parseSshPublicKeys(lines.join('\n'));
-  if (!parsed.ok) throw new AuthorityError('invalid', `invalid SSH key: ${parsed.problem}`);
+  if (!parsed.ok) throw new RegistryRequestError('invalid', `invalid SSH key: ${parsed.problem}`);
   // Logins look a key up by its canonical base64.
   const keys = new Map(parsed.keys.map((key) => [Buffer.from(key.body, 'base64').toString('base64'), key]));
-  if (keys.size > maxKeys) throw new AuthorityError('invalid', `a user can have at most ${maxKeys} SSH keys`);
+  if (keys.size > maxKeys) throw new RegistryRequestError('invalid', `a user can have at most ${maxKeys} SSH keys`);
   return Promise.all(
     [...keys].map(async ([body, key], index) => {
       const line = formatSshPublicKey({ ...key, body });
@@ -34,7 +34,7 @@ export async function readSshKeys(lines: readonly string[], maxKeys: number): Pr
           ? `it is longer than ${MAX_LINE_LENGTH} characters; shorten its comment, or use a smaller key`
           : await keyProblem(key.type, body);
       if (problem === undefined) return line;
-      throw new AuthorityError('invalid', `invalid SSH key ${index + 1} (${key.type}): ${problem}`);
+      throw new RegistryRequestError('invalid', `invalid SSH key ${index + 1} (${key.type}): ${problem}`);
     }),
   );
 }
@@ -53,7 +53,7 @@ async function keyProblem(type: string, body: string): Promise<string | undefine
 }
 
 /** Reports whether an authentication request was signed by the base64-encoded key `body`. */
-export async function isSignedBy(body: string, { signed, signature }: SshProof): Promise<boolean> {
+export async function isSignedBy(body: string, { signed, signature }: SshAuthSignature): Promise<boolean> {
   const blob = Buffer.from(body, 'base64');
   const securityKey = parseSecurityKey(blob);
   if (securityKey !== undefined) return verifySecurityKey(securityKey, signed, signature) && signed.includes(blob);

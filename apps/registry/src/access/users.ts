@@ -3,17 +3,17 @@ import type { AuditEntry, AuditLog } from '@xylem/trust/audit';
 import { USERS_PREFIX, encodeRecord, revocationKey, unchanged, userKey, isUserName } from '@xylem/trust/pki';
 import type { PlanStep, Read } from '@xylem/trust/pki';
 import { ADMIN_PREFIX } from '../ca/own-identity.ts';
-import type { AuthorityStore } from '../state/registry-store.ts';
-import { AuthorityError } from '../state/request-error.ts';
-import type { Passwords } from './passwords.ts';
+import type { RegistryStore } from '../state/registry-store.ts';
+import { RegistryRequestError } from '../state/request-error.ts';
+import type { PasswordHasher } from './passwords.ts';
 import { recorded } from '../state/audited-change.ts';
 import { readSshKeys } from './ssh-key.ts';
-import { MAX_ENCODED_GROUP_BYTES, decodeUser, encodeUser, sshKeyOf } from '../state/user-record.ts';
+import { MAX_ENCODED_GROUP_BYTES, decodeUser, encodeUser, extractSshKey } from '../state/user-record.ts';
 import type { Passkey, Published, UserRecord } from '../state/user-record.ts';
 
-export interface UsersParts {
-  readonly store: AuthorityStore;
-  readonly passwords: Passwords;
+export interface UserStoreDeps {
+  readonly store: RegistryStore;
+  readonly passwords: PasswordHasher;
   readonly audit: AuditLog;
   /** Lifetime of user credentials, and therefore how long revocations are retained. */
   readonly userTtlMs: number;
@@ -24,7 +24,7 @@ export interface UsersParts {
 }
 
 /** An administrator's request to create or update a user. */
-export interface UserWish {
+export interface UserUpdate {
   readonly name: string;
   /** The new groups, or undefined to leave them unchanged. */
   readonly groups: readonly string[] | undefined;
@@ -50,58 +50,62 @@ interface Change {
   /** Additional writes for the same transaction. */
   readonly steps: readonly PlanStep[];
   /** The audit entry, or undefined for logins, which are audited separately. */
-  readonly line: Omit<AuditEntry, 'outcome'> | undefined;
+  readonly entry: Omit<AuditEntry, 'outcome'> | undefined;
 }
 
 const MIN_PASSWORD_CHARACTERS = 8;
 const MAX_PASSWORD_BYTES = 1_024;
 const MAX_GROUPS = 256;
 const MAX_SSH_KEYS = 32;
-const MAX_ROUNDS = 5;
+const MAX_ATTEMPTS = 5;
 /** Current and former policy keywords, which cannot be used as user names. */
 export const RESERVED_NAMES: ReadonlySet<string> = new Set(['anonymous', 'everyone']);
 
-/** Manages user records. Every method rejects with an AuthorityError or a StoreDownError. */
-export class Users {
-  readonly #parts: UsersParts;
+/** Manages user records. Every method rejects with a RegistryRequestError or a StoreDownError. */
+export class UserStore {
+  readonly #deps: UserStoreDeps;
 
-  constructor(parts: UsersParts) {
-    this.#parts = parts;
+  constructor(deps: UserStoreDeps) {
+    this.#deps = deps;
   }
 
   find(user: string): Promise<Read<UserRecord>> {
-    return this.#parts.store.read(userKey(user), decodeUser);
+    return this.#deps.store.read(userKey(user), decodeUser);
   }
 
   /** Returns all users, sorted by name. */
   async list(): Promise<readonly UserRecord[]> {
-    const reads = await this.#parts.store.list(USERS_PREFIX, decodeUser);
+    const reads = await this.#deps.store.list(USERS_PREFIX, decodeUser);
     return reads.flatMap(({ record }) => record ?? []);
   }
 
   /** Creates or updates a user. Disabling a user revokes their credentials and closes their connections. */
-  async put(wish: UserWish, actor: string): Promise<UserRecord> {
-    const { passwords, now } = this.#parts;
-    checkUserName(wish.name);
-    checkGroups(wish.groups ?? []);
-    checkAssignable(wish.groups ?? []);
-    const sshKeys = wish.sshKeys && (await this.#checkedSshKeys(wish.name, wish.sshKeys));
-    const password = wish.password === undefined ? undefined : await passwords.hash(checkedPassword(wish.password));
-    return this.#change(wish.name, ({ record }) => {
-      if (record !== undefined && !wish.replace) {
-        throw new AuthorityError('exists', `user ${wish.name} already exists; replace the user or choose another name`);
+  async put(update: UserUpdate, actor: string): Promise<UserRecord> {
+    const { passwords, now } = this.#deps;
+    checkUserName(update.name);
+    checkGroups(update.groups ?? []);
+    checkAssignable(update.groups ?? []);
+    const sshKeys = update.sshKeys && (await this.#checkedSshKeys(update.name, update.sshKeys));
+    const password =
+      update.password === undefined ? undefined : await passwords.hash(validatePassword(update.password));
+    return this.#change(update.name, ({ record }) => {
+      if (record !== undefined && !update.replace) {
+        throw new RegistryRequestError(
+          'exists',
+          `user ${update.name} already exists; replace the user or choose another name`,
+        );
       }
-      const kept = password ?? record?.password;
+      const passwordHash = password ?? record?.password;
       const changed: UserRecord = {
-        name: wish.name,
-        groups: [...new Set(wish.groups ?? record?.groups ?? [])].sort(),
-        ...(kept === undefined ? {} : { password: kept }),
+        name: update.name,
+        groups: [...new Set(update.groups ?? record?.groups ?? [])].sort(),
+        ...(passwordHash === undefined ? {} : { password: passwordHash }),
         ...(record?.external === undefined ? {} : { external: record.external }),
         sshKeys: sshKeys ?? record?.sshKeys ?? [],
         // A password reset clears these, because an attacker who knew the old password may have added them.
         passkeys: password === undefined ? (record?.passkeys ?? []) : [],
-        published: password === undefined && !wish.disabled ? (record?.published ?? []) : [],
-        disabled: wish.disabled,
+        published: password === undefined && !update.disabled ? (record?.published ?? []) : [],
+        disabled: update.disabled,
         changedBy: actor,
         changedAtMs: now(),
       };
@@ -112,26 +116,26 @@ export class Users {
         sshKeys: changed.sshKeys.length,
       };
       // Changing the password or removing an SSH key revokes existing credentials, in case it was compromised.
-      const isKeyGone = record?.sshKeys.some((line) => !changed.sshKeys.includes(line)) === true;
-      const ends = changed.disabled || isKeyGone || (password !== undefined && record?.password !== undefined);
+      const isKeyGone = record?.sshKeys.some((entry) => !changed.sshKeys.includes(entry)) === true;
+      const mustRevoke = changed.disabled || isKeyGone || (password !== undefined && record?.password !== undefined);
       const reason = changed.disabled ? 'the user was disabled' : 'the password was changed';
-      const line = { kind: 'user.put', actor, subject: `user/${wish.name}`, details } as const;
-      return { record: changed, steps: ends ? [this.#revocation(wish.name, reason)] : [], line };
+      const entry = { kind: 'user.put', actor, subject: `user/${update.name}`, details } as const;
+      return { record: changed, steps: mustRevoke ? [this.#revocation(update.name, reason)] : [], entry };
     });
   }
 
   /** Deletes a user and closes their connections. Returns false if the user does not exist. */
   async remove(name: string, actor: string): Promise<boolean> {
-    const { store, audit } = this.#parts;
-    for (let rounds = 0; rounds < MAX_ROUNDS; rounds += 1) {
+    const { store, audit } = this.#deps;
+    for (let attempt = 0; attempt < MAX_ATTEMPTS; attempt += 1) {
       const read = await this.find(name);
       if (read.record === undefined) return false;
       const steps: PlanStep[] = [{ type: 'delete', key: read.key }, this.#revocation(name, 'the user was removed')];
-      const line = { kind: 'user.removed', actor, subject: `user/${name}` } as const;
+      const entry = { kind: 'user.removed', actor, subject: `user/${name}` } as const;
       const plan = { compares: [unchanged(read)], steps };
-      if (await recorded(audit, line, () => store.commit(plan))) return true;
+      if (await recorded(audit, entry, () => store.commit(plan))) return true;
     }
-    throw keepsChanging();
+    throw conflictError();
   }
 
   /**
@@ -140,22 +144,23 @@ export class Users {
    * account takeover.
    */
   async recordExternal(login: ExternalLogin): Promise<UserRecord> {
-    const { now, userTtlMs, onExternalUser } = this.#parts;
+    const { now, userTtlMs, onExternalUser } = this.#deps;
     checkUserName(login.user);
     checkGroups(login.groups);
     let isNew = false;
     const stored = await this.#change(login.user, ({ record }) => {
       isNew = record === undefined;
-      if (record?.disabled === true) throw new AuthorityError('denied', 'the user is disabled; ask an administrator');
+      if (record?.disabled === true)
+        throw new RegistryRequestError('denied', 'the user is disabled; ask an administrator');
       if (record?.password !== undefined) {
-        throw new AuthorityError(
+        throw new RegistryRequestError(
           'denied',
           `user ${login.user} has a password and cannot use single sign-on; ask an administrator`,
         );
       }
       const { issuer, subject } = record?.external ?? login;
       if (issuer !== login.issuer || subject !== login.subject) {
-        throw new AuthorityError(
+        throw new RegistryRequestError(
           'denied',
           `the name ${login.user} belongs to a different single sign-on account; ask an administrator`,
         );
@@ -172,24 +177,24 @@ export class Users {
         changedBy: record?.changedBy ?? 'single sign-on',
         changedAtMs: record?.changedAtMs ?? now(),
       };
-      return { record: changed, steps: [], line: undefined };
+      return { record: changed, steps: [], entry: undefined };
     });
     if (isNew) onExternalUser?.(login.user);
     return stored;
   }
 
-  /** Updates a user's passkeys. `change` may throw an AuthorityError to reject the update. */
+  /** Updates a user's passkeys. `change` may throw a RegistryRequestError to reject the update. */
   changePasskeys(
     name: string,
     change: (passkeys: readonly Passkey[]) => Passkey[],
     actor = `user/${name}`,
   ): Promise<UserRecord> {
     return this.#change(name, ({ record }) => {
-      if (record === undefined) throw new AuthorityError('denied', 'the user was removed');
+      if (record === undefined) throw new RegistryRequestError('denied', 'the user was removed');
       const passkeys = change(record.passkeys);
       const details = { passkeys: passkeys.length };
-      const line = { kind: 'user.passkeys', actor, subject: `user/${name}`, details } as const;
-      return { record: { ...record, passkeys }, steps: [], line };
+      const entry = { kind: 'user.passkeys', actor, subject: `user/${name}`, details } as const;
+      return { record: { ...record, passkeys }, steps: [], entry };
     });
   }
 
@@ -202,11 +207,11 @@ export class Users {
   ): Promise<UserRecord> {
     return this.#change(name, ({ record }) => {
       if (record === undefined || record.disabled)
-        throw new AuthorityError('denied', `user ${name} does not exist or is disabled`);
+        throw new RegistryRequestError('denied', `user ${name} does not exist or is disabled`);
       const published = change(record.published);
       const details = { published: published.map(({ at }) => at).join(' ') };
-      const line = { kind: 'user.published', actor, subject, details } as const;
-      return { record: { ...record, published }, steps: [], line };
+      const entry = { kind: 'user.published', actor, subject, details } as const;
+      return { record: { ...record, published }, steps: [], entry };
     });
   }
 
@@ -221,40 +226,41 @@ export class Users {
   /** Validates SSH keys. A key identifies its user at login, so two users cannot share one. */
   async #checkedSshKeys(name: string, lines: readonly string[]): Promise<string[]> {
     const keys = await readSshKeys(lines, MAX_SSH_KEYS);
-    const own = new Set(keys.map(sshKeyOf));
+    const own = new Set(keys.map(extractSshKey));
     const others = (await this.list()).filter((other) => other.name !== name);
-    const holder = others.find((other) => other.sshKeys.some((line) => own.has(sshKeyOf(line))));
-    if (holder !== undefined) throw new AuthorityError('exists', `this SSH key already belongs to user ${holder.name}`);
+    const holder = others.find((other) => other.sshKeys.some((entry) => own.has(extractSshKey(entry))));
+    if (holder !== undefined)
+      throw new RegistryRequestError('exists', `this SSH key already belongs to user ${holder.name}`);
     return keys;
   }
 
   async #change(name: string, decide: (read: Read<UserRecord>) => Change): Promise<UserRecord> {
-    const { store, audit } = this.#parts;
-    for (let rounds = 0; rounds < MAX_ROUNDS; rounds += 1) {
+    const { store, audit } = this.#deps;
+    for (let attempt = 0; attempt < MAX_ATTEMPTS; attempt += 1) {
       const read = await this.find(name);
-      const { record, steps, line } = decide(read);
+      const { record, steps, entry } = decide(read);
       const put: PlanStep = { type: 'put', key: userKey(name), value: encodeUser(record), lease: 0n };
       const plan = { compares: [unchanged(read)], steps: [put, ...steps] };
       const commit = (): Promise<boolean> => store.commit(plan);
-      if (await (line === undefined ? commit() : recorded(audit, line, commit))) return record;
+      if (await (entry === undefined ? commit() : recorded(audit, entry, commit))) return record;
     }
-    throw keepsChanging();
+    throw conflictError();
   }
 
   /** Returns a write that revokes the user's existing credentials. Commit it with the change that causes it. */
   #revocation(name: string, reason: string): PlanStep {
     const identity = `user/${name}`;
-    const value = encodeRecord({ identity, beforeMs: this.#parts.now(), reason });
-    return { type: 'putFor', key: revocationKey(identity), value, ttlMs: this.#parts.userTtlMs };
+    const value = encodeRecord({ identity, beforeMs: this.#deps.now(), reason });
+    return { type: 'putFor', key: revocationKey(identity), value, ttlMs: this.#deps.userTtlMs };
   }
 }
 
 function checkUserName(name: string): void {
-  if (!isUserName(name)) throw new AuthorityError('invalid', `invalid user name; ${USER_NAME_RULE}`);
+  if (!isUserName(name)) throw new RegistryRequestError('invalid', `invalid user name; ${USER_NAME_RULE}`);
   if (RESERVED_NAMES.has(name))
-    throw new AuthorityError('invalid', `${name} is a reserved word in policies; choose another name`);
+    throw new RegistryRequestError('invalid', `${name} is a reserved word in policies; choose another name`);
   if (name.startsWith(ADMIN_PREFIX)) {
-    throw new AuthorityError(
+    throw new RegistryRequestError(
       'invalid',
       `names that begin with ${ADMIN_PREFIX} are reserved for the registries' local administrators`,
     );
@@ -262,31 +268,32 @@ function checkUserName(name: string): void {
 }
 
 function checkGroups(groups: readonly string[]): void {
-  if (groups.length > MAX_GROUPS) throw new AuthorityError('invalid', `a user can have at most ${MAX_GROUPS} groups`);
+  if (groups.length > MAX_GROUPS)
+    throw new RegistryRequestError('invalid', `a user can have at most ${MAX_GROUPS} groups`);
   if (!groups.every(isGroupName)) {
-    throw new AuthorityError('invalid', `invalid group name; ${GROUP_NAME_RULE}`);
+    throw new RegistryRequestError('invalid', `invalid group name; ${GROUP_NAME_RULE}`);
   }
 }
 
 function checkAssignable(groups: readonly string[]): void {
   const long = groups.find((group) => !isBasicGroupName(group) && Buffer.byteLength(group) > MAX_ENCODED_GROUP_BYTES);
   if (long === undefined) return;
-  throw new AuthorityError(
+  throw new RegistryRequestError(
     'invalid',
     `group name ${JSON.stringify(long)} is too long for a user record (${MAX_ENCODED_GROUP_BYTES} bytes); list the user under groups in the policy instead`,
   );
 }
 
-function checkedPassword(password: string): string {
+function validatePassword(password: string): string {
   if (password.length < MIN_PASSWORD_CHARACTERS) {
-    throw new AuthorityError('invalid', `the password must have at least ${MIN_PASSWORD_CHARACTERS} characters`);
+    throw new RegistryRequestError('invalid', `the password must have at least ${MIN_PASSWORD_CHARACTERS} characters`);
   }
   if (Buffer.byteLength(password) > MAX_PASSWORD_BYTES) {
-    throw new AuthorityError('invalid', `the password must have at most ${MAX_PASSWORD_BYTES} bytes`);
+    throw new RegistryRequestError('invalid', `the password must have at most ${MAX_PASSWORD_BYTES} bytes`);
   }
   return password;
 }
 
-function keepsChanging(): AuthorityError {
-  return new AuthorityError('conflict', 'the user was modified concurrently; try again');
+function conflictError(): RegistryRequestError {
+  return new RegistryRequestError('conflict', 'the user was modified concurrently; try again');
 }

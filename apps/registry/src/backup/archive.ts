@@ -48,11 +48,11 @@ export class BackupError extends Error {
 
 export async function encodeBackup(backup: Backup): Promise<Buffer> {
   const gzip = createGzip();
-  const [bytes] = await Promise.all([buffer(gzip), pipeline(piecesOf(backup), gzip)]);
+  const [bytes] = await Promise.all([buffer(gzip), pipeline(splitIntoChunks(backup), gzip)]);
   return bytes;
 }
 
-function* piecesOf({ records, revision, ...facts }: Backup): Generator<string> {
+function* splitIntoChunks({ records, revision, ...facts }: Backup): Generator<string> {
   const hash = createHash('sha256');
   let piece = `${JSON.stringify({ xylemBackup: ARCHIVE_VERSION, ...facts, revision: String(revision) })}\n`;
   for (const each of records) {
@@ -73,7 +73,7 @@ function* piecesOf({ records, revision, ...facts }: Backup): Generator<string> {
 export async function decodeBackup(bytes: Uint8Array, name: string): Promise<Backup> {
   if (bytes[0] !== 0x1f || bytes[1] !== 0x8b) throw notABackup(name);
   try {
-    return await parse(linesOf(bytes), name);
+    return await parse(readLines(bytes), name);
   } catch (error) {
     if (error instanceof BackupError) throw error;
     // Parser messages quote their input, which is secret.
@@ -125,7 +125,7 @@ function parseHeader(line: string, name: string): Omit<Backup, 'records'> {
 }
 
 /** Each line includes its newline. */
-async function* linesOf(compressed: Uint8Array): AsyncGenerator<Buffer> {
+async function* readLines(compressed: Uint8Array): AsyncGenerator<Buffer> {
   const chunks: AsyncIterable<Buffer> = createGunzip({ chunkSize: PIECE_BYTES }).end(compressed);
   let rest = Buffer.alloc(0);
   for await (const chunk of chunks) {

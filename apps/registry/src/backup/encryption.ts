@@ -29,7 +29,7 @@ export async function encrypt(plain: Buffer, passphrase: Secret<string>): Promis
       return [new Stanza(['scrypt', salt.toString('base64').replaceAll('=', ''), String(WORK_FACTOR)], body)];
     },
   });
-  return buffer(await encrypter.encrypt(ReadableStream.from(piecesOf(plain))));
+  return buffer(await encrypter.encrypt(ReadableStream.from(splitIntoChunks(plain))));
 }
 
 /** Rejects with a BackupError. */
@@ -53,7 +53,7 @@ function stretch(passphrase: Secret<string>, salt: Buffer): Promise<Buffer> {
   });
 }
 
-async function* piecesOf(bytes: Buffer): AsyncGenerator<Uint8Array> {
+async function* splitIntoChunks(bytes: Buffer): AsyncGenerator<Uint8Array> {
   for (let at = 0; at < bytes.length; at += PIECE_BYTES) {
     yield bytes.subarray(at, at + PIECE_BYTES);
     await nextTurn();

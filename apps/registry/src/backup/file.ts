@@ -11,7 +11,7 @@ export function backupFileName(registry: string, atMs: number, isEncrypted: bool
 }
 
 /** The time in a name that `backupFileName` gave this registry's backup; undefined for any other name. */
-export function backupTimeOf(name: string, registry: string): number | undefined {
+export function parseBackupTime(name: string, registry: string): number | undefined {
   const prefix = `xylem-${registry}-`;
   const pattern = /^(\d{4})(\d\d)(\d\d)T(\d\d)(\d\d)(\d\d)Z\.backup(?:\.age)?$/;
   const rest = name.startsWith(prefix) ? name.slice(prefix.length) : '';

@@ -2,7 +2,7 @@ import type { SnapshotRecord } from '@xylem/store';
 import { unchanged } from '@xylem/trust/pki';
 import type { AuditLog } from '@xylem/trust/audit';
 import * as z from 'zod';
-import type { AuthorityStore } from '../state/registry-store.ts';
+import type { RegistryStore } from '../state/registry-store.ts';
 import type { Backup } from './archive.ts';
 
 /** A restore runs without a registry, so it leaves its audit entry in the store for the first registry that starts. */
@@ -20,7 +20,7 @@ export function restoreNotice(backup: Backup, file: string, actor: string): Snap
 }
 
 /** Moves a pending notice from the store to the audit log. */
-export async function auditRestore(store: AuthorityStore, audit: AuditLog): Promise<void> {
+export async function auditRestore(store: RegistryStore, audit: AuditLog): Promise<void> {
   const read = await store.read(RESTORE_NOTICE_KEY, (text) => notice.safeParse(JSON.parse(text)).data);
   if (read.record === undefined) return;
   const { actor, file, details } = read.record;

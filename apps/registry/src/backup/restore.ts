@@ -10,7 +10,7 @@ import { BackupError, encodeBackup } from './archive.ts';
 import type { Backup } from './archive.ts';
 import { backupFileName, writeBackupFile } from './file.ts';
 import { RESTORE_NOTICE_KEY, restoreNotice } from './restore-notice.ts';
-import { backupOf } from './take.ts';
+import { buildBackup } from './take.ts';
 
 export interface RestoreOptions {
   /** A registry's configuration, or the directory of an embedded store that has none yet. */
@@ -51,21 +51,21 @@ export async function restoreBackup(
     throw new BackupError(`${file} is a backup of domain ${domains}; change domain in the configuration`);
   }
   if (target.store.kind === 'embedded') return restoreEmbeddedStore(target.store.dataDir, request);
-  let kept: string | undefined;
+  let savedPath: string | undefined;
   await restoreEtcdStore(await checkedEtcdOptions(target.store), {
     ...request,
     sessionsExpireMs: target.leaseTtlMs + LEASE_MARGIN_MS,
     async keepPrevious(snapshot) {
-      kept = await keep(target, snapshot);
+      savedPath = await savePrevious(target, snapshot);
     },
   });
-  return kept;
+  return savedPath;
 }
 
-async function keep(settings: RegistrySettings, snapshot: Snapshot): Promise<string> {
+async function savePrevious(settings: RegistrySettings, snapshot: Snapshot): Promise<string> {
   const directory = dataDirOf(settings);
   const path = join(directory, `before-restore-${backupFileName(settings.id, Date.now(), false)}`);
   mkdirSync(directory, { recursive: true, mode: 0o700 });
-  await writeBackupFile(path, await encodeBackup(backupOf(settings, snapshot, 'etcd')));
+  await writeBackupFile(path, await encodeBackup(buildBackup(settings, snapshot, 'etcd')));
   return path;
 }

@@ -9,9 +9,9 @@ import { encodeBackup } from './archive.ts';
 import type { Backup } from './archive.ts';
 import type { BackupSettings } from '../config/backup-settings.ts';
 import { encrypt } from './encryption.ts';
-import { backupFileName, backupTimeOf, writeBackupFile } from './file.ts';
+import { backupFileName, parseBackupTime, writeBackupFile } from './file.ts';
 
-export interface ScheduleDeps {
+export interface BackupScheduleDeps {
   readonly settings: BackupSettings;
   readonly registry: string;
   readonly take: () => Promise<Backup>;
@@ -25,14 +25,14 @@ const DRAFT_SUFFIX = /\.[0-9a-f-]{36}\.tmp$/;
 
 /** Writes a backup whenever the newest one in the directory is too old, so that restarts neither skip nor repeat one. */
 export class BackupSchedule {
-  readonly #deps: ScheduleDeps;
+  readonly #deps: BackupScheduleDeps;
   #timer: NodeJS.Timeout | undefined;
   #running: Promise<void> = Promise.resolve();
   #newestAtMs = 0;
   #failure: string | undefined;
   #closed = false;
 
-  constructor(deps: ScheduleDeps) {
+  constructor(deps: BackupScheduleDeps) {
     this.#deps = deps;
     const { metrics } = deps.telemetry;
     metrics.observe(METRIC.backupHealthy, () => (this.#failure === undefined ? 1 : 0));
@@ -94,7 +94,7 @@ export class BackupSchedule {
     const { settings, registry } = this.#deps;
     const older = (await this.#existing()).map(({ name }) => name).filter((name) => name !== newest);
     const drafts = (await readdir(settings.dir)).filter(
-      (name) => DRAFT_SUFFIX.test(name) && backupTimeOf(name.replace(DRAFT_SUFFIX, ''), registry) !== undefined,
+      (name) => DRAFT_SUFFIX.test(name) && parseBackupTime(name.replace(DRAFT_SUFFIX, ''), registry) !== undefined,
     );
     for (const name of [...older.slice(settings.keep - 1), ...drafts])
       await rm(join(settings.dir, name), { force: true });
@@ -104,7 +104,7 @@ export class BackupSchedule {
   async #existing(): Promise<readonly { readonly name: string; readonly atMs: number }[]> {
     const { settings, registry } = this.#deps;
     const found = (await readdir(settings.dir)).flatMap((name) => {
-      const atMs = backupTimeOf(name, registry);
+      const atMs = parseBackupTime(name, registry);
       return atMs === undefined ? [] : [{ name, atMs }];
     });
     return found.toSorted((a, b) => b.atMs - a.atMs);

@@ -16,13 +16,13 @@ export async function takeBackup(settings: RegistrySettings, store: RecordStore)
     const snapshot = await readSnapshot(store);
     // A backup of an emptied store must not push good ones out of the retention.
     if (!snapshot.records.some(({ key }) => key === TRUST_KEY)) throw new Error('the store holds no CA');
-    return backupOf(settings, snapshot, store.name);
+    return buildBackup(settings, snapshot, store.name);
   } catch (error) {
     throw new BackupError(`cannot take a backup: ${messageOf(error)}`, { cause: error });
   }
 }
 
-export function backupOf(settings: RegistrySettings, snapshot: Snapshot, storeName: string): Backup {
+export function buildBackup(settings: RegistrySettings, snapshot: Snapshot, storeName: string): Backup {
   const stamp = snapshot.records.find(({ key }) => key === FORMAT_KEY)?.value;
   return {
     storeFormat: checkStoreFormat(stamp, storeName) ?? STORE_FORMAT,

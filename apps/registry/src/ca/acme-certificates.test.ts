@@ -1,15 +1,15 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { PAGE_CERTIFICATE_PREFIX } from '@xylem/trust/pki';
-import { openAuthorityStore } from '../state/registry-store.ts';
+import { openRegistryStore } from '../state/registry-store.ts';
 import { embedded } from '../testing/world.ts';
-import { PageCertificates } from './acme-certificates.ts';
-import type { PageCertificateNews } from './acme-certificates.ts';
+import { AcmeManager } from './acme-certificates.ts';
+import type { AcmeEvent } from './acme-certificates.ts';
 
 const DAY_MS = 24 * 3_600_000;
 
 test('A50: names that users publish get no more certificates than leave some of the week for renewals', async (t) => {
-  const store = openAuthorityStore(await embedded(t), () => undefined);
+  const store = openRegistryStore(await embedded(t), () => undefined);
   t.after(() => store.close());
   const names = ['root.example'];
   const times = { notBeforeMs: Date.now() - DAY_MS, notAfterMs: Date.now() + 89 * DAY_MS };
@@ -17,14 +17,14 @@ test('A50: names that users publish get no more certificates than leave some of 
   const value = JSON.stringify({ names, cert: '', key: '', ...times, orderedMs });
   const key = `${PAGE_CERTIFICATE_PREFIX}current`;
   await store.commit({ compares: [], steps: [{ type: 'put', key, value, lease: 0n }] });
-  const news = await new Promise<PageCertificateNews>((onNews) => {
-    const certificates = new PageCertificates({
+  const news = await new Promise<AcmeEvent>((onNews) => {
+    const certificates = new AcmeManager({
       store,
       directory: 'https://127.0.0.1:1/no-authority',
       contact: 'me@example.org',
       names,
       apps: () => ['new.example'],
-      isServed: () => true,
+      hasRootProxy: () => true,
       onNews,
     });
     t.after(() => certificates.close());

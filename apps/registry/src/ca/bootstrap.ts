@@ -1,8 +1,8 @@
 import { TRUST_KEY, decodeTrust, encodeRecord, firstTrust, unchanged, makeRoot } from '@xylem/trust/pki';
 import type { TrustRecord } from '@xylem/trust/pki';
 import { awaitStore } from '../state/await-store.ts';
-import type { AuthorityStore } from '../state/registry-store.ts';
-import { assertNoEarlierAuthority } from '../state/ca-marker.ts';
+import type { RegistryStore } from '../state/registry-store.ts';
+import { assertNoEarlierCa } from '../state/ca-marker.ts';
 
 /**
  * Loads or creates the CA record. Rejects with an OperatingError if the store is unreachable for a minute.
@@ -11,22 +11,26 @@ import { assertNoEarlierAuthority } from '../state/ca-marker.ts';
  * @param onAwaited Called once if the first attempt to reach the store fails.
  */
 export async function awaitTrust(
-  store: AuthorityStore,
+  store: RegistryStore,
   domain: string,
   dataDir: string | undefined,
   onAwaited: (detail: string) => void,
 ): Promise<TrustRecord> {
-  return awaitStore(() => settleTrust(store, domain, dataDir), onAwaited);
+  return awaitStore(() => loadOrCreateTrust(store, domain, dataDir), onAwaited);
 }
 
 /** Reads the CA record, creating it if it is missing. If registries start concurrently, only one creates it. */
-async function settleTrust(store: AuthorityStore, domain: string, dataDir: string | undefined): Promise<TrustRecord> {
+async function loadOrCreateTrust(
+  store: RegistryStore,
+  domain: string,
+  dataDir: string | undefined,
+): Promise<TrustRecord> {
   const read = await store.read(TRUST_KEY, decodeTrust);
   if (read.record !== undefined) return read.record;
-  if (dataDir !== undefined) await assertNoEarlierAuthority(store, dataDir);
+  if (dataDir !== undefined) await assertNoEarlierCa(store, dataDir);
   const trust = firstTrust(await makeRoot(domain));
   const put = { type: 'put' as const, key: TRUST_KEY, value: encodeRecord(trust), lease: 0n };
   return (await store.commit({ compares: [unchanged(read)], steps: [put] }))
     ? trust
-    : settleTrust(store, domain, dataDir);
+    : loadOrCreateTrust(store, domain, dataDir);
 }

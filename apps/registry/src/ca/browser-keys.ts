@@ -26,7 +26,7 @@ export class BrowserKeys {
 
   /** The key material that is sent to root proxies. */
   get shown(): wire.BrowserKeys {
-    const { publicKey, kid } = this.#signing();
+    const { publicKey, kid } = this.#signingKey();
     const key = { ...publicKey.export({ format: 'jwk' }), kid, alg: ALGORITHM, use: 'sig' };
     return { page: this.#options.page, sealingKey: this.#sealingKey(), keySet: JSON.stringify({ keys: [key] }) };
   }
@@ -38,7 +38,7 @@ export class BrowserKeys {
 
   /** Signs a JWT that identifies the user to the app with the host name `app`. */
   async assertion(user: string, app: string, lifetimeMs: number): Promise<string> {
-    const { key, kid } = this.#signing();
+    const { key, kid } = this.#signingKey();
     const nowS = Math.floor(Date.now() / MS_PER_SECOND);
     return new SignJWT({})
       .setProtectedHeader({ alg: ALGORITHM, typ: 'JWT', kid })
@@ -54,7 +54,7 @@ export class BrowserKeys {
     return derivedSecret(this.#options.keyring.secrets[0], 'xylem-browsers');
   }
 
-  #signing() {
+  #signingKey() {
     const key = derivedKey(this.#options.keyring.secrets[0], 'xylem-apps');
     const publicKey = createPublicKey(key);
     return { key, publicKey, kid: keyFingerprint(publicKey) };

@@ -4,14 +4,14 @@ import type { AuditLog } from '@xylem/trust/audit';
 import { IDENTITIES_PREFIX, TRUST_KEY, decodeIdentity, decodeTrust, trustPem, unchanged } from '@xylem/trust/pki';
 import type { JoinRole, EnrolmentAddress, TlsSource } from '@xylem/trust/pki';
 import { awaitTrust } from './bootstrap.ts';
-import { Enrolments } from './enrolments.ts';
-import type { Rivals } from './enrolments.ts';
+import { EnrolmentService } from './enrolments.ts';
+import type { DuplicateIdentity } from './enrolments.ts';
 import { Keyring } from './keyring.ts';
 import { OwnIdentity } from './own-identity.ts';
-import { Tokens } from './join-tokens.ts';
-import type { AuthorityStore } from '../state/registry-store.ts';
+import { JoinTokenStore } from './join-tokens.ts';
+import type { RegistryStore } from '../state/registry-store.ts';
 
-export interface PlaneOptions {
+export interface CaServiceOptions {
   readonly domain: string;
   readonly registry: string;
   readonly adminDirectory: string;
@@ -20,48 +20,48 @@ export interface PlaneOptions {
   readonly certificateTtlMs: number;
   readonly userTtlMs: number;
   readonly absenceMs: number;
-  readonly store: AuthorityStore;
+  readonly store: RegistryStore;
   readonly audit: AuditLog;
   /** Returns the address for a join token: the load balancer for agents, the enrolment listener for root proxies. */
   readonly addressFor: (role: JoinRole, enrolPort: number) => EnrolmentAddress | undefined;
-  readonly onNews: (news: PlaneNews) => void;
+  readonly onNews: (event: CaEvent) => void;
 }
 
 /** An event to log. `detail` is a single line that contains no secrets. */
-export type PlaneNews =
+export type CaEvent =
   | { readonly kind: 'store-awaited'; readonly detail: string }
   | { readonly kind: 'renewed'; readonly notAfterMs: number }
   | { readonly kind: 'trust-changed'; readonly phase: string; readonly generation: number }
-  | { readonly kind: 'rivals'; readonly rivals: Rivals }
+  | { readonly kind: 'rivals'; readonly rivals: DuplicateIdentity }
   | { readonly kind: 'tending-failed'; readonly detail: string };
 
-const TEND_MAX_MS = 60_000;
-const TEND_RETRY_MS = 5_000;
+const MAINTENANCE_INTERVAL_MS = 60_000;
+const MAINTENANCE_RETRY_MS = 5_000;
 const SWEEP_INTERVAL_MS = 6 * 60 * 60_000;
 
 /** Runs the CA on one replica: issues certificates and join tokens, and renews the replica's own certificates. */
-export class AuthorityPlane {
-  readonly store: AuthorityStore;
+export class CaService {
+  readonly store: RegistryStore;
   readonly keyring: Keyring;
-  readonly enrolments: Enrolments;
-  readonly tokens: Tokens;
-  readonly #options: PlaneOptions;
+  readonly enrolments: EnrolmentService;
+  readonly tokens: JoinTokenStore;
+  readonly #options: CaServiceOptions;
   readonly #own: OwnIdentity;
   readonly #listeners = new Set<() => void>();
   #enrolPort = 0;
   #timer: NodeJS.Timeout | undefined;
-  #tending: Promise<void> = Promise.resolve();
+  #maintenance: Promise<void> = Promise.resolve();
   #sweepAt = 0;
   #closed = false;
 
-  private constructor(options: PlaneOptions, keyring: Keyring, own: OwnIdentity) {
+  private constructor(options: CaServiceOptions, keyring: Keyring, own: OwnIdentity) {
     const { domain, store, audit, certificateTtlMs, userTtlMs, absenceMs } = options;
     this.#options = options;
     this.store = store;
     this.keyring = keyring;
     this.#own = own;
     const now = (): number => Date.now();
-    this.enrolments = new Enrolments({
+    this.enrolments = new EnrolmentService({
       domain,
       store,
       keyring,
@@ -70,9 +70,9 @@ export class AuthorityPlane {
       userTtlMs,
       absenceMs,
       now,
-      onRivals: (rivals) => options.onNews({ kind: 'rivals', rivals }),
+      onDuplicateIdentity: (rivals) => options.onNews({ kind: 'rivals', rivals }),
     });
-    this.tokens = new Tokens({
+    this.tokens = new JoinTokenStore({
       domain,
       store,
       keyring,
@@ -83,12 +83,12 @@ export class AuthorityPlane {
   }
 
   /** Loads or creates the CA. Rejects with an OperatingError if the store is unreachable for a minute. */
-  static async open(options: PlaneOptions): Promise<AuthorityPlane> {
+  static async open(options: CaServiceOptions): Promise<CaService> {
     const { store, domain, onNews } = options;
     const dataDir = options.hasExternalCa === true ? undefined : dirname(options.adminDirectory);
     const trust = await awaitTrust(store, domain, dataDir, (detail) => onNews({ kind: 'store-awaited', detail }));
     const keyring = new Keyring(domain, trust);
-    return new AuthorityPlane(options, keyring, await OwnIdentity.open({ ...options, keyring, now: () => Date.now() }));
+    return new CaService(options, keyring, await OwnIdentity.open({ ...options, keyring, now: () => Date.now() }));
   }
 
   /** The replica's own TLS credentials, which are renewed automatically. */
@@ -117,7 +117,7 @@ export class AuthorityPlane {
     this.store.mirror.onChange(() => this.#storeChanged());
     this.#storeChanged();
     await this.#own.start(enrolPort);
-    this.#tend(false);
+    this.#scheduleMaintenance(false);
   }
 
   /** Registers a listener for changes to the certificates or trusted roots. Returns a function that removes it. */
@@ -133,7 +133,7 @@ export class AuthorityPlane {
     clearTimeout(this.#timer);
     // Close the store first, so that maintenance in progress does not wait for an unreachable store.
     this.store.close();
-    await this.#tending;
+    await this.#maintenance;
   }
 
   #storeChanged(): void {
@@ -143,18 +143,18 @@ export class AuthorityPlane {
     if (trust === undefined || trustPem(trust) === trustPem(this.keyring.trust)) return;
     this.keyring.follow(trust);
     this.#options.onNews({ kind: 'trust-changed', phase: trust.phase, generation: trust.generation });
-    this.#tend(true);
+    this.#scheduleMaintenance(true);
   }
 
   /** Queues a maintenance run. If `changed` is set, the replica's own certificates are reissued. */
-  #tend(changed: boolean): void {
+  #scheduleMaintenance(changed: boolean): void {
     clearTimeout(this.#timer);
-    this.#tending = this.#tending.then(() => this.#tendNow(changed));
+    this.#maintenance = this.#maintenance.then(() => this.#runMaintenance(changed));
   }
 
-  async #tendNow(changed: boolean): Promise<void> {
+  async #runMaintenance(changed: boolean): Promise<void> {
     if (this.#closed) return;
-    let nextMs = Math.min(TEND_MAX_MS, Math.ceil(this.#options.certificateTtlMs / 8));
+    let nextMs = Math.min(MAINTENANCE_INTERVAL_MS, Math.ceil(this.#options.certificateTtlMs / 8));
     try {
       if (await this.#own.tend(changed)) {
         this.#options.onNews({ kind: 'renewed', notAfterMs: this.#own.notAfterMs });
@@ -162,17 +162,17 @@ export class AuthorityPlane {
       }
       await this.#sweep();
     } catch (error) {
-      nextMs = Math.min(nextMs, TEND_RETRY_MS);
+      nextMs = Math.min(nextMs, MAINTENANCE_RETRY_MS);
       const detail = messageOf(error);
       if (!this.#closed) this.#options.onNews({ kind: 'tending-failed', detail });
     }
-    if (!this.#closed) this.#timer = setTimeout(() => this.#tend(false), nextMs);
+    if (!this.#closed) this.#timer = setTimeout(() => this.#scheduleMaintenance(false), nextMs);
   }
 
   async #sweep(): Promise<void> {
     const now = performance.now();
     if (now < this.#sweepAt) return;
-    await forgetLongGone(this.store, Date.now(), this.#options.absenceMs);
+    await pruneExpiredIdentities(this.store, Date.now(), this.#options.absenceMs);
     this.#sweepAt = now + SWEEP_INTERVAL_MS;
   }
 }
@@ -186,16 +186,16 @@ const BATCH = 64;
  *
  * @param absenceMs How long after expiry a certificate can still be renewed.
  */
-export async function forgetLongGone(store: AuthorityStore, nowMs: number, absenceMs: number): Promise<number> {
+export async function pruneExpiredIdentities(store: RegistryStore, nowMs: number, absenceMs: number): Promise<number> {
   const isGone = (notAfterMs: number): boolean => notAfterMs + absenceMs + DAY_MS < nowMs;
   const all = await store.list(IDENTITIES_PREFIX, decodeIdentity);
   const gone = all.filter(({ record }) => record !== undefined && isGone(record.notAfterMs));
-  let forgotten = 0;
+  let deleted = 0;
   for (let at = 0; at < gone.length; at += BATCH) {
     const batch = gone.slice(at, at + BATCH);
     const steps = batch.map(({ key }) => ({ type: 'delete' as const, key }));
     // If an identity renews concurrently, its whole batch is left for the next sweep.
-    if (await store.commit({ compares: batch.map(unchanged), steps })) forgotten += batch.length;
+    if (await store.commit({ compares: batch.map(unchanged), steps })) deleted += batch.length;
   }
-  return forgotten;
+  return deleted;
 }

@@ -33,13 +33,13 @@ import type {
   SignedCertificate,
 } from '@xylem/trust/pki';
 import type { Keyring } from './keyring.ts';
-import { AuthorityError } from '../state/request-error.ts';
-import type { AuthorityStore } from '../state/registry-store.ts';
-import { sourceRefusal } from './token-sources.ts';
+import { RegistryRequestError } from '../state/request-error.ts';
+import type { RegistryStore } from '../state/registry-store.ts';
+import { checkTokenSource } from './token-sources.ts';
 import type { JoinOrigin } from './token-sources.ts';
 
 /** The result of a join, renewal or login. */
-export interface Enrolled {
+export interface EnrolmentResult {
   /** The identity path in the certificate, such as `leaf/berlin/agent/a1`. */
   readonly identity: string;
   readonly generation: number;
@@ -56,9 +56,9 @@ export interface JoinRequest {
   readonly request: string;
 }
 
-export interface EnrolmentParts {
+export interface EnrolmentServiceDeps {
   readonly domain: string;
-  readonly store: AuthorityStore;
+  readonly store: RegistryStore;
   readonly keyring: Keyring;
   readonly audit: AuditLog;
   /** Lifetimes of certificates. */
@@ -69,40 +69,40 @@ export interface EnrolmentParts {
   /** Returns the wall-clock time in milliseconds. */
   readonly now: () => number;
   /** Called when two machines hold keys for the same identity. */
-  readonly onRivals: (rivals: Rivals) => void;
+  readonly onDuplicateIdentity: (rivals: DuplicateIdentity) => void;
 }
 
 /** The addresses (empty if unknown) of the machine with an identity's newest key and of one that used an older key. */
-export interface Rivals {
+export interface DuplicateIdentity {
   readonly identity: string;
   readonly newer: string;
   readonly older: string;
 }
 
 /** Maximum number of attempts when a transaction conflicts with concurrent writes. */
-const MAX_ROUNDS = 8;
+const MAX_ATTEMPTS = 8;
 const MS_PER_SECOND = 1_000;
 const MAX_CLOCK_WAIT_MS = 2_000;
 
 /** Issues certificates for joins, renewals and logins. Each decision is committed atomically with its record. */
-export class Enrolments {
-  readonly #parts: EnrolmentParts;
+export class EnrolmentService {
+  readonly #deps: EnrolmentServiceDeps;
 
-  constructor(parts: EnrolmentParts) {
-    this.#parts = parts;
+  constructor(deps: EnrolmentServiceDeps) {
+    this.#deps = deps;
   }
 
-  /** Redeems a join token. Rejects with an AuthorityError, a StoreDownError or an AuditError. */
+  /** Redeems a join token. Rejects with a RegistryRequestError, a StoreDownError or an AuditError. */
   async join(
-    asked: JoinRequest,
+    joinRequest: JoinRequest,
     address: string,
     origin: JoinOrigin = { client: address, peer: address },
-  ): Promise<Enrolled> {
-    const { store, now } = this.#parts;
-    const hash = joinTokenHash(asked.secret);
-    const key = await this.#keyOf(asked.request);
-    const ask: JoinAsk = { role: asked.role, leaf: asked.leaf, name: asked.name, key };
-    return this.#rounds(async () => {
+  ): Promise<EnrolmentResult> {
+    const { store, now } = this.#deps;
+    const hash = joinTokenHash(joinRequest.secret);
+    const key = await this.#fingerprintRequest(joinRequest.request);
+    const ask: JoinAsk = { role: joinRequest.role, leaf: joinRequest.leaf, name: joinRequest.name, key };
+    return this.#retryOnConflict(async () => {
       const token = await store.read(tokenKey(hash), decodeToken);
       const { record } = token;
       if (record !== undefined && !sameHash(record.hash, hash))
@@ -111,16 +111,22 @@ export class Enrolments {
       const identity = name === undefined ? undefined : await store.read(identityKey(name), decodeIdentity);
       const decision = decideJoin(ask, token, identity, now());
       if (decision.kind === 'refused' || identity === undefined) return this.#refuse(decision, address, hash);
-      const refusal = record && sourceRefusal(record, origin);
+      const refusal = record && checkTokenSource(record, origin);
       if (refusal !== undefined) {
         this.#recordRefusal(refusal.code, address, hash);
         throw refusal;
       }
-      return this.#give(decision, asked.request, address, (issued) => joinPlan(decision, token, identity, issued), {
-        kind: 'identity.joined',
-        actor: address,
-        details: { token: hash.slice(0, 8) },
-      });
+      return this.#issue(
+        decision,
+        joinRequest.request,
+        address,
+        (issued) => joinPlan(decision, token, identity, issued),
+        {
+          kind: 'identity.joined',
+          actor: address,
+          details: { token: hash.slice(0, 8) },
+        },
+      );
     });
   }
 
@@ -130,23 +136,23 @@ export class Enrolments {
     generation: number,
     request: string,
     address: string,
-  ): Promise<Enrolled> {
-    const { store, domain, absenceMs, now } = this.#parts;
+  ): Promise<EnrolmentResult> {
+    const { store, domain, absenceMs, now } = this.#deps;
     if (shown.identity.kind === 'user') {
-      throw new AuthorityError('invalid', 'user certificates cannot be renewed', 'log in again: xylem login');
+      throw new RegistryRequestError('invalid', 'user certificates cannot be renewed', 'log in again: xylem login');
     }
-    const name = nameOf(shown.identity, domain);
-    const key = await this.#keyOf(request);
-    return this.#rounds(async () => {
+    const name = formatIdentityPath(shown.identity, domain);
+    const key = await this.#fingerprintRequest(request);
+    return this.#retryOnConflict(async () => {
       const identity = await store.read(identityKey(name), decodeIdentity);
       const revocation = await store.read(revocationKey(name), decodeRevocation);
       const ask = { identity: name, shown, key, generation, isFormat1: shown.isFormat1 ?? false };
       const decision = decideRenewal(ask, identity, revocation.record, now(), absenceMs);
       if (decision.kind === 'refused') {
-        if (decision.code === 'replaced') this.#alarm(identity.record, address);
+        if (decision.code === 'replaced') this.#reportDuplicate(identity.record, address);
         return this.#refuse(decision, name, name);
       }
-      return this.#give(decision, request, address, (issued) => renewalPlan(decision, identity, shown.key, issued), {
+      return this.#issue(decision, request, address, (issued) => renewalPlan(decision, identity, shown.key, issued), {
         kind: 'identity.renewed',
         actor: name,
         details: { address },
@@ -159,11 +165,11 @@ export class Enrolments {
    *
    * @param user The record that authentication was based on. No certificate is issued if it has changed since.
    */
-  async issueUser(user: Read<{ readonly name: string }>, request: string, address: string): Promise<Enrolled> {
-    const { store } = this.#parts;
+  async issueUser(user: Read<{ readonly name: string }>, request: string, address: string): Promise<EnrolmentResult> {
+    const { store } = this.#deps;
     const name = `user/${user.record?.name ?? ''}`;
-    await this.#keyOf(request);
-    return this.#rounds(async () => {
+    await this.#fingerprintRequest(request);
+    return this.#retryOnConflict(async () => {
       const identity = await store.read(identityKey(name), decodeIdentity);
       const { record } = identity;
       const grant: Grant = {
@@ -172,11 +178,11 @@ export class Enrolments {
         generation: (record?.generation ?? 0) + 1,
         repeat: false,
       };
-      const planOf = (issued: IssuedFacts): Plan => {
+      const buildPlan = (issued: IssuedFacts): Plan => {
         const plan = renewalPlan(grant, identity, '', issued);
         return { ...plan, compares: [...plan.compares, unchanged(user)] };
       };
-      return this.#give(grant, request, address, planOf, {
+      return this.#issue(grant, request, address, buildPlan, {
         kind: 'user.login',
         actor: name,
         details: { address },
@@ -185,34 +191,34 @@ export class Enrolments {
   }
 
   /** Repeats an attempt until it commits without a conflict. */
-  async #rounds(round: () => Promise<Enrolled | undefined>): Promise<Enrolled> {
-    for (let rounds = 0; rounds < MAX_ROUNDS; rounds += 1) {
+  async #retryOnConflict(round: () => Promise<EnrolmentResult | undefined>): Promise<EnrolmentResult> {
+    for (let attempt = 0; attempt < MAX_ATTEMPTS; attempt += 1) {
       const enrolled = await round();
       if (enrolled !== undefined) return enrolled;
     }
-    throw new AuthorityError('unavailable', 'the request conflicted with concurrent changes', 'try again');
+    throw new RegistryRequestError('unavailable', 'the request conflicted with concurrent changes', 'try again');
   }
 
-  async #give(
+  async #issue(
     grant: Grant,
     request: string,
     address: string,
-    planOf: (issued: IssuedFacts) => Plan,
+    buildPlan: (issued: IssuedFacts) => Plan,
     line: {
       readonly kind: 'identity.joined' | 'identity.renewed' | 'user.login';
       readonly actor: string;
       readonly details: Readonly<Record<string, string>>;
     },
-  ): Promise<Enrolled | undefined> {
-    const { keyring, store, audit, domain } = this.#parts;
+  ): Promise<EnrolmentResult | undefined> {
+    const { keyring, store, audit, domain } = this.#deps;
     const identity = parseIdentity([`spiffe://${domain}/${grant.identity}`], domain);
-    if (identity.kind === 'problem') throw new AuthorityError('invalid', 'invalid name', '');
-    const ttlMs = identity.kind === 'user' ? this.#parts.userTtlMs : this.#parts.certificateTtlMs;
-    await this.#passRevocation(grant.identity);
+    if (identity.kind === 'problem') throw new RegistryRequestError('invalid', 'invalid name', '');
+    const ttlMs = identity.kind === 'user' ? this.#deps.userTtlMs : this.#deps.certificateTtlMs;
+    await this.#waitPastRevocation(grant.identity);
     const trust = keyring.trust.generation;
     const certificate = await keyring.issuer.sign(identity, request, ttlMs);
     const { keyFingerprint: key, issuedAtMs, notAfterMs, root } = certificate;
-    if (!(await store.commit(planOf({ key, issuedAtMs, notAfterMs, root, trust, address })))) return undefined;
+    if (!(await store.commit(buildPlan({ key, issuedAtMs, notAfterMs, root, trust, address })))) return undefined;
     // Withhold the certificate unless the audit entry is written. The client can safely retry with the same key.
     await audit.commit({
       kind: line.kind,
@@ -228,14 +234,14 @@ export class Enrolments {
    * Waits until the second after the identity's revocation. Issue times have one-second precision, so an earlier
    * certificate would already be revoked. The wait also covers a small clock skew between replicas.
    */
-  async #passRevocation(name: string): Promise<void> {
-    const { store, now } = this.#parts;
+  async #waitPastRevocation(name: string): Promise<void> {
+    const { store, now } = this.#deps;
     const { record } = await store.read(revocationKey(name), decodeRevocation);
     if (record === undefined) return;
     const waitMs = Math.ceil(record.beforeMs / MS_PER_SECOND) * MS_PER_SECOND - now();
     if (waitMs <= 0) return;
     if (waitMs > MAX_CLOCK_WAIT_MS) {
-      throw new AuthorityError(
+      throw new RegistryRequestError(
         'unavailable',
         "this identity's revocation time is in the future; the registries' clocks may be out of sync",
         'try again',
@@ -244,39 +250,39 @@ export class Enrolments {
     await sleep(waitMs);
   }
 
-  #alarm(record: IdentityRecord | undefined, older: string): void {
+  #reportDuplicate(record: IdentityRecord | undefined, older: string): void {
     if (record === undefined) return;
     const { identity, address: newer, generation } = record;
     const details = { newer, older, generation };
-    this.#parts.audit.record({
+    this.#deps.audit.record({
       kind: 'identity.rivals',
       actor: identity,
       subject: identity,
       outcome: 'denied',
       details,
     });
-    this.#parts.onRivals({ identity, newer, older });
+    this.#deps.onDuplicateIdentity({ identity, newer, older });
   }
 
   #refuse(decision: Grant | Refusal, actor: string, subject: string): never {
     if (decision.kind !== 'refused') throw new Error('bug in registry: a grant without a record');
     const { code, detail, remedy } = decision;
     this.#recordRefusal(code, actor, subject);
-    throw new AuthorityError(code, detail, remedy);
+    throw new RegistryRequestError(code, detail, remedy);
   }
 
   #recordRefusal(code: string, actor: string, subject: string): void {
     // Shorten a token hash to its fingerprint, which is all that identifies an unknown token.
     const shown = /^[0-9a-f]{64}$/.test(subject) ? subject.slice(0, 8) : subject;
-    this.#parts.audit.record({ kind: 'identity.refused', actor, subject: shown, outcome: 'denied', details: { code } });
+    this.#deps.audit.record({ kind: 'identity.refused', actor, subject: shown, outcome: 'denied', details: { code } });
   }
 
-  async #keyOf(request: string): Promise<string> {
+  async #fingerprintRequest(request: string): Promise<string> {
     try {
       return await requestedKeyFingerprint(request);
     } catch (error) {
       if (!(error instanceof RequestError)) throw error;
-      throw new AuthorityError('invalid', error.message, 'send PKCS #10 in PEM with an ECDSA P-256 key', {
+      throw new RegistryRequestError('invalid', error.message, 'send PKCS #10 in PEM with an ECDSA P-256 key', {
         cause: error,
       });
     }
@@ -284,7 +290,7 @@ export class Enrolments {
 }
 
 /** Returns an identity's SPIFFE path without the domain, such as `user/alice`. */
-export function nameOf(identity: Identity, domain: string): string {
+export function formatIdentityPath(identity: Identity, domain: string): string {
   return identityUri(identity, domain).slice(`spiffe://${domain}/`.length);
 }
 

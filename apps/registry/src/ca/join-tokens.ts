@@ -16,11 +16,11 @@ import type { JoinRole, TokenRecord, EnrolmentAddress, Secret } from '@xylem/tru
 import { isName, isProxyName } from '@xylem/base';
 import { recorded } from '../state/audited-change.ts';
 import type { Keyring } from './keyring.ts';
-import { AuthorityError } from '../state/request-error.ts';
-import type { AuthorityStore } from '../state/registry-store.ts';
+import { RegistryRequestError } from '../state/request-error.ts';
+import type { RegistryStore } from '../state/registry-store.ts';
 import { parseSourceRanges } from './token-sources.ts';
 
-export interface TokenWish {
+export interface JoinTokenOptions {
   readonly role: JoinRole;
   readonly leaf: string;
   readonly name: string;
@@ -30,7 +30,7 @@ export interface TokenWish {
   readonly sources?: readonly string[];
 }
 
-export interface MadeToken {
+export interface CreatedJoinToken {
   /** The join token in the form that `xylem join` accepts. */
   readonly text: Secret<string>;
   readonly fingerprint: string;
@@ -39,11 +39,11 @@ export interface MadeToken {
   readonly ranges: readonly string[];
 }
 
-export interface TokenParts {
+export interface JoinTokenStoreDeps {
   readonly domain: string;
   /** Returns the address at which a token for this role is redeemed, or undefined if none is configured. */
   readonly addressFor: (role: JoinRole) => EnrolmentAddress | undefined;
-  readonly store: AuthorityStore;
+  readonly store: RegistryStore;
   readonly keyring: Keyring;
   readonly audit: AuditLog;
   /** Returns the wall-clock time in milliseconds. */
@@ -52,29 +52,29 @@ export interface TokenParts {
 
 const DEFAULT_TTL_S = 600;
 const MAX_TTL_S = 24 * 60 * 60;
-const MAX_ROUNDS = 8;
+const MAX_ATTEMPTS = 8;
 const MS_PER_SECOND = 1_000;
 const FINGERPRINT = /^[0-9a-f]{8}$/;
 const FINGERPRINT_LENGTH = 8;
 /** Limit on unused tokens, as a guard against runaway scripts. */
 const MAX_TOKENS = 10_000;
 
-/** Manages join tokens. Every method rejects with an AuthorityError, a StoreDownError or an AuditError. */
-export class Tokens {
-  readonly #parts: TokenParts;
+/** Manages join tokens. Every method rejects with a RegistryRequestError, a StoreDownError or an AuditError. */
+export class JoinTokenStore {
+  readonly #deps: JoinTokenStoreDeps;
 
-  constructor(parts: TokenParts) {
-    this.#parts = parts;
+  constructor(deps: JoinTokenStoreDeps) {
+    this.#deps = deps;
   }
 
   /** Creates a token. Only its hash is stored, so it cannot be retrieved later. */
-  async add(wish: TokenWish, actor: string): Promise<MadeToken> {
-    checkWish(wish);
-    const ranges = parseSourceRanges(wish.sources ?? []);
+  async add(options: JoinTokenOptions, actor: string): Promise<CreatedJoinToken> {
+    validateTokenOptions(options);
+    const ranges = parseSourceRanges(options.sources ?? []);
     const restriction = ranges.length > 0 && { sources: { ranges, matchesRelay: false } };
-    const { domain, addressFor, store, keyring, audit, now } = this.#parts;
+    const { domain, addressFor, store, keyring, audit, now } = this.#deps;
     if ((await this.list()).length >= MAX_TOKENS) {
-      throw new AuthorityError(
+      throw new RegistryRequestError(
         'invalid',
         `the limit of ${MAX_TOKENS} unused join tokens has been reached`,
         'remove some or wait for them to expire',
@@ -83,8 +83,8 @@ export class Tokens {
     const pins = trustedRoots(keyring.trust).flatMap(({ pem }) => derOfPem(pem).map(pinOf));
     const token = makeJoinToken(pins);
     const hash = joinTokenHash(token.secret.reveal());
-    const ttlMs = (wish.ttlSeconds === 0 ? DEFAULT_TTL_S : wish.ttlSeconds) * MS_PER_SECOND;
-    const { role, leaf, name } = wish;
+    const ttlMs = (options.ttlSeconds === 0 ? DEFAULT_TTL_S : options.ttlSeconds) * MS_PER_SECOND;
+    const { role, leaf, name } = options;
     const expiresAtMs = now() + ttlMs;
     const record: TokenRecord = {
       hash,
@@ -106,26 +106,30 @@ export class Tokens {
     const put = { type: 'putFor' as const, key: tokenKey(hash), value: encodeRecord(record), ttlMs };
     const plan = { compares: [{ key: put.key, modRevision: 0n }], steps: [put] };
     // Write the audit entry first, so that a usable token never exists without one.
-    const made = await recorded(audit, line, () => store.commit(plan));
-    if (!made) throw new AuthorityError('unavailable', 'failed to store the join token', 'try again');
+    const created = await recorded(audit, line, () => store.commit(plan));
+    if (!created) throw new RegistryRequestError('unavailable', 'failed to store the join token', 'try again');
     const text = joinLineText({ token, role, address: addressFor(role), domain });
     return { text, fingerprint, expiresAtMs, ranges };
   }
 
   /** Returns the unused, unexpired tokens, sorted by fingerprint. */
   async list(): Promise<readonly TokenRecord[]> {
-    const now = this.#parts.now();
-    const all = await this.#parts.store.list(TOKENS_PREFIX, decodeToken);
-    return all.flatMap(({ record }) => (record !== undefined && isUsable(record, now) ? [record] : []));
+    const now = this.#deps.now();
+    const all = await this.#deps.store.list(TOKENS_PREFIX, decodeToken);
+    return all.flatMap(({ record }) => (record !== undefined && isTokenUsable(record, now) ? [record] : []));
   }
 
   /** Deletes a token. Returns false if no unused token has this fingerprint. */
   async remove(fingerprint: string, actor: string): Promise<boolean> {
     if (!FINGERPRINT.test(fingerprint)) {
-      throw new AuthorityError('invalid', 'invalid token fingerprint: expected 8 hex digits', 'see: xylem tokens ls');
+      throw new RegistryRequestError(
+        'invalid',
+        'invalid token fingerprint: expected 8 hex digits',
+        'see: xylem tokens ls',
+      );
     }
-    const { store, audit } = this.#parts;
-    for (let rounds = 0; rounds < MAX_ROUNDS; rounds += 1) {
+    const { store, audit } = this.#deps;
+    for (let attempt = 0; attempt < MAX_ATTEMPTS; attempt += 1) {
       const found = (await store.list(TOKENS_PREFIX, decodeToken)).filter(
         ({ record }) => record?.used === undefined && record?.hash.startsWith(fingerprint) === true,
       );
@@ -136,12 +140,13 @@ export class Tokens {
       const line = { kind: 'token.removed', actor, subject: fingerprint } as const;
       if (await recorded(audit, line, () => store.commit(plan))) return true;
     }
-    throw new AuthorityError('unavailable', 'the request conflicted with concurrent changes', 'try again');
+    throw new RegistryRequestError('unavailable', 'the request conflicted with concurrent changes', 'try again');
   }
 }
 
-function checkWish({ role, leaf, name, ttlSeconds }: TokenWish): void {
-  const invalid = (detail: string, remedy: string): AuthorityError => new AuthorityError('invalid', detail, remedy);
+function validateTokenOptions({ role, leaf, name, ttlSeconds }: JoinTokenOptions): void {
+  const invalid = (detail: string, remedy: string): RegistryRequestError =>
+    new RegistryRequestError('invalid', detail, remedy);
   const names = 'use 1 to 63 lowercase letters, digits or hyphens, with no hyphen at the start or end';
   if (role === 'agent' && !isName(leaf)) throw invalid('an agent join token requires a valid site name', names);
   if (role !== 'agent' && leaf !== '') throw invalid('only agent join tokens can specify a site', 'omit the site');
@@ -154,6 +159,6 @@ function checkWish({ role, leaf, name, ttlSeconds }: TokenWish): void {
 }
 
 /** Whether the token is unused and has not expired. */
-export function isUsable(record: TokenRecord, nowMs: number): boolean {
+export function isTokenUsable(record: TokenRecord, nowMs: number): boolean {
   return record.used === undefined && record.expiresAtMs > nowMs;
 }

@@ -11,7 +11,7 @@ export class Keyring {
   constructor(domain: string, trust: TrustRecord) {
     this.#domain = domain;
     this.#trust = trust;
-    this.#issuer = this.#issuerOf(trust);
+    this.#issuer = this.#createIssuer(trust);
   }
 
   /** Signs with the active root. Its `ca` property holds all currently trusted roots. */
@@ -31,21 +31,21 @@ export class Keyring {
   /** One key-derivation secret per root, oldest first, so that peers have a whole rotation to learn the new keys. */
   get secrets(): readonly [Buffer, ...Buffer[]] {
     const [first = activeRoot(this.#trust), ...others] = this.#trust.roots;
-    return [secretOf(first), ...others.map(secretOf)];
+    return [deriveRootSecret(first), ...others.map(deriveRootSecret)];
   }
 
   /** Switches to an updated CA record. */
   follow(trust: TrustRecord): void {
     this.#trust = trust;
-    this.#issuer = this.#issuerOf(trust);
+    this.#issuer = this.#createIssuer(trust);
   }
 
-  #issuerOf(trust: TrustRecord): CertificateIssuer {
+  #createIssuer(trust: TrustRecord): CertificateIssuer {
     return new CertificateIssuer({ domain: this.#domain, root: activeRoot(trust), ca: trustPem(trust) });
   }
 }
 
-function secretOf({ key }: TrustRoot): Buffer {
+function deriveRootSecret({ key }: TrustRoot): Buffer {
   const { d = '' } = createPrivateKey(key).export({ format: 'jwk' });
   return derivedSecret(Buffer.from(d, 'base64url'), 'xylem-secrets');
 }

@@ -10,70 +10,74 @@ import type { RegistrySettings } from '../config.ts';
 import { migrateStore } from '../migration/migrate.ts';
 import { writeStamp } from '../migration/stamp.ts';
 import { awaitStore } from '../state/await-store.ts';
-import { adminDirectoryOf } from './own-identity.ts';
-import { AuthorityPlane } from './ca-service.ts';
-import type { PlaneNews, PlaneOptions } from './ca-service.ts';
+import { getAdminDirectory } from './own-identity.ts';
+import { CaService } from './ca-service.ts';
+import type { CaEvent, CaServiceOptions } from './ca-service.ts';
 
 const MS_PER_SECOND = 1_000;
-const RIVALS_REMEDY =
+const DUPLICATE_IDENTITY_REMEDY =
   'if the machine was replaced, stop the old one; otherwise its key was copied: run xylem identities revoke, then join again';
 
-/** Migrates the store if necessary and opens the CA service. See `AuthorityPlane.open`. */
-export async function openPlane(
+/** Migrates the store if necessary and opens the CA service. See `CaService.open`. */
+export async function openCaService(
   settings: RegistrySettings,
   recordStore: RecordStore,
-  store: PlaneOptions['store'],
+  store: CaServiceOptions['store'],
   audit: AuditLog,
   telemetry: Telemetry,
-): Promise<AuthorityPlane> {
+): Promise<CaService> {
   const rivals = [METRIC.rivalIdentities, METRIC.clonedIdentities].map((name) => telemetry.metrics.counter(name));
-  const onAwaited = (detail: string): void => logNews(telemetry.log, rivals, { kind: 'store-awaited', detail });
+  const onAwaited = (detail: string): void => logCaEvent(telemetry.log, rivals, { kind: 'store-awaited', detail });
   const dataDir = dataDirOf(settings);
   const authorityDir = settings.authority.dir ?? join(dataDir, 'authority');
   const migration = { store: recordStore, records: store, dataDir, authorityDir, log: telemetry.log };
   await awaitStore(() => migrateStore(migration), onAwaited);
-  const plane = await AuthorityPlane.open({
+  const caService = await CaService.open({
     domain: settings.domain,
     registry: settings.id,
-    adminDirectory: adminDirectoryOf(dataDir),
+    adminDirectory: getAdminDirectory(dataDir),
     hasExternalCa: settings.tls !== undefined,
     certificateTtlMs: settings.authority.certificateTtlMs,
     userTtlMs: settings.authority.userTtlMs,
     absenceMs: settings.authority.absenceMs,
     store,
     audit,
-    addressFor: (role, enrolPort) => (role === 'agent' ? rootOf(settings) : enrolmentOf(settings, enrolPort)),
-    onNews: (news) => logNews(telemetry.log, rivals, news),
+    addressFor: (role, enrolPort) =>
+      role === 'agent' ? getPublicAddress(settings) : getEnrolmentAddress(settings, enrolPort),
+    onNews: (event) => logCaEvent(telemetry.log, rivals, event),
   });
   await awaitStore(() => writeStamp(store, recordStore.name), onAwaited);
-  if (settings.tls !== undefined) return plane;
-  telemetry.metrics.observe(METRIC.certificateExpirySeconds, () => (plane.notAfterMs - Date.now()) / MS_PER_SECOND);
-  return plane;
+  if (settings.tls !== undefined) return caService;
+  telemetry.metrics.observe(METRIC.certificateExpirySeconds, () => (caService.notAfterMs - Date.now()) / MS_PER_SECOND);
+  return caService;
 }
 
 /** Returns the address that agents and users connect to, if it is configured. */
-function rootOf({ root }: RegistrySettings): EnrolmentAddress | undefined {
+function getPublicAddress({ root }: RegistrySettings): EnrolmentAddress | undefined {
   return root === undefined ? undefined : parseHostPort(root);
 }
 
 /** Returns the address at which root proxies reach the enrolment listener. */
-function enrolmentOf({ enrol: { listen, advertise } }: RegistrySettings, port: number): EnrolmentAddress | undefined {
+function getEnrolmentAddress(
+  { enrol: { listen, advertise } }: RegistrySettings,
+  port: number,
+): EnrolmentAddress | undefined {
   return advertise === undefined ? { host: reachableHost(listen), port } : parseHostPort(advertise);
 }
 
-function logNews(log: Log, rivals: readonly Counter[], news: PlaneNews): void {
-  switch (news.kind) {
+function logCaEvent(log: Log, rivals: readonly Counter[], event: CaEvent): void {
+  switch (event.kind) {
     case 'store-awaited':
-      return log.error(EVENT.storeUnreachable, { detail: news.detail, remedy: 'start the store' });
+      return log.error(EVENT.storeUnreachable, { detail: event.detail, remedy: 'start the store' });
     case 'renewed':
-      return log.info(EVENT.authorityRenewed, { notAfter: new Date(news.notAfterMs).toISOString() });
+      return log.info(EVENT.authorityRenewed, { notAfter: new Date(event.notAfterMs).toISOString() });
     case 'trust-changed':
-      return log.info(EVENT.authorityTrustChanged, { phase: news.phase, generation: news.generation });
+      return log.info(EVENT.authorityTrustChanged, { phase: event.phase, generation: event.generation });
     case 'rivals':
       for (const counter of rivals) counter.add();
-      log.error(EVENT.identityLocked, { ...news.rivals, locked: false, remedy: RIVALS_REMEDY });
-      return log.error(EVENT.identityRivals, { ...news.rivals, remedy: RIVALS_REMEDY });
+      log.error(EVENT.identityLocked, { ...event.rivals, locked: false, remedy: DUPLICATE_IDENTITY_REMEDY });
+      return log.error(EVENT.identityRivals, { ...event.rivals, remedy: DUPLICATE_IDENTITY_REMEDY });
     case 'tending-failed':
-      return log.warn(EVENT.authorityFailed, { detail: news.detail });
+      return log.warn(EVENT.authorityFailed, { detail: event.detail });
   }
 }

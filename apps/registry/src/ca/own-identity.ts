@@ -36,7 +36,7 @@ export class OwnIdentity {
   private constructor(options: OwnIdentityOptions, own: IssuedCertificate) {
     this.#options = options;
     this.#own = own;
-    this.#source = memoryTlsSource(materialOf(own));
+    this.#source = memoryTlsSource(toTlsMaterial(own));
     this.tls = this.#source;
   }
 
@@ -63,7 +63,7 @@ export class OwnIdentity {
     const isOwnDue = changed || isDue(this.#own, now);
     if (isOwnDue) {
       this.#own = await issueOwn(this.#options);
-      this.#source.replace(materialOf(this.#own));
+      this.#source.replace(toTlsMaterial(this.#own));
     }
     if (changed || this.#admin === undefined || isDue(this.#admin, now)) await this.#renewAdmin();
     return isOwnDue;
@@ -91,10 +91,10 @@ function isDue({ issuedAtMs, notAfterMs }: IssuedCertificate, now: number): bool
   return now >= (issuedAtMs + notAfterMs) / 2 || now < issuedAtMs - CLOCK_STEP_MS;
 }
 
-function materialOf({ ca, cert, key }: IssuedCertificate): ReturnType<TlsSource['current']> {
+function toTlsMaterial({ ca, cert, key }: IssuedCertificate): ReturnType<TlsSource['current']> {
   return { ca, cert, key: key.reveal() };
 }
 
-export function adminDirectoryOf(dataDir: string): string {
+export function getAdminDirectory(dataDir: string): string {
   return join(dataDir, 'admin');
 }

@@ -1,19 +1,19 @@
 import { REVOCATIONS_PREFIX, Revocations, decodeRevocation, BACKDATE_MS, parseIdentity } from '@xylem/trust/pki';
 import type { GrpcServer } from '@xylem/grpc';
 import type { StreamPeer } from '@xylem/connection';
-import { nameOf } from './enrolments.ts';
-import type { Mirror } from '../state/mirror.ts';
+import { formatIdentityPath } from './enrolments.ts';
+import type { StoreMirror } from '../state/mirror.ts';
 
 /** Tracks revocations, disconnects revoked clients immediately, and rejects their later requests. */
-export class Revoked {
+export class RevocationChecker {
   readonly #revocations = new Revocations();
-  readonly #mirror: Mirror;
+  readonly #mirror: StoreMirror;
   readonly #domain: string;
   /** A local version counter. Store revisions are unsuitable, because they go backwards after a restore. */
   #lists = 0n;
   #server: Pick<GrpcServer, 'cut'> | undefined;
 
-  constructor(mirror: Mirror, domain: string) {
+  constructor(mirror: StoreMirror, domain: string) {
     this.#mirror = mirror;
     this.#domain = domain;
     mirror.onChange(() => this.#changed());
@@ -26,11 +26,11 @@ export class Revoked {
 
   /** Returns why the peer must be rejected, or undefined if its certificate is not revoked. */
   refusal(identity: string, { notBeforeMs }: StreamPeer): string | undefined {
-    return this.refusalOf(identity, (notBeforeMs ?? 0) + BACKDATE_MS);
+    return this.checkCredential(identity, (notBeforeMs ?? 0) + BACKDATE_MS);
   }
 
   /** Like `refusal`, for any credential that was issued at the given time. */
-  refusalOf(identity: string, issuedAtMs: number): string | undefined {
+  checkCredential(identity: string, issuedAtMs: number): string | undefined {
     const record = this.#revocations.find(identity, issuedAtMs);
     return record === undefined ? undefined : 'its certificate was revoked';
   }
@@ -45,6 +45,6 @@ export class Revoked {
 
   #isRevoked(peer: StreamPeer): boolean {
     const parsed = parseIdentity(peer.uris, this.#domain);
-    return parsed.kind !== 'problem' && this.refusal(nameOf(parsed, this.#domain), peer) !== undefined;
+    return parsed.kind !== 'problem' && this.refusal(formatIdentityPath(parsed, this.#domain), peer) !== undefined;
   }
 }

@@ -12,15 +12,15 @@ import {
 } from '@xylem/trust/pki';
 import type { Behind, TrustRecord } from '@xylem/trust/pki';
 import { recorded } from '../state/audited-change.ts';
-import { KeptLogins } from '../state/login-records.ts';
-import type { Identities } from './identities.ts';
-import { AuthorityError } from '../state/request-error.ts';
-import type { AuthorityStore } from '../state/registry-store.ts';
+import { LoginStore } from '../state/login-records.ts';
+import type { IdentityStore } from './identities.ts';
+import { RegistryRequestError } from '../state/request-error.ts';
+import type { RegistryStore } from '../state/registry-store.ts';
 
-export interface RotationParts {
-  readonly store: AuthorityStore;
+export interface CaRotationDeps {
+  readonly store: RegistryStore;
   readonly domain: string;
-  readonly identities: Identities;
+  readonly identities: IdentityStore;
   readonly audit: AuditLog;
   /** Returns the wall-clock time in milliseconds. */
   readonly now: () => number;
@@ -32,14 +32,14 @@ export interface RotationState {
   readonly behind: Behind;
 }
 
-const SHOWN = 5;
+const MAX_LISTED = 5;
 
-/** Steps through a root CA rotation. Methods reject with an AuthorityError, a StoreDownError or an AuditError. */
-export class Rotation {
-  readonly #parts: RotationParts;
+/** Steps through a root CA rotation. Methods reject with a RegistryRequestError, a StoreDownError or an AuditError. */
+export class CaRotation {
+  readonly #deps: CaRotationDeps;
 
-  constructor(parts: RotationParts) {
-    this.#parts = parts;
+  constructor(deps: CaRotationDeps) {
+    this.#deps = deps;
   }
 
   async describe(): Promise<RotationState> {
@@ -49,14 +49,14 @@ export class Rotation {
 
   /** Moves one phase forward or back. Unless `force` is set, rejects if any identity would lose access. */
   async step(direction: 'forward' | 'back', force: boolean, actor: string): Promise<RotationState> {
-    const { store, audit, domain } = this.#parts;
+    const { store, audit, domain } = this.#deps;
     const read = await this.#read();
     const left = await this.#behind(read.record, direction);
     const count = left.members.length + left.users.length;
     if (count > 0 && !force) throw tooEarly(left);
     const made = direction === 'forward' && needsNewRoot(read.record) ? await makeRoot(domain) : undefined;
     const next = direction === 'forward' ? stepForward(read.record, made) : stepBack(read.record);
-    if (next === undefined) throw new AuthorityError('invalid', 'no CA rotation is in progress', '');
+    if (next === undefined) throw new RegistryRequestError('invalid', 'no CA rotation is in progress', '');
     const line = {
       kind: 'authority.rotated',
       actor,
@@ -66,7 +66,7 @@ export class Rotation {
     const put = { type: 'put' as const, key: TRUST_KEY, value: encodeRecord(next), lease: 0n };
     const commit = (): Promise<boolean> => store.commit({ compares: [unchanged(read)], steps: [put] });
     if (!(await recorded(audit, line, commit)))
-      throw new AuthorityError(
+      throw new RegistryRequestError(
         'unavailable',
         'the CA rotation phase was changed concurrently',
         'check the current phase: xylem ca status',
@@ -80,35 +80,39 @@ export class Rotation {
     readonly modRevision: bigint;
     readonly lease: bigint;
   }> {
-    const { record, ...read } = await this.#parts.store.read(TRUST_KEY, decodeTrust);
+    const { record, ...read } = await this.#deps.store.read(TRUST_KEY, decodeTrust);
     if (record === undefined)
-      throw new AuthorityError('unavailable', 'the store has no CA record', 'restart a registry');
+      throw new RegistryRequestError('unavailable', 'the store has no CA record', 'restart a registry');
     return { ...read, record };
   }
 
   async #behind(trust: TrustRecord, direction: 'forward' | 'back'): Promise<Behind> {
-    const { store, identities, now } = this.#parts;
+    const { store, identities, now } = this.#deps;
     const members = (await identities.list()).filter(({ identity }) => !identity.startsWith('user/'));
-    return behind(trust, [...members, ...(await new KeptLogins(store).all())], direction, now());
+    return behind(trust, [...members, ...(await new LoginStore(store).all())], direction, now());
   }
 }
 
-function tooEarly({ members, users, usersUntilMs }: Behind): AuthorityError {
+function tooEarly({ members, users, usersUntilMs }: Behind): RegistryRequestError {
   if (members.length === 0) {
     const until = new Date(usersUntilMs).toISOString();
     const remedy = `wait until ${until}, when their certificates have expired, or use --force, which requires them to log in again`;
-    return new AuthorityError('behind', `${users.length} users logged in before this phase: ${shown(users)}`, remedy);
+    return new RegistryRequestError(
+      'behind',
+      `${users.length} users logged in before this phase: ${formatNames(users)}`,
+      remedy,
+    );
   }
   const remedy = 'wait for them to renew, or use --force, which disconnects them until they join again';
-  const detail = `${members.length} identities have not renewed in this phase yet: ${shown(members)}`;
-  return new AuthorityError(
+  const detail = `${members.length} identities have not renewed in this phase yet: ${formatNames(members)}`;
+  return new RegistryRequestError(
     'behind',
     users.length === 0 ? detail : `${detail}, and neither have ${users.length} users`,
     remedy,
   );
 }
 
-function shown(left: readonly string[]): string {
-  const more = left.length > SHOWN ? ` and ${left.length - SHOWN} more` : '';
-  return `${left.slice(0, SHOWN).join(', ')}${more}`;
+function formatNames(left: readonly string[]): string {
+  const more = left.length > MAX_LISTED ? ` and ${left.length - MAX_LISTED} more` : '';
+  return `${left.slice(0, MAX_LISTED).join(', ')}${more}`;
 }

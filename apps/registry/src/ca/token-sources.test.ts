@@ -7,7 +7,7 @@ import { codeOf, post, sendRaw } from '../testing/raw-enrolment.ts';
 import type { RawOptions } from '../testing/raw-enrolment.ts';
 import { embedded, makeWorld } from '../testing/world.ts';
 import type { TestRegistry } from '../testing/world.ts';
-import { parseSourceRanges, sourceRefusal } from './token-sources.ts';
+import { parseSourceRanges, checkTokenSource } from './token-sources.ts';
 
 const world = await makeWorld();
 const relayed = (client: string): RawOptions => ({ line: `PROXY TCP4 ${client} ${client} 1 1\r\n` });
@@ -48,8 +48,8 @@ test("a format 1 token also matches the root proxy's address", () => {
     used: undefined,
     sources,
   } as const;
-  assert.equal(sourceRefusal(token, { client: '192.0.2.1', peer: '::ffff:10.0.0.1' }), undefined);
-  assert.equal(sourceRefusal(token, { client: '192.0.2.1', peer: '192.0.2.2' })?.code, 'token-mismatch');
+  assert.equal(checkTokenSource(token, { client: '192.0.2.1', peer: '::ffff:10.0.0.1' }), undefined);
+  assert.equal(checkTokenSource(token, { client: '192.0.2.1', peer: '192.0.2.2' })?.code, 'token-mismatch');
 });
 
 test('addresses become ranges, and anything else is refused by value', () => {

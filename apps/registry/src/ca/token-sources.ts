@@ -1,7 +1,7 @@
 import { BlockList, isIP } from 'node:net';
 import { plainAddress } from '@xylem/service';
 import type { TokenRecord } from '@xylem/trust/pki';
-import { AuthorityError } from '../state/request-error.ts';
+import { RegistryRequestError } from '../state/request-error.ts';
 
 /** Where a join request comes from. */
 export interface JoinOrigin {
@@ -14,25 +14,32 @@ export interface JoinOrigin {
 const MAX_SOURCES = 16;
 const RANGE = /^([0-9A-Fa-f:.]{2,45})(?:\/([0-9]{1,3}))?$/;
 
-/** Validates addresses and CIDR ranges, and returns them as CIDR. Throws an AuthorityError. */
+/** Validates addresses and CIDR ranges, and returns them as CIDR. Throws a RegistryRequestError. */
 export function parseSourceRanges(texts: readonly string[]): readonly string[] {
   if (texts.length > MAX_SOURCES) {
-    throw new AuthorityError('invalid', `a token can have at most ${MAX_SOURCES} source ranges`, 'use wider ranges');
+    throw new RegistryRequestError(
+      'invalid',
+      `a token can have at most ${MAX_SOURCES} source ranges`,
+      'use wider ranges',
+    );
   }
   return texts.map((text) => {
     const range = parseRange(text.trim());
     if (range !== undefined) return `${range.network}/${range.bits}`;
     const detail = `invalid source range ${JSON.stringify(text.slice(0, 64))}`;
-    throw new AuthorityError('invalid', detail, 'use an IP address or a CIDR range such as 10.0.0.0/8');
+    throw new RegistryRequestError('invalid', detail, 'use an IP address or a CIDR range such as 10.0.0.0/8');
   });
 }
 
 /** Returns why the token may not be used from this origin, or undefined when it may. */
-export function sourceRefusal({ sources }: TokenRecord, { client, peer }: JoinOrigin): AuthorityError | undefined {
+export function checkTokenSource(
+  { sources }: TokenRecord,
+  { client, peer }: JoinOrigin,
+): RegistryRequestError | undefined {
   if (sources === undefined || (sources.matchesRelay && isWithin(sources.ranges, peer))) return undefined;
   if (client === undefined) {
     const detail = 'the token has source ranges, and the relay is not a root proxy connected to this registry';
-    return new AuthorityError(
+    return new RegistryRequestError(
       'unavailable',
       detail,
       'try again; root proxies must reach enrolment from the address of their session',
@@ -40,16 +47,16 @@ export function sourceRefusal({ sources }: TokenRecord, { client, peer }: JoinOr
   }
   if (isWithin(sources.ranges, client)) return undefined;
   const remedy = 'join from an allowed network, or create a token with another --source';
-  return new AuthorityError('token-mismatch', `the token may not be used from ${plainAddress(client)}`, remedy);
+  return new RegistryRequestError('token-mismatch', `the token may not be used from ${plainAddress(client)}`, remedy);
 }
 
 function isWithin(ranges: readonly string[], address: string): boolean {
   const plain = plainAddress(address);
   const list = new BlockList();
   for (const { network, bits } of ranges.flatMap((range) => parseRange(range) ?? [])) {
-    list.addSubnet(network, bits, familyOf(network));
+    list.addSubnet(network, bits, getAddressFamily(network));
   }
-  return isIP(plain) !== 0 && list.check(plain, familyOf(plain));
+  return isIP(plain) !== 0 && list.check(plain, getAddressFamily(plain));
 }
 
 function parseRange(text: string): { readonly network: string; readonly bits: number } | undefined {
@@ -59,6 +66,6 @@ function parseRange(text: string): { readonly network: string; readonly bits: nu
   return isIP(network) !== 0 && bits <= width ? { network, bits } : undefined;
 }
 
-function familyOf(address: string): 'ipv4' | 'ipv6' {
+function getAddressFamily(address: string): 'ipv4' | 'ipv6' {
   return isIP(address) === 4 ? 'ipv4' : 'ipv6';
 }

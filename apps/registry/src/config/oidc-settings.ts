@@ -3,15 +3,15 @@ import type { JWTVerifyGetKey } from 'jose';
 import * as z from 'zod';
 
 /** The OpenID provider is unreachable or misconfigured. The message is a single line. */
-export class ProviderError extends Error {
+export class OidcProviderError extends Error {
   constructor(detail: string, options?: ErrorOptions) {
     super(`the OpenID provider cannot be used: ${detail}`, options);
-    this.name = 'ProviderError';
+    this.name = 'OidcProviderError';
   }
 }
 
 /** The parts of a provider's discovery document that the registry uses. */
-export interface ProviderMetadata {
+export interface OidcProviderMetadata {
   readonly issuer: string;
   readonly keys: JWTVerifyGetKey;
 }
@@ -34,43 +34,43 @@ export function isSafeUrl(text: string): boolean {
 /** Discovers and caches an OpenID provider's signing keys. */
 export class OidcProvider {
   readonly #issuer: string;
-  #known: { readonly metadata: ProviderMetadata; readonly untilMs: number } | undefined;
-  #asking: Promise<ProviderMetadata> | undefined;
+  #cached: { readonly metadata: OidcProviderMetadata; readonly untilMs: number } | undefined;
+  #pending: Promise<OidcProviderMetadata> | undefined;
 
   constructor(issuer: string) {
     this.#issuer = issuer;
   }
 
-  /** Returns the provider's metadata. Concurrent calls share one request. Rejects with a ProviderError. */
-  async metadata(): Promise<ProviderMetadata> {
-    if (this.#known !== undefined && performance.now() < this.#known.untilMs) return this.#known.metadata;
-    this.#asking ??= this.#discover().finally(() => {
-      this.#asking = undefined;
+  /** Returns the provider's metadata. Concurrent calls share one request. Rejects with a OidcProviderError. */
+  async metadata(): Promise<OidcProviderMetadata> {
+    if (this.#cached !== undefined && performance.now() < this.#cached.untilMs) return this.#cached.metadata;
+    this.#pending ??= this.#discover().finally(() => {
+      this.#pending = undefined;
     });
-    return this.#asking;
+    return this.#pending;
   }
 
-  async #discover(): Promise<ProviderMetadata> {
+  async #discover(): Promise<OidcProviderMetadata> {
     const base = this.#issuer.replace(/\/$/, '');
     // Do not follow redirects, which could lead to an arbitrary host.
     const options = { signal: AbortSignal.timeout(FETCH_MS), redirect: 'error' } as const;
     const response = await fetch(`${base}/.well-known/openid-configuration`, options).catch((cause: unknown) => {
-      throw new ProviderError('the discovery request failed', { cause });
+      throw new OidcProviderError('the discovery request failed', { cause });
     });
-    if (response.status !== 200) throw new ProviderError(`discovery returned HTTP ${response.status}`);
+    if (response.status !== 200) throw new OidcProviderError(`discovery returned HTTP ${response.status}`);
     const parsed = discovery.safeParse(await response.json().catch(() => undefined));
-    if (!parsed.success) throw new ProviderError('discovery returned an invalid document');
+    if (!parsed.success) throw new OidcProviderError('discovery returned an invalid document');
     const { issuer, jwks_uri: jwks } = parsed.data;
     if (issuer !== this.#issuer)
-      throw new ProviderError('the issuer in its discovery document does not match oidc.issuer');
-    if (!isSafeUrl(jwks)) throw new ProviderError('its keys are not served over https');
+      throw new OidcProviderError('the issuer in its discovery document does not match oidc.issuer');
+    if (!isSafeUrl(jwks)) throw new OidcProviderError('its keys are not served over https');
     const keys = createRemoteJWKSet(new URL(jwks), {
       timeoutDuration: FETCH_MS,
       cooldownDuration: COOLDOWN_MS,
       cacheMaxAge: CACHE_MS,
     });
     const metadata = { issuer, keys };
-    this.#known = { metadata, untilMs: performance.now() + CACHE_MS };
+    this.#cached = { metadata, untilMs: performance.now() + CACHE_MS };
     return metadata;
   }
 }

@@ -6,7 +6,7 @@ import { identityUri } from '@xylem/trust/pki';
 import type { AccessToken } from '@xylem/trust/tokens';
 import { AdminService, admin } from '@xylem/wire/admin';
 import { RegistryService } from '@xylem/wire/registry';
-import { Guard } from './authorizer.ts';
+import { RegistryAuthorizer } from './authorizer.ts';
 import { adminMethod } from './admin/method.ts';
 import { administerMethod } from './administer.ts';
 
@@ -30,7 +30,7 @@ async function administer(
   login: { readonly ageMs?: number; readonly user?: string; readonly by?: AccessToken['by'] } = {},
 ): Promise<string> {
   const { ageMs = 0, user = 'root', by } = login;
-  const guard = new Guard({
+  const authorizer = new RegistryAuthorizer({
     domain: DOMAIN,
     isAdmin: (name) => name === 'root',
     refusal: () => undefined,
@@ -38,11 +38,11 @@ async function administer(
   });
   let actor = '';
   const methods = [
-    adminMethod(guard, AdminService.addToken, async (_request, who) => {
+    adminMethod(authorizer, AdminService.addToken, async (_request, who) => {
       actor = who;
       return Promise.resolve({ token: '', fingerprint: '', expiresAtMs: 0n });
     }),
-    adminMethod(guard, AdminService.listTokens, async (_request, who) => {
+    adminMethod(authorizer, AdminService.listTokens, async (_request, who) => {
       actor = who;
       return Promise.resolve({ tokens: [], nextPageToken: '' });
     }),
@@ -51,7 +51,7 @@ async function administer(
   const content = { user, domain: DOMAIN, login: 'x', by };
   const token = { kind: 'verified', content, issuedAtMs, expiresAtMs: Date.now() + MINUTE_MS, registry: 'r1' } as const;
   const verifier = { accessToken: async () => Promise.resolve(token) };
-  const { call } = administerMethod({ domain: DOMAIN, guard, verifier, methods });
+  const { call } = administerMethod({ domain: DOMAIN, authorizer, verifier, methods });
   const asked = {
     accessToken: 'token',
     method: method.path,

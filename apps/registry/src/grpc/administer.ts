@@ -5,18 +5,18 @@ import { BACKDATE_MS, identityUri } from '@xylem/trust/pki';
 import type { StatementVerifier } from '@xylem/trust/tokens';
 import { AdminService, admin } from '@xylem/wire/admin';
 import { RegistryService } from '@xylem/wire/registry';
-import type { Guard } from './authorizer.ts';
+import type { RegistryAuthorizer } from './authorizer.ts';
 
-export interface AdministerParts {
+export interface AdministerDeps {
   readonly domain: string;
-  readonly guard: Guard;
+  readonly authorizer: RegistryAuthorizer;
   readonly verifier: Pick<StatementVerifier, 'accessToken'>;
   /** The AdminService handlers to dispatch to. */
   readonly methods: readonly MethodBinding[];
 }
 
 /** Read-only methods, which do not require a recent login. */
-const READING: ReadonlySet<string> = new Set(
+const READ_ONLY_METHODS: ReadonlySet<string> = new Set(
   [
     AdminService.listTokens,
     AdminService.listUsers,
@@ -31,10 +31,10 @@ const READING: ReadonlySet<string> = new Set(
 const FRESH_MS = 15 * 60_000;
 
 /** Handles Administer, by which a root proxy calls AdminService for an administrator signed in to its web UI. */
-export function administerMethod({ domain, guard, verifier, methods }: AdministerParts): MethodBinding {
+export function administerMethod({ domain, authorizer, verifier, methods }: AdministerDeps): MethodBinding {
   const byPath = new Map(methods.map((method) => [method.path, method]));
   return handleUnary(RegistryService.administer, async ({ accessToken, method, request }, { peer }) => {
-    guard.proxy('/xylem.registry.v1.RegistryService/Administer', peer);
+    authorizer.proxy('/xylem.registry.v1.RegistryService/Administer', peer);
     const token = await verifier.accessToken(accessToken);
     if (token.kind === 'refused') throw new StatusError(Status.PERMISSION_DENIED, token.detail);
     const { content, issuedAtMs, expiresAtMs } = token;
@@ -42,10 +42,10 @@ export function administerMethod({ domain, guard, verifier, methods }: Administe
       throw new StatusError(Status.PERMISSION_DENIED, 'an SSH key login cannot be used for administration');
     const found = byPath.get(method);
     if (found?.call === undefined) throw new StatusError(Status.UNIMPLEMENTED, 'unknown admin method');
-    if (!READING.has(method)) {
+    if (!READ_ONLY_METHODS.has(method)) {
       if (Date.now() - issuedAtMs > FRESH_MS)
         throw new StatusError(Status.UNAUTHENTICATED, 'Sign in again to change this.');
-      assertForAgents(method, request);
+      assertAgentTokenOnly(method, request);
     }
     const administrator = {
       ...peer,
@@ -60,7 +60,7 @@ export function administerMethod({ domain, guard, verifier, methods }: Administe
 }
 
 /** Allows only agent join tokens, so that a compromised root proxy cannot enrol more root proxies. */
-function assertForAgents(method: string, request: Uint8Array): void {
+function assertAgentTokenOnly(method: string, request: Uint8Array): void {
   if (method !== AdminService.addToken.path) return;
   if (admin.AddTokenRequest.decode(request).role === admin.Role.ROLE_AGENT) return;
   const detail = 'the web UI can only create agent join tokens; for a root proxy, run: xylem tokens add';

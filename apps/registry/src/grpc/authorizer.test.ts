@@ -9,8 +9,8 @@ import type { StreamPeer } from '@xylem/connection';
 import { RenewalService } from '@xylem/wire';
 import { AdminService } from '@xylem/wire/admin';
 import { RegistryService } from '@xylem/wire/registry';
-import { Guard, ROLE_OF_METHOD } from './authorizer.ts';
-import type { GuardedMethod } from './authorizer.ts';
+import { RegistryAuthorizer, ROLE_OF_METHOD } from './authorizer.ts';
+import type { RegistryMethodPath } from './authorizer.ts';
 
 const DOMAIN = 'xylem.internal';
 const CALLERS: readonly (Identity & { readonly may: string })[] = [
@@ -20,7 +20,7 @@ const CALLERS: readonly (Identity & { readonly may: string })[] = [
   { kind: 'user', user: 'ada', may: '' },
   { kind: 'user', user: 'root', may: 'admin' },
 ];
-const METHODS = Object.keys(ROLE_OF_METHOD).filter((path): path is GuardedMethod => path in ROLE_OF_METHOD);
+const METHODS = Object.keys(ROLE_OF_METHOD).filter((path): path is RegistryMethodPath => path in ROLE_OF_METHOD);
 
 function peer(...uris: string[]): StreamPeer {
   return {
@@ -33,8 +33,8 @@ function peer(...uris: string[]): StreamPeer {
   };
 }
 
-function guardOf(entries: AuditEntry[], refusal?: string): Guard {
-  return new Guard({
+function guardOf(entries: AuditEntry[], refusal?: string): RegistryAuthorizer {
+  return new RegistryAuthorizer({
     domain: DOMAIN,
     isAdmin: (user) => user === 'root',
     refusal: () => refusal,
@@ -42,14 +42,14 @@ function guardOf(entries: AuditEntry[], refusal?: string): Guard {
   });
 }
 
-type AdminMethod = Parameters<Guard['admin']>[0];
+type AdminMethod = Parameters<RegistryAuthorizer['admin']>[0];
 
-function isForAdmins(method: GuardedMethod): method is AdminMethod {
+function isForAdmins(method: RegistryMethodPath): method is AdminMethod {
   return ROLE_OF_METHOD[method] === 'admin';
 }
 
-function call(guard: Guard, method: GuardedMethod, caller: StreamPeer): string {
-  return isForAdmins(method) ? guard.admin(method, caller) : guard.proxy(method, caller);
+function call(authorizer: RegistryAuthorizer, method: RegistryMethodPath, caller: StreamPeer): string {
+  return isForAdmins(method) ? authorizer.admin(method, caller) : authorizer.proxy(method, caller);
 }
 
 function denied(error: unknown): boolean {
@@ -67,13 +67,13 @@ for (const method of METHODS) {
   test(`A3: ${method} is for callers of its role only, and refusals are audited`, () => {
     for (const { may, ...caller } of CALLERS) {
       const entries: AuditEntry[] = [];
-      const guard = guardOf(entries);
+      const authorizer = guardOf(entries);
       const from = peer(identityUri(caller, DOMAIN));
       if (may === ROLE_OF_METHOD[method]) {
-        call(guard, method, from);
+        call(authorizer, method, from);
         assert.deepEqual(entries, []);
       } else {
-        assert.throws(() => call(guard, method, from), denied, caller.kind);
+        assert.throws(() => call(authorizer, method, from), denied, caller.kind);
         assert.deepEqual(
           entries.map(({ kind, subject, outcome }) => [kind, subject, outcome]),
           [['request.denied', method, 'denied']],
@@ -84,8 +84,8 @@ for (const method of METHODS) {
 
   test(`A21: ${method} refuses certificates that count no longer`, () => {
     for (const { may: _may, ...caller } of CALLERS) {
-      const guard = guardOf([], 'its certificate was revoked');
-      assert.throws(() => call(guard, method, peer(identityUri(caller, DOMAIN))), denied);
+      const authorizer = guardOf([], 'its certificate was revoked');
+      assert.throws(() => call(authorizer, method, peer(identityUri(caller, DOMAIN))), denied);
     }
   });
 }
@@ -103,7 +103,7 @@ for (const [what, uris] of [
 }
 
 test('an administrator in a loop is told to wait, and another one is served', () => {
-  const admins = new Guard({
+  const admins = new RegistryAuthorizer({
     domain: DOMAIN,
     isAdmin: () => true,
     refusal: () => undefined,

@@ -6,7 +6,7 @@ import { StatusError } from '@xylem/grpc';
 import type { StreamPeer } from '@xylem/connection';
 import type { SessionIdentity } from '@xylem/control';
 import { RateQuota, upgradeRequired } from '@xylem/base';
-import { nameOf } from '../ca/enrolments.ts';
+import { formatIdentityPath } from '../ca/enrolments.ts';
 import { ADMIN_PREFIX } from '../ca/own-identity.ts';
 
 /** A caller's role. `admin` covers the registries' local administrators and those listed in the policy. */
@@ -47,12 +47,12 @@ export const ROLE_OF_METHOD = {
   '/xylem.admin.v1.AdminService/Backup': 'admin',
 } as const satisfies Readonly<Record<string, Role>>;
 
-export type GuardedMethod = keyof typeof ROLE_OF_METHOD;
+export type RegistryMethodPath = keyof typeof ROLE_OF_METHOD;
 type MethodOf<R extends Role> = {
-  [M in GuardedMethod]: (typeof ROLE_OF_METHOD)[M] extends R ? M : never;
-}[GuardedMethod];
+  [M in RegistryMethodPath]: (typeof ROLE_OF_METHOD)[M] extends R ? M : never;
+}[RegistryMethodPath];
 
-export interface GuardOptions {
+export interface RegistryAuthorizerOptions {
   readonly domain: string;
   /** Reports whether a user is an administrator. */
   readonly isAdmin: (user: string) => boolean;
@@ -65,16 +65,16 @@ export interface GuardOptions {
 const ADMIN_LIMITS = { perSecond: 200, burst: 5_000 } as const;
 /** SetPolicy has a lower limit, because parsing a policy blocks the event loop for up to 250 ms. */
 const POLICY_LIMITS = { perSecond: 1, burst: 60 } as const;
-const POLICY_METHOD: GuardedMethod = '/xylem.admin.v1.AdminService/SetPolicy';
+const POLICY_METHOD: RegistryMethodPath = '/xylem.admin.v1.AdminService/SetPolicy';
 const MAX_ADMINS = 1_000;
 
 /** Authorizes gRPC calls based on the verified client certificate alone. Denials are audited. */
-export class Guard {
-  readonly #options: GuardOptions;
+export class RegistryAuthorizer {
+  readonly #options: RegistryAuthorizerOptions;
   readonly #admins = new RateQuota(ADMIN_LIMITS, MAX_ADMINS);
   readonly #policies = new RateQuota(POLICY_LIMITS, MAX_ADMINS);
 
-  constructor(options: GuardOptions) {
+  constructor(options: RegistryAuthorizerOptions) {
     this.#options = options;
   }
 
@@ -101,7 +101,7 @@ export class Guard {
   admin(method: MethodOf<'admin'>, peer: StreamPeer): string {
     const identity = this.#identity(method, peer);
     if (identity.kind === 'user' && this.#options.isAdmin(identity.user)) {
-      const name = nameOf(identity, this.#options.domain);
+      const name = formatIdentityPath(identity, this.#options.domain);
       const quota = method === POLICY_METHOD ? this.#policies : this.#admins;
       const answer = quota.take(name, performance.now());
       if (answer.kind === 'granted') return name;
@@ -117,7 +117,7 @@ export class Guard {
    *
    * @param actor The identity returned by `admin`.
    */
-  ownAdmin(method: MethodOf<'admin'>, actor: string): void {
+  requireLocalAdmin(method: MethodOf<'admin'>, actor: string): void {
     if (actor.startsWith(`user/${ADMIN_PREFIX}`)) return;
     const details = { cause: 'role' };
     this.#options.audit.record({ kind: 'request.denied', actor, subject: method, outcome: 'denied', details });
@@ -125,7 +125,7 @@ export class Guard {
     throw new StatusError(Status.PERMISSION_DENIED, detail);
   }
 
-  #identity(method: GuardedMethod, peer: StreamPeer): Identity {
+  #identity(method: RegistryMethodPath, peer: StreamPeer): Identity {
     const { domain, audit, refusal } = this.#options;
     const identity = parseIdentity(peer.uris, domain);
     if (identity.kind === 'problem') {
@@ -133,17 +133,17 @@ export class Guard {
       audit.record({ kind: 'request.denied', actor: 'anonymous', subject: method, outcome: 'denied', details });
       throw new StatusError(Status.PERMISSION_DENIED, identity.detail);
     }
-    const why = refusal(nameOf(identity, domain), peer);
+    const why = refusal(formatIdentityPath(identity, domain), peer);
     if (why !== undefined) throw this.#denied(method, identity, peer, why);
     return identity;
   }
 
-  #denied(method: GuardedMethod, identity: Identity, peer: StreamPeer, why: string): StatusError {
+  #denied(method: RegistryMethodPath, identity: Identity, peer: StreamPeer, why: string): StatusError {
     const { domain, audit } = this.#options;
     const details = { source: peer.address, cause: 'role' };
     audit.record({
       kind: 'request.denied',
-      actor: nameOf(identity, domain),
+      actor: formatIdentityPath(identity, domain),
       subject: method,
       outcome: 'denied',
       details,

@@ -3,8 +3,8 @@ import { handleStream, StatusError } from '@xylem/grpc';
 import type { MethodBinding } from '@xylem/grpc';
 import type { AuditLog } from '@xylem/trust/audit';
 import { AdminService } from '@xylem/wire/admin';
-import type { Guard } from './authorizer.ts';
-import { statusOf } from './admin/method.ts';
+import type { RegistryAuthorizer } from './authorizer.ts';
+import { toRegistryStatusError } from './admin/method.ts';
 import { BackupError, encodeBackup } from '../backup/archive.ts';
 import type { Backup } from '../backup/archive.ts';
 
@@ -15,11 +15,15 @@ const MAX_CONCURRENT = 2;
 const DOWNLOAD_LIMIT_MS = 30 * 60_000;
 
 /** AdminService.Backup. A backup contains the CA key, so only the registry's own administrator gets one, and never unaudited. */
-export function backupMethod(guard: Guard, audit: AuditLog, take: () => Promise<Backup>): MethodBinding {
+export function backupMethod(
+  authorizer: RegistryAuthorizer,
+  audit: AuditLog,
+  take: () => Promise<Backup>,
+): MethodBinding {
   let running = 0;
   return handleStream(AdminService.backup, async (stream) => {
-    const actor = guard.admin(METHOD, stream.peer);
-    guard.ownAdmin(METHOD, actor);
+    const actor = authorizer.admin(METHOD, stream.peer);
+    authorizer.requireLocalAdmin(METHOD, actor);
     if (running >= MAX_CONCURRENT) {
       throw new StatusError(Status.RESOURCE_EXHAUSTED, `${running} backups are in progress; try again later`);
     }
@@ -37,7 +41,9 @@ export function backupMethod(guard: Guard, audit: AuditLog, take: () => Promise<
         if (!stream.send({ chunk: bytes.subarray(at, at + CHUNK_BYTES) })) await stream.drained();
       }
     } catch (error) {
-      throw error instanceof BackupError ? new StatusError(Status.UNAVAILABLE, error.message) : statusOf(error);
+      throw error instanceof BackupError
+        ? new StatusError(Status.UNAVAILABLE, error.message)
+        : toRegistryStatusError(error);
     } finally {
       clearTimeout(limit);
       running -= 1;

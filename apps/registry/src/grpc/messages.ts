@@ -34,15 +34,15 @@ export function requestFromWire({ kind }: registry.SessionRequest): SessionReque
 }
 
 /** Response fields that do not come from the protocol core. */
-export interface Additions {
+export interface SessionResponseExtras {
   /** The signed member list that results from a view or delta, or an empty string if there is none. */
   readonly statement: string;
   /** The enrolment port, or 0 if enrolment is disabled. */
   readonly enrolPort: number;
 }
 
-export function replyToWire(reply: SessionReply, additions: Additions): registry.SessionResponse {
-  return { kind: kindOf(reply, additions) };
+export function replyToWire(reply: SessionReply, additions: SessionResponseExtras): registry.SessionResponse {
+  return { kind: encodeReply(reply, additions) };
 }
 
 const { AcquireCode, RefusalCode, ReleaseCode } = registry;
@@ -56,9 +56,9 @@ const REFUSALS: Readonly<Record<RegistryRefusal, registry.RefusalCode>> = {
   shutdown: RefusalCode.REFUSAL_CODE_SHUTDOWN,
 };
 
-function kindOf(
+function encodeReply(
   reply: SessionReply,
-  { statement, enrolPort }: Additions,
+  { statement, enrolPort }: SessionResponseExtras,
 ): NonNullable<registry.SessionResponse['kind']> {
   switch (reply.type) {
     case 'welcomed':

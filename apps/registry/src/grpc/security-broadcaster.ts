@@ -1,27 +1,27 @@
 import { REVOCATIONS_PREFIX, TRUST_KEY, decodeRevocation, decodeTrust, trustPem } from '@xylem/trust/pki';
 import type { registry as wire } from '@xylem/wire/registry';
-import { knownPageCertificate } from '../ca/acme-certificates.ts';
+import { readAcmeCertificate } from '../ca/acme-certificates.ts';
 import type { BrowserKeys } from '../ca/browser-keys.ts';
-import type { Mirror } from '../state/mirror.ts';
+import type { StoreMirror } from '../state/mirror.ts';
 
 /** The access control fields of a `Security` message. */
-export type PolicyPart = Pick<wire.Security, 'policyVersion' | 'policy' | 'groups' | 'published'>;
+export type SecurityPolicyFields = Pick<wire.Security, 'policyVersion' | 'policy' | 'groups' | 'published'>;
 
-export interface HubOptions {
-  readonly mirror: Mirror;
+export interface SecurityBroadcasterOptions {
+  readonly mirror: StoreMirror;
   /** Returns the current access control fields. */
-  readonly policy: () => PolicyPart;
+  readonly policy: () => SecurityPolicyFields;
   readonly browserKeys: Pick<BrowserKeys, 'shown'>;
 }
 
 /** Sends the trusted roots, revocations and policy to each root proxy after its welcome and after every change. */
-export class SecurityHub {
-  readonly #options: HubOptions;
+export class SecurityBroadcaster {
+  readonly #options: SecurityBroadcasterOptions;
   readonly #listeners = new Set<(security: wire.Security) => void>();
   readonly #stop: () => void;
   #last: wire.Security | undefined;
 
-  constructor(options: HubOptions) {
+  constructor(options: SecurityBroadcasterOptions) {
     this.#options = options;
     this.#stop = options.mirror.onChange(() => this.#changed());
   }
@@ -57,7 +57,7 @@ export class SecurityHub {
   #read(): wire.Security {
     const { mirror, policy, browserKeys } = this.#options;
     const trustText = mirror.get(TRUST_KEY);
-    const page = knownPageCertificate(mirror);
+    const page = readAcmeCertificate(mirror);
     const trust = trustText === undefined ? undefined : decodeTrust(trustText);
     return {
       ...policy(),
@@ -76,10 +76,10 @@ export class SecurityHub {
 
 /** Compares two messages. The policy can be a megabyte and this runs often, so it is not serialized again. */
 function sameContent(a: wire.Security, b: wire.Security): boolean {
-  return a.policy === b.policy && contentOf(a) === contentOf(b);
+  return a.policy === b.policy && serializeContent(a) === serializeContent(b);
 }
 
-function contentOf(security: wire.Security): string {
+function serializeContent(security: wire.Security): string {
   const { policyVersion, groups, revocations, trust, trustGeneration } = security;
   const { pageCertificate, browserKeys, published } = security;
   return JSON.stringify([

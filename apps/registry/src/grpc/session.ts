@@ -6,28 +6,31 @@ import { RegistryService } from '@xylem/wire/registry';
 import type { registry } from '@xylem/wire/registry';
 import { ATTRIBUTE, SPAN } from '@xylem/service';
 import type { SpanHandle, Tracing } from '@xylem/service';
-import type { Guard } from './authorizer.ts';
+import type { RegistryAuthorizer } from './authorizer.ts';
 import { replyToWire, requestFromWire } from './messages.ts';
-import type { SecurityHub } from './security-broadcaster.ts';
+import type { SecurityBroadcaster } from './security-broadcaster.ts';
 
 type SessionStream = MessageStream<registry.SessionResponse, registry.SessionRequest>;
 
-export interface SessionParts {
+export interface SessionHandlerDeps {
   readonly replica: RegistryRunner;
-  readonly guard: Guard;
-  readonly hub: SecurityHub;
+  readonly authorizer: RegistryAuthorizer;
+  readonly broadcaster: SecurityBroadcaster;
   /** Returns the enrolment port for the welcome message, or 0 if enrolment is disabled. */
   readonly enrolPort: () => number;
   readonly tracing: Tracing;
 }
 
 /** Handles RegistryService.Session by passing each message of a root proxy's stream to the replica. */
-export function sessionHandler(parts: SessionParts): MethodBinding {
-  const { replica, guard } = parts;
+export function sessionHandler(deps: SessionHandlerDeps): MethodBinding {
+  const { replica, authorizer } = deps;
   return handleStream(RegistryService.session, async (stream) => {
-    const port = new StreamPort(stream, parts, () => replica.flowing(session));
+    const port = new StreamPort(stream, deps, () => replica.flowing(session));
     const since = new Date().toISOString();
-    const session = replica.open({ identity: guard.session(stream.peer), address: stream.peer.address, since }, port);
+    const session = replica.open(
+      { identity: authorizer.session(stream.peer), address: stream.peer.address, since },
+      port,
+    );
     try {
       for await (const message of stream) {
         const request = requestFromWire(message);
@@ -46,29 +49,29 @@ export function sessionHandler(parts: SessionParts): MethodBinding {
 /** Writes the replica's replies to the stream and, after the welcome, security updates as well. */
 class StreamPort implements SessionPort {
   readonly #stream: SessionStream;
-  readonly #parts: SessionParts;
+  readonly #deps: SessionHandlerDeps;
   readonly #onFlowing: () => void;
   #stalled = false;
   #unsubscribe: (() => void) | undefined;
   /** Spans of pending claim requests, by request number. */
   readonly #spans = new Map<number, SpanHandle>();
 
-  constructor(stream: SessionStream, parts: SessionParts, onFlowing: () => void) {
+  constructor(stream: SessionStream, deps: SessionHandlerDeps, onFlowing: () => void) {
     this.#stream = stream;
-    this.#parts = parts;
+    this.#deps = deps;
     this.#onFlowing = onFlowing;
   }
 
   recording({ request, leaf, traceparent }: registry.Acquire): void {
     if (traceparent === '') return;
     const attributes = { [ATTRIBUTE.leaf]: leaf };
-    const span = this.#parts.tracing.startSpan(SPAN.claimRecord, { kind: 'server', traceparent, attributes });
+    const span = this.#deps.tracing.startSpan(SPAN.claimRecord, { kind: 'server', traceparent, attributes });
     this.#spans.set(Number(request), span);
   }
 
   send(message: SessionReply, statement: string): boolean {
     if ('request' in message) this.#answered(message);
-    const { enrolPort } = this.#parts;
+    const { enrolPort } = this.#deps;
     const flowing = this.#stream.send(replyToWire(message, { statement, enrolPort: enrolPort() }));
     if (message.type === 'welcomed') {
       this.#unsubscribe ??= this.#subscribe();
@@ -95,7 +98,7 @@ class StreamPort implements SessionPort {
     const send = (security: registry.Security): void => {
       this.#stream.send({ kind: { $case: 'security', value: security } });
     };
-    return this.#parts.hub.subscribe(send);
+    return this.#deps.broadcaster.subscribe(send);
   }
 
   close(reason: CloseReason, detail: string): void {

@@ -3,7 +3,7 @@ import { EVENT } from '@xylem/service';
 import type { Telemetry } from '@xylem/service';
 import type { RecordStore } from '@xylem/store';
 import type { AuditLog } from '@xylem/trust/audit';
-import type { AuthorityStore } from '../state/registry-store.ts';
+import type { RegistryStore } from '../state/registry-store.ts';
 import type { Backup } from '../backup/archive.ts';
 import { auditRestore } from '../backup/restore-notice.ts';
 import { BackupSchedule } from '../backup/schedule.ts';
@@ -12,7 +12,7 @@ import type { RegistrySettings } from '../config.ts';
 import type { AuditHealth } from './audit-health.ts';
 import { StoreMonitor } from './store-monitor.ts';
 
-export interface OperationsDeps {
+export interface RegistryMaintenanceDeps {
   readonly settings: RegistrySettings;
   readonly telemetry: Telemetry;
   readonly audit: AuditLog;
@@ -27,12 +27,12 @@ interface Problem {
 }
 
 /** Runs the registry's background maintenance: write checks, compaction and scheduled backups. */
-export class Operations {
-  readonly #deps: OperationsDeps;
+export class RegistryMaintenance {
+  readonly #deps: RegistryMaintenanceDeps;
   readonly #monitor: StoreMonitor;
   readonly #schedule: BackupSchedule | undefined;
 
-  constructor(deps: OperationsDeps) {
+  constructor(deps: RegistryMaintenanceDeps) {
     const { settings, telemetry, audit, store } = deps;
     this.#deps = deps;
     const compacts = settings.store.kind === 'embedded' || settings.store.compact !== false;
@@ -42,7 +42,7 @@ export class Operations {
       new BackupSchedule({ settings: settings.backup, registry: settings.id, take: this.take, audit, telemetry });
   }
 
-  async start(records: AuthorityStore): Promise<void> {
+  async start(records: RegistryStore): Promise<void> {
     const { audit, telemetry } = this.#deps;
     await this.#monitor.start();
     // If this fails, the restore notice stays in the store and the next start retries.

@@ -7,7 +7,7 @@ const HANDSHAKES = { perSecond: 100, burst: 100 } as const;
 /** Limit on queued and active connections combined. */
 const MAX_CONNECTIONS = 1_024;
 
-interface Visitor {
+interface PendingConnection {
   readonly socket: Socket;
   readonly enter: () => void;
 }
@@ -16,11 +16,11 @@ interface Visitor {
  * Admits unauthenticated connections round-robin by source, so that no source is ever locked out. Within a source the
  * newest connection goes first, so that a legitimate client that shares an address with a flood succeeds on a retry.
  */
-export class Entrance {
+export class FairAcceptor {
   readonly #rate = new RateQuota(HANDSHAKES, 1);
   readonly #gate = new Gate(MAX_CONNECTIONS);
   readonly #open = new Set<Socket>();
-  readonly #waiting = new Map<string, Visitor[]>();
+  readonly #waiting = new Map<string, PendingConnection[]>();
   #timer: NodeJS.Timeout | undefined;
 
   /** Counts a new connection from the remote `address` against the connection limit. */
@@ -53,8 +53,8 @@ export class Entrance {
 
   #admit(): void {
     clearTimeout(this.#timer);
-    for (const [source, visitors] of this.#waiting) {
-      const present = visitors.filter(({ socket }) => !socket.destroyed);
+    for (const [source, queue] of this.#waiting) {
+      const present = queue.filter(({ socket }) => !socket.destroyed);
       const turn = present.length === 0 ? undefined : this.#rate.take('', performance.now());
       if (turn?.kind === 'refused') {
         this.#timer = setTimeout(() => this.#admit(), turn.retryAfterMs);

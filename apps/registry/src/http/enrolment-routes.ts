@@ -1,10 +1,10 @@
 import * as z from 'zod';
 import { RENEW_PATH, trustedIntermediate, verifySignedRequest } from '@xylem/trust/pki';
 import { isName, upgradeRequired } from '@xylem/base';
-import type { Enrolled } from '../ca/enrolments.ts';
-import type { AuthorityPlane } from '../ca/ca-service.ts';
+import type { EnrolmentResult } from '../ca/enrolments.ts';
+import type { CaService } from '../ca/ca-service.ts';
 import type { JoinOrigin } from '../ca/token-sources.ts';
-import { EnrolmentProblem } from '../login/http-error.ts';
+import { EnrolmentHttpError } from '../login/http-error.ts';
 
 /** An HTTP route of the enrolment API. */
 export interface EnrolmentRoute {
@@ -12,7 +12,7 @@ export interface EnrolmentRoute {
   /** The request path, such as `/v1/join`. */
   readonly path: string;
   /**
-   * Resolves with the JSON body of a 200 response. Rejects with an EnrolmentProblem, an AuthorityError or a
+   * Resolves with the JSON body of a 200 response. Rejects with an EnrolmentHttpError, a RegistryRequestError or a
    * StoreDownError. Any other error is internal, and is hidden from the client.
    *
    * @param request `body` is the parsed JSON of a POST, and `address` is the client IP address.
@@ -56,24 +56,27 @@ const JOIN_SHAPE =
   'send {"secret", "role": "agent" | "proxy", "leaf" (agents), "name", "request"} with no other fields';
 const RENEW_SHAPE = 'send {"generation", "certificate", "request", "signature"} with no other fields';
 
-export interface RouteParts {
+export interface EnrolmentRouteDeps {
   readonly domain: string;
-  readonly plane: AuthorityPlane;
+  readonly caService: CaService;
   /** The gRPC port that root proxies connect to after joining. */
   readonly port: number;
 }
 
 /** Returns the join and renewal routes. See "Enrolment" in docs/reference/protocol.md. */
-export function enrolmentRoutes({ domain, plane, port }: RouteParts): readonly EnrolmentRoute[] {
-  const { enrolments, keyring } = plane;
+export function enrolmentRoutes({ domain, caService, port }: EnrolmentRouteDeps): readonly EnrolmentRoute[] {
+  const { enrolments, keyring } = caService;
   return [
     {
       method: 'POST',
       path: '/v1/join',
       handle: async ({ body, address, origin }) => {
-        const asked = parseBody(joinBody, body, JOIN_SHAPE);
-        const joined = answerOf(await enrolments.join({ ...asked, leaf: asked.leaf }, address, origin), domain);
-        return asked.role === 'proxy' ? { ...joined, registryPort: port } : joined;
+        const input = parseBody(joinBody, body, JOIN_SHAPE);
+        const joined = buildEnrolmentResponse(
+          await enrolments.join({ ...input, leaf: input.leaf }, address, origin),
+          domain,
+        );
+        return input.role === 'proxy' ? { ...joined, registryPort: port } : joined;
       },
     },
     {
@@ -81,32 +84,38 @@ export function enrolmentRoutes({ domain, plane, port }: RouteParts): readonly E
       path: RENEW_PATH,
       handle: async ({ body, address }) => {
         if (format1RenewBody.safeParse(body).success) {
-          throw new EnrolmentProblem(503, 'upgrade-required', upgradeRequired('service'), '');
+          throw new EnrolmentHttpError(503, 'upgrade-required', upgradeRequired('service'), '');
         }
-        const asked = parseBody(renewBody, body, RENEW_SHAPE);
-        const intermediate = trustedIntermediate(asked.certificate, keyring.issuer.ca);
-        const shown = verifySignedRequest(RENEW_PATH, asked, intermediate ?? keyring.issuer.ca, domain);
-        if (shown.kind === 'problem')
-          throw new EnrolmentProblem(401, 'certificate-refused', shown.detail, 'join again with a new token');
-        const certificate = { ...shown, isFormat1: intermediate !== undefined };
-        return answerOf(await enrolments.renew(certificate, asked.generation, asked.request, address), domain);
+        const input = parseBody(renewBody, body, RENEW_SHAPE);
+        const intermediate = trustedIntermediate(input.certificate, keyring.issuer.ca);
+        const presented = verifySignedRequest(RENEW_PATH, input, intermediate ?? keyring.issuer.ca, domain);
+        if (presented.kind === 'problem')
+          throw new EnrolmentHttpError(401, 'certificate-refused', presented.detail, 'join again with a new token');
+        const certificate = { ...presented, isFormat1: intermediate !== undefined };
+        return buildEnrolmentResponse(
+          await enrolments.renew(certificate, input.generation, input.request, address),
+          domain,
+        );
       },
     },
   ];
 }
 
-/** Validates a request body. Throws an EnrolmentProblem that describes the expected shape without echoing values. */
+/** Validates a request body. Throws an EnrolmentHttpError that describes the expected shape without echoing values. */
 export function parseBody<Schema extends z.ZodType>(schema: Schema, body: unknown, shape: string): z.output<Schema> {
   const parsed = schema.safeParse(body);
   if (parsed.success) return parsed.data;
   const keys = new Set(parsed.error.issues.map(({ path }) => path[0]).filter((key) => typeof key === 'string'));
   const known = [...keys].filter((key) => /^[a-z]{1,20}$/i.test(key)).sort();
   const which = known.length === 0 ? 'the body' : known.join(', ');
-  throw new EnrolmentProblem(400, 'invalid', `invalid request: check ${which}`, shape);
+  throw new EnrolmentHttpError(400, 'invalid', `invalid request: check ${which}`, shape);
 }
 
 /** Builds the response body for a successful join, renewal or login. */
-export function answerOf({ identity, generation, certificate, trustGeneration }: Enrolled, domain: string): object {
+export function buildEnrolmentResponse(
+  { identity, generation, certificate, trustGeneration }: EnrolmentResult,
+  domain: string,
+): object {
   return {
     identity,
     domain,

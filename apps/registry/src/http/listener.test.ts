@@ -4,8 +4,8 @@ import type { TestContext } from 'node:test';
 import { CertificateIssuer, makeRoot } from '@xylem/trust/pki';
 import { post, sendRaw } from '../testing/raw-enrolment.ts';
 import type { RawAnswer } from '../testing/raw-enrolment.ts';
-import { Desk } from './request-handler.ts';
-import type { DeskOptions } from './request-handler.ts';
+import { EnrolmentHandler } from './request-handler.ts';
+import type { EnrolmentHandlerOptions } from './request-handler.ts';
 import { EnrolmentListener } from './listener.ts';
 
 interface Bench {
@@ -15,13 +15,13 @@ interface Bench {
   readonly errors: unknown[];
 }
 
-async function listen(t: TestContext, change: Partial<DeskOptions> = {}): Promise<Bench> {
+async function listen(t: TestContext, change: Partial<EnrolmentHandlerOptions> = {}): Promise<Bench> {
   const authority = new CertificateIssuer({ domain: 'xylem.internal', root: await makeRoot('xylem.internal') });
   const { ca, cert, key } = await authority.issue({ kind: 'registry', registry: 'r1' }, 3_600_000);
   const served: unknown[] = [];
   const errors: unknown[] = [];
   const onError = (_where: string, cause: unknown): void => void errors.push(cause);
-  const desk = new Desk({
+  const handler = new EnrolmentHandler({
     routes: [
       {
         method: 'POST',
@@ -40,7 +40,7 @@ async function listen(t: TestContext, change: Partial<DeskOptions> = {}): Promis
   const challengeFor = () => Promise.resolve(undefined);
   const listener = new EnrolmentListener({
     tls,
-    desk,
+    handler,
     isRelay: (address) => address === '127.0.0.3',
     challengeFor,
     onError,

@@ -14,14 +14,14 @@ import type { AccessToken, StatementVerifier, VerifiedStatement } from '@xylem/t
 import { SSH_PATH, isUserName, verifySignedRequest } from '@xylem/trust/pki';
 import type { ShownCertificate, SignedRequest } from '@xylem/trust/pki';
 import * as z from 'zod';
-import type { Publications } from '../access/publications.ts';
+import type { PublicationService } from '../access/publications.ts';
 import type { RouteRequest } from './request-handler.ts';
-import { EnrolmentProblem } from '../login/http-error.ts';
-import { answerOf, parseBody } from './enrolment-routes.ts';
+import { EnrolmentHttpError } from '../login/http-error.ts';
+import { buildEnrolmentResponse, parseBody } from './enrolment-routes.ts';
 import type { EnrolmentRoute } from './enrolment-routes.ts';
-import type { KeptLogin } from '../state/login-records.ts';
-import type { LoggedIn, Logins } from '../login/logins.ts';
-import type { SshCertificates } from '../access/ssh-certificates.ts';
+import type { LoginRecord } from '../state/login-records.ts';
+import type { UserLoginResult, LoginService } from '../login/logins.ts';
+import type { SshCertificateIssuer } from '../access/ssh-certificates.ts';
 
 const MAX_REQUEST_TEXT = 2_000;
 /** The space that the body size limit leaves after the certificate request. */
@@ -50,16 +50,16 @@ const oidcBody = z.strictObject({
 });
 
 /** Checks only the outline of a WebAuthn response. The WebAuthn library validates the rest. */
-const saidByBrowser = <Kind extends object>() =>
+const webAuthnResponse = <Kind extends object>() =>
   z.custom<Kind>((value) => typeof value === 'object' && value !== null && 'id' in value && 'response' in value);
 const passkeyBody = z.strictObject({
   client: clientName,
-  response: saidByBrowser<AuthenticationResponseJSON>(),
+  response: webAuthnResponse<AuthenticationResponseJSON>(),
   request: certificateRequest,
 });
 const passkeysBody = z.strictObject({
   accessToken: z.string().min(1).max(MAX_ACCESS_TOKEN),
-  add: z.strictObject({ name: z.string().max(64), response: saidByBrowser<RegistrationResponseJSON>() }).optional(),
+  add: z.strictObject({ name: z.string().max(64), response: webAuthnResponse<RegistrationResponseJSON>() }).optional(),
   remove: z.string().max(2_048).optional(),
 });
 
@@ -105,10 +105,10 @@ const LOGINS_SHAPE = 'send {"accessToken", "end" (optional)} with no other field
 const FRESH_MS = 15 * 60_000;
 const OIDC_SHAPE = 'send {"idToken", "salt", "request"} with no other fields';
 
-export interface LoginRouteParts {
-  readonly logins: Logins;
-  readonly publications: Publications;
-  readonly ssh: SshCertificates;
+export interface LoginRouteDeps {
+  readonly logins: LoginService;
+  readonly publications: PublicationService;
+  readonly ssh: SshCertificateIssuer;
   readonly domain: string;
   /** Returns the currently trusted roots in PEM format. */
   readonly trust: () => string;
@@ -118,25 +118,26 @@ export interface LoginRouteParts {
 }
 
 /** Returns the login and user self-service routes. See "Enrolment" in docs/reference/protocol.md. */
-export function loginRoutes(parts: LoginRouteParts): readonly EnrolmentRoute[] {
-  const { logins, domain, trust, verifier } = parts;
+export function loginRoutes(deps: LoginRouteDeps): readonly EnrolmentRoute[] {
+  const { logins, domain, trust, verifier } = deps;
   return [
     {
       method: 'GET',
       path: '/v1/login',
       handle: ({ isRelayed = false }: RouteRequest) =>
-        Promise.resolve({ password: true, ...oidcOf(logins, isRelayed), passkey: logins.passkeys.question() }),
+        Promise.resolve({ password: true, ...describeOidc(logins, isRelayed), passkey: logins.passkeys.question() }),
     },
     {
       method: 'POST',
       path: LOGIN_PATH,
       handle: async ({ body, address, isRelayed = false }: RouteRequest) => {
         const { user, password, request, client, device } = parseBody(passwordBody, body, PASSWORD_SHAPE);
-        const shown = device && verifySignedRequest(LOGIN_PATH, { ...device, request }, trust(), domain);
-        const isTheirs = shown?.kind === 'verified' && shown.identity.kind === 'user' && shown.identity.user === user;
-        const key = isTheirs ? shown.key : undefined;
+        const presented = device && verifySignedRequest(LOGIN_PATH, { ...device, request }, trust(), domain);
+        const isTheirs =
+          presented?.kind === 'verified' && presented.identity.kind === 'user' && presented.identity.user === user;
+        const key = isTheirs ? presented.key : undefined;
         const loggedIn = await logins.withPassword(user, password, request, address, key);
-        return answerLogin(parts, loggedIn, { by: 'password', address, client }, isRelayed);
+        return completeLogin(deps, loggedIn, { by: 'password', address, client }, isRelayed);
       },
     },
     {
@@ -145,77 +146,79 @@ export function loginRoutes(parts: LoginRouteParts): readonly EnrolmentRoute[] {
       handle: async ({ body, address, isRelayed = false }: RouteRequest) => {
         const { idToken, salt, request, client } = parseBody(oidcBody, body, OIDC_SHAPE);
         const loggedIn = await logins.withIdToken(idToken, salt, request, address);
-        return answerLogin(parts, loggedIn, { by: 'single sign-on', address, client }, isRelayed);
+        return completeLogin(deps, loggedIn, { by: 'single sign-on', address, client }, isRelayed);
       },
     },
     {
       method: 'POST',
       path: LOGOUT_PATH,
       handle: async ({ body, address }) => {
-        const asked = parseBody(logoutBody, body, LOGOUT_SHAPE);
-        if ('accessToken' in asked) {
-          const token = await verifier.accessToken(asked.accessToken);
-          if (token.kind === 'refused') throw new EnrolmentProblem(401, 'token-refused', token.detail, '');
+        const input = parseBody(logoutBody, body, LOGOUT_SHAPE);
+        if ('accessToken' in input) {
+          const token = await verifier.accessToken(input.accessToken);
+          if (token.kind === 'refused') throw new EnrolmentHttpError(401, 'token-refused', token.detail, '');
           const { content, issuedAtMs, expiresAtMs } = token;
           await logins.end(content.user, issuedAtMs, expiresAtMs, address);
           return {};
         }
-        const shown = verifySignedRequest(LOGOUT_PATH, asked, trust(), domain);
-        if (shown.kind === 'problem') throw new EnrolmentProblem(401, 'certificate-refused', shown.detail, '');
-        if (shown.identity.kind !== 'user') throw new EnrolmentProblem(400, 'invalid', 'only users can log out', '');
-        await logins.end(shown.identity.user, shown.issuedAtMs, shown.notAfterMs, address);
+        const presented = verifySignedRequest(LOGOUT_PATH, input, trust(), domain);
+        if (presented.kind === 'problem')
+          throw new EnrolmentHttpError(401, 'certificate-refused', presented.detail, '');
+        if (presented.identity.kind !== 'user')
+          throw new EnrolmentHttpError(400, 'invalid', 'only users can log out', '');
+        await logins.end(presented.identity.user, presented.issuedAtMs, presented.notAfterMs, address);
         return {};
       },
     },
-    sshRoute(parts),
-    publishRoute(parts),
+    sshRoute(deps),
+    publishRoute(deps),
     {
       method: 'POST',
       path: PASSKEY_PATH,
       handle: async ({ body, address, isRelayed = false }: RouteRequest) => {
         const { response, request, client } = parseBody(passkeyBody, body, PASSKEY_SHAPE);
         const loggedIn = await logins.withPasskey(response, request, address);
-        return answerLogin(parts, loggedIn, { by: 'passkey', address, client }, isRelayed);
+        return completeLogin(deps, loggedIn, { by: 'passkey', address, client }, isRelayed);
       },
     },
-    passkeysRoute(parts),
-    approvePasskeyRoute(parts),
-    loginsRoute(parts),
+    passkeysRoute(deps),
+    approvePasskeyRoute(deps),
+    loginsRoute(deps),
   ];
 }
 
-/** Verifies an access token. Rejects with an EnrolmentProblem if it is invalid, expired or revoked. */
-async function signedIn(
-  { verifier, refusal }: LoginRouteParts,
+/** Verifies an access token. Rejects with an EnrolmentHttpError if it is invalid, expired or revoked. */
+async function verifyAccessToken(
+  { verifier, refusal }: LoginRouteDeps,
   accessToken: string,
 ): Promise<VerifiedStatement<AccessToken>> {
   const token = await verifier.accessToken(accessToken);
-  if (token.kind === 'refused') throw new EnrolmentProblem(401, 'token-refused', token.detail, LOG_IN);
+  if (token.kind === 'refused') throw new EnrolmentHttpError(401, 'token-refused', token.detail, LOG_IN);
   const revoked = refusal(`user/${token.content.user}`, token.issuedAtMs);
-  if (revoked !== undefined) throw new EnrolmentProblem(401, 'revoked', revoked, LOG_IN);
+  if (revoked !== undefined) throw new EnrolmentHttpError(401, 'revoked', revoked, LOG_IN);
   return token;
 }
 
 /** Returns the route that adds or removes a signed-in user's passkey and lists their passkeys. */
-function passkeysRoute(parts: LoginRouteParts): EnrolmentRoute {
-  const { passkeys } = parts.logins;
+function passkeysRoute(deps: LoginRouteDeps): EnrolmentRoute {
+  const { passkeys } = deps.logins;
   return {
     method: 'POST',
     path: PASSKEYS_PATH,
     handle: async ({ body }) => {
       const { accessToken, add, remove } = parseBody(passkeysBody, body, PASSKEYS_SHAPE);
-      const { content, issuedAtMs } = await signedIn(parts, accessToken);
+      const { content, issuedAtMs } = await verifyAccessToken(deps, accessToken);
       const { user } = content;
       // Require a recent login: a root proxy holds its users' tokens for hours, and a passkey would outlive them.
       const isFresh = Date.now() - issuedAtMs < FRESH_MS && content.by === undefined;
       if ((add ?? remove) !== undefined && !isFresh) {
-        throw new EnrolmentProblem(403, 'login-too-old', 'Sign in again to change your passkeys.', '');
+        throw new EnrolmentHttpError(403, 'login-too-old', 'Sign in again to change your passkeys.', '');
       }
       if (remove !== undefined) await passkeys.remove(user, remove);
       if (add !== undefined) {
         // Not a 200: the web UI of a format 2 root proxy shows only error messages.
         const message = `To finish adding the passkey, run: xylem passkeys approve ${await passkeys.propose(user, add.name, add.response)}`;
-        throw new EnrolmentProblem(428, 'approval-required', message, '');
+        throw new EnrolmentHttpError(428, 'approval-required', message, '');
       }
       const pendingCode = await passkeys.pendingCode(user);
       return { user, passkeys: await passkeys.of(user), pendingCode, question: passkeys.question() };
@@ -224,32 +227,32 @@ function passkeysRoute(parts: LoginRouteParts): EnrolmentRoute {
 }
 
 /** A root proxy holds the key of each login that it relayed, so a valid signature is not enough: the login must be direct. */
-function approvePasskeyRoute(parts: LoginRouteParts): EnrolmentRoute {
-  const { passkeys, kept } = parts.logins;
+function approvePasskeyRoute(deps: LoginRouteDeps): EnrolmentRoute {
+  const { passkeys, kept } = deps.logins;
   return {
     method: 'POST',
     path: APPROVE_PASSKEY_PATH,
     handle: async ({ body }) => {
-      const asked = parseBody(approveBody, body, APPROVE_SHAPE);
-      const shown = shownBy(parts, APPROVE_PASSKEY_PATH, asked);
-      const user = userOf(parts, shown);
-      if (!(await kept.of(user)).some(({ approverKey }) => approverKey === shown.key)) {
-        throw new EnrolmentProblem(403, 'denied', 'only a new command line login can approve a passkey', LOG_IN);
+      const input = parseBody(approveBody, body, APPROVE_SHAPE);
+      const presented = verifyRequestCertificate(deps, APPROVE_PASSKEY_PATH, input);
+      const user = requireUser(deps, presented);
+      if (!(await kept.of(user)).some(({ approverKey }) => approverKey === presented.key)) {
+        throw new EnrolmentHttpError(403, 'denied', 'only a new command line login can approve a passkey', LOG_IN);
       }
-      return { user, name: await passkeys.approve(user, asked.request) };
+      return { user, name: await passkeys.approve(user, input.request) };
     },
   };
 }
 
 /** Returns the route that lists a signed-in user's logins, optionally revoking one first. */
-function loginsRoute(parts: LoginRouteParts): EnrolmentRoute {
-  const { logins } = parts;
+function loginsRoute(deps: LoginRouteDeps): EnrolmentRoute {
+  const { logins } = deps;
   return {
     method: 'POST',
     path: LOGINS_PATH,
     handle: async ({ body, address }) => {
       const { accessToken, end } = parseBody(loginsBody, body, LOGINS_SHAPE);
-      const { content, issuedAtMs } = await signedIn(parts, accessToken);
+      const { content, issuedAtMs } = await verifyAccessToken(deps, accessToken);
       const { user } = content;
       const ended = (await logins.kept.of(user)).find((login) => login.issuedAtMs === end);
       if (ended !== undefined) await logins.end(user, ended.issuedAtMs, ended.notAfterMs, address);
@@ -258,66 +261,70 @@ function loginsRoute(parts: LoginRouteParts): EnrolmentRoute {
   };
 }
 
-function sshRoute(parts: LoginRouteParts): EnrolmentRoute {
-  const { ssh } = parts;
+function sshRoute(deps: LoginRouteDeps): EnrolmentRoute {
+  const { ssh } = deps;
   return {
     method: 'POST',
     path: SSH_PATH,
     handle: async ({ body }) => {
-      const asked = parseBody(sshBody, body, SSH_SHAPE);
-      const [, login, node = '', leaf = '', port = ''] = SSH_TARGET.exec(asked.request) ?? [];
-      const shown = shownBy(parts, SSH_PATH, asked);
-      const { identity, publicKey: key } = shown;
+      const input = parseBody(sshBody, body, SSH_SHAPE);
+      const [, login, node = '', leaf = '', port = ''] = SSH_TARGET.exec(input.request) ?? [];
+      const presented = verifyRequestCertificate(deps, SSH_PATH, input);
+      const { identity, publicKey: key } = presented;
       // Agents fetch the CA keys to configure the SSH servers in their own leaf cluster.
       if (identity.kind === 'agent' && identity.leaf === leaf) {
         const denial = 'only users can log in to SSH servers';
         return { certificate: '', logins: [], notAfterMs: 0, authorities: ssh.authorities(node, leaf), denial };
       }
-      return ssh.answer({ user: userOf(parts, shown), leaf, node, port: Number(port), key, login });
+      return ssh.answer({ user: requireUser(deps, presented), leaf, node, port: Number(port), key, login });
     },
   };
 }
 
 /** Returns the route that manages a user's publications. See libs/trust/src/users/publish.ts. */
-function publishRoute(parts: LoginRouteParts): EnrolmentRoute {
+function publishRoute(deps: LoginRouteDeps): EnrolmentRoute {
   return {
     method: 'POST',
     path: PUBLISH_PATH,
     handle: async ({ body }) => {
-      const asked = parseBody(publishBody, body, PUBLISH_SHAPE);
-      const user = userOf(parts, shownBy(parts, PUBLISH_PATH, asked));
-      return parts.publications.answer(user, parseBody(publishWish, JSON.parse(asked.request), PUBLISH_SHAPE));
+      const input = parseBody(publishBody, body, PUBLISH_SHAPE);
+      const user = requireUser(deps, verifyRequestCertificate(deps, PUBLISH_PATH, input));
+      return deps.publications.answer(user, parseBody(publishWish, JSON.parse(input.request), PUBLISH_SHAPE));
     },
   };
 }
 
-function shownBy({ trust, domain }: LoginRouteParts, path: string, asked: SignedRequest): ShownCertificate {
-  const shown = verifySignedRequest(path, asked, trust(), domain);
-  if (shown.kind === 'problem') throw new EnrolmentProblem(401, 'certificate-refused', shown.detail, LOG_IN);
-  return shown;
+function verifyRequestCertificate(
+  { trust, domain }: LoginRouteDeps,
+  path: string,
+  input: SignedRequest,
+): ShownCertificate {
+  const presented = verifySignedRequest(path, input, trust(), domain);
+  if (presented.kind === 'problem') throw new EnrolmentHttpError(401, 'certificate-refused', presented.detail, LOG_IN);
+  return presented;
 }
 
-/** Returns the certificate's user name. Throws an EnrolmentProblem unless it belongs to a valid user login. */
-function userOf({ refusal }: LoginRouteParts, shown: ShownCertificate): string {
-  const { identity, issuedAtMs, notAfterMs } = shown;
+/** Returns the certificate's user name. Throws an EnrolmentHttpError unless it belongs to a valid user login. */
+function requireUser({ refusal }: LoginRouteDeps, presented: ShownCertificate): string {
+  const { identity, issuedAtMs, notAfterMs } = presented;
   if (identity.kind !== 'user')
-    throw new EnrolmentProblem(400, 'invalid', 'this request requires a user certificate', '');
+    throw new EnrolmentHttpError(400, 'invalid', 'this request requires a user certificate', '');
   const { user } = identity;
   const ended = notAfterMs < Date.now() ? 'your login has expired' : refusal(`user/${user}`, issuedAtMs);
-  if (ended !== undefined) throw new EnrolmentProblem(403, 'revoked', ended, LOG_IN);
+  if (ended !== undefined) throw new EnrolmentHttpError(403, 'revoked', ended, LOG_IN);
   return user;
 }
 
-function oidcOf({ oidc }: Logins, isRelayed: boolean): object {
+function describeOidc({ oidc }: LoginService, isRelayed: boolean): object {
   if (oidc === undefined) return {};
   const { issuer, clientId, webClientId = clientId, scopes } = oidc.settings;
   return { oidc: { issuer, clientId: isRelayed ? webClientId : clientId, scopes } };
 }
 
-async function answerLogin(
-  { logins, domain }: LoginRouteParts,
-  { user, enrolled, accessToken, isFromWeb = false }: LoggedIn,
-  from: Pick<KeptLogin, 'by' | 'address' | 'client'>,
+async function completeLogin(
+  { logins, domain }: LoginRouteDeps,
+  { user, enrolled, accessToken, isFromWeb = false }: UserLoginResult,
+  from: Pick<LoginRecord, 'by' | 'address' | 'client'>,
   isRelayed: boolean,
 ): Promise<object> {
   const { notAfterMs } = accessToken;
@@ -327,7 +334,7 @@ async function answerLogin(
   const approver = isRelayed || isFromWeb ? {} : { approverKey: certificate.keyFingerprint };
   await logins.kept.add(user, { ...from, ...approver, notAfterMs, issuedAtMs, root: certificate.root, trust });
   return {
-    ...answerOf(enrolled, domain),
+    ...buildEnrolmentResponse(enrolled, domain),
     accessToken: accessToken.token.reveal(),
     accessTokenNotAfterMs: notAfterMs,
   };

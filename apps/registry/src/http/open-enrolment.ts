@@ -3,10 +3,10 @@ import type { Telemetry } from '@xylem/service';
 import { upgradeRequired } from '@xylem/base';
 import { parseHostPort } from '@xylem/net';
 import type { RegistryRunner } from '@xylem/control';
-import type { AuthorityPlane } from '../ca/ca-service.ts';
-import { Desk } from './request-handler.ts';
+import type { CaService } from '../ca/ca-service.ts';
+import { EnrolmentHandler } from './request-handler.ts';
 import { EnrolmentListener } from './listener.ts';
-import type { ListenerOptions } from './listener.ts';
+import type { EnrolmentListenerOptions } from './listener.ts';
 import { enrolmentRoutes } from './enrolment-routes.ts';
 import type { EnrolmentRoute } from './enrolment-routes.ts';
 
@@ -14,11 +14,11 @@ export interface EnrolmentOptions {
   readonly domain: string;
   /** The registry's gRPC port. */
   readonly port: number;
-  readonly plane: AuthorityPlane;
+  readonly caService: CaService;
   /** Additional routes, such as those for login. */
   readonly routes: readonly EnrolmentRoute[];
   /** Looks up pending ACME challenges for the listener. */
-  readonly challengeFor: ListenerOptions['challengeFor'];
+  readonly challengeFor: EnrolmentListenerOptions['challengeFor'];
   /** The replica, whose sessions identify the addresses of root proxies. */
   readonly replica: Pick<RegistryRunner, 'status'>;
   readonly telemetry: Telemetry;
@@ -26,14 +26,14 @@ export interface EnrolmentOptions {
 
 /** The enrolment API: a request handler, which gRPC also uses, and an HTTPS listener that is not yet started. */
 export interface Enrolment {
-  readonly desk: Desk;
+  readonly handler: EnrolmentHandler;
   readonly listener: EnrolmentListener;
 }
 
 export function openEnrolment({
   domain,
   port,
-  plane,
+  caService,
   routes,
   challengeFor,
   replica,
@@ -42,8 +42,8 @@ export function openEnrolment({
   const onError = (where: string, cause: unknown): void =>
     telemetry.log.error(EVENT.internalError, { where, error: cause });
   const requests = telemetry.metrics.labelledCounter(METRIC.enrolments);
-  const desk = new Desk({
-    routes: [...enrolmentRoutes({ domain, plane, port }), ...routes],
+  const handler = new EnrolmentHandler({
+    routes: [...enrolmentRoutes({ domain, caService, port }), ...routes],
     onError,
     onAnswer: (path, code, address) => {
       requests.add({ path, code });
@@ -55,12 +55,12 @@ export function openEnrolment({
   });
   // The listener presents the replica's own certificate and picks up renewals.
   const isRelay = (address: string): boolean =>
-    replica.status().sessions.some((session) => hostOf(session.address) === address);
-  const listener = new EnrolmentListener({ tls: plane.enrolTls, desk, isRelay, challengeFor, onError });
-  plane.onChange(() => listener.useTls(plane.enrolTls));
-  return { desk, listener };
+    replica.status().sessions.some((session) => parseHost(session.address) === address);
+  const listener = new EnrolmentListener({ tls: caService.enrolTls, handler, isRelay, challengeFor, onError });
+  caService.onChange(() => listener.useTls(caService.enrolTls));
+  return { handler, listener };
 }
 
-function hostOf(address: string): string {
+function parseHost(address: string): string {
   return plainAddress(parseHostPort(address)?.host ?? '');
 }

@@ -1,12 +1,12 @@
 import type { JoinOrigin } from '../ca/token-sources.ts';
-import { EnrolmentProblem, problemOf } from '../login/http-error.ts';
+import { EnrolmentHttpError, toEnrolmentHttpError } from '../login/http-error.ts';
 import type { EnrolmentRoute } from './enrolment-routes.ts';
 
 /** Deadline for handling a request. Clients time out after 6 s. */
-export const ANSWER_MS = 5_000;
+export const RESPONSE_TIMEOUT_MS = 5_000;
 const RETRY_AFTER_S = 2;
 
-export interface DeskOptions {
+export interface EnrolmentHandlerOptions {
   readonly routes: readonly EnrolmentRoute[];
   /** Called with internal errors, which are never sent to clients. */
   readonly onError: (where: string, cause: unknown) => void;
@@ -15,7 +15,7 @@ export interface DeskOptions {
 }
 
 /** A request that was received over HTTPS or forwarded over gRPC. */
-export interface DeskRequest {
+export interface EnrolmentApiRequest {
   readonly method: string;
   readonly path: string;
   /** Client IP address, if known. */
@@ -29,9 +29,9 @@ export interface DeskRequest {
 }
 
 /** What a route's handler receives. */
-export type RouteRequest = Pick<DeskRequest, 'address' | 'isRelayed' | 'origin'> & { readonly body: unknown };
+export type RouteRequest = Pick<EnrolmentApiRequest, 'address' | 'isRelayed' | 'origin'> & { readonly body: unknown };
 
-export interface DeskAnswer {
+export interface EnrolmentApiResponse {
   /** HTTP status code. */
   readonly status: number;
   /** Value of the Retry-After header in seconds, if any. */
@@ -40,53 +40,57 @@ export interface DeskAnswer {
 }
 
 /** Dispatches enrolment requests, whether direct or forwarded by a root proxy. See docs/reference/protocol.md. */
-export class Desk {
-  readonly #options: DeskOptions;
+export class EnrolmentHandler {
+  readonly #options: EnrolmentHandlerOptions;
 
-  constructor(options: DeskOptions) {
+  constructor(options: EnrolmentHandlerOptions) {
     this.#options = options;
   }
 
   /** Handles a request. Invalid input produces an error response, never a rejection. */
-  async answer(request: DeskRequest): Promise<DeskAnswer> {
+  async answer(request: EnrolmentApiRequest): Promise<EnrolmentApiResponse> {
     const { routes, onAnswer } = this.#options;
     // Report only known paths, so that clients cannot inject arbitrary values into metrics and logs.
     const where = routes.find(({ path }) => path === request.path)?.path ?? 'unknown';
-    const { code, ...answer } = await this.#settle(request, where);
+    const { code, ...answer } = await this.#respond(request, where);
     onAnswer(where, code, request.address);
     return answer;
   }
 
-  async #settle(request: DeskRequest, where: string): Promise<DeskAnswer & { readonly code: string }> {
+  async #respond(
+    request: EnrolmentApiRequest,
+    where: string,
+  ): Promise<EnrolmentApiResponse & { readonly code: string }> {
     try {
       return { code: 'ok', status: 200, retryAfter: undefined, text: JSON.stringify(await this.#handle(request)) };
     } catch (error) {
-      const { status, code, message, remedy, retryAfter } = problemOf(error) ?? this.#hidden(where, error);
+      const { status, code, message, remedy, retryAfter } =
+        toEnrolmentHttpError(error) ?? this.#internalError(where, error);
       return { code, status, retryAfter, text: JSON.stringify({ code, error: message, remedy }) };
     }
   }
 
-  async #handle({ method, path, address, origin, body, isRelayed = false }: DeskRequest): Promise<object> {
+  async #handle({ method, path, address, origin, body, isRelayed = false }: EnrolmentApiRequest): Promise<object> {
     const at = this.#options.routes.filter((route) => route.path === path);
-    if (at.length === 0) throw new EnrolmentProblem(404, 'unknown', 'path not found', '');
+    if (at.length === 0) throw new EnrolmentHttpError(404, 'unknown', 'path not found', '');
     const route = at.find((each) => each.method === method);
-    if (route === undefined) throw new EnrolmentProblem(405, 'unknown', 'method not allowed', '');
-    const asked = method === 'POST' ? await body() : undefined;
-    const request: RouteRequest = { address, origin, body: asked, isRelayed };
-    return inTime(route.handle(request));
+    if (route === undefined) throw new EnrolmentHttpError(405, 'unknown', 'method not allowed', '');
+    const input = method === 'POST' ? await body() : undefined;
+    const request: RouteRequest = { address, origin, body: input, isRelayed };
+    return withDeadline(route.handle(request));
   }
 
-  #hidden(where: string, cause: unknown): EnrolmentProblem {
+  #internalError(where: string, cause: unknown): EnrolmentHttpError {
     this.#options.onError(where, cause);
-    return new EnrolmentProblem(500, 'internal', 'internal error', 'see the registry log');
+    return new EnrolmentHttpError(500, 'internal', 'internal error', 'see the registry log');
   }
 }
 
 /** Applies the deadline. The work continues after a timeout, so a retry with the same key gets its result. */
-async function inTime<T>(answer: Promise<T>): Promise<T> {
+async function withDeadline<T>(answer: Promise<T>): Promise<T> {
   const late = Promise.withResolvers<never>();
-  const problem = new EnrolmentProblem(503, 'unavailable', 'the store timed out', 'try again', RETRY_AFTER_S);
-  const timer = setTimeout(() => late.reject(problem), ANSWER_MS);
+  const problem = new EnrolmentHttpError(503, 'unavailable', 'the store timed out', 'try again', RETRY_AFTER_S);
+  const timer = setTimeout(() => late.reject(problem), RESPONSE_TIMEOUT_MS);
   try {
     return await Promise.race([answer, late.promise]);
   } finally {

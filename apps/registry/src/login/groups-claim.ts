@@ -19,7 +19,7 @@ export function readGroupsClaim(claims: Claims, name: string, isRequired: boolea
   });
   const value = claimAt(claims, name) ?? undefined;
   // OpenID Connect Core 5.6.2. Entra ID sends one of these instead of a long list ("overage").
-  const isElsewhere = fieldOf(claims['_claim_names'], name) !== undefined;
+  const isElsewhere = getField(claims['_claim_names'], name) !== undefined;
   const hasGroups = claims['hasgroups'] === true || claims['hasgroups'] === 'true';
   if (isElsewhere || (value === undefined && name === 'groups' && hasGroups)) {
     return unknown(
@@ -47,9 +47,9 @@ export function readGroupsClaim(claims: Claims, name: string, isRequired: boolea
 
 /** A claim whose own name contains dots, such as a URL, wins over a path. */
 function claimAt(claims: Claims, name: string): unknown {
-  return fieldOf(claims, name) ?? name.split('.').reduce<unknown>(fieldOf, claims);
+  return getField(claims, name) ?? name.split('.').reduce<unknown>(getField, claims);
 }
 
-function fieldOf(value: unknown, key: string): unknown {
+function getField(value: unknown, key: string): unknown {
   return typeof value === 'object' && value !== null && Object.hasOwn(value, key) ? (value as Claims)[key] : undefined;
 }

@@ -1,10 +1,10 @@
 import { AuditError } from '@xylem/trust/audit';
-import { AuthorityError } from '../state/request-error.ts';
-import type { AuthorityCode } from '../state/request-error.ts';
+import { RegistryRequestError } from '../state/request-error.ts';
+import type { RegistryErrorCode } from '../state/request-error.ts';
 import { StoreDownError } from '../state/registry-store.ts';
 
 /** An error response of the enrolment API. `message` and `remedy` never echo client input. */
-export class EnrolmentProblem extends Error {
+export class EnrolmentHttpError extends Error {
   readonly status: number;
   readonly code: string;
   readonly remedy: string;
@@ -13,7 +13,7 @@ export class EnrolmentProblem extends Error {
 
   constructor(status: number, code: string, message: string, remedy: string, retryAfter?: number) {
     super(message);
-    this.name = 'EnrolmentProblem';
+    this.name = 'EnrolmentHttpError';
     this.status = status;
     this.code = code;
     this.remedy = remedy;
@@ -21,7 +21,7 @@ export class EnrolmentProblem extends Error {
   }
 }
 
-const STATUS: Readonly<Record<AuthorityCode, number>> = {
+const STATUS: Readonly<Record<RegistryErrorCode, number>> = {
   invalid: 400,
   'token-refused': 401,
   'token-mismatch': 403,
@@ -40,18 +40,18 @@ const STATUS: Readonly<Record<AuthorityCode, number>> = {
 const RETRY_AFTER_S = 2;
 
 /** Converts an error thrown by a route to an error response. Returns undefined for internal errors. */
-export function problemOf(error: unknown): EnrolmentProblem | undefined {
-  if (error instanceof EnrolmentProblem) return error;
-  if (error instanceof AuthorityError) {
+export function toEnrolmentHttpError(error: unknown): EnrolmentHttpError | undefined {
+  if (error instanceof EnrolmentHttpError) return error;
+  if (error instanceof RegistryRequestError) {
     const retryAfter = error.code === 'unavailable' ? RETRY_AFTER_S : undefined;
-    return new EnrolmentProblem(STATUS[error.code], error.code, error.message, error.remedy, retryAfter);
+    return new EnrolmentHttpError(STATUS[error.code], error.code, error.message, error.remedy, retryAfter);
   }
   if (error instanceof StoreDownError) {
-    return new EnrolmentProblem(503, 'unavailable', 'the store is unavailable', 'try again', RETRY_AFTER_S);
+    return new EnrolmentHttpError(503, 'unavailable', 'the store is unavailable', 'try again', RETRY_AFTER_S);
   }
   if (error instanceof AuditError) {
     const message = 'cannot issue credentials because the audit log is not writable';
-    return new EnrolmentProblem(503, 'unavailable', message, 'try again', RETRY_AFTER_S);
+    return new EnrolmentHttpError(503, 'unavailable', message, 'try again', RETRY_AFTER_S);
   }
   return undefined;
 }

@@ -45,8 +45,8 @@ import { post, sendRaw } from '../testing/raw-enrolment.ts';
 import type { RawAnswer } from '../testing/raw-enrolment.ts';
 import { authorityRegistry, embedded, folder } from '../testing/world.ts';
 import type { TestRegistry } from '../testing/world.ts';
-import { Passkeys } from './passkeys.ts';
-import type { PasskeysParts } from './passkeys.ts';
+import { PasskeyService } from './passkeys.ts';
+import type { PasskeyServiceDeps } from './passkeys.ts';
 
 const DOMAIN = 'xylem.internal';
 const CHEAP = { N: 1_024, r: 8, p: 1 } as const;
@@ -335,7 +335,10 @@ describe('a login with an ID token', () => {
 
   it('does not take over a user who has a password', async (t) => {
     const { bench, token } = await openSso(t);
-    await assert.rejects(enter(t, bench, token({ email: 'alice' })), isRefused('denied', /has a password and cannot use single sign-on/));
+    await assert.rejects(
+      enter(t, bench, token({ email: 'alice' })),
+      isRefused('denied', /has a password and cannot use single sign-on/),
+    );
   });
 
   it('is put off, not refused, while the provider cannot be reached', async (t) => {
@@ -483,8 +486,8 @@ describe('a login with a passkey', () => {
       changedAtMs: 0,
     };
     const seal = new Seal(Buffer.alloc(32, 'k'));
-    const passkeys = new Passkeys({ ...({} as PasskeysParts), keys: { seal }, page: 'root.example' });
-    const isProven = async (challenge: string): Promise<boolean> => {
+    const passkeys = new PasskeyService({ ...({} as PasskeyServiceDeps), keys: { seal }, page: 'root.example' });
+    const verifyAssertion = async (challenge: string): Promise<boolean> => {
       const said = { type: 'webauthn.get', challenge, origin: 'https://root.example', crossOrigin: false };
       const clientData = Buffer.from(JSON.stringify(said));
       const hash = (data: string | Buffer): Buffer => createHash('sha256').update(data).digest();
@@ -494,9 +497,15 @@ describe('a login with a passkey', () => {
         authenticatorData: authenticator.toString('base64url'),
         signature: sign('sha256', Buffer.concat([authenticator, hash(clientData)]), privateKey).toString('base64url'),
       };
-      return passkeys.isProven(user, { id, rawId: id, type: 'public-key', clientExtensionResults: {}, response });
+      return passkeys.verifyAssertion(user, {
+        id,
+        rawId: id,
+        type: 'public-key',
+        clientExtensionResults: {},
+        response,
+      });
     };
-    assert.equal(await isProven(passkeys.question()?.challenge ?? ''), true);
-    assert.equal(await isProven(seal.close(String(Date.now() + 86_400_000), 'passkey')), false);
+    assert.equal(await verifyAssertion(passkeys.question()?.challenge ?? ''), true);
+    assert.equal(await verifyAssertion(seal.close(String(Date.now() + 86_400_000), 'passkey')), false);
   });
 });

@@ -6,39 +6,39 @@ import type { Read } from '@xylem/trust/pki';
 import type { AccessToken, StatementSigner } from '@xylem/trust/tokens';
 import { RateQuota } from '@xylem/base';
 import { addressGroup } from '@xylem/service';
-import type { Passwords } from '../access/passwords.ts';
+import type { PasswordHasher } from '../access/passwords.ts';
 import { recorded } from '../state/audited-change.ts';
 import { isSignedBy } from '../access/ssh-key.ts';
-import type { SshProof } from '../access/ssh-key.ts';
-import { sshKeyOf } from '../state/user-record.ts';
+import type { SshAuthSignature } from '../access/ssh-key.ts';
+import { extractSshKey } from '../state/user-record.ts';
 import type { UserRecord } from '../state/user-record.ts';
-import type { Users } from '../access/users.ts';
-import type { AuthorityStore } from '../state/registry-store.ts';
-import type { Enrolled, Enrolments } from '../ca/enrolments.ts';
-import { EnrolmentProblem } from './http-error.ts';
-import { KeptLogins } from '../state/login-records.ts';
+import type { UserStore } from '../access/users.ts';
+import type { RegistryStore } from '../state/registry-store.ts';
+import type { EnrolmentResult, EnrolmentService } from '../ca/enrolments.ts';
+import { EnrolmentHttpError } from './http-error.ts';
+import { LoginStore } from '../state/login-records.ts';
 import { OidcVerifier } from './oidc.ts';
 import type { ExternalIdentity } from './oidc.ts';
-import { Passkeys } from './passkeys.ts';
+import { PasskeyService } from './passkeys.ts';
 import { PendingPasskeys } from './pending-passkeys.ts';
 import type { Access } from '../access/open-access.ts';
-import type { AuthorityPlane } from '../ca/ca-service.ts';
+import type { CaService } from '../ca/ca-service.ts';
 import type { RegistrySettings } from '../config.ts';
 import type { BrowserKeys } from '../ca/browser-keys.ts';
 
-export interface LoginParts {
-  readonly store: AuthorityStore;
-  readonly users: Users;
-  readonly passwords: Passwords;
-  readonly enrolments: Enrolments;
+export interface LoginServiceDeps {
+  readonly store: RegistryStore;
+  readonly users: UserStore;
+  readonly passwords: PasswordHasher;
+  readonly enrolments: EnrolmentService;
   readonly signer: Pick<StatementSigner, 'accessToken'>;
   readonly domain: string;
   readonly userTtlMs: number;
   readonly audit: AuditLog;
   /** The ID token verifier, or undefined if SSO is not configured. */
   readonly oidc: OidcVerifier | undefined;
-  readonly passkeys: Passkeys;
-  readonly kept: KeptLogins;
+  readonly passkeys: PasskeyService;
+  readonly kept: LoginStore;
 }
 
 /** An access token and its expiry time in Unix milliseconds. */
@@ -48,9 +48,9 @@ interface IssuedToken {
 }
 
 /** The credentials issued by a successful login. */
-export interface LoggedIn {
+export interface UserLoginResult {
   readonly user: string;
-  readonly enrolled: Enrolled;
+  readonly enrolled: EnrolmentResult;
   readonly accessToken: IssuedToken;
   /** The proof was one that only the web UI collects, so a root proxy may hold this login's key. */
   readonly isFromWeb?: boolean;
@@ -60,31 +60,31 @@ const MS_PER_SECOND = 1_000;
 /** Per-replica login rate limit, applied per known device, or otherwise per user and source network. */
 const LOGINS = { perSecond: 0.25, burst: 20 } as const;
 /** Per-replica limit on a user's password attempts from all networks in which they have no active login. */
-const ELSEWHERE = { perSecond: 0.25, burst: 60 } as const;
+const UNKNOWN_NETWORK_LIMITS = { perSecond: 0.25, burst: 60 } as const;
 const MAX_COUNTED = 10_000;
 /** Maximum clock skew tolerated between this replica and the one that wrote a revocation. */
 const MAX_SKEW_MS = 3_000;
 
 /** Authenticates users by password, SSO, passkey or SSH key. Methods reject like `EnrolmentRoute.handle`. */
-export class Logins {
-  readonly #parts: LoginParts;
+export class LoginService {
+  readonly #deps: LoginServiceDeps;
   readonly #rate = new RateQuota(LOGINS, MAX_COUNTED);
-  readonly #elsewhere = new RateQuota(ELSEWHERE, MAX_COUNTED);
+  readonly #unknownNetworkRate = new RateQuota(UNKNOWN_NETWORK_LIMITS, MAX_COUNTED);
 
-  constructor(parts: LoginParts) {
-    this.#parts = parts;
+  constructor(deps: LoginServiceDeps) {
+    this.#deps = deps;
   }
 
-  get passkeys(): Passkeys {
-    return this.#parts.passkeys;
+  get passkeys(): PasskeyService {
+    return this.#deps.passkeys;
   }
 
-  get kept(): KeptLogins {
-    return this.#parts.kept;
+  get kept(): LoginStore {
+    return this.#deps.kept;
   }
 
   get oidc(): OidcVerifier | undefined {
-    return this.#parts.oidc;
+    return this.#deps.oidc;
   }
 
   /**
@@ -99,24 +99,25 @@ export class Logins {
     request: string,
     address: string,
     device: string | undefined,
-  ): Promise<LoggedIn> {
+  ): Promise<UserLoginResult> {
     this.#takePermit(user, address, device);
-    if (device === undefined && !(await this.#isAt(user, address))) this.#take(this.#elsewhere, user, user, address);
-    const read = await this.#parts.users.find(user);
+    if (device === undefined && !(await this.#hasLoginFrom(user, address)))
+      this.#take(this.#unknownNetworkRate, user, user, address);
+    const read = await this.#deps.users.find(user);
     const { record } = read;
-    const matches = await this.#parts.passwords.matches(password, record?.password, device !== undefined);
+    const matches = await this.#deps.passwords.matches(password, record?.password, device !== undefined);
     if (record === undefined || !matches) {
-      const problem = new EnrolmentProblem(401, 'login-refused', 'incorrect user name or password', '');
+      const problem = new EnrolmentHttpError(401, 'login-refused', 'incorrect user name or password', '');
       throw this.#refused(user, address, record === undefined ? 'unknown user' : 'wrong password', problem);
     }
-    return this.#enter(read, record, request, address);
+    return this.#issueCredentials(read, record, request, address);
   }
 
   /** Logs in through SSO. The token's nonce must derive from `salt` and the requested key; see `loginNonce`. */
-  async withIdToken(idToken: string, salt: string, request: string, address: string): Promise<LoggedIn> {
-    const { oidc, users } = this.#parts;
+  async withIdToken(idToken: string, salt: string, request: string, address: string): Promise<UserLoginResult> {
+    const { oidc, users } = this.#deps;
     if (oidc === undefined) {
-      throw new EnrolmentProblem(
+      throw new EnrolmentHttpError(
         404,
         'no-single-sign-on',
         'single sign-on is not configured',
@@ -132,19 +133,19 @@ export class Logins {
       throw error;
     }
     const read = await users.find(identity.user);
-    if (read.record === undefined) throw this.#refused(identity.user, address, 'removed meanwhile', gone());
-    return { ...(await this.#enter(read, read.record, request, address)), isFromWeb: identity.isFromWeb };
+    if (read.record === undefined) throw this.#refused(identity.user, address, 'removed meanwhile', userRemovedError());
+    return { ...(await this.#issueCredentials(read, read.record, request, address)), isFromWeb: identity.isFromWeb };
   }
 
-  async withPasskey(response: AuthenticationResponseJSON, request: string, address: string): Promise<LoggedIn> {
-    const { users, passkeys } = this.#parts;
+  async withPasskey(response: AuthenticationResponseJSON, request: string, address: string): Promise<UserLoginResult> {
+    const { users, passkeys } = this.#deps;
     const user = passkeys.userOf(response);
     if (user !== undefined) this.#takePermit(user, address);
     const read = user === undefined ? undefined : await users.find(user);
-    if (read?.record !== undefined && (await passkeys.isProven(read.record, response))) {
-      return { ...(await this.#enter(read, read.record, request, address)), isFromWeb: true };
+    if (read?.record !== undefined && (await passkeys.verifyAssertion(read.record, response))) {
+      return { ...(await this.#issueCredentials(read, read.record, request, address)), isFromWeb: true };
     }
-    const problem = new EnrolmentProblem(
+    const problem = new EnrolmentHttpError(
       401,
       'login-refused',
       'the passkey was not recognized',
@@ -158,16 +159,16 @@ export class Logins {
    *
    * @param key The public key in base64-encoded SSH wire format.
    */
-  async withSshKey(user: string, key: string, proof: SshProof, address: string): Promise<IssuedToken> {
-    const { store, users, audit } = this.#parts;
-    const problem = new EnrolmentProblem(401, 'login-refused', 'the SSH key was not accepted', '');
+  async withSshKey(user: string, key: string, proof: SshAuthSignature, address: string): Promise<IssuedToken> {
+    const { store, users, audit } = this.#deps;
+    const problem = new EnrolmentHttpError(401, 'login-refused', 'the SSH key was not accepted', '');
     if (!(await isSignedBy(key, proof))) throw this.#refused(user, address, 'wrong signature', problem);
     const read = await users.find(user);
     if (read.record?.disabled !== false) throw this.#refused(user, address, 'disabled', problem);
-    await this.#pastRevocation(user);
+    await this.#waitPastRevocation(user);
     const token = this.#accessToken(user, Date.now(), 'ssh-key');
     // Fail if the key is removed or the user is disabled concurrently.
-    const isHeld = read.record.sshKeys.some((line) => sshKeyOf(line) === key);
+    const isHeld = read.record.sshKeys.some((line) => extractSshKey(line) === key);
     if (!isHeld || !(await store.commit({ compares: [unchanged(read)], steps: [] }))) {
       throw this.#refused(user, address, 'changed meanwhile', problem);
     }
@@ -188,15 +189,15 @@ export class Logins {
   }
 
   /** Whether the user has a login from this network. */
-  async #isAt(user: string, address: string): Promise<boolean> {
-    const logins = await this.#parts.kept.of(user);
+  async #hasLoginFrom(user: string, address: string): Promise<boolean> {
+    const logins = await this.#deps.kept.of(user);
     return logins.some((login) => addressGroup(login.address) === addressGroup(address));
   }
 
   #take(quota: RateQuota, of: string, user: string, address: string): void {
     const answer = quota.take(of, performance.now());
     if (answer.kind === 'granted') return;
-    throw this.#refused(user, address, 'too many logins', tooMany(answer.retryAfterMs));
+    throw this.#refused(user, address, 'too many logins', rateLimitError(answer.retryAfterMs));
   }
 
   async #verified(
@@ -210,31 +211,36 @@ export class Logins {
     if (verdict.kind === 'identity') return verdict;
     const status = verdict.kind === 'unavailable' ? 503 : 401;
     const code = verdict.kind === 'unavailable' ? 'unavailable' : 'login-refused';
-    throw this.#refused(undefined, address, verdict.detail, new EnrolmentProblem(status, code, verdict.detail, ''));
+    throw this.#refused(undefined, address, verdict.detail, new EnrolmentHttpError(status, code, verdict.detail, ''));
   }
 
   /** Issues credentials. The transaction checks that the record is unchanged, in case the user was just disabled. */
-  async #enter(read: Read<UserRecord>, record: UserRecord, request: string, address: string): Promise<LoggedIn> {
+  async #issueCredentials(
+    read: Read<UserRecord>,
+    record: UserRecord,
+    request: string,
+    address: string,
+  ): Promise<UserLoginResult> {
     const user = record.name;
     if (record.disabled) {
-      const problem = new EnrolmentProblem(403, 'user-disabled', 'the user is disabled', 'ask an administrator');
+      const problem = new EnrolmentHttpError(403, 'user-disabled', 'the user is disabled', 'ask an administrator');
       throw this.#refused(user, address, 'disabled', problem);
     }
-    await this.#pastRevocation(user);
-    const enrolled = await this.#parts.enrolments.issueUser(read, request, address);
+    await this.#waitPastRevocation(user);
+    const enrolled = await this.#deps.enrolments.issueUser(read, request, address);
     return { user, enrolled, accessToken: this.#accessToken(user, enrolled.certificate.issuedAtMs) };
   }
 
   /** Signs an access token. It shares `issuedAtMs` with the login's certificate, so one revocation covers both. */
   #accessToken(user: string, issuedAtMs: number, by?: AccessToken['by']): IssuedToken {
-    const { signer, domain, userTtlMs } = this.#parts;
+    const { signer, domain, userTtlMs } = this.#deps;
     const token = signer.accessToken({ user, domain, login: loginId(user, issuedAtMs), by }, userTtlMs, issuedAtMs);
     return { token: new Secret(token), notAfterMs: issuedAtMs + userTtlMs };
   }
 
   /** Revokes both the certificate and the access token of one login. */
   async end(name: string, issuedAtMs: number, notAfterMs: number, address: string): Promise<void> {
-    const { store, audit, kept } = this.#parts;
+    const { store, audit, kept } = this.#deps;
     const user = `user/${name}`;
     const login = loginOf(user, issuedAtMs);
     const value = encodeRecord({ identity: login, beforeMs: issuedAtMs + 1, reason: 'logged out' });
@@ -249,18 +255,18 @@ export class Logins {
    * Waits until the second after the user's last revocation, such as a password change. Issue times have one-second
    * precision, so credentials issued earlier would already be revoked.
    */
-  async #pastRevocation(user: string): Promise<void> {
-    const { record } = await this.#parts.store.read(revocationKey(`user/${user}`), decodeRevocation);
+  async #waitPastRevocation(user: string): Promise<void> {
+    const { record } = await this.#deps.store.read(revocationKey(`user/${user}`), decodeRevocation);
     if (record === undefined) return;
     const waitMs = Math.ceil(record.beforeMs / MS_PER_SECOND) * MS_PER_SECOND - Date.now();
     if (waitMs > MAX_SKEW_MS) {
       const problem = "the registries' clocks are out of sync";
-      throw new EnrolmentProblem(503, 'unavailable', problem, 'try again', Math.ceil(waitMs / MS_PER_SECOND));
+      throw new EnrolmentHttpError(503, 'unavailable', problem, 'try again', Math.ceil(waitMs / MS_PER_SECOND));
     }
     if (waitMs > 0) await sleep(waitMs);
   }
 
-  #refused(user: string | undefined, address: string, cause: string, problem: EnrolmentProblem): EnrolmentProblem {
+  #refused(user: string | undefined, address: string, cause: string, problem: EnrolmentHttpError): EnrolmentHttpError {
     this.#record(user, address, cause);
     return problem;
   }
@@ -268,23 +274,23 @@ export class Logins {
   #record(user: string | undefined, address: string, cause: string): void {
     const actor = user === undefined ? 'anonymous' : `user/${user}`;
     const details = { address, cause: cause.slice(0, 200) };
-    this.#parts.audit.record({ kind: 'user.login-refused', actor, subject: actor, outcome: 'denied', details });
+    this.#deps.audit.record({ kind: 'user.login-refused', actor, subject: actor, outcome: 'denied', details });
   }
 }
 
-function tooMany(waitMs: number): EnrolmentProblem {
+function rateLimitError(waitMs: number): EnrolmentHttpError {
   const seconds = Math.ceil(waitMs / MS_PER_SECOND);
   const remedy = `try again in ${seconds} s; devices that have logged in before are not affected`;
-  return new EnrolmentProblem(429, 'too-many', 'too many login attempts for this user', remedy, seconds);
+  return new EnrolmentHttpError(429, 'too-many', 'too many login attempts for this user', remedy, seconds);
 }
 
-function gone(): EnrolmentProblem {
-  return new EnrolmentProblem(401, 'login-refused', 'the user was removed during login', '');
+function userRemovedError(): EnrolmentHttpError {
+  return new EnrolmentHttpError(401, 'login-refused', 'the user was removed during login', '');
 }
 
 interface LoginOptions {
   readonly settings: Pick<RegistrySettings, 'domain' | 'root' | 'authority' | 'oidc'>;
-  readonly plane: AuthorityPlane;
+  readonly caService: CaService;
   readonly access: Access;
   readonly audit: AuditLog;
   readonly browserKeys: BrowserKeys;
@@ -292,15 +298,15 @@ interface LoginOptions {
 }
 
 /** Creates the login service from the registry's configuration. */
-export function openLogins({ settings, plane, access, audit, browserKeys, signer }: LoginOptions): Logins {
+export function openLogins({ settings, caService, access, audit, browserKeys, signer }: LoginOptions): LoginService {
   const { domain, root: page = '', authority, oidc } = settings;
   const { users, passwords } = access;
-  const { store, enrolments } = plane;
+  const { store, enrolments } = caService;
   const verifier = oidc === undefined ? undefined : new OidcVerifier({ ...oidc, groupsClaim: oidc.groupsClaim });
-  const passkeys = new Passkeys({ users, pending: new PendingPasskeys(store), keys: browserKeys, page });
-  const kept = new KeptLogins(store);
+  const passkeys = new PasskeyService({ users, pending: new PendingPasskeys(store), keys: browserKeys, page });
+  const kept = new LoginStore(store);
   const { userTtlMs } = authority;
-  const parts = {
+  const deps = {
     store,
     users,
     passwords,
@@ -313,5 +319,5 @@ export function openLogins({ settings, plane, access, audit, browserKeys, signer
     passkeys,
     kept,
   };
-  return new Logins(parts);
+  return new LoginService(deps);
 }

@@ -7,7 +7,7 @@ import { makePrivateKey, requestFor, requestedKeyFingerprint } from '@xylem/trus
 import { SignJWT, exportJWK, exportSPKI, generateKeyPair } from 'jose';
 import type { CryptoKey, JWK, JWTPayload } from 'jose';
 import { OidcVerifier } from './oidc.ts';
-import type { OidcSettings, OidcVerdict } from './oidc.ts';
+import type { OidcSettings, IdTokenResult } from './oidc.ts';
 
 const SALT = 's'.repeat(43);
 
@@ -73,7 +73,7 @@ describe('an ID token', { timeout: 30_000 }, () => {
     };
     const sign = (claims: JWTPayload, by: Key = key, kid = 'k1'): Promise<string> =>
       new SignJWT(claimsOf(claims)).setProtectedHeader({ alg: 'ES256', kid }).sign(by.privateKey);
-    const verify = async (claims: JWTPayload, by?: Key, kid?: string): Promise<OidcVerdict> =>
+    const verify = async (claims: JWTPayload, by?: Key, kid?: string): Promise<IdTokenResult> =>
       verifier.verify(await sign(claims, by, kid), SALT, request);
     return { provider, key, verifier, sign, verify, claimsOf };
   }

@@ -4,7 +4,7 @@ import { loginNonce } from '@xylem/trust/tokens';
 import { errors, jwtVerify } from 'jose';
 import type { JWTPayload } from 'jose';
 import { readGroupsClaim } from './groups-claim.ts';
-import { OidcProvider, ProviderError } from '../config/oidc-settings.ts';
+import { OidcProvider, OidcProviderError } from '../config/oidc-settings.ts';
 
 /** The `oidc` section of the configuration. */
 export interface OidcSettings {
@@ -32,7 +32,7 @@ export interface ExternalIdentity {
 }
 
 /** The result of verifying an ID token. `detail` is a single line that never echoes client input. */
-export type OidcVerdict =
+export type IdTokenResult =
   | ExternalIdentity
   | { readonly kind: 'refused'; readonly detail: string }
   | { readonly kind: 'unavailable'; readonly detail: string };
@@ -70,7 +70,7 @@ export class OidcVerifier {
   }
 
   /** Verifies an ID token. `request` is the PEM-encoded certificate request whose key the token must be bound to. */
-  async verify(idToken: string, salt: string, request: string): Promise<OidcVerdict> {
+  async verify(idToken: string, salt: string, request: string): Promise<IdTokenResult> {
     try {
       const { issuer, keys } = await this.#provider.metadata();
       const { payload } = await jwtVerify(idToken, keys, {
@@ -81,14 +81,14 @@ export class OidcVerifier {
         maxTokenAge: MAX_AGE_S,
         requiredClaims: ['sub', 'exp', 'iat', 'nonce'],
       });
-      const flaw = this.#flawOf(payload, loginNonce(await requestedKeyFingerprint(request), salt));
-      return flaw === undefined ? this.#identityOf(payload, issuer) : refused(flaw);
+      const problem = this.#checkBinding(payload, loginNonce(await requestedKeyFingerprint(request), salt));
+      return problem === undefined ? this.#readIdentity(payload, issuer) : refused(problem);
     } catch (error) {
-      return verdictOf(error);
+      return classifyError(error);
     }
   }
 
-  #flawOf(payload: JWTPayload, nonce: string): string | undefined {
+  #checkBinding(payload: JWTPayload, nonce: string): string | undefined {
     if (payload['nonce'] !== nonce) return 'the ID token was issued for a different login attempt; log in again';
     // A token with several audiences must name the authorized party.
     const audiences = Array.isArray(payload.aud) ? payload.aud.length : 1;
@@ -98,12 +98,12 @@ export class OidcVerifier {
     return undefined;
   }
 
-  #identityOf(payload: JWTPayload, issuer: string): OidcVerdict {
+  #readIdentity(payload: JWTPayload, issuer: string): IdTokenResult {
     const { userClaim, groupsClaim, requireGroupsClaim = false } = this.settings;
     const user = payload[userClaim];
     if (typeof user !== 'string')
       return refused(`the ID token has no ${userClaim}; see oidc.userClaim and oidc.scopes`);
-    const unverified = verificationFlaw(payload, userClaim);
+    const unverified = checkClaimVerified(payload, userClaim);
     if (unverified !== undefined) return refused(unverified);
     // Do not trim the name: at the provider, " alice" and "alice" may be different users.
     const name = user === user.trim() ? normalizeUserName(user) : undefined;
@@ -122,7 +122,7 @@ export class OidcVerifier {
  * Returns why the user claim cannot be trusted, if it cannot. Many providers let users enter any email address, so an
  * unverified one would allow impersonation. Some providers encode booleans as strings.
  */
-function verificationFlaw(payload: JWTPayload, userClaim: string): string | undefined {
+function checkClaimVerified(payload: JWTPayload, userClaim: string): string | undefined {
   const verified = payload[`${userClaim}_verified`];
   if (verified === true || verified === 'true') return undefined;
   if (verified === undefined && userClaim !== 'email') return undefined;
@@ -131,8 +131,8 @@ function verificationFlaw(payload: JWTPayload, userClaim: string): string | unde
 }
 
 /** Converts a verification error to a result that names the failed check without revealing the token's contents. */
-function verdictOf(error: unknown): OidcVerdict {
-  if (error instanceof ProviderError) return unavailable(error.message);
+function classifyError(error: unknown): IdTokenResult {
+  if (error instanceof OidcProviderError) return unavailable(error.message);
   if (error instanceof RequestError) return refused(error.message);
   if (error instanceof errors.JWKSTimeout) return unavailable('the OpenID provider did not respond');
   // jose throws a generic JOSEError for a non-200 or non-JSON response, and fetch a TypeError for a network failure.
@@ -150,10 +150,10 @@ function verdictOf(error: unknown): OidcVerdict {
   throw error;
 }
 
-function refused(detail: string): OidcVerdict {
+function refused(detail: string): IdTokenResult {
   return { kind: 'refused', detail };
 }
 
-function unavailable(detail: string): OidcVerdict {
+function unavailable(detail: string): IdTokenResult {
   return { kind: 'unavailable', detail };
 }

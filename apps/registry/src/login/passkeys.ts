@@ -1,14 +1,14 @@
 import type { AuthenticationResponseJSON, RegistrationResponseJSON } from '@simplewebauthn/server';
 import { isUserName } from '@xylem/trust/pki';
-import { AuthorityError } from '../state/request-error.ts';
+import { RegistryRequestError } from '../state/request-error.ts';
 import type { Passkey, UserRecord } from '../state/user-record.ts';
-import type { Users } from '../access/users.ts';
+import type { UserStore } from '../access/users.ts';
 import type { BrowserKeys } from '../ca/browser-keys.ts';
 import { approvalCode } from './pending-passkeys.ts';
 import type { PendingPasskeys } from './pending-passkeys.ts';
 
-export interface PasskeysParts {
-  readonly users: Users;
+export interface PasskeyServiceDeps {
+  readonly users: UserStore;
   readonly pending: PendingPasskeys;
   readonly keys: Pick<BrowserKeys, 'seal'>;
   /** The web UI's host:port. */
@@ -16,7 +16,7 @@ export interface PasskeysParts {
 }
 
 /** The parameters that a browser needs to prompt for a passkey. */
-export interface PasskeyQuestion {
+export interface PasskeyChallenge {
   /** The challenge, encoded as base64url. */
   readonly challenge: string;
   /** The WebAuthn relying party ID, which is the web UI's host name. */
@@ -24,7 +24,7 @@ export interface PasskeyQuestion {
 }
 
 /** Lifetime of a challenge, long enough for the user to fetch their authenticator. */
-const ANSWER_MS = 5 * 60_000;
+const CHALLENGE_TTL_MS = 5 * 60_000;
 const MAX_PASSKEYS = 16;
 /** WebAuthn's limit on the size of a user handle. */
 const MAX_NAME_BYTES = 64;
@@ -32,23 +32,23 @@ const PURPOSE = 'passkey';
 const DOMAIN = /[a-z]/;
 
 /** Implements passkey (WebAuthn) sign-in. Browsers bind a passkey to the web UI's host name, preventing phishing. */
-export class Passkeys {
-  readonly #parts: PasskeysParts;
+export class PasskeyService {
+  readonly #deps: PasskeyServiceDeps;
   readonly #rpId: string;
   readonly #origins: string[];
 
-  constructor(parts: PasskeysParts) {
-    this.#parts = parts;
-    const { hostname = '', origin = '' } = URL.parse(`https://${parts.page}`) ?? {};
+  constructor(deps: PasskeyServiceDeps) {
+    this.#deps = deps;
+    const { hostname = '', origin = '' } = URL.parse(`https://${deps.page}`) ?? {};
     this.#rpId = hostname;
     // Browsers treat plain HTTP as a secure context only on localhost.
-    this.#origins = hostname === 'localhost' ? [origin, `http://${parts.page}`] : [origin];
+    this.#origins = hostname === 'localhost' ? [origin, `http://${deps.page}`] : [origin];
   }
 
   /** Creates a challenge. Returns undefined if the web UI has no host name, which WebAuthn requires. */
-  question(): PasskeyQuestion | undefined {
+  question(): PasskeyChallenge | undefined {
     if (!DOMAIN.test(this.#rpId)) return undefined;
-    return { challenge: this.#parts.keys.seal.close(String(Date.now()), PURPOSE), rpId: this.#rpId };
+    return { challenge: this.#deps.keys.seal.close(String(Date.now()), PURPOSE), rpId: this.#rpId };
   }
 
   /** Returns the user name claimed in the response, without verifying it. */
@@ -58,7 +58,7 @@ export class Passkeys {
   }
 
   /** Verifies that the response comes from one of the user's passkeys, with user presence and verification. */
-  async isProven(record: UserRecord, response: AuthenticationResponseJSON): Promise<boolean> {
+  async verifyAssertion(record: UserRecord, response: AuthenticationResponseJSON): Promise<boolean> {
     const passkey = record.passkeys.find(({ id }) => id === response.id);
     if (passkey === undefined) return false;
     const { verifyAuthenticationResponse } = await import('@simplewebauthn/server');
@@ -72,17 +72,18 @@ export class Passkeys {
 
   /**
    * Stores a passkey as pending and returns its approval code. A root proxy serves the web UI and could have made the passkey
-   * itself, so it becomes usable only after `approve`. Rejects with an AuthorityError if the response is invalid.
+   * itself, so it becomes usable only after `approve`. Rejects with a RegistryRequestError if the response is invalid.
    *
    * @param name A label that helps the user tell their passkeys apart.
    */
   async propose(user: string, name: string, response: RegistrationResponseJSON): Promise<string> {
     if (Buffer.byteLength(user) > MAX_NAME_BYTES) {
-      throw new AuthorityError('invalid', `passkeys require a user name of at most ${MAX_NAME_BYTES} bytes`);
+      throw new RegistryRequestError('invalid', `passkeys require a user name of at most ${MAX_NAME_BYTES} bytes`);
     }
     const { verifyRegistrationResponse } = await import('@simplewebauthn/server');
     const verdict = await verifyRegistrationResponse({ response, ...this.#expected() }).catch(() => undefined);
-    if (verdict?.verified !== true) throw new AuthorityError('invalid', 'the passkey could not be verified; try again');
+    if (verdict?.verified !== true)
+      throw new RegistryRequestError('invalid', 'the passkey could not be verified; try again');
     const { id, publicKey, counter } = verdict.registrationInfo.credential;
     const added: Passkey = {
       id,
@@ -91,44 +92,44 @@ export class Passkeys {
       name,
       addedAtMs: Date.now(),
     };
-    await this.#parts.pending.put(user, added);
+    await this.#deps.pending.put(user, added);
     return approvalCode(added);
   }
 
   /** The approval code of the user's pending passkey, if there is one. */
   async pendingCode(user: string): Promise<string | undefined> {
-    const pending = await this.#parts.pending.get(user);
+    const pending = await this.#deps.pending.get(user);
     return pending && approvalCode(pending);
   }
 
   /** Activates the pending passkey and returns its name. The caller must ensure that no root proxy made the request. */
   async approve(user: string, code: string): Promise<string> {
-    const added = await this.#parts.pending.get(user);
+    const added = await this.#deps.pending.get(user);
     if (added === undefined || approvalCode(added).replaceAll('-', '') !== code.toLowerCase().replaceAll('-', '')) {
       const remedy = 'add it again in the web UI, signed in as the same user, and approve it within 10 minutes';
-      throw new AuthorityError('invalid', `user ${user} has no pending passkey with this code`, remedy);
+      throw new RegistryRequestError('invalid', `user ${user} has no pending passkey with this code`, remedy);
     }
-    await this.#parts.users.changePasskeys(user, (passkeys) => {
+    await this.#deps.users.changePasskeys(user, (passkeys) => {
       if (passkeys.length >= MAX_PASSKEYS)
-        throw new AuthorityError('invalid', `a user can have at most ${MAX_PASSKEYS} passkeys`);
+        throw new RegistryRequestError('invalid', `a user can have at most ${MAX_PASSKEYS} passkeys`);
       return [...passkeys.filter((each) => each.id !== added.id), added];
     });
-    await this.#parts.pending.delete(user);
+    await this.#deps.pending.delete(user);
     return added.name;
   }
 
   async remove(user: string, id: string): Promise<void> {
-    await this.#parts.users.changePasskeys(user, (passkeys) => passkeys.filter((each) => each.id !== id));
+    await this.#deps.users.changePasskeys(user, (passkeys) => passkeys.filter((each) => each.id !== id));
   }
 
   async of(user: string): Promise<readonly Pick<Passkey, 'id' | 'name' | 'addedAtMs'>[]> {
-    const { record } = await this.#parts.users.find(user);
+    const { record } = await this.#deps.users.find(user);
     return (record?.passkeys ?? []).map(({ id, name, addedAtMs }) => ({ id, name, addedAtMs }));
   }
 
   #expected() {
     return {
-      expectedChallenge: (challenge: string): boolean => this.#isOurs(challenge),
+      expectedChallenge: (challenge: string): boolean => this.#isValidChallenge(challenge),
       expectedOrigin: this.#origins,
       expectedRPID: this.#rpId,
       requireUserVerification: true,
@@ -136,8 +137,8 @@ export class Passkeys {
   }
 
   /** Validates a challenge. Root proxies also hold the sealing key, so future-dated challenges are rejected too. */
-  #isOurs(challenge: string): boolean {
-    const madeAt = Number(this.#parts.keys.seal.open(challenge, PURPOSE) ?? 0);
-    return Math.abs(Date.now() - madeAt) < ANSWER_MS;
+  #isValidChallenge(challenge: string): boolean {
+    const madeAt = Number(this.#deps.keys.seal.open(challenge, PURPOSE) ?? 0);
+    return Math.abs(Date.now() - madeAt) < CHALLENGE_TTL_MS;
   }
 }

@@ -3,7 +3,7 @@ import { AUTHORITY_PREFIX } from '@xylem/trust/pki';
 import * as z from 'zod';
 import { passkey } from '../state/user-record.ts';
 import type { Passkey } from '../state/user-record.ts';
-import type { AuthorityStore } from '../state/registry-store.ts';
+import type { RegistryStore } from '../state/registry-store.ts';
 
 const PREFIX = `${AUTHORITY_PREFIX}pending-passkeys/`;
 const LIFETIME_MS = 10 * 60_000;
@@ -11,9 +11,9 @@ const stored = z.object({ passkey });
 
 /** Passkeys that await their user's approval: at most one per user, for ten minutes. They cannot sign in. */
 export class PendingPasskeys {
-  readonly #store: AuthorityStore;
+  readonly #store: RegistryStore;
 
-  constructor(store: AuthorityStore) {
+  constructor(store: RegistryStore) {
     this.#store = store;
   }
 

@@ -5,7 +5,7 @@ import type { Incarnation, InstanceNonce, ProxyId } from '@xylem/base';
 import type { Member } from '@xylem/control';
 import { CertificateIssuer, makeRoot } from '@xylem/trust/pki';
 import { StatementSigner, StatementVerifier } from '@xylem/trust/tokens';
-import { Attestor } from './attestor.ts';
+import { MembershipSigner } from './attestor.ts';
 
 const DOMAIN = 'xylem.internal';
 const HOUR_MS = 3_600_000;
@@ -44,7 +44,7 @@ describe('what a registry signs of a member list', () => {
 
   it('is the digest of the canonical form in the protocol, in whatever order the members come', async () => {
     const protocol = readFileSync(new URL('../../../../docs/reference/protocol.md', import.meta.url), 'utf8');
-    const attestor = new Attestor(signer(), HOUR_MS, unexpected);
+    const attestor = new MembershipSigner(signer(), HOUR_MS, unexpected);
     for (const [canonical, members] of VECTORS) {
       const verdict = await verifier.membership(attestor.attest(17n, members));
       assert.ok(verdict.kind === 'verified');
@@ -59,7 +59,7 @@ describe('what a registry signs of a member list', () => {
   });
 
   it('is signed once per revision and list, and anew after a renewal', () => {
-    const attestor = new Attestor(signer(), HOUR_MS, unexpected);
+    const attestor = new MembershipSigner(signer(), HOUR_MS, unexpected);
     const revision = 2n;
     const first = attestor.attest(revision, [member('p1', 7n)]);
     assert.equal(attestor.attest(revision, [member('p1', 7n)]), first);
@@ -73,7 +73,7 @@ describe('what a registry signs of a member list', () => {
   it('is nothing, and a problem that is told, when it cannot be signed', () => {
     const problems: string[] = [];
     const broken = { membership: () => unexpected('no key') };
-    const attestor = new Attestor(broken, HOUR_MS, (detail) => problems.push(detail));
+    const attestor = new MembershipSigner(broken, HOUR_MS, (detail) => problems.push(detail));
     assert.equal(attestor.attest(2n, []), '');
     assert.deepEqual(problems, ['no key']);
   });

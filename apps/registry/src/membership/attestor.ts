@@ -6,7 +6,7 @@ import type { StatementSigner } from '@xylem/trust/tokens';
 import type { TlsSource } from '@xylem/trust/pki';
 
 /** Signs member lists for agents. Each revision is signed once and shared by all root proxies. */
-export class Attestor {
+export class MembershipSigner {
   readonly #signer: Pick<StatementSigner, 'membership'>;
   readonly #lifetimeMs: number;
   readonly #onProblem: (detail: string) => void;
@@ -46,8 +46,8 @@ export class Attestor {
 const ATTEST_INTERVAL_MS = 300_000;
 
 /** Re-signs the member list after each certificate renewal and every five minutes. Returns a stop function. */
-export function attestAnew(
-  attestor: Attestor,
+export function startReattesting(
+  attestor: MembershipSigner,
   replica: Pick<RegistryRunner, 'attestAgain'>,
   tls: Pick<TlsSource, 'onChange'>,
 ): () => void {

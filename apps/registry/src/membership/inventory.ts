@@ -3,7 +3,7 @@ import type { IdentityRecord } from '@xylem/trust/pki';
 import { isName } from '@xylem/base';
 import type { access } from '@xylem/wire/access';
 import * as z from 'zod';
-import type { AuthorityStore } from '../state/registry-store.ts';
+import type { RegistryStore } from '../state/registry-store.ts';
 
 const record = z.object({
   leaf: z.string(),
@@ -30,21 +30,21 @@ const BATCH = 64;
 const FRESH_MS = 2_000;
 
 /** Records agents in the store as they connect, disconnect or change, so that offline agents can be listed. */
-export class Roster {
-  readonly #store: AuthorityStore;
+export class AgentInventory {
+  readonly #store: RegistryStore;
   #listed: { readonly at: number; readonly agents: readonly access.KnownAgent[] } | undefined;
 
-  constructor(store: AuthorityStore) {
+  constructor(store: RegistryStore) {
     this.#store = store;
   }
 
   /** Stores the changes in a root proxy's report. Rejects with a StoreDownError. */
   async report(proxy: string, agents: readonly access.KnownAgent[]): Promise<void> {
-    const due = agents.flatMap((agent) => this.#due(proxy, agent) ?? []);
+    const due = agents.flatMap((agent) => this.#buildUpdate(proxy, agent) ?? []);
     for (let at = 0; at < due.length; at += BATCH) {
       const steps = due.slice(at, at + BATCH).map((entry) => ({
         type: 'put' as const,
-        key: rosterKey(identityOf(entry)),
+        key: rosterKey(formatAgentIdentity(entry)),
         value: JSON.stringify(entry),
         lease: 0n,
       }));
@@ -65,33 +65,33 @@ export class Roster {
     const agents = mirror.under(ROSTER_PREFIX).flatMap((text) => {
       const entry = decode(text);
       if (entry === undefined) return [];
-      const issuedAtMs = identities.get(identityOf(entry))?.issuedAtMs ?? 0;
-      identities.delete(identityOf(entry));
-      return shown(entry, issuedAtMs);
+      const issuedAtMs = identities.get(formatAgentIdentity(entry))?.issuedAtMs ?? 0;
+      identities.delete(formatAgentIdentity(entry));
+      return toKnownAgent(entry, issuedAtMs);
     });
-    const strangers = [...identities.values()].map(neverAttached);
-    this.#listed = { at: performance.now(), agents: [...agents, ...strangers] };
+    const neverConnected = [...identities.values()].map(neverAttached);
+    this.#listed = { at: performance.now(), agents: [...agents, ...neverConnected] };
     return this.#listed.agents;
   }
 
   /** Returns the entry to store, or undefined if the report is redundant or invalid. */
-  #due(proxy: string, told: access.KnownAgent): Entry | undefined {
+  #buildUpdate(proxy: string, reported: access.KnownAgent): Entry | undefined {
     const { mirror } = this.#store;
-    const { leaf, agent } = told;
+    const { leaf, agent } = reported;
     if (!isName(leaf) || !isName(agent)) return undefined;
-    const identity = identityOf(told);
+    const identity = formatAgentIdentity(reported);
     const joined = mirror.get(identityKey(identity));
     if (joined === undefined || decodeIdentity(joined)?.revoked !== undefined) return undefined;
     const text = mirror.get(rosterKey(identity));
     const known = text === undefined ? undefined : decode(text);
     if (known === undefined && mirror.under(ROSTER_PREFIX).length >= MAX_AGENTS) return undefined;
-    const absentMs = Number(told.absentMs);
-    const nodes = told.nodes
+    const absentMs = Number(reported.absentMs);
+    const nodes = reported.nodes
       .filter(({ name }) => isName(name))
       .slice(0, MAX_NODES)
       .map(({ name, ports }) => ({ name, ports: ports.slice(0, MAX_PORTS) }));
     const detail =
-      absentMs === 0 ? '' : told.detail.slice(0, MAX_DETAIL).replaceAll(/[^\x20-\x7e]/g, '?') || 'disconnected';
+      absentMs === 0 ? '' : reported.detail.slice(0, MAX_DETAIL).replaceAll(/[^\x20-\x7e]/g, '?') || 'disconnected';
     const entry = { leaf, agent, nodes, seenAtMs: Date.now() - absentMs, proxy, detail };
     const isSame = known !== undefined && JSON.stringify(known.nodes) === JSON.stringify(nodes);
     if (isSame && absentMs === 0 && known.detail === '') return undefined;
@@ -102,12 +102,12 @@ export class Roster {
   }
 }
 
-function identityOf({ leaf, agent }: { readonly leaf: string; readonly agent: string }): string {
+function formatAgentIdentity({ leaf, agent }: { readonly leaf: string; readonly agent: string }): string {
   return `leaf/${leaf}/agent/${agent}`;
 }
 
 /** Converts an entry for the API. `issuedAtMs`, the agent's last renewal, also counts as a time it was online. */
-function shown({ leaf, agent, nodes, seenAtMs, proxy, detail }: Entry, issuedAtMs: number): access.KnownAgent {
+function toKnownAgent({ leaf, agent, nodes, seenAtMs, proxy, detail }: Entry, issuedAtMs: number): access.KnownAgent {
   const absentMs = absence(Math.max(seenAtMs, issuedAtMs));
   const named = nodes.map((node) => ({ ...node, machine: '' }));
   return { leaf, agent, nodes: named, absentMs, lastProxy: proxy, detail: issuedAtMs > seenAtMs ? '' : detail };

@@ -1,10 +1,10 @@
 import type { RegistryReport, RegistryRunner } from '@xylem/control';
 import { EVENT, METRIC } from '@xylem/service';
 import type { Metrics, Telemetry } from '@xylem/service';
-import type { Roster } from './inventory.ts';
+import type { AgentInventory } from './inventory.ts';
 
 /** Turns the replica's events into logs and metrics. */
-export class Observer {
+export class ReplicaObserver {
   readonly #telemetry: Telemetry;
   readonly #counters: ReturnType<typeof createCounters>;
   readonly #whenReady = Promise.withResolvers<void>();
@@ -28,7 +28,7 @@ export class Observer {
     this.#telemetry.log.info(EVENT.watchRestarted, { detail });
   }
 
-  attach(replica: RegistryRunner, roster: Roster): void {
+  attach(replica: RegistryRunner, roster: AgentInventory): void {
     const { metrics } = this.#telemetry;
     metrics.observe(METRIC.claims, () =>
       [...new Set(roster.list().map(({ leaf }) => leaf))].map((leaf) => {

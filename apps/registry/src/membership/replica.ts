@@ -3,15 +3,15 @@ import { PREFIX, PREFIX_END, RegistryCore, RegistryRunner } from '@xylem/control
 import type { RegistryConfig } from '@xylem/control';
 import { SYSTEM_CLOCK } from '@xylem/service';
 import type { RecordStore } from '@xylem/store';
-import type { Attestor } from './attestor.ts';
-import type { Observer } from './observer.ts';
+import type { MembershipSigner } from './attestor.ts';
+import type { ReplicaObserver } from './observer.ts';
 
 /** Runs the registry protocol core, which manages membership and claims, against a real store. */
 export function startReplica(
   config: Omit<RegistryConfig, 'boot'>,
   store: RecordStore,
-  attestor: Attestor,
-  observer: Observer,
+  attestor: MembershipSigner,
+  observer: ReplicaObserver,
 ): RegistryRunner {
   const client = store.connect({
     watched: { start: PREFIX, end: PREFIX_END },

@@ -3,12 +3,17 @@ import { X509Certificate } from 'node:crypto';
 import { test } from 'node:test';
 import { carry, format1TokenSources, isFormat1Open } from '@xylem/wire';
 import { admin } from '@xylem/wire/admin';
-import { Guard } from '../grpc/authorizer.ts';
+import { RegistryAuthorizer } from '../grpc/authorizer.ts';
 import fixture from './fixtures/format-1.json' with { type: 'json' };
 
 test('a root proxy with a format 1 certificate is refused with the upgrade step', () => {
   const audit = { record: () => undefined };
-  const guard = new Guard({ domain: 'xylem.internal', audit, isAdmin: () => false, refusal: () => undefined });
+  const authorizer = new RegistryAuthorizer({
+    domain: 'xylem.internal',
+    audit,
+    isAdmin: () => false,
+    refusal: () => undefined,
+  });
   const peer = {
     address: '127.0.0.1:1',
     uris: ['spiffe://xylem.internal/proxy/p1'],
@@ -17,7 +22,7 @@ test('a root proxy with a format 1 certificate is refused with the upgrade step'
     certificate: new X509Certificate(fixture.files['p1/v1-00000000/cert.pem']).raw,
     onEnding: () => () => undefined,
   };
-  const session = guard.session(peer);
+  const session = authorizer.session(peer);
   assert.ok(session.kind === 'denied');
   assert.match(session.detail, /format 1.*install the current xylem release/);
 });

@@ -37,7 +37,7 @@ export function isUnreadable({ key, value }: StoredRecord): boolean {
 export const addRevoked: Conversion = ({ key, value, lease }) => {
   if (!key.startsWith(IDENTITIES_PREFIX)) return undefined;
   const revoked = decodeIdentity(value)?.revoked;
-  const fields = fieldsOf(value);
+  const fields = parseFields(value);
   if (revoked === undefined || 'revoked' in fields) return undefined;
   return { type: 'put', key, value: JSON.stringify({ ...fields, revoked }), lease };
 };
@@ -49,16 +49,16 @@ export const retireFormat1: Conversion = ({ key, value, lease }) => {
   if (!key.startsWith(TOKENS_PREFIX)) return undefined;
   if (isRegistryToken(value)) return { type: 'delete', key };
   const token = decodeToken(value);
-  if (token?.sources === undefined || !('sources' in fieldsOf(value))) return undefined;
+  if (token?.sources === undefined || !('sources' in parseFields(value))) return undefined;
   return { type: 'put', key, value: encodeRecord(token), lease };
 };
 
 function isRegistryToken(value: string): boolean {
-  const fields = fieldsOf(value);
+  const fields = parseFields(value);
   return 'role' in fields && fields.role === 'registry';
 }
 
-function fieldsOf(value: string): object {
+function parseFields(value: string): object {
   try {
     const parsed: unknown = JSON.parse(value);
     return typeof parsed === 'object' && parsed !== null ? parsed : {};

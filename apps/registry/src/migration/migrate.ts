@@ -4,7 +4,7 @@ import { STORE_FORMAT } from '@xylem/store';
 import type { RecordStore } from '@xylem/store';
 import { AUTHORITY_PREFIX, decodeIdentity, decodeTrust, encodeRecord, TRUST_KEY, unchanged } from '@xylem/trust/pki';
 import type { PlanStep } from '@xylem/trust/pki';
-import type { AuthorityStore } from '../state/registry-store.ts';
+import type { RegistryStore } from '../state/registry-store.ts';
 import { backUpFormat1 } from './format-1-backup.ts';
 import { addRevoked, isUnreadable, REGISTRY_IDENTITIES_PREFIX, retireFormat1 } from './format-1-records.ts';
 import type { Conversion, StoredRecord } from './format-1-records.ts';
@@ -13,7 +13,7 @@ import { readStamp } from './stamp.ts';
 
 export interface MigrationOptions {
   readonly store: RecordStore;
-  readonly records: AuthorityStore;
+  readonly records: RegistryStore;
   /** The directory in which the pre-migration backup is written. */
   readonly dataDir: string;
   /** Format 1's `authority.dir`. It is only read. */
@@ -25,7 +25,7 @@ export interface MigrationOptions {
 const DURABLE_PREFIX = '/xylem/authority/';
 /** etcd allows 128 operations per transaction by default. */
 const BATCH = 64;
-const MAX_ROUNDS = 20;
+const MAX_ATTEMPTS = 20;
 
 /**
  * Refuses a store of a newer format and migrates one of format 1. Safe to interrupt, to repeat, and to run on several registries
@@ -80,9 +80,9 @@ async function validateAndBackUp({ store, records, dataDir, log }: MigrationOpti
 }
 
 /** Applies a conversion until no record needs it, and returns the number of changes. */
-async function convertAll(records: AuthorityStore, convert: Conversion): Promise<number> {
+async function convertAll(records: RegistryStore, convert: Conversion): Promise<number> {
   let converted = 0;
-  for (let round = 0; round < MAX_ROUNDS; round += 1) {
+  for (let round = 0; round < MAX_ATTEMPTS; round += 1) {
     const changes = (await readAll(records, AUTHORITY_PREFIX)).flatMap((record) => {
       const step = convert(record);
       return step === undefined ? [] : [{ step, compare: { key: record.key, modRevision: record.modRevision } }];
@@ -99,7 +99,7 @@ async function convertAll(records: AuthorityStore, convert: Conversion): Promise
   );
 }
 
-async function readAll(records: AuthorityStore, prefix: string): Promise<readonly StoredRecord[]> {
+async function readAll(records: RegistryStore, prefix: string): Promise<readonly StoredRecord[]> {
   const all = await records.list(prefix, (text) => text);
   return all.map(({ key, record = '', modRevision, lease }) => ({ key, value: record, modRevision, lease }));
 }

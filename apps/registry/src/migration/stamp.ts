@@ -2,10 +2,10 @@ import { OperatingError } from '@xylem/service';
 import { checkStoreFormat, FORMAT_KEY, STORE_FORMAT, StoreFormatError } from '@xylem/store';
 import { unchanged } from '@xylem/trust/pki';
 import type { Read } from '@xylem/trust/pki';
-import type { AuthorityStore } from '../state/registry-store.ts';
+import type { RegistryStore } from '../state/registry-store.ts';
 
 /** Reads the store's format stamp, if it has one. Rejects with an OperatingError when this release cannot use the store. */
-export async function readStamp(store: AuthorityStore, storeName: string): Promise<Read<number>> {
+export async function readStamp(store: RegistryStore, storeName: string): Promise<Read<number>> {
   const read = await store.read(FORMAT_KEY, (text) => text);
   try {
     return { ...read, record: checkStoreFormat(read.record, storeName) };
@@ -15,7 +15,7 @@ export async function readStamp(store: AuthorityStore, storeName: string): Promi
 }
 
 /** Stamps the store with the current format. Call it once the store has a CA, so that an empty store stays empty. */
-export async function writeStamp(store: AuthorityStore, storeName: string): Promise<void> {
+export async function writeStamp(store: RegistryStore, storeName: string): Promise<void> {
   const stamp = await readStamp(store, storeName);
   if (stamp.record === STORE_FORMAT) return;
   const put = { type: 'put', key: FORMAT_KEY, value: String(STORE_FORMAT), lease: 0n } as const;

@@ -2,7 +2,7 @@ import { existsSync, readdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { OperatingError } from '@xylem/service';
 import { hasIdentity, TRUST_KEY } from '@xylem/trust/pki';
-import type { AuthorityStore } from './registry-store.ts';
+import type { RegistryStore } from './registry-store.ts';
 
 const RECORDS_PREFIX = '/xylem/authority/';
 /** Stores that were moved aside by a migration or a restore. */
@@ -13,9 +13,9 @@ const MAX_NAMED = 5;
  * Rejects with an OperatingError when a store without a CA belongs to a deployment that had one. A new CA would lock out every
  * existing agent and user while the registry looks healthy.
  */
-export async function assertNoEarlierAuthority(store: AuthorityStore, dataDir: string): Promise<void> {
+export async function assertNoEarlierCa(store: RegistryStore, dataDir: string): Promise<void> {
   // Check the files first. A registry stores the CA before writing them, so the listing below will include it.
-  const files = tracesIn(dataDir);
+  const files = findCaFiles(dataDir);
   const keys = (await store.list(RECORDS_PREFIX, () => true)).map(({ key }) => key);
   // Another registry has just created the CA.
   if (keys.includes(TRUST_KEY)) return;
@@ -29,7 +29,7 @@ export async function assertNoEarlierAuthority(store: AuthorityStore, dataDir: s
   );
 }
 
-function tracesIn(dataDir: string): readonly string[] {
+function findCaFiles(dataDir: string): readonly string[] {
   const entries = existsSync(dataDir) ? readdirSync(dataDir, { withFileTypes: true }) : [];
   return entries.flatMap((entry) => {
     const path = join(dataDir, entry.name);

@@ -1,9 +1,9 @@
 import { LOGINS_PREFIX } from '@xylem/trust/pki';
 import type { Follower } from '@xylem/trust/pki';
 import * as z from 'zod';
-import type { AuthorityStore } from './registry-store.ts';
+import type { RegistryStore } from './registry-store.ts';
 
-const keptLogin = z.object({
+const loginRecord = z.object({
   /** Issue time in Unix milliseconds, which also identifies the login among the user's logins. */
   issuedAtMs: z.int(),
   notAfterMs: z.int(),
@@ -20,25 +20,25 @@ const keptLogin = z.object({
 });
 
 /** An active login, as listed for its user. */
-export type KeptLogin = z.output<typeof keptLogin>;
+export type LoginRecord = z.output<typeof loginRecord>;
 
 /** Stores each user's active logins until they expire or are revoked. */
-export class KeptLogins {
-  readonly #store: AuthorityStore;
+export class LoginStore {
+  readonly #store: RegistryStore;
 
-  constructor(store: AuthorityStore) {
+  constructor(store: RegistryStore) {
     this.#store = store;
   }
 
   /** Rejects with a StoreDownError. */
-  async add(user: string, login: KeptLogin): Promise<void> {
+  async add(user: string, login: LoginRecord): Promise<void> {
     const ttlMs = login.notAfterMs - Date.now();
-    const put = { type: 'putFor' as const, key: keyOf(user, login.issuedAtMs), value: JSON.stringify(login), ttlMs };
+    const put = { type: 'putFor' as const, key: loginKey(user, login.issuedAtMs), value: JSON.stringify(login), ttlMs };
     await this.#store.commit({ compares: [], steps: [put] });
   }
 
   /** Returns a user's logins, newest first. Rejects with a StoreDownError. */
-  async of(user: string): Promise<readonly KeptLogin[]> {
+  async of(user: string): Promise<readonly LoginRecord[]> {
     const reads = await this.#store.list(`${LOGINS_PREFIX}${user}/`, decode);
     return reads.flatMap(({ record }) => record ?? []).toSorted((a, b) => b.issuedAtMs - a.issuedAtMs);
   }
@@ -54,18 +54,18 @@ export class KeptLogins {
 
   /** Returns the write that deletes a login record, for the transaction that revokes the login. */
   removal(user: string, issuedAtMs: number): { readonly type: 'delete'; readonly key: string } {
-    return { type: 'delete', key: keyOf(user, issuedAtMs) };
+    return { type: 'delete', key: loginKey(user, issuedAtMs) };
   }
 }
 
 /** Returns a login's store key. It uses whole seconds, which is the precision of certificates and tokens. */
-function keyOf(user: string, issuedAtMs: number): string {
+function loginKey(user: string, issuedAtMs: number): string {
   return `${LOGINS_PREFIX}${user}/${Math.floor(issuedAtMs / 1_000)}`;
 }
 
-function decode(text: string): KeptLogin | undefined {
+function decode(text: string): LoginRecord | undefined {
   try {
-    return keptLogin.safeParse(JSON.parse(text)).data;
+    return loginRecord.safeParse(JSON.parse(text)).data;
   } catch {
     return undefined;
   }

@@ -1,11 +1,11 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { Mirror } from './mirror.ts';
+import { StoreMirror } from './mirror.ts';
 
 test('says how old it may be from the moment the store is lost until it is read again', async (t) => {
   let failing = false;
   let listed = Promise.withResolvers<void>();
-  const mirror = new Mirror({
+  const mirror = new StoreMirror({
     list: async () => {
       if (failing) throw new Error('unreachable');
       return Promise.resolve({ kvs: [], revision: 7n });

@@ -1,7 +1,7 @@
 import { messageOf } from '@xylem/base';
 import type { KeyValue, StoreNews } from '@xylem/store/types';
 
-export interface MirrorPorts {
+export interface StoreMirrorDeps {
   /** Lists all records, together with the store revision of the listing. */
   readonly list: () => Promise<{ readonly kvs: readonly KeyValue[]; readonly revision: bigint }>;
   readonly openWatch: (watch: number, fromRevision: bigint) => void;
@@ -16,8 +16,8 @@ const RETRY_MAX_MS = 2_000;
  * An in-memory copy of the registry's records, updated by a store watch. When the watch is lost, all records are
  * listed again. Resuming would be unsafe, because revisions go backwards when a store is restored.
  */
-export class Mirror {
-  readonly #ports: MirrorPorts;
+export class StoreMirror {
+  readonly #deps: StoreMirrorDeps;
   readonly #listeners = new Set<() => void>();
   #values = new Map<string, string>();
   /** Cached results of `under`. Most changes are renewals, which leave the other prefixes cached. */
@@ -30,13 +30,13 @@ export class Mirror {
   /** Monotonic time at which the watch was lost, or undefined while it is healthy. */
   #lostAt: number | undefined;
 
-  constructor(ports: MirrorPorts) {
-    this.#ports = ports;
+  constructor(deps: StoreMirrorDeps) {
+    this.#deps = deps;
   }
 
   /** Loads the records and starts watching for changes. */
   start(): void {
-    void this.#follow();
+    void this.#loadAndWatch();
   }
 
   /** Milliseconds since the watch was lost, which bounds how stale this copy is. It is 0 while the watch is healthy. */
@@ -88,9 +88,9 @@ export class Mirror {
         if (event.events.length > 0) this.#notify();
         return;
       case 'watchCompacted':
-        return this.#again('the watched revisions were compacted');
+        return this.#scheduleReload('the watched revisions were compacted');
       case 'watchLost':
-        return this.#again(event.detail);
+        return this.#scheduleReload(event.detail);
     }
   }
 
@@ -100,19 +100,19 @@ export class Mirror {
     this.#listeners.clear();
   }
 
-  async #follow(): Promise<void> {
+  async #loadAndWatch(): Promise<void> {
     try {
-      const { kvs, revision } = await this.#ports.list();
+      const { kvs, revision } = await this.#deps.list();
       if (this.#closed) return;
       this.#values = new Map(kvs.map(({ key, value }) => [key, value]));
       this.#sorted.clear();
       this.#revision = revision;
       this.#lostAt = undefined;
       this.#watch += 1;
-      this.#ports.openWatch(this.#watch, revision + 1n);
+      this.#deps.openWatch(this.#watch, revision + 1n);
       this.#notify();
     } catch (error) {
-      this.#again(messageOf(error));
+      this.#scheduleReload(messageOf(error));
     }
   }
 
@@ -122,14 +122,14 @@ export class Mirror {
     for (const prefix of this.#sorted.keys()) if (key.startsWith(prefix)) this.#sorted.delete(prefix);
   }
 
-  #again(detail: string): void {
+  #scheduleReload(detail: string): void {
     if (this.#closed) return;
     this.#lostAt ??= performance.now();
-    this.#ports.onLost(detail);
+    this.#deps.onLost(detail);
     const pause = Math.min(RETRY_MAX_MS, RETRY_MIN_MS * 2 ** Math.min(this.#failures, 10));
     this.#failures += 1;
     clearTimeout(this.#retry);
-    this.#retry = setTimeout(() => void this.#follow(), pause);
+    this.#retry = setTimeout(() => void this.#loadAndWatch(), pause);
   }
 
   #notify(): void {

@@ -4,9 +4,9 @@ import { IDENTITIES_PREFIX, decodeIdentity, encodeRecord, identityKey } from '@x
 import type { IdentityRecord, Read } from '@xylem/trust/pki';
 import { startEtcd } from '@xylem/testkit';
 import { STORES, etcdAt } from '../testing/world.ts';
-import { openAuthorityStore, RecordError, StoreDownError } from './registry-store.ts';
-import type { AuthorityStore } from './registry-store.ts';
-import { forgetLongGone } from '../ca/ca-service.ts';
+import { openRegistryStore, RecordError, StoreDownError } from './registry-store.ts';
+import type { RegistryStore } from './registry-store.ts';
+import { pruneExpiredIdentities } from '../ca/ca-service.ts';
 
 const DAY_MS = 24 * 60 * 60_000;
 const NOW = Date.now();
@@ -27,19 +27,19 @@ function record(identity: string, change: Partial<IdentityRecord> = {}): Identit
   };
 }
 
-function write(store: AuthorityStore, before: Read<unknown>, value: IdentityRecord): Promise<boolean> {
+function write(store: RegistryStore, before: Read<unknown>, value: IdentityRecord): Promise<boolean> {
   return store.commit({
     compares: [{ key: before.key, modRevision: before.modRevision }],
     steps: [{ type: 'put', key: before.key, value: encodeRecord(value), lease: 0n }],
   });
 }
 
-function read(store: AuthorityStore, identity: string): Promise<Read<IdentityRecord>> {
+function read(store: RegistryStore, identity: string): Promise<Read<IdentityRecord>> {
   return store.read(identityKey(identity), decodeIdentity);
 }
 
 /** Resolves when the mirror has the value; the deadline is the test's. */
-async function mirrored(store: AuthorityStore, key: string, wanted: string | undefined): Promise<void> {
+async function mirrored(store: RegistryStore, key: string, wanted: string | undefined): Promise<void> {
   while (store.mirror.get(key) !== wanted) {
     await new Promise<void>((resolve) => {
       const stop = store.mirror.onChange(() => {
@@ -53,7 +53,7 @@ async function mirrored(store: AuthorityStore, key: string, wanted: string | und
 for (const kind of STORES) {
   describe(`records of authority in the ${kind.name}`, { timeout: 30_000 }, () => {
     it('are written only as long as nobody else wrote them', async (t) => {
-      const store = openAuthorityStore(await kind.open(t), () => undefined);
+      const store = openRegistryStore(await kind.open(t), () => undefined);
       t.after(() => store.close());
       const before = await read(store, 'proxy/p1');
       assert.equal(before.record, undefined);
@@ -65,7 +65,7 @@ for (const kind of STORES) {
     });
 
     it('lapse where they were put for a time, and the mirror follows all of it', async (t) => {
-      const store = openAuthorityStore(await kind.open(t), () => undefined);
+      const store = openRegistryStore(await kind.open(t), () => undefined);
       t.after(() => store.close());
       store.mirror.start();
       const key = `${IDENTITIES_PREFIX}proxy/short`;
@@ -77,7 +77,7 @@ for (const kind of STORES) {
     });
 
     it('that cannot be read are an error by themselves, and left out of lists', async (t) => {
-      const store = openAuthorityStore(await kind.open(t), () => undefined);
+      const store = openRegistryStore(await kind.open(t), () => undefined);
       t.after(() => store.close());
       const put = (key: string, value: string) => ({ type: 'put' as const, key, value, lease: 0n });
       const key = identityKey('proxy/bad');
@@ -94,7 +94,7 @@ for (const kind of STORES) {
     });
 
     it('are deleted when the identity is too long gone to renew, not before', async (t) => {
-      const store = openAuthorityStore(await kind.open(t), () => undefined);
+      const store = openRegistryStore(await kind.open(t), () => undefined);
       t.after(() => store.close());
       const revoked = { atMs: NOW, reason: '' };
       for (const each of [
@@ -104,7 +104,7 @@ for (const kind of STORES) {
       ]) {
         await write(store, await read(store, each.identity), each);
       }
-      assert.equal(await forgetLongGone(store, NOW, 30 * DAY_MS), 1);
+      assert.equal(await pruneExpiredIdentities(store, NOW, 30 * DAY_MS), 1);
       const left = await store.list(IDENTITIES_PREFIX, decodeIdentity);
       assert.deepEqual(
         left.map((each) => each.record?.identity),
@@ -121,7 +121,7 @@ it(
     const etcd = await startEtcd();
     t.after(() => etcd.dispose());
     const lost: string[] = [];
-    const store = openAuthorityStore(etcdAt(etcd.endpoint), (detail) => void lost.push(detail));
+    const store = openRegistryStore(etcdAt(etcd.endpoint), (detail) => void lost.push(detail));
     t.after(() => store.close());
     store.mirror.start();
     const before = await read(store, 'proxy/p1');

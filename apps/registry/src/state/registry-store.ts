@@ -3,7 +3,7 @@ import { AUTHORITY_PREFIX, AUTHORITY_PREFIX_END, endOfPrefix } from '@xylem/trus
 import type { Plan, PlanStep, Read } from '@xylem/trust/pki';
 import type { KeyValue, StoreOperation, StoreResult, TxnStep } from '@xylem/store/types';
 import type { RecordStore, StoreClient } from '@xylem/store';
-import { Mirror } from './mirror.ts';
+import { StoreMirror } from './mirror.ts';
 
 /** The store is temporarily unable to complete an operation. The message is a single line. */
 export class StoreDownError extends Error {
@@ -30,7 +30,7 @@ export type Decode<Record> = (text: string) => Record | undefined;
  * Access to the records that all replicas share. Reads are linearizable, and writes are compare-and-swap transactions.
  * No operation waits longer than `BUDGET_MS`.
  */
-export interface AuthorityStore {
+export interface RegistryStore {
   /** Reads one record. Rejects with a StoreDownError, or with a RecordError if the value is invalid. */
   read<Record>(key: string, decode: Decode<Record>): Promise<Read<Record>>;
   /** Returns the records under a prefix that ends in `/`, in key order. Invalid records are skipped. */
@@ -43,7 +43,7 @@ export interface AuthorityStore {
    */
   commit(plan: Plan): Promise<boolean>;
   /** A watched copy that may lag slightly. Use it for data pushed to clients, never as the basis of a write. */
-  readonly mirror: Mirror;
+  readonly mirror: StoreMirror;
   /** Cancels the watch and all operations. Safe to call more than once. */
   close(): void;
 }
@@ -60,12 +60,12 @@ const RETRY_MS = 100;
 const PAGE_SIZE = 1_000;
 const MS_PER_SECOND = 1_000;
 
-export function openAuthorityStore(store: RecordStore, onWatchLost: (detail: string) => void): AuthorityStore {
+export function openRegistryStore(store: RecordStore, onWatchLost: (detail: string) => void): RegistryStore {
   return new Store(store, onWatchLost);
 }
 
-class Store implements AuthorityStore {
-  readonly mirror: Mirror;
+class Store implements RegistryStore {
+  readonly mirror: StoreMirror;
   readonly #store: StoreClient;
   #closed = false;
 
@@ -75,7 +75,7 @@ class Store implements AuthorityStore {
       now: () => performance.now(),
       onNews: (news) => this.mirror.told(news),
     });
-    this.mirror = new Mirror({
+    this.mirror = new StoreMirror({
       list: () => this.#listRange(AUTHORITY_PREFIX, AUTHORITY_PREFIX_END),
       openWatch: (watch, revision) => this.#store.openWatch(watch, revision),
       onLost: onWatchLost,
@@ -114,7 +114,7 @@ class Store implements AuthorityStore {
     for (;;) {
       const outcome = await this.#store.run({ type: 'txn', compares, success, failure: [] }, OPERATION_MS);
       if (outcome.status === 'done') return outcome.result.type === 'txn' && outcome.result.succeeded;
-      if (outcome.status === 'unknown') return this.#wasDone(success);
+      if (outcome.status === 'unknown') return this.#wasApplied(success);
       // An expired lease has deleted its record, so the comparisons would have failed too.
       if (outcome.cause === 'lease-not-found') return false;
       if (outcome.cause !== 'unavailable' || !this.#mayRetry(deadline)) throw new StoreDownError(outcome.detail);
@@ -132,7 +132,7 @@ class Store implements AuthorityStore {
    * Checks whether a transaction with an unknown outcome was applied. Its values are unique, so finding them proves it.
    * Otherwise it may still be in flight, but the caller's retry compares revisions, so at most one of the two applies.
    */
-  async #wasDone(steps: readonly TxnStep[]): Promise<boolean> {
+  async #wasApplied(steps: readonly TxnStep[]): Promise<boolean> {
     for (const step of steps) {
       if (step.type === 'get') continue;
       const found = await this.#get(step.key);
@@ -169,7 +169,7 @@ class Store implements AuthorityStore {
   async *#pages(start: string, end: string): AsyncIterable<Range> {
     let revision = 0n;
     for (let key = start; ;) {
-      const page = await this.#done({ type: 'range', key, end, revision, limit: PAGE_SIZE });
+      const page = await this.#runWithRetry({ type: 'range', key, end, revision, limit: PAGE_SIZE });
       if (page.result.type !== 'range') throw new StoreDownError('unexpected response to a range request');
       // Read all pages at the revision of the first one.
       if (revision === 0n) revision = page.header.revision;
@@ -181,11 +181,11 @@ class Store implements AuthorityStore {
   }
 
   async #run(operation: StoreOperation): Promise<StoreResult> {
-    return (await this.#done(operation)).result;
+    return (await this.#runWithRetry(operation)).result;
   }
 
   /** Retries an idempotent operation until it succeeds or the time budget runs out. */
-  async #done(
+  async #runWithRetry(
     operation: StoreOperation,
   ): Promise<Extract<Awaited<ReturnType<StoreClient['run']>>, { status: 'done' }>> {
     const deadline = performance.now() + BUDGET_MS;

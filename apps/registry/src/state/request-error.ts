@@ -1,7 +1,7 @@
 import type { RefusalCode } from '@xylem/trust/pki';
 
 /** Error codes of the admin API and the enrolment API. See "Enrolment" in docs/reference/protocol.md. */
-export type AuthorityCode =
+export type RegistryErrorCode =
   | RefusalCode
   | 'certificate-refused'
   | 'unavailable'
@@ -11,14 +11,14 @@ export type AuthorityCode =
   | 'denied';
 
 /** The registry rejected or could not complete a request. The message and remedy are safe to show to the client. */
-export class AuthorityError extends Error {
-  readonly code: AuthorityCode;
+export class RegistryRequestError extends Error {
+  readonly code: RegistryErrorCode;
   /** How to fix the problem, or an empty string. */
   readonly remedy: string;
 
-  constructor(code: AuthorityCode, message: string, remedy = '', options?: ErrorOptions) {
+  constructor(code: RegistryErrorCode, message: string, remedy = '', options?: ErrorOptions) {
     super(message, options);
-    this.name = 'AuthorityError';
+    this.name = 'RegistryRequestError';
     this.code = code;
     this.remedy = remedy;
   }

@@ -111,13 +111,13 @@ export function decodeUser(value: string): UserRecord | undefined {
 }
 
 /** Returns the user's assigned groups and unexpired SSO groups, sorted. A disabled user has none. */
-export function groupsOf(record: UserRecord, nowMs: number): readonly string[] {
+export function getUserGroups(record: UserRecord, nowMs: number): readonly string[] {
   if (record.disabled) return [];
   const from = record.external === undefined || record.external.untilMs <= nowMs ? [] : record.external.groups;
   return [...new Set([...record.groups, ...from])].sort();
 }
 
 /** Returns the base64-encoded key from an `authorized_keys` line. */
-export function sshKeyOf(line: string): string {
+export function extractSshKey(line: string): string {
   return line.split(' ')[1] ?? '';
 }

@@ -4,15 +4,15 @@ import type { TestContext } from 'node:test';
 import { GrpcChannel } from '@xylem/grpc';
 import { joinByToken, parseJoinToken, readIdentityFolder, memoryTlsSource } from '@xylem/trust/pki';
 import type { EnrolmentAddress, JoinAs, JoinToken, StoredIdentity } from '@xylem/trust/pki';
-import type { TokenWish } from '../ca/join-tokens.ts';
+import type { JoinTokenOptions } from '../ca/join-tokens.ts';
 import { folder } from './world.ts';
 import type { TestRegistry } from './world.ts';
 
 export const DOMAIN = 'xylem.internal';
 
-export async function makeToken(registry: TestRegistry, wish: Partial<TokenWish> = {}): Promise<JoinToken> {
+export async function makeToken(registry: TestRegistry, update: Partial<JoinTokenOptions> = {}): Promise<JoinToken> {
   const all = { role: 'agent', leaf: 'berlin', name: '', ttlSeconds: 0 } as const;
-  const made = await registry.authority.tokens.add({ ...all, ...wish }, 'user/admin@r1');
+  const made = await registry.authority.tokens.add({ ...all, ...update }, 'user/admin@r1');
   const token = parseJoinToken(made.text.reveal());
   assert.ok(token !== undefined);
   return token;
@@ -22,7 +22,7 @@ export function addressesOf(registry: TestRegistry): readonly [EnrolmentAddress]
   return [{ host: '127.0.0.1', port: registry.enrolPort }];
 }
 
-export interface Enrolled {
+export interface EnrolmentResult {
   readonly directory: string;
   readonly stored: StoredIdentity;
 }
@@ -32,7 +32,7 @@ export async function enrol(
   registry: TestRegistry,
   token: JoinToken,
   as: JoinAs = { role: 'agent', name: 'a1' },
-): Promise<Enrolled> {
+): Promise<EnrolmentResult> {
   const directory = join(await folder(t), 'identity');
   const stored = await joinByToken({ directory, addresses: addressesOf(registry), domain: DOMAIN, token, as });
   return { directory, stored };

@@ -1,10 +1,10 @@
 import assert from 'node:assert/strict';
 import type { RecordStore } from '@xylem/store';
-import { openAuthorityStore } from '../state/registry-store.ts';
+import { openRegistryStore } from '../state/registry-store.ts';
 
 /** Every durable record in the store, by key. */
 export async function allRecords(store: RecordStore): Promise<Map<string, string>> {
-  const records = openAuthorityStore(store, () => undefined);
+  const records = openRegistryStore(store, () => undefined);
   try {
     const all = await records.list('/xylem/authority/', (text) => text);
     return new Map(all.map(({ key, record = '' }) => [key, record]));
@@ -15,7 +15,7 @@ export async function allRecords(store: RecordStore): Promise<Map<string, string
 
 /** Writes records as they are, without leases. */
 export async function putRecords(store: RecordStore, values: ReadonlyMap<string, string>): Promise<void> {
-  const records = openAuthorityStore(store, () => undefined);
+  const records = openRegistryStore(store, () => undefined);
   const steps = [...values].map(([key, value]) => ({ type: 'put' as const, key, value, lease: 0n }));
   try {
     while (steps.length > 0) assert.ok(await records.commit({ compares: [], steps: steps.splice(0, 100) }));

@@ -7,61 +7,61 @@ import { userPinOf } from '@xylem/trust/tokens';
 import { format1TokenSources } from '@xylem/wire';
 import { AdminService, admin } from '@xylem/wire/admin';
 import type { Access } from '../../access/open-access.ts';
-import type { Guard } from '../authorizer.ts';
-import { Identities } from '../../ca/identities.ts';
-import type { AuthorityPlane } from '../../ca/ca-service.ts';
-import { Rotation } from '../../ca/rotation.ts';
+import type { RegistryAuthorizer } from '../authorizer.ts';
+import { IdentityStore } from '../../ca/identities.ts';
+import type { CaService } from '../../ca/ca-service.ts';
+import { CaRotation } from '../../ca/rotation.ts';
 import { policyMethods } from './policy.ts';
-import type { Users } from '../../access/users.ts';
+import type { UserStore } from '../../access/users.ts';
 import { adminMethod } from './method.ts';
 import { userState } from './user-state.ts';
 import { creationWarnings, removalWarnings } from '../../access/name-reuse.ts';
 import { readPage } from './paging.ts';
-import { decodeUser, groupsOf } from '../../state/user-record.ts';
+import { decodeUser, getUserGroups } from '../../state/user-record.ts';
 import type { UserRecord } from '../../state/user-record.ts';
-import { AuthorityError } from '../../state/request-error.ts';
-import type { AuthorityStore } from '../../state/registry-store.ts';
-import { isUsable } from '../../ca/join-tokens.ts';
-import type { Tokens } from '../../ca/join-tokens.ts';
+import { RegistryRequestError } from '../../state/request-error.ts';
+import type { RegistryStore } from '../../state/registry-store.ts';
+import { isTokenUsable } from '../../ca/join-tokens.ts';
+import type { JoinTokenStore } from '../../ca/join-tokens.ts';
 
-export interface AdminParts {
+export interface AdminMethodDeps {
   readonly domain: string;
   /** The host:port of the root proxies' load balancer, or an empty string if it is not configured. */
   readonly root: string;
-  readonly guard: Guard;
+  readonly authorizer: RegistryAuthorizer;
   readonly access: Access;
   readonly audit: AuditLog;
-  readonly plane: AuthorityPlane;
+  readonly caService: CaService;
   /** The longest lifetime of any certificate. */
   readonly longestTtlMs: number;
 }
 
 /** Returns the handlers for the unary AdminService methods. */
-export function adminMethods(parts: AdminParts): readonly MethodBinding[] {
-  const { domain, root, guard, access, audit, plane, longestTtlMs } = parts;
-  const { store, tokens, keyring } = plane;
+export function adminMethods(deps: AdminMethodDeps): readonly MethodBinding[] {
+  const { domain, root, authorizer, access, audit, caService, longestTtlMs } = deps;
+  const { store, tokens, keyring } = caService;
   const now = (): number => Date.now();
-  const identities = new Identities({ domain, store, audit, longestTtlMs, now });
+  const identities = new IdentityStore({ domain, store, audit, longestTtlMs, now });
   const pin = (): string => userPinOf(keyring.rootPem);
-  const rotation = new Rotation({ domain, store, identities, audit, now });
+  const rotation = new CaRotation({ domain, store, identities, audit, now });
   return [
-    ...identityMethods(guard, store, identities, access.users),
-    ...userMethods(guard, store, access, root, pin),
-    ...policyMethods(guard, access.policies, access.inForce),
-    ...tokenMethods(guard, store, tokens),
-    ...authorityMethods(guard, domain, rotation),
+    ...identityMethods(authorizer, store, identities, access.users),
+    ...userMethods(authorizer, store, access, root, pin),
+    ...policyMethods(authorizer, access.policies, access.activePolicy),
+    ...tokenMethods(authorizer, store, tokens),
+    ...caMethods(authorizer, domain, rotation),
   ];
 }
 
 /** Returns the handlers for ListIdentities, Unlock and Revoke. */
 function identityMethods(
-  guard: Guard,
-  store: AuthorityStore,
-  identities: Identities,
-  users: Pick<Users, 'withdraw'>,
+  authorizer: RegistryAuthorizer,
+  store: RegistryStore,
+  identities: IdentityStore,
+  users: Pick<UserStore, 'withdraw'>,
 ): readonly MethodBinding[] {
   return [
-    adminMethod(guard, AdminService.listIdentities, async (request) => {
+    adminMethod(authorizer, AdminService.listIdentities, async (request) => {
       const { records, nextPageToken } = await readPage(
         { store, prefix: IDENTITIES_PREFIX, decode: decodeIdentity },
         request,
@@ -69,10 +69,10 @@ function identityMethods(
       const listed = records.map(identityToWire).map((record) => ({ ...record, ...userState(store.mirror, record) }));
       return { identities: listed, nextPageToken };
     }),
-    adminMethod(guard, AdminService.unlock, async ({ identity }) => ({
+    adminMethod(authorizer, AdminService.unlock, async ({ identity }) => ({
       unlocked: await identities.isRevoked(identity),
     })),
-    adminMethod(guard, AdminService.revoke, async ({ identity, reason }, actor) => {
+    adminMethod(authorizer, AdminService.revoke, async ({ identity, reason }, actor) => {
       if (identity.startsWith('user/')) await users.withdraw(identity.slice('user/'.length), actor);
       await identities.revoke(identity, reason, actor);
       return {};
@@ -99,24 +99,24 @@ function identityToWire(record: IdentityRecord): admin.IdentityRecord {
  * @param pin Returns the pin of the active root certificate.
  */
 function userMethods(
-  guard: Guard,
-  store: AuthorityStore,
-  { users, inForce }: Access,
+  authorizer: RegistryAuthorizer,
+  store: RegistryStore,
+  { users, activePolicy }: Access,
   root: string,
   pin: () => string,
 ): readonly MethodBinding[] {
   return [
-    adminMethod(guard, AdminService.putUser, async (request, actor) => {
+    adminMethod(authorizer, AdminService.putUser, async (request, actor) => {
       const { password, disabled, replace, keepGroups, sshKeys } = request;
       // Names that cannot be normalized are passed through, so that `put` rejects them.
       const name = normalizeUserName(request.name) ?? request.name;
       const groups = request.groups.map((group) => normalizeGroupName(group) ?? group);
       const isNew = !replace || (await users.find(name)).record === undefined;
-      const wish = { name, groups: keepGroups ? undefined : groups, sshKeys: sshKeys?.lines, disabled, replace };
-      await users.put({ ...wish, password: password === '' ? undefined : password }, actor);
-      return { pin: pin(), root, warnings: isNew ? creationWarnings(inForce.rules.policy, name) : [] };
+      const update = { name, groups: keepGroups ? undefined : groups, sshKeys: sshKeys?.lines, disabled, replace };
+      await users.put({ ...update, password: password === '' ? undefined : password }, actor);
+      return { pin: pin(), root, warnings: isNew ? creationWarnings(activePolicy.rules.policy, name) : [] };
     }),
-    adminMethod(guard, AdminService.listUsers, async (request) => {
+    adminMethod(authorizer, AdminService.listUsers, async (request) => {
       if (request.name !== '') {
         const { record } = await users.find(normalizeUserName(request.name) ?? request.name);
         return { users: record === undefined ? [] : [userToWire(record, Date.now())], nextPageToken: '' };
@@ -124,17 +124,17 @@ function userMethods(
       const { records, nextPageToken } = await readPage({ store, prefix: USERS_PREFIX, decode: decodeUser }, request);
       return { users: records.map((record) => userToWire(record, Date.now())), nextPageToken };
     }),
-    adminMethod(guard, AdminService.removeUser, async (request, actor) => {
+    adminMethod(authorizer, AdminService.removeUser, async (request, actor) => {
       const name = normalizeUserName(request.name) ?? request.name;
       const removed = await users.remove(name, actor);
-      return { removed, warnings: removed ? removalWarnings(inForce.rules.policy, name) : [] };
+      return { removed, warnings: removed ? removalWarnings(activePolicy.rules.policy, name) : [] };
     }),
   ];
 }
 
 function userToWire(record: UserRecord, nowMs: number): admin.User {
   const { name, groups, password, external, sshKeys, disabled } = record;
-  const all = groupsOf({ ...record, disabled: false }, nowMs);
+  const all = getUserGroups({ ...record, disabled: false }, nowMs);
   return {
     name,
     groups: [...groups],
@@ -147,26 +147,30 @@ function userToWire(record: UserRecord, nowMs: number): admin.User {
 }
 
 /** Returns the handlers for AddToken, ListTokens and RemoveToken. */
-function tokenMethods(guard: Guard, store: AuthorityStore, tokens: Tokens): readonly MethodBinding[] {
+function tokenMethods(
+  authorizer: RegistryAuthorizer,
+  store: RegistryStore,
+  tokens: JoinTokenStore,
+): readonly MethodBinding[] {
   return [
-    adminMethod(guard, AdminService.addToken, async (request, actor) => {
+    adminMethod(authorizer, AdminService.addToken, async (request, actor) => {
       const { leaf, name, ttlSeconds } = request;
-      const role = roleFrom(request.role);
+      const role = roleFromWire(request.role);
       const sources = [...(request.sourceRanges?.ranges ?? []), ...format1TokenSources(request)];
       const made = await tokens.add({ role, leaf, name, ttlSeconds, sources }, actor);
       const { fingerprint, expiresAtMs, ranges } = made;
       const sourceRanges = ranges.length === 0 ? undefined : { ranges: [...ranges] };
       return { token: made.text.reveal(), fingerprint, expiresAtMs: BigInt(expiresAtMs), sourceRanges };
     }),
-    adminMethod(guard, AdminService.listTokens, async (request) => {
-      const filter = (record: TokenRecord): boolean => isUsable(record, Date.now());
+    adminMethod(authorizer, AdminService.listTokens, async (request) => {
+      const filter = (record: TokenRecord): boolean => isTokenUsable(record, Date.now());
       const { records, nextPageToken } = await readPage(
         { store, prefix: TOKENS_PREFIX, decode: decodeToken, filter },
         request,
       );
       return { tokens: records.map(tokenToWire), nextPageToken };
     }),
-    adminMethod(guard, AdminService.removeToken, async ({ fingerprint }, actor) => ({
+    adminMethod(authorizer, AdminService.removeToken, async ({ fingerprint }, actor) => ({
       removed: await tokens.remove(fingerprint, actor),
     })),
   ];
@@ -189,21 +193,21 @@ const ROLES: Readonly<Record<JoinRole, admin.Role>> = {
   proxy: admin.Role.ROLE_PROXY,
 };
 
-function roleFrom(role: admin.Role): JoinRole {
+function roleFromWire(role: admin.Role): JoinRole {
   switch (role) {
     case admin.Role.ROLE_AGENT:
       return 'agent';
     case admin.Role.ROLE_PROXY:
       return 'proxy';
     default:
-      throw new AuthorityError('invalid', 'a join token requires a role', 'use agent or proxy');
+      throw new RegistryRequestError('invalid', 'a join token requires a role', 'use agent or proxy');
   }
 }
 
 /** Returns the handlers for GetAuthority and RotateAuthority. */
-function authorityMethods(guard: Guard, domain: string, rotation: Rotation): readonly MethodBinding[] {
+function caMethods(authorizer: RegistryAuthorizer, domain: string, rotation: CaRotation): readonly MethodBinding[] {
   return [
-    adminMethod(guard, AdminService.getAuthority, async () => {
+    adminMethod(authorizer, AdminService.getAuthority, async () => {
       const { trust, behind } = await rotation.describe();
       return {
         domain,
@@ -217,9 +221,9 @@ function authorityMethods(guard: Guard, domain: string, rotation: Rotation): rea
         ...behindToWire(behind),
       };
     }),
-    adminMethod(guard, AdminService.rotateAuthority, async ({ step, force }, actor) => {
-      guard.ownAdmin(AdminService.rotateAuthority.path, actor);
-      const { trust, behind } = await rotation.step(directionFrom(step), force, actor);
+    adminMethod(authorizer, AdminService.rotateAuthority, async ({ step, force }, actor) => {
+      authorizer.requireLocalAdmin(AdminService.rotateAuthority.path, actor);
+      const { trust, behind } = await rotation.step(directionFromWire(step), force, actor);
       return { phase: trust.phase, ...behindToWire(behind) };
     }),
   ];
@@ -233,13 +237,13 @@ function behindToWire({
   return { behind: [...members, ...users], usersUntilMs: BigInt(usersUntilMs) };
 }
 
-function directionFrom(step: admin.RotationStep): 'forward' | 'back' {
+function directionFromWire(step: admin.RotationStep): 'forward' | 'back' {
   switch (step) {
     case admin.RotationStep.ROTATION_STEP_FORWARD:
       return 'forward';
     case admin.RotationStep.ROTATION_STEP_BACK:
       return 'back';
     default:
-      throw new AuthorityError('invalid', 'invalid rotation step', 'specify forward or back');
+      throw new RegistryRequestError('invalid', 'invalid rotation step', 'specify forward or back');
   }
 }

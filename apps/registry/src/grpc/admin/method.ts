@@ -4,12 +4,12 @@ import { AuditError } from '@xylem/trust/audit';
 import { handleUnary, StatusError } from '@xylem/grpc';
 import type { MethodBinding } from '@xylem/grpc';
 import { ROLE_OF_METHOD } from '../authorizer.ts';
-import type { Guard } from '../authorizer.ts';
-import { AuthorityError } from '../../state/request-error.ts';
-import type { AuthorityCode } from '../../state/request-error.ts';
+import type { RegistryAuthorizer } from '../authorizer.ts';
+import { RegistryRequestError } from '../../state/request-error.ts';
+import type { RegistryErrorCode } from '../../state/request-error.ts';
 import { RecordError, StoreDownError } from '../../state/registry-store.ts';
 
-type AdminMethod = Parameters<Guard['admin']>[0];
+type AdminMethod = Parameters<RegistryAuthorizer['admin']>[0];
 
 /**
  * Binds an AdminService method. The binding requires an administrator and converts errors to gRPC statuses.
@@ -17,18 +17,18 @@ type AdminMethod = Parameters<Guard['admin']>[0];
  * @param handle Receives the administrator's identity, such as `user/alice`, for the audit log.
  */
 export function adminMethod<Request, Response>(
-  guard: Guard,
+  authorizer: RegistryAuthorizer,
   method: MethodDefinition<Request, Response>,
   handle: (request: Request, actor: string) => Promise<Response>,
 ): MethodBinding {
   const { path } = method;
   if (!isAdminMethod(path)) throw new Error(`bug in registry: ${path} is not listed as an admin method`);
   return handleUnary(method, async (request, { peer }) => {
-    const actor = guard.admin(path, peer);
+    const actor = authorizer.admin(path, peer);
     try {
       return await handle(request, actor);
     } catch (error) {
-      throw statusOf(error);
+      throw toRegistryStatusError(error);
     }
   });
 }
@@ -37,7 +37,7 @@ function isAdminMethod(path: string): path is AdminMethod {
   return Object.entries(ROLE_OF_METHOD).some(([method, role]) => method === path && role === 'admin');
 }
 
-const CODES: Readonly<Record<AuthorityCode, number>> = {
+const CODES: Readonly<Record<RegistryErrorCode, number>> = {
   invalid: Status.INVALID_ARGUMENT,
   'token-refused': Status.PERMISSION_DENIED,
   'token-mismatch': Status.PERMISSION_DENIED,
@@ -54,8 +54,8 @@ const CODES: Readonly<Record<AuthorityCode, number>> = {
 };
 
 /** Converts an expected error to a StatusError. Others pass through; the server logs them and hides the details. */
-export function statusOf(error: unknown): unknown {
-  if (error instanceof AuthorityError) {
+export function toRegistryStatusError(error: unknown): unknown {
+  if (error instanceof RegistryRequestError) {
     const detail = error.remedy === '' ? error.message : `${error.message}; ${error.remedy}`;
     return new StatusError(CODES[error.code], detail, { cause: error });
   }

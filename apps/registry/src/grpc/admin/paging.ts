@@ -1,8 +1,8 @@
-import type { AuthorityStore, Decode } from '../../state/registry-store.ts';
+import type { RegistryStore, Decode } from '../../state/registry-store.ts';
 
 /** A list of records under one key prefix. */
 interface ListSource<Record> {
-  readonly store: AuthorityStore;
+  readonly store: RegistryStore;
   readonly prefix: string;
   readonly decode: Decode<Record>;
   /** Selects the records to list. Default: all. */

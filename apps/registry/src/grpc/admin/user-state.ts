@@ -1,12 +1,12 @@
 import { userKey } from '@xylem/trust/pki';
 import type { admin } from '@xylem/wire/admin';
 import { decodeUser } from '../../state/user-record.ts';
-import type { Mirror } from '../../state/mirror.ts';
+import type { StoreMirror } from '../../state/mirror.ts';
 import { ADMIN_PREFIX } from '../../ca/own-identity.ts';
 
 /** The state of a user's identity if the user is disabled or removed: the identity record itself outlives both. */
 export function userState(
-  mirror: Pick<Mirror, 'get' | 'revision'>,
+  mirror: Pick<StoreMirror, 'get' | 'revision'>,
   { identity, state }: admin.IdentityRecord,
 ): Pick<admin.IdentityRecord, 'state'> | undefined {
   const isUser = identity.startsWith('user/') && !identity.startsWith(`user/${ADMIN_PREFIX}`);
