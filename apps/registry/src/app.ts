@@ -22,7 +22,7 @@ import { StatementSigner, StatementVerifier } from '@xylem/trust/tokens';
 import { GrantIssuer } from './access/grant-issuer.ts';
 import { LeafPolicySigner } from './access/leaf-policies.ts';
 import { openAccess } from './access/open-access.ts';
-import type { Access } from './access/open-access.ts';
+import type { AccessServices } from './access/open-access.ts';
 import type { PasswordCost } from './access/passwords.ts';
 import { SshCertificateIssuer } from './access/ssh-certificates.ts';
 import { AcmeManager } from './ca/acme-certificates.ts';
@@ -53,7 +53,7 @@ import { AuditHealth } from './health/audit-health.ts';
 import { RegistryMaintenance } from './health/operations.ts';
 import { loginRoutes } from './http/login-routes.ts';
 import { openEnrolment } from './http/open-enrolment.ts';
-import type { Enrolment } from './http/open-enrolment.ts';
+import type { EnrolmentApi } from './http/open-enrolment.ts';
 import { openLogins } from './login/logins.ts';
 import type { LoginService } from './login/logins.ts';
 import { MembershipSigner, startReattesting } from './membership/attestor.ts';
@@ -107,8 +107,8 @@ interface Services {
   readonly signer: StatementSigner;
   readonly verifier: StatementVerifier;
   readonly replica: RegistryRunner;
-  readonly roster: AgentInventory;
-  readonly access: Access;
+  readonly inventory: AgentInventory;
+  readonly access: AccessServices;
   readonly revoked: RevocationChecker;
   readonly browserKeys: BrowserKeys;
   readonly ssh: SshCertificateIssuer;
@@ -130,14 +130,14 @@ export async function start(settings: RegistrySettings, overrides: RegistryOverr
   try {
     const context = await openContext({ settings, telemetry, closers, sharedStore: overrides.store });
     const services = await openServices({ context, observer, overrides });
-    const { records, caService, replica, roster, access } = services;
+    const { records, caService, replica, inventory, access } = services;
     const enrolment = createHttpServer(context, services);
     const server = createGrpcServer(context, services, enrolment);
     records.mirror.start();
     access.start();
     await context.operations.start(records);
     const ports = await listen({ context, replica, caService, server, enrolment });
-    observer.attach(replica, roster);
+    observer.attach(replica, inventory);
     telemetry.log.info(EVENT.serviceStarted, { ...ports, store: context.store.name });
     return {
       ...ports,
@@ -216,11 +216,11 @@ async function openServices({
   const browserKeys = new BrowserKeys({ keyring, domain, page: settings.root ?? '' });
   const ssh = new SshCertificateIssuer({ keyring, policy: access.activePolicy, audit });
   const logins = openLogins({ settings, caService, access, audit, browserKeys, signer });
-  const roster = new AgentInventory(records);
-  return { records, caService, tls, signer, verifier, replica, roster, access, revoked, browserKeys, ssh, logins };
+  const inventory = new AgentInventory(records);
+  return { records, caService, tls, signer, verifier, replica, inventory, access, revoked, browserKeys, ssh, logins };
 }
 
-function createHttpServer(context: Context, services: Services): Enrolment {
+function createHttpServer(context: Context, services: Services): EnrolmentApi {
   const { settings, telemetry, closers } = context;
   const { caService, ssh, logins, replica, access, revoked, verifier } = services;
   const { domain } = settings;
@@ -248,9 +248,9 @@ function createHttpServer(context: Context, services: Services): Enrolment {
   return enrolment;
 }
 
-function createGrpcServer(context: Context, services: Services, enrolment: Enrolment): GrpcServer {
+function createGrpcServer(context: Context, services: Services, enrolment: EnrolmentApi): GrpcServer {
   const { settings, telemetry, audit, operations, closers } = context;
-  const { records, caService, tls, verifier, replica, roster, access, revoked, browserKeys, logins } = services;
+  const { records, caService, tls, verifier, replica, inventory, access, revoked, browserKeys, logins } = services;
   const { domain, root = '', authority } = settings;
   const broadcaster = new SecurityBroadcaster({
     mirror: records.mirror,
@@ -278,7 +278,7 @@ function createGrpcServer(context: Context, services: Services, enrolment: Enrol
         tracing: telemetry.tracing,
       }),
       ...grantMethods(createGrantIssuer(context, services), authorizer),
-      ...inventoryMethods(settings.id, roster, records, authorizer, () => operations.problems()),
+      ...inventoryMethods(settings.id, inventory, records, authorizer, () => operations.problems()),
       auditMethod(settings.id, settings.audit.file, authorizer),
       ...enrolmentMethods(enrolment.handler, authorizer),
       ...sshGatewayMethods({ authorizer, keyring: caService.keyring, activePolicy: access.activePolicy, logins, root }),
@@ -307,7 +307,7 @@ async function listen({
   readonly replica: RegistryRunner;
   readonly caService: CaService;
   readonly server: GrpcServer;
-  readonly enrolment: Enrolment;
+  readonly enrolment: EnrolmentApi;
 }): Promise<Pick<RunningRegistry, 'port' | 'opsPort' | 'enrolPort'>> {
   const { settings, telemetry, operations, closers } = context;
   const usesBuiltInCa = settings.tls === undefined;
@@ -340,7 +340,7 @@ function startAcme(
     ],
     store: caService.store,
     hasRootProxy: () => replica.status().sessions.length > 0,
-    onNews: ({ kind, ...fields }) => {
+    onEvent: ({ kind, ...fields }) => {
       if (kind === 'renewed') log.info(EVENT.pageCertificateRenewed, fields);
       else log.error(EVENT.pageCertificateFailed, { ...fields, remedy: ACME_FAILURE_REMEDY });
     },
@@ -369,7 +369,7 @@ function createGrantIssuer({ telemetry }: Context, services: Services): GrantIss
  * Encodes the active policy for root proxies. It is sent as canonical JSON, which is also valid YAML. Until a policy
  * has been set the text is empty, which denies everything.
  */
-function encodePolicy({ activePolicy }: Access): SecurityPolicyFields {
+function encodePolicy({ activePolicy }: AccessServices): SecurityPolicyFields {
   const { version, canonical, groups, published } = activePolicy.rules;
   return {
     policyVersion: BigInt(version),

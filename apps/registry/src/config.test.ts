@@ -18,7 +18,7 @@ function refusal(...argv: string[]): string {
   return outcome.kind === 'invalid' ? outcome.text : outcome.kind;
 }
 
-test('keeps its administrator beside the store', () => {
+test('the data directory defaults to that of the embedded store', () => {
   const settings = load(...EMBEDDED);
   assert.equal(dataDirOf(settings), '/data');
   assert.deepEqual(
@@ -27,25 +27,25 @@ test('keeps its administrator beside the store', () => {
   );
 });
 
-test('keeps its administrator below /var/lib/xylem with etcd, or where it is told to', () => {
+test('with etcd, the data directory defaults to one under /var/lib/xylem and can be overridden', () => {
   assert.equal(dataDirOf(load(...ETCD)), '/var/lib/xylem/r1');
   assert.equal(dataDirOf(load(...ETCD, '--data-dir', '/d')), '/d');
 });
 
-test('certificates live for ten seconds at least', () => {
+test('the certificate lifetime must be at least ten seconds', () => {
   const argv = ['--id', 'r1', ...EMBEDDED, '--authority-certificate-ttl-ms', '9999'];
   const outcome = loadRegistryConfig({ argv, env: {} });
   assert.ok(outcome.kind === 'invalid' && outcome.text.includes('authority.certificateTtlMs'));
 });
 
-test('A31: etcd without TLS or without a client certificate is refused, unless a flag names the danger', () => {
+test('A31: etcd without mTLS is rejected unless explicitly allowed', () => {
   const plain = ['--store-endpoints', 'http://etcd:2379'];
   for (const argv of [plain, [...plain, ...PEM], ETCD.slice(0, 2), ETCD.slice(0, 4)])
     assert.match(refusal(...argv), /store\.tls  etcd requires TLS and a client certificate/);
   assert.equal(load(...plain, '--store-any-etcd-client-becomes-administrator').store.kind, 'etcd');
 });
 
-test('the address at which the embedded store once listened is refused with the remedy', () => {
+test('the removed store.listen key is rejected with a remedy', () => {
   assert.match(
     refusal(...EMBEDDED, '--store-listen', '127.0.0.1:2379'),
     /store\.listen .* no longer accepts connections; remove the key.*\(--store-listen\)/,

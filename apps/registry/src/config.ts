@@ -12,7 +12,7 @@ import {
 import type { ConfigInput, ConfigOutcome } from '@xylem/service';
 import { VERSION } from '@xylem/service/version';
 import * as z from 'zod';
-import { LEGACY_KEYS } from './config/legacy-keys.ts';
+import { REGISTRY_LEGACY_KEYS } from './config/legacy-keys.ts';
 import { backupKeys } from './config/backup-settings.ts';
 import { isSafeUrl } from './config/oidc-settings.ts';
 
@@ -221,7 +221,7 @@ export const REGISTRY_CONFIG = {
   version: VERSION,
   summary: 'Stores membership and claims, and streams every change to the root proxies.',
   schema,
-  legacy: LEGACY_KEYS,
+  legacy: REGISTRY_LEGACY_KEYS,
 };
 
 /** Loads the configuration from the file, environment and flags. Each problem is reported with its key. */

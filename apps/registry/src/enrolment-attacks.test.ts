@@ -19,10 +19,10 @@ import {
 import type { JoinToken, TlsMaterial } from '@xylem/trust/pki';
 import { GrpcChannel } from '@xylem/grpc';
 import { AdminService, admin } from '@xylem/wire/admin';
-import { DOMAIN, addressesOf, adminChannel, enrol, makeToken } from './testing/enrolment.ts';
+import { DOMAIN, getEnrolmentAddresses, adminChannel, enrol, makeToken } from './testing/enrolment.ts';
 import { codeOf, post, sendRaw } from './testing/raw-enrolment.ts';
-import type { RawAnswer } from './testing/raw-enrolment.ts';
-import { STORES, authorityRegistry, embedded, folder } from './testing/world.ts';
+import type { RawResponse } from './testing/raw-enrolment.ts';
+import { STORES, startRegistryWithCa, embedded, folder } from './testing/world.ts';
 
 const DEADLINE_MS = 5_000;
 
@@ -48,10 +48,10 @@ async function newRequest(): Promise<string> {
 
 for (const kind of STORES) {
   test(
-    `A4: of 100 uses of one token at once exactly one succeeds, with the ${kind.name}`,
+    `A4: exactly one of 100 concurrent uses of a token succeeds, with the ${kind.name}`,
     { timeout: 60_000 },
     async (t) => {
-      const registry = await authorityRegistry(t, 'r1', await kind.open(t));
+      const registry = await startRegistryWithCa(t, 'r1', await kind.open(t));
       const { authority } = registry;
       assert.ok(authority !== undefined);
       const token = await makeToken(registry);
@@ -78,9 +78,9 @@ for (const kind of STORES) {
   );
 }
 
-test('A4: a token that is truncated, expired, removed, unknown or for somebody else gives nothing', async (t) => {
+test('A4: a truncated, expired, removed, unknown or mismatched token is rejected', async (t) => {
   const dataDir = await folder(t);
-  const registry = await authorityRegistry(t, 'r1', await embedded(t), { dataDir });
+  const registry = await startRegistryWithCa(t, 'r1', await embedded(t), { dataDir });
   const token = await makeToken(registry);
   const short = token.secret.reveal().slice(0, 42);
   assert.equal(codeOf(await sendRaw(registry, post('/v1/join', joinBody(token, { secret: short })))), 'invalid');
@@ -96,8 +96,8 @@ test('A4: a token that is truncated, expired, removed, unknown or for somebody e
   assert.equal((await sendRaw(registry, post('/v1/join', joinBody(token)))).status, 200);
 });
 
-test('A33: a right token works behind an address from which a hundred wrong ones came', async (t) => {
-  const registry = await authorityRegistry(t, 'r1', await embedded(t));
+test('A33: a valid token works from an address that has sent a hundred invalid ones', async (t) => {
+  const registry = await startRegistryWithCa(t, 'r1', await embedded(t));
   const token = await makeToken(registry);
   const guesses = Array.from({ length: 100 }, (_none, guess) => `${'x'.repeat(40)}${String(guess).padStart(3, '0')}`);
   const answers = await Promise.all(
@@ -107,8 +107,8 @@ test('A33: a right token works behind an address from which a hundred wrong ones
   assert.equal((await sendRaw(registry, post('/v1/join', joinBody(token)))).status, 200);
 });
 
-test('A5: whatever is in a name, the answer is 400 and holds nothing of it, and the log stays one line each', async (t) => {
-  const registry = await authorityRegistry(t, 'r1', await embedded(t));
+test('A5: a malicious name gets a 400 that does not echo it, and cannot inject log lines', async (t) => {
+  const registry = await startRegistryWithCa(t, 'r1', await embedded(t));
   const token = await makeToken(registry);
   const names = [
     'a\r\nb',
@@ -134,13 +134,13 @@ test('A5: whatever is in a name, the answer is 400 and holds nothing of it, and 
 });
 
 test(
-  'A5: bodies that are too long, chunked, no JSON, or hold more than is known are refused',
+  'A5: bodies that are too large, chunked, not JSON or have unknown fields are rejected',
   { timeout: 30_000 },
   async (t) => {
-    const registry = await authorityRegistry(t, 'r1', await embedded(t));
+    const registry = await startRegistryWithCa(t, 'r1', await embedded(t));
     const token = await makeToken(registry);
     const body = joinBody(token);
-    const send = (bytes: Buffer | string): Promise<RawAnswer> => sendRaw(registry, bytes);
+    const send = (bytes: Buffer | string): Promise<RawResponse> => sendRaw(registry, bytes);
     const huge = await send(post('/v1/join', joinBody(token, { name: 'a'.repeat(1024 * 1024) })));
     assert.ok(huge.status === 413 || huge.status === 0, String(huge.status));
     const claims = await send(post('/v1/join', '{}', { 'content-length': '8193' }));
@@ -177,8 +177,8 @@ function renewal(holder: TlsMaterial): string {
   return JSON.stringify({ generation: 99, ...signRequest(RENEW_PATH, holder, request) });
 }
 
-test('A1: a renewal that is not signed by the key of a certificate of this authority is refused', async (t) => {
-  const registry = await authorityRegistry(t, 'r1', await embedded(t));
+test('A1: a renewal is rejected unless it is signed with the key of a certificate from this CA', async (t) => {
+  const registry = await startRegistryWithCa(t, 'r1', await embedded(t));
   const { stored } = await enrol(t, registry, await makeToken(registry));
   const others = new CertificateIssuer({ domain: DOMAIN, root: await makeRoot(DOMAIN) });
   const { ca, cert, key } = await others.issue({ kind: 'agent', leaf: 'berlin', agent: 'a1' }, 60_000);
@@ -197,29 +197,29 @@ test('A1: a renewal that is not signed by the key of a certificate of this autho
   assert.equal((await sendRaw(registry, post(RENEW_PATH, renewal(stored.material)))).status, 200);
 });
 
-test('A3: a user does not renew', async (t) => {
+test('A3: user certificates cannot be renewed', async (t) => {
   const dataDir = await folder(t);
-  const registry = await authorityRegistry(t, 'r1', await embedded(t), { dataDir });
+  const registry = await startRegistryWithCa(t, 'r1', await embedded(t), { dataDir });
   const user = readIdentityFolder(join(dataDir, 'admin')).material;
   const asUser = await sendRaw(registry, post(RENEW_PATH, renewal(user)));
   assert.deepEqual([asUser.status, codeOf(asUser)], [400, 'invalid']);
 });
 
 for (const kind of STORES) {
-  test(`A6: an old key raises an alarm that names both machines and locks neither out, with the ${kind.name}`, async (t) => {
+  test(`A6: renewing with a superseded key reports both machines and locks out neither, with the ${kind.name}`, async (t) => {
     const dataDir = await folder(t);
     const file = join(dataDir, 'audit.jsonl');
     const audit = { required: false, file };
-    const registry = await authorityRegistry(t, 'r1', await kind.open(t), { dataDir, audit });
+    const registry = await startRegistryWithCa(t, 'r1', await kind.open(t), { dataDir, audit });
     const old = await enrol(t, registry, await makeToken(registry));
-    // As OPERATIONS says to move an agent: a token that names it, used on the new machine.
+    // Follow the documented way to move an agent: use a token for its name on the new machine.
     const moved = await enrol(t, registry, await makeToken(registry, { name: 'a1' }));
     const stolen = await sendRaw(registry, post(RENEW_PATH, renewal(old.stored.material)), { from: '127.0.0.9' });
     assert.deepEqual([stolen.status, codeOf(stolen)], [409, 'replaced']);
-    await assert.rejects(renewIdentity(old.directory, addressesOf(registry)), (error: unknown) => {
+    await assert.rejects(renewIdentity(old.directory, getEnrolmentAddresses(registry)), (error: unknown) => {
       return error instanceof EnrolmentError && error.code === 'replaced' && error.final;
     });
-    assert.equal((await renewIdentity(moved.directory, addressesOf(registry))).facts.generation, 3);
+    assert.equal((await renewIdentity(moved.directory, getEnrolmentAddresses(registry))).facts.generation, 3);
     const both = /"identity\.rivals".*leaf\/berlin\/agent\/a1.*"newer":"127\.0\.0\.1","older":"127\.0\.0\.9"/;
     assert.match(readFileSync(file, 'utf8'), both);
     assert.ok(registry.lines.some((line) => line.includes('"error"') && line.includes('127.0.0.9')));
@@ -231,9 +231,9 @@ for (const kind of STORES) {
   });
 }
 
-test('A32: an administrator whom the policy names adds agents, and changes nothing of who is the authority', async (t) => {
+test('A32: an administrator from the policy can add agents but cannot rotate the CA', async (t) => {
   const dataDir = await folder(t);
-  const registry = await authorityRegistry(t, 'r1', await embedded(t), { dataDir });
+  const registry = await startRegistryWithCa(t, 'r1', await embedded(t), { dataDir });
   const { keyring } = registry.authority ?? assert.fail('no authority');
   const yaml = 'admins: [eve]\nrules: []\n';
   const policy = { yaml, expectedVersion: 0n, checkOnly: false };
@@ -255,16 +255,16 @@ test('A32: an administrator whom the policy names adds agents, and changes nothi
   await assert.rejects(eve.unary(AdminService.rotateAuthority, step, DEADLINE_MS), denied);
 });
 
-test('a registry is not revoked by its name, for it has the key of the authority', async (t) => {
+test('a registry cannot be revoked, because it holds the CA key', async (t) => {
   const dataDir = await folder(t);
-  const registry = await authorityRegistry(t, 'r1', await embedded(t), { dataDir });
+  const registry = await startRegistryWithCa(t, 'r1', await embedded(t), { dataDir });
   const own = adminChannel(t, registry, dataDir);
   const change = { identity: 'registry/r2', reason: 'its disk was stolen' };
   await assert.rejects(own.unary(AdminService.revoke, change, DEADLINE_MS), /remove its access to the store, then/);
 });
 
-test('A13: a handshake, a head or a body at no speed at all is given up', { timeout: 30_000 }, async (t) => {
-  const registry = await authorityRegistry(t, 'r1', await embedded(t));
+test('A13: a stalled handshake, header or body times out', { timeout: 30_000 }, async (t) => {
+  const registry = await startRegistryWithCa(t, 'r1', await embedded(t));
   const began = performance.now();
   const silent = connect({ host: '127.0.0.1', port: registry.enrolPort });
   silent.on('error', () => undefined);
@@ -278,34 +278,38 @@ test('A13: a handshake, a head or a body at no speed at all is given up', { time
   assert.ok(performance.now() - began < 12_000);
 });
 
-test('A33: joins go on beside 1,200 silent connections, from their address too', { timeout: 30_000 }, async (t) => {
-  const registry = await authorityRegistry(t, 'r1', await embedded(t));
-  const flood = { host: '127.0.0.1', port: registry.enrolPort, localAddress: '127.0.0.9' };
-  const connected = Array.from({ length: 1_200 }, () => {
-    const socket = connect(flood);
-    t.after(() => socket.destroy());
-    return new Promise<void>((resolve) => {
-      socket.once('connect', resolve).once('close', () => resolve());
-      socket.on('error', () => undefined);
+test(
+  'A33: joins succeed despite 1,200 idle connections, even from the same address',
+  { timeout: 30_000 },
+  async (t) => {
+    const registry = await startRegistryWithCa(t, 'r1', await embedded(t));
+    const flood = { host: '127.0.0.1', port: registry.enrolPort, localAddress: '127.0.0.9' };
+    const connected = Array.from({ length: 1_200 }, () => {
+      const socket = connect(flood);
+      t.after(() => socket.destroy());
+      return new Promise<void>((resolve) => {
+        socket.once('connect', resolve).once('close', () => resolve());
+        socket.on('error', () => undefined);
+      });
     });
-  });
-  await Promise.all(connected);
-  for (const [name, from] of [
-    ['a1', '127.0.0.8'],
-    ['a2', '127.0.0.9'],
-  ] as const) {
-    const token = await makeToken(registry);
-    const began = performance.now();
-    assert.equal((await sendRaw(registry, post('/v1/join', joinBody(token, { name })), { from })).status, 200);
-    assert.ok(performance.now() - began < 3_000, `${from} waited`);
-  }
-});
+    await Promise.all(connected);
+    for (const [name, from] of [
+      ['a1', '127.0.0.8'],
+      ['a2', '127.0.0.9'],
+    ] as const) {
+      const token = await makeToken(registry);
+      const began = performance.now();
+      assert.equal((await sendRaw(registry, post('/v1/join', joinBody(token, { name })), { from })).status, 200);
+      assert.ok(performance.now() - began < 3_000, `${from} waited`);
+    }
+  },
+);
 
-test('A25: no secret of a join shows up in logs, audit lines or answers', async (t) => {
+test('A25: join secrets never appear in logs, audit entries or responses', async (t) => {
   const dataDir = await folder(t);
   const file = join(dataDir, 'audit.jsonl');
   const audit = { required: true, file };
-  const registry = await authorityRegistry(t, 'r1', await embedded(t), { dataDir, audit });
+  const registry = await startRegistryWithCa(t, 'r1', await embedded(t), { dataDir, audit });
   const token = await makeToken(registry);
   const { stored } = await enrol(t, registry, token);
   await sendRaw(registry, post('/v1/join', joinBody(token, { name: 'a2' })));

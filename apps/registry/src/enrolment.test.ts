@@ -18,9 +18,9 @@ import { GrpcChannel } from '@xylem/grpc';
 import { startEtcd } from '@xylem/testkit';
 import { RenewalService } from '@xylem/wire';
 import { AdminService } from '@xylem/wire/admin';
-import { DOMAIN, addressesOf, adminChannel, enrol, makeToken } from './testing/enrolment.ts';
+import { DOMAIN, getEnrolmentAddresses, adminChannel, enrol, makeToken } from './testing/enrolment.ts';
 import { codeOf, post, sendRaw } from './testing/raw-enrolment.ts';
-import { STORES, authorityRegistry, etcdAt, folder } from './testing/world.ts';
+import { STORES, startRegistryWithCa, connectToEtcd, folder } from './testing/world.ts';
 
 const DEADLINE_MS = 5_000;
 
@@ -34,28 +34,28 @@ function refusedWith(code: string): (error: unknown) => boolean {
 
 for (const kind of STORES) {
   describe(`enrolment with the ${kind.name}`, () => {
-    it('gives an identity for a token, and renews it', async (t) => {
-      const registry = await authorityRegistry(t, 'r1', await kind.open(t));
+    it('issues an identity for a token, and renews it', async (t) => {
+      const registry = await startRegistryWithCa(t, 'r1', await kind.open(t));
       const { directory, stored } = await enrol(t, registry, await makeToken(registry));
       assert.equal(stored.facts.identity, 'leaf/berlin/agent/a1');
       assert.equal(stored.facts.generation, 1);
-      const renewed = await renewIdentity(directory, addressesOf(registry));
+      const renewed = await renewIdentity(directory, getEnrolmentAddresses(registry));
       assert.equal(renewed.facts.generation, 2);
       assert.notEqual(renewed.material.key, stored.material.key);
     });
 
-    it('is the same at every registry of the store', async (t) => {
+    it('works at every registry that shares the store', async (t) => {
       const store = await kind.open(t);
-      const first = await authorityRegistry(t, 'r1', store);
-      const second = await authorityRegistry(t, 'r2', store);
+      const first = await startRegistryWithCa(t, 'r1', store);
+      const second = await startRegistryWithCa(t, 'r2', store);
       const { directory } = await enrol(t, second, await makeToken(first));
-      const renewed = await renewIdentity(directory, addressesOf(first));
+      const renewed = await renewIdentity(directory, getEnrolmentAddresses(first));
       assert.equal(renewed.facts.generation, 2);
     });
 
-    it('has one authority when two registries start at once', async (t) => {
+    it('creates only one CA when two registries start concurrently', async (t) => {
       const store = await kind.open(t);
-      const [one, other] = await Promise.all(['r1', 'r2'].map((id) => authorityRegistry(t, id, store)));
+      const [one, other] = await Promise.all(['r1', 'r2'].map((id) => startRegistryWithCa(t, id, store)));
       assert.ok(one !== undefined && one.authority.keyring.issuer.ca === other?.authority.keyring.issuer.ca);
     });
   });
@@ -63,22 +63,22 @@ for (const kind of STORES) {
 
 const [embedded = { name: '', open: () => Promise.reject(new Error('no store')) }] = STORES;
 
-it('keeps the authority over a restart, and its administrator in files that only its user can read', async (t) => {
+it('preserves the CA across a restart, and writes administrator credentials with private permissions', async (t) => {
   const store = await embedded.open(t);
   const dataDir = await folder(t);
-  const first = await authorityRegistry(t, 'r1', store, { dataDir });
+  const first = await startRegistryWithCa(t, 'r1', store, { dataDir });
   const { directory, stored } = await enrol(t, first, await makeToken(first));
   await first.kill();
-  const again = await authorityRegistry(t, 'r1', store, { dataDir });
-  const renewed = await renewIdentity(directory, addressesOf(again));
+  const again = await startRegistryWithCa(t, 'r1', store, { dataDir });
+  const renewed = await renewIdentity(directory, getEnrolmentAddresses(again));
   assert.equal(renewed.material.ca, stored.material.ca);
   assert.equal(statSync(join(dataDir, 'admin')).mode & 0o777, 0o700);
   assert.equal(statSync(join(dataDir, 'admin', 'key.pem')).mode & 0o777, 0o600);
 });
 
-it('gives its administrator credentials that open AdminService', async (t) => {
+it('issues local administrator credentials that AdminService accepts', async (t) => {
   const dataDir = await folder(t);
-  const registry = await authorityRegistry(t, 'r1', await embedded.open(t), { dataDir });
+  const registry = await startRegistryWithCa(t, 'r1', await embedded.open(t), { dataDir });
   const admin = adminChannel(t, registry, dataDir);
   const update = { role: 1, leaf: 'berlin', name: '', ttlSeconds: 60 } as const;
   const made = await admin.unary(AdminService.addToken, update, DEADLINE_MS);
@@ -93,9 +93,9 @@ it('gives its administrator credentials that open AdminService', async (t) => {
   assert.deepEqual([phase, roots.length, behind], ['steady', 1, []]);
 });
 
-it('cuts off a revoked identity: no renewal, and it joins again only with a token that names it', async (t) => {
+it('refuses to renew a revoked identity, which can rejoin only with a token for its name', async (t) => {
   const dataDir = await folder(t);
-  const registry = await authorityRegistry(t, 'r1', await embedded.open(t), { dataDir });
+  const registry = await startRegistryWithCa(t, 'r1', await embedded.open(t), { dataDir });
   const admin = adminChannel(t, registry, dataDir);
   const { directory, stored } = await enrol(t, registry, await makeToken(registry));
   const { identity } = stored.facts;
@@ -104,16 +104,16 @@ it('cuts off a revoked identity: no renewal, and it joins again only with a toke
   assert.equal(await unlock(), false);
   await admin.unary(AdminService.revoke, { identity, reason: 'laptop lost' }, DEADLINE_MS);
   assert.equal(await unlock(), true, 'the format 1 method answers, and leaves the revocation in place');
-  await assert.rejects(renewIdentity(directory, addressesOf(registry)), refusedWith('revoked'));
+  await assert.rejects(renewIdentity(directory, getEnrolmentAddresses(registry)), refusedWith('revoked'));
   await assert.rejects(enrol(t, registry, await makeToken(registry)), refusedWith('name-taken'));
   const again = await enrol(t, registry, await makeToken(registry, { name: 'a1' }));
   assert.equal(again.stored.facts.generation, 2);
-  assert.equal((await renewIdentity(again.directory, addressesOf(registry))).facts.generation, 3);
-  await assert.rejects(renewIdentity(directory, addressesOf(registry)), refusedWith('revoked'));
+  assert.equal((await renewIdentity(again.directory, getEnrolmentAddresses(registry))).facts.generation, 3);
+  await assert.rejects(renewIdentity(directory, getEnrolmentAddresses(registry)), refusedWith('revoked'));
 });
 
-it('A33: renews for root proxies over their own connection, as what they pass on says and nothing else', async (t) => {
-  const registry = await authorityRegistry(t, 'r1', await embedded.open(t));
+it('A33: renews requests that root proxies forward, authenticated only by the signed request', async (t) => {
+  const registry = await startRegistryWithCa(t, 'r1', await embedded.open(t));
   const { stored } = await enrol(t, registry, await makeToken(registry));
   const as = { role: 'proxy', name: 'p1' } as const;
   const proxy = await enrol(t, registry, await makeToken(registry, { role: 'proxy', leaf: '' }), as);
@@ -139,13 +139,13 @@ it('A33: renews for root proxies over their own connection, as what they pass on
   );
 });
 
-it('answers the same join again for the same key', async (t) => {
-  const registry = await authorityRegistry(t, 'r1', await embedded.open(t));
+it('accepts a repeated join with the same key', async (t) => {
+  const registry = await startRegistryWithCa(t, 'r1', await embedded.open(t));
   const token = await makeToken(registry);
   const directory = join(await folder(t), 'identity');
-  const options = { directory, addresses: addressesOf(registry), domain: DOMAIN, token } as const;
+  const options = { directory, addresses: getEnrolmentAddresses(registry), domain: DOMAIN, token } as const;
   const first = await joinByToken({ ...options, as: { role: 'agent', name: 'a1' } });
-  // As if a crash had come before the answer was installed: the same key asks again.
+  // Simulate a crash before the response was saved, by retrying with the same key.
   const copy = await folder(t);
   writeKeyFile(join(copy, 'next-key.pem'), first.material.key);
   const second = await joinByToken({ ...options, directory: copy, as: { role: 'agent', name: 'a1' } });
@@ -154,12 +154,12 @@ it('answers the same join again for the same key', async (t) => {
 });
 
 it(
-  'answers 503 while the store does not answer, and grants the same join when it is back',
+  'returns 503 while the store is unreachable, and accepts the same join once it recovers',
   { timeout: 60_000 },
   async (t) => {
     const etcd = await startEtcd();
     t.after(() => etcd.dispose());
-    const registry = await authorityRegistry(t, 'r1', etcdAt(etcd.endpoint));
+    const registry = await startRegistryWithCa(t, 'r1', connectToEtcd(etcd.endpoint));
     const token = await makeToken(registry);
     const { request } = requestFor(makePrivateKey());
     const body = JSON.stringify({ secret: token.secret.reveal(), role: 'agent', name: 'a1', request });

@@ -7,13 +7,13 @@ import { etcdctl, startEtcd, startEtcdCluster } from '@xylem/testkit';
 import { registry as wire } from '@xylem/wire/registry';
 import type { ProxyClient } from './testing/proxy-client.ts';
 import { startRelay } from './testing/relay.ts';
-import { etcdAt, folder, makeWorld } from './testing/world.ts';
+import { connectToEtcd, folder, createRegistryFixture } from './testing/world.ts';
 
-const world = await makeWorld();
+const fixture = await createRegistryFixture();
 const { AcquireCode, ReleaseCode } = wire;
 const RECOVERY_MS = 5_000;
 
-/** Asks like a root proxy does, until the outcome is known. */
+/** Retries a request until its outcome is known, as a root proxy does. */
 async function acquireUntilKnown(proxy: ProxyClient, leaf: string, nonce: string): Promise<wire.AcquireResult> {
   for (;;) {
     const result = await proxy.acquire(leaf, 'a1', nonce);
@@ -39,7 +39,7 @@ async function writeDirectly(endpoint: string, leaf: string): Promise<void> {
   assert.equal(code, 0, stderr);
 }
 
-/** Resolves when the session has been told of exactly these claims of p7; answers how long that took. */
+/** Waits until the session's view has exactly these claims of p7, and resolves with the time taken. */
 async function sees(proxy: ProxyClient, leaves: readonly string[]): Promise<number> {
   const startedAt = performance.now();
   const wanted = leaves.map((leaf) => `${leaf}/p7`).sort();
@@ -50,20 +50,20 @@ async function sees(proxy: ProxyClient, leaves: readonly string[]): Promise<numb
   return performance.now() - startedAt;
 }
 
-/** Of each session, whether it is still that of a member. */
-function members(registry: Awaited<ReturnType<typeof world.registry>>): readonly boolean[] {
+/** Reports, for each session, whether it still belongs to a member. */
+function members(registry: Awaited<ReturnType<typeof fixture.registry>>): readonly boolean[] {
   return registry.status().sessions.map(({ isMember }) => isMember);
 }
 
 test(
-  'etcd killed and started again: sessions stay, claims asked for meanwhile are recorded within 5 s',
+  'sessions survive an etcd restart, and claims requested during it are recorded within 5 s',
   { timeout: 60_000 },
   async (t) => {
     const etcd = await startEtcd();
     t.after(() => etcd.dispose());
-    const registry = await world.registry(t, 'r1', etcdAt(etcd.endpoint));
+    const registry = await fixture.registry(t, 'r1', connectToEtcd(etcd.endpoint));
     await registry.ready();
-    const proxy = await world.proxy(t, registry, 'p1', 'one');
+    const proxy = await fixture.proxy(t, registry, 'p1', 'one');
     await proxy.welcome();
     proxy.beat(500);
     const before = await proxy.acquire('berlin', 'a1', 'n1');
@@ -81,28 +81,28 @@ test(
     t.diagnostic(`recorded ${Math.round(took)} ms after etcd was up again`);
     assert.equal((await proxy.release('berlin', before.token)).code, ReleaseCode.RELEASE_CODE_DONE);
     assert.deepEqual(await claimKeys(etcd.endpoint), ['/xylem/v1/claims/tokyo/p1']);
-    const next = await world.proxy(t, registry, 'p2', 'two');
+    const next = await fixture.proxy(t, registry, 'p2', 'two');
     await next.welcome();
     assert.deepEqual(members(registry), [true, true]);
   },
 );
 
 test(
-  'etcd stopped for 8 s and continued: nothing hangs, the answer of before the stop counts once',
+  'pausing etcd for 8 s causes no hang, and a request from before the pause applies once',
   { timeout: 60_000 },
   async (t) => {
     const etcd = await startEtcd();
     t.after(() => etcd.dispose());
-    const registry = await world.registry(t, 'r1', etcdAt(etcd.endpoint));
+    const registry = await fixture.registry(t, 'r1', connectToEtcd(etcd.endpoint));
     await registry.ready();
-    const proxy = await world.proxy(t, registry, 'p1', 'one');
+    const proxy = await fixture.proxy(t, registry, 'p1', 'one');
     await proxy.welcome();
     proxy.beat(500);
     etcd.stop();
     const stoppedAt = performance.now();
     const during = await proxy.acquire('berlin', 'a1', 'n1');
     assert.equal(during.code, AcquireCode.ACQUIRE_CODE_UNAVAILABLE);
-    const refused = await world.proxy(t, registry, 'p2', 'two');
+    const refused = await fixture.proxy(t, registry, 'p2', 'two');
     assert.match((await refused.next('refused')).detail, /the store at http:.* does not answer/);
     assert.ok(performance.now() - stoppedAt > 4_000);
     etcd.resume();
@@ -116,43 +116,39 @@ test(
   },
 );
 
-test(
-  'members of an etcd cluster are killed one after the other: no session is lost, claims go on',
-  { timeout: 90_000 },
-  async (t) => {
-    const cluster = await startEtcdCluster(3);
-    t.after(() => cluster.dispose());
-    const registry = await world.registry(t, 'r1', etcdAt(...cluster.endpoints));
-    await registry.ready();
-    const proxy = await world.proxy(t, registry, 'p1', 'one');
-    const { incarnation } = await proxy.welcome();
-    proxy.beat(500);
-    const took: number[] = [];
-    for (const [index, member] of cluster.members.entries()) {
-      await member.kill();
-      const startedAt = performance.now();
-      const { token } = await acquireUntilKnown(proxy, 'berlin', `n${index}`);
-      took.push(Math.round(performance.now() - startedAt));
-      assert.ok(token > incarnation);
-      assert.equal((await proxy.release('berlin', token)).code, ReleaseCode.RELEASE_CODE_DONE);
-      await member.restart();
-    }
-    t.diagnostic(`claim recorded after a kill, ms: ${took.join(' ')}`);
-    assert.ok(Math.max(...took) < RECOVERY_MS);
-    await proxy.until('itself in the view', () =>
-      proxy.view().members.get('p1')?.proxy?.incarnation === incarnation ? true : undefined,
-    );
-    assert.deepEqual(members(registry), [true]);
-  },
-);
+test('sessions and claims survive etcd members being killed one after another', { timeout: 90_000 }, async (t) => {
+  const cluster = await startEtcdCluster(3);
+  t.after(() => cluster.dispose());
+  const registry = await fixture.registry(t, 'r1', connectToEtcd(...cluster.endpoints));
+  await registry.ready();
+  const proxy = await fixture.proxy(t, registry, 'p1', 'one');
+  const { incarnation } = await proxy.welcome();
+  proxy.beat(500);
+  const took: number[] = [];
+  for (const [index, member] of cluster.members.entries()) {
+    await member.kill();
+    const startedAt = performance.now();
+    const { token } = await acquireUntilKnown(proxy, 'berlin', `n${index}`);
+    took.push(Math.round(performance.now() - startedAt));
+    assert.ok(token > incarnation);
+    assert.equal((await proxy.release('berlin', token)).code, ReleaseCode.RELEASE_CODE_DONE);
+    await member.restart();
+  }
+  t.diagnostic(`claim recorded after a kill, ms: ${took.join(' ')}`);
+  assert.ok(Math.max(...took) < RECOVERY_MS);
+  await proxy.until('itself in the view', () =>
+    proxy.view().members.get('p1')?.proxy?.incarnation === incarnation ? true : undefined,
+  );
+  assert.deepEqual(members(registry), [true]);
+});
 
-test('the watch breaks twice in a row while things change: every change arrives', { timeout: 60_000 }, async (t) => {
+test('no change is lost when the watch breaks twice in a row', { timeout: 60_000 }, async (t) => {
   const etcd = await startEtcd();
   t.after(() => etcd.dispose());
   const relay = await startRelay(t, etcd.address);
-  const registry = await world.registry(t, 'r1', etcdAt(relay.endpoint));
+  const registry = await fixture.registry(t, 'r1', connectToEtcd(relay.endpoint));
   await registry.ready();
-  const proxy = await world.proxy(t, registry, 'p1', 'one');
+  const proxy = await fixture.proxy(t, registry, 'p1', 'one');
   await proxy.next('view');
   proxy.beat(500);
   const leaves = ['a', 'b', 'c', 'd', 'e'];
@@ -163,20 +159,20 @@ test('the watch breaks twice in a row while things change: every change arrives'
   await writeDirectly(etcd.endpoint, 'c');
   relay.cut();
   await writeDirectly(etcd.endpoint, 'd');
-  relay.mend();
+  relay.restore();
   relay.breakOpen();
   await writeDirectly(etcd.endpoint, 'e');
   t.diagnostic(`complete ${Math.round(await sees(proxy, leaves))} ms after the last change`);
   assert.equal(registry.status().lists, 1, 'by watching on, not by listing again');
 });
 
-test('history is compacted while the watch is down: the view is exact again', { timeout: 60_000 }, async (t) => {
+test('the view recovers when history is compacted while the watch is down', { timeout: 60_000 }, async (t) => {
   const etcd = await startEtcd();
   t.after(() => etcd.dispose());
   const relay = await startRelay(t, etcd.address);
-  const registry = await world.registry(t, 'r1', etcdAt(relay.endpoint));
+  const registry = await fixture.registry(t, 'r1', connectToEtcd(relay.endpoint));
   await registry.ready();
-  const proxy = await world.proxy(t, registry, 'p1', 'one');
+  const proxy = await fixture.proxy(t, registry, 'p1', 'one');
   await proxy.next('view');
   proxy.beat(500);
   await writeDirectly(etcd.endpoint, 'a');
@@ -187,7 +183,7 @@ test('history is compacted while the watch is down: the view is exact again', { 
   await etcdctl(etcd.endpoint, ['del', '/xylem/v1/claims/a/p7']);
   await writeDirectly(etcd.endpoint, 'd');
   await compactAll(etcd.endpoint);
-  relay.mend();
+  relay.restore();
   t.diagnostic(`exact ${Math.round(await sees(proxy, ['b', 'c', 'd']))} ms after the way was open`);
   assert.deepEqual([registry.status().lists, ...members(registry)], [2, true]);
 });
@@ -198,9 +194,9 @@ test(
   async (t) => {
     const etcd = await startEtcd();
     t.after(() => etcd.dispose());
-    const registry = await world.registry(t, 'r1', etcdAt(etcd.endpoint));
+    const registry = await fixture.registry(t, 'r1', connectToEtcd(etcd.endpoint));
     await registry.ready();
-    const proxy = await world.proxy(t, registry, 'p1', 'one');
+    const proxy = await fixture.proxy(t, registry, 'p1', 'one');
     const { incarnation } = await proxy.welcome();
     await proxy.acquire('berlin', 'a1');
     const { stdout } = await etcdctl(etcd.endpoint, ['get', '/xylem/v1/proxies/p1', '--write-out=json']);
@@ -208,28 +204,28 @@ test(
     await etcdctl(etcd.endpoint, ['lease', 'revoke', lease.toString(16)]);
     await proxy.next('evicted');
     assert.equal((await proxy.closed).kind, 'ended');
-    const again = await world.proxy(t, registry, 'p1', 'one', { incarnation });
+    const again = await fixture.proxy(t, registry, 'p1', 'one', { incarnation });
     assert.ok((await again.welcome()).incarnation > incarnation);
   },
 );
 
 test(
-  'a silent root proxy loses its session, then its records, and its successor waits for neither',
+  'an unresponsive root proxy loses its session and then its records, without delaying its successor',
   { timeout: 40_000 },
   async (t) => {
     const etcd = await startEtcd();
     t.after(() => etcd.dispose());
     const core = { sessionTimeoutMs: 1_000, leaseTtlMs: 2_000 };
-    const registry = await world.registry(t, 'r1', etcdAt(etcd.endpoint), { core });
+    const registry = await fixture.registry(t, 'r1', connectToEtcd(etcd.endpoint), { core });
     await registry.ready();
-    const silent = await world.proxy(t, registry, 'p1', 'one');
+    const silent = await fixture.proxy(t, registry, 'p1', 'one');
     const { incarnation } = await silent.welcome();
     await silent.acquire('berlin', 'a1');
-    const watcher = await world.proxy(t, registry, 'p2', 'two');
+    const watcher = await fixture.proxy(t, registry, 'p2', 'two');
     watcher.beat(300);
     const end = await silent.closed;
     assert.equal(end.kind === 'failed' && end.code, 4, 'deadline exceeded');
-    const successor = await world.proxy(t, registry, 'p1', 'three');
+    const successor = await fixture.proxy(t, registry, 'p1', 'three');
     successor.beat(300);
     const welcome = await successor.welcome();
     assert.ok(welcome.incarnation > incarnation);
@@ -242,21 +238,21 @@ test(
 );
 
 test(
-  'registry and root proxy are killed together: the next instance is welcomed as soon as the registry is back',
+  'after a registry and a root proxy are killed together, the new instance registers once the registry is back',
   { timeout: 40_000 },
   async (t) => {
     const store = { kind: 'embedded', dataDir: await folder(t) } as const;
-    const first = await world.registry(t, 'r1', store);
+    const first = await fixture.registry(t, 'r1', store);
     await first.ready();
-    const killed = await world.proxy(t, first, 'p1', 'one');
+    const killed = await fixture.proxy(t, first, 'p1', 'one');
     const { incarnation } = await killed.welcome();
     await killed.acquire('berlin', 'a1');
     await first.kill();
     killed.kill();
-    const second = await world.registry(t, 'r1', store);
+    const second = await fixture.registry(t, 'r1', store);
     await second.ready();
     const startedAt = performance.now();
-    const next = await world.proxy(t, second, 'p1', 'two');
+    const next = await fixture.proxy(t, second, 'p1', 'two');
     assert.ok((await next.welcome()).incarnation > incarnation);
     assert.deepEqual((await next.next('view')).claims, []);
     assert.ok(performance.now() - startedAt < 5_000);
@@ -264,16 +260,16 @@ test(
 );
 
 test(
-  'a copy of the store file is put back: tokens and incarnations go on above all that were given',
+  'fencing tokens and incarnations keep increasing after an old store file is restored',
   { timeout: 60_000 },
   async (t) => {
     const dataDir = await folder(t);
     const backup = await folder(t);
-    const open = (id: string, folderOfStore: string): ReturnType<typeof world.registry> =>
-      world.registry(t, id, { kind: 'embedded', dataDir: folderOfStore });
+    const open = (id: string, folderOfStore: string): ReturnType<typeof fixture.registry> =>
+      fixture.registry(t, id, { kind: 'embedded', dataDir: folderOfStore });
     const first = await open('r1', dataDir);
     await first.ready();
-    const proxy = await world.proxy(t, first, 'p1', 'one');
+    const proxy = await fixture.proxy(t, first, 'p1', 'one');
     const before = await proxy.welcome();
     const early = await proxy.acquire('berlin', 'a1', 'n1');
     await first.stop();
@@ -281,7 +277,7 @@ test(
 
     const second = await open('r1', dataDir);
     await second.ready();
-    const later = await world.proxy(t, second, 'p1', 'one', { incarnation: before.incarnation });
+    const later = await fixture.proxy(t, second, 'p1', 'one', { incarnation: before.incarnation });
     const { incarnation } = await later.welcome();
     await later.release('berlin', early.token);
     for (let round = 0; round < 10; round += 1) await churn(later, round);
@@ -295,7 +291,7 @@ test(
 
     const restored = await open('r1', join(backup, 'store'));
     await restored.ready();
-    const again = await world.proxy(t, restored, 'p1', 'one', { incarnation, newestRevision });
+    const again = await fixture.proxy(t, restored, 'p1', 'one', { incarnation, newestRevision });
     const welcome = await again.welcome();
     assert.equal(welcome.incarnation, incarnation);
     const view = await again.next('view');
@@ -318,15 +314,15 @@ test(
 );
 
 test(
-  'etcd is put back to an older backup without the flags for that: refused, in words that name them',
+  'an etcd restored without the required flags is rejected with an error that names them',
   { timeout: 60_000 },
   async (t) => {
     const etcd = await startEtcd();
     t.after(() => etcd.dispose());
     const backup = join(await folder(t), 'backup');
-    const registry = await world.registry(t, 'r1', etcdAt(etcd.endpoint));
+    const registry = await fixture.registry(t, 'r1', connectToEtcd(etcd.endpoint));
     await registry.ready();
-    const proxy = await world.proxy(t, registry, 'p1', 'one');
+    const proxy = await fixture.proxy(t, registry, 'p1', 'one');
     await proxy.welcome();
     await etcd.kill();
     await cp(etcd.dataDir, backup, { recursive: true });
@@ -340,7 +336,7 @@ test(
     void proxy.acquire('tokyo', 'a1', 'n2').catch(() => undefined);
     const remedy = /restored from an older backup: .*--bump-revision 1000000000 --mark-compacted/;
     assert.match((await proxy.next('refused')).detail, remedy);
-    assert.match((await (await world.proxy(t, registry, 'p2', 'two')).next('refused')).detail, remedy);
+    assert.match((await (await fixture.proxy(t, registry, 'p2', 'two')).next('refused')).detail, remedy);
     assert.match(registry.status().why, remedy);
     assert.ok(registry.lines.some((line) => line.includes('"store.went_back"')));
   },
@@ -352,14 +348,14 @@ async function churn(proxy: ProxyClient, round: number): Promise<void> {
 }
 
 test(
-  'etcd without space for writes: refused with the reason, and well again with space',
+  'requests fail with the cause while etcd is out of space, and succeed once space is freed',
   { timeout: 60_000 },
   async (t: TestContext) => {
     const etcd = await startEtcd({ flags: ['--quota-backend-bytes=65536'] });
     t.after(() => etcd.dispose());
-    const registry = await world.registry(t, 'r1', etcdAt(etcd.endpoint));
+    const registry = await fixture.registry(t, 'r1', connectToEtcd(etcd.endpoint));
     await registry.ready();
-    const proxy = await world.proxy(t, registry, 'p1', 'one');
+    const proxy = await fixture.proxy(t, registry, 'p1', 'one');
     await proxy.welcome();
     proxy.beat(500);
     await etcdctl(etcd.endpoint, ['put', '/big'], 'x'.repeat(100_000));

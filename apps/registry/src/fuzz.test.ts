@@ -9,11 +9,11 @@ import { HOSTILE_MESSAGES, mutated } from '@xylem/testkit';
 import { RegistryService, registry as wire } from '@xylem/wire/registry';
 import { makeToken } from './testing/enrolment.ts';
 import { post, sendRaw } from './testing/raw-enrolment.ts';
-import { authorityRegistry, embedded, makeWorld } from './testing/world.ts';
+import { startRegistryWithCa, embedded, createRegistryFixture } from './testing/world.ts';
 
-/** Rubbish on what a registry listens to: sessions of root proxies, and enrolment. */
+/** Fuzzes the registry's inputs: root proxy sessions and the enrolment API. */
 
-const world = await makeWorld();
+const fixture = await createRegistryFixture();
 const RESPONSE_TIMEOUT_MS = 5_000;
 const ROUNDS = 120;
 const asBytes = (bytes: Buffer): Buffer => bytes;
@@ -54,53 +54,45 @@ async function session(address: string, tls: TlsSource, ...messages: readonly Bu
   channel.close();
 }
 
-test(
-  'A7: sessions with rubbish behind an honest hello, or a hello that is nearly right, end as their own',
-  { timeout: 60_000 },
-  async (t) => {
-    const registry = await world.registry(t, 'r1', await embedded(t));
-    await registry.ready();
-    const honest = await world.proxy(t, registry, 'p1', 'one');
-    await honest.welcome();
-    const tls = await world.tls({ kind: 'proxy', proxy: 'p9' });
-    const address = `127.0.0.1:${registry.port}`;
-    const first = Buffer.from(wire.SessionRequest.encode({ kind: { $case: 'hello', value: hello } }).finish());
-    for (const { bytes } of HOSTILE_MESSAGES) {
-      await Promise.all([
-        session(address, tls, bytes),
-        session(address, tls, first, bytes),
-        session(address, tls, mutated(first), bytes),
-      ]);
-    }
-    assert.equal((await honest.acquire('berlin', 'a1')).code, wire.AcquireCode.ACQUIRE_CODE_GRANTED);
-    assert.deepEqual(
-      registry.lines.filter((line) => line.includes('"internal.error"')),
-      [],
-    );
-  },
-);
+test('A7: a malformed hello or later session message affects only its own session', { timeout: 60_000 }, async (t) => {
+  const registry = await fixture.registry(t, 'r1', await embedded(t));
+  await registry.ready();
+  const honest = await fixture.proxy(t, registry, 'p1', 'one');
+  await honest.welcome();
+  const tls = await fixture.tls({ kind: 'proxy', proxy: 'p9' });
+  const address = `127.0.0.1:${registry.port}`;
+  const first = Buffer.from(wire.SessionRequest.encode({ kind: { $case: 'hello', value: hello } }).finish());
+  for (const { bytes } of HOSTILE_MESSAGES) {
+    await Promise.all([
+      session(address, tls, bytes),
+      session(address, tls, first, bytes),
+      session(address, tls, mutated(first), bytes),
+    ]);
+  }
+  assert.equal((await honest.acquire('berlin', 'a1')).code, wire.AcquireCode.ACQUIRE_CODE_GRANTED);
+  assert.deepEqual(
+    registry.lines.filter((line) => line.includes('"internal.error"')),
+    [],
+  );
+});
 
-test(
-  'A7: enrolment answers bodies that are nearly right, and bytes at random, without an error of its own',
-  { timeout: 60_000 },
-  async (t) => {
-    const registry = await authorityRegistry(t, 'r1', await embedded(t));
-    const token = await makeToken(registry);
-    const fields = { secret: token.secret.reveal(), role: 'agent', leaf: 'berlin', name: 'a1', request };
-    const honest = Buffer.from(JSON.stringify(fields));
-    const paths = ['/v1/join', '/v1/renew', '/v1/login', '/v1/login/oidc'];
-    for (let round = 0; round < ROUNDS; round += 1) {
-      const path = paths[round % paths.length] ?? '';
-      const spoilt = mutated(Buffer.from(honest.toString().replace(fields.secret, 'x'.repeat(43))));
-      const bytes = round % 4 === 0 ? randomBytes(round + 1) : post(path, spoilt);
-      const { status } = await sendRaw(registry, bytes, { from: `127.0.1.${(round % 200) + 1}` });
-      assert.ok([0, 400, 401, 403, 404, 405, 408, 413, 415, 429, 431].includes(status), `${path}: ${status}`);
-    }
-    for (const line of registry.lines) assert.doesNotThrow(() => JSON.parse(line), line);
-    assert.deepEqual(
-      registry.lines.filter((line) => line.includes('"internal.error"')),
-      [],
-    );
-    assert.equal((await sendRaw(registry, post('/v1/join', honest))).status, 200, 'the token is still good');
-  },
-);
+test('A7: mutated bodies and random bytes cause no internal error in enrolment', { timeout: 60_000 }, async (t) => {
+  const registry = await startRegistryWithCa(t, 'r1', await embedded(t));
+  const token = await makeToken(registry);
+  const fields = { secret: token.secret.reveal(), role: 'agent', leaf: 'berlin', name: 'a1', request };
+  const honest = Buffer.from(JSON.stringify(fields));
+  const paths = ['/v1/join', '/v1/renew', '/v1/login', '/v1/login/oidc'];
+  for (let round = 0; round < ROUNDS; round += 1) {
+    const path = paths[round % paths.length] ?? '';
+    const spoilt = mutated(Buffer.from(honest.toString().replace(fields.secret, 'x'.repeat(43))));
+    const bytes = round % 4 === 0 ? randomBytes(round + 1) : post(path, spoilt);
+    const { status } = await sendRaw(registry, bytes, { from: `127.0.1.${(round % 200) + 1}` });
+    assert.ok([0, 400, 401, 403, 404, 405, 408, 413, 415, 429, 431].includes(status), `${path}: ${status}`);
+  }
+  for (const line of registry.lines) assert.doesNotThrow(() => JSON.parse(line), line);
+  assert.deepEqual(
+    registry.lines.filter((line) => line.includes('"internal.error"')),
+    [],
+  );
+  assert.equal((await sendRaw(registry, post('/v1/join', honest))).status, 200, 'the token is still good');
+});

@@ -44,7 +44,7 @@ class Registry {
     t.after(() => child.kill('SIGKILL'));
   }
 
-  /** The first log line of this event. */
+  /** Returns the first log line for the given event. */
   async logged(event: string): Promise<string> {
     for (;;) {
       const line = this.#stdout.split('\n').find((candidate) => candidate.includes(`"event":"${event}"`));
@@ -68,32 +68,28 @@ class Registry {
 
 const OWN = ['--id=r1', '--listen=127.0.0.1:0', '--enrol-listen=127.0.0.1:0', '--ops-listen=127.0.0.1:0'];
 
-test(
-  'every mistake in the configuration is listed with its key, and the exit status is 2',
-  { timeout: 30_000 },
-  async (t) => {
-    const registry = new Registry(t, [
-      '--id',
-      'R 1',
-      '--listen',
-      'nowhere',
-      '--store-kind',
-      'etcd',
-      '--store-endpoints',
-      'etcd:2379',
-      '--lease-ttl-ms',
-      '5',
-    ]);
-    const { code, stdout, stderr } = await registry.ended;
-    assert.deepEqual([code, stdout], [2, '']);
-    for (const key of ['id', 'listen', 'store.endpoints', 'leaseTtlMs']) {
-      assert.match(stderr, new RegExp(`^.*${key.replace('.', '\\.')}.*$`, 'm'));
-    }
-    assert.match(stderr, /"etcd:2379" is not an etcd endpoint; write http:\/\/host:port or https:\/\/host:port/);
-  },
-);
+test('every configuration error is listed with its key, and the exit status is 2', { timeout: 30_000 }, async (t) => {
+  const registry = new Registry(t, [
+    '--id',
+    'R 1',
+    '--listen',
+    'nowhere',
+    '--store-kind',
+    'etcd',
+    '--store-endpoints',
+    'etcd:2379',
+    '--lease-ttl-ms',
+    '5',
+  ]);
+  const { code, stdout, stderr } = await registry.ended;
+  assert.deepEqual([code, stdout], [2, '']);
+  for (const key of ['id', 'listen', 'store.endpoints', 'leaseTtlMs']) {
+    assert.match(stderr, new RegExp(`^.*${key.replace('.', '\\.')}.*$`, 'm'));
+  }
+  assert.match(stderr, /"etcd:2379" is not an etcd endpoint; write http:\/\/host:port or https:\/\/host:port/);
+});
 
-test('serves with the embedded store until SIGTERM, then ends in order', { timeout: 30_000 }, async (t) => {
+test('serves with the embedded store and shuts down gracefully on SIGTERM', { timeout: 30_000 }, async (t) => {
   const registry = new Registry(t, [...OWN, '--store-kind=embedded', `--store-data-dir=${await folder(t)}`]);
   await registry.logged('service.started');
   registry.signal('SIGTERM');
@@ -102,7 +98,7 @@ test('serves with the embedded store until SIGTERM, then ends in order', { timeo
   assert.match(stdout, /"event":"service.stopping"/);
 });
 
-/** Sockets of a process that take connections: TCP ports, and paths of unix sockets. */
+/** Lists the TCP ports and Unix socket paths that a process listens on. */
 function listening(pid: number): readonly string[] {
   const inodes = new Set(
     readdirSync(`/proc/${pid}/fd`).flatMap((fd) => {
@@ -122,7 +118,7 @@ function listening(pid: number): readonly string[] {
 }
 
 test(
-  'A31: the embedded store takes no connection: its registry listens on its own ports only',
+  'A31: a registry with the embedded store listens only on its configured ports',
   { timeout: 30_000, skip: process.platform !== 'linux' },
   async (t) => {
     const registry = new Registry(t, [...OWN, '--store-kind=embedded', `--store-data-dir=${await folder(t)}`]);
@@ -132,7 +128,7 @@ test(
   },
 );
 
-test('a port that is taken is named with the remedy', { timeout: 30_000 }, async (t) => {
+test('a port that is in use is reported with a remedy', { timeout: 30_000 }, async (t) => {
   const taken = createServer();
   const { promise, resolve } = Promise.withResolvers<void>();
   taken.listen(0, '127.0.0.1', resolve);
@@ -151,7 +147,7 @@ test('a port that is taken is named with the remedy', { timeout: 30_000 }, async
   assert.match(stderr, new RegExp(`^xylem registry: .*127.0.0.1:${address.port}.*\n$`));
 });
 
-test('a store file that cannot be used is named', { timeout: 30_000 }, async (t) => {
+test('an unusable store file is reported by name', { timeout: 30_000 }, async (t) => {
   const directory = await folder(t);
   const file = join(directory, 'file');
   await writeFile(file, 'not a folder');

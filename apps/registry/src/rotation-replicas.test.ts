@@ -7,8 +7,8 @@ import { GrpcChannel } from '@xylem/grpc';
 import { derOfPem, fileTlsSource, renewIdentity } from '@xylem/trust/pki';
 import type { RecordStore } from '@xylem/store';
 import { AdminService, admin } from '@xylem/wire/admin';
-import { DOMAIN, addressesOf, enrol, makeToken } from './testing/enrolment.ts';
-import { authorityRegistry, embedded, folder } from './testing/world.ts';
+import { DOMAIN, getEnrolmentAddresses, enrol, makeToken } from './testing/enrolment.ts';
+import { startRegistryWithCa, embedded, folder } from './testing/world.ts';
 import type { TestRegistry } from './testing/world.ts';
 
 const DEADLINE_MS = 5_000;
@@ -16,12 +16,12 @@ const PATIENCE_MS = 40_000;
 const FORWARD = admin.RotationStep.ROTATION_STEP_FORWARD;
 const BACK = admin.RotationStep.ROTATION_STEP_BACK;
 
-/** One replica with its folders, which goes down and comes up again at the same addresses. */
+/** A replica that can be stopped and restarted with the same directories and addresses. */
 class Member {
   readonly #t: TestContext;
   readonly #id: string;
   readonly #store: RecordStore;
-  readonly #change: NonNullable<Parameters<typeof authorityRegistry>[3]>;
+  readonly #change: NonNullable<Parameters<typeof startRegistryWithCa>[3]>;
   readonly dataDir: string;
   running: TestRegistry;
 
@@ -29,7 +29,7 @@ class Member {
     t: TestContext,
     id: string,
     store: RecordStore,
-    change: NonNullable<Parameters<typeof authorityRegistry>[3]>,
+    change: NonNullable<Parameters<typeof startRegistryWithCa>[3]>,
     dataDir: string,
     running: TestRegistry,
   ) {
@@ -43,16 +43,16 @@ class Member {
 
   static async start(t: TestContext, id: string, store: RecordStore): Promise<Member> {
     const dataDir = await folder(t);
-    const running = await authorityRegistry(t, id, store, { dataDir });
+    const running = await startRegistryWithCa(t, id, store, { dataDir });
     const change = { dataDir, enrol: { listen: `127.0.0.1:${running.enrolPort}` } };
     return new Member(t, id, store, change, dataDir, running);
   }
 
   async restart(): Promise<void> {
-    this.running = await authorityRegistry(this.#t, this.#id, this.#store, this.#change);
+    this.running = await startRegistryWithCa(this.#t, this.#id, this.#store, this.#change);
   }
 
-  /** One call of AdminService there, with the administrator's credentials as they are now. */
+  /** Calls AdminService on the replica with the current administrator credentials. */
   async call<T>(run: (channel: GrpcChannel) => Promise<T>): Promise<T> {
     const at = (name: string): string => join(this.dataDir, 'admin', `${name}.pem`);
     const tls = fileTlsSource({ ca: at('ca'), cert: at('cert'), key: at('key') });
@@ -78,7 +78,7 @@ class Member {
   }
 }
 
-/** Until it holds; what fails meanwhile is tried again. */
+/** Polls until the condition holds, retrying after errors. */
 async function eventually(what: string, holds: () => Promise<boolean>): Promise<void> {
   const deadline = performance.now() + PATIENCE_MS;
   for (let last: unknown; ; await pause(100)) {
@@ -92,7 +92,7 @@ async function eventually(what: string, holds: () => Promise<boolean>): Promise<
 }
 
 test(
-  'of three replicas each is down for a part of a rotation and back, and nobody is cut off',
+  'no identity loses access when each of three replicas is down for part of a rotation',
   { timeout: 150_000 },
   async (t) => {
     const store = await embedded(t);
@@ -102,8 +102,8 @@ test(
     const agent = await enrol(t, r1.running, await makeToken(r1.running));
     const first = agent.stored.material.ca;
     const renewAt = (member: Member): Promise<string> =>
-      renewIdentity(agent.directory, addressesOf(member.running)).then(({ material }) => material.ca);
-    /** The agent renews there until nobody is behind. */
+      renewIdentity(agent.directory, getEnrolmentAddresses(member.running)).then(({ material }) => material.ca);
+    /** Renews the agent at the replica until no identity is behind. */
     const settled = (at: Member): Promise<void> =>
       eventually('nobody is behind', async () => {
         await renewAt(at);

@@ -7,17 +7,17 @@ import { GrpcChannel } from '@xylem/grpc';
 import { LOGIN_PATH } from '@xylem/trust/tokens';
 import { derOfPem, fileTlsSource, makePrivateKey, renewIdentity, requestFor, memoryTlsSource } from '@xylem/trust/pki';
 import { AdminService, admin } from '@xylem/wire/admin';
-import { DOMAIN, addressesOf, enrol, makeToken } from './testing/enrolment.ts';
+import { DOMAIN, getEnrolmentAddresses, enrol, makeToken } from './testing/enrolment.ts';
 import { ProxyClient } from './testing/proxy-client.ts';
 import { post, sendRaw } from './testing/raw-enrolment.ts';
-import { STORES, authorityRegistry, folder } from './testing/world.ts';
+import { STORES, startRegistryWithCa, folder } from './testing/world.ts';
 import type { TestRegistry } from './testing/world.ts';
 
 const DEADLINE_MS = 15_000;
 const FORWARD = admin.RotationStep.ROTATION_STEP_FORWARD;
 const BACK = admin.RotationStep.ROTATION_STEP_BACK;
 
-/** Follows the administrator's files, which a registry replaces with each phase. */
+/** Reloads the administrator's credentials, which the registry replaces in each phase. */
 function following(t: TestContext, registry: TestRegistry, dataDir: string): () => GrpcChannel {
   const at = (name: string): string => join(dataDir, 'admin', `${name}.pem`);
   const source = fileTlsSource({ ca: at('ca'), cert: at('cert'), key: at('key') });
@@ -31,20 +31,20 @@ function following(t: TestContext, registry: TestRegistry, dataDir: string): () 
   };
 }
 
-/** Until these registries have heard of the phase from the store. */
+/** Waits until these registries have loaded the phase from the store. */
 async function followed(phase: string, ...registries: readonly TestRegistry[]): Promise<void> {
   while (registries.some(({ authority }) => authority.keyring.trust.phase !== phase)) await pause(10);
 }
 
 for (const kind of STORES) {
   test(
-    `a rotation goes through its phases and cuts nobody off, with the ${kind.name}`,
+    `a rotation completes all phases without any identity losing access, with the ${kind.name}`,
     { timeout: 60_000 },
     async (t) => {
       const dataDir = await folder(t);
       const store = await kind.open(t);
-      const registry = await authorityRegistry(t, 'r1', store, { dataDir });
-      const second = await authorityRegistry(t, 'r2', store);
+      const registry = await startRegistryWithCa(t, 'r1', store, { dataDir });
+      const second = await startRegistryWithCa(t, 'r2', store);
       const channel = following(t, registry, dataDir);
       const agent = await enrol(t, registry, await makeToken(registry));
       const first = agent.stored.material.ca;
@@ -66,14 +66,14 @@ for (const kind of STORES) {
         step(),
         /FAILED_PRECONDITION: 1 identities have not renewed in this phase yet: leaf\/berlin\/agent\/a1; .*--force/,
       );
-      const both = await renewIdentity(agent.directory, addressesOf(second));
+      const both = await renewIdentity(agent.directory, getEnrolmentAddresses(second));
       assert.equal(derOfPem(both.material.ca).length, 2);
       assert.equal(await step(), 'signing');
       assert.deepEqual(await behind(), ['leaf/berlin/agent/a1']);
-      const moved = await renewIdentity(agent.directory, addressesOf(second));
+      const moved = await renewIdentity(agent.directory, getEnrolmentAddresses(second));
       assert.notEqual(derOfPem(moved.material.ca)[0]?.toString('hex'), derOfPem(first)[0]?.toString('hex'));
       assert.equal(await step(), 'steady');
-      const last = await renewIdentity(agent.directory, addressesOf(registry));
+      const last = await renewIdentity(agent.directory, getEnrolmentAddresses(registry));
       assert.equal(derOfPem(last.material.ca).length, 1);
       assert.notEqual(last.material.ca, first);
       assert.equal(registry.authority.keyring.trust.roots.length, 1, 'the key of the old root is gone');
@@ -91,14 +91,14 @@ for (const kind of STORES) {
   );
 }
 
-test('a rotation is taken back from every phase before the last', { timeout: 60_000 }, async (t) => {
+test('a rotation can be rolled back from every phase before the last', { timeout: 60_000 }, async (t) => {
   const dataDir = await folder(t);
   const [{ open } = { open: () => Promise.reject(new Error('no store')) }] = STORES;
-  const registry = await authorityRegistry(t, 'r1', await open(t), { dataDir });
+  const registry = await startRegistryWithCa(t, 'r1', await open(t), { dataDir });
   const channel = following(t, registry, dataDir);
   const agent = await enrol(t, registry, await makeToken(registry));
   const rotate = async (step: admin.RotationStep): Promise<string> => {
-    await renewIdentity(agent.directory, addressesOf(registry));
+    await renewIdentity(agent.directory, getEnrolmentAddresses(registry));
     const { phase } = await channel().unary(AdminService.rotateAuthority, { step, force: false }, DEADLINE_MS);
     await followed(phase, registry);
     return phase;
@@ -106,18 +106,18 @@ test('a rotation is taken back from every phase before the last', { timeout: 60_
   const phases: string[] = [];
   for (const step of [FORWARD, FORWARD, BACK, BACK]) phases.push(await rotate(step));
   assert.deepEqual(phases, ['trusted', 'signing', 'trusted', 'steady']);
-  const after = await renewIdentity(agent.directory, addressesOf(registry));
+  const after = await renewIdentity(agent.directory, getEnrolmentAddresses(registry));
   assert.equal(after.material.ca, agent.stored.material.ca);
   await assert.rejects(rotate(BACK), /INVALID_ARGUMENT: no CA rotation is in progress/);
 });
 
 test(
-  'users who logged in before a phase are waited for to a given moment, and no longer for logging in again',
+  'a rotation waits until earlier user logins expire, and logging in again does not extend the wait',
   { timeout: 60_000 },
   async (t) => {
     const dataDir = await folder(t);
     const [{ open } = { open: () => Promise.reject(new Error('no store')) }] = STORES;
-    const registry = await authorityRegistry(t, 'r1', await open(t), { dataDir });
+    const registry = await startRegistryWithCa(t, 'r1', await open(t), { dataDir });
     const channel = following(t, registry, dataDir);
     const rotate = (force: boolean): Promise<admin.RotateAuthorityResponse> =>
       channel().unary(AdminService.rotateAuthority, { step: FORWARD, force }, DEADLINE_MS);
@@ -129,7 +129,7 @@ test(
       return JSON.parse((await sendRaw(registry, post(LOGIN_PATH, body))).body).notAfterMs;
     };
     const endMs = await logIn();
-    // A user's logins of one second count as one, and the last of them is kept.
+    // A user's logins within the same second share one record, and the last one wins.
     await pause(1_010 - (Date.now() % 1_000));
     assert.equal((await rotate(false)).phase, 'trusted');
     await followed('trusted', registry);
@@ -149,12 +149,12 @@ test(
 );
 
 test(
-  'root proxies hear of trust and revocations after the welcome, and of changes within a second',
+  'root proxies receive trusted roots and revocations after the welcome, and changes within a second',
   { timeout: 30_000 },
   async (t) => {
     const dataDir = await folder(t);
     const [{ open } = { open: () => Promise.reject(new Error('no store')) }] = STORES;
-    const registry = await authorityRegistry(t, 'r1', await open(t), { dataDir });
+    const registry = await startRegistryWithCa(t, 'r1', await open(t), { dataDir });
     await registry.ready();
     const channel = following(t, registry, dataDir);
     const token = await makeToken(registry, { role: 'proxy', leaf: '' });

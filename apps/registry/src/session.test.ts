@@ -3,12 +3,12 @@ import { test } from 'node:test';
 import { tunnel } from '@xylem/wire';
 import { registry as wire } from '@xylem/wire/registry';
 import type { ProxyClient } from './testing/proxy-client.ts';
-import { embedded, etcdStore, makeWorld, STORES } from './testing/world.ts';
+import { embedded, openTestEtcdStore, createRegistryFixture, STORES } from './testing/world.ts';
 
-const world = await makeWorld();
+const fixture = await createRegistryFixture();
 const { RefusalCode, AcquireCode, ReleaseCode } = wire;
 
-/** Resolves when this claim is (or is not) in what the session was told. */
+/** Resolves when the claim appears in, or disappears from, the session's view. */
 function sees(proxy: ProxyClient, key: string, there: boolean): Promise<true> {
   return proxy.until(`${key} ${there ? 'in' : 'out of'} the view`, () =>
     proxy.view().claims.has(key) === there ? true : undefined,
@@ -17,9 +17,9 @@ function sees(proxy: ProxyClient, key: string, there: boolean): Promise<true> {
 
 for (const store of STORES) {
   test(`${store.name}: a root proxy registers, claims, releases and leaves`, { timeout: 30_000 }, async (t) => {
-    const registry = await world.registry(t, 'r1', await store.open(t));
+    const registry = await fixture.registry(t, 'r1', await store.open(t));
     await registry.ready();
-    const proxy = await world.proxy(t, registry, 'p1', 'one');
+    const proxy = await fixture.proxy(t, registry, 'p1', 'one');
     const welcome = await proxy.welcome();
     const view = await proxy.next('view');
     assert.deepEqual(
@@ -55,7 +55,7 @@ for (const store of STORES) {
     proxy.send({ $case: 'leave', value: {} });
     await proxy.next('left');
     assert.equal((await proxy.closed).kind, 'ended');
-    const next = await world.proxy(t, registry, 'p2', 'two');
+    const next = await fixture.proxy(t, registry, 'p2', 'two');
     const after = await next.next('view');
     assert.deepEqual(
       [after.members.map((member) => member.proxy?.id), after.claims],
@@ -65,18 +65,18 @@ for (const store of STORES) {
   });
 
   test(
-    `${store.name}: a second live instance is refused by name, and the first goes on`,
+    `${store.name}: a second instance with the same name is rejected, and the first is unaffected`,
     { timeout: 30_000 },
     async (t) => {
       const records = await store.open(t);
-      const r1 = await world.registry(t, 'r1', records);
+      const r1 = await fixture.registry(t, 'r1', records);
       await r1.ready();
-      const r2 = await world.registry(t, 'r2', records);
+      const r2 = await fixture.registry(t, 'r2', records);
       await r2.ready();
-      const first = await world.proxy(t, r1, 'p1', 'one');
+      const first = await fixture.proxy(t, r1, 'p1', 'one');
       const welcome = await first.welcome();
       for (const registry of [r1, r2]) {
-        const second = await world.proxy(t, registry, 'p1', 'two');
+        const second = await fixture.proxy(t, registry, 'p1', 'two');
         const refused = await second.next('refused');
         assert.equal(refused.code, RefusalCode.REFUSAL_CODE_DUPLICATE_ID);
         assert.match(
@@ -91,20 +91,20 @@ for (const store of STORES) {
   );
 
   test(
-    `${store.name}: a restarted root proxy has a new incarnation at once, at any replica, and none of its old claims`,
+    `${store.name}: a restarted root proxy immediately gets a new incarnation at any replica, without its old claims`,
     { timeout: 30_000 },
     async (t) => {
       const records = await store.open(t);
-      const r1 = await world.registry(t, 'r1', records);
+      const r1 = await fixture.registry(t, 'r1', records);
       await r1.ready();
-      const r2 = await world.registry(t, 'r2', records);
+      const r2 = await fixture.registry(t, 'r2', records);
       await r2.ready();
-      const watcher = await world.proxy(t, r2, 'p9', 'watcher');
+      const watcher = await fixture.proxy(t, r2, 'p9', 'watcher');
       let incarnation = 0n;
       const took: number[] = [];
       for (let life = 0; life < 6; life += 1) {
         const startedAt = performance.now();
-        const proxy = await world.proxy(t, life % 2 === 0 ? r1 : r2, 'p1', `life-${life}`);
+        const proxy = await fixture.proxy(t, life % 2 === 0 ? r1 : r2, 'p1', `life-${life}`);
         const welcome = await proxy.welcome();
         took.push(Math.round(performance.now() - startedAt));
         assert.ok(welcome.incarnation > incarnation);
@@ -121,18 +121,18 @@ for (const store of STORES) {
   );
 
   test(
-    `${store.name}: the same instance goes on at another replica, its old stream ends`,
+    `${store.name}: an instance can resume at another replica, which closes its old stream`,
     { timeout: 30_000 },
     async (t) => {
       const records = await store.open(t);
-      const r1 = await world.registry(t, 'r1', records);
+      const r1 = await fixture.registry(t, 'r1', records);
       await r1.ready();
-      const r2 = await world.registry(t, 'r2', records);
+      const r2 = await fixture.registry(t, 'r2', records);
       await r2.ready();
-      const here = await world.proxy(t, r1, 'p1', 'one');
+      const here = await fixture.proxy(t, r1, 'p1', 'one');
       const { incarnation } = await here.welcome();
       const { token } = await here.acquire('berlin', 'a1', 'n1');
-      const there = await world.proxy(t, r2, 'p1', 'one', { incarnation });
+      const there = await fixture.proxy(t, r2, 'p1', 'one', { incarnation });
       const welcome = await there.welcome();
       assert.deepEqual([welcome.registry, welcome.incarnation], ['r2', incarnation]);
       assert.equal((await there.acquire('berlin', 'a1', 'n1')).token, token, 'the claim is still ours');
@@ -142,31 +142,31 @@ for (const store of STORES) {
         here.received.some((kind) => kind.$case === 'evicted' || kind.$case === 'refused'),
         false,
       );
-      const back = await world.proxy(t, r2, 'p1', 'one', { incarnation });
+      const back = await fixture.proxy(t, r2, 'p1', 'one', { incarnation });
       assert.equal((await back.welcome()).incarnation, incarnation, 'and again at the same replica');
       assert.equal((await there.closed).kind, 'failed');
     },
   );
 
   test(
-    `${store.name}: draining is seen by everybody and survives a change of replica`,
+    `${store.name}: draining is visible to all members and survives a change of replica`,
     { timeout: 30_000 },
     async (t) => {
       const records = await store.open(t);
-      const r1 = await world.registry(t, 'r1', records);
+      const r1 = await fixture.registry(t, 'r1', records);
       await r1.ready();
-      const r2 = await world.registry(t, 'r2', records);
+      const r2 = await fixture.registry(t, 'r2', records);
       await r2.ready();
-      const other = await world.proxy(t, r2, 'p2', 'two');
+      const other = await fixture.proxy(t, r2, 'p2', 'two');
       await other.next('view');
-      const proxy = await world.proxy(t, r1, 'p1', 'one');
+      const proxy = await fixture.proxy(t, r1, 'p1', 'one');
       const { incarnation } = await proxy.welcome();
       proxy.send({ $case: 'drain', value: {} });
       assert.equal((await proxy.next('drainResult')).recorded, true);
       const isDraining = (client: ProxyClient): true | undefined =>
         client.view().members.get('p1')?.proxy?.state === tunnel.ProxyState.PROXY_STATE_DRAINING || undefined;
       await other.until('the drain', () => isDraining(other));
-      const moved = await world.proxy(t, r2, 'p1', 'one', { incarnation });
+      const moved = await fixture.proxy(t, r2, 'p1', 'one', { incarnation });
       assert.equal((await moved.welcome()).incarnation, incarnation);
       await moved.next('view');
       assert.ok(isDraining(moved));
@@ -174,21 +174,21 @@ for (const store of STORES) {
   );
 
   test(
-    `${store.name}: when a replica is killed its root proxies go on at another without losing a claim`,
+    `${store.name}: root proxies fail over from a killed replica without losing a claim`,
     { timeout: 40_000 },
     async (t) => {
       const records = await store.open(t);
-      const keeper = await world.registry(t, 'r1', records);
+      const keeper = await fixture.registry(t, 'r1', records);
       await keeper.ready();
-      const victim = await world.registry(t, 'r2', records);
+      const victim = await fixture.registry(t, 'r2', records);
       await victim.ready();
-      const proxy = await world.proxy(t, victim, 'p1', 'one');
+      const proxy = await fixture.proxy(t, victim, 'p1', 'one');
       const { incarnation } = await proxy.welcome();
       const { token } = await proxy.acquire('berlin', 'a1', 'n1');
       await victim.kill();
       await proxy.closed;
       const startedAt = performance.now();
-      const moved = await world.proxy(t, keeper, 'p1', 'one', { incarnation });
+      const moved = await fixture.proxy(t, keeper, 'p1', 'one', { incarnation });
       assert.equal((await moved.welcome()).incarnation, incarnation);
       t.diagnostic(`welcomed again after ${Math.round(performance.now() - startedAt)} ms`);
       const view = await moved.next('view');
@@ -202,15 +202,15 @@ for (const store of STORES) {
 }
 
 test(
-  'a registry that shuts down sends its root proxies elsewhere and leaves their leases to live',
+  'a registry that shuts down redirects its root proxies and leaves their leases intact',
   { timeout: 30_000 },
   async (t) => {
-    const records = await etcdStore(t);
-    const r1 = await world.registry(t, 'r1', records);
+    const records = await openTestEtcdStore(t);
+    const r1 = await fixture.registry(t, 'r1', records);
     await r1.ready();
-    const r2 = await world.registry(t, 'r2', records);
+    const r2 = await fixture.registry(t, 'r2', records);
     await r2.ready();
-    const proxy = await world.proxy(t, r1, 'p1', 'one');
+    const proxy = await fixture.proxy(t, r1, 'p1', 'one');
     const { incarnation } = await proxy.welcome();
     const { token } = await proxy.acquire('berlin', 'a1', 'n1');
     const stopped = r1.stop();
@@ -220,7 +220,7 @@ test(
       [RefusalCode.REFUSAL_CODE_SHUTDOWN, 'registry r1 is shutting down; go to another'],
     );
     assert.equal((await proxy.closed).kind, 'ended');
-    const moved = await world.proxy(t, r2, 'p1', 'one', { incarnation });
+    const moved = await fixture.proxy(t, r2, 'p1', 'one', { incarnation });
     assert.equal((await moved.welcome()).incarnation, incarnation);
     assert.equal((await moved.acquire('berlin', 'a1', 'n1')).token, token);
     await stopped;
@@ -228,10 +228,10 @@ test(
 );
 
 test(
-  'what is malformed is refused with the field, what is not allowed with the identity',
+  'errors name the field of a malformed request and the identity of an unauthorized one',
   { timeout: 30_000 },
   async (t) => {
-    const registry = await world.registry(t, 'r1', await embedded(t));
+    const registry = await fixture.registry(t, 'r1', await embedded(t));
     await registry.ready();
     const cases: readonly [Partial<wire.ProxyHello>, wire.RefusalCode, RegExp][] = [
       [{ minVersion: 7, maxVersion: 9 }, RefusalCode.REFUSAL_CODE_VERSION, /speaks version 1, the proxy 7 to 9/],
@@ -243,16 +243,16 @@ test(
       [{ software: 'x\n{"level":"fatal"}' }, RefusalCode.REFUSAL_CODE_INVALID, /software: at most 128 printable/],
     ];
     for (const [hello, code, detail] of cases) {
-      const proxy = await world.proxy(t, registry, 'p1', 'one', hello);
+      const proxy = await fixture.proxy(t, registry, 'p1', 'one', hello);
       const refused = await proxy.next('refused');
       assert.equal(refused.code, code, refused.detail);
       assert.match(refused.detail, detail);
       assert.equal((await proxy.closed).kind, 'ended');
     }
-    const early = await world.proxy(t, registry, 'p1', 'one', { proxy: 'p1' });
+    const early = await fixture.proxy(t, registry, 'p1', 'one', { proxy: 'p1' });
     early.send({ $case: 'hello', value: { ...wire.ProxyHello.fromPartial({}), proxy: 'p1' } });
     assert.match((await early.next('refused')).detail, /a second hello/);
-    const proxy = await world.proxy(t, registry, 'p1', 'three');
+    const proxy = await fixture.proxy(t, registry, 'p1', 'three');
     await proxy.welcome();
     proxy.send({
       $case: 'acquire',
@@ -262,15 +262,15 @@ test(
   },
 );
 
-test('A3: agents, users and other registries have no session', { timeout: 30_000 }, async (t) => {
-  const registry = await world.registry(t, 'r1', await embedded(t));
+test('A3: agents, users and other registries cannot open a session', { timeout: 30_000 }, async (t) => {
+  const registry = await fixture.registry(t, 'r1', await embedded(t));
   await registry.ready();
   for (const identity of [
     { kind: 'agent', leaf: 'berlin', agent: 'a1' },
     { kind: 'user', user: 'eve' },
     { kind: 'registry', registry: 'r2' },
   ] as const) {
-    const client = await world.client(t, registry, identity);
+    const client = await fixture.client(t, registry, identity);
     const refused = await client.next('refused');
     assert.equal(refused.code, RefusalCode.REFUSAL_CODE_DENIED);
     assert.match(

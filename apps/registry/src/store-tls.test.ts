@@ -10,7 +10,7 @@ import { startEtcd } from '@xylem/testkit';
 import { registry as wire } from '@xylem/wire/registry';
 import { enrol, makeToken } from './testing/enrolment.ts';
 import { ProxyClient } from './testing/proxy-client.ts';
-import { authorityRegistry, folder } from './testing/world.ts';
+import { startRegistryWithCa, folder } from './testing/world.ts';
 import type { StoreSettings } from './testing/world.ts';
 
 const HOUR_MS = 3_600_000;
@@ -28,9 +28,9 @@ async function filesOf(t: TestContext, authority: CertificateIssuer, identity: I
   return files;
 }
 
-/** An etcd with an authority of its own, and the files of a client that it accepts. */
+/** Starts an etcd with its own CA, and returns client credentials that it accepts. */
 async function securedEtcd(t: TestContext, wantsClientCertificate = true) {
-  // A root proxy's certificate of this domain happens to be one for the name localhost.
+  // Reuse a root proxy certificate, because it is valid for localhost.
   const authority = new CertificateIssuer({ domain: 'localhost', root: await makeRoot('localhost') });
   const server = await filesOf(t, authority, { kind: 'proxy', proxy: 'store' });
   const etcd = await startEtcd({ tls: { ...server, wantsClientCertificate } });
@@ -45,7 +45,7 @@ function settings(endpoint: string, tls: Files): StoreSettings {
 
 test('the store is reached over TLS with a client certificate', { timeout: 30_000 }, async (t) => {
   const { endpoint, files } = await securedEtcd(t);
-  const registry = await authorityRegistry(t, 'r1', settings(endpoint, files));
+  const registry = await startRegistryWithCa(t, 'r1', settings(endpoint, files));
   await registry.ready();
   const as = { role: 'proxy', name: 'p1' } as const;
   const { stored } = await enrol(t, registry, await makeToken(registry, { role: 'proxy', leaf: '' }), as);
@@ -58,16 +58,20 @@ test('the store is reached over TLS with a client certificate', { timeout: 30_00
   await proxy.next('heartbeatAck', (ack) => ack.sequence === sequence);
 });
 
-test('A31: an etcd that asks clients for no certificate is refused at start', { timeout: 30_000 }, async (t) => {
-  const { endpoint, files } = await securedEtcd(t, false);
-  await assert.rejects(
-    authorityRegistry(t, 'r1', settings(endpoint, files)),
-    /^OperatingError: store.endpoints: etcd at https:\/\/localhost:\d+ accepts clients without a certificate.*--client-cert-auth/,
-  );
-});
+test(
+  'A31: an etcd that does not require client certificates is rejected at startup',
+  { timeout: 30_000 },
+  async (t) => {
+    const { endpoint, files } = await securedEtcd(t, false);
+    await assert.rejects(
+      startRegistryWithCa(t, 'r1', settings(endpoint, files)),
+      /^OperatingError: store.endpoints: etcd at https:\/\/localhost:\d+ accepts clients without a certificate.*--client-cert-auth/,
+    );
+  },
+);
 
 test(
-  'A27: an etcd with an authority of its own answers the registry, and no certificate of the deployment',
+  'A27: an etcd with its own CA accepts the registry but no certificate issued by Xylem',
   { timeout: 60_000 },
   async (t) => {
     const { endpoint, files } = await securedEtcd(t);

@@ -41,7 +41,7 @@ interface Bench {
   readonly activePolicy: ActivePolicy;
   readonly passwords: PasswordHasher;
   readonly audit: AuditEntry[];
-  /** Resolves when the rules fulfil it; rejects after ten seconds. */
+  /** Resolves when the rules satisfy the predicate, or rejects after ten seconds. */
   until(holds: (rules: AccessSnapshot) => boolean): Promise<void>;
 }
 
@@ -99,7 +99,7 @@ function isAccess(code: RegistryRequestError['code'], text: RegExp) {
 
 for (const kind of STORES) {
   describe(`users in the ${kind.name}`, () => {
-    it('are created once, changed and removed, and each change is recorded', async (t) => {
+    it('can be created once, updated and removed, and each change is audited', async (t) => {
       const { users, passwords, audit } = await openBench(t, kind);
       await users.put(ALICE, ADMIN);
       await assert.rejects(users.put(ALICE, ADMIN), isAccess('exists', /alice already exists/));
@@ -119,7 +119,7 @@ for (const kind of STORES) {
       assert.ok(!JSON.stringify(audit).includes('horse'));
     });
 
-    it('lose what they have when they are disabled, removed or get another password', async (t) => {
+    it('have their credentials revoked when disabled, removed or given a new password', async (t) => {
       const { users, store } = await openBench(t, kind);
       const revocations = async (): Promise<readonly string[]> =>
         (await store.list(REVOCATIONS_PREFIX, decodeRevocation)).map(({ record }) => record?.reason ?? '');
@@ -134,7 +134,7 @@ for (const kind of STORES) {
       assert.deepEqual(await revocations(), ['the user was removed']);
     });
 
-    it('of an OpenID provider keep their names to themselves', async (t) => {
+    it('from an OpenID provider cannot take over the name of another account', async (t) => {
       const { users, activePolicy, until: rules } = await openBench(t, kind);
       const login = { user: 'carol', issuer: 'https://id.example', subject: 's1', groups: ['web'] };
       await assert.rejects(users.recordExternal({ ...login, groups: ['a\nb'] }), isAccess('invalid', /group name/));
@@ -155,7 +155,7 @@ for (const kind of STORES) {
   });
 
   describe(`the policy in the ${kind.name}`, () => {
-    it('is replaced by whoever knows the version in force, and kept version by version', async (t) => {
+    it('is replaced only if the expected version matches, and earlier versions are retained', async (t) => {
       const { policies, audit } = await openBench(t, kind);
       assert.deepEqual(await policies.get(), { version: 0, yaml: '', setBy: '', setAtMs: 0 });
       assert.equal(await policies.initialise(POLICY, 'policy.file'), true);
@@ -177,7 +177,7 @@ for (const kind of STORES) {
       assert.equal(audit.filter(({ outcome }) => outcome === 'done').length, MAX_HISTORY + 4);
     });
 
-    it('takes one of two replacements at the same time', async (t) => {
+    it('accepts only one of two concurrent updates', async (t) => {
       const { policies } = await openBench(t, kind);
       const outcomes = await Promise.allSettled(
         Array.from({ length: 5 }, (_, index) => policies.set(`${POLICY}# ${index}\n`, 0, ADMIN)),
@@ -186,7 +186,7 @@ for (const kind of STORES) {
       assert.equal((await policies.get()).version, 1);
     });
 
-    it('is not replaced by one with problems, nor by a check', async (t) => {
+    it('is not replaced by an invalid policy or by a dry run', async (t) => {
       const { policies } = await openBench(t, kind);
       const invalid = await policies.set('rules: 7', 0, ADMIN);
       assert.deepEqual(invalid, {
@@ -197,7 +197,7 @@ for (const kind of STORES) {
       assert.equal((await policies.get()).version, 0);
     });
 
-    it('warns of locking administrators out', async (t) => {
+    it('warns when administrators would be locked out', async (t) => {
       const { policies, users } = await openBench(t, kind);
       await users.put(ALICE, ADMIN);
       const warned = async (yaml: string, actor: string): Promise<string> => {
@@ -216,7 +216,7 @@ for (const kind of STORES) {
       assert.match(await warned('admins: [group:nobody]', ADMIN), /admins matches no known user/);
     });
 
-    it('stays in force while a long one is read, and the newest of several is the one that counts', async (t) => {
+    it('stays active while a large update is parsed, and the newest update wins', async (t) => {
       const bench = await openBench(t, kind);
       const { policies, activePolicy } = bench;
       await policies.set(POLICY, 0, ADMIN);
@@ -244,7 +244,7 @@ for (const kind of STORES) {
       await bench.until(({ version, policy }) => version === 5 && policy.rules.length === 501);
     });
 
-    it('decides with the groups of the registry, and denies all when it cannot be read', async (t) => {
+    it('uses the stored group memberships, and denies everything if it cannot be parsed', async (t) => {
       const { policies, users, activePolicy, store, until: rules } = await openBench(t, kind);
       const question = { user: 'alice', leaf: 'berlin', node: 'db-1', port: 5432 };
       assert.equal(activePolicy.decide(question).allowed, false);
@@ -268,7 +268,7 @@ for (const kind of STORES) {
 }
 
 describe('names and passwords', () => {
-  it('are refused when they could be taken for something else, or guessed', async (t) => {
+  it('are rejected if they are ambiguous or too weak', async (t) => {
     const [kind] = STORES;
     assert.ok(kind !== undefined);
     const { users } = await openBench(t, kind);
@@ -281,10 +281,10 @@ describe('names and passwords', () => {
     await assert.rejects(users.put({ ...ALICE, groups: ['a\nb'] }, ADMIN), RegistryRequestError);
   });
 
-  it('take as long to check for nobody as for somebody, and never match', async () => {
+  it('take equally long to check for an unknown user, and never match', async () => {
     const passwords = new PasswordHasher();
     const kept = await passwords.hash('correct horse');
-    // Processor time: others may share the machine.
+    // Measure CPU time, because other processes may share the machine.
     const took = async (of: typeof kept | undefined): Promise<number> => {
       const before = process.cpuUsage();
       assert.equal(await passwords.matches('something else', of), false);
@@ -312,7 +312,7 @@ describe('a deny rule for an SSO group', () => {
     await bench.store.commit({ compares: [], steps: [{ type: 'put', key: userKey('ben'), value, lease: 0n }] });
     await bench.policies.set(policy(group), 0, ADMIN);
     await bench.until(({ version }) => version === 1);
-    // As a root proxy decides.
+    // Evaluate the policy as a root proxy does.
     const { canonical, groups } = bench.activePolicy.rules;
     const distributed = readCanonicalPolicy(canonical);
     assert.ok(distributed);
@@ -346,7 +346,7 @@ test('a user record with new kinds of names stays valid for a format 2 registry'
   await assert.rejects(long, isAccess('invalid', /list the user under groups in the policy/));
 });
 
-test('A50: no user publishes anything at a host name of the page, or of an app', async (t) => {
+test('A50: users cannot publish at the host name of the web UI or of an app', async (t) => {
   const {
     users,
     policies,
@@ -364,7 +364,7 @@ test('A50: no user publishes anything at a host name of the page, or of an app',
     await assert.rejects(publish(taken), RegistryRequestError);
 });
 
-test('a user whose logins an administrator ends keeps no passkey: a thief may have it, or have added it', async (t) => {
+test('revoking a user removes their passkeys, which an attacker may hold or have added', async (t) => {
   const { users, audit } = await openBench(t, { name: 'embedded store', open: embedded });
   await users.put(ALICE, ADMIN);
   await users.changePasskeys('alice', () => [

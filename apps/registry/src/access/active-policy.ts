@@ -6,7 +6,7 @@ import type { StoreMirror } from '../state/mirror.ts';
 import { decodePolicyRecord } from '../state/policy-record.ts';
 import { UnconfirmedGroups, withUnconfirmedGroups } from './unconfirmed-groups.ts';
 import { decodeUser, getUserGroups, extractSshKey } from '../state/user-record.ts';
-import type { Published, UserRecord } from '../state/user-record.ts';
+import type { PublicationRecord, UserRecord } from '../state/user-record.ts';
 
 /** An immutable snapshot of the policy, group memberships and publications, ready for access decisions. */
 export interface AccessSnapshot {
@@ -21,7 +21,7 @@ export interface AccessSnapshot {
   readonly published: ReadonlyMap<string, UserPublication>;
 }
 
-export type UserPublication = Published & { readonly user: string };
+export type UserPublication = PublicationRecord & { readonly user: string };
 
 type PolicyRules = Omit<AccessSnapshot, 'groups' | 'published'>;
 

@@ -33,7 +33,7 @@ async function opened(changes: Partial<GrantIssuerDeps> = {}) {
   return { permission, verifier, token, problems };
 }
 
-test('a session is for the user of the token, at the root proxy that asks, with its key, for 15 minutes', async () => {
+test('a session is bound to the user, the calling root proxy and its key, and lasts 15 minutes', async () => {
   const { permission, verifier, token } = await opened();
   const { statement, validMs } = await permission.session(
     { accessToken: token(), key: KEY, app: '', published: '' },
@@ -46,7 +46,7 @@ test('a session is for the user of the token, at the root proxy that asks, with 
   assert.equal(validMs, 900_000);
 });
 
-test('one for visitors is good for what is published alone, and ends with the user', async () => {
+test('a session for a published service allows only that service, and is denied once its user is revoked', async () => {
   const one = { at: '25565', user: 'alice', leaf: 'berlin', node: 'game', port: 25_565, sinceMs: 1_000 };
   const published = (at: string) => (at === one.at ? one : undefined);
   const { permission, verifier } = await opened({ published });
@@ -60,13 +60,13 @@ test('one for visitors is good for what is published alone, and ends with the us
   await assert.rejects(strict.session(asked, 'p1'), denied);
 });
 
-test('it ends with the token', async () => {
+test('a session expires no later than its access token', async () => {
   const { permission, token } = await opened();
   const { validMs } = await permission.session({ accessToken: token(60_000), key: KEY, app: '', published: '' }, 'p1');
   assert.ok(validMs > 50_000 && validMs <= 60_000, `${validMs} ms`);
 });
 
-test('there is none for a token that counts for nothing, nor for a user who was revoked', async () => {
+test('no session is issued for an invalid token or a revoked user', async () => {
   const { permission } = await opened();
   const denied = { code: Status.PERMISSION_DENIED };
   await assert.rejects(permission.session({ accessToken: 'a.b.c', key: KEY, app: '', published: '' }, 'p1'), denied);
@@ -75,7 +75,7 @@ test('there is none for a token that counts for nothing, nor for a user who was 
   await assert.rejects(strict.session({ accessToken: token(), key: KEY, app: '', published: '' }, 'p1'), denied);
 });
 
-test('nothing is signed for a request without a key or a valid name, or before the records are known', async () => {
+test('nothing is signed for a request without a key or a valid name, or before the records are loaded', async () => {
   const { permission, token } = await opened();
   const invalid = { code: Status.INVALID_ARGUMENT };
   await assert.rejects(
@@ -96,7 +96,7 @@ test('nothing is signed for a request without a key or a valid name, or before t
   await assert.rejects(early.permission.leafPolicy({ leaf: 'berlin' }, 'p1'), later);
 });
 
-test('a leaf policy that cannot be signed is a problem that an administrator hears of', async () => {
+test('a failure to sign a leaf policy is reported', async () => {
   const leafPolicies = {
     get: () => {
       throw new Error('it is too long');
@@ -107,7 +107,7 @@ test('a leaf policy that cannot be signed is a problem that an administrator hea
   assert.match(problems.join(), /berlin, so dials to it will fail: it is too long/);
 });
 
-test('one root proxy that asks without end is told to come later; another one is served', async () => {
+test('a root proxy that exceeds the rate limit is throttled without affecting others', async () => {
   const { permission } = await opened();
   const ask = (proxy: string) => permission.leafPolicy({ leaf: 'berlin' }, proxy);
   await assert.rejects(

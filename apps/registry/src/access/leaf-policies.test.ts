@@ -28,7 +28,7 @@ function rulesOf(policy: Partial<Policy>, groups: AccessSnapshot['groups'] = new
   };
 }
 
-/** Leaf policies over records that tests change, and what agents would read in them. */
+/** Creates a signer over mutable records, with a helper that decodes its statements as an agent would. */
 async function signing(rules: AccessSnapshot) {
   const authority = new CertificateIssuer({ domain: DOMAIN, root: await makeRoot(DOMAIN) });
   const signer = new StatementSigner({ issuer: () => authority });
@@ -62,7 +62,7 @@ async function signing(rules: AccessSnapshot) {
 
 const revoked = (identity: string, beforeMs: number): string => encodeRecord({ identity, beforeMs, reason: '' });
 
-test('a leaf cluster gets its own part of the policy, with the groups that the registry keeps', async () => {
+test('a leaf cluster gets only its part of the policy, including stored group memberships', async () => {
   const rules = rulesOf({ rules: [rule('here', 'berlin'), rule('there', 'tokyo')] }, new Map([['alice', ['dba']]]));
   const { read } = await signing(rules);
   const { policy, policyVersion, revision, leaf } = await read('berlin');
@@ -74,7 +74,7 @@ test('a leaf cluster gets its own part of the policy, with the groups that the r
   assert.deepEqual(policy.groups, new Map([['dba', ['alice']]]));
 });
 
-test('users, logins and root proxies that were revoked are in it, and no other identities', async () => {
+test('a leaf policy lists revoked users, logins and root proxies, but no other identities', async () => {
   const { store, read } = await signing(rulesOf({}));
   store.records = [revoked('user/alice', 5), revoked('leaf/berlin/agent/a1', 6), revoked('proxy/p1', 7)];
   assert.deepEqual(
@@ -86,7 +86,7 @@ test('users, logins and root proxies that were revoked are in it, and no other i
   );
 });
 
-test('root proxies that ask within a minute get the same statement, until something changes', async () => {
+test('a statement is cached for a minute unless its inputs change', async () => {
   const { store, policies } = await signing(rulesOf({}));
   const first = policies.get('berlin');
   store.now += MINUTE_MS - 1;
@@ -95,7 +95,7 @@ test('root proxies that ask within a minute get the same statement, until someth
   assert.notEqual(policies.get('berlin').statement, first.statement);
 });
 
-test('a registry that has lost the store signs for what is left of the 15 minutes, and then nothing', async () => {
+test('while the store is unreachable, statements are signed only for the rest of the 15 minutes', async () => {
   const { store, policies } = await signing(rulesOf({}));
   store.behindMs = 10 * MINUTE_MS;
   assert.equal(policies.get('berlin').validMs, 5 * MINUTE_MS);
@@ -103,7 +103,7 @@ test('a registry that has lost the store signs for what is left of the 15 minute
   assert.deepEqual(policies.get('tokyo'), { statement: '', validMs: 0 });
 });
 
-test('10,000 users in the groups of one leaf cluster fit in; a policy that does not fit says what to do', async () => {
+test('a leaf policy holds 10,000 group members, and an oversized one fails with a remedy', async () => {
   const members = (count: number): readonly string[] =>
     Array.from({ length: count }, (_, index) => `person.${index.toString(36)}@example.com`);
   const { store, read, policies } = await signing(

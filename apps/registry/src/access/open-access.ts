@@ -17,7 +17,7 @@ import { PublicationService } from './publications.ts';
 import { UserStore } from './users.ts';
 
 /** The services that manage users, the policy and publications. */
-export interface Access {
+export interface AccessServices {
   readonly users: UserStore;
   readonly passwords: PasswordHasher;
   readonly policies: PolicyStore;
@@ -40,7 +40,13 @@ export interface AccessServicesOptions {
 const RETRY_MS = 1_000;
 
 /** Creates the access services. Throws an OperatingError that lists every problem if `policy.file` is invalid. */
-export function openAccess({ settings, records, audit, telemetry, passwordCost }: AccessServicesOptions): Access {
+export function openAccess({
+  settings,
+  records,
+  audit,
+  telemetry,
+  passwordCost,
+}: AccessServicesOptions): AccessServices {
   const first = settings.policy?.file === undefined ? undefined : readInitialPolicy(settings.policy.file);
   const now = (): number => Date.now();
   const passwords = new PasswordHasher(passwordCost);

@@ -7,7 +7,7 @@ import type { KnownNames, Policy } from '@xylem/trust/policy';
 import type { RegistryStore } from '../state/registry-store.ts';
 import { RegistryRequestError } from '../state/request-error.ts';
 import { namesEverLoggedIn } from './name-reuse.ts';
-import { recorded } from '../state/audited-change.ts';
+import { runAudited } from '../state/audited-change.ts';
 import { MAX_HISTORY, decodePolicyRecord, encodePolicyRecord, policyTextKey } from '../state/policy-record.ts';
 import type { PolicyRecord, PolicyVersion } from '../state/policy-record.ts';
 import { decodeUser, getUserGroups } from '../state/user-record.ts';
@@ -124,7 +124,7 @@ export class PolicyStore {
     const details = { version, before: version - 1 };
     const put = { type: 'put' as const, key: POLICY_KEY, value, lease: 0n };
     const plan = { compares: [unchanged(read)], steps: [put] };
-    const done = await recorded(audit, { kind: 'policy.set', actor, subject: 'policy', details }, () =>
+    const done = await runAudited(audit, { kind: 'policy.set', actor, subject: 'policy', details }, () =>
       store.commit(plan),
     );
     await this.#deleteTexts(done ? earlier.slice(MAX_HISTORY) : [{ text }]);

@@ -7,14 +7,14 @@ const USER_PRESENT = 0x01;
 const TRAILER_BYTES = 5;
 const COORDINATE_BYTES = 32;
 
-export interface SecurityKey {
+export interface FidoSshKey {
   readonly key: KeyObject;
   /** Usually `ssh:`. The authenticator signs its hash. */
   readonly application: Buffer;
 }
 
 /** Returns undefined unless `blob` is a valid security key in SSH wire format. */
-export function parseSecurityKey(blob: Buffer): SecurityKey | undefined {
+export function parseSecurityKey(blob: Buffer): FidoSshKey | undefined {
   const fields = splitStrings(blob) ?? [];
   const [key, application] = [toJwk(fields), fields.at(-1)];
   if (key === undefined || application === undefined) return undefined;
@@ -40,7 +40,7 @@ function toJwk(fields: readonly Buffer[]): JsonWebKeyInput['key'] | undefined {
  *
  * @param signature As ssh2 passes it on: the signature without its type and length, then flags and counter.
  */
-export function verifySecurityKey({ key, application }: SecurityKey, message: Buffer, signature: Buffer): boolean {
+export function verifySecurityKey({ key, application }: FidoSshKey, message: Buffer, signature: Buffer): boolean {
   const [inner, trailer] = [signature.subarray(0, -TRAILER_BYTES), signature.subarray(-TRAILER_BYTES)];
   if (((trailer[0] ?? 0) & USER_PRESENT) === 0) return false;
   const signed = Buffer.concat([sha256(application), trailer, sha256(message)]);

@@ -6,10 +6,10 @@ import { ADMIN_PREFIX } from '../ca/own-identity.ts';
 import type { RegistryStore } from '../state/registry-store.ts';
 import { RegistryRequestError } from '../state/request-error.ts';
 import type { PasswordHasher } from './passwords.ts';
-import { recorded } from '../state/audited-change.ts';
+import { runAudited } from '../state/audited-change.ts';
 import { readSshKeys } from './ssh-key.ts';
 import { MAX_ENCODED_GROUP_BYTES, decodeUser, encodeUser, extractSshKey } from '../state/user-record.ts';
-import type { Passkey, Published, UserRecord } from '../state/user-record.ts';
+import type { Passkey, PublicationRecord, UserRecord } from '../state/user-record.ts';
 
 export interface UserStoreDeps {
   readonly store: RegistryStore;
@@ -133,7 +133,7 @@ export class UserStore {
       const steps: PlanStep[] = [{ type: 'delete', key: read.key }, this.#revocation(name, 'the user was removed')];
       const entry = { kind: 'user.removed', actor, subject: `user/${name}` } as const;
       const plan = { compares: [unchanged(read)], steps };
-      if (await recorded(audit, entry, () => store.commit(plan))) return true;
+      if (await runAudited(audit, entry, () => store.commit(plan))) return true;
     }
     throw conflictError();
   }
@@ -203,7 +203,7 @@ export class UserStore {
     name: string,
     actor: string,
     subject: string,
-    change: (published: readonly Published[]) => Published[],
+    change: (published: readonly PublicationRecord[]) => PublicationRecord[],
   ): Promise<UserRecord> {
     return this.#change(name, ({ record }) => {
       if (record === undefined || record.disabled)
@@ -242,7 +242,7 @@ export class UserStore {
       const put: PlanStep = { type: 'put', key: userKey(name), value: encodeUser(record), lease: 0n };
       const plan = { compares: [unchanged(read)], steps: [put, ...steps] };
       const commit = (): Promise<boolean> => store.commit(plan);
-      if (await (entry === undefined ? commit() : recorded(audit, entry, commit))) return record;
+      if (await (entry === undefined ? commit() : runAudited(audit, entry, commit))) return record;
     }
     throw conflictError();
   }

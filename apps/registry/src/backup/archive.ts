@@ -78,11 +78,11 @@ export async function decodeBackup(bytes: Uint8Array, name: string): Promise<Bac
     if (error instanceof BackupError) throw error;
     // Parser messages quote their input, which is secret.
     const isParser = error instanceof SyntaxError || error instanceof z.ZodError;
-    throw damaged(name, isParser ? 'invalid line' : messageOf(error));
+    throw corruptBackupError(name, isParser ? 'invalid line' : messageOf(error));
   }
 }
 
-export function damaged(name: string, detail: string): BackupError {
+export function corruptBackupError(name: string, detail: string): BackupError {
   return new BackupError(`${name} is truncated or corrupt (${detail}); copy it again, or use another backup`);
 }
 
@@ -96,7 +96,7 @@ async function parse(lines: AsyncIterable<Buffer>, name: string): Promise<Backup
   let facts: Omit<Backup, 'records'> | undefined;
   let end: z.output<typeof trailer> | undefined;
   for await (const line of lines) {
-    if (end !== undefined) throw damaged(name, 'data follows the trailer');
+    if (end !== undefined) throw corruptBackupError(name, 'data follows the trailer');
     if (facts === undefined) facts = parseHeader(line.toString(), name);
     else {
       const parsed = z.union([record, trailer]).parse(JSON.parse(line.toString()));
@@ -105,8 +105,9 @@ async function parse(lines: AsyncIterable<Buffer>, name: string): Promise<Backup
     }
     if (end === undefined) hash.update(line);
   }
-  if (facts === undefined || end === undefined) throw damaged(name, 'the trailer is missing');
-  if (end.records !== records.length || end.sha256 !== hash.digest('hex')) throw damaged(name, 'checksum mismatch');
+  if (facts === undefined || end === undefined) throw corruptBackupError(name, 'the trailer is missing');
+  if (end.records !== records.length || end.sha256 !== hash.digest('hex'))
+    throw corruptBackupError(name, 'checksum mismatch');
   return { ...facts, records };
 }
 

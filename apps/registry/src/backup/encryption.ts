@@ -3,7 +3,7 @@ import { buffer } from 'node:stream/consumers';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { messageOf } from '@xylem/base';
 import type { Secret } from '@xylem/trust/pki';
-import { BackupError, damaged } from './archive.ts';
+import { BackupError, corruptBackupError } from './archive.ts';
 
 /** Encrypted backups are age files (https://age-encryption.org/v1) with a passphrase. */
 const AGE_MAGIC = 'age-encryption.org/v1\n';
@@ -40,7 +40,7 @@ export async function decrypt(bytes: Buffer, passphrase: Secret<string>, name: s
   try {
     return await decrypter.decrypt(bytes);
   } catch (error) {
-    if (!messageOf(error).includes('no identity matched')) throw damaged(name, 'decryption failed');
+    if (!messageOf(error).includes('no identity matched')) throw corruptBackupError(name, 'decryption failed');
     throw new BackupError(`cannot decrypt ${name}: wrong passphrase; use the one that the backup was made with`);
   }
 }

@@ -5,7 +5,7 @@ import type { Snapshot } from '@xylem/store';
 import { activeRoot, decodeTrust, TRUST_KEY } from '@xylem/trust/pki';
 import { dataDirOf } from '../config.ts';
 import type { RegistrySettings } from '../config.ts';
-import { checkedEtcdOptions } from '../state/open-store.ts';
+import { loadEtcdOptions } from '../state/open-store.ts';
 import { BackupError, encodeBackup } from './archive.ts';
 import type { Backup } from './archive.ts';
 import { backupFileName, writeBackupFile } from './file.ts';
@@ -52,7 +52,7 @@ export async function restoreBackup(
   }
   if (target.store.kind === 'embedded') return restoreEmbeddedStore(target.store.dataDir, request);
   let savedPath: string | undefined;
-  await restoreEtcdStore(await checkedEtcdOptions(target.store), {
+  await restoreEtcdStore(await loadEtcdOptions(target.store), {
     ...request,
     sessionsExpireMs: target.leaseTtlMs + LEASE_MARGIN_MS,
     async keepPrevious(snapshot) {

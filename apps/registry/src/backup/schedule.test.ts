@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { test } from 'node:test';
 import { TRUST_KEY } from '@xylem/trust/pki';
 import { logged, ops } from '../testing/observe.ts';
-import { authorityRegistry, embedded, folder } from '../testing/world.ts';
+import { startRegistryWithCa, embedded, folder } from '../testing/world.ts';
 import { decodeBackup } from './archive.ts';
 import { isEncrypted } from './encryption.ts';
 
@@ -12,7 +12,9 @@ test('scheduled backups are private and audited, and only surplus ones of this r
   const dir = await folder(t);
   const foreign = ['notes.txt', 'xylem-r1-b-20200101T000000Z.backup', 'xylem-r2-20200101T000000Z.backup'];
   for (const name of [...foreign, 'xylem-r1-20200101T000000Z.backup']) writeFileSync(join(dir, name), '');
-  const registry = await authorityRegistry(t, 'r1', await embedded(t), { backup: { dir, intervalMs: 1_000, keep: 2 } });
+  const registry = await startRegistryWithCa(t, 'r1', await embedded(t), {
+    backup: { dir, intervalMs: 1_000, keep: 2 },
+  });
   await logged(registry, /"event":"backup\.created"/, 3);
   await registry.kill();
   const own = readdirSync(dir).filter((name) => !foreign.includes(name));
@@ -30,10 +32,10 @@ test('a restart does not repeat a backup that is not due, and a passphrase file 
   const passphraseFile = join(await folder(t), 'passphrase');
   writeFileSync(passphraseFile, 'correct horse\n', { mode: 0o600 });
   const backup = { dir, intervalMs: 3_600_000, keep: 7, passphraseFile };
-  const first = await authorityRegistry(t, 'r1', store, { backup });
+  const first = await startRegistryWithCa(t, 'r1', store, { backup });
   await logged(first, /"event":"backup\.created"/);
   await first.kill();
-  const second = await authorityRegistry(t, 'r1', store, { backup });
+  const second = await startRegistryWithCa(t, 'r1', store, { backup });
   await second.kill();
   assert.doesNotMatch(second.lines.join(''), /backup\.created/);
   const [name = '', ...others] = readdirSync(dir);
@@ -43,7 +45,9 @@ test('a restart does not repeat a backup that is not due, and a passphrase file 
 test('a failing backup is reported and retried, and does not fail readiness', async (t) => {
   const dir = join(await folder(t), 'backups');
   writeFileSync(dir, 'a file in place of the directory');
-  const registry = await authorityRegistry(t, 'r1', await embedded(t), { backup: { dir, intervalMs: 1_000, keep: 1 } });
+  const registry = await startRegistryWithCa(t, 'r1', await embedded(t), {
+    backup: { dir, intervalMs: 1_000, keep: 1 },
+  });
   await Promise.all([logged(registry, /backup\.failed/), registry.ready()]);
   assert.match(await ops(registry, '/metrics'), /^xylem_backup_healthy\S* 0$/m);
   assert.equal(await ops(registry, '/readyz'), '200 ok\n');

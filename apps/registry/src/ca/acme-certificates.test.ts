@@ -8,7 +8,7 @@ import type { AcmeEvent } from './acme-certificates.ts';
 
 const DAY_MS = 24 * 3_600_000;
 
-test('A50: names that users publish get no more certificates than leave some of the week for renewals', async (t) => {
+test('A50: published host names cannot use up the weekly certificate quota reserved for renewals', async (t) => {
   const store = openRegistryStore(await embedded(t), () => undefined);
   t.after(() => store.close());
   const names = ['root.example'];
@@ -17,7 +17,7 @@ test('A50: names that users publish get no more certificates than leave some of 
   const value = JSON.stringify({ names, cert: '', key: '', ...times, orderedMs });
   const key = `${PAGE_CERTIFICATE_PREFIX}current`;
   await store.commit({ compares: [], steps: [{ type: 'put', key, value, lease: 0n }] });
-  const news = await new Promise<AcmeEvent>((onNews) => {
+  const news = await new Promise<AcmeEvent>((onEvent) => {
     const certificates = new AcmeManager({
       store,
       directory: 'https://127.0.0.1:1/no-authority',
@@ -25,7 +25,7 @@ test('A50: names that users publish get no more certificates than leave some of 
       names,
       apps: () => ['new.example'],
       hasRootProxy: () => true,
-      onNews,
+      onEvent,
     });
     t.after(() => certificates.close());
     certificates.start();

@@ -17,7 +17,7 @@ export interface AcmeManagerOptions {
   readonly apps: () => Iterable<string>;
   /** Reports whether a root proxy is connected to receive ACME challenges. */
   readonly hasRootProxy: () => boolean;
-  readonly onNews: (event: AcmeEvent) => void;
+  readonly onEvent: (event: AcmeEvent) => void;
 }
 
 export type AcmeEvent =
@@ -151,7 +151,7 @@ export class AcmeManager {
       return true;
     } catch (error) {
       const detail = messageOf(error);
-      if (!this.#closed) this.#options.onNews({ kind: 'failed', names: names.join(' '), detail });
+      if (!this.#closed) this.#options.onEvent({ kind: 'failed', names: names.join(' '), detail });
       return false;
     }
   }
@@ -162,7 +162,7 @@ export class AcmeManager {
   }
 
   async #order(names: readonly string[]): Promise<void> {
-    const { store, directory, contact, onNews } = this.#options;
+    const { store, directory, contact, onEvent } = this.#options;
     const { record } = await store.read(CERTIFICATE_KEY, decodeAcmeCertificate);
     const ordered = record?.orderedMs.filter((at) => at > Date.now() - WEEK_MS) ?? [];
     if (record !== undefined && !isDue(record) && ordered.length >= MAX_ORDERS_PER_WEEK)
@@ -197,7 +197,7 @@ export class AcmeManager {
     const certificate: AcmeCertificate = { names: [...names], cert, key: String(key), ...times, orderedMs };
     const value = JSON.stringify(certificate);
     await store.commit({ compares: [], steps: [{ type: 'put', key: CERTIFICATE_KEY, value, lease: 0n }] });
-    onNews({ kind: 'renewed', names: names.join(' '), notAfterMs: times.notAfterMs });
+    onEvent({ kind: 'renewed', names: names.join(' '), notAfterMs: times.notAfterMs });
   }
 
   /** Returns the account key that all replicas share, because ACME CAs rate-limit new accounts. */

@@ -25,7 +25,7 @@ export class BrowserKeys {
   }
 
   /** The key material that is sent to root proxies. */
-  get shown(): wire.BrowserKeys {
+  get proxyKeys(): wire.BrowserKeys {
     const { publicKey, kid } = this.#signingKey();
     const key = { ...publicKey.export({ format: 'jwk' }), kid, alg: ALGORITHM, use: 'sig' };
     return { page: this.#options.page, sealingKey: this.#sealingKey(), keySet: JSON.stringify({ keys: [key] }) };

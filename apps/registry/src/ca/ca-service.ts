@@ -24,7 +24,7 @@ export interface CaServiceOptions {
   readonly audit: AuditLog;
   /** Returns the address for a join token: the load balancer for agents, the enrolment listener for root proxies. */
   readonly addressFor: (role: JoinRole, enrolPort: number) => EnrolmentAddress | undefined;
-  readonly onNews: (event: CaEvent) => void;
+  readonly onEvent: (event: CaEvent) => void;
 }
 
 /** An event to log. `detail` is a single line that contains no secrets. */
@@ -70,7 +70,7 @@ export class CaService {
       userTtlMs,
       absenceMs,
       now,
-      onDuplicateIdentity: (rivals) => options.onNews({ kind: 'rivals', rivals }),
+      onDuplicateIdentity: (rivals) => options.onEvent({ kind: 'rivals', rivals }),
     });
     this.tokens = new JoinTokenStore({
       domain,
@@ -84,9 +84,9 @@ export class CaService {
 
   /** Loads or creates the CA. Rejects with an OperatingError if the store is unreachable for a minute. */
   static async open(options: CaServiceOptions): Promise<CaService> {
-    const { store, domain, onNews } = options;
+    const { store, domain, onEvent } = options;
     const dataDir = options.hasExternalCa === true ? undefined : dirname(options.adminDirectory);
-    const trust = await awaitTrust(store, domain, dataDir, (detail) => onNews({ kind: 'store-awaited', detail }));
+    const trust = await awaitTrust(store, domain, dataDir, (detail) => onEvent({ kind: 'store-awaited', detail }));
     const keyring = new Keyring(domain, trust);
     return new CaService(options, keyring, await OwnIdentity.open({ ...options, keyring, now: () => Date.now() }));
   }
@@ -142,7 +142,7 @@ export class CaService {
     // Each rotation phase has a different ordered list of roots, so comparing the PEM detects every step.
     if (trust === undefined || trustPem(trust) === trustPem(this.keyring.trust)) return;
     this.keyring.follow(trust);
-    this.#options.onNews({ kind: 'trust-changed', phase: trust.phase, generation: trust.generation });
+    this.#options.onEvent({ kind: 'trust-changed', phase: trust.phase, generation: trust.generation });
     this.#scheduleMaintenance(true);
   }
 
@@ -156,15 +156,15 @@ export class CaService {
     if (this.#closed) return;
     let nextMs = Math.min(MAINTENANCE_INTERVAL_MS, Math.ceil(this.#options.certificateTtlMs / 8));
     try {
-      if (await this.#own.tend(changed)) {
-        this.#options.onNews({ kind: 'renewed', notAfterMs: this.#own.notAfterMs });
+      if (await this.#own.renewIfDue(changed)) {
+        this.#options.onEvent({ kind: 'renewed', notAfterMs: this.#own.notAfterMs });
         for (const listener of [...this.#listeners]) listener();
       }
       await this.#sweep();
     } catch (error) {
       nextMs = Math.min(nextMs, MAINTENANCE_RETRY_MS);
       const detail = messageOf(error);
-      if (!this.#closed) this.#options.onNews({ kind: 'tending-failed', detail });
+      if (!this.#closed) this.#options.onEvent({ kind: 'tending-failed', detail });
     }
     if (!this.#closed) this.#timer = setTimeout(() => this.#scheduleMaintenance(false), nextMs);
   }

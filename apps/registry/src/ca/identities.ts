@@ -1,7 +1,7 @@
 import type { AuditLog } from '@xylem/trust/audit';
 import { IDENTITIES_PREFIX, decodeIdentity, identityKey, revokePlan, parseIdentity } from '@xylem/trust/pki';
 import type { IdentityRecord } from '@xylem/trust/pki';
-import { recorded } from '../state/audited-change.ts';
+import { runAudited } from '../state/audited-change.ts';
 import { RegistryRequestError } from '../state/request-error.ts';
 import type { RegistryStore } from '../state/registry-store.ts';
 
@@ -47,7 +47,7 @@ export class IdentityStore {
     const { store, audit, now, longestTtlMs } = this.#deps;
     const line = { kind: 'identity.revoked', actor, subject: identity, details: { reason } } as const;
     // Write the audit entry first. Revocation is idempotent, so a retry is harmless.
-    await recorded(audit, line, () =>
+    await runAudited(audit, line, () =>
       this.#retryOnConflict(async () => {
         const read = await store.read(identityKey(identity), decodeIdentity);
         return store.commit(revokePlan(identity, read, reason, now(), longestTtlMs));

@@ -14,7 +14,7 @@ import {
 } from '@xylem/trust/pki';
 import type { JoinRole, TokenRecord, EnrolmentAddress, Secret } from '@xylem/trust/pki';
 import { isName, isProxyName } from '@xylem/base';
-import { recorded } from '../state/audited-change.ts';
+import { runAudited } from '../state/audited-change.ts';
 import type { Keyring } from './keyring.ts';
 import { RegistryRequestError } from '../state/request-error.ts';
 import type { RegistryStore } from '../state/registry-store.ts';
@@ -106,7 +106,7 @@ export class JoinTokenStore {
     const put = { type: 'putFor' as const, key: tokenKey(hash), value: encodeRecord(record), ttlMs };
     const plan = { compares: [{ key: put.key, modRevision: 0n }], steps: [put] };
     // Write the audit entry first, so that a usable token never exists without one.
-    const created = await recorded(audit, line, () => store.commit(plan));
+    const created = await runAudited(audit, line, () => store.commit(plan));
     if (!created) throw new RegistryRequestError('unavailable', 'failed to store the join token', 'try again');
     const text = joinLineText({ token, role, address: addressFor(role), domain });
     return { text, fingerprint, expiresAtMs, ranges };
@@ -138,7 +138,7 @@ export class JoinTokenStore {
       const plan = { compares: found.map(unchanged), steps };
       // If the token is redeemed concurrently, the commit fails and the next attempt sees that it is used.
       const line = { kind: 'token.removed', actor, subject: fingerprint } as const;
-      if (await recorded(audit, line, () => store.commit(plan))) return true;
+      if (await runAudited(audit, line, () => store.commit(plan))) return true;
     }
     throw new RegistryRequestError('unavailable', 'the request conflicted with concurrent changes', 'try again');
   }

@@ -44,7 +44,7 @@ export async function openCaService(
     audit,
     addressFor: (role, enrolPort) =>
       role === 'agent' ? getPublicAddress(settings) : getEnrolmentAddress(settings, enrolPort),
-    onNews: (event) => logCaEvent(telemetry.log, rivals, event),
+    onEvent: (event) => logCaEvent(telemetry.log, rivals, event),
   });
   await awaitStore(() => writeStamp(store, recordStore.name), onAwaited);
   if (settings.tls !== undefined) return caService;

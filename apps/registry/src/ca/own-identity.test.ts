@@ -9,7 +9,7 @@ import { OwnIdentity } from './own-identity.ts';
 const HOUR_MS = 3_600_000;
 const DAY_MS = 24 * HOUR_MS;
 
-test('what a registry gave itself while its clock was ahead is replaced when the clock is right again', async (t) => {
+test('certificates issued while the clock was ahead are replaced once the clock is corrected', async (t) => {
   const directory = await folder(t);
   const keyring = new Keyring('xylem.internal', firstTrust(await makeRoot('xylem.internal')));
   let off = 0;
@@ -24,13 +24,13 @@ test('what a registry gave itself while its clock was ahead is replaced when the
   });
   await own.start(1);
   const first = own.tls.current().cert;
-  await own.tend(false);
+  await own.renewIfDue(false);
   assert.equal(own.tls.current().cert, first, 'it is fresh');
   off = DAY_MS;
-  await own.tend(false);
+  await own.renewIfDue(false);
   const ahead = own.tls.current().cert;
   assert.notEqual(ahead, first, 'by that clock it is over');
   off = -DAY_MS;
-  await own.tend(false);
+  await own.renewIfDue(false);
   assert.notEqual(own.tls.current().cert, ahead, 'by that clock it is not valid yet');
 });

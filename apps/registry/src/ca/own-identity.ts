@@ -58,7 +58,7 @@ export class OwnIdentity {
    * Renews the certificates that are past half their lifetime, or all of them if the CA has `changed`. Returns whether
    * the replica's own certificate was renewed.
    */
-  async tend(changed: boolean): Promise<boolean> {
+  async renewIfDue(changed: boolean): Promise<boolean> {
     const now = this.#options.now();
     const isOwnDue = changed || isDue(this.#own, now);
     if (isOwnDue) {

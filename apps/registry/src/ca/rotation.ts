@@ -11,7 +11,7 @@ import {
   makeRoot,
 } from '@xylem/trust/pki';
 import type { Behind, TrustRecord } from '@xylem/trust/pki';
-import { recorded } from '../state/audited-change.ts';
+import { runAudited } from '../state/audited-change.ts';
 import { LoginStore } from '../state/login-records.ts';
 import type { IdentityStore } from './identities.ts';
 import { RegistryRequestError } from '../state/request-error.ts';
@@ -65,7 +65,7 @@ export class CaRotation {
     } as const;
     const put = { type: 'put' as const, key: TRUST_KEY, value: encodeRecord(next), lease: 0n };
     const commit = (): Promise<boolean> => store.commit({ compares: [unchanged(read)], steps: [put] });
-    if (!(await recorded(audit, line, commit)))
+    if (!(await runAudited(audit, line, commit)))
       throw new RegistryRequestError(
         'unavailable',
         'the CA rotation phase was changed concurrently',

@@ -5,11 +5,11 @@ import type { JoinToken } from '@xylem/trust/pki';
 import { makeToken } from '../testing/enrolment.ts';
 import { codeOf, post, sendRaw } from '../testing/raw-enrolment.ts';
 import type { RawOptions } from '../testing/raw-enrolment.ts';
-import { embedded, makeWorld } from '../testing/world.ts';
+import { embedded, createRegistryFixture } from '../testing/world.ts';
 import type { TestRegistry } from '../testing/world.ts';
 import { parseSourceRanges, checkTokenSource } from './token-sources.ts';
 
-const world = await makeWorld();
+const fixture = await createRegistryFixture();
 const relayed = (client: string): RawOptions => ({ line: `PROXY TCP4 ${client} ${client} 1 1\r\n` });
 
 async function join(registry: TestRegistry, token: JoinToken, name: string, options: RawOptions): Promise<string> {
@@ -19,19 +19,19 @@ async function join(registry: TestRegistry, token: JoinToken, name: string, opti
 }
 
 test('a token works only from its source ranges, and a refusal does not use it up', async (t) => {
-  const registry = await world.registry(t, 'r1', await embedded(t));
+  const registry = await fixture.registry(t, 'r1', await embedded(t));
   const token = await makeToken(registry, { sources: ['127.0.0.2'] });
   assert.equal(await join(registry, token, 'a1', { from: '127.0.0.3' }), 'token-mismatch');
   assert.equal(await join(registry, token, 'a1', { from: '127.0.0.2' }), 'joined');
   assert.equal(await join(registry, token, 'a2', { from: '127.0.0.2' }), 'token-refused');
 });
 
-test("through a root proxy the client's address counts, and through an unknown relay none does", async (t) => {
-  const registry = await world.registry(t, 'r1', await embedded(t));
+test('the client address is trusted from a root proxy but not from an unknown relay', async (t) => {
+  const registry = await fixture.registry(t, 'r1', await embedded(t));
   await registry.ready();
   const token = await makeToken(registry, { sources: ['10.0.0.0/8', '127.0.0.1'] });
   assert.equal(await join(registry, token, 'a1', relayed('10.1.2.3')), 'unavailable');
-  await (await world.proxy(t, registry, 'p1', 'one')).next('welcome');
+  await (await fixture.proxy(t, registry, 'p1', 'one')).next('welcome');
   assert.equal(await join(registry, token, 'a1', relayed('192.0.2.1')), 'token-mismatch');
   assert.equal(await join(registry, token, 'a1', relayed('10.1.2.3')), 'joined');
 });
@@ -52,7 +52,7 @@ test("a format 1 token also matches the root proxy's address", () => {
   assert.equal(checkTokenSource(token, { client: '192.0.2.1', peer: '192.0.2.2' })?.code, 'token-mismatch');
 });
 
-test('addresses become ranges, and anything else is refused by value', () => {
+test('addresses are converted to CIDR ranges, and errors quote the invalid value', () => {
   assert.deepEqual(parseSourceRanges(['10.0.0.1', '::1', '2001:db8::/32']), [
     '10.0.0.1/32',
     '::1/128',

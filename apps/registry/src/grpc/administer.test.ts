@@ -23,7 +23,7 @@ const PROXY: StreamPeer = {
   onEnding: () => () => undefined,
 };
 
-/** Asks as a root proxy with the token of such a login. Resolves with who has asked then, for AdminService. */
+/** Calls Administer as a root proxy with such a login's token. Resolves with the caller that AdminService sees. */
 async function administer(
   method: typeof AdminService.addToken | typeof AdminService.listTokens,
   request: admin.AddTokenRequest,
@@ -66,13 +66,13 @@ function refuses(why: RegExp): (error: unknown) => boolean {
   return (error) => error instanceof StatusError && why.test(error.detail);
 }
 
-test('A39: administrators at a page change things by a new login, and read by an old one', async () => {
+test('A39: web UI administrators need a recent login to make changes, but not to read', async () => {
   assert.equal(await administer(AdminService.addToken, AGENT, { ageMs: 14 * MINUTE_MS }), 'user/root');
   assert.equal(await administer(AdminService.listTokens, AGENT, { ageMs: 600 * MINUTE_MS }), 'user/root');
   await assert.rejects(administer(AdminService.addToken, AGENT, { ageMs: 16 * MINUTE_MS }), refuses(/^Sign in again/));
 });
 
-test('A39: a root proxy gets nothing by the token of another user, or by one that an SSH key gave', async () => {
+test('A39: tokens of non-administrators and tokens from SSH key logins are rejected', async () => {
   await assert.rejects(
     administer(AdminService.listTokens, AGENT, { user: 'ada' }),
     refuses(/restricted to administrators/),
@@ -83,7 +83,7 @@ test('A39: a root proxy gets nothing by the token of another user, or by one tha
   );
 });
 
-test('A39: a page gives join lines for agents only', async () => {
+test('A39: the web UI can create join tokens only for agents', async () => {
   const proxy = { ...AGENT, role: admin.Role.ROLE_PROXY, leaf: '' };
   await assert.rejects(administer(AdminService.addToken, proxy), refuses(/can only create agent join tokens/));
 });

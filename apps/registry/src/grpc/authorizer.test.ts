@@ -9,7 +9,7 @@ import type { StreamPeer } from '@xylem/connection';
 import { RenewalService } from '@xylem/wire';
 import { AdminService } from '@xylem/wire/admin';
 import { RegistryService } from '@xylem/wire/registry';
-import { RegistryAuthorizer, ROLE_OF_METHOD } from './authorizer.ts';
+import { RegistryAuthorizer, REGISTRY_METHOD_ROLES } from './authorizer.ts';
 import type { RegistryMethodPath } from './authorizer.ts';
 
 const DOMAIN = 'xylem.internal';
@@ -20,7 +20,9 @@ const CALLERS: readonly (Identity & { readonly may: string })[] = [
   { kind: 'user', user: 'ada', may: '' },
   { kind: 'user', user: 'root', may: 'admin' },
 ];
-const METHODS = Object.keys(ROLE_OF_METHOD).filter((path): path is RegistryMethodPath => path in ROLE_OF_METHOD);
+const METHODS = Object.keys(REGISTRY_METHOD_ROLES).filter(
+  (path): path is RegistryMethodPath => path in REGISTRY_METHOD_ROLES,
+);
 
 function peer(...uris: string[]): StreamPeer {
   return {
@@ -45,7 +47,7 @@ function guardOf(entries: AuditEntry[], refusal?: string): RegistryAuthorizer {
 type AdminMethod = Parameters<RegistryAuthorizer['admin']>[0];
 
 function isForAdmins(method: RegistryMethodPath): method is AdminMethod {
-  return ROLE_OF_METHOD[method] === 'admin';
+  return REGISTRY_METHOD_ROLES[method] === 'admin';
 }
 
 function call(authorizer: RegistryAuthorizer, method: RegistryMethodPath, caller: StreamPeer): string {
@@ -64,12 +66,12 @@ test('every method of every service has a role', () => {
 });
 
 for (const method of METHODS) {
-  test(`A3: ${method} is for callers of its role only, and refusals are audited`, () => {
+  test(`A3: ${method} accepts only callers with its role, and audits denials`, () => {
     for (const { may, ...caller } of CALLERS) {
       const entries: AuditEntry[] = [];
       const authorizer = guardOf(entries);
       const from = peer(identityUri(caller, DOMAIN));
-      if (may === ROLE_OF_METHOD[method]) {
+      if (may === REGISTRY_METHOD_ROLES[method]) {
         call(authorizer, method, from);
         assert.deepEqual(entries, []);
       } else {
@@ -82,7 +84,7 @@ for (const method of METHODS) {
     }
   });
 
-  test(`A21: ${method} refuses certificates that count no longer`, () => {
+  test(`A21: ${method} rejects revoked certificates`, () => {
     for (const { may: _may, ...caller } of CALLERS) {
       const authorizer = guardOf([], 'its certificate was revoked');
       assert.throws(() => call(authorizer, method, peer(identityUri(caller, DOMAIN))), denied);
@@ -102,7 +104,7 @@ for (const [what, uris] of [
   });
 }
 
-test('an administrator in a loop is told to wait, and another one is served', () => {
+test('an administrator who exceeds the rate limit is throttled without affecting others', () => {
   const admins = new RegistryAuthorizer({
     domain: DOMAIN,
     isAdmin: () => true,

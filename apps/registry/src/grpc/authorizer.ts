@@ -10,13 +10,13 @@ import { formatIdentityPath } from '../ca/enrolments.ts';
 import { ADMIN_PREFIX } from '../ca/own-identity.ts';
 
 /** A caller's role. `admin` covers the registries' local administrators and those listed in the policy. */
-export type Role = 'proxy' | 'admin';
+export type CallerRole = 'proxy' | 'admin';
 
 /**
  * The role that each method requires. A method that is not listed cannot be bound. Health and reflection
  * are served to every client that passed the TLS handshake.
  */
-export const ROLE_OF_METHOD = {
+export const REGISTRY_METHOD_ROLES = {
   '/xylem.registry.v1.RegistryService/Session': 'proxy',
   '/xylem.registry.v1.RegistryService/GetSession': 'proxy',
   '/xylem.registry.v1.RegistryService/GetSshCertificate': 'proxy',
@@ -45,11 +45,11 @@ export const ROLE_OF_METHOD = {
   '/xylem.admin.v1.AdminService/GetAuthority': 'admin',
   '/xylem.admin.v1.AdminService/RotateAuthority': 'admin',
   '/xylem.admin.v1.AdminService/Backup': 'admin',
-} as const satisfies Readonly<Record<string, Role>>;
+} as const satisfies Readonly<Record<string, CallerRole>>;
 
-export type RegistryMethodPath = keyof typeof ROLE_OF_METHOD;
-type MethodOf<R extends Role> = {
-  [M in RegistryMethodPath]: (typeof ROLE_OF_METHOD)[M] extends R ? M : never;
+export type RegistryMethodPath = keyof typeof REGISTRY_METHOD_ROLES;
+type MethodOf<R extends CallerRole> = {
+  [M in RegistryMethodPath]: (typeof REGISTRY_METHOD_ROLES)[M] extends R ? M : never;
 }[RegistryMethodPath];
 
 export interface RegistryAuthorizerOptions {

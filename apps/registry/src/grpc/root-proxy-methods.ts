@@ -43,7 +43,7 @@ const MAX_REPORTED = 500;
 /** Returns the handlers for ReportAgents and Describe. */
 export function inventoryMethods(
   registry: string,
-  roster: AgentInventory,
+  inventory: AgentInventory,
   { mirror }: RegistryStore,
   authorizer: RegistryAuthorizer,
   problems: () => access.HealthProblem[],
@@ -52,7 +52,7 @@ export function inventoryMethods(
     handleUnary(RegistryService.reportAgents, async ({ agents }, { peer }) => {
       const proxy = authorizer.proxy('/xylem.registry.v1.RegistryService/ReportAgents', peer);
       try {
-        await roster.report(proxy, agents.slice(0, MAX_REPORTED));
+        await inventory.report(proxy, agents.slice(0, MAX_REPORTED));
       } catch (error) {
         if (error instanceof StoreDownError) throw new StatusError(Status.UNAVAILABLE, error.message, { cause: error });
         throw error;
@@ -65,7 +65,7 @@ export function inventoryMethods(
         registry,
         clockMs: BigInt(Date.now()),
         storeSilentMs: BigInt(Math.ceil(mirror.behindMs)),
-        agents: [...roster.list()],
+        agents: [...inventory.list()],
         problems: problems(),
       });
     }),

@@ -11,7 +11,7 @@ export interface SecurityBroadcasterOptions {
   readonly mirror: StoreMirror;
   /** Returns the current access control fields. */
   readonly policy: () => SecurityPolicyFields;
-  readonly browserKeys: Pick<BrowserKeys, 'shown'>;
+  readonly browserKeys: Pick<BrowserKeys, 'proxyKeys'>;
 }
 
 /** Sends the trusted roots, revocations and policy to each root proxy after its welcome and after every change. */
@@ -69,7 +69,7 @@ export class SecurityBroadcaster {
       trust: trust === undefined ? '' : trustPem(trust),
       trustGeneration: BigInt(trust?.generation ?? 0),
       pageCertificate: page && { chain: page.cert, key: page.key },
-      browserKeys: browserKeys.shown,
+      browserKeys: browserKeys.proxyKeys,
     };
   }
 }

@@ -11,7 +11,7 @@ import {
 } from '@xylem/trust/pki';
 import { DOMAIN, enrol, makeToken } from '../testing/enrolment.ts';
 import { ops } from '../testing/observe.ts';
-import { authorityRegistry, etcdAt } from '../testing/world.ts';
+import { startRegistryWithCa, connectToEtcd } from '../testing/world.ts';
 
 const QUOTA_BYTES = 16 * 1024 * 1024;
 const AGENTS = 25;
@@ -20,7 +20,7 @@ const RENEWALS = 50_000;
 test('an etcd with a quota of 16 MiB survives 50,000 renewals', { timeout: 30 * 60_000 }, async (t) => {
   const etcd = await startEtcd({ flags: [`--quota-backend-bytes=${QUOTA_BYTES}`] });
   t.after(() => etcd.dispose());
-  const registry = await authorityRegistry(t, 'r1', etcdAt(etcd.endpoint));
+  const registry = await startRegistryWithCa(t, 'r1', connectToEtcd(etcd.endpoint));
   const { enrolments, keyring } = registry.authority;
   const requests = [requestFor(makePrivateKey()), requestFor(makePrivateKey())].map(({ request }) => request);
   const agent = async (name: string): Promise<number> => {
@@ -33,7 +33,7 @@ test('an etcd with a quota of 16 MiB survives 50,000 renewals', { timeout: 30 * 
     );
     assert.ok(first.kind !== 'problem');
     let [shown, generation] = [first, 1];
-    // Directly at the CA: the listener's rate limits would stretch this over hours.
+    // Call the CA directly, because the listener's rate limits would stretch this over hours.
     for (let n = 0; n < RENEWALS / AGENTS; n += 1) {
       const renewed = await enrolments.renew(shown, generation, requests[n % 2] ?? '', '127.0.0.1');
       const { keyFingerprint: key, issuedAtMs, notAfterMs } = renewed.certificate;

@@ -2,19 +2,19 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { etcdctl, raiseNoSpaceAlarm, startEtcd } from '@xylem/testkit';
 import { renewIdentity } from '@xylem/trust/pki';
-import { addressesOf, enrol, makeToken } from '../testing/enrolment.ts';
+import { getEnrolmentAddresses, enrol, makeToken } from '../testing/enrolment.ts';
 import { logged, ops } from '../testing/observe.ts';
-import { authorityRegistry, etcdAt } from '../testing/world.ts';
+import { startRegistryWithCa, connectToEtcd } from '../testing/world.ts';
 
 test('a NOSPACE alarm shows in /readyz, metrics and log until it is disarmed, also after a restart', async (t) => {
   const etcd = await startEtcd();
   t.after(() => etcd.dispose());
-  const registry = await authorityRegistry(t, 'r1', etcdAt(etcd.endpoint));
+  const registry = await startRegistryWithCa(t, 'r1', connectToEtcd(etcd.endpoint));
   await registry.ready();
   const { directory } = await enrol(t, registry, await makeToken(registry));
   await raiseNoSpaceAlarm(etcd);
   await logged(registry, /"event":"store\.unwritable".*"cause":"quota".*etcdctl alarm disarm/);
-  const started = await authorityRegistry(t, 'r2', etcdAt(etcd.endpoint));
+  const started = await startRegistryWithCa(t, 'r2', connectToEtcd(etcd.endpoint));
   await started.ready();
   for (const each of [registry, started]) {
     assert.match(await ops(each, '/readyz'), /^503 etcd has raised its NOSPACE alarm.*etcdctl defrag/);
@@ -24,21 +24,21 @@ test('a NOSPACE alarm shows in /readyz, metrics and log until it is disarmed, al
       /^xylem_store_writable\S* 0$[^]*^xylem_store_problem\{cause="quota"\} 1$/m,
     );
   }
-  await assert.rejects(renewIdentity(directory, addressesOf(registry)));
+  await assert.rejects(renewIdentity(directory, getEnrolmentAddresses(registry)));
 
   await etcdctl(etcd.endpoint, ['alarm', 'disarm']);
   await logged(registry, /"event":"store\.writable"/);
   assert.equal(await ops(registry, '/readyz'), '200 ok\n');
   assert.doesNotMatch(await ops(registry, '/metrics'), /^xylem_store_problem/m);
-  assert.equal((await renewIdentity(directory, addressesOf(registry))).facts.generation, 2);
+  assert.equal((await renewIdentity(directory, getEnrolmentAddresses(registry))).facts.generation, 2);
 });
 
 test('two registries compact etcd without losing their watches', { timeout: 180_000 }, async (t) => {
   const etcd = await startEtcd();
   t.after(() => etcd.dispose());
   const [one, other] = [
-    await authorityRegistry(t, 'r1', etcdAt(etcd.endpoint)),
-    await authorityRegistry(t, 'r2', etcdAt(etcd.endpoint)),
+    await startRegistryWithCa(t, 'r1', connectToEtcd(etcd.endpoint)),
+    await startRegistryWithCa(t, 'r2', connectToEtcd(etcd.endpoint)),
   ];
   const write = (key: string, value: string): Promise<boolean> =>
     one.authority.store.commit({ compares: [], steps: [{ type: 'put', key, value, lease: 0n }] });

@@ -3,7 +3,7 @@ import { describe, it } from 'node:test';
 import type { TestContext } from 'node:test';
 import { CertificateIssuer, makeRoot } from '@xylem/trust/pki';
 import { post, sendRaw } from '../testing/raw-enrolment.ts';
-import type { RawAnswer } from '../testing/raw-enrolment.ts';
+import type { RawResponse } from '../testing/raw-enrolment.ts';
 import { EnrolmentHandler } from './request-handler.ts';
 import type { EnrolmentHandlerOptions } from './request-handler.ts';
 import { EnrolmentListener } from './listener.ts';
@@ -50,12 +50,12 @@ async function listen(t: TestContext, change: Partial<EnrolmentHandlerOptions> =
   return { enrolPort, served, errors };
 }
 
-function answersIn({ head, body }: RawAnswer): number {
+function answersIn({ head, body }: RawResponse): number {
   return `${head}\r\n\r\n${body}`.split('HTTP/1.1 200').length - 1;
 }
 
 describe('the enrolment listener', { timeout: 60_000 }, () => {
-  it('goes on when a hook throws, and says so once for each request', async (t) => {
+  it('keeps serving when a callback throws, and reports the error once per request', async (t) => {
     const broken = new Error('the log is full');
     const bench = await listen(t, {
       onAnswer: () => {
@@ -66,7 +66,7 @@ describe('the enrolment listener', { timeout: 60_000 }, () => {
     assert.deepEqual([bench.served.length, bench.errors], [2, [broken, broken, broken]]);
   });
 
-  it('believes a root proxy where its clients are, and nobody else', async (t) => {
+  it('trusts the PROXY header only from root proxies', async (t) => {
     const heard: string[] = [];
     const bench = await listen(t, { onAnswer: (_path, _code, address) => void heard.push(address) });
     const line = 'PROXY TCP4 192.0.2.7 192.0.2.7 4711 4711\r\n';
@@ -76,7 +76,7 @@ describe('the enrolment listener', { timeout: 60_000 }, () => {
     assert.deepEqual(heard, ['192.0.2.7', '127.0.0.4']);
   });
 
-  it('answers one request of a connection, however many are sent behind each other', async (t) => {
+  it('serves only one request per connection, even if more are pipelined', async (t) => {
     const bench = await listen(t);
     const one = post('/v1/join', '{"n":1}');
     const answer = await sendRaw(bench, Buffer.concat([one, post('/v1/join', '{"n":2}'), post('/v1/join', '{"n":3}')]));
@@ -84,7 +84,7 @@ describe('the enrolment listener', { timeout: 60_000 }, () => {
     assert.ok(answersIn(answer) <= 1, answer.head);
   });
 
-  it('takes no bytes behind a body for part of it, nor a body of two lengths', async (t) => {
+  it('ignores bytes after the body, and rejects conflicting lengths', async (t) => {
     const bench = await listen(t);
     const longer = post('/v1/join', '{"n":1}SMUGGLED', { 'content-length': '7' });
     await sendRaw(bench, longer);
@@ -107,7 +107,7 @@ describe('the enrolment listener', { timeout: 60_000 }, () => {
     assert.deepEqual(bench.served, []);
   });
 
-  it('gives up on a body that never ends, and serves nothing of it', async (t) => {
+  it('times out on an incomplete body without handling it', async (t) => {
     const bench = await listen(t);
     const began = performance.now();
     const { status } = await sendRaw(bench, post('/v1/join', '{"n"', { 'content-length': '400' }));

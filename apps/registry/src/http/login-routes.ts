@@ -228,7 +228,7 @@ function passkeysRoute(deps: LoginRouteDeps): EnrolmentRoute {
 
 /** A root proxy holds the key of each login that it relayed, so a valid signature is not enough: the login must be direct. */
 function approvePasskeyRoute(deps: LoginRouteDeps): EnrolmentRoute {
-  const { passkeys, kept } = deps.logins;
+  const { passkeys, loginStore } = deps.logins;
   return {
     method: 'POST',
     path: APPROVE_PASSKEY_PATH,
@@ -236,7 +236,7 @@ function approvePasskeyRoute(deps: LoginRouteDeps): EnrolmentRoute {
       const input = parseBody(approveBody, body, APPROVE_SHAPE);
       const presented = verifyRequestCertificate(deps, APPROVE_PASSKEY_PATH, input);
       const user = requireUser(deps, presented);
-      if (!(await kept.of(user)).some(({ approverKey }) => approverKey === presented.key)) {
+      if (!(await loginStore.of(user)).some(({ approverKey }) => approverKey === presented.key)) {
         throw new EnrolmentHttpError(403, 'denied', 'only a new command line login can approve a passkey', LOG_IN);
       }
       return { user, name: await passkeys.approve(user, input.request) };
@@ -254,9 +254,9 @@ function loginsRoute(deps: LoginRouteDeps): EnrolmentRoute {
       const { accessToken, end } = parseBody(loginsBody, body, LOGINS_SHAPE);
       const { content, issuedAtMs } = await verifyAccessToken(deps, accessToken);
       const { user } = content;
-      const ended = (await logins.kept.of(user)).find((login) => login.issuedAtMs === end);
+      const ended = (await logins.loginStore.of(user)).find((login) => login.issuedAtMs === end);
       if (ended !== undefined) await logins.end(user, ended.issuedAtMs, ended.notAfterMs, address);
-      return { current: issuedAtMs, logins: await logins.kept.of(user) };
+      return { current: issuedAtMs, logins: await logins.loginStore.of(user) };
     },
   };
 }
@@ -332,7 +332,7 @@ async function completeLogin(
   const issuedAtMs = Math.floor(enrolled.certificate.issuedAtMs / MS_PER_SECOND) * MS_PER_SECOND;
   const { certificate, trustGeneration: trust } = enrolled;
   const approver = isRelayed || isFromWeb ? {} : { approverKey: certificate.keyFingerprint };
-  await logins.kept.add(user, { ...from, ...approver, notAfterMs, issuedAtMs, root: certificate.root, trust });
+  await logins.loginStore.add(user, { ...from, ...approver, notAfterMs, issuedAtMs, root: certificate.root, trust });
   return {
     ...buildEnrolmentResponse(enrolled, domain),
     accessToken: accessToken.token.reveal(),

@@ -10,7 +10,7 @@ import type { EnrolmentListenerOptions } from './listener.ts';
 import { enrolmentRoutes } from './enrolment-routes.ts';
 import type { EnrolmentRoute } from './enrolment-routes.ts';
 
-export interface EnrolmentOptions {
+export interface EnrolmentApiOptions {
   readonly domain: string;
   /** The registry's gRPC port. */
   readonly port: number;
@@ -25,7 +25,7 @@ export interface EnrolmentOptions {
 }
 
 /** The enrolment API: a request handler, which gRPC also uses, and an HTTPS listener that is not yet started. */
-export interface Enrolment {
+export interface EnrolmentApi {
   readonly handler: EnrolmentHandler;
   readonly listener: EnrolmentListener;
 }
@@ -38,7 +38,7 @@ export function openEnrolment({
   challengeFor,
   replica,
   telemetry,
-}: EnrolmentOptions): Enrolment {
+}: EnrolmentApiOptions): EnrolmentApi {
   const onError = (where: string, cause: unknown): void =>
     telemetry.log.error(EVENT.internalError, { where, error: cause });
   const requests = telemetry.metrics.labelledCounter(METRIC.enrolments);

@@ -42,8 +42,8 @@ import type { JWTPayload } from 'jose';
 import type { RegistrySettings } from '../config.ts';
 import { enrol, makeToken } from '../testing/enrolment.ts';
 import { post, sendRaw } from '../testing/raw-enrolment.ts';
-import type { RawAnswer } from '../testing/raw-enrolment.ts';
-import { authorityRegistry, embedded, folder } from '../testing/world.ts';
+import type { RawResponse } from '../testing/raw-enrolment.ts';
+import { startRegistryWithCa, embedded, folder } from '../testing/world.ts';
 import type { TestRegistry } from '../testing/world.ts';
 import { PasskeyService } from './passkeys.ts';
 import type { PasskeyServiceDeps } from './passkeys.ts';
@@ -55,7 +55,7 @@ const ALICE = { name: 'alice', groups: ['dba'], password: 'correct horse', disab
 interface Bench {
   readonly registry: TestRegistry;
   readonly pin: string;
-  /** Calls AdminService as the registry's own administrator. */
+  /** Calls AdminService as the registry's local administrator. */
   readonly admin: GrpcChannel;
   readonly dataDir: string;
 }
@@ -63,7 +63,7 @@ interface Bench {
 async function openBench(t: TestContext, change: Partial<RegistrySettings> = {}): Promise<Bench> {
   const dataDir = await folder(t);
   const settings = { ...change, dataDir };
-  const registry = await authorityRegistry(t, 'r1', await embedded(t), settings, { passwordCost: CHEAP });
+  const registry = await startRegistryWithCa(t, 'r1', await embedded(t), settings, { passwordCost: CHEAP });
   const directory = join(dataDir, 'admin');
   const tls = fileTlsSource({
     ca: join(directory, 'ca.pem'),
@@ -103,7 +103,7 @@ function isRefused(code: string, text = /./) {
 }
 
 describe('a login with a password', () => {
-  it('gives a certificate, the trust and an access token, kept for the user only', async (t) => {
+  it('issues a certificate, the CA bundle and an access token, stored with private permissions', async (t) => {
     const bench = await openBench(t);
     const login = await enter(t, bench, password('correct horse'));
     assert.equal(login.user, 'alice');
@@ -118,14 +118,14 @@ describe('a login with a password', () => {
     assert.ok(Math.abs(verdict.expiresAtMs - Date.now() - 12 * 3_600_000) < 60_000);
   });
 
-  it('is refused in the same words for a wrong password and an unknown user', async (t) => {
+  it('fails with the same message for a wrong password and an unknown user', async (t) => {
     const bench = await openBench(t);
     for (const proof of [password('wrong horse'), password('correct horse', 'mallory')]) {
       await assert.rejects(enter(t, bench, proof), isRefused('login-refused', /^incorrect user name or password$/));
     }
   });
 
-  it('is refused for whom an administrator has disabled, and works again afterwards', async (t) => {
+  it('is rejected while the user is disabled, and works again once they are enabled', async (t) => {
     const bench = await openBench(t);
     await enter(t, bench, password('correct horse'));
     const change = { ...ALICE, password: '', replace: true };
@@ -136,7 +136,7 @@ describe('a login with a password', () => {
     assert.ok(again.facts.issuedAtMs > 0);
   });
 
-  it('A35: succeeds at once while somebody else guesses, and from where the user was before whatever the guesses', async (t) => {
+  it('A35: succeeds without delay during a guessing attack, and always from a known device', async (t) => {
     const bench = await openBench(t);
     const home = await enter(t, bench, password('correct horse'));
     for (let guesses = 0; guesses < 10; guesses += 1) {
@@ -151,7 +151,7 @@ describe('a login with a password', () => {
         return true;
       });
     }
-    // A new machine of the same user, in another network than the one that guesses.
+    // Log in from a new machine, in a different network from the attacker.
     const body = JSON.stringify({ user: 'alice', password: 'correct horse', request });
     assert.equal((await sendRaw(bench.registry, post(LOGIN_PATH, body), { from: '127.0.0.2' })).status, 200);
     const { directory, material } = home;
@@ -161,7 +161,7 @@ describe('a login with a password', () => {
     await assert.rejects(logIn({ ...options, proof: password('wrong') }), isRefused('login-refused'));
   });
 
-  it('A35: guesses from many networks count together, and keep no user out where that user is signed in', async (t) => {
+  it('A35: limits guesses across networks, except those where the user is already logged in', async (t) => {
     const bench = await openBench(t);
     await enter(t, bench, password('correct horse'));
     const { request } = requestFor(makePrivateKey());
@@ -176,13 +176,13 @@ describe('a login with a password', () => {
     await enter(t, bench, password('correct horse'));
   });
 
-  it('A36: is ended by a logout, for that machine alone, and no key of it stays on the disk', async (t) => {
+  it('A36: is revoked by a logout on that machine only, which deletes its keys from disk', async (t) => {
     const bench = await openBench(t);
     const [one, other] = [
       await enter(t, bench, password('correct horse')),
       await enter(t, bench, password('correct horse')),
     ];
-    // A second login at the same place leaves the version before in the folder.
+    // A second login in the same directory leaves the previous version on disk.
     const options = { directory: one.directory, addresses: addresses(bench), domain: DOMAIN, trust: one.material.ca };
     const { facts } = await logIn({ ...options, proof: password('correct horse') });
     assert.deepEqual(await logOut(one.directory), { kind: 'ended' });
@@ -200,15 +200,15 @@ describe('a login with a password', () => {
     assert.deepEqual(readdirSync(other.directory), []);
   });
 
-  it('is seen by its user, who ends it from elsewhere', async (t) => {
+  it('is listed for its user, who can revoke it from another device', async (t) => {
     const bench = await openBench(t);
     const home = await enter(t, bench, password('correct horse'));
     let away = home;
-    // Logins of one second are one.
+    // Logins within the same second share one record.
     while (Math.floor(away.facts.issuedAtMs / 1_000) === Math.floor(home.facts.issuedAtMs / 1_000)) {
       away = await enter(t, bench, password('correct horse'));
     }
-    const ask = async ({ directory }: { readonly directory: string }, change: object = {}): Promise<RawAnswer> => {
+    const ask = async ({ directory }: { readonly directory: string }, change: object = {}): Promise<RawResponse> => {
       const accessToken = readFileSync(join(directory, 'access-token'), 'utf8').trim();
       return sendRaw(bench.registry, post(LOGINS_PATH, JSON.stringify({ accessToken, ...change })));
     };
@@ -220,7 +220,7 @@ describe('a login with a password', () => {
     assert.equal((await ask(home)).status, 200);
   });
 
-  it('tells what ways there are, and shows the root before it is trusted', async (t) => {
+  it('lists the available login methods, and presents the root certificate before it is trusted', async (t) => {
     const bench = await openBench(t);
     const trust = await shownRoot(addresses(bench), DOMAIN);
     assert.equal(userPinOf(trust), bench.pin);
@@ -235,7 +235,7 @@ interface Provider {
   readonly sign: (claims: JWTPayload, header?: object) => Promise<string>;
 }
 
-/** As much of an OpenID provider as a verifier sees. */
+/** A minimal OpenID provider with only the endpoints that a verifier uses. */
 async function openProvider(t: TestContext): Promise<Provider> {
   const { privateKey, publicKey } = await generateKeyPair('ES256');
   const jwk = { ...(await exportJWK(publicKey)), kid: 'k1', alg: 'ES256', use: 'sig' };
@@ -287,7 +287,7 @@ describe('a login with an ID token', () => {
     return { bench, provider, token, nowS };
   }
 
-  it('gives what a password gives, and groups that policies know', async (t) => {
+  it('issues the same credentials as a password login, and makes its groups available to the policy', async (t) => {
     const { bench, provider, token } = await openSso(t);
     const trust = await shownRoot(addresses(bench), DOMAIN);
     const ways = await waysToLogIn(addresses(bench), DOMAIN, trust);
@@ -300,7 +300,7 @@ describe('a login with an ID token', () => {
     assert.equal(carol?.issuer, provider.issuer);
   });
 
-  it('is refused when anything about the token is not as it has to be', async (t) => {
+  it('is rejected if any check of the token fails', async (t) => {
     const { bench, token, nowS } = await openSso(t);
     const cases: readonly (readonly [object, RegExp])[] = [
       [{ nonce: 'somebody-elses' }, /issued for a different login attempt/],
@@ -341,7 +341,7 @@ describe('a login with an ID token', () => {
     );
   });
 
-  it('is put off, not refused, while the provider cannot be reached', async (t) => {
+  it('fails as temporarily unavailable while the provider is unreachable', async (t) => {
     const oidc = { issuer: 'http://127.0.0.1:9', clientId: 'x', userClaim: 'email', scopes: ['openid'] };
     const bench = await openBench(t, { oidc });
     const proof: LoginProof = { kind: 'idToken', fetch: () => Promise.resolve(new Secret('a.b.c')) };
@@ -358,7 +358,7 @@ describe('a certificate for an SSH server', () => {
   - { name: dba, allow: [group:dba], leaves: [berlin], nodes: ['db:22'], logins: [postgres, '{user}'] }
 `;
 
-  it('is for the names that the policy gives the user at that node, and ends with the login', async (t) => {
+  it('covers the login names that the policy allows on the node, and requires a valid login', async (t) => {
     const bench = await openBench(t);
     await bench.admin.unary(AdminService.setPolicy, { yaml: policy, expectedVersion: 0n, checkOnly: false }, 5_000);
     const { directory } = await enter(t, bench, password('correct horse'));
@@ -376,7 +376,7 @@ describe('a certificate for an SSH server', () => {
     await assert.rejects(askForSshCertificate(directory, 'web.berlin:22'), isRefused('revoked'));
   });
 
-  it('is none for an agent, which learns what the servers of its leaf cluster are to trust', async (t) => {
+  it('is not issued to an agent, which receives only the CA keys for its leaf cluster', async (t) => {
     const { registry } = await openBench(t);
     const { directory } = await enrol(t, registry, await makeToken(registry));
     const { certificate, logins, authorities } = await askForSshCertificate(directory, 'web.berlin:22');
@@ -389,7 +389,7 @@ describe('a certificate for an SSH server', () => {
 describe('adding a passkey', () => {
   const ROOT = 'root.example';
 
-  /** What anybody can compute: a WebAuthn registration without attestation. */
+  /** Builds a WebAuthn registration without attestation, which anyone can forge. */
   function registration(challenge: string): object {
     const { x = '', y = '' } = generateKeyPairSync('ec', { namedCurve: 'P-256' }).publicKey.export({ format: 'jwk' });
     const hex = (text: string): Buffer => Buffer.from(text, 'hex');
@@ -421,7 +421,7 @@ describe('adding a passkey', () => {
     };
   }
 
-  it('A39: takes the approval of the user, which a root proxy cannot give with a login that it relayed', async (t) => {
+  it('A39: requires approval by the user, which a root proxy cannot give with a relayed login', async (t) => {
     const bench = await openBench(t, { root: `${ROOT}:443` });
     const relay = await openRelay(t, bench);
     const key = makePrivateKey();
@@ -468,7 +468,7 @@ describe('adding a passkey', () => {
 });
 
 describe('a login with a passkey', () => {
-  it('A39: answers a question of now, and none that a root proxy has dated ahead to use the answer later', async () => {
+  it('A39: accepts a current challenge, but not one that a root proxy dated in the future', async () => {
     const { publicKey, privateKey } = generateKeyPairSync('ec', { namedCurve: 'P-256' });
     const { x = '', y = '' } = publicKey.export({ format: 'jwk' });
     const point = [Buffer.from('215820', 'hex'), Buffer.from(x, 'base64url'), Buffer.from('225820', 'hex')];

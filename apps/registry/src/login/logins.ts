@@ -7,7 +7,7 @@ import type { AccessToken, StatementSigner } from '@xylem/trust/tokens';
 import { RateQuota } from '@xylem/base';
 import { addressGroup } from '@xylem/service';
 import type { PasswordHasher } from '../access/passwords.ts';
-import { recorded } from '../state/audited-change.ts';
+import { runAudited } from '../state/audited-change.ts';
 import { isSignedBy } from '../access/ssh-key.ts';
 import type { SshAuthSignature } from '../access/ssh-key.ts';
 import { extractSshKey } from '../state/user-record.ts';
@@ -21,7 +21,7 @@ import { OidcVerifier } from './oidc.ts';
 import type { ExternalIdentity } from './oidc.ts';
 import { PasskeyService } from './passkeys.ts';
 import { PendingPasskeys } from './pending-passkeys.ts';
-import type { Access } from '../access/open-access.ts';
+import type { AccessServices } from '../access/open-access.ts';
 import type { CaService } from '../ca/ca-service.ts';
 import type { RegistrySettings } from '../config.ts';
 import type { BrowserKeys } from '../ca/browser-keys.ts';
@@ -38,7 +38,7 @@ export interface LoginServiceDeps {
   /** The ID token verifier, or undefined if SSO is not configured. */
   readonly oidc: OidcVerifier | undefined;
   readonly passkeys: PasskeyService;
-  readonly kept: LoginStore;
+  readonly loginStore: LoginStore;
 }
 
 /** An access token and its expiry time in Unix milliseconds. */
@@ -79,8 +79,8 @@ export class LoginService {
     return this.#deps.passkeys;
   }
 
-  get kept(): LoginStore {
-    return this.#deps.kept;
+  get loginStore(): LoginStore {
+    return this.#deps.loginStore;
   }
 
   get oidc(): OidcVerifier | undefined {
@@ -190,7 +190,7 @@ export class LoginService {
 
   /** Whether the user has a login from this network. */
   async #hasLoginFrom(user: string, address: string): Promise<boolean> {
-    const logins = await this.#deps.kept.of(user);
+    const logins = await this.#deps.loginStore.of(user);
     return logins.some((login) => addressGroup(login.address) === addressGroup(address));
   }
 
@@ -240,7 +240,7 @@ export class LoginService {
 
   /** Revokes both the certificate and the access token of one login. */
   async end(name: string, issuedAtMs: number, notAfterMs: number, address: string): Promise<void> {
-    const { store, audit, kept } = this.#deps;
+    const { store, audit, loginStore } = this.#deps;
     const user = `user/${name}`;
     const login = loginOf(user, issuedAtMs);
     const value = encodeRecord({ identity: login, beforeMs: issuedAtMs + 1, reason: 'logged out' });
@@ -248,7 +248,9 @@ export class LoginService {
     const ttlMs = Math.max(0, notAfterMs - Date.now()) + MAX_SKEW_MS;
     const put = { type: 'putFor' as const, key: revocationKey(login), value, ttlMs };
     const line = { kind: 'user.logout', actor: user, subject: user, details: { address } } as const;
-    await recorded(audit, line, () => store.commit({ compares: [], steps: [put, kept.removal(name, issuedAtMs)] }));
+    await runAudited(audit, line, () =>
+      store.commit({ compares: [], steps: [put, loginStore.removal(name, issuedAtMs)] }),
+    );
   }
 
   /**
@@ -291,7 +293,7 @@ function userRemovedError(): EnrolmentHttpError {
 interface LoginOptions {
   readonly settings: Pick<RegistrySettings, 'domain' | 'root' | 'authority' | 'oidc'>;
   readonly caService: CaService;
-  readonly access: Access;
+  readonly access: AccessServices;
   readonly audit: AuditLog;
   readonly browserKeys: BrowserKeys;
   readonly signer: StatementSigner;
@@ -304,7 +306,7 @@ export function openLogins({ settings, caService, access, audit, browserKeys, si
   const { store, enrolments } = caService;
   const verifier = oidc === undefined ? undefined : new OidcVerifier({ ...oidc, groupsClaim: oidc.groupsClaim });
   const passkeys = new PasskeyService({ users, pending: new PendingPasskeys(store), keys: browserKeys, page });
-  const kept = new LoginStore(store);
+  const loginStore = new LoginStore(store);
   const { userTtlMs } = authority;
   const deps = {
     store,
@@ -317,7 +319,7 @@ export function openLogins({ settings, caService, access, audit, browserKeys, si
     audit,
     oidc: verifier,
     passkeys,
-    kept,
+    loginStore,
   };
   return new LoginService(deps);
 }

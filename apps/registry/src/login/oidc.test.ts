@@ -11,11 +11,11 @@ import type { OidcSettings, IdTokenResult } from './oidc.ts';
 
 const SALT = 's'.repeat(43);
 
-/** An OpenID provider whose keys, and answers for keys, are the test's. */
+/** A fake OpenID provider whose keys and JWKS responses the test controls. */
 interface Provider {
   readonly issuer: string;
   keys: JWK[];
-  /** What is answered for keys instead. */
+  /** Overrides the JWKS response. */
   instead: { readonly status: number; readonly text: string } | undefined;
 }
 
@@ -78,7 +78,7 @@ describe('an ID token', { timeout: 30_000 }, () => {
     return { provider, key, verifier, sign, verify, claimsOf };
   }
 
-  it('names somebody by an address only when the provider says that it verified it', async (t) => {
+  it('identifies a user by email address only if the provider has verified it', async (t) => {
     const { verify } = await open(t);
     for (const [verified, kind] of [
       [true, 'identity'],
@@ -94,14 +94,14 @@ describe('an ID token', { timeout: 30_000 }, () => {
     }
   });
 
-  it('needs no such word for a claim that the provider gives out itself', async (t) => {
+  it('needs no verification flag for a claim that the provider assigns', async (t) => {
     const { verify } = await open(t, { userClaim: 'preferred_username' });
     const claims = { preferred_username: 'carol', email_verified: undefined };
     assert.equal((await verify(claims)).kind, 'identity');
     assert.equal((await verify({ ...claims, preferred_username_verified: 'false' })).kind, 'refused');
   });
 
-  it('names nobody with letters that only look like another name in lower case', async (t) => {
+  it('is rejected if the name only matches another after Unicode case folding', async (t) => {
     const { verify } = await open(t);
     const verdict = await verify({ email: 'Carol@Example.com' });
     assert.ok(verdict.kind === 'identity' && verdict.user === 'carol@example.com');
@@ -147,7 +147,7 @@ describe('an ID token', { timeout: 30_000 }, () => {
     }
   });
 
-  it('is refused when it is signed with the public key as a secret, by another key, or by nobody', async (t) => {
+  it('is rejected if it is unsigned, signed with another key, or signed with the public key as an HMAC secret', async (t) => {
     const { verify, verifier, key, claimsOf } = await open(t);
     const secret = new TextEncoder().encode(await exportSPKI(key.publicKey));
     for (const alg of ['HS256', 'HS512']) {
@@ -162,7 +162,7 @@ describe('an ID token', { timeout: 30_000 }, () => {
     assert.equal((await verifier.verify(embedded, SALT, request)).kind, 'refused');
   });
 
-  it('is good for one key and one salt', async (t) => {
+  it('is valid only for one key and salt', async (t) => {
     const { verifier, sign } = await open(t);
     const token = await sign({});
     const other = requestFor(makePrivateKey());
@@ -172,7 +172,7 @@ describe('an ID token', { timeout: 30_000 }, () => {
     assert.equal((await verifier.verify(token, SALT, request)).kind, 'identity');
   });
 
-  it('is put off, not refused, while the provider serves its keys wrongly', async (t) => {
+  it('fails as temporarily unavailable while the provider serves invalid keys', async (t) => {
     const { provider, verify } = await open(t);
     for (const instead of [
       { status: 500, text: 'oops' },
@@ -187,7 +187,7 @@ describe('an ID token', { timeout: 30_000 }, () => {
     assert.equal((await verify({})).kind, 'identity');
   });
 
-  it('may be signed with any of the keys that are served', async (t) => {
+  it('may be signed with any of the published keys', async (t) => {
     const { provider, key, verify } = await open(t);
     const next = await makeKey('k2');
     provider.keys = [next.jwk, key.jwk];

@@ -17,7 +17,7 @@ function member(proxy: string, incarnation: bigint, draining = false): Member {
   return { record, ...addresses, instanceNonce: 'n' as InstanceNonce, software: 'test' };
 }
 
-/** The lists of docs/reference/protocol.md, in no order. */
+/** The example member lists from docs/reference/protocol.md, unsorted. */
 const VECTORS: readonly (readonly [canonical: string, members: readonly Member[]])[] = [
   ['', []],
   ['p1@0000000000000007:ready', [member('p1', 7n)]],
@@ -31,7 +31,7 @@ function unexpected(detail: string): never {
   throw new Error(detail);
 }
 
-describe('what a registry signs of a member list', () => {
+describe('a signed member list', () => {
   let authority: CertificateIssuer;
   let verifier: StatementVerifier;
 
@@ -42,7 +42,7 @@ describe('what a registry signs of a member list', () => {
 
   const signer = (): StatementSigner => new StatementSigner({ issuer: () => authority });
 
-  it('is the digest of the canonical form in the protocol, in whatever order the members come', async () => {
+  it('contains the digest of the canonical form, regardless of member order', async () => {
     const protocol = readFileSync(new URL('../../../../docs/reference/protocol.md', import.meta.url), 'utf8');
     const attestor = new MembershipSigner(signer(), HOUR_MS, unexpected);
     for (const [canonical, members] of VECTORS) {
@@ -58,7 +58,7 @@ describe('what a registry signs of a member list', () => {
     }
   });
 
-  it('is signed once per revision and list, and anew after a renewal', () => {
+  it('is signed once per revision and list, and again after a renewal', () => {
     const attestor = new MembershipSigner(signer(), HOUR_MS, unexpected);
     const revision = 2n;
     const first = attestor.attest(revision, [member('p1', 7n)]);
@@ -70,7 +70,7 @@ describe('what a registry signs of a member list', () => {
     assert.notEqual(attestor.attest(revision, [member('p1', 7n)]), again, 'ECDSA signatures differ each time');
   });
 
-  it('is nothing, and a problem that is told, when it cannot be signed', () => {
+  it('is empty if signing fails, and the failure is reported', () => {
     const problems: string[] = [];
     const broken = { membership: () => unexpected('no key') };
     const attestor = new MembershipSigner(broken, HOUR_MS, (detail) => problems.push(detail));

@@ -28,10 +28,10 @@ export class ReplicaObserver {
     this.#telemetry.log.info(EVENT.watchRestarted, { detail });
   }
 
-  attach(replica: RegistryRunner, roster: AgentInventory): void {
+  attach(replica: RegistryRunner, inventory: AgentInventory): void {
     const { metrics } = this.#telemetry;
     metrics.observe(METRIC.claims, () =>
-      [...new Set(roster.list().map(({ leaf }) => leaf))].map((leaf) => {
+      [...new Set(inventory.list().map(({ leaf }) => leaf))].map((leaf) => {
         return { labels: { leaf }, value: replica.claimsOf(leaf) };
       }),
     );

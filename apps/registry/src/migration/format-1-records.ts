@@ -18,7 +18,7 @@ import { decodeUser } from '../state/user-record.ts';
 export type StoredRecord = Omit<KeyValue, 'createRevision'>;
 
 /** Returns the change that a record needs, or undefined when it needs none. Applied to its own result, it returns undefined. */
-export type Conversion = (record: StoredRecord) => PlanStep | undefined;
+export type RecordConversion = (record: StoredRecord) => PlanStep | undefined;
 
 export const REGISTRY_IDENTITIES_PREFIX = `${IDENTITIES_PREFIX}registry/`;
 const INTERMEDIATES_PREFIX = `${AUTHORITY_PREFIX}intermediates/`;
@@ -34,7 +34,7 @@ export function isUnreadable({ key, value }: StoredRecord): boolean {
 }
 
 /** Copies `lock` to `revoked`. The record keeps `lock`, so it means the same in both formats. */
-export const addRevoked: Conversion = ({ key, value, lease }) => {
+export const addRevoked: RecordConversion = ({ key, value, lease }) => {
   if (!key.startsWith(IDENTITIES_PREFIX)) return undefined;
   const revoked = decodeIdentity(value)?.revoked;
   const fields = parseFields(value);
@@ -43,7 +43,7 @@ export const addRevoked: Conversion = ({ key, value, lease }) => {
 };
 
 /** The changes that format 1 would misread: removes registry enrolment, and re-encodes tokens that have source ranges. */
-export const retireFormat1: Conversion = ({ key, value, lease }) => {
+export const retireFormat1: RecordConversion = ({ key, value, lease }) => {
   if (key.startsWith(INTERMEDIATES_PREFIX) || key.startsWith(REGISTRY_IDENTITIES_PREFIX))
     return { type: 'delete', key };
   if (!key.startsWith(TOKENS_PREFIX)) return undefined;

@@ -16,10 +16,10 @@ import {
   TRUST_KEY,
   userKey,
 } from '@xylem/trust/pki';
-import { addressesOf, DOMAIN, enrol } from '../testing/enrolment.ts';
+import { getEnrolmentAddresses, DOMAIN, enrol } from '../testing/enrolment.ts';
 import { codeOf, post, sendRaw } from '../testing/raw-enrolment.ts';
-import { allRecords, putRecords } from '../testing/records.ts';
-import { authorityRegistry, embedded, etcdStore, folder, STORES } from '../testing/world.ts';
+import { readAllRecords, writeRawRecords } from '../testing/records.ts';
+import { startRegistryWithCa, embedded, openTestEtcdStore, folder, STORES } from '../testing/world.ts';
 import type { TestRegistry } from '../testing/world.ts';
 
 const FIXTURE: Record<'records' | 'files', Record<string, string>> = JSON.parse(
@@ -43,10 +43,10 @@ async function deploy(t: TestContext, store: RecordStore, changes: Readonly<Reco
   for (const [key, fields] of Object.entries(changes)) {
     records.set(key, JSON.stringify({ ...JSON.parse(records.get(key) ?? '{}'), ...fields }));
   }
-  await putRecords(store, records);
+  await writeRawRecords(store, records);
   const dataDir = join(directory, 'r1');
   const start = (on = store): Promise<TestRegistry> =>
-    authorityRegistry(t, 'r1', on, { dataDir, authority: AUTHORITY });
+    startRegistryWithCa(t, 'r1', on, { dataDir, authority: AUTHORITY });
   return { directory, dataDir, records, start };
 }
 
@@ -62,7 +62,7 @@ function manyRevoked(): Record<string, object> {
 }
 
 async function assertMigrated(store: RecordStore, revoked: number): Promise<void> {
-  const records = await allRecords(store);
+  const records = await readAllRecords(store);
   assert.equal(records.get(FORMAT_KEY), '2');
   const [root] = JSON.parse(FIXTURE.records[TRUST_KEY] ?? '').roots;
   assert.deepEqual(
@@ -96,7 +96,7 @@ for (const kind of STORES) {
     assert.deepEqual(new Map(lines.map(({ key, value }) => [key, value])), records);
     assert.equal(statSync(saved).mode & 0o777, 0o600);
 
-    const addresses = addressesOf(registry);
+    const addresses = getEnrolmentAddresses(registry);
     const keeper = await openCredentials({
       domain: DOMAIN,
       identity: { kind: 'agent', leaf: 'berlin', agent: 'a1' },
@@ -119,11 +119,11 @@ test('the backup of an embedded store is a store file with the format 1 records'
   assert.ok(existsSync(join(dataDir, 'store.db')));
   const copy = openEmbeddedStore({ dataDir });
   t.after(() => copy.close());
-  assert.deepEqual(await allRecords(copy), records);
+  assert.deepEqual(await readAllRecords(copy), records);
 });
 
 test('several registries migrate one etcd concurrently', async (t) => {
-  const store = await etcdStore(t);
+  const store = await openTestEtcdStore(t);
   const { start } = await deploy(t, store, manyRevoked());
   await Promise.all([start(), start(), start()]);
   await assertMigrated(store, 151);
@@ -135,7 +135,7 @@ test('a crash before any write leaves a store that the next start migrates', asy
     const store = await embedded(t);
     const { start } = await deploy(t, store, manyRevoked());
     await assert.rejects(start(crashingAfter(store, writes)), /crash/);
-    const records = await allRecords(store);
+    const records = await readAllRecords(store);
     const isSwitched = decodeTrust(records.get(TRUST_KEY) ?? '') !== undefined;
     assert.equal(isSwitched, writes > 3);
     assert.match(records.get(STOLEN) ?? '', isSwitched ? /"revoked":\{/ : /"lock":\{/);
@@ -168,10 +168,10 @@ test('without the CA key, or with an invalid record, the store is left unchanged
     keyless.start(),
     /the CA key .*\.key is unusable.*first upgrade the registry that has this file/,
   );
-  assert.deepEqual(await allRecords(first), keyless.records);
+  assert.deepEqual(await readAllRecords(first), keyless.records);
   const invalid = await deploy(t, second, { [userKey('bob')]: { disabled: 'yes' } });
   await assert.rejects(invalid.start(), /invalid record at .*users\/bob/);
-  assert.deepEqual(await allRecords(second), invalid.records);
+  assert.deepEqual(await readAllRecords(second), invalid.records);
 });
 
 test('a rotation that was only prepared starts over', async (t) => {
@@ -190,7 +190,7 @@ test('source ranges of a format 1 token are still enforced', async (t) => {
   const token = parseJoinToken(FIXTURE.files['open-token'] ?? '');
   assert.ok(token !== undefined);
   await assert.rejects(enrol(t, registry, token), /may not be used from 127\.0\.0\.1/);
-  const stored = (await allRecords(store)).get(OPEN_TOKEN) ?? '';
+  const stored = (await readAllRecords(store)).get(OPEN_TOKEN) ?? '';
   assert.deepEqual(decodeToken(stored)?.sources, { ranges: ['10.0.0.0/8'], matchesRelay: true });
   assert.equal(JSON.parse(stored).expiresAtMs, 0, 'a format 2 registry sees it as expired');
 });
@@ -198,11 +198,14 @@ test('source ranges of a format 1 token are still enforced', async (t) => {
 test('a format 1 certificate renews only with the key on record', async (t) => {
   const older = { key: 'f'.repeat(64), issuedAtMs: 1 };
   const { directory, start } = await deploy(t, await embedded(t), { [identityKey('leaf/berlin/agent/a1')]: older });
-  await assert.rejects(renewIdentity(join(directory, 'a1'), addressesOf(await start())), /not the latest one/);
+  await assert.rejects(
+    renewIdentity(join(directory, 'a1'), getEnrolmentAddresses(await start())),
+    /not the latest one/,
+  );
 });
 
 test('a format 1 service that renews is told to upgrade, and so is the operator', async (t) => {
-  const registry = await authorityRegistry(t, 'r1', await embedded(t));
+  const registry = await startRegistryWithCa(t, 'r1', await embedded(t));
   const answer = await sendRaw(registry, post('/v1/renew', JSON.stringify({ generation: 1, request: 'x' })));
   assert.deepEqual([answer.status, codeOf(answer)], [503, 'upgrade-required']);
   assert.match(answer.body, /install the current xylem release/);

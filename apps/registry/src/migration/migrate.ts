@@ -7,7 +7,7 @@ import type { PlanStep } from '@xylem/trust/pki';
 import type { RegistryStore } from '../state/registry-store.ts';
 import { backUpFormat1 } from './format-1-backup.ts';
 import { addRevoked, isUnreadable, REGISTRY_IDENTITIES_PREFIX, retireFormat1 } from './format-1-records.ts';
-import type { Conversion, StoredRecord } from './format-1-records.ts';
+import type { RecordConversion, StoredRecord } from './format-1-records.ts';
 import { convertTrust, decodeFormat1Trust } from './format-1-trust.ts';
 import { readStamp } from './stamp.ts';
 
@@ -80,7 +80,7 @@ async function validateAndBackUp({ store, records, dataDir, log }: MigrationOpti
 }
 
 /** Applies a conversion until no record needs it, and returns the number of changes. */
-async function convertAll(records: RegistryStore, convert: Conversion): Promise<number> {
+async function convertAll(records: RegistryStore, convert: RecordConversion): Promise<number> {
   let converted = 0;
   for (let round = 0; round < MAX_ATTEMPTS; round += 1) {
     const changes = (await readAll(records, AUTHORITY_PREFIX)).flatMap((record) => {

@@ -3,20 +3,20 @@ import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { FORMAT_KEY, openEmbeddedStore } from '@xylem/store';
-import { allRecords, putRecords } from '../testing/records.ts';
-import { authorityRegistry, folder, makeWorld, STORES } from '../testing/world.ts';
+import { readAllRecords, writeRawRecords } from '../testing/records.ts';
+import { startRegistryWithCa, folder, createRegistryFixture, STORES } from '../testing/world.ts';
 
 for (const kind of STORES) {
   test(`${kind.name}: a new store is stamped with its format`, async (t) => {
     const store = await kind.open(t);
-    await authorityRegistry(t, 'r1', store);
-    assert.equal((await allRecords(store)).get(FORMAT_KEY), '2');
+    await startRegistryWithCa(t, 'r1', store);
+    assert.equal((await readAllRecords(store)).get(FORMAT_KEY), '2');
   });
 
   test(`${kind.name}: an unstamped format 2 store is opened and stamped`, async (t) => {
     const store = await kind.open(t);
-    await (await makeWorld()).registry(t, 'r1', store);
-    assert.equal((await allRecords(store)).get(FORMAT_KEY), '2');
+    await (await createRegistryFixture()).registry(t, 'r1', store);
+    assert.equal((await readAllRecords(store)).get(FORMAT_KEY), '2');
   });
 
   for (const [stamp, message] of [
@@ -26,9 +26,9 @@ for (const kind of STORES) {
     test(`${kind.name}: a store stamped "${stamp}" is refused unchanged`, async (t) => {
       const store = await kind.open(t);
       const records = new Map([[FORMAT_KEY, stamp]]);
-      await putRecords(store, records);
-      await assert.rejects(authorityRegistry(t, 'r1', store), message);
-      assert.deepEqual(await allRecords(store), records);
+      await writeRawRecords(store, records);
+      await assert.rejects(startRegistryWithCa(t, 'r1', store), message);
+      assert.deepEqual(await readAllRecords(store), records);
     });
   }
 }
@@ -36,7 +36,7 @@ for (const kind of STORES) {
 test('the file of a newer embedded store is not modified', async (t) => {
   const dataDir = await folder(t);
   const store = openEmbeddedStore({ dataDir });
-  await putRecords(store, new Map([[FORMAT_KEY, '3']]));
+  await writeRawRecords(store, new Map([[FORMAT_KEY, '3']]));
   store.close();
   const before = readFileSync(join(dataDir, 'store.db'));
   assert.throws(() => openEmbeddedStore({ dataDir }), /has format 3/);

@@ -4,7 +4,7 @@ import type { AuditEntry, AuditLog } from '@xylem/trust/audit';
  * Runs a change that must be audited. The audit entry is written to disk first, and a second entry follows if the
  * change fails. If the first entry cannot be written, this rejects with an AuditError without running the change.
  */
-export async function recorded(
+export async function runAudited(
   audit: AuditLog,
   entry: Omit<AuditEntry, 'outcome'>,
   run: () => Promise<boolean>,

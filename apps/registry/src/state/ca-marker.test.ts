@@ -2,27 +2,27 @@ import assert from 'node:assert/strict';
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import { allRecords, putRecords } from '../testing/records.ts';
-import { authorityRegistry, embedded, folder, STORES } from '../testing/world.ts';
+import { readAllRecords, writeRawRecords } from '../testing/records.ts';
+import { startRegistryWithCa, embedded, folder, STORES } from '../testing/world.ts';
 
 for (const kind of STORES) {
   test(`${kind.name}: no CA is created beside the credentials of an earlier one`, async (t) => {
     const dataDir = await folder(t);
-    await (await authorityRegistry(t, 'r1', await embedded(t), { dataDir })).kill();
+    await (await startRegistryWithCa(t, 'r1', await embedded(t), { dataDir })).kill();
     const empty = await kind.open(t);
     await assert.rejects(
-      authorityRegistry(t, 'r1', empty, { dataDir }),
+      startRegistryWithCa(t, 'r1', empty, { dataDir }),
       /refusing to create a new CA.*\/admin; .*xylem restore/,
     );
-    assert.equal((await allRecords(empty)).size, 0);
+    assert.equal((await readAllRecords(empty)).size, 0);
   });
 
   test(`${kind.name}: no CA is created in a store with other records`, async (t) => {
     const store = await kind.open(t);
     const records = new Map([['/xylem/authority/v1/users/alice', '{}']]);
-    await putRecords(store, records);
-    await assert.rejects(authorityRegistry(t, 'r1', store), /refusing to create a new CA.*users\/alice/);
-    assert.deepEqual(await allRecords(store), records);
+    await writeRawRecords(store, records);
+    await assert.rejects(startRegistryWithCa(t, 'r1', store), /refusing to create a new CA.*users\/alice/);
+    assert.deepEqual(await readAllRecords(store), records);
   });
 }
 
@@ -31,6 +31,6 @@ for (const trace of ['p1/identity.json', 'store.db.moved']) {
     const dataDir = await folder(t);
     mkdirSync(join(dataDir, 'p1'));
     writeFileSync(join(dataDir, trace), '');
-    await assert.rejects(authorityRegistry(t, 'r1', await embedded(t), { dataDir }), /refusing to create a new CA/);
+    await assert.rejects(startRegistryWithCa(t, 'r1', await embedded(t), { dataDir }), /refusing to create a new CA/);
   });
 }

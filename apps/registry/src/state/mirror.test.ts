@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { StoreMirror } from './mirror.ts';
 
-test('says how old it may be from the moment the store is lost until it is read again', async (t) => {
+test('reports its staleness from the loss of the watch until the records are reloaded', async (t) => {
   let failing = false;
   let listed = Promise.withResolvers<void>();
   const mirror = new StoreMirror({
@@ -19,11 +19,11 @@ test('says how old it may be from the moment the store is lost until it is read 
   await listed.promise;
   assert.equal(mirror.behindMs, 0);
   failing = true;
-  mirror.told({ type: 'watchLost', watch: 1, detail: 'cut' });
+  mirror.handleWatchEvent({ type: 'watchLost', watch: 1, detail: 'cut' });
   await new Promise((resolve) => setImmediate(resolve));
   const first = mirror.behindMs;
   assert.ok(first > 0);
-  mirror.told({ type: 'watchLost', watch: 1, detail: 'cut again' });
+  mirror.handleWatchEvent({ type: 'watchLost', watch: 1, detail: 'cut again' });
   assert.ok(mirror.behindMs >= first, 'counted from the first loss');
   failing = false;
   listed = Promise.withResolvers();

@@ -73,7 +73,7 @@ export class StoreMirror {
   }
 
   /** Applies an event from the store watch. */
-  told(event: StoreNews): void {
+  handleWatchEvent(event: StoreNews): void {
     if (this.#closed || !('watch' in event) || event.watch !== this.#watch) return;
     switch (event.type) {
       case 'watchOpened':

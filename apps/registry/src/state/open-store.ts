@@ -15,7 +15,7 @@ type EtcdSettings = Extract<RegistrySettings['store'], { readonly kind: 'etcd' }
 export async function openStore(settings: RegistrySettings): Promise<RecordStore> {
   const { store } = settings;
   if (store.kind === 'embedded') return openEmbeddedStore({ dataDir: store.dataDir });
-  const etcd = await checkedEtcdOptions(store);
+  const etcd = await loadEtcdOptions(store);
   await takeOverEmbeddedStore(dataDirOf(settings), etcd).catch((error: unknown) => {
     throw new OperatingError(`store: ${messageOf(error)}`, { cause: error });
   });
@@ -23,7 +23,7 @@ export async function openStore(settings: RegistrySettings): Promise<RecordStore
 }
 
 /** Builds the etcd client options from the TLS files. Rejects if etcd accepts clients without a certificate. */
-export async function checkedEtcdOptions(store: EtcdSettings): Promise<Parameters<typeof openEtcdStore>[0]> {
+export async function loadEtcdOptions(store: EtcdSettings): Promise<Parameters<typeof openEtcdStore>[0]> {
   const { endpoints, tls } = store;
   const etcd = { endpoints, tls: tls && readTls(tls) };
   if (!store.anyEtcdClientBecomesAdministrator) {

@@ -3,7 +3,7 @@ import { describe, it } from 'node:test';
 import { IDENTITIES_PREFIX, decodeIdentity, encodeRecord, identityKey } from '@xylem/trust/pki';
 import type { IdentityRecord, Read } from '@xylem/trust/pki';
 import { startEtcd } from '@xylem/testkit';
-import { STORES, etcdAt } from '../testing/world.ts';
+import { STORES, connectToEtcd } from '../testing/world.ts';
 import { openRegistryStore, RecordError, StoreDownError } from './registry-store.ts';
 import type { RegistryStore } from './registry-store.ts';
 import { pruneExpiredIdentities } from '../ca/ca-service.ts';
@@ -38,7 +38,7 @@ function read(store: RegistryStore, identity: string): Promise<Read<IdentityReco
   return store.read(identityKey(identity), decodeIdentity);
 }
 
-/** Resolves when the mirror has the value; the deadline is the test's. */
+/** Resolves when the mirror has the value. It relies on the test's timeout. */
 async function mirrored(store: RegistryStore, key: string, wanted: string | undefined): Promise<void> {
   while (store.mirror.get(key) !== wanted) {
     await new Promise<void>((resolve) => {
@@ -51,8 +51,8 @@ async function mirrored(store: RegistryStore, key: string, wanted: string | unde
 }
 
 for (const kind of STORES) {
-  describe(`records of authority in the ${kind.name}`, { timeout: 30_000 }, () => {
-    it('are written only as long as nobody else wrote them', async (t) => {
+  describe(`registry records in the ${kind.name}`, { timeout: 30_000 }, () => {
+    it('are written only if they have not changed since they were read', async (t) => {
       const store = openRegistryStore(await kind.open(t), () => undefined);
       t.after(() => store.close());
       const before = await read(store, 'proxy/p1');
@@ -64,7 +64,7 @@ for (const kind of STORES) {
       assert.ok(await write(store, after, record('proxy/p1', { generation: 2 })));
     });
 
-    it('lapse where they were put for a time, and the mirror follows all of it', async (t) => {
+    it('expire after their TTL, and the mirror reflects every change', async (t) => {
       const store = openRegistryStore(await kind.open(t), () => undefined);
       t.after(() => store.close());
       store.mirror.start();
@@ -76,7 +76,7 @@ for (const kind of STORES) {
       await mirrored(store, key, undefined);
     });
 
-    it('that cannot be read are an error by themselves, and left out of lists', async (t) => {
+    it('that are invalid cause an error when read, and are omitted from lists', async (t) => {
       const store = openRegistryStore(await kind.open(t), () => undefined);
       t.after(() => store.close());
       const put = (key: string, value: string) => ({ type: 'put' as const, key, value, lease: 0n });
@@ -93,7 +93,7 @@ for (const kind of STORES) {
       );
     });
 
-    it('are deleted when the identity is too long gone to renew, not before', async (t) => {
+    it('are deleted only once the identity has been expired too long to renew', async (t) => {
       const store = openRegistryStore(await kind.open(t), () => undefined);
       t.after(() => store.close());
       const revoked = { atMs: NOW, reason: '' };
@@ -115,13 +115,13 @@ for (const kind of STORES) {
 }
 
 it(
-  'a store that does not answer is an error within seconds, and the mirror goes on when it is back',
+  'operations fail within seconds while the store is unreachable, and the mirror resumes afterwards',
   { timeout: 60_000 },
   async (t) => {
     const etcd = await startEtcd();
     t.after(() => etcd.dispose());
     const lost: string[] = [];
-    const store = openRegistryStore(etcdAt(etcd.endpoint), (detail) => void lost.push(detail));
+    const store = openRegistryStore(connectToEtcd(etcd.endpoint), (detail) => void lost.push(detail));
     t.after(() => store.close());
     store.mirror.start();
     const before = await read(store, 'proxy/p1');

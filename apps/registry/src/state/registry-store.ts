@@ -24,7 +24,7 @@ export class RecordError extends Error {
 }
 
 /** Decodes a stored value, returning undefined if it is invalid. */
-export type Decode<Record> = (text: string) => Record | undefined;
+export type RecordDecoder<Record> = (text: string) => Record | undefined;
 
 /**
  * Access to the records that all replicas share. Reads are linearizable, and writes are compare-and-swap transactions.
@@ -32,9 +32,9 @@ export type Decode<Record> = (text: string) => Record | undefined;
  */
 export interface RegistryStore {
   /** Reads one record. Rejects with a StoreDownError, or with a RecordError if the value is invalid. */
-  read<Record>(key: string, decode: Decode<Record>): Promise<Read<Record>>;
+  read<Record>(key: string, decode: RecordDecoder<Record>): Promise<Read<Record>>;
   /** Returns the records under a prefix that ends in `/`, in key order. Invalid records are skipped. */
-  list<Record>(prefix: string, decode: Decode<Record>): Promise<readonly Read<Record>[]>;
+  list<Record>(prefix: string, decode: RecordDecoder<Record>): Promise<readonly Read<Record>[]>;
   /** Iterates over the keys under a prefix that sort after `prefix + after`, reading from the store on demand. */
   scan(prefix: string, after: string): AsyncIterable<KeyValue>;
   /**
@@ -73,7 +73,7 @@ class Store implements RegistryStore {
     this.#store = store.connect({
       watched: { start: AUTHORITY_PREFIX, end: AUTHORITY_PREFIX_END },
       now: () => performance.now(),
-      onNews: (news) => this.mirror.told(news),
+      onNews: (news) => this.mirror.handleWatchEvent(news),
     });
     this.mirror = new StoreMirror({
       list: () => this.#listRange(AUTHORITY_PREFIX, AUTHORITY_PREFIX_END),
@@ -82,7 +82,7 @@ class Store implements RegistryStore {
     });
   }
 
-  async read<Record>(key: string, decode: Decode<Record>): Promise<Read<Record>> {
+  async read<Record>(key: string, decode: RecordDecoder<Record>): Promise<Read<Record>> {
     const found = await this.#get(key);
     if (found === undefined) return { key, record: undefined, modRevision: 0n, lease: 0n };
     const record = decode(found.value);
@@ -90,7 +90,7 @@ class Store implements RegistryStore {
     return { key, record, modRevision: found.modRevision, lease: found.lease };
   }
 
-  async list<Record>(prefix: string, decode: Decode<Record>): Promise<readonly Read<Record>[]> {
+  async list<Record>(prefix: string, decode: RecordDecoder<Record>): Promise<readonly Read<Record>[]> {
     const { kvs } = await this.#listRange(prefix, endOfPrefix(prefix));
     return kvs.flatMap(({ key, value, modRevision, lease }) => {
       const record = decode(value);

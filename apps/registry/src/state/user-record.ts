@@ -79,7 +79,7 @@ export type PasswordHash = z.output<typeof passwordHash>;
 export type Passkey = z.output<typeof passkey>;
 
 /** A service that a user exposes on a public port or host name. */
-export type Published = z.output<typeof published>;
+export type PublicationRecord = z.output<typeof published>;
 
 /** A stored user. Timestamps are in Unix milliseconds. */
 export type UserRecord = z.output<typeof userRecord>;

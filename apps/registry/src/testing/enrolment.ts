@@ -18,7 +18,7 @@ export async function makeToken(registry: TestRegistry, update: Partial<JoinToke
   return token;
 }
 
-export function addressesOf(registry: TestRegistry): readonly [EnrolmentAddress] {
+export function getEnrolmentAddresses(registry: TestRegistry): readonly [EnrolmentAddress] {
   return [{ host: '127.0.0.1', port: registry.enrolPort }];
 }
 
@@ -34,11 +34,17 @@ export async function enrol(
   as: JoinAs = { role: 'agent', name: 'a1' },
 ): Promise<EnrolmentResult> {
   const directory = join(await folder(t), 'identity');
-  const stored = await joinByToken({ directory, addresses: addressesOf(registry), domain: DOMAIN, token, as });
+  const stored = await joinByToken({
+    directory,
+    addresses: getEnrolmentAddresses(registry),
+    domain: DOMAIN,
+    token,
+    as,
+  });
   return { directory, stored };
 }
 
-/** A connection with the administrator's credentials that a registry keeps in its data directory; closed after the test. */
+/** Opens a channel with the administrator credentials in a registry's data directory. It is closed after the test. */
 export function adminChannel(t: TestContext, registry: TestRegistry, dataDir: string): GrpcChannel {
   const { material } = readIdentityFolder(join(dataDir, 'admin'));
   const channel = new GrpcChannel({

@@ -20,7 +20,7 @@ export interface ProxyOptions {
   readonly hello?: Partial<registry.ProxyHello>;
 }
 
-/** The root proxy's end of a session, as far as tests need it: sends, and waits for what comes, whatever comes in between. */
+/** A minimal root proxy for session tests. It sends requests and waits for matching responses. */
 export class ProxyClient {
   readonly received: Kind[] = [];
   readonly closed: Promise<StreamEnd>;
@@ -39,7 +39,7 @@ export class ProxyClient {
       serverName: 'registry.xylem.internal',
       maxMessageBytes: MAX_MESSAGE_BYTES,
     });
-    // The session's stream fails then, and tells the test.
+    // The session stream fails too, which is how the test finds out.
     await channel.connect().catch(() => undefined);
     return new ProxyClient(channel, options);
   }
@@ -70,7 +70,7 @@ export class ProxyClient {
     return this.#sequence;
   }
 
-  /** Heartbeats until closed. */
+  /** Sends heartbeats until the client is closed. */
   beat(intervalMs: number): void {
     this.#beat = setInterval(() => this.heartbeat(), intervalMs);
   }
@@ -95,7 +95,7 @@ export class ProxyClient {
     return this.next('welcome');
   }
 
-  /** The first message of this kind, past or future, that passes. */
+  /** Resolves with the first matching message of this kind, including those already received. */
   async next<C extends Case>(wanted: C, passes: (value: Values[C]) => boolean = () => true): Promise<Values[C]> {
     const isWanted = (kind: { readonly $case: Case }): kind is { readonly $case: C; readonly value: Values[C] } =>
       kind.$case === wanted;
@@ -105,7 +105,7 @@ export class ProxyClient {
     });
   }
 
-  /** What `find` gives once it gives something; looked at after every message. */
+  /** Calls `find` after every message and resolves with its first defined result. */
   async until<T>(what: string, find: () => T | undefined): Promise<T> {
     const deadline = performance.now() + DEADLINE_MS;
     for (;;) {
@@ -118,7 +118,7 @@ export class ProxyClient {
     }
   }
 
-  /** The view as it is now: the last full one with the deltas after it; asserts that they follow each other. */
+  /** Returns the last full view with later deltas applied, and asserts that the deltas are contiguous. */
   view(): {
     readonly members: ReadonlyMap<string, registry.Member>;
     readonly claims: ReadonlyMap<string, registry.Claim>;
@@ -145,7 +145,7 @@ export class ProxyClient {
     return { members, claims, revision };
   }
 
-  /** As a crash of the proxy: the connection is gone. */
+  /** Drops the connection to simulate a root proxy crash. */
   kill(): void {
     clearInterval(this.#beat);
     this.#channel.close();

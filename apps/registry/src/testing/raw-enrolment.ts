@@ -4,9 +4,9 @@ import { connect } from 'node:tls';
 import type { TLSSocket } from 'node:tls';
 import type { TestRegistry } from './world.ts';
 
-/** What came back for bytes that were sent as they are. */
-export interface RawAnswer {
-  /** 0 when the connection was closed without an answer. */
+/** The response to a raw request. */
+export interface RawResponse {
+  /** HTTP status code, or 0 if the connection closed without a response. */
   readonly status: number;
   readonly head: string;
   readonly body: string;
@@ -17,16 +17,16 @@ export type RawTarget = Pick<TestRegistry, 'enrolPort'>;
 export interface RawOptions {
   /** Source address. */
   readonly from?: string;
-  /** Sent in the clear before the handshake. */
+  /** Plaintext to send before the TLS handshake. */
   readonly line?: string;
 }
 
-/** One connection to the enrolment listener; whatever is sent, until the other end closes. */
+/** Sends raw bytes to the enrolment listener and reads until it closes the connection. */
 export async function sendRaw(
   { enrolPort }: RawTarget,
   bytes: string | Buffer,
   { from = '127.0.0.1', line = '' }: RawOptions = {},
-): Promise<RawAnswer> {
+): Promise<RawResponse> {
   const raw = connectTcp({ host: '127.0.0.1', port: enrolPort, localAddress: from });
   await once(raw, 'connect');
   if (line !== '') raw.write(line);
@@ -42,7 +42,7 @@ export async function sendRaw(
   return { status: Number(/^HTTP\/1\.1 ([0-9]{3})/.exec(head)?.[1] ?? 0), head, body: rest.join('\r\n\r\n') };
 }
 
-/** A POST with a body as it is. */
+/** Builds a raw POST request without validating the body. */
 export function post(path: string, body: string | Buffer, headers: Readonly<Record<string, string>> = {}): Buffer {
   const payload = Buffer.from(body);
   const all = {
@@ -55,7 +55,7 @@ export function post(path: string, body: string | Buffer, headers: Readonly<Reco
   return Buffer.concat([Buffer.from(`POST ${path} HTTP/1.1\r\n${lines.join('\r\n')}\r\n\r\n`), payload]);
 }
 
-export function codeOf({ body }: RawAnswer): string {
+export function codeOf({ body }: RawResponse): string {
   try {
     const parsed: unknown = JSON.parse(body);
     return typeof parsed === 'object' && parsed !== null && 'code' in parsed ? String(parsed.code) : '';

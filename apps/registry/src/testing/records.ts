@@ -3,7 +3,7 @@ import type { RecordStore } from '@xylem/store';
 import { openRegistryStore } from '../state/registry-store.ts';
 
 /** Every durable record in the store, by key. */
-export async function allRecords(store: RecordStore): Promise<Map<string, string>> {
+export async function readAllRecords(store: RecordStore): Promise<Map<string, string>> {
   const records = openRegistryStore(store, () => undefined);
   try {
     const all = await records.list('/xylem/authority/', (text) => text);
@@ -14,7 +14,7 @@ export async function allRecords(store: RecordStore): Promise<Map<string, string
 }
 
 /** Writes records as they are, without leases. */
-export async function putRecords(store: RecordStore, values: ReadonlyMap<string, string>): Promise<void> {
+export async function writeRawRecords(store: RecordStore, values: ReadonlyMap<string, string>): Promise<void> {
   const records = openRegistryStore(store, () => undefined);
   const steps = [...values].map(([key, value]) => ({ type: 'put' as const, key, value, lease: 0n }));
   try {

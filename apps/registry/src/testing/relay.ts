@@ -2,19 +2,19 @@ import { connect, createServer } from 'node:net';
 import type { Socket } from 'node:net';
 import type { TestContext } from 'node:test';
 
-/** A TCP relay that can cut everything that runs through it. */
+/** A TCP relay that can drop its connections to simulate network failures. */
 export interface Relay {
   readonly endpoint: string;
   /** Connections made so far. */
   readonly connections: () => number;
-  /** Breaks what is open and refuses what comes, until `mend`. */
+  /** Drops open connections and refuses new ones until `restore` is called. */
   cut(): void;
-  mend(): void;
-  /** Breaks what is open; new connections go through. */
+  restore(): void;
+  /** Drops open connections but still accepts new ones. */
   breakOpen(): void;
 }
 
-/** A relay to host:port, closed after the test. */
+/** Starts a relay to a host:port target. It is closed after the test. */
 export async function startRelay(t: TestContext, target: string): Promise<Relay> {
   const [host = '', port = ''] = target.split(':');
   const sockets = new Set<Socket>();
@@ -56,7 +56,7 @@ export async function startRelay(t: TestContext, target: string): Promise<Relay>
       cut = true;
       breakOpen();
     },
-    mend() {
+    restore() {
       cut = false;
     },
     breakOpen,

@@ -18,15 +18,15 @@ import { ProxyClient } from './proxy-client.ts';
 type Hello = registry.ProxyHello;
 
 export interface TestRegistry extends RunningRegistry {
-  /** Its log, line by line. */
+  /** The registry's log lines. */
   readonly lines: readonly string[];
 }
 
 const DOMAIN = 'xylem.internal';
 const HOUR_MS = 3_600_000;
 
-/** One certificate authority, what it has issued, and registries that all have its root. */
-export class World {
+/** A test fixture with one CA, which issues credentials and starts registries that share its root. */
+export class RegistryFixture {
   readonly #authority: CertificateIssuer;
   readonly #root: RootKey;
   readonly #proxies = new Map<string, Promise<TlsSource>>();
@@ -41,7 +41,7 @@ export class World {
     return memoryTlsSource({ ca: issued.ca, cert: issued.cert, key: issued.key.reveal() });
   }
 
-  /** A session of a root proxy at this registry, closed after the test. */
+  /** Opens a root proxy session at the registry. It is closed after the test. */
   async proxy(
     t: TestContext,
     registry: { readonly port: number },
@@ -60,7 +60,7 @@ export class World {
     return client;
   }
 
-  /** A session opened with somebody else's certificate. */
+  /** Opens a session with the certificate of a different identity. */
   async client(t: TestContext, registry: { readonly port: number }, identity: Identity): Promise<ProxyClient> {
     const client = await ProxyClient.open({
       port: registry.port,
@@ -78,7 +78,7 @@ export class World {
     return known;
   }
 
-  /** A registry on free ports, killed after the test. */
+  /** Starts a registry on free ports. It is killed after the test. */
   async registry(
     t: TestContext,
     id: string,
@@ -86,12 +86,12 @@ export class World {
     ports: RegistryOverrides = {},
   ): Promise<TestRegistry> {
     await putRoot(store, this.#root);
-    return authorityRegistry(t, id, store, {}, ports);
+    return startRegistryWithCa(t, id, store, {}, ports);
   }
 }
 
-/** A registry that makes or has an authority of its own, on free ports; killed after the test. */
-export async function authorityRegistry(
+/** Starts a registry that creates or loads its own CA, on free ports. It is killed after the test. */
+export async function startRegistryWithCa(
   t: TestContext,
   id: string,
   store: RecordStore | StoreSettings,
@@ -120,29 +120,29 @@ function collect(id: string, lines: string[]): Promise<Telemetry> {
   });
 }
 
-export async function makeWorld(): Promise<World> {
-  return new World(await makeRoot(DOMAIN));
+export async function createRegistryFixture(): Promise<RegistryFixture> {
+  return new RegistryFixture(await makeRoot(DOMAIN));
 }
 
-/** A folder that is removed after the test. */
+/** Creates a temporary directory that is removed after the test. */
 export async function folder(t: TestContext): Promise<string> {
   const path = await mkdtemp(join(tmpdir(), 'xylem-registry-'));
-  // A registry that is killed after this may still be writing its credentials there.
+  // Retry, because a registry that has not been killed yet may still be writing credentials there.
   t.after(() => rm(path, { recursive: true, force: true, maxRetries: 10 }));
   return path;
 }
 
-export async function etcdStore(t: TestContext): Promise<RecordStore> {
+export async function openTestEtcdStore(t: TestContext): Promise<RecordStore> {
   const etcd = await startEtcd();
   t.after(() => etcd.dispose());
-  return etcdAt(etcd.endpoint);
+  return connectToEtcd(etcd.endpoint);
 }
 
-export function etcdAt(...endpoints: readonly string[]): RecordStore {
+export function connectToEtcd(...endpoints: readonly string[]): RecordStore {
   return openEtcdStore({ endpoints });
 }
 
-/** Registries of one test share it, as those of a deployment share an etcd. */
+/** Opens an embedded store that a test's registries can share, as they would share etcd in production. */
 export async function embedded(t: TestContext): Promise<RecordStore> {
   const store = openEmbeddedStore({ dataDir: await folder(t) });
   t.after(() => store.close());
@@ -151,19 +151,19 @@ export async function embedded(t: TestContext): Promise<RecordStore> {
 
 export type StoreSettings = RegistrySettings['store'];
 
-/** Where the replicas of a test keep their records. */
+/** A store backend to run a test against. */
 export interface StoreKind {
   readonly name: string;
   open(t: TestContext): Promise<RecordStore>;
 }
 
-/** Every promise holds on both. */
+/** The backends that every guarantee is tested against. */
 export const STORES: readonly StoreKind[] = [
   { name: 'embedded store', open: embedded },
-  { name: 'etcd', open: etcdStore },
+  { name: 'etcd', open: openTestEtcdStore },
 ];
 
-/** A store that is open already takes the place of the configured one. */
+/** Placeholder settings. Tests pass an open store, which overrides the configured one. */
 function chosen(store: RecordStore | StoreSettings): {
   readonly config: StoreSettings;
   readonly port: Pick<RegistryOverrides, 'store'>;

@@ -6,7 +6,7 @@ import type { MethodBinding } from '@xylem/grpc';
 import { userPinOf } from '@xylem/trust/tokens';
 import { format1TokenSources } from '@xylem/wire';
 import { AdminService, admin } from '@xylem/wire/admin';
-import type { Access } from '../../access/open-access.ts';
+import type { AccessServices } from '../../access/open-access.ts';
 import type { RegistryAuthorizer } from '../authorizer.ts';
 import { IdentityStore } from '../../ca/identities.ts';
 import type { CaService } from '../../ca/ca-service.ts';
@@ -14,7 +14,7 @@ import { CaRotation } from '../../ca/rotation.ts';
 import { policyMethods } from './policy.ts';
 import type { UserStore } from '../../access/users.ts';
 import { adminMethod } from './method.ts';
-import { userState } from './user-state.ts';
+import { getUserState } from './user-state.ts';
 import { creationWarnings, removalWarnings } from '../../access/name-reuse.ts';
 import { readPage } from './paging.ts';
 import { decodeUser, getUserGroups } from '../../state/user-record.ts';
@@ -29,7 +29,7 @@ export interface AdminMethodDeps {
   /** The host:port of the root proxies' load balancer, or an empty string if it is not configured. */
   readonly root: string;
   readonly authorizer: RegistryAuthorizer;
-  readonly access: Access;
+  readonly access: AccessServices;
   readonly audit: AuditLog;
   readonly caService: CaService;
   /** The longest lifetime of any certificate. */
@@ -66,7 +66,9 @@ function identityMethods(
         { store, prefix: IDENTITIES_PREFIX, decode: decodeIdentity },
         request,
       );
-      const listed = records.map(identityToWire).map((record) => ({ ...record, ...userState(store.mirror, record) }));
+      const listed = records
+        .map(identityToWire)
+        .map((record) => ({ ...record, ...getUserState(store.mirror, record) }));
       return { identities: listed, nextPageToken };
     }),
     adminMethod(authorizer, AdminService.unlock, async ({ identity }) => ({
@@ -101,7 +103,7 @@ function identityToWire(record: IdentityRecord): admin.IdentityRecord {
 function userMethods(
   authorizer: RegistryAuthorizer,
   store: RegistryStore,
-  { users, activePolicy }: Access,
+  { users, activePolicy }: AccessServices,
   root: string,
   pin: () => string,
 ): readonly MethodBinding[] {

@@ -3,7 +3,7 @@ import type { MethodDefinition } from '@grpc/grpc-js';
 import { AuditError } from '@xylem/trust/audit';
 import { handleUnary, StatusError } from '@xylem/grpc';
 import type { MethodBinding } from '@xylem/grpc';
-import { ROLE_OF_METHOD } from '../authorizer.ts';
+import { REGISTRY_METHOD_ROLES } from '../authorizer.ts';
 import type { RegistryAuthorizer } from '../authorizer.ts';
 import { RegistryRequestError } from '../../state/request-error.ts';
 import type { RegistryErrorCode } from '../../state/request-error.ts';
@@ -34,7 +34,7 @@ export function adminMethod<Request, Response>(
 }
 
 function isAdminMethod(path: string): path is AdminMethod {
-  return Object.entries(ROLE_OF_METHOD).some(([method, role]) => method === path && role === 'admin');
+  return Object.entries(REGISTRY_METHOD_ROLES).some(([method, role]) => method === path && role === 'admin');
 }
 
 const CODES: Readonly<Record<RegistryErrorCode, number>> = {

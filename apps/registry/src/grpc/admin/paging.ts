@@ -1,10 +1,10 @@
-import type { RegistryStore, Decode } from '../../state/registry-store.ts';
+import type { RegistryStore, RecordDecoder } from '../../state/registry-store.ts';
 
 /** A list of records under one key prefix. */
 interface ListSource<Record> {
   readonly store: RegistryStore;
   readonly prefix: string;
-  readonly decode: Decode<Record>;
+  readonly decode: RecordDecoder<Record>;
   /** Selects the records to list. Default: all. */
   readonly filter?: (record: Record) => boolean;
 }

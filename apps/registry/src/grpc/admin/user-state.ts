@@ -5,7 +5,7 @@ import type { StoreMirror } from '../../state/mirror.ts';
 import { ADMIN_PREFIX } from '../../ca/own-identity.ts';
 
 /** The state of a user's identity if the user is disabled or removed: the identity record itself outlives both. */
-export function userState(
+export function getUserState(
   mirror: Pick<StoreMirror, 'get' | 'revision'>,
   { identity, state }: admin.IdentityRecord,
 ): Pick<admin.IdentityRecord, 'state'> | undefined {
