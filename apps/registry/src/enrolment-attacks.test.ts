@@ -22,7 +22,7 @@ import { AdminService, admin } from '@xylem/wire/admin';
 import { DOMAIN, getEnrolmentAddresses, adminChannel, enrol, makeToken } from './testing/enrolment.ts';
 import { codeOf, post, sendRaw } from './testing/raw-enrolment.ts';
 import type { RawResponse } from './testing/raw-enrolment.ts';
-import { STORES, startRegistryWithCa, embedded, folder } from './testing/world.ts';
+import { STORES, startRegistryWithCa, embedded, createTempDir } from './testing/world.ts';
 
 const DEADLINE_MS = 5_000;
 
@@ -79,7 +79,7 @@ for (const kind of STORES) {
 }
 
 test('A4: a truncated, expired, removed, unknown or mismatched token is rejected', async (t) => {
-  const dataDir = await folder(t);
+  const dataDir = await createTempDir(t);
   const registry = await startRegistryWithCa(t, 'r1', await embedded(t), { dataDir });
   const token = await makeToken(registry);
   const short = token.secret.reveal().slice(0, 42);
@@ -198,7 +198,7 @@ test('A1: a renewal is rejected unless it is signed with the key of a certificat
 });
 
 test('A3: user certificates cannot be renewed', async (t) => {
-  const dataDir = await folder(t);
+  const dataDir = await createTempDir(t);
   const registry = await startRegistryWithCa(t, 'r1', await embedded(t), { dataDir });
   const user = readIdentityFolder(join(dataDir, 'admin')).material;
   const asUser = await sendRaw(registry, post(RENEW_PATH, renewal(user)));
@@ -207,7 +207,7 @@ test('A3: user certificates cannot be renewed', async (t) => {
 
 for (const kind of STORES) {
   test(`A6: renewing with a superseded key reports both machines and locks out neither, with the ${kind.name}`, async (t) => {
-    const dataDir = await folder(t);
+    const dataDir = await createTempDir(t);
     const file = join(dataDir, 'audit.jsonl');
     const audit = { required: false, file };
     const registry = await startRegistryWithCa(t, 'r1', await kind.open(t), { dataDir, audit });
@@ -232,7 +232,7 @@ for (const kind of STORES) {
 }
 
 test('A32: an administrator from the policy can add agents but cannot rotate the CA', async (t) => {
-  const dataDir = await folder(t);
+  const dataDir = await createTempDir(t);
   const registry = await startRegistryWithCa(t, 'r1', await embedded(t), { dataDir });
   const { keyring } = registry.authority ?? assert.fail('no authority');
   const yaml = 'admins: [eve]\nrules: []\n';
@@ -256,7 +256,7 @@ test('A32: an administrator from the policy can add agents but cannot rotate the
 });
 
 test('a registry cannot be revoked, because it holds the CA key', async (t) => {
-  const dataDir = await folder(t);
+  const dataDir = await createTempDir(t);
   const registry = await startRegistryWithCa(t, 'r1', await embedded(t), { dataDir });
   const own = adminChannel(t, registry, dataDir);
   const change = { identity: 'registry/r2', reason: 'its disk was stolen' };
@@ -306,7 +306,7 @@ test(
 );
 
 test('A25: join secrets never appear in logs, audit entries or responses', async (t) => {
-  const dataDir = await folder(t);
+  const dataDir = await createTempDir(t);
   const file = join(dataDir, 'audit.jsonl');
   const audit = { required: true, file };
   const registry = await startRegistryWithCa(t, 'r1', await embedded(t), { dataDir, audit });

@@ -20,7 +20,7 @@ import { RenewalService } from '@xylem/wire';
 import { AdminService } from '@xylem/wire/admin';
 import { DOMAIN, getEnrolmentAddresses, adminChannel, enrol, makeToken } from './testing/enrolment.ts';
 import { codeOf, post, sendRaw } from './testing/raw-enrolment.ts';
-import { STORES, startRegistryWithCa, connectToEtcd, folder } from './testing/world.ts';
+import { STORES, startRegistryWithCa, connectToEtcd, createTempDir } from './testing/world.ts';
 
 const DEADLINE_MS = 5_000;
 
@@ -65,7 +65,7 @@ const [embedded = { name: '', open: () => Promise.reject(new Error('no store')) 
 
 it('preserves the CA across a restart, and writes administrator credentials with private permissions', async (t) => {
   const store = await embedded.open(t);
-  const dataDir = await folder(t);
+  const dataDir = await createTempDir(t);
   const first = await startRegistryWithCa(t, 'r1', store, { dataDir });
   const { directory, stored } = await enrol(t, first, await makeToken(first));
   await first.kill();
@@ -77,7 +77,7 @@ it('preserves the CA across a restart, and writes administrator credentials with
 });
 
 it('issues local administrator credentials that AdminService accepts', async (t) => {
-  const dataDir = await folder(t);
+  const dataDir = await createTempDir(t);
   const registry = await startRegistryWithCa(t, 'r1', await embedded.open(t), { dataDir });
   const admin = adminChannel(t, registry, dataDir);
   const update = { role: 1, leaf: 'berlin', name: '', ttlSeconds: 60 } as const;
@@ -94,7 +94,7 @@ it('issues local administrator credentials that AdminService accepts', async (t)
 });
 
 it('refuses to renew a revoked identity, which can rejoin only with a token for its name', async (t) => {
-  const dataDir = await folder(t);
+  const dataDir = await createTempDir(t);
   const registry = await startRegistryWithCa(t, 'r1', await embedded.open(t), { dataDir });
   const admin = adminChannel(t, registry, dataDir);
   const { directory, stored } = await enrol(t, registry, await makeToken(registry));
@@ -117,7 +117,7 @@ it('A33: renews requests that root proxies forward, authenticated only by the si
   const { stored } = await enrol(t, registry, await makeToken(registry));
   const as = { role: 'proxy', name: 'p1' } as const;
   const proxy = await enrol(t, registry, await makeToken(registry, { role: 'proxy', leaf: '' }), as);
-  const channelOf = ({ material }: StoredIdentity): GrpcChannel => {
+  const openChannel = ({ material }: StoredIdentity): GrpcChannel => {
     const options = { address: `127.0.0.1:${registry.port}`, serverName: `registry.${DOMAIN}` };
     const channel = new GrpcChannel({ ...options, tls: memoryTlsSource(material) });
     t.after(() => channel.close());
@@ -127,14 +127,14 @@ it('A33: renews requests that root proxies forward, authenticated only by the si
   const signed = signRequest(RENEW_PATH, stored.material, request);
   const ask = (channel: GrpcChannel, body: object) =>
     channel.unary(RenewalService.renew, { body: JSON.stringify(body), address: '10.0.0.7' }, DEADLINE_MS);
-  const relay = channelOf(proxy.stored);
+  const relay = openChannel(proxy.stored);
   const granted = await ask(relay, { generation: 1, ...signed });
   assert.deepEqual([granted.status, JSON.parse(granted.body).identity], [200, stored.facts.identity]);
   const other = requestFor(makePrivateKey());
   assert.equal((await ask(relay, { generation: 1, ...signed, request: other.request })).status, 401);
   assert.equal((await relay.unary(RenewalService.renew, { body: '{', address: '' }, DEADLINE_MS)).status, 400);
   await assert.rejects(
-    ask(channelOf(stored), { generation: 1, ...signed }),
+    ask(openChannel(stored), { generation: 1, ...signed }),
     /the method is restricted to root proxies/,
   );
 });
@@ -142,11 +142,11 @@ it('A33: renews requests that root proxies forward, authenticated only by the si
 it('accepts a repeated join with the same key', async (t) => {
   const registry = await startRegistryWithCa(t, 'r1', await embedded.open(t));
   const token = await makeToken(registry);
-  const directory = join(await folder(t), 'identity');
+  const directory = join(await createTempDir(t), 'identity');
   const options = { directory, addresses: getEnrolmentAddresses(registry), domain: DOMAIN, token } as const;
   const first = await joinByToken({ ...options, as: { role: 'agent', name: 'a1' } });
   // Simulate a crash before the response was saved, by retrying with the same key.
-  const copy = await folder(t);
+  const copy = await createTempDir(t);
   writeKeyFile(join(copy, 'next-key.pem'), first.material.key);
   const second = await joinByToken({ ...options, directory: copy, as: { role: 'agent', name: 'a1' } });
   assert.equal(second.facts.generation, 1);

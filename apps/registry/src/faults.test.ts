@@ -7,7 +7,7 @@ import { etcdctl, startEtcd, startEtcdCluster } from '@xylem/testkit';
 import { registry as wire } from '@xylem/wire/registry';
 import type { ProxyClient } from './testing/proxy-client.ts';
 import { startRelay } from './testing/relay.ts';
-import { connectToEtcd, folder, createRegistryFixture } from './testing/world.ts';
+import { connectToEtcd, createTempDir, createRegistryFixture } from './testing/world.ts';
 
 const fixture = await createRegistryFixture();
 const { AcquireCode, ReleaseCode } = wire;
@@ -241,7 +241,7 @@ test(
   'after a registry and a root proxy are killed together, the new instance registers once the registry is back',
   { timeout: 40_000 },
   async (t) => {
-    const store = { kind: 'embedded', dataDir: await folder(t) } as const;
+    const store = { kind: 'embedded', dataDir: await createTempDir(t) } as const;
     const first = await fixture.registry(t, 'r1', store);
     await first.ready();
     const killed = await fixture.proxy(t, first, 'p1', 'one');
@@ -263,10 +263,10 @@ test(
   'fencing tokens and incarnations keep increasing after an old store file is restored',
   { timeout: 60_000 },
   async (t) => {
-    const dataDir = await folder(t);
-    const backup = await folder(t);
-    const open = (id: string, folderOfStore: string): ReturnType<typeof fixture.registry> =>
-      fixture.registry(t, id, { kind: 'embedded', dataDir: folderOfStore });
+    const dataDir = await createTempDir(t);
+    const backup = await createTempDir(t);
+    const open = (id: string, storeDir: string): ReturnType<typeof fixture.registry> =>
+      fixture.registry(t, id, { kind: 'embedded', dataDir: storeDir });
     const first = await open('r1', dataDir);
     await first.ready();
     const proxy = await fixture.proxy(t, first, 'p1', 'one');
@@ -319,7 +319,7 @@ test(
   async (t) => {
     const etcd = await startEtcd();
     t.after(() => etcd.dispose());
-    const backup = join(await folder(t), 'backup');
+    const backup = join(await createTempDir(t), 'backup');
     const registry = await fixture.registry(t, 'r1', connectToEtcd(etcd.endpoint));
     await registry.ready();
     const proxy = await fixture.proxy(t, registry, 'p1', 'one');

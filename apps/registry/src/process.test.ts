@@ -7,7 +7,7 @@ import { createServer } from 'node:net';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import type { TestContext } from 'node:test';
-import { folder } from './testing/world.ts';
+import { createTempDir } from './testing/world.ts';
 
 const MAIN = join(import.meta.dirname, 'main.ts');
 
@@ -90,7 +90,7 @@ test('every configuration error is listed with its key, and the exit status is 2
 });
 
 test('serves with the embedded store and shuts down gracefully on SIGTERM', { timeout: 30_000 }, async (t) => {
-  const registry = new Registry(t, [...OWN, '--store-kind=embedded', `--store-data-dir=${await folder(t)}`]);
+  const registry = new Registry(t, [...OWN, '--store-kind=embedded', `--store-data-dir=${await createTempDir(t)}`]);
   await registry.logged('service.started');
   registry.signal('SIGTERM');
   const { code, stdout, stderr } = await registry.ended;
@@ -121,7 +121,7 @@ test(
   'A31: a registry with the embedded store listens only on its configured ports',
   { timeout: 30_000, skip: process.platform !== 'linux' },
   async (t) => {
-    const registry = new Registry(t, [...OWN, '--store-kind=embedded', `--store-data-dir=${await folder(t)}`]);
+    const registry = new Registry(t, [...OWN, '--store-kind=embedded', `--store-data-dir=${await createTempDir(t)}`]);
     const { port, opsPort, enrolPort } = JSON.parse(await registry.logged('service.started'));
     await registry.logged('store.recovered');
     assert.deepEqual(new Set(listening(registry.pid)), new Set([port, opsPort, enrolPort].map(String)));
@@ -139,7 +139,7 @@ test('a port that is in use is reported with a remedy', { timeout: 30_000 }, asy
   const own = new Registry(t, [
     ...OWN,
     '--store-kind=embedded',
-    `--store-data-dir=${await folder(t)}`,
+    `--store-data-dir=${await createTempDir(t)}`,
     `--listen=127.0.0.1:${address.port}`,
   ]);
   const { code, stderr } = await own.ended;
@@ -148,7 +148,7 @@ test('a port that is in use is reported with a remedy', { timeout: 30_000 }, asy
 });
 
 test('an unusable store file is reported by name', { timeout: 30_000 }, async (t) => {
-  const directory = await folder(t);
+  const directory = await createTempDir(t);
   const file = join(directory, 'file');
   await writeFile(file, 'not a folder');
   const registry = new Registry(t, [...OWN, '--store-kind=embedded', `--store-data-dir=${file}`]);

@@ -8,11 +8,11 @@ import { derOfPem, fileTlsSource, renewIdentity } from '@xylem/trust/pki';
 import type { RecordStore } from '@xylem/store';
 import { AdminService, admin } from '@xylem/wire/admin';
 import { DOMAIN, getEnrolmentAddresses, enrol, makeToken } from './testing/enrolment.ts';
-import { startRegistryWithCa, embedded, folder } from './testing/world.ts';
+import { startRegistryWithCa, embedded, createTempDir } from './testing/world.ts';
 import type { TestRegistry } from './testing/world.ts';
 
 const DEADLINE_MS = 5_000;
-const PATIENCE_MS = 40_000;
+const TIMEOUT_MS = 40_000;
 const FORWARD = admin.RotationStep.ROTATION_STEP_FORWARD;
 const BACK = admin.RotationStep.ROTATION_STEP_BACK;
 
@@ -42,7 +42,7 @@ class Member {
   }
 
   static async start(t: TestContext, id: string, store: RecordStore): Promise<Member> {
-    const dataDir = await folder(t);
+    const dataDir = await createTempDir(t);
     const running = await startRegistryWithCa(t, id, store, { dataDir });
     const change = { dataDir, enrol: { listen: `127.0.0.1:${running.enrolPort}` } };
     return new Member(t, id, store, change, dataDir, running);
@@ -80,7 +80,7 @@ class Member {
 
 /** Polls until the condition holds, retrying after errors. */
 async function eventually(what: string, holds: () => Promise<boolean>): Promise<void> {
-  const deadline = performance.now() + PATIENCE_MS;
+  const deadline = performance.now() + TIMEOUT_MS;
   for (let last: unknown; ; await pause(100)) {
     try {
       if (await holds()) return;
@@ -105,7 +105,7 @@ test(
       renewIdentity(agent.directory, getEnrolmentAddresses(member.running)).then(({ material }) => material.ca);
     /** Renews the agent at the replica until no identity is behind. */
     const settled = (at: Member): Promise<void> =>
-      eventually('nobody is behind', async () => {
+      eventually('no identity is behind', async () => {
         await renewAt(at);
         return (await at.state()).behind.length === 0;
       });

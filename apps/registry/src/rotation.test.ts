@@ -10,7 +10,7 @@ import { AdminService, admin } from '@xylem/wire/admin';
 import { DOMAIN, getEnrolmentAddresses, enrol, makeToken } from './testing/enrolment.ts';
 import { ProxyClient } from './testing/proxy-client.ts';
 import { post, sendRaw } from './testing/raw-enrolment.ts';
-import { STORES, startRegistryWithCa, folder } from './testing/world.ts';
+import { STORES, startRegistryWithCa, createTempDir } from './testing/world.ts';
 import type { TestRegistry } from './testing/world.ts';
 
 const DEADLINE_MS = 15_000;
@@ -41,7 +41,7 @@ for (const kind of STORES) {
     `a rotation completes all phases without any identity losing access, with the ${kind.name}`,
     { timeout: 60_000 },
     async (t) => {
-      const dataDir = await folder(t);
+      const dataDir = await createTempDir(t);
       const store = await kind.open(t);
       const registry = await startRegistryWithCa(t, 'r1', store, { dataDir });
       const second = await startRegistryWithCa(t, 'r2', store);
@@ -92,7 +92,7 @@ for (const kind of STORES) {
 }
 
 test('a rotation can be rolled back from every phase before the last', { timeout: 60_000 }, async (t) => {
-  const dataDir = await folder(t);
+  const dataDir = await createTempDir(t);
   const [{ open } = { open: () => Promise.reject(new Error('no store')) }] = STORES;
   const registry = await startRegistryWithCa(t, 'r1', await open(t), { dataDir });
   const channel = following(t, registry, dataDir);
@@ -115,7 +115,7 @@ test(
   'a rotation waits until earlier user logins expire, and logging in again does not extend the wait',
   { timeout: 60_000 },
   async (t) => {
-    const dataDir = await folder(t);
+    const dataDir = await createTempDir(t);
     const [{ open } = { open: () => Promise.reject(new Error('no store')) }] = STORES;
     const registry = await startRegistryWithCa(t, 'r1', await open(t), { dataDir });
     const channel = following(t, registry, dataDir);
@@ -152,7 +152,7 @@ test(
   'root proxies receive trusted roots and revocations after the welcome, and changes within a second',
   { timeout: 30_000 },
   async (t) => {
-    const dataDir = await folder(t);
+    const dataDir = await createTempDir(t);
     const [{ open } = { open: () => Promise.reject(new Error('no store')) }] = STORES;
     const registry = await startRegistryWithCa(t, 'r1', await open(t), { dataDir });
     await registry.ready();
@@ -164,14 +164,14 @@ test(
     t.after(() => proxy.kill());
     const welcome = await proxy.welcome();
     assert.equal(welcome.enrolPort, registry.enrolPort);
-    const told = await proxy.next('security');
-    assert.deepEqual([told.trust, told.trustGeneration, told.revocations], [stored.material.ca, 1n, []]);
+    const initial = await proxy.next('security');
+    assert.deepEqual([initial.trust, initial.trustGeneration, initial.revocations], [stored.material.ca, 1n, []]);
     await channel().unary(AdminService.revoke, { identity: 'leaf/berlin/agent/a1', reason: 'lost' }, DEADLINE_MS);
     const began = performance.now();
     const revoked = await proxy.next('security', ({ revocations }) => revocations.length > 0);
     assert.ok(performance.now() - began < 1_000);
     assert.equal(revoked.revocations[0]?.identity, 'leaf/berlin/agent/a1');
-    assert.ok(revoked.revision > told.revision);
+    assert.ok(revoked.revision > initial.revision);
     await channel().unary(AdminService.rotateAuthority, { step: FORWARD, force: true }, DEADLINE_MS);
     const changed = await proxy.next('security', ({ trustGeneration }) => trustGeneration === 2n);
     assert.equal(derOfPem(changed.trust).length, 2);

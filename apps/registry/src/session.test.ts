@@ -50,7 +50,7 @@ for (const store of STORES) {
     assert.ok(second.token > first.token);
     assert.equal((await proxy.release('berlin', first.token)).code, ReleaseCode.RELEASE_CODE_DONE, 'a late release');
     await sees(proxy, 'berlin/p1', true);
-    assert.equal(proxy.view().claims.get('berlin/p1')?.token, second.token, 'hurts nobody');
+    assert.equal(proxy.view().claims.get('berlin/p1')?.token, second.token, 'the current claim is unaffected');
 
     proxy.send({ $case: 'leave', value: {} });
     await proxy.next('left');

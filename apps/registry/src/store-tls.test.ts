@@ -10,7 +10,7 @@ import { startEtcd } from '@xylem/testkit';
 import { registry as wire } from '@xylem/wire/registry';
 import { enrol, makeToken } from './testing/enrolment.ts';
 import { ProxyClient } from './testing/proxy-client.ts';
-import { startRegistryWithCa, folder } from './testing/world.ts';
+import { startRegistryWithCa, createTempDir } from './testing/world.ts';
 import type { StoreSettings } from './testing/world.ts';
 
 const HOUR_MS = 3_600_000;
@@ -20,7 +20,7 @@ type Files = Record<'ca' | 'cert' | 'key', string>;
 
 async function filesOf(t: TestContext, authority: CertificateIssuer, identity: Identity): Promise<Files> {
   const issued = await authority.issue(identity, HOUR_MS);
-  const directory = await folder(t);
+  const directory = await createTempDir(t);
   const files = { ca: join(directory, 'ca.pem'), cert: join(directory, 'cert.pem'), key: join(directory, 'key.pem') };
   await writeFile(files.ca, issued.ca);
   await writeFile(files.cert, issued.cert);

@@ -18,7 +18,7 @@ const rule = (name: string, leaf: string): Rule => ({
   targets: [{ node: 'db', ports: [5432] }],
 });
 
-function rulesOf(policy: Partial<Policy>, groups: AccessSnapshot['groups'] = new Map()): AccessSnapshot {
+function waitForRules(policy: Partial<Policy>, groups: AccessSnapshot['groups'] = new Map()): AccessSnapshot {
   return {
     version: 3,
     policy: { groups: new Map(), admins: [], rules: [], cutOpenConnections: true, ...policy },
@@ -63,7 +63,10 @@ async function signing(rules: AccessSnapshot) {
 const revoked = (identity: string, beforeMs: number): string => encodeRecord({ identity, beforeMs, reason: '' });
 
 test('a leaf cluster gets only its part of the policy, including stored group memberships', async () => {
-  const rules = rulesOf({ rules: [rule('here', 'berlin'), rule('there', 'tokyo')] }, new Map([['alice', ['dba']]]));
+  const rules = waitForRules(
+    { rules: [rule('here', 'berlin'), rule('there', 'tokyo')] },
+    new Map([['alice', ['dba']]]),
+  );
   const { read } = await signing(rules);
   const { policy, policyVersion, revision, leaf } = await read('berlin');
   assert.deepEqual([leaf, policyVersion, revision], ['berlin', 3, 7n]);
@@ -75,7 +78,7 @@ test('a leaf cluster gets only its part of the policy, including stored group me
 });
 
 test('a leaf policy lists revoked users, logins and root proxies, but no other identities', async () => {
-  const { store, read } = await signing(rulesOf({}));
+  const { store, read } = await signing(waitForRules({}));
   store.records = [revoked('user/alice', 5), revoked('leaf/berlin/agent/a1', 6), revoked('proxy/p1', 7)];
   assert.deepEqual(
     (await read('berlin')).revoked,
@@ -87,7 +90,7 @@ test('a leaf policy lists revoked users, logins and root proxies, but no other i
 });
 
 test('a statement is cached for a minute unless its inputs change', async () => {
-  const { store, policies } = await signing(rulesOf({}));
+  const { store, policies } = await signing(waitForRules({}));
   const first = policies.get('berlin');
   store.now += MINUTE_MS - 1;
   assert.deepEqual(policies.get('berlin'), { ...first, validMs: first.validMs - MINUTE_MS + 1 });
@@ -96,7 +99,7 @@ test('a statement is cached for a minute unless its inputs change', async () => 
 });
 
 test('while the store is unreachable, statements are signed only for the rest of the 15 minutes', async () => {
-  const { store, policies } = await signing(rulesOf({}));
+  const { store, policies } = await signing(waitForRules({}));
   store.behindMs = 10 * MINUTE_MS;
   assert.equal(policies.get('berlin').validMs, 5 * MINUTE_MS);
   store.behindMs = 15 * MINUTE_MS;
@@ -107,10 +110,10 @@ test('a leaf policy holds 10,000 group members, and an oversized one fails with 
   const members = (count: number): readonly string[] =>
     Array.from({ length: count }, (_, index) => `person.${index.toString(36)}@example.com`);
   const { store, read, policies } = await signing(
-    rulesOf({ rules: [rule('here', 'berlin')], groups: new Map([['dba', members(10_000)]]) }),
+    waitForRules({ rules: [rule('here', 'berlin')], groups: new Map([['dba', members(10_000)]]) }),
   );
   assert.equal((await read('berlin')).policy.groups.get('dba')?.length, 10_000);
-  store.rules = rulesOf({ rules: [rule('here', 'berlin')], groups: new Map([['dba', members(60_000)]]) });
+  store.rules = waitForRules({ rules: [rule('here', 'berlin')], groups: new Map([['dba', members(60_000)]]) });
   assert.throws(
     () => policies.get('berlin'),
     (error) => error instanceof StatementError && /groups and patterns/.test(error.message),

@@ -4,12 +4,12 @@ import { join } from 'node:path';
 import { test } from 'node:test';
 import { TRUST_KEY } from '@xylem/trust/pki';
 import { logged, ops } from '../testing/observe.ts';
-import { startRegistryWithCa, embedded, folder } from '../testing/world.ts';
+import { startRegistryWithCa, embedded, createTempDir } from '../testing/world.ts';
 import { decodeBackup } from './archive.ts';
 import { isEncrypted } from './encryption.ts';
 
 test('scheduled backups are private and audited, and only surplus ones of this registry are deleted', async (t) => {
-  const dir = await folder(t);
+  const dir = await createTempDir(t);
   const foreign = ['notes.txt', 'xylem-r1-b-20200101T000000Z.backup', 'xylem-r2-20200101T000000Z.backup'];
   for (const name of [...foreign, 'xylem-r1-20200101T000000Z.backup']) writeFileSync(join(dir, name), '');
   const registry = await startRegistryWithCa(t, 'r1', await embedded(t), {
@@ -28,8 +28,8 @@ test('scheduled backups are private and audited, and only surplus ones of this r
 });
 
 test('a restart does not repeat a backup that is not due, and a passphrase file encrypts it', async (t) => {
-  const [dir, store] = [await folder(t), await embedded(t)];
-  const passphraseFile = join(await folder(t), 'passphrase');
+  const [dir, store] = [await createTempDir(t), await embedded(t)];
+  const passphraseFile = join(await createTempDir(t), 'passphrase');
   writeFileSync(passphraseFile, 'correct horse\n', { mode: 0o600 });
   const backup = { dir, intervalMs: 3_600_000, keep: 7, passphraseFile };
   const first = await startRegistryWithCa(t, 'r1', store, { backup });
@@ -43,7 +43,7 @@ test('a restart does not repeat a backup that is not due, and a passphrase file 
 });
 
 test('a failing backup is reported and retried, and does not fail readiness', async (t) => {
-  const dir = join(await folder(t), 'backups');
+  const dir = join(await createTempDir(t), 'backups');
   writeFileSync(dir, 'a file in place of the directory');
   const registry = await startRegistryWithCa(t, 'r1', await embedded(t), {
     backup: { dir, intervalMs: 1_000, keep: 1 },

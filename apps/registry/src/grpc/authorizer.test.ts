@@ -35,7 +35,7 @@ function peer(...uris: string[]): StreamPeer {
   };
 }
 
-function guardOf(entries: AuditEntry[], refusal?: string): RegistryAuthorizer {
+function createAuthorizer(entries: AuditEntry[], refusal?: string): RegistryAuthorizer {
   return new RegistryAuthorizer({
     domain: DOMAIN,
     isAdmin: (user) => user === 'root',
@@ -69,7 +69,7 @@ for (const method of METHODS) {
   test(`A3: ${method} accepts only callers with its role, and audits denials`, () => {
     for (const { may, ...caller } of CALLERS) {
       const entries: AuditEntry[] = [];
-      const authorizer = guardOf(entries);
+      const authorizer = createAuthorizer(entries);
       const from = peer(identityUri(caller, DOMAIN));
       if (may === REGISTRY_METHOD_ROLES[method]) {
         call(authorizer, method, from);
@@ -86,7 +86,7 @@ for (const method of METHODS) {
 
   test(`A21: ${method} rejects revoked certificates`, () => {
     for (const { may: _may, ...caller } of CALLERS) {
-      const authorizer = guardOf([], 'its certificate was revoked');
+      const authorizer = createAuthorizer([], 'its certificate was revoked');
       assert.throws(() => call(authorizer, method, peer(identityUri(caller, DOMAIN))), denied);
     }
   });
@@ -100,7 +100,7 @@ for (const [what, uris] of [
   ['upper case', [`spiffe://${DOMAIN}/USER/root`]],
 ] as const) {
   test(`A1: denies a certificate with ${what}`, () => {
-    for (const method of METHODS) assert.throws(() => call(guardOf([]), method, peer(...uris)), denied);
+    for (const method of METHODS) assert.throws(() => call(createAuthorizer([]), method, peer(...uris)), denied);
   });
 }
 

@@ -67,13 +67,13 @@ describe('the enrolment listener', { timeout: 60_000 }, () => {
   });
 
   it('trusts the PROXY header only from root proxies', async (t) => {
-    const heard: string[] = [];
-    const bench = await listen(t, { onAnswer: (_path, _code, address) => void heard.push(address) });
+    const addresses: string[] = [];
+    const bench = await listen(t, { onAnswer: (_path, _code, address) => void addresses.push(address) });
     const line = 'PROXY TCP4 192.0.2.7 192.0.2.7 4711 4711\r\n';
     for (const from of ['127.0.0.3', '127.0.0.4']) {
       assert.equal((await sendRaw(bench, post('/v1/join', '{}'), { from, line })).status, 200);
     }
-    assert.deepEqual(heard, ['192.0.2.7', '127.0.0.4']);
+    assert.deepEqual(addresses, ['192.0.2.7', '127.0.0.4']);
   });
 
   it('serves only one request per connection, even if more are pipelined', async (t) => {

@@ -43,7 +43,7 @@ import type { RegistrySettings } from '../config.ts';
 import { enrol, makeToken } from '../testing/enrolment.ts';
 import { post, sendRaw } from '../testing/raw-enrolment.ts';
 import type { RawResponse } from '../testing/raw-enrolment.ts';
-import { startRegistryWithCa, embedded, folder } from '../testing/world.ts';
+import { startRegistryWithCa, embedded, createTempDir } from '../testing/world.ts';
 import type { TestRegistry } from '../testing/world.ts';
 import { PasskeyService } from './passkeys.ts';
 import type { PasskeyServiceDeps } from './passkeys.ts';
@@ -61,7 +61,7 @@ interface Bench {
 }
 
 async function openBench(t: TestContext, change: Partial<RegistrySettings> = {}): Promise<Bench> {
-  const dataDir = await folder(t);
+  const dataDir = await createTempDir(t);
   const settings = { ...change, dataDir };
   const registry = await startRegistryWithCa(t, 'r1', await embedded(t), settings, { passwordCost: CHEAP });
   const directory = join(dataDir, 'admin');
@@ -84,7 +84,7 @@ function addresses({ registry }: Bench): readonly [{ readonly host: string; read
 }
 
 async function enter(t: TestContext, bench: Bench, proof: LoginProof): Promise<StoredLogin & { directory: string }> {
-  const directory = join(await folder(t), 'me');
+  const directory = join(await createTempDir(t), 'me');
   const trust = await trustByPin(addresses(bench), DOMAIN, bench.pin);
   return { ...(await logIn({ directory, addresses: addresses(bench), domain: DOMAIN, trust, proof })), directory };
 }
@@ -488,8 +488,8 @@ describe('a login with a passkey', () => {
     const seal = new Seal(Buffer.alloc(32, 'k'));
     const passkeys = new PasskeyService({ ...({} as PasskeyServiceDeps), keys: { seal }, page: 'root.example' });
     const verifyAssertion = async (challenge: string): Promise<boolean> => {
-      const said = { type: 'webauthn.get', challenge, origin: 'https://root.example', crossOrigin: false };
-      const clientData = Buffer.from(JSON.stringify(said));
+      const clientFields = { type: 'webauthn.get', challenge, origin: 'https://root.example', crossOrigin: false };
+      const clientData = Buffer.from(JSON.stringify(clientFields));
       const hash = (data: string | Buffer): Buffer => createHash('sha256').update(data).digest();
       const authenticator = Buffer.concat([hash('root.example'), Buffer.from('0500000000', 'hex')]);
       const response = {

@@ -19,7 +19,7 @@ import {
 import { getEnrolmentAddresses, DOMAIN, enrol } from '../testing/enrolment.ts';
 import { codeOf, post, sendRaw } from '../testing/raw-enrolment.ts';
 import { readAllRecords, writeRawRecords } from '../testing/records.ts';
-import { startRegistryWithCa, embedded, openTestEtcdStore, folder, STORES } from '../testing/world.ts';
+import { startRegistryWithCa, embedded, openTestEtcdStore, createTempDir, STORES } from '../testing/world.ts';
 import type { TestRegistry } from '../testing/world.ts';
 
 const FIXTURE: Record<'records' | 'files', Record<string, string>> = JSON.parse(
@@ -33,7 +33,7 @@ const AUTHORITY = { certificateTtlMs: HOUR_MS, userTtlMs: HOUR_MS, absenceMs: 1e
 
 /** Installs the fixture, with fields of some records replaced. */
 async function deploy(t: TestContext, store: RecordStore, changes: Readonly<Record<string, object>> = {}) {
-  const directory = await folder(t);
+  const directory = await createTempDir(t);
   for (const [name, text] of Object.entries(FIXTURE.files)) {
     mkdirSync(dirname(join(directory, name)), { recursive: true, mode: 0o700 });
     writeFileSync(join(directory, name), text, { mode: 0o600 });
@@ -100,7 +100,12 @@ for (const kind of STORES) {
     const keeper = await openCredentials({
       domain: DOMAIN,
       identity: { kind: 'agent', leaf: 'berlin', agent: 'a1' },
-      folder: { directory: join(directory, 'a1'), tokenFile: undefined, addresses: () => addresses, joinCommand: '' },
+      folder: {
+        directory: join(directory, 'a1'),
+        tokenFile: undefined,
+        addresses: () => addresses,
+        joinCommand: '',
+      },
       onNews: () => undefined,
     });
     keeper.close();

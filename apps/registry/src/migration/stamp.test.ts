@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { test } from 'node:test';
 import { FORMAT_KEY, openEmbeddedStore } from '@xylem/store';
 import { readAllRecords, writeRawRecords } from '../testing/records.ts';
-import { startRegistryWithCa, folder, createRegistryFixture, STORES } from '../testing/world.ts';
+import { startRegistryWithCa, createTempDir, createRegistryFixture, STORES } from '../testing/world.ts';
 
 for (const kind of STORES) {
   test(`${kind.name}: a new store is stamped with its format`, async (t) => {
@@ -34,7 +34,7 @@ for (const kind of STORES) {
 }
 
 test('the file of a newer embedded store is not modified', async (t) => {
-  const dataDir = await folder(t);
+  const dataDir = await createTempDir(t);
   const store = openEmbeddedStore({ dataDir });
   await writeRawRecords(store, new Map([[FORMAT_KEY, '3']]));
   store.close();

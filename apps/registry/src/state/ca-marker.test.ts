@@ -3,11 +3,11 @@ import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { readAllRecords, writeRawRecords } from '../testing/records.ts';
-import { startRegistryWithCa, embedded, folder, STORES } from '../testing/world.ts';
+import { startRegistryWithCa, embedded, createTempDir, STORES } from '../testing/world.ts';
 
 for (const kind of STORES) {
   test(`${kind.name}: no CA is created beside the credentials of an earlier one`, async (t) => {
-    const dataDir = await folder(t);
+    const dataDir = await createTempDir(t);
     await (await startRegistryWithCa(t, 'r1', await embedded(t), { dataDir })).kill();
     const empty = await kind.open(t);
     await assert.rejects(
@@ -28,7 +28,7 @@ for (const kind of STORES) {
 
 for (const trace of ['p1/identity.json', 'store.db.moved']) {
   test(`no CA is created beside ${trace}`, async (t) => {
-    const dataDir = await folder(t);
+    const dataDir = await createTempDir(t);
     mkdirSync(join(dataDir, 'p1'));
     writeFileSync(join(dataDir, trace), '');
     await assert.rejects(startRegistryWithCa(t, 'r1', await embedded(t), { dataDir }), /refusing to create a new CA/);

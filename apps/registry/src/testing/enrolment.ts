@@ -5,7 +5,7 @@ import { GrpcChannel } from '@xylem/grpc';
 import { joinByToken, parseJoinToken, readIdentityFolder, memoryTlsSource } from '@xylem/trust/pki';
 import type { EnrolmentAddress, JoinAs, JoinToken, StoredIdentity } from '@xylem/trust/pki';
 import type { JoinTokenOptions } from '../ca/join-tokens.ts';
-import { folder } from './world.ts';
+import { createTempDir } from './world.ts';
 import type { TestRegistry } from './world.ts';
 
 export const DOMAIN = 'xylem.internal';
@@ -33,7 +33,7 @@ export async function enrol(
   token: JoinToken,
   as: JoinAs = { role: 'agent', name: 'a1' },
 ): Promise<EnrolmentResult> {
-  const directory = join(await folder(t), 'identity');
+  const directory = join(await createTempDir(t), 'identity');
   const stored = await joinByToken({
     directory,
     addresses: getEnrolmentAddresses(registry),

@@ -99,7 +99,7 @@ export async function startRegistryWithCa(
   ports: RegistryOverrides = {},
 ): Promise<TestRegistry> {
   const lines: string[] = [];
-  const dataDir = change.dataDir ?? (await folder(t));
+  const dataDir = change.dataDir ?? (await createTempDir(t));
   const { config, port } = chosen(store);
   const telemetry = await collect(id, lines);
   const running = await start({ ...settings(id, config), dataDir, ...change }, { telemetry, ...port, ...ports });
@@ -125,7 +125,7 @@ export async function createRegistryFixture(): Promise<RegistryFixture> {
 }
 
 /** Creates a temporary directory that is removed after the test. */
-export async function folder(t: TestContext): Promise<string> {
+export async function createTempDir(t: TestContext): Promise<string> {
   const path = await mkdtemp(join(tmpdir(), 'xylem-registry-'));
   // Retry, because a registry that has not been killed yet may still be writing credentials there.
   t.after(() => rm(path, { recursive: true, force: true, maxRetries: 10 }));
@@ -144,7 +144,7 @@ export function connectToEtcd(...endpoints: readonly string[]): RecordStore {
 
 /** Opens an embedded store that a test's registries can share, as they would share etcd in production. */
 export async function embedded(t: TestContext): Promise<RecordStore> {
-  const store = openEmbeddedStore({ dataDir: await folder(t) });
+  const store = openEmbeddedStore({ dataDir: await createTempDir(t) });
   t.after(() => store.close());
   return store;
 }
