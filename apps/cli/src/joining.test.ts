@@ -229,14 +229,17 @@ describe('tokens, joining and identities', LIMIT, () => {
     );
     assert.match((await administer('ca', 'rollback')).out, /^now steady /);
     const back = await administer('ca', 'rollback');
-    assert.deepEqual([back.status, back.err], [2, 'xylem: no rotation is under way\n']);
+    assert.deepEqual([back.status, back.err], [2, 'xylem: no CA rotation is in progress\n']);
   });
 
   it('says in plain words, with status 2, what a registry finds wrong with a request', async () => {
     for (const [args, words] of [
-      [['tokens', 'add', '--leaf', 'berlin', '--ttl', '48h'], /^xylem: a token lives for at most 24 h; choose/],
-      [['tokens', 'rm', 'zzz'], /^xylem: that is no fingerprint of a token/],
-      [['policy', 'get', '--version-number', '99'], /^xylem: version 99 is not kept/],
+      [
+        ['tokens', 'add', '--leaf', 'berlin', '--ttl', '48h'],
+        /^xylem: the join token lifetime must be at most 24 h; choose/,
+      ],
+      [['tokens', 'rm', 'zzz'], /^xylem: invalid token fingerprint/],
+      [['policy', 'get', '--version-number', '99'], /^xylem: policy version 99 not found/],
       [['users', 'add', 'eve', '--no-password', '--password-file', '-'], /exclude each other/],
       [['tokens', 'ls', '--registry', 'f o'], /^xylem: --registry "f o" is not an address; write host:port/],
     ] as const) {

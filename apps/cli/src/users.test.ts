@@ -110,7 +110,7 @@ describe('users, the policy and logins', LIMIT, () => {
     );
     const stale = await administer('policy', 'set', file('stale.yaml', got.out));
     assert.equal(stale.status, 1);
-    assert.match(stale.err, /version 1 is not in force any more, version 2 is; get it, and change that/);
+    assert.match(stale.err, /version 1 is out of date: the current version is 2; fetch the current policy/);
     file('changed.yaml', readFileSync(changed, 'utf8').replace('leaves:', 'leaf:'));
     assert.match((await administer('policy', 'set', changed)).err, /line 6, column 5: rules\[1\]: unknown key "leaf"/);
     file('changed.yaml', readFileSync(changed, 'utf8').replace('leaf:', 'leaves:'));
@@ -134,7 +134,7 @@ describe('users, the policy and logins', LIMIT, () => {
     const json = await administer('policy', 'check', 'bob', 'db-1.berlin', '--json');
     assert.equal(json.status, 77);
     assert.deepEqual(JSON.parse(json.out).port, 22);
-    assert.match((await administer('policy', 'check', 'alcie', 'db-1.berlin')).out, /; there is no user alcie yet/);
+    assert.match((await administer('policy', 'check', 'alcie', 'db-1.berlin')).out, /; user alcie does not exist yet/);
   });
 
   it('a login with a password leaves what the other commands need', async () => {
@@ -150,7 +150,7 @@ describe('users, the policy and logins', LIMIT, () => {
     assert.match(other.err, /root certificate does not match the given pin/);
     const wrong = await xylem([...login, '--password-file', '-', '--pin', pin], 'wrong horse\n');
     assert.equal(wrong.status, 77);
-    assert.match(wrong.err, /user name or password is wrong/);
+    assert.match(wrong.err, /incorrect user name or password/);
     const done = await xylem([...login, '--password-file', '-', '--pin', pin], 'correct horse\n');
     assert.equal(done.status, 0, done.err);
     assert.equal(done.out, '');

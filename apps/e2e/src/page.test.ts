@@ -104,7 +104,7 @@ describe('a user at a browser', { timeout: 360_000 }, () => {
     assert.ok(!asked.includes('/api/session'), 'the first screen waits for an answer that is known');
     await page.getByLabel('Password').fill('a guess');
     await page.getByRole('button', { name: 'Sign in' }).click();
-    await page.getByText('user name or password is wrong').waitFor();
+    await page.getByText('incorrect user name or password').waitFor();
     await assertAccessible(page, 'signing in');
     await page.getByLabel('Password').fill('a long password');
     await page.keyboard.press('Enter');
