@@ -19,8 +19,8 @@ export class Driver<Event, Effect> {
   readonly #core: Core<Event, Effect>;
   readonly #clock: Clock;
   readonly #perform: (effect: Effect) => void;
-  readonly #settled: (() => void) | undefined;
-  readonly #waiting: (Event | Timeout)[] = [];
+  readonly #onIdle: (() => void) | undefined;
+  readonly #pending: (Event | Timeout)[] = [];
   #wakeAt: Instant | undefined;
   #cancelWake: (() => void) | undefined;
   #busy = false;
@@ -31,7 +31,7 @@ export class Driver<Event, Effect> {
     this.#core = core;
     this.#clock = clock;
     this.#perform = perform;
-    this.#settled = settled;
+    this.#onIdle = settled;
   }
 
   /** Performs the state machine's initial effects. */
@@ -41,7 +41,7 @@ export class Driver<Event, Effect> {
 
   feed(event: Event | Timeout): void {
     if (this.#stopped) return;
-    this.#waiting.push(event);
+    this.#pending.push(event);
     if (!this.#busy) this.#run();
   }
 
@@ -55,7 +55,7 @@ export class Driver<Event, Effect> {
     this.#busy = true;
     try {
       this.#drain();
-      for (let event = this.#waiting.shift(); event !== undefined && !this.#stopped; event = this.#waiting.shift()) {
+      for (let event = this.#pending.shift(); event !== undefined && !this.#stopped; event = this.#pending.shift()) {
         this.#core.handle(event, this.#clock.now());
         this.#drain();
       }
@@ -64,7 +64,7 @@ export class Driver<Event, Effect> {
     }
     if (this.#stopped) return;
     this.#sleepUntil(this.#core.nextTimeout());
-    this.#settled?.();
+    this.#onIdle?.();
   }
 
   #drain(): void {

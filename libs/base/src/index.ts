@@ -11,7 +11,7 @@ export { Deadlines } from './deadlines.ts';
 export { Driver } from './driver.ts';
 export { parseDuration } from './duration.ts';
 export { decodeText, EncodingError } from './encoding.ts';
-export { Gate } from './gate.ts';
+export { Gate } from './pre-auth-limiter.ts';
 export { Heap } from './heap.ts';
 export {
   foldCase,

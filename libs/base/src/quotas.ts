@@ -9,14 +9,14 @@ export interface RateLimits {
 }
 
 /** The result of requesting one permit. */
-export type QuotaAnswer =
+export type QuotaResult =
   /** `waitMs` is the delay before the permit may be used. It is 0 unless the caller passed `maxWaitMs`. */
   | { readonly kind: 'granted'; readonly waitMs: number }
   /** `retryAfterMs` is the earliest time at which a retry can succeed, or 0 if that is unknown. */
   | { readonly kind: 'refused'; readonly retryAfterMs: number };
 
 const MS_PER_SECOND = 1_000;
-const GRANTED: QuotaAnswer = { kind: 'granted', waitMs: 0 };
+const GRANTED: QuotaResult = { kind: 'granted', waitMs: 0 };
 
 interface Bucket {
   permits: number;
@@ -53,8 +53,8 @@ export class RateQuota {
    *
    * @param maxWaitMs Also grants a permit that becomes available within this time.
    */
-  take(key: string, now: Instant, maxWaitMs = 0): QuotaAnswer {
-    const bucket = this.#bucketOf(key, now);
+  take(key: string, now: Instant, maxWaitMs = 0): QuotaResult {
+    const bucket = this.#getBucket(key, now);
     this.#refill(bucket, now);
     const waitMs = Math.max(0, Math.ceil(((1 - bucket.permits) / this.#limits.perSecond) * MS_PER_SECOND));
     if (waitMs > maxWaitMs) return { kind: 'refused', retryAfterMs: waitMs - maxWaitMs };
@@ -62,24 +62,24 @@ export class RateQuota {
     return waitMs === 0 ? GRANTED : { kind: 'granted', waitMs };
   }
 
-  #bucketOf(key: string, now: Instant): Bucket {
+  #getBucket(key: string, now: Instant): Bucket {
     const known = this.#buckets.get(key);
     if (known !== undefined) {
       this.#buckets.delete(key);
       this.#buckets.set(key, known);
       return known;
     }
-    if (this.#buckets.size >= this.#maxKeys && !this.#forgetIdlest(now)) return this.#shared;
+    if (this.#buckets.size >= this.#maxKeys && !this.#evictOldest(now)) return this.#shared;
     const fresh = { permits: this.#limits.burst, at: now };
     this.#buckets.set(key, fresh);
     return fresh;
   }
 
   /** Evicts the least recently used bucket if it is full. Returns whether it did. */
-  #forgetIdlest(now: Instant): boolean {
-    const idlest = this.#buckets.entries().next().value;
-    if (idlest === undefined) return false;
-    const [key, bucket] = idlest;
+  #evictOldest(now: Instant): boolean {
+    const oldest = this.#buckets.entries().next().value;
+    if (oldest === undefined) return false;
+    const [key, bucket] = oldest;
     this.#refill(bucket, now);
     return bucket.permits >= this.#limits.burst && this.#buckets.delete(key);
   }
@@ -106,7 +106,7 @@ export class CountQuota {
   }
 
   /** Acquires a permit. If it is granted, the caller must release it exactly once. */
-  enter(key: string): QuotaAnswer {
+  enter(key: string): QuotaResult {
     const held = this.held(key);
     if (held >= this.#max) return { kind: 'refused', retryAfterMs: 0 };
     this.#held.set(key, held + 1);

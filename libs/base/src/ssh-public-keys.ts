@@ -57,7 +57,7 @@ export function formatSshPublicKey({ type, body, comment }: SshPublicKey): strin
 
 function parseOpenSsh(line: string): SshPublicKey | string {
   const [, type, body = '', comment = ''] = /^(\S+)\s+(\S+)(?:\s+(.*))?$/s.exec(line) ?? [];
-  if (type === typeOf(body)) return checked(body, comment);
+  if (type === readKeyType(body)) return validateKey(body, comment);
   if (line.startsWith('-----BEGIN')) return 'PEM is not supported; convert it: ssh-keygen -i -m PKCS8 -f FILE';
   // Ignoring from= or command= would give the key more access than its owner intended.
   if (/\s(?:ssh|ecdsa|sk)-\S+\s+AAAA/.test(line))
@@ -68,18 +68,18 @@ function parseOpenSsh(line: string): SshPublicKey | string {
 function parseRfc4716(block: readonly string[]): SshPublicKey | string {
   const lines = block.join('\n').replaceAll('\\\n', '').split('\n');
   const [, comment = ''] = /^comment: *(.*)$/im.exec(lines.join('\n')) ?? [];
-  return checked(lines.filter((line) => !line.includes(':')).join(''), comment.replace(/^"(.*)"$/, '$1'));
+  return validateKey(lines.filter((line) => !line.includes(':')).join(''), comment.replace(/^"(.*)"$/, '$1'));
 }
 
-function checked(body: string, comment: string): SshPublicKey | string {
-  const type = typeOf(body);
+function validateKey(body: string, comment: string): SshPublicKey | string {
+  const type = readKeyType(body);
   if (TYPES.has(type)) return { type, body, comment: comment.replace(/[\p{Cc}\p{Zl}\p{Zp}]+/gu, ' ').trim() };
   if (type.includes('-cert-')) return 'this is an SSH certificate; use the public key that it was issued for';
   return type === '' ? EXPECTED : `key type ${type} is not supported; use Ed25519, ECDSA or RSA`;
 }
 
 /** The type named at the start of the encoded key; empty if there is none. */
-function typeOf(body: string): string {
+function readKeyType(body: string): string {
   try {
     const bytes = atob(body);
     const type = bytes.slice(4, 4 + bytes.charCodeAt(3));

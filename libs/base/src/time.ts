@@ -5,7 +5,7 @@ export type Instant = number;
 export interface Clock {
   now(): Instant;
   /** Schedules a callback for the instant and returns a cancel function. Never calls it synchronously. */
-  at(instant: Instant, ring: () => void): () => void;
+  at(instant: Instant, callback: () => void): () => void;
 }
 
 /**

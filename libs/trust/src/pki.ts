@@ -29,7 +29,7 @@ export {
   rosterKey,
   tokenKey,
   userKey,
-} from './authority/keys.ts';
+} from './authority/store-keys.ts';
 export {
   Revocations,
   decodeIdentity,
@@ -87,9 +87,9 @@ export {
   installIssued,
   readIdentityFacts,
   readIdentityFolder,
-} from './credentials/identity-folder.ts';
-export type { EnrolmentAddress, StoredIdentity } from './credentials/identity-folder.ts';
-export { IdentityKeeper } from './credentials/identity-keeper.ts';
+} from './credentials/identity-directory.ts';
+export type { EnrolmentAddress, StoredIdentity } from './credentials/identity-directory.ts';
+export { IdentityKeeper } from './credentials/identity-manager.ts';
 export {
   KeyFileError,
   makePrivateDirectory,

@@ -44,5 +44,5 @@ export type { LoginProof, StoredLogin } from './users/login.ts';
 export { APPROVE_PASSKEY_PATH, approvePasskey } from './users/passkeys.ts';
 export { PUBLISH_PATH, askToPublish, publishWish, publishedLogin } from './users/publish.ts';
 export type { PublishAnswer, PublishWish } from './users/publish.ts';
-export { Seal } from './users/seal.ts';
+export { Seal } from './users/cookie-cipher.ts';
 export { SignOn } from './users/sign-on.ts';

@@ -16,7 +16,7 @@ import { afterEach, beforeEach, test } from 'node:test';
 import fc from 'fast-check';
 import { openAuditLog } from './log.ts';
 import type { AuditLogOptions } from './log.ts';
-import { auditLine } from './line.ts';
+import { formatAuditLine } from './line.ts';
 import { AuditError } from './types.ts';
 import type { AuditEntry, AuditLog } from './types.ts';
 import { mergeAnswers, searchAudit } from './search.ts';
@@ -196,7 +196,7 @@ test('formats any entry as one bounded, parseable line of printable ASCII', () =
   fc.assert(
     fc.property(text, text, fc.dictionary(text, text, { maxKeys: 40 }), (actor, subject, details) => {
       const entry: AuditEntry = { kind: 'dial.denied', actor, subject, outcome: 'denied', details };
-      const line = auditLine(0, { service: 's', instance: 'i' }, entry);
+      const line = formatAuditLine(0, { service: 's', instance: 'i' }, entry);
       assert.match(line, /^[\x20-\x7e]+$/);
       assert.ok(line.length <= 65_536);
       assert.equal(typeof JSON.parse(line), 'object');
@@ -221,7 +221,7 @@ test('searches newest first across rotated files, without gaps between pages', a
 
 test('merges results from several services without gaps or duplicates', async () => {
   const line = (atMs: number, subject: string): string =>
-    auditLine(atMs, { service: 'x', instance: 'y' }, dial(subject));
+    formatAuditLine(atMs, { service: 'x', instance: 'y' }, dial(subject));
   const [a, b, c, d] = [line(40, 'a'), line(30, 'b'), line(20, 'c'), line(10, 'd')];
   const answers = [
     { lines: [a, c], sinceMs: 20n, silent: ['r1 is away'] },

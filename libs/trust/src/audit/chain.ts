@@ -32,7 +32,7 @@ export interface ChainedLine extends Readonly<z.output<typeof chainedFields>> {
 }
 
 /** The hash of a line: SHA-256 over the previous hash, a line feed, and the line without its `chain` field. */
-export function chainOf(previous: string, body: string): string {
+export function computeChainHash(previous: string, body: string): string {
   return createHash('sha256').update(`${previous}\n${body}`, 'latin1').digest('hex');
 }
 
@@ -40,7 +40,7 @@ export function chainOf(previous: string, body: string): string {
 export function chainLine(previous: ChainHead, json: string): { readonly text: string; readonly head: ChainHead } {
   const sequence = previous.sequence + 1;
   const unclosed = `${json.slice(0, -1)},"sequence":${sequence}`;
-  const chain = chainOf(previous.chain, `${unclosed}}`);
+  const chain = computeChainHash(previous.chain, `${unclosed}}`);
   return { text: `${unclosed},"chain":"${chain}"}`, head: { sequence, chain } };
 }
 

@@ -9,11 +9,11 @@ import { AuditError } from './types.ts';
 
 const MODE = 0o600;
 /** Suffix of a rotated file: its rotation time in Unix milliseconds. */
-const ASIDE = /^\d{13}$/;
+const ROTATED_SUFFIX = /^\d{13}$/;
 /** Format 1 named rotated files by their last sequence number, and never deleted them. */
-const FORMAT_1_ASIDE = /^\d{12}$/;
+const FORMAT_1_ROTATED_SUFFIX = /^\d{12}$/;
 /** Number of rotated files (64 MiB each) to retain. A full disk would block audit writes, and therefore joins. */
-const MOST_ASIDES = 64;
+const MAX_ROTATED_FILES = 64;
 
 /** An audit file open for appending. Methods reject with the system error; call `repair` before writing again. */
 export class AuditFile {
@@ -40,7 +40,7 @@ export class AuditFile {
     try {
       handle = await openForAppending(path);
       const { size } = await handle.stat();
-      const file = new AuditFile(path, handle, size, await tailOf(path, size));
+      const file = new AuditFile(path, handle, size, await findChainTail(path, size));
       const { buffer } = await handle.read(Buffer.alloc(1), 0, 1, Math.max(0, size - 1));
       if (size > 0 && buffer.toString() !== '\n') await file.#write('\n');
       return file;
@@ -88,7 +88,7 @@ export class AuditFile {
   /** Truncates what a failed append wrote. Data from another writer is left in place and causes an error. */
   async repair(): Promise<void> {
     if (this.#attempted !== '') {
-      const tail = await this.#beyond(this.#attempted.length);
+      const tail = await this.#readPastEnd(this.#attempted.length);
       if (this.#attempted.startsWith(tail)) await this.#handle.truncate(this.#size);
       this.#attempted = '';
     }
@@ -97,21 +97,21 @@ export class AuditFile {
 
   /** Renames the file with a timestamp suffix and starts a new one. If that fails, the current file stays in use. */
   async rotate(): Promise<void> {
-    const before = (await asidesOf(this.path)).at(-1) ?? '.0';
+    const before = (await listRotatedFiles(this.path)).at(-1) ?? '.0';
     // Keep the suffixes increasing even if the clock is set back.
-    const aside = `${this.path}.${Math.max(Date.now(), Number(before.slice(before.lastIndexOf('.') + 1)) + 1)}`;
-    await rename(this.path, aside);
+    const rotated = `${this.path}.${Math.max(Date.now(), Number(before.slice(before.lastIndexOf('.') + 1)) + 1)}`;
+    await rename(this.path, rotated);
     let next: FileHandle;
     try {
       next = await openForAppending(this.path);
     } catch (error) {
-      await rename(aside, this.path);
+      await rename(rotated, this.path);
       throw error;
     }
     await this.#handle.close();
     this.#handle = next;
     this.#size = 0;
-    const tooMany = (await filesNamed(this.path, ASIDE)).slice(0, -MOST_ASIDES);
+    const tooMany = (await listFilesWithSuffix(this.path, ROTATED_SUFFIX)).slice(0, -MAX_ROTATED_FILES);
     await Promise.all(tooMany.map((old) => rm(old, { force: true })));
   }
 
@@ -120,7 +120,7 @@ export class AuditFile {
   }
 
   /** Reads up to `length + 1` bytes that follow the last successful write. */
-  async #beyond(length: number): Promise<string> {
+  async #readPastEnd(length: number): Promise<string> {
     const { buffer, bytesRead } = await this.#handle.read(Buffer.alloc(length + 1), 0, length + 1, this.#size);
     return buffer.toString('latin1', 0, bytesRead);
   }
@@ -141,21 +141,24 @@ function openForAppending(path: string): Promise<FileHandle> {
 }
 
 /** An empty file continues the chain of the last rotated one. */
-async function tailOf(path: string, size: number): Promise<ChainTail> {
+async function findChainTail(path: string, size: number): Promise<ChainTail> {
   if (size > 0) return readChainTail(path, size);
-  const aside = (await asidesOf(path)).at(-1);
-  if (aside === undefined) return { head: FIRST_HEAD, unchained: new UnchainedRun() };
-  return readChainTail(aside, (await stat(aside)).size);
+  const rotated = (await listRotatedFiles(path)).at(-1);
+  if (rotated === undefined) return { head: FIRST_HEAD, unchained: new UnchainedRun() };
+  return readChainTail(rotated, (await stat(rotated)).size);
 }
 
 /** Returns the paths of the rotated files, oldest first. */
-export async function asidesOf(path: string): Promise<readonly string[]> {
-  return [...(await filesNamed(path, FORMAT_1_ASIDE)), ...(await filesNamed(path, ASIDE))];
+export async function listRotatedFiles(path: string): Promise<readonly string[]> {
+  return [
+    ...(await listFilesWithSuffix(path, FORMAT_1_ROTATED_SUFFIX)),
+    ...(await listFilesWithSuffix(path, ROTATED_SUFFIX)),
+  ];
 }
 
-async function filesNamed(path: string, suffix: RegExp): Promise<readonly string[]> {
+async function listFilesWithSuffix(path: string, suffix: RegExp): Promise<readonly string[]> {
   const prefix = `${basename(path)}.`;
   const names = await readdir(dirname(path));
-  const asides = names.filter((name) => name.startsWith(prefix) && suffix.test(name.slice(prefix.length)));
-  return asides.toSorted().map((name) => join(dirname(path), name));
+  const matches = names.filter((name) => name.startsWith(prefix) && suffix.test(name.slice(prefix.length)));
+  return matches.toSorted().map((name) => join(dirname(path), name));
 }

@@ -10,27 +10,29 @@ export interface AuditWriter {
 }
 
 /** Formats an entry as one line of JSON, without a trailing newline. */
-export function auditLine(atMs: number, writer: AuditWriter, entry: AuditEntry): string {
+export function formatAuditLine(atMs: number, writer: AuditWriter, entry: AuditEntry): string {
   return asciiJson({
     time: new Date(atMs).toISOString(),
-    service: cut(writer.service),
-    instance: cut(writer.instance),
+    service: truncate(writer.service),
+    instance: truncate(writer.instance),
     kind: entry.kind,
-    actor: cut(entry.actor),
-    subject: cut(entry.subject),
+    actor: truncate(entry.actor),
+    subject: truncate(entry.subject),
     outcome: entry.outcome,
-    details: bounded(entry.details ?? {}),
+    details: truncateDetails(entry.details ?? {}),
   });
 }
 
-function bounded(
+function truncateDetails(
   details: Readonly<Record<string, string | number | boolean>>,
 ): Record<string, string | number | boolean> {
   const entries = Object.entries(details).slice(0, MAX_DETAILS);
-  return Object.fromEntries(entries.map(([key, value]) => [cut(key), typeof value === 'string' ? cut(value) : value]));
+  return Object.fromEntries(
+    entries.map(([key, value]) => [truncate(key), typeof value === 'string' ? truncate(value) : value]),
+  );
 }
 
-function cut(text: string): string {
+function truncate(text: string): string {
   return text.length > MAX_TEXT_CHARACTERS ? `${text.slice(0, MAX_TEXT_CHARACTERS)}...` : text;
 }
 

@@ -2,7 +2,7 @@ import { messageOf, RateQuota } from '@xylem/base';
 import { withFormat1Kinds } from './aliases.ts';
 import type { ChainHead } from './chain.ts';
 import { AuditFile } from './file.ts';
-import { auditLine } from './line.ts';
+import { formatAuditLine } from './line.ts';
 import { AuditError } from './types.ts';
 import type { AuditEntry, AuditLog, AuditKind } from './types.ts';
 
@@ -37,9 +37,9 @@ const MAX_ACTORS = 10_000;
 /** Maximum number of lines per disk sync. */
 const BATCH_LINES = 512;
 /** Lines recorded within this window share one write, because a write costs more CPU time than a dial. */
-const JOINED_MS = 100;
+const BATCH_WINDOW_MS = 100;
 
-interface Queued {
+interface QueuedEntry {
   readonly atMs: number;
   readonly entry: AuditEntry;
   readonly committed?: PromiseWithResolvers<void>;
@@ -57,10 +57,10 @@ class FileAuditLog implements AuditLog {
   readonly #file: AuditFile;
   readonly #options: AuditLogOptions;
   readonly #now: () => number;
-  readonly #queue: Queued[] = [];
+  readonly #queue: QueuedEntry[] = [];
   #writing: Promise<void> | undefined;
   /** Timer for the current batching window. */
-  #soon: NodeJS.Timeout | undefined;
+  #batchTimer: NodeJS.Timeout | undefined;
   #retry: NodeJS.Timeout | undefined;
   #problem: AuditError | undefined;
   #dropped = 0;
@@ -73,7 +73,7 @@ class FileAuditLog implements AuditLog {
   readonly #headTimer: NodeJS.Timeout;
   #reportedSequence = -1;
   /** Accounts for the lines without a hash that the file ended with. Written before any other line. */
-  #gapLine: Queued | undefined;
+  #gapLine: QueuedEntry | undefined;
 
   constructor(file: AuditFile, options: AuditLogOptions) {
     this.#file = file;
@@ -88,7 +88,9 @@ class FileAuditLog implements AuditLog {
     const { lines, tornBytes, sha256 } = this.#file.unchained;
     if (lines === 0) return;
     this.#gapLine =
-      tornBytes === undefined ? this.#own('log.chained', { lines, sha256 }) : this.#own('log.recovered', { tornBytes });
+      tornBytes === undefined
+        ? this.#createLogEntry('log.chained', { lines, sha256 })
+        : this.#createLogEntry('log.recovered', { tornBytes });
     await this.#append([]).catch((error: unknown) => this.#failed(error));
   }
 
@@ -125,7 +127,7 @@ class FileAuditLog implements AuditLog {
   async close(): Promise<void> {
     if (this.#closed) return;
     this.#closed = true;
-    clearTimeout(this.#soon);
+    clearTimeout(this.#batchTimer);
     clearTimeout(this.#retry);
     clearInterval(this.#headTimer);
     await this.#writing;
@@ -144,17 +146,17 @@ class FileAuditLog implements AuditLog {
   }
 
   #startSoon(): void {
-    this.#soon ??= setTimeout(() => this.#start(), JOINED_MS).unref();
+    this.#batchTimer ??= setTimeout(() => this.#start(), BATCH_WINDOW_MS).unref();
   }
 
   #start(): void {
-    clearTimeout(this.#soon);
-    this.#soon = undefined;
+    clearTimeout(this.#batchTimer);
+    this.#batchTimer = undefined;
     if (this.#writing !== undefined || this.#problem !== undefined) return;
-    this.#follow(this.#drain());
+    this.#trackWrite(this.#drain());
   }
 
-  #follow(writing: Promise<void>): void {
+  #trackWrite(writing: Promise<void>): void {
     this.#writing = writing.finally(() => {
       this.#writing = undefined;
       if (this.#closed || this.#queue.length === 0) return;
@@ -170,7 +172,7 @@ class FileAuditLog implements AuditLog {
       const batch = this.#queue.slice(0, BATCH_LINES);
       const dropped = this.#dropped;
       try {
-        await this.#append(dropped > 0 ? [...batch, this.#own('log.dropped', { lines: dropped })] : batch);
+        await this.#append(dropped > 0 ? [...batch, this.#createLogEntry('log.dropped', { lines: dropped })] : batch);
       } catch (error) {
         return this.#failed(error);
       }
@@ -182,9 +184,9 @@ class FileAuditLog implements AuditLog {
     }
   }
 
-  async #append(lines: readonly Queued[]): Promise<void> {
+  async #append(lines: readonly QueuedEntry[]): Promise<void> {
     const all = this.#gapLine === undefined ? lines : [this.#gapLine, ...lines];
-    await this.#file.append(all.map(({ atMs, entry }) => auditLine(atMs, this.#options, entry)));
+    await this.#file.append(all.map(({ atMs, entry }) => formatAuditLine(atMs, this.#options, entry)));
     this.#gapLine = undefined;
   }
 
@@ -198,13 +200,16 @@ class FileAuditLog implements AuditLog {
       this.#rotateAgainAt = 0;
     } catch (error) {
       if (this.#rotateAgainAt === 0)
-        this.#options.onAlarm(problemOf(error, `cannot rotate the audit file ${this.#file.path}`));
+        this.#options.onAlarm(toAuditError(error, `cannot rotate the audit file ${this.#file.path}`));
       this.#rotateAgainAt = performance.now() + (this.#options.retryMs ?? RETRY_MS);
     }
   }
 
   /** Creates an entry about the log itself. */
-  #own(kind: Extract<AuditKind, `log.${string}`>, details: Readonly<Record<string, number | string>>): Queued {
+  #createLogEntry(
+    kind: Extract<AuditKind, `log.${string}`>,
+    details: Readonly<Record<string, number | string>>,
+  ): QueuedEntry {
     const outcome = kind === 'log.dropped' ? 'failed' : 'done';
     const { service } = this.#options;
     return { atMs: this.#now(), entry: { kind, actor: service, subject: this.#file.path, outcome, details } };
@@ -212,12 +217,12 @@ class FileAuditLog implements AuditLog {
 
   /** Handles a write failure. Recorded lines stay queued; pending commits are rejected and never written. */
   #failed(cause: unknown): void {
-    const problem = problemOf(cause, `cannot write the audit file ${this.#file.path}`);
+    const problem = toAuditError(cause, `cannot write the audit file ${this.#file.path}`);
     this.#rejectCommits(problem);
     if (this.#problem === undefined) this.#options.onAlarm(problem);
     this.#problem = problem;
     if (this.#closed) return;
-    this.#retry = setTimeout(() => this.#follow(this.#resume()), this.#options.retryMs ?? RETRY_MS);
+    this.#retry = setTimeout(() => this.#trackWrite(this.#resume()), this.#options.retryMs ?? RETRY_MS);
     this.#retry.unref();
   }
 
@@ -226,7 +231,7 @@ class FileAuditLog implements AuditLog {
     try {
       await this.#file.repair();
       const refused = this.#refused;
-      await this.#append([this.#own('log.recovered', { refused })]);
+      await this.#append([this.#createLogEntry('log.recovered', { refused })]);
       this.#refused -= refused;
     } catch (error) {
       return this.#failed(error);
@@ -242,16 +247,16 @@ class FileAuditLog implements AuditLog {
   }
 
   #rejectCommits(problem: AuditError): void {
-    const kept = this.#queue.filter(({ committed }) => {
+    const remaining = this.#queue.filter(({ committed }) => {
       committed?.reject(problem);
       if (committed !== undefined) this.#refused += 1;
       return committed === undefined;
     });
-    this.#queue.splice(0, this.#queue.length, ...kept);
+    this.#queue.splice(0, this.#queue.length, ...remaining);
   }
 }
 
-function problemOf(cause: unknown, what: string): AuditError {
+function toAuditError(cause: unknown, what: string): AuditError {
   if (cause instanceof AuditError) return cause;
   const detail = messageOf(cause);
   return new AuditError(`${what}: ${detail}; free disk space or repair the disk`, { cause });
@@ -268,7 +273,7 @@ export interface AuditSettings {
 }
 
 /** Kinds that services already write to their regular log. */
-const TOLD_ELSEWHERE: ReadonlySet<AuditKind> = new Set([
+const ALREADY_LOGGED_KINDS: ReadonlySet<AuditKind> = new Set([
   'dial.allowed',
   'dial.denied',
   'dial.closed',
@@ -280,7 +285,7 @@ const TOLD_ELSEWHERE: ReadonlySet<AuditKind> = new Set([
 export async function openAudit({ file, onEntry, ...settings }: AuditSettings): Promise<AuditLog> {
   if (file !== undefined) return withFormat1Kinds(await openAuditLog({ path: file, ...settings }));
   const write = (entry: AuditEntry): void => {
-    if (!TOLD_ELSEWHERE.has(entry.kind)) onEntry(entry);
+    if (!ALREADY_LOGGED_KINDS.has(entry.kind)) onEntry(entry);
   };
   return withFormat1Kinds({
     healthy: true,

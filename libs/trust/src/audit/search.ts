@@ -1,15 +1,15 @@
 import { constants } from 'node:fs';
 import { open } from 'node:fs/promises';
 import type { access } from '@xylem/wire/access';
-import { asidesOf } from './file.ts';
+import { listRotatedFiles } from './file.ts';
 
-type Asked = access.SearchAuditRequest;
-type Answer = access.SearchAuditResponse;
+type SearchRequest = access.SearchAuditRequest;
+type SearchResponse = access.SearchAuditResponse;
 
 /** A search stops once its matches total this many characters, regardless of their number. */
-const ENOUGH_CHARACTERS = 1_000_000;
+const MAX_RESULT_CHARACTERS = 1_000_000;
 /** Maximum number of bytes scanned per search, which takes about half a second. */
-const MOST_LOOKED_AT_BYTES = 64 * 1024 * 1024;
+const MAX_SCANNED_BYTES = 64 * 1024 * 1024;
 const CHUNK_BYTES = 512 * 1024;
 /** Lines of format 1 start with their sequence number. */
 const TIME = /^\{(?:"sequence":\d+,)?"time":"([^"]{24})"/;
@@ -19,50 +19,55 @@ const TIME = /^\{(?:"sequence":\d+,)?"time":"([^"]{24})"/;
  *
  * @param path The audit file, or undefined if the service has none.
  */
-export async function searchAudit(service: string, path: string | undefined, asked: Asked): Promise<Answer> {
-  if (path === undefined) return answerOf([], 0, [`${service} has no audit file; set audit.file in its configuration`]);
-  const words = asked.words.map((word) => word.toLowerCase());
-  const beforeMs = asked.beforeMs === 0n ? Infinity : Number(asked.beforeMs);
-  const found = new Found(asked.enough);
-  let [sinceMs, looked] = [beforeMs, 0];
+export async function searchAudit(
+  service: string,
+  path: string | undefined,
+  request: SearchRequest,
+): Promise<SearchResponse> {
+  if (path === undefined)
+    return buildResponse([], 0, [`${service} has no audit file; set audit.file in its configuration`]);
+  const words = request.words.map((word) => word.toLowerCase());
+  const beforeMs = request.beforeMs === 0n ? Infinity : Number(request.beforeMs);
+  const found = new MatchCollector(request.enough);
+  let [sinceMs, scanned] = [beforeMs, 0];
   for await (const text of linesBackwards(path)) {
-    const atMs = timeOf(text);
+    const atMs = parseTimestamp(text);
     // A line without a timestamp was truncated by a crash.
     if (Number.isNaN(atMs) || atMs >= beforeMs) continue;
     if (atMs < sinceMs) {
-      if (found.isEnough || looked > MOST_LOOKED_AT_BYTES) return answerOf(found.lines, sinceMs);
+      if (found.isEnough || scanned > MAX_SCANNED_BYTES) return buildResponse(found.lines, sinceMs);
       sinceMs = atMs;
     }
-    looked += text.length;
+    scanned += text.length;
     const lower = text.toLowerCase();
     if (words.every((word) => lower.includes(word))) found.add(text);
   }
-  return answerOf(found.lines, 0);
+  return buildResponse(found.lines, 0);
 }
 
 /** Merges the search results of several services, removing duplicates that arrived over different routes. */
-export function mergeAnswers(answers: readonly Answer[], enough: number): Answer {
-  const silent = [...new Set(answers.flatMap((answer) => answer.silent))];
-  const sinceMs = Math.max(0, ...answers.map((answer) => Number(answer.sinceMs)));
-  const all = [...new Set(answers.flatMap(({ lines }) => lines))]
-    .map((text) => ({ text, atMs: timeOf(text) }))
+export function mergeAnswers(responses: readonly SearchResponse[], enough: number): SearchResponse {
+  const silent = [...new Set(responses.flatMap((response) => response.silent))];
+  const sinceMs = Math.max(0, ...responses.map((response) => Number(response.sinceMs)));
+  const all = [...new Set(responses.flatMap(({ lines }) => lines))]
+    .map((text) => ({ text, atMs: parseTimestamp(text) }))
     .filter(({ atMs }) => atMs >= sinceMs)
     .toSorted((a, b) => b.atMs - a.atMs);
-  const found = new Found(enough);
+  const found = new MatchCollector(enough);
   let lastMs = 0;
   for (const { text, atMs } of all) {
-    if (found.isEnough && atMs < lastMs) return answerOf(found.lines, lastMs, silent);
+    if (found.isEnough && atMs < lastMs) return buildResponse(found.lines, lastMs, silent);
     found.add(text);
     lastMs = atMs;
   }
-  return answerOf(found.lines, sinceMs, silent);
+  return buildResponse(found.lines, sinceMs, silent);
 }
 
-function answerOf(lines: string[], sinceMs: number, silent: string[] = []): Answer {
+function buildResponse(lines: string[], sinceMs: number, silent: string[] = []): SearchResponse {
   return { lines, sinceMs: BigInt(sinceMs), silent };
 }
 
-class Found {
+class MatchCollector {
   readonly lines: string[] = [];
   readonly #enough: number;
   #characters = 0;
@@ -72,7 +77,7 @@ class Found {
   }
 
   get isEnough(): boolean {
-    return this.lines.length >= this.#enough || this.#characters >= ENOUGH_CHARACTERS;
+    return this.lines.length >= this.#enough || this.#characters >= MAX_RESULT_CHARACTERS;
   }
 
   add(text: string): void {
@@ -82,12 +87,12 @@ class Found {
 }
 
 /** Returns the timestamp of an audit line, or NaN if the text is not one. */
-function timeOf(text: string): number {
+function parseTimestamp(text: string): number {
   return Date.parse(TIME.exec(text)?.[1] ?? '');
 }
 
 async function* linesBackwards(path: string): AsyncGenerator<string> {
-  for (const name of [path, ...(await asidesOf(path)).toReversed()]) {
+  for (const name of [path, ...(await listRotatedFiles(path)).toReversed()]) {
     const file = await open(name, constants.O_RDONLY | constants.O_NOFOLLOW);
     try {
       let rest = '';

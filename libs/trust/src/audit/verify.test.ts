@@ -4,8 +4,8 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, test } from 'node:test';
 import type { ChainHead } from './chain.ts';
-import { asidesOf } from './file.ts';
-import { auditLine } from './line.ts';
+import { listRotatedFiles } from './file.ts';
+import { formatAuditLine } from './line.ts';
 import { openAudit, openAuditLog } from './log.ts';
 import type { AuditLogOptions } from './log.ts';
 import { searchAudit } from './search.ts';
@@ -16,7 +16,7 @@ import { verifyAudit } from './verify.ts';
 const FORMAT_1 = readFileSync(join(import.meta.dirname, 'fixtures/format-1.audit'), 'utf8');
 const WRITER = { service: 'registry', instance: 'r1', onAlarm: () => undefined };
 const entry = (subject: string): AuditEntry => ({ kind: 'user.put', actor: 'user/admin', subject, outcome: 'done' });
-const format2 = (count: number): string => `${auditLine(0, WRITER, entry('user/two'))}\n`.repeat(count);
+const format2 = (count: number): string => `${formatAuditLine(0, WRITER, entry('user/two'))}\n`.repeat(count);
 
 let directory = '';
 let path = '';
@@ -37,7 +37,7 @@ function edit(change: (lines: string[]) => string[]): void {
 }
 
 async function verify(expected?: string) {
-  const { head, faults, ...counts } = await verifyAudit([...(await asidesOf(path)), path], expected);
+  const { head, faults, ...counts } = await verifyAudit([...(await listRotatedFiles(path)), path], expected);
   return { ...counts, last: head.sequence, faults: faults.map(({ line }) => line) };
 }
 

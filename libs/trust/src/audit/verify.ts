@@ -1,5 +1,5 @@
 import { messageOf } from '@xylem/base';
-import { chainOf, FIRST_HEAD, parseChainedLine, readLines, UnchainedRun } from './chain.ts';
+import { computeChainHash, FIRST_HEAD, parseChainedLine, readLines, UnchainedRun } from './chain.ts';
 import type { ChainedLine, ChainHead } from './chain.ts';
 import { AuditError } from './types.ts';
 
@@ -137,7 +137,7 @@ class ChainVerifier {
     }
     if (sequence !== this.#head.sequence + 1) {
       this.#fault(at, `line ${sequence} follows line ${this.#head.sequence}: lines are missing, repeated or moved`);
-    } else if (chain !== chainOf(this.#head.chain, body)) {
+    } else if (chain !== computeChainHash(this.#head.chain, body)) {
       this.#fault(at, CHANGED);
     }
   }

@@ -3,10 +3,10 @@ import { test } from 'node:test';
 import fc from 'fast-check';
 import { decideJoin, identityToJoin, joinPlan } from './join.ts';
 import type { Grant, JoinAsk, Refusal } from './join.ts';
-import { tokenKey } from './keys.ts';
+import { tokenKey } from './store-keys.ts';
 import { encodeRecord } from './records.ts';
 import { revokePlan } from './renew.ts';
-import { Records } from '../testing/records.ts';
+import { FakeRecordStore } from '../testing/records.ts';
 import type { TokenRecord } from './types.ts';
 
 const NOW = 1_790_000_000_000;
@@ -23,13 +23,13 @@ const TOKEN: TokenRecord = {
 const ASK: JoinAsk = { role: 'agent', leaf: undefined, name: 'a1', key: 'k1' };
 const FACTS = { issuedAtMs: NOW, notAfterMs: NOW + HOUR_MS, root: 'root', trust: 1, address: '10.0.0.1' };
 
-function withToken(change: Partial<TokenRecord> = {}): Records {
-  const records = new Records();
+function withToken(change: Partial<TokenRecord> = {}): FakeRecordStore {
+  const records = new FakeRecordStore();
   records.put(tokenKey(TOKEN.hash), encodeRecord({ ...TOKEN, ...change }));
   return records;
 }
 
-function decide(records: Records, ask: JoinAsk, nowMs = NOW): Grant | Refusal {
+function decide(records: FakeRecordStore, ask: JoinAsk, nowMs = NOW): Grant | Refusal {
   const token = records.token(TOKEN.hash);
   const name = token.record === undefined ? undefined : identityToJoin(token.record, ask);
   const identity = name === undefined ? undefined : records.identity(name);
@@ -37,7 +37,7 @@ function decide(records: Records, ask: JoinAsk, nowMs = NOW): Grant | Refusal {
 }
 
 /** Reads, decides and commits a join. Returns the result or the reason for rejection. */
-function join(records: Records, ask: JoinAsk, nowMs = NOW): Grant | Refusal | 'conflict' {
+function join(records: FakeRecordStore, ask: JoinAsk, nowMs = NOW): Grant | Refusal | 'conflict' {
   const decision = decide(records, ask, nowMs);
   if (decision.kind === 'refused') return decision;
   const token = records.token(TOKEN.hash);
@@ -75,7 +75,7 @@ test('A4: a used token can be retried with the same key until it expires', () =>
 });
 
 test('A4: rejects a token that is unknown, expired, or for another role, leaf cluster, name or address', () => {
-  assert.equal(codeOf(decide(new Records(), ASK)), 'token-refused');
+  assert.equal(codeOf(decide(new FakeRecordStore(), ASK)), 'token-refused');
   assert.equal(codeOf(decide(withToken(), ASK, TOKEN.expiresAtMs)), 'token-refused');
   assert.equal(codeOf(decide(withToken(), { ...ASK, leaf: 'tokyo' })), 'token-mismatch');
   assert.equal(codeOf(decide(withToken(), { ...ASK, role: 'proxy' })), 'token-mismatch');
@@ -149,7 +149,7 @@ test('A4: exactly one of any number of interleaved uses of a token succeeds', ()
 });
 
 /** Mirrors the registry: records may change between the read and the commit. */
-function* stepsOf(records: Records, ask: JoinAsk): Generator<void, Grant | Refusal> {
+function* stepsOf(records: FakeRecordStore, ask: JoinAsk): Generator<void, Grant | Refusal> {
   for (;;) {
     const token = records.token(TOKEN.hash);
     yield;

@@ -1,4 +1,4 @@
-import { identityKey } from './keys.ts';
+import { identityKey } from './store-keys.ts';
 import { unchanged, encodeRecord } from './records.ts';
 import type { Plan, Read } from './records.ts';
 import type { IdentityRecord, JoinRole, TokenRecord } from './types.ts';
@@ -57,11 +57,11 @@ const RESERVED_PROXIES: ReadonlySet<string> = new Set(['enrol', 'registry', 'joi
 const TOKEN_REMEDY = 'create a new token: xylem tokens add';
 
 /** Returns the identity that a join would create, or undefined if the request does not match the token. */
-export function identityToJoin(token: TokenRecord, ask: JoinAsk): string | undefined {
-  if (token.role !== ask.role) return undefined;
-  if (token.name !== '' && token.name !== ask.name) return undefined;
-  if (ask.leaf !== undefined && ask.leaf !== token.leaf) return undefined;
-  return ask.role === 'agent' ? `leaf/${token.leaf}/agent/${ask.name}` : `${ask.role}/${ask.name}`;
+export function identityToJoin(token: TokenRecord, request: JoinAsk): string | undefined {
+  if (token.role !== request.role) return undefined;
+  if (token.name !== '' && token.name !== request.name) return undefined;
+  if (request.leaf !== undefined && request.leaf !== token.leaf) return undefined;
+  return request.role === 'agent' ? `leaf/${token.leaf}/agent/${request.name}` : `${request.role}/${request.name}`;
 }
 
 /**
@@ -71,29 +71,34 @@ export function identityToJoin(token: TokenRecord, ask: JoinAsk): string | undef
  * @param identity The stored record of the identity that the join would create.
  */
 export function decideJoin(
-  ask: JoinAsk,
+  request: JoinAsk,
   token: Read<TokenRecord>,
   identity: Read<IdentityRecord> | undefined,
   nowMs: number,
 ): Grant | Refusal {
-  const { record: good } = token;
-  if (good === undefined || nowMs >= good.expiresAtMs) return tokenRefused();
-  const name = identityToJoin(good, ask);
+  const { record: stored } = token;
+  if (stored === undefined || nowMs >= stored.expiresAtMs) return tokenRefused();
+  const name = identityToJoin(stored, request);
   // A used token presented with another key gets the generic error, which reveals nothing about the token.
-  if (good.used !== undefined && (good.used.key !== ask.key || good.used.identity !== name)) return tokenRefused();
+  if (stored.used !== undefined && (stored.used.key !== request.key || stored.used.identity !== name))
+    return tokenRefused();
   if (name === undefined || identity === undefined) {
     const detail = 'the token is for another role, site or name';
-    return refused('token-mismatch', detail, 'check its role, site and name: xylem tokens ls');
+    return rejectEnrolment('token-mismatch', detail, 'check its role, site and name: xylem tokens ls');
   }
-  if (ask.role === 'proxy' && RESERVED_PROXIES.has(ask.name)) {
-    return refused('invalid', 'the root proxy names enrol, registry and join are reserved', 'choose another name');
+  if (request.role === 'proxy' && RESERVED_PROXIES.has(request.name)) {
+    return rejectEnrolment(
+      'invalid',
+      'the root proxy names enrol, registry and join are reserved',
+      'choose another name',
+    );
   }
   const { record } = identity;
-  if (good.used !== undefined) return repeat(name, ask, record);
+  if (stored.used !== undefined) return decideRetry(name, request, record);
   const isFree = record === undefined || (record.notAfterMs <= nowMs && record.revoked === undefined);
-  if (!isFree && good.name === '') {
-    const remedy = `choose another with --name, or create a token for this name: xylem tokens add --name ${ask.name}`;
-    return refused('name-taken', `the name ${ask.name} is in use or was revoked`, remedy);
+  if (!isFree && stored.name === '') {
+    const remedy = `choose another with --name, or create a token for this name: xylem tokens add --name ${request.name}`;
+    return rejectEnrolment('name-taken', `the name ${request.name} is in use or was revoked`, remedy);
   }
   return { kind: 'granted', identity: name, generation: (record?.generation ?? 0) + 1, repeat: false };
 }
@@ -125,17 +130,17 @@ export function joinPlan(
 }
 
 /** Grants a retried join, unless the identity has since been renewed, replaced or revoked. */
-function repeat(identity: string, ask: JoinAsk, record: IdentityRecord | undefined): Grant | Refusal {
-  if (record === undefined || record.key !== ask.key || record.previousKey !== '' || record.revoked !== undefined)
+function decideRetry(identity: string, request: JoinAsk, record: IdentityRecord | undefined): Grant | Refusal {
+  if (record === undefined || record.key !== request.key || record.previousKey !== '' || record.revoked !== undefined)
     return tokenRefused();
   return { kind: 'granted', identity, generation: record.generation, repeat: true };
 }
 
 /** Returns the same error for unknown, used and expired tokens, so that guessing reveals nothing. */
 function tokenRefused(): Refusal {
-  return refused('token-refused', 'the token is unknown, used or expired', TOKEN_REMEDY);
+  return rejectEnrolment('token-refused', 'the token is unknown, used or expired', TOKEN_REMEDY);
 }
 
-export function refused(code: RefusalCode, detail: string, remedy: string): Refusal {
+export function rejectEnrolment(code: RefusalCode, detail: string, remedy: string): Refusal {
   return { kind: 'refused', code, detail, remedy };
 }

@@ -9,7 +9,7 @@ import type {
   TrustRecord,
   TrustRoot,
 } from './types.ts';
-import { loginOf } from './keys.ts';
+import { loginOf } from './store-keys.ts';
 
 // Records are stored as JSON. Decoders validate the fields they need and ignore the rest, so that an older replica can
 // read a newer one's records. They return undefined for invalid input.
@@ -22,16 +22,16 @@ export function encodeRecord(record: TokenRecord | IdentityRecord | RevocationRe
 }
 
 export function decodeToken(text: string): TokenRecord | undefined {
-  const fields = fieldsOf(text);
-  const hash = textOf(fields?.['hash']);
-  const role = roleOf(fields?.['role']);
-  const leaf = textOf(fields?.['leaf']);
-  const name = textOf(fields?.['name']);
-  const createdBy = textOf(fields?.['createdBy']);
-  const restricted = objectOf(fields?.['restricted']);
-  const expiresAtMs = numberOf((restricted ?? fields)?.['expiresAtMs']);
-  const ranges = listOf(restricted === undefined ? (fields?.['sources'] ?? []) : restricted['ranges'], textOf);
-  const used = useOf(fields?.['used']);
+  const fields = parseFields(text);
+  const hash = asString(fields?.['hash']);
+  const role = asRole(fields?.['role']);
+  const leaf = asString(fields?.['leaf']);
+  const name = asString(fields?.['name']);
+  const createdBy = asString(fields?.['createdBy']);
+  const restricted = asObject(fields?.['restricted']);
+  const expiresAtMs = asInteger((restricted ?? fields)?.['expiresAtMs']);
+  const ranges = asList(restricted === undefined ? (fields?.['sources'] ?? []) : restricted['ranges'], asString);
+  const used = decodeTokenUse(fields?.['used']);
   if (hash === undefined || role === undefined || leaf === undefined || name === undefined) return undefined;
   if (createdBy === undefined || expiresAtMs === undefined || used === 'malformed') return undefined;
   if (ranges === undefined) return undefined;
@@ -41,18 +41,18 @@ export function decodeToken(text: string): TokenRecord | undefined {
 }
 
 export function decodeIdentity(text: string): IdentityRecord | undefined {
-  const fields = fieldsOf(text);
-  const identity = textOf(fields?.['identity']);
-  const key = textOf(fields?.['key']);
-  const previousKey = textOf(fields?.['previousKey']);
-  const root = textOf(fields?.['root']);
-  const generation = numberOf(fields?.['generation']);
-  const issuedAtMs = numberOf(fields?.['issuedAtMs']);
-  const notAfterMs = numberOf(fields?.['notAfterMs']);
-  const trust = numberOf(fields?.['trust']);
-  const address = textOf(fields?.['address']) ?? '';
+  const fields = parseFields(text);
+  const identity = asString(fields?.['identity']);
+  const key = asString(fields?.['key']);
+  const previousKey = asString(fields?.['previousKey']);
+  const root = asString(fields?.['root']);
+  const generation = asInteger(fields?.['generation']);
+  const issuedAtMs = asInteger(fields?.['issuedAtMs']);
+  const notAfterMs = asInteger(fields?.['notAfterMs']);
+  const trust = asInteger(fields?.['trust']);
+  const address = asString(fields?.['address']) ?? '';
   // `lock` is the name in format 1, whose registries may still write to the same etcd during an upgrade.
-  const revoked = revokedOf(fields?.['revoked'] ?? fields?.['lock']);
+  const revoked = decodeIdentityRevocation(fields?.['revoked'] ?? fields?.['lock']);
   if (identity === undefined || key === undefined || previousKey === undefined || root === undefined) return undefined;
   if (generation === undefined || issuedAtMs === undefined || notAfterMs === undefined) return undefined;
   if (trust === undefined || revoked === 'malformed') return undefined;
@@ -60,34 +60,34 @@ export function decodeIdentity(text: string): IdentityRecord | undefined {
 }
 
 export function decodeRevocation(text: string): RevocationRecord | undefined {
-  const fields = fieldsOf(text);
-  const identity = textOf(fields?.['identity']);
-  const beforeMs = numberOf(fields?.['beforeMs']);
-  const reason = textOf(fields?.['reason']);
+  const fields = parseFields(text);
+  const identity = asString(fields?.['identity']);
+  const beforeMs = asInteger(fields?.['beforeMs']);
+  const reason = asString(fields?.['reason']);
   if (identity === undefined || beforeMs === undefined || reason === undefined) return undefined;
   return { identity, beforeMs, reason };
 }
 
 export function decodeTrust(text: string): TrustRecord | undefined {
-  const fields = fieldsOf(text);
-  const phase = phaseOf(fields?.['phase']);
-  const generation = numberOf(fields?.['generation']);
-  const roots = listOf(fields?.['roots'], rootOf);
+  const fields = parseFields(text);
+  const phase = asPhase(fields?.['phase']);
+  const generation = asInteger(fields?.['generation']);
+  const roots = asList(fields?.['roots'], decodeRoot);
   if (phase === undefined || generation === undefined || roots === undefined) return undefined;
   return roots.filter(({ state }) => state === 'active').length === 1 ? { phase, generation, roots } : undefined;
 }
 
 type Fields = Readonly<Record<string, unknown>>;
 
-function fieldsOf(text: string): Fields | undefined {
+function parseFields(text: string): Fields | undefined {
   try {
-    return objectOf(JSON.parse(text));
+    return asObject(JSON.parse(text));
   } catch {
     return undefined;
   }
 }
 
-function objectOf(value: unknown): Fields | undefined {
+function asObject(value: unknown): Fields | undefined {
   return isObject(value) ? value : undefined;
 }
 
@@ -95,15 +95,15 @@ function isObject(value: unknown): value is Fields {
   return typeof value === 'object' && value !== null && !Array.isArray(value);
 }
 
-function textOf(value: unknown): string | undefined {
+function asString(value: unknown): string | undefined {
   return typeof value === 'string' ? value : undefined;
 }
 
-function numberOf(value: unknown): number | undefined {
+function asInteger(value: unknown): number | undefined {
   return typeof value === 'number' && Number.isSafeInteger(value) ? value : undefined;
 }
 
-function listOf<T>(value: unknown, read: (item: unknown) => T | undefined): readonly T[] | undefined {
+function asList<T>(value: unknown, read: (item: unknown) => T | undefined): readonly T[] | undefined {
   if (!Array.isArray(value)) return undefined;
   const items: T[] = [];
   for (const item of value) {
@@ -114,39 +114,39 @@ function listOf<T>(value: unknown, read: (item: unknown) => T | undefined): read
   return items;
 }
 
-function roleOf(value: unknown): JoinRole | undefined {
+function asRole(value: unknown): JoinRole | undefined {
   return value === 'agent' || value === 'proxy' ? value : undefined;
 }
 
-function phaseOf(value: unknown): RotationPhase | undefined {
+function asPhase(value: unknown): RotationPhase | undefined {
   return value === 'steady' || value === 'trusted' || value === 'signing' ? value : undefined;
 }
 
-function rootOf(value: unknown): TrustRoot | undefined {
-  const fields = objectOf(value);
-  const fingerprint = textOf(fields?.['fingerprint']);
-  const pem = textOf(fields?.['pem']);
-  const key = textOf(fields?.['key']);
-  const notAfterMs = numberOf(fields?.['notAfterMs']);
+function decodeRoot(value: unknown): TrustRoot | undefined {
+  const fields = asObject(value);
+  const fingerprint = asString(fields?.['fingerprint']);
+  const pem = asString(fields?.['pem']);
+  const key = asString(fields?.['key']);
+  const notAfterMs = asInteger(fields?.['notAfterMs']);
   const state = fields?.['state'];
   if (fingerprint === undefined || pem === undefined || key === undefined || notAfterMs === undefined) return undefined;
   if (state !== 'next' && state !== 'active' && state !== 'previous') return undefined;
   return { fingerprint, pem, key, notAfterMs, state };
 }
 
-function useOf(value: unknown): TokenUse | undefined | 'malformed' {
+function decodeTokenUse(value: unknown): TokenUse | undefined | 'malformed' {
   if (value === undefined) return undefined;
-  const fields = objectOf(value);
-  const identity = textOf(fields?.['identity']);
-  const key = textOf(fields?.['key']);
+  const fields = asObject(value);
+  const identity = asString(fields?.['identity']);
+  const key = asString(fields?.['key']);
   return identity === undefined || key === undefined ? 'malformed' : { identity, key };
 }
 
-function revokedOf(value: unknown): IdentityRevocation | undefined | 'malformed' {
+function decodeIdentityRevocation(value: unknown): IdentityRevocation | undefined | 'malformed' {
   if (value === undefined) return undefined;
-  const fields = objectOf(value);
-  const atMs = numberOf(fields?.['atMs']);
-  const reason = textOf(fields?.['reason']);
+  const fields = asObject(value);
+  const atMs = asInteger(fields?.['atMs']);
+  const reason = asString(fields?.['reason']);
   return atMs === undefined || reason === undefined ? 'malformed' : { atMs, reason };
 }
 

@@ -1,10 +1,10 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
-import { identityKey, revocationKey } from './keys.ts';
+import { identityKey, revocationKey } from './store-keys.ts';
 import { decodeRevocation, encodeRecord } from './records.ts';
 import { decideRenewal, renewalPlan, revokePlan } from './renew.ts';
-import { Records } from '../testing/records.ts';
+import { FakeRecordStore } from '../testing/records.ts';
 import type { IdentityRecord } from './types.ts';
 
 const NOW = 1_790_000_000_000;
@@ -21,8 +21,8 @@ interface Holder {
   generation: number;
 }
 
-function joined(): { readonly records: Records; readonly holder: Holder } {
-  const records = new Records();
+function joined(): { readonly records: FakeRecordStore; readonly holder: Holder } {
+  const records = new FakeRecordStore();
   const record: IdentityRecord = {
     identity: NAME,
     generation: 1,
@@ -40,12 +40,18 @@ function joined(): { readonly records: Records; readonly holder: Holder } {
 }
 
 /** Performs one renewal as the registry does. The holder is updated unless the response is lost. */
-function renew(records: Records, holder: Holder, key: string, nowMs: number, lost = false): string {
+function renew(records: FakeRecordStore, holder: Holder, key: string, nowMs: number, lost = false): string {
   const { issuedAtMs, generation } = holder;
   const shown = { key: holder.key, issuedAtMs, notAfterMs: issuedAtMs + HOUR_MS };
   const identity = records.identity(NAME);
   const revocation = records.revocation(NAME);
-  const decision = decideRenewal({ identity: NAME, shown, key, generation }, identity, revocation, nowMs, ABSENCE_MS);
+  const decision = decideRenewal(
+    { identity: NAME, presented: shown, key, generation },
+    identity,
+    revocation,
+    nowMs,
+    ABSENCE_MS,
+  );
   if (decision.kind === 'refused') return decision.code;
   const facts = { key, issuedAtMs: nowMs, notAfterMs: nowMs + HOUR_MS, root: 'root', trust: 1, address: '10.0.0.1' };
   assert.ok(records.commit(renewalPlan(decision, identity, holder.key, facts)));

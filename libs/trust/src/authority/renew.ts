@@ -1,15 +1,15 @@
-import { refused } from './join.ts';
+import { rejectEnrolment } from './join.ts';
 import type { Grant, IssuedFacts, Refusal } from './join.ts';
-import { identityKey, revocationKey, rosterKey } from './keys.ts';
+import { identityKey, revocationKey, rosterKey } from './store-keys.ts';
 import { unchanged, encodeRecord } from './records.ts';
 import type { Plan, Read } from './records.ts';
 import type { IdentityRecord, RevocationRecord } from './types.ts';
 
 /** A request to renew a certificate. */
-export interface RenewAsk {
+export interface CertificateRenewalRequest {
   readonly identity: string;
   /** Key fingerprint and validity of the presented certificate, which is authentic but may have expired. */
-  readonly shown: { readonly key: string; readonly issuedAtMs: number; readonly notAfterMs: number };
+  readonly presented: { readonly key: string; readonly issuedAtMs: number; readonly notAfterMs: number };
   /** The certificate was signed by a format 1 intermediate CA, which is trusted only for the key on record. */
   readonly isFormat1?: boolean;
   /** Fingerprint of the key to certify. */
@@ -26,47 +26,56 @@ const REJOIN = 'create a token for this name (xylem tokens add --name) and join 
  * Decides whether a certificate may be renewed. The key on record may renew, and so may a newer one, which occurs after
  * a restore from backup. An older key is rejected as `replaced`, and the newer key stays valid.
  *
- * @param absenceMs How long after expiry a certificate can still be renewed.
+ * @param gracePeriodMs How long after expiry a certificate can still be renewed.
  */
 export function decideRenewal(
-  ask: RenewAsk,
+  request: CertificateRenewalRequest,
   identity: Read<IdentityRecord>,
   revocation: RevocationRecord | undefined,
   nowMs: number,
-  absenceMs: number,
+  gracePeriodMs: number,
 ): Grant | Refusal {
   const { record } = identity;
-  const { shown } = ask;
-  if (record?.revoked !== undefined || (revocation !== undefined && shown.issuedAtMs < revocation.beforeMs)) {
-    return refused('revoked', 'the identity was revoked by an administrator', REJOIN);
+  const { presented } = request;
+  if (record?.revoked !== undefined || (revocation !== undefined && presented.issuedAtMs < revocation.beforeMs)) {
+    return rejectEnrolment('revoked', 'the identity was revoked by an administrator', REJOIN);
   }
-  if (ask.key === shown.key) {
-    return refused('invalid', 'the renewal request reuses the key of the current certificate', 'use a new key');
+  if (request.key === presented.key) {
+    return rejectEnrolment('invalid', 'the renewal request reuses the key of the current certificate', 'use a new key');
   }
-  if (record !== undefined && shown.key === record.previousKey && ask.key === record.key) {
-    return granted(ask, record.generation, true);
+  if (record !== undefined && presented.key === record.previousKey && request.key === record.key) {
+    return granted(request, record.generation, true);
   }
-  if (ask.isFormat1 === true && shown.key !== record?.key) {
-    return refused('replaced', 'the format 1 certificate is not the latest one issued to this identity', REJOIN);
+  if (request.isFormat1 === true && presented.key !== record?.key) {
+    return rejectEnrolment(
+      'replaced',
+      'the format 1 certificate is not the latest one issued to this identity',
+      REJOIN,
+    );
   }
-  const isNewest = record === undefined || shown.key === record.key || shown.issuedAtMs > record.issuedAtMs;
+  const isNewest = record === undefined || presented.key === record.key || presented.issuedAtMs > record.issuedAtMs;
   if (!isNewest) {
     const detail = 'another machine has a newer certificate of this identity';
-    return refused('replaced', detail, `stop one of the two; to keep using this machine, ${REJOIN}`);
+    return rejectEnrolment('replaced', detail, `stop one of the two; to keep using this machine, ${REJOIN}`);
   }
-  if (nowMs > shown.notAfterMs + absenceMs) {
-    return refused('absent', 'the certificate expired too long ago to be renewed', REJOIN);
+  if (nowMs > presented.notAfterMs + gracePeriodMs) {
+    return rejectEnrolment('absent', 'the certificate expired too long ago to be renewed', REJOIN);
   }
-  if (shown.key === record?.key) return granted(ask, record.generation + 1, false);
-  const known = Math.max(record?.generation ?? 0, Math.min(ask.generation, MAX_CLAIMED_GENERATION));
-  return granted(ask, known + 1, false);
+  if (presented.key === record?.key) return granted(request, record.generation + 1, false);
+  const known = Math.max(record?.generation ?? 0, Math.min(request.generation, MAX_CLAIMED_GENERATION));
+  return granted(request, known + 1, false);
 }
 
-export function renewalPlan(grant: Grant, identity: Read<IdentityRecord>, shownKey: string, issued: IssuedFacts): Plan {
+export function renewalPlan(
+  grant: Grant,
+  identity: Read<IdentityRecord>,
+  presentedKey: string,
+  issued: IssuedFacts,
+): Plan {
   const record: IdentityRecord = {
     identity: grant.identity,
     generation: grant.generation,
-    previousKey: shownKey,
+    previousKey: presentedKey,
     revoked: undefined,
     ...issued,
   };
@@ -80,19 +89,19 @@ export function renewalPlan(grant: Grant, identity: Read<IdentityRecord>, shownK
  * Builds the transaction that revokes an identity, whether or not it has joined. Its certificates become invalid and
  * cannot be renewed, and an agent is removed from the inventory. It can rejoin with a token bound to its name.
  *
- * @param keepMs Maximum certificate lifetime. The revocation is distributed for at least this long.
+ * @param retentionMs Maximum certificate lifetime. The revocation is distributed for at least this long.
  */
 export function revokePlan(
   name: string,
   identity: Read<IdentityRecord>,
   reason: string,
   nowMs: number,
-  keepMs: number,
+  retentionMs: number,
 ): Plan {
   const record = identity.record ?? neverJoined(name, nowMs);
   // The replica that issued the newest certificate may have had a fast clock or a longer configured lifetime.
   const beforeMs = Math.max(nowMs, record.key === '' ? 0 : record.issuedAtMs + 1);
-  const ttlMs = Math.max(keepMs, record.notAfterMs - nowMs);
+  const ttlMs = Math.max(retentionMs, record.notAfterMs - nowMs);
   const revocation: RevocationRecord = { identity: name, beforeMs, reason };
   const revoked: IdentityRecord = { ...record, revoked: { atMs: nowMs, reason } };
   return {
@@ -110,6 +119,6 @@ function neverJoined(identity: string, nowMs: number): IdentityRecord {
   return { identity, generation: 0, issuedAtMs: nowMs, notAfterMs: nowMs, ...none };
 }
 
-function granted(ask: RenewAsk, generation: number, repeat: boolean): Grant {
-  return { kind: 'granted', identity: ask.identity, generation, repeat };
+function granted(request: CertificateRenewalRequest, generation: number, repeat: boolean): Grant {
+  return { kind: 'granted', identity: request.identity, generation, repeat };
 }

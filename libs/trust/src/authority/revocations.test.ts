@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
-import { loginOf } from './keys.ts';
+import { loginOf } from './store-keys.ts';
 import { Revocations } from './records.ts';
 import type { RevocationRecord } from './types.ts';
 

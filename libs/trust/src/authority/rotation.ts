@@ -37,15 +37,15 @@ export function needsNewRoot(trust: TrustRecord): boolean {
 }
 
 /** Advances the rotation by one phase. Starting a rotation requires the new root as the second argument. */
-export function stepForward(trust: TrustRecord, made: NewRoot | undefined): TrustRecord {
+export function stepForward(trust: TrustRecord, newRoot: NewRoot | undefined): TrustRecord {
   const active = activeRoot(trust);
   switch (trust.phase) {
     case 'steady': {
-      if (made === undefined) throw new Error('assertion failed: starting a rotation requires a new root');
-      return { phase: 'trusted', generation: trust.generation + 1, roots: [active, { ...made, state: 'next' }] };
+      if (newRoot === undefined) throw new Error('assertion failed: starting a rotation requires a new root');
+      return { phase: 'trusted', generation: trust.generation + 1, roots: [active, { ...newRoot, state: 'next' }] };
     }
     case 'trusted':
-      return swapped(trust, 'signing');
+      return swapActiveRoot(trust, 'signing');
     case 'signing':
       return { phase: 'steady', generation: trust.generation + 1, roots: [active] };
   }
@@ -60,7 +60,7 @@ export function stepBack(trust: TrustRecord): TrustRecord | undefined {
     case 'trusted':
       return { phase: 'steady', generation: trust.generation + 1, roots: [active] };
     case 'signing':
-      return swapped(trust, 'trusted');
+      return swapActiveRoot(trust, 'trusted');
   }
 }
 
@@ -83,23 +83,23 @@ export interface Behind {
  */
 export function behind(
   trust: TrustRecord,
-  followers: readonly Follower[],
+  holders: readonly Follower[],
   direction: 'forward' | 'back',
   nowMs: number,
 ): Behind {
   const { fingerprint } = activeRoot(trust);
-  const isBehind = ({ root, trust: learnt }: Follower): boolean => {
+  const isBehind = ({ root, trust: knownGeneration }: Follower): boolean => {
     const foreign = root !== fingerprint;
     switch (trust.phase) {
       case 'steady':
         return false;
       case 'trusted':
-        return direction === 'forward' ? learnt < trust.generation : foreign;
+        return direction === 'forward' ? knownGeneration < trust.generation : foreign;
       case 'signing':
-        return direction === 'forward' && (foreign || learnt < trust.generation);
+        return direction === 'forward' && (foreign || knownGeneration < trust.generation);
     }
   };
-  const left = followers.filter(
+  const left = holders.filter(
     (one) => one.revoked === undefined && one.notAfterMs > nowMs - CLOCK_TOLERANCE_MS && isBehind(one),
   );
   const isUser = ({ identity }: Follower): boolean => identity.startsWith(USER_PREFIX);
@@ -116,7 +116,7 @@ export function behind(
 }
 
 /** Makes the other root active. Both remain trusted. */
-function swapped(trust: TrustRecord, phase: RotationPhase): TrustRecord {
+function swapActiveRoot(trust: TrustRecord, phase: RotationPhase): TrustRecord {
   const other = phase === 'signing' ? 'previous' : 'next';
   const roots = trust.roots.map((root): TrustRoot => ({ ...root, state: root.state === 'active' ? other : 'active' }));
   return { phase, generation: trust.generation + 1, roots };

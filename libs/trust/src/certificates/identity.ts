@@ -58,13 +58,13 @@ export function identityUri(identity: Identity, domain: string): string {
   if (!isDomain(domain)) throw new RangeError(`domain ${quote(domain)} is not a lower-case DNS name`);
   switch (identity.kind) {
     case 'agent':
-      return `spiffe://${domain}/leaf/${checked('leaf', identity.leaf)}/agent/${checked('agent', identity.agent)}`;
+      return `spiffe://${domain}/leaf/${validateName('leaf', identity.leaf)}/agent/${validateName('agent', identity.agent)}`;
     case 'proxy':
       if (isName(identity.proxy) && !isProxyName(identity.proxy))
         throw new RangeError(`proxy ${quote(identity.proxy)} is a reserved name`);
-      return `spiffe://${domain}/proxy/${checked('proxy', identity.proxy)}`;
+      return `spiffe://${domain}/proxy/${validateName('proxy', identity.proxy)}`;
     case 'registry':
-      return `spiffe://${domain}/registry/${checked('registry', identity.registry)}`;
+      return `spiffe://${domain}/registry/${validateName('registry', identity.registry)}`;
     case 'user':
       if (!isUserName(identity.user)) {
         throw new RangeError(`user ${quote(identity.user)} is not a valid name: ${USER_NAME_RULE}`);
@@ -87,7 +87,7 @@ export function describeIdentity(identity: Identity): string {
   }
 }
 
-function checked(what: string, name: string): string {
+function validateName(what: string, name: string): string {
   if (isName(name)) return name;
   throw new RangeError(
     `${what} ${quote(name)} is not a valid name: use 1 to 63 characters of a-z, 0-9 and "-", not starting or ending with "-"`,
@@ -100,8 +100,8 @@ function problem(detail: string): IdentityProblem {
 
 /** Truncates and quotes untrusted text, escaping everything but printable ASCII. */
 function quote(text: string): string {
-  const shown = text.length > QUOTED_LENGTH_MAX ? `${text.slice(0, QUOTED_LENGTH_MAX)}...` : text;
-  return JSON.stringify(shown).replace(
+  const truncated = text.length > QUOTED_LENGTH_MAX ? `${text.slice(0, QUOTED_LENGTH_MAX)}...` : text;
+  return JSON.stringify(truncated).replace(
     /[^\x20-\x7e]/g,
     (character) => `\\u${character.charCodeAt(0).toString(16).padStart(4, '0')}`,
   );

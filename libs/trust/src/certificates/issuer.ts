@@ -2,10 +2,10 @@ import { createPrivateKey } from 'node:crypto';
 import type { KeyObject } from 'node:crypto';
 import { identityUri } from './identity.ts';
 import type { Identity } from './identity.ts';
-import { keyFingerprint, makePrivateKey, publicKeyOf } from './keys.ts';
+import { keyFingerprint, makePrivateKey, derivePublicKey } from './keys.ts';
 import { pemOfDer } from './pem.ts';
 import type { RootKey } from './root.ts';
-import type { Signer } from './x509.ts';
+import type { CaSigner } from './x509.ts';
 import type { Secret } from '../credentials/secret.ts';
 
 /** An issued certificate, without its private key. */
@@ -48,7 +48,7 @@ export class CertificateIssuer {
   readonly signingKey: KeyObject;
   readonly #root: RootKey;
   readonly #now: () => number;
-  #signer: Promise<Signer> | undefined;
+  #signer: Promise<CaSigner> | undefined;
 
   constructor({ domain, root, ca = root.pem, now = Date.now }: IssuerOptions) {
     this.domain = domain;
@@ -61,7 +61,7 @@ export class CertificateIssuer {
   /** Generates a key and issues a certificate for it. Rejects with a RangeError if the identity is invalid. */
   async issue(identity: Identity, ttlMs: number): Promise<IssuedCertificate> {
     const key = makePrivateKey();
-    return { ...(await this.#signKey(identity, publicKeyOf(key), ttlMs)), key };
+    return { ...(await this.#signKey(identity, derivePublicKey(key), ttlMs)), key };
   }
 
   /**
@@ -69,8 +69,8 @@ export class CertificateIssuer {
    * from the arguments. Rejects with a RequestError when it is malformed, not self-signed correctly or not P-256.
    */
   async sign(identity: Identity, request: string, ttlMs: number): Promise<SignedCertificate> {
-    const { requestedKey } = await import('./x509.ts');
-    return this.#signKey(identity, await requestedKey(request), ttlMs);
+    const { readCsrPublicKey } = await import('./x509.ts');
+    return this.#signKey(identity, await readCsrPublicKey(request), ttlMs);
   }
 
   async #signKey(identity: Identity, publicKey: KeyObject, ttlMs: number): Promise<SignedCertificate> {
@@ -78,9 +78,9 @@ export class CertificateIssuer {
       throw new RangeError(`lifetime ${ttlMs} ms is not a positive integer`);
     identityUri(identity, this.domain);
     const issuedAtMs = this.#now();
-    const { makeIdentityCertificate, signerOf, validity } = await import('./x509.ts');
-    const signer = await (this.#signer ??= signerOf(this.#root));
-    const lifetime = validity(issuedAtMs, ttlMs, signer.certificate.notAfter);
+    const { makeIdentityCertificate, importCaSigner, computeValidity } = await import('./x509.ts');
+    const signer = await (this.#signer ??= importCaSigner(this.#root));
+    const lifetime = computeValidity(issuedAtMs, ttlMs, signer.certificate.notAfter);
     const certificate = await makeIdentityCertificate(identity, this.domain, publicKey, lifetime, signer);
     const der = new Uint8Array(certificate.rawData);
     return {

@@ -4,7 +4,7 @@ import { Secret } from '../credentials/secret.ts';
 import { pemBlock } from './pem.ts';
 
 /** A private key and its certificate signing request (CSR). */
-export interface KeyWithRequest {
+export interface KeyWithCsr {
   /** PKCS #8 PEM. */
   readonly key: Secret<string>;
   /** The CSR, as PKCS #10 PEM. It has no subject: the join token or current certificate determines the identity. */
@@ -37,16 +37,19 @@ export function makePrivateKey(): Secret<string> {
  * Creates a CSR for a key, and throws unless it is P-256. Encodes the DER directly, so that agents need not load
  * `x509.ts`.
  */
-export function requestFor(key: Secret<string>): KeyWithRequest {
-  const publicKey = publicKeyOf(key);
+export function requestFor(key: Secret<string>): KeyWithCsr {
+  const publicKey = derivePublicKey(key);
   if (!isP256(publicKey)) throw new RequestError('needs an ECDSA P-256 key');
-  const signed = element(SEQUENCE, VERSION, NO_SUBJECT, spkiOf(publicKey), NO_ATTRIBUTES);
-  const signature = element(BIT_STRING, Buffer.of(0), sign('sha256', signed, key.reveal()));
-  return { key, request: pemBlock('CERTIFICATE REQUEST', element(SEQUENCE, signed, ECDSA_WITH_SHA256, signature)) };
+  const signed = encodeDerElement(SEQUENCE, VERSION, NO_SUBJECT, exportSpki(publicKey), NO_ATTRIBUTES);
+  const signature = encodeDerElement(BIT_STRING, Buffer.of(0), sign('sha256', signed, key.reveal()));
+  return {
+    key,
+    request: pemBlock('CERTIFICATE REQUEST', encodeDerElement(SEQUENCE, signed, ECDSA_WITH_SHA256, signature)),
+  };
 }
 
 /** Encodes a DER element. The content must be shorter than 256 bytes. */
-function element(tag: number, ...parts: readonly Buffer[]): Buffer {
+function encodeDerElement(tag: number, ...parts: readonly Buffer[]): Buffer {
   const content = Buffer.concat(parts);
   const length = content.length < 0x80 ? [content.length] : [0x81, content.length];
   return Buffer.concat([Buffer.of(tag, ...length), content]);
@@ -54,11 +57,11 @@ function element(tag: number, ...parts: readonly Buffer[]): Buffer {
 
 /** Returns the fingerprint of a CSR's key. Rejects if the CSR is malformed, not self-signed or not P-256. */
 export async function requestedKeyFingerprint(request: string): Promise<string> {
-  const { requestedKey } = await import('./x509.ts');
-  return keyFingerprint(await requestedKey(request));
+  const { readCsrPublicKey } = await import('./x509.ts');
+  return keyFingerprint(await readCsrPublicKey(request));
 }
 
-export function publicKeyOf(key: Secret<string>): KeyObject {
+export function derivePublicKey(key: Secret<string>): KeyObject {
   return createPublicKey({ key: key.reveal(), format: 'pem' });
 }
 
@@ -67,13 +70,13 @@ export function isP256(key: KeyObject): boolean {
 }
 
 /** SubjectPublicKeyInfo in DER. */
-export function spkiOf(publicKey: KeyObject): Buffer {
+export function exportSpki(publicKey: KeyObject): Buffer {
   return publicKey.export({ type: 'spki', format: 'der' });
 }
 
 /** SHA-256 of a public key's SubjectPublicKeyInfo, lower-case hex. */
 export function keyFingerprint(publicKey: KeyObject): string {
-  return createHash('sha256').update(spkiOf(publicKey)).digest('hex');
+  return createHash('sha256').update(exportSpki(publicKey)).digest('hex');
 }
 
 /** SHA-256 of a certificate's DER, lower-case hex. */

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
-import { joinTokenText, makeJoinToken, parseJoinToken, pinOf } from '../joining/join-token.ts';
+import { formatJoinToken, makeJoinToken, parseJoinToken, pinOf } from '../joining/join-token.ts';
 import { derOfPem, pemOfDer } from './pem.ts';
 
 const der = fc.uint8Array({ minLength: 1, maxLength: 3_000 });
@@ -33,11 +33,11 @@ test('a modified token parses as a different token or not at all', () => {
   const edit = fc.tuple(fc.nat(400), fc.nat(2), fc.string({ maxLength: 3, unit: 'binary' }));
   fc.assert(
     fc.property(pins, edit, (roots, [at, cut, put]) => {
-      const text = joinTokenText(makeJoinToken(roots.map(pinOf))).reveal();
+      const text = formatJoinToken(makeJoinToken(roots.map(pinOf))).reveal();
       const place = at % text.length;
       const changed = text.slice(0, place) + put + text.slice(place + cut);
       const read = parseJoinToken(changed);
-      if (read !== undefined) assert.equal(joinTokenText(read).reveal(), changed.trim());
+      if (read !== undefined) assert.equal(formatJoinToken(read).reveal(), changed.trim());
     }),
   );
 });

@@ -21,9 +21,9 @@ const ROOT_TTL_MS = 3_650 * DAY_MS;
 /** Creates a root CA with a new key. Throws a RangeError if the domain is invalid. */
 export async function makeRoot(domain: string, nowMs = Date.now(), ttlMs = ROOT_TTL_MS): Promise<RootKey> {
   if (!isDomain(domain)) throw new RangeError(`domain ${JSON.stringify(domain)} is not a lower-case DNS name`);
-  const { exportPrivateKey, generateKeyPair, makeRootCertificate, validity } = await import('./x509.ts');
+  const { exportPrivateKey, generateKeyPair, makeRootCertificate, computeValidity } = await import('./x509.ts');
   const keys = await generateKeyPair();
-  const certificate = await makeRootCertificate(`Xylem root CA of ${domain}`, keys, validity(nowMs, ttlMs));
+  const certificate = await makeRootCertificate(`Xylem root CA of ${domain}`, keys, computeValidity(nowMs, ttlMs));
   const der = new Uint8Array(certificate.rawData);
   return {
     fingerprint: certificateFingerprint(der),

@@ -1,17 +1,17 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
-import { urisOfSubjectAltName } from './uris.ts';
+import { parseUriSans } from './uris.ts';
 
 test('reads the URIs among other names, in order', () => {
   const text = 'DNS:a.example, URI:spiffe://x/a, IP Address:127.0.0.1, URI:spiffe://x/b, email:e@x';
-  assert.deepEqual(urisOfSubjectAltName(text), ['spiffe://x/a', 'spiffe://x/b']);
-  assert.deepEqual(urisOfSubjectAltName(''), []);
+  assert.deepEqual(parseUriSans(text), ['spiffe://x/a', 'spiffe://x/b']);
+  assert.deepEqual(parseUriSans(''), []);
 });
 
 test('a quoted value is parsed as one value regardless of its content', () => {
   const evil = 'http://a/, URI:spiffe://x/proxy/p1';
-  assert.deepEqual(urisOfSubjectAltName(`DNS:${JSON.stringify(evil)}, URI:${JSON.stringify(evil)}`), [evil]);
+  assert.deepEqual(parseUriSans(`DNS:${JSON.stringify(evil)}, URI:${JSON.stringify(evil)}`), [evil]);
 });
 
 test('any list of URIs round-trips through the text form', () => {
@@ -20,7 +20,7 @@ test('any list of URIs round-trips through the text form', () => {
   fc.assert(
     fc.property(fc.array(fc.string({ unit: 'binary' }), { minLength: 1, maxLength: 4 }), (uris) => {
       const text = uris.map((uri) => `URI:${quoted(uri)}`).join(', ');
-      assert.deepEqual(urisOfSubjectAltName(text), uris);
+      assert.deepEqual(parseUriSans(text), uris);
     }),
   );
 });
@@ -37,6 +37,6 @@ test('malformed text yields no URIs', () => {
     `${good}, URI:"\\x"`,
     `, ${good}`,
   ]) {
-    assert.deepEqual(urisOfSubjectAltName(text), [], text);
+    assert.deepEqual(parseUriSans(text), [], text);
   }
 });

@@ -7,7 +7,7 @@ import type { X509Certificate } from 'node:crypto';
 export function urisOf(certificate: X509Certificate): readonly string[] {
   if (certificate.ca) return [];
   try {
-    return urisOfSubjectAltName(certificate.subjectAltName ?? '');
+    return parseUriSans(certificate.subjectAltName ?? '');
   } catch {
     // Since Node 24.22 the getter throws for a list of names that is empty or malformed.
     return [];
@@ -20,7 +20,7 @@ export function urisOf(certificate: X509Certificate): readonly string[] {
  * Since CVE-2021-44532, Node encodes ambiguous values (with commas, quotes, backslashes or unprintable characters) as
  * JSON strings. Any syntax error yields an empty list, so that an identity is never partially parsed.
  */
-export function urisOfSubjectAltName(text: string): readonly string[] {
+export function parseUriSans(text: string): readonly string[] {
   const entry = /(?<type>[A-Za-z][A-Za-z0-9 ]*):(?<value>"(?:[^"\\]|\\.)*"|[^,"]*)(?:, |$)/uy;
   const uris: string[] = [];
   while (entry.lastIndex < text.length) {

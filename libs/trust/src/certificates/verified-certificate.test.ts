@@ -5,12 +5,12 @@ import { KeyObject } from 'node:crypto';
 import { before, describe, it } from 'node:test';
 import { ExtendedKeyUsage } from '@peculiar/x509';
 import type { JsonGeneralNames, X509Certificate } from '@peculiar/x509';
-import { generateKeyPair, makeIdentityCertificate, validity } from './x509.ts';
-import type { Signer } from './x509.ts';
+import { generateKeyPair, makeIdentityCertificate, computeValidity } from './x509.ts';
+import type { CaSigner } from './x509.ts';
 import type { Identity, IdentityProblem } from './identity.ts';
 import { pemOfDer } from './pem.ts';
 import { forge, forgeRoot } from '../testing/forged.ts';
-import type { Wish } from '../testing/forged.ts';
+import type { ForgeOptions } from '../testing/forged.ts';
 import { readOwnUris, readVerifiedCertificate, verifyCertificate } from './verified-certificate.ts';
 
 const DOMAIN = 'xylem.internal';
@@ -35,13 +35,13 @@ function problemWith(der: Uint8Array | undefined, trust: string, nowMs = NOW): s
 }
 
 describe('a certificate presented outside a handshake', () => {
-  let root: Signer;
+  let root: CaSigner;
   let trust: string;
   before(async () => {
     root = await forgeRoot();
     trust = pemOfDer(derOf(root.certificate));
   });
-  const shown = async (wish: Wish = {}): Promise<Uint8Array> => (await forge(root, wish)).der;
+  const shown = async (wish: ForgeOptions = {}): Promise<Uint8Array> => (await forge(root, wish)).der;
 
   it('yields its identity if any trusted root signed it', async () => {
     assert.deepEqual(identityIn(await shown(), trust, NOW, CLIENT), AGENT);
@@ -96,7 +96,7 @@ describe('a certificate presented outside a handshake', () => {
       AGENT,
       DOMAIN,
       KeyObject.from(keys.publicKey),
-      validity(NOW, HOUR_MS),
+      computeValidity(NOW, HOUR_MS),
       root,
     );
     const { der } = await forge({ certificate: leaf, privateKey: keys.privateKey });
@@ -134,7 +134,7 @@ describe('a certificate presented outside a handshake', () => {
   });
 
   it('gets the same checks when TLS has verified its signature', async () => {
-    const read = async (wish: Wish): Promise<string> => {
+    const read = async (wish: ForgeOptions): Promise<string> => {
       const verified = readVerifiedCertificate(await shown(wish), NOW, CLIENT);
       return verified.kind === 'problem' ? verified.detail : verified.identity.kind;
     };

@@ -27,7 +27,7 @@ export interface VerifiedCertificate {
 }
 
 const MAX_CERTIFICATE_BYTES = 8 * 1024;
-const AUTHORITY_IS_NOBODY = 'the certificate is a CA certificate and cannot be used as an identity';
+const CA_IS_NOT_AN_IDENTITY = 'the certificate is a CA certificate and cannot be used as an identity';
 
 /** Extended key usages (RFC 5280, 4.2.1.12). */
 const USAGES = { client: '1.3.6.1.5.5.7.3.2', server: '1.3.6.1.5.5.7.3.1' } as const;
@@ -47,10 +47,10 @@ export function verifyCertificate(
   if (der === undefined) return problem('no certificate was presented');
   const certificate = readCertificate(der);
   if (certificate === undefined) return problem('the certificate is not valid X.509');
-  const root = rootsOf(trustPem).find((candidate) => isSignedBy(certificate, candidate));
+  const root = parseRoots(trustPem).find((candidate) => isSignedBy(certificate, candidate));
   if (root === undefined) return problem('the certificate is not signed by a trusted root CA');
   if (nowMs > root.notAfterMs) return problem('the root has expired');
-  return verified(certificate, nowMs, purpose);
+  return checkCertificate(certificate, nowMs, purpose);
 }
 
 /** Parses a certificate whose signature TLS has verified, and checks its validity period, key, usage and identity. */
@@ -62,7 +62,7 @@ export function readVerifiedCertificate(
   const certificate = readCertificate(der);
   return certificate === undefined
     ? problem('the certificate is not valid X.509')
-    : verified(certificate, nowMs, purpose);
+    : checkCertificate(certificate, nowMs, purpose);
 }
 
 /**
@@ -73,12 +73,12 @@ export function readOwnUris(pem: string): readonly string[] | IdentityProblem {
   const [der] = derOfPem(pem);
   const certificate = der === undefined ? undefined : readCertificate(der);
   if (certificate === undefined) return problem('the certificate is not valid X.509');
-  return certificate.x509.ca ? problem(AUTHORITY_IS_NOBODY) : urisOf(certificate.x509);
+  return certificate.x509.ca ? problem(CA_IS_NOT_AN_IDENTITY) : urisOf(certificate.x509);
 }
 
 /** Returns the public keys of the trusted roots. */
 export function trustedKeys(trustPem: string): readonly KeyObject[] {
-  return rootsOf(trustPem).map(({ publicKey }) => publicKey);
+  return parseRoots(trustPem).map(({ publicKey }) => publicKey);
 }
 
 /** A parsed certificate. Fields whose Node getters can throw are read up front. */
@@ -109,7 +109,7 @@ function readCertificate(der: Uint8Array): Certificate | undefined {
 let parsedRoots: { readonly pem: string; readonly roots: readonly Certificate[] } | undefined;
 
 /** Parses the trusted roots. The last result is cached, because every dial uses the same bundle. */
-function rootsOf(trustPem: string): readonly Certificate[] {
+function parseRoots(trustPem: string): readonly Certificate[] {
   if (parsedRoots?.pem !== trustPem) {
     parsedRoots = { pem: trustPem, roots: derOfPem(trustPem).flatMap((der) => readCertificate(der) ?? []) };
   }
@@ -124,7 +124,7 @@ function isSignedBy({ x509 }: Certificate, root: Certificate): boolean {
   }
 }
 
-function verified(
+function checkCertificate(
   certificate: Certificate,
   nowMs: number,
   { domain, eku }: CertificatePurpose,
@@ -133,7 +133,7 @@ function verified(
   if (nowMs < notBeforeMs) return { ...problem('the certificate is not valid yet'), isUntimely: true };
   if (nowMs > notAfterMs) return { ...problem('the certificate has expired'), isUntimely: true };
   if (!isP256(publicKey)) return problem('the certificate key is not ECDSA P-256');
-  if (x509.ca) return problem(AUTHORITY_IS_NOBODY);
+  if (x509.ca) return problem(CA_IS_NOT_AN_IDENTITY);
   if (!usages.includes(USAGES[eku])) return problem(`the certificate is not valid for ${eku} authentication`);
   const identity = parseIdentity(urisOf(x509), domain);
   if (identity.kind === 'problem') return identity;

@@ -20,7 +20,7 @@ import {
 import type { JsonGeneralNames } from '@peculiar/x509';
 import { identityUri } from './identity.ts';
 import type { Identity } from './identity.ts';
-import { isP256, RequestError, spkiOf } from './keys.ts';
+import { isP256, RequestError, exportSpki } from './keys.ts';
 import type { RootKey } from './root.ts';
 import { BACKDATE_MS } from './verified-certificate.ts';
 
@@ -43,14 +43,14 @@ export function exportPrivateKey(key: webcrypto.CryptoKey): string {
   return KeyObject.from(key).export({ type: 'pkcs8', format: 'pem' }).toString();
 }
 
-export async function signerOf({ pem, key }: RootKey): Promise<Signer> {
+export async function importCaSigner({ pem, key }: RootKey): Promise<CaSigner> {
   const der = PemConverter.decodeFirst(key);
   const privateKey = await webcrypto.subtle.importKey('pkcs8', der, KEY_ALGORITHM, false, ['sign']);
   return { certificate: new X509Certificate(pem), privateKey };
 }
 
 /** Returns the public key of a CSR (PEM). Rejects if the CSR is malformed, not self-signed or not P-256. */
-export async function requestedKey(text: string): Promise<KeyObject> {
+export async function readCsrPublicKey(text: string): Promise<KeyObject> {
   let request: Pkcs10CertificateRequest;
   let key: KeyObject;
   try {
@@ -89,7 +89,7 @@ function extendedKeyUsages(identity: Identity): ExtendedKeyUsage[] {
   }
 }
 
-export interface Signer {
+export interface CaSigner {
   readonly certificate: X509Certificate;
   readonly privateKey: webcrypto.CryptoKey;
 }
@@ -100,7 +100,7 @@ export interface Validity {
 }
 
 /** Returns the period from `now - BACKDATE_MS` to `now + ttlMs`, capped at `limit`, the issuer's expiry. */
-export function validity(now: number, ttlMs: number, limit?: Date): Validity {
+export function computeValidity(now: number, ttlMs: number, limit?: Date): Validity {
   const notAfter = new Date(Math.ceil((now + ttlMs) / SECOND_MS) * SECOND_MS);
   return {
     notBefore: new Date(Math.floor((now - BACKDATE_MS) / SECOND_MS) * SECOND_MS),
@@ -133,10 +133,10 @@ export async function makeIdentityCertificate(
   domain: string,
   key: KeyObject,
   lifetime: Validity,
-  signer: Signer,
+  signer: CaSigner,
 ): Promise<X509Certificate> {
   const uri = identityUri(identity, domain);
-  const publicKey = new Uint8Array(spkiOf(key));
+  const publicKey = new Uint8Array(exportSpki(key));
   const names: JsonGeneralNames = [
     { type: 'url', value: uri },
     ...dnsNames(identity, domain).map((value) => ({ type: 'dns' as const, value })),

@@ -4,14 +4,14 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, afterEach, before, describe, it } from 'node:test';
 import { openCredentials } from './credentials.ts';
-import type { CredentialNews, CredentialOptions } from './credentials.ts';
+import type { CredentialEvent, CredentialOptions } from './credentials.ts';
 import { joinByToken } from '../joining/enrolment.ts';
-import { installIdentity, readIdentityFolder } from './identity-folder.ts';
-import type { EnrolmentAddress } from './identity-folder.ts';
+import { installIdentity, readIdentityFolder } from './identity-directory.ts';
+import type { EnrolmentAddress } from './identity-directory.ts';
 import type { Identity } from '../certificates/identity.ts';
-import type { IdentityKeeper } from './identity-keeper.ts';
-import { joinTokenText } from '../joining/join-token.ts';
-import { DOMAIN, EnrolmentStandIn } from '../testing/enrolment-stand-in.ts';
+import type { IdentityKeeper } from './identity-manager.ts';
+import { formatJoinToken } from '../joining/join-token.ts';
+import { DOMAIN, FakeEnrolmentServer } from '../testing/fake-enrolment-server.ts';
 
 const AGENT: Identity = { kind: 'agent', leaf: 'berlin', agent: 'a1' };
 const PATIENCE_MS = 10_000;
@@ -19,10 +19,10 @@ const PATIENCE_MS = 10_000;
 describe('credentials of a service', { timeout: 60_000 }, () => {
   const root = mkdtempSync(join(tmpdir(), 'xylem-credentials-'));
   const opened: IdentityKeeper[] = [];
-  let registry: EnrolmentStandIn;
+  let registry: FakeEnrolmentServer;
   let serial = 0;
-  let news: CredentialNews[] = [];
-  let heard: ((item: CredentialNews) => void) | undefined;
+  let news: CredentialEvent[] = [];
+  let heard: ((item: CredentialEvent) => void) | undefined;
 
   const folder = (): string => join(root, `f${(serial += 1)}`);
   const open = async (
@@ -43,7 +43,7 @@ describe('credentials of a service', { timeout: 60_000 }, () => {
     opened.push(credentials);
     return credentials;
   };
-  const tokenFile = (text = joinTokenText(registry.token()).reveal()): string => {
+  const tokenFile = (text = formatJoinToken(registry.token()).reveal()): string => {
     const path = join(root, `token${(serial += 1)}`);
     writeFileSync(path, text, { mode: 0o600 });
     return path;
@@ -55,7 +55,7 @@ describe('credentials of a service', { timeout: 60_000 }, () => {
     return directory;
   };
   /** Resolves with the next event of the given kind. */
-  const hear = (kind: CredentialNews['kind']): Promise<CredentialNews> =>
+  const hear = (kind: CredentialEvent['kind']): Promise<CredentialEvent> =>
     new Promise((resolve, reject) => {
       const timer = setTimeout(() => reject(new Error(`no ${kind}, but ${JSON.stringify(news)}`)), PATIENCE_MS);
       heard = (item) => {
@@ -66,7 +66,7 @@ describe('credentials of a service', { timeout: 60_000 }, () => {
     });
 
   before(async () => {
-    registry = await EnrolmentStandIn.start();
+    registry = await FakeEnrolmentServer.start();
   });
   afterEach(() => {
     for (const each of opened.splice(0)) each.close();
@@ -261,7 +261,7 @@ describe('credentials of a service', { timeout: 60_000 }, () => {
   });
 
   it('retry at another address when one registry rejects their certificate', async () => {
-    const stale = await EnrolmentStandIn.start({ authority: registry.authority });
+    const stale = await FakeEnrolmentServer.start({ authority: registry.authority });
     stale.reply = () => ({ status: 401, json: { code: 'certificate-refused', error: 'not valid here', remedy: '' } });
     registry.ttlMs = 3_000;
     const directory = await joined();

@@ -2,27 +2,27 @@ import { existsSync } from 'node:fs';
 import { joinByToken } from '../joining/enrolment.ts';
 import type { JoinAs } from '../joining/enrolment.ts';
 import { EnrolmentError } from '../joining/enrolment-error.ts';
-import { hasIdentity, readIdentityFolder } from './identity-folder.ts';
-import type { EnrolmentAddress, StoredIdentity } from './identity-folder.ts';
+import { hasIdentity, readIdentityFolder } from './identity-directory.ts';
+import type { EnrolmentAddress, StoredIdentity } from './identity-directory.ts';
 import { isFormat1Certificate } from '../certificates/format-1.ts';
 import { describeIdentity, parseIdentity } from '../certificates/identity.ts';
 import type { Identity } from '../certificates/identity.ts';
-import { IdentityKeeper } from './identity-keeper.ts';
-import type { IdentityNews } from './identity-keeper.ts';
+import { IdentityKeeper } from './identity-manager.ts';
+import type { IdentityEvent } from './identity-manager.ts';
 import { parseJoinToken } from '../joining/join-token.ts';
 import { KeyFileError, readSecret } from './key-file.ts';
 import { Renewer } from './renewer.ts';
 import { readOwnUris } from '../certificates/verified-certificate.ts';
 
 /** Events of a service's credentials: the identity events, plus the outcome of joining. */
-export type CredentialNews =
-  | IdentityNews
+export type CredentialEvent =
+  | IdentityEvent
   /** The service joined at startup. */
   | { readonly kind: 'joined'; readonly facts: StoredIdentity['facts'] }
   | { readonly kind: 'join-failed'; readonly detail: string };
 
 /** Settings for an identity that joins with a token and renews automatically. */
-export interface CredentialFolder {
+export interface CredentialDirectory {
   readonly directory: string;
   /** Path of the join token, or `-` for standard input. Read only if there is no identity or it cannot be renewed. */
   readonly tokenFile: string | undefined;
@@ -37,8 +37,8 @@ export interface CredentialOptions {
   readonly domain: string;
   /** The identity that the configuration expects. */
   readonly identity: Identity;
-  readonly folder: CredentialFolder;
-  readonly onNews: (news: CredentialNews) => void;
+  readonly folder: CredentialDirectory;
+  readonly onNews: (event: CredentialEvent) => void;
 }
 
 /** Credentials could not be obtained. The one-line message gives the cause and the remedy. */
@@ -65,22 +65,26 @@ export async function openCredentials(options: CredentialOptions): Promise<Ident
   const { folder } = options;
   const renewer = new Renewer(folder.directory);
   await joinIfNeeded(options, renewer);
-  const keeper = new IdentityKeeper({
+  const manager = new IdentityKeeper({
     renewer,
     directory: folder.directory,
     addresses: folder.addresses,
-    onNews: options.onNews,
+    onEvent: options.onNews,
   });
-  const problem = mismatch(keeper.current().cert, options, `identity.dir: ${folder.directory} holds`);
+  const problem = describeMismatch(manager.current().cert, options, `identity.dir: ${folder.directory} holds`);
   if (problem !== undefined) {
-    keeper.close();
+    manager.close();
     throw new CredentialError(problem);
   }
-  return keeper;
+  return manager;
 }
 
 /** Returns an error message if the certificate is not for the configured identity, since peers would reject it. */
-function mismatch(cert: string, { domain, identity: wanted }: CredentialOptions, subject: string): string | undefined {
+function describeMismatch(
+  cert: string,
+  { domain, identity: wanted }: CredentialOptions,
+  subject: string,
+): string | undefined {
   const uris = readOwnUris(cert);
   const found = 'kind' in uris ? uris : parseIdentity(uris, domain);
   if (found.kind === 'problem') return `${subject} a certificate that cannot be used: ${found.detail}`;
@@ -92,8 +96,8 @@ function mismatch(cert: string, { domain, identity: wanted }: CredentialOptions,
 async function joinIfNeeded(options: CredentialOptions, renewer: Renewer): Promise<void> {
   const { folder } = options;
   const { directory, tokenFile, joinCommand } = folder;
-  const ended = endOf(directory);
-  if (ended === undefined || (ended !== 'none' && (await cameBack(options, renewer)))) return;
+  const ended = describeUnusableIdentity(directory);
+  if (ended === undefined || (ended !== 'none' && (await renewExpired(options, renewer)))) return;
   const what =
     ended === 'none'
       ? `identity.dir: ${directory} holds no identity`
@@ -118,12 +122,12 @@ async function joinIfNeeded(options: CredentialOptions, renewer: Renewer): Promi
       const detail = joinFailure(error, what);
       options.onNews({ kind: 'join-failed', detail });
     }
-    await pause(failures);
+    await backOff(failures);
   }
 }
 
 /** Renews an identity that expired while the service was down, with retries. Returns false on permanent rejection. */
-async function cameBack({ onNews, folder }: CredentialOptions, renewer: Renewer): Promise<boolean> {
+async function renewExpired({ onNews, folder }: CredentialOptions, renewer: Renewer): Promise<boolean> {
   for (let failures = 0; ; failures += 1) {
     try {
       const { facts } = await renewer.renew(folder.addresses());
@@ -137,12 +141,12 @@ async function cameBack({ onNews, folder }: CredentialOptions, renewer: Renewer)
       onNews({ kind: error.final ? 'renewal-refused' : 'renewal-failed', detail: `${detail}${hint}` });
       if (error.final) return false;
     }
-    await pause(failures);
+    await backOff(failures);
   }
 }
 
 /** Why the identity in the directory is unusable without a renewal, or 'none' without an identity; undefined when it is usable. */
-function endOf(directory: string): string | undefined {
+function describeUnusableIdentity(directory: string): string | undefined {
   if (!hasIdentity(directory)) return 'none';
   const { facts, material } = readIdentityFolder(directory);
   if (Date.now() >= facts.notAfterMs) return `expired at ${new Date(facts.notAfterMs).toISOString()}`;
@@ -176,7 +180,7 @@ function tokenCommand(identity: Identity): string {
     : `xylem tokens add --role ${identity.kind}`;
 }
 
-function pause(failures: number): Promise<void> {
+function backOff(failures: number): Promise<void> {
   const ms = Math.min(RETRY.maxMs, RETRY.minMs * RETRY.growth ** failures);
   return new Promise((resolve) => setTimeout(resolve, ms * (0.5 + 0.5 * Math.random())));
 }

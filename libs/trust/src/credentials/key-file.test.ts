@@ -14,7 +14,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, describe, it } from 'node:test';
 import { KeyFileError, assertPrivateDirectory, createKeyFile, makePrivateDirectory, writeKeyFile } from './key-file.ts';
-import { withDiskThatDies } from '../testing/dying-disk.ts';
+import { withCrashingDisk } from '../testing/crashing-disk.ts';
 
 const STRANGER = 12_345;
 
@@ -44,7 +44,7 @@ describe('key files', () => {
     const path = join(directory, 'key.pem');
     writeKeyFile(path, 'old');
     const seen = new Set<string>();
-    for (let changes = 0; await withDiskThatDies(changes, () => writeKeyFile(path, 'new')); changes += 1) {
+    for (let changes = 0; await withCrashingDisk(changes, () => writeKeyFile(path, 'new')); changes += 1) {
       seen.add(readFileSync(path, 'utf8'));
       writeKeyFile(path, 'old');
     }

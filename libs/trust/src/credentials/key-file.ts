@@ -85,7 +85,7 @@ export function makePrivateDirectory(path: string): void {
     chmodSync(path, DIRECTORY_MODE);
   } catch (error) {
     if (error instanceof KeyFileError) throw error;
-    throw new KeyFileError(path, `cannot create a private directory: ${reasonOf(error)}`, { cause: error });
+    throw new KeyFileError(path, `cannot create a private directory: ${describeFileError(error)}`, { cause: error });
   }
 }
 
@@ -111,7 +111,7 @@ function read(path: string, maxBytes?: number): { readonly text: string; readonl
     return readTextFileWithStats(path, maxBytes);
   } catch (error) {
     const cause = error instanceof TextFileError ? error.cause : error;
-    throw new KeyFileError(path, `cannot be read: ${reasonOf(cause)}`, { cause });
+    throw new KeyFileError(path, `cannot be read: ${describeFileError(cause)}`, { cause });
   }
 }
 
@@ -157,7 +157,9 @@ function write(path: string, text: string, mode: number, publish = replacing(pat
     return published;
   } catch (error) {
     discard(temporary);
-    throw new KeyFileError(path, `cannot be written in ${dirname(path)}: ${reasonOf(error)}`, { cause: error });
+    throw new KeyFileError(path, `cannot be written in ${dirname(path)}: ${describeFileError(error)}`, {
+      cause: error,
+    });
   }
 }
 
@@ -176,7 +178,7 @@ function discard(temporary: string): void {
   }
 }
 
-function reasonOf(error: unknown): string {
+function describeFileError(error: unknown): string {
   if (!(error instanceof Error)) return 'unknown error';
   const code = 'code' in error ? error.code : undefined;
   switch (code) {

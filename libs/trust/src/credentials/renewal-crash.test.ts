@@ -8,9 +8,9 @@ import { join } from 'node:path';
 import { test } from 'node:test';
 import { setTimeout as pause } from 'node:timers/promises';
 import { joinByToken, renewIdentity } from '../joining/enrolment.ts';
-import { readIdentityFolder } from './identity-folder.ts';
+import { readIdentityFolder } from './identity-directory.ts';
 import { countCopies } from '../testing/copy-counter.ts';
-import { DOMAIN, EnrolmentStandIn } from '../testing/enrolment-stand-in.ts';
+import { DOMAIN, FakeEnrolmentServer } from '../testing/fake-enrolment-server.ts';
 
 const KILLS = 12;
 /** Kills are spread over this many renewals, so that every step is eventually interrupted. */
@@ -22,7 +22,7 @@ function startRenewer(directory: string): ChildProcess {
 }
 
 /** Measures the current duration of a renewal from the arrival times at the registry. */
-async function renewalMs(directory: string, registry: EnrolmentStandIn): Promise<number> {
+async function renewalMs(directory: string, registry: FakeEnrolmentServer): Promise<number> {
   const child = startRenewer(directory);
   const ended = once(child, 'exit');
   await once(child, 'message');
@@ -42,7 +42,7 @@ test(
   { timeout: 240_000 },
   async (context) => {
     const directory = join(mkdtempSync(join(tmpdir(), 'xylem-crash-')), 'a1');
-    const registry = await EnrolmentStandIn.start();
+    const registry = await FakeEnrolmentServer.start();
     try {
       const as = { role: 'agent', name: 'a1' } as const;
       const addresses = [registry.address];

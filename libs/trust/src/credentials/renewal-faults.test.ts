@@ -7,10 +7,10 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { joinByToken, renewIdentity } from '../joining/enrolment.ts';
-import { readIdentityFolder } from './identity-folder.ts';
+import { readIdentityFolder } from './identity-directory.ts';
 import { countCopies } from '../testing/copy-counter.ts';
-import { withDiskThatDies } from '../testing/dying-disk.ts';
-import { DOMAIN, EnrolmentStandIn } from '../testing/enrolment-stand-in.ts';
+import { withCrashingDisk } from '../testing/crashing-disk.ts';
+import { DOMAIN, FakeEnrolmentServer } from '../testing/fake-enrolment-server.ts';
 
 const TOGETHER = 2;
 const ROUNDS = 25;
@@ -20,14 +20,14 @@ test(
   { timeout: 60_000 },
   async () => {
     const directory = join(mkdtempSync(join(tmpdir(), 'xylem-together-')), 'a1');
-    const registry = await EnrolmentStandIn.start();
+    const registry = await FakeEnrolmentServer.start();
     const children: ChildProcess[] = [];
     try {
       const as = { role: 'agent', name: 'a1' } as const;
       await joinByToken({ directory, addresses: [registry.address], domain: DOMAIN, token: registry.token(), as });
       const copied = countCopies(registry);
       for (let index = 0; index < TOGETHER; index += 1) {
-        const child = fork(new URL('../testing/renewing-in-step.ts', import.meta.url), [directory]);
+        const child = fork(new URL('../testing/renew-on-message.ts', import.meta.url), [directory]);
         children.push(child);
         await once(child, 'message');
       }
@@ -56,14 +56,14 @@ test(
   { timeout: 60_000 },
   async (t) => {
     const directory = join(mkdtempSync(join(tmpdir(), 'xylem-disk-')), 'a1');
-    const registry = await EnrolmentStandIn.start();
+    const registry = await FakeEnrolmentServer.start();
     try {
       const as = { role: 'agent', name: 'a1' } as const;
       const addresses = [registry.address];
       await joinByToken({ directory, addresses, domain: DOMAIN, token: registry.token(), as });
       const copied = countCopies(registry);
       let changes = 0;
-      for (; await withDiskThatDies(changes, () => renewIdentity(directory, addresses)); changes += 1) {
+      for (; await withCrashingDisk(changes, () => renewIdentity(directory, addresses)); changes += 1) {
         readIdentityFolder(directory);
         await renewIdentity(directory, addresses);
         assert.equal(copied(), 0, `after ${changes} changes`);

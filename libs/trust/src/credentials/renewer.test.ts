@@ -7,14 +7,14 @@ import { join } from 'node:path';
 import { test } from 'node:test';
 import type { TestContext } from 'node:test';
 import { joinByToken } from '../joining/enrolment.ts';
-import { DOMAIN, EnrolmentStandIn } from '../testing/enrolment-stand-in.ts';
-import { readIdentityFolder } from './identity-folder.ts';
-import { IdentityKeeper } from './identity-keeper.ts';
+import { DOMAIN, FakeEnrolmentServer } from '../testing/fake-enrolment-server.ts';
+import { readIdentityFolder } from './identity-directory.ts';
+import { IdentityKeeper } from './identity-manager.ts';
 import { Renewer } from './renewer.ts';
 
 /** An agent that has joined a registry which, like the real one, accepts only the newest key or a repetition. */
 async function joined(t: TestContext, ttlMs = 3_600_000) {
-  const registry = await EnrolmentStandIn.start();
+  const registry = await FakeEnrolmentServer.start();
   const directory = mkdtempSync(join(tmpdir(), 'xylem-renewer-'));
   const state = { code: '', onlyIn: '', refused: 0, losesAnswer: false };
   registry.ttlMs = ttlMs;
@@ -107,7 +107,7 @@ test('a running service reports an unsaved certificate, uses it, and saves it wh
   const keeper = new IdentityKeeper({
     directory,
     addresses: () => addresses,
-    onNews: (news) => events.emit(news.kind, news),
+    onEvent: (news) => events.emit(news.kind, news),
   });
   t.after(() => keeper.close());
   events.on('replaced', () => assert.fail('it went back to the certificate on disk'));

@@ -1,16 +1,16 @@
 import { createPrivateKey } from 'node:crypto';
 import { messageOf } from '@xylem/base';
 import { derivedKey } from '../certificates/derived-key.ts';
-import { publicKeyOf } from '../certificates/keys.ts';
-import { assertSame, requestRenewal } from '../joining/enrolment.ts';
-import type { StandingWay } from '../joining/enrolment.ts';
+import { derivePublicKey } from '../certificates/keys.ts';
+import { assertSameIdentity, requestRenewal } from '../joining/enrolment.ts';
+import type { RenewalTransport } from '../joining/enrolment.ts';
 import { EnrolmentError } from '../joining/enrolment-error.ts';
-import { beginRenewal, installIdentity, readIdentityFolder } from './identity-folder.ts';
-import type { EnrolmentAddress, IdentityFacts, StoredIdentity } from './identity-folder.ts';
+import { beginRenewal, installIdentity, readIdentityFolder } from './identity-directory.ts';
+import type { EnrolmentAddress, IdentityMetadata, StoredIdentity } from './identity-directory.ts';
 import { Secret } from './secret.ts';
 
 /** A renewed identity that exists only in memory. */
-interface Unsaved {
+interface UnsavedIdentity {
   readonly current: StoredIdentity;
   /** The last version that the directory holds. */
   readonly onDisk: StoredIdentity;
@@ -32,7 +32,7 @@ const UNWRITABLE = new Set<unknown>(['ENOSPC', 'EDQUOT', 'EROFS', 'EIO', 'EACCES
  */
 export class Renewer {
   readonly #directory: string;
-  #unsaved: Unsaved | undefined;
+  #unsaved: UnsavedIdentity | undefined;
   /** A request with the fallback key may have been granted without a trace on disk, perhaps to the previous process. */
   #mayHaveUsedFallback = true;
 
@@ -40,17 +40,17 @@ export class Renewer {
     this.#directory = directory;
   }
 
-  get unsaved(): Pick<Unsaved, 'current' | 'onDisk' | 'cause'> | undefined {
+  get unsaved(): Pick<UnsavedIdentity, 'current' | 'onDisk' | 'cause'> | undefined {
     return this.#unsaved;
   }
 
   /** Renews the identity. Rejects like `renewIdentity`, except that an unwritable directory is not an error. */
   async renew(
     addresses: readonly EnrolmentAddress[],
-    expected?: Pick<IdentityFacts, 'identity' | 'domain'>,
-    standing?: StandingWay,
+    expected?: Pick<IdentityMetadata, 'identity' | 'domain'>,
+    transport?: RenewalTransport,
   ): Promise<StoredIdentity> {
-    const ask: Ask = (stored, key) => requestRenewal(stored, key, addresses, standing);
+    const ask: RenewFunction = (stored, key) => requestRenewal(stored, key, addresses, transport);
     const renewed =
       this.#unsaved === undefined ? await this.#fromDisk(ask, expected) : await this.#fromMemory(ask, this.#unsaved);
     this.#unsaved = renewed;
@@ -77,34 +77,37 @@ export class Renewer {
     this.#unsaved = undefined;
   }
 
-  async #fromMemory(ask: Ask, unsaved: Unsaved): Promise<Unsaved> {
+  async #fromMemory(renew: RenewFunction, unsaved: UnsavedIdentity): Promise<UnsavedIdentity> {
     this.#unsaved = { ...unsaved, isAwaitingAnswer: true };
-    const current = await ask(unsaved.current, unsaved.spareKey);
+    const current = await renew(unsaved.current, unsaved.spareKey);
     return { ...unsaved, current, spareKey: new Secret(unsaved.current.material.key), isAwaitingAnswer: false };
   }
 
-  async #fromDisk(ask: Ask, expected: Pick<IdentityFacts, 'identity' | 'domain'> | undefined): Promise<Unsaved> {
+  async #fromDisk(
+    renew: RenewFunction,
+    expected: Pick<IdentityMetadata, 'identity' | 'domain'> | undefined,
+  ): Promise<UnsavedIdentity> {
     const { stored, key } = await beginRenewal(this.#directory).catch((error: unknown) => {
       if (!isUnwritable(error)) throw error;
       const onDisk = readIdentityFolder(this.#directory);
       return { stored: onDisk, key: fallbackKey(onDisk) };
     });
-    assertSame(this.#directory, stored.facts, expected ?? stored.facts);
+    assertSameIdentity(this.#directory, stored.facts, expected ?? stored.facts);
     const fallback = fallbackKey(stored);
-    const isFallback = publicKeyOf(key).equals(publicKeyOf(fallback));
+    const isFallback = derivePublicKey(key).equals(derivePublicKey(fallback));
     this.#mayHaveUsedFallback ||= isFallback;
-    const current = await ask(stored, key).catch((error: unknown) => {
+    const current = await renew(stored, key).catch((error: unknown) => {
       // The disk was repaired after a renewal with the fallback key, of which it has no trace.
       if (isFallback || !this.#mayHaveUsedFallback || !(error instanceof EnrolmentError) || error.code !== 'replaced')
         throw error;
-      return ask(stored, fallback);
+      return renew(stored, fallback);
     });
     this.#mayHaveUsedFallback = false;
     return { current, onDisk: stored, spareKey: new Secret(stored.material.key), cause: '', isAwaitingAnswer: false };
   }
 }
 
-type Ask = (stored: StoredIdentity, key: Secret<string>) => Promise<StoredIdentity>;
+type RenewFunction = (stored: StoredIdentity, key: Secret<string>) => Promise<StoredIdentity>;
 
 function fallbackKey({ material }: StoredIdentity): Secret<string> {
   const { d = '' } = createPrivateKey(material.key).export({ format: 'jwk' });

@@ -27,7 +27,7 @@ const LOAD_ATTEMPTS = 5;
 /**
  * Checks that the PEM texts parse and that the key matches the certificate. Throws a KeyFileError that cites `names`.
  */
-export function verifiedMaterial(material: TlsMaterial, names: TlsFiles): VerifiedMaterial {
+export function verifyTlsMaterial(material: TlsMaterial, names: TlsFiles): VerifiedMaterial {
   parseCertificate(material.ca, names.ca);
   const certificate = parseCertificate(material.cert, names.cert);
   const key = parseKey(material.key, names.key);

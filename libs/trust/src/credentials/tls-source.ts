@@ -1,6 +1,6 @@
 import { realpathSync } from 'node:fs';
 import { KeyFileError, readCertificateFile, readKeyFile } from './key-file.ts';
-import { readStable, verifiedMaterial } from './tls-material.ts';
+import { readStable, verifyTlsMaterial } from './tls-material.ts';
 import type { TlsFiles, TlsMaterial, VerifiedMaterial } from './tls-material.ts';
 
 /** Credentials that may be renewed while in use. Same shape as the type that @xylem/grpc takes. */
@@ -25,17 +25,17 @@ export interface FileTlsSource extends TlsSource {
 }
 
 /** Short enough to pick up a new login promptly. Each poll takes less than a millisecond. */
-const LOOK_INTERVAL_MS = 2_000;
+const POLL_INTERVAL_MS = 2_000;
 
 /** Returns a TlsSource whose material changes only when `replace` is called. */
 export function memoryTlsSource(material: TlsMaterial): TlsSource & { replace(material: TlsMaterial): void } {
-  let current = verifiedMaterial(material, { ca: 'ca', cert: 'cert', key: 'key' }).material;
+  let current = verifyTlsMaterial(material, { ca: 'ca', cert: 'cert', key: 'key' }).material;
   const listeners = new Set<(material: TlsMaterial) => void>();
   return {
     current: () => current,
     onChange: (listener) => subscribe(listeners, listener),
     replace(next) {
-      current = verifiedMaterial(next, { ca: 'ca', cert: 'cert', key: 'key' }).material;
+      current = verifyTlsMaterial(next, { ca: 'ca', cert: 'cert', key: 'key' }).material;
       for (const listener of [...listeners]) listener(current);
     },
   };
@@ -67,7 +67,7 @@ export function fileTlsSource(files: TlsFiles, options: FileTlsOptions = {}): Fi
     for (const listener of [...listeners]) listener(next.material);
     return true;
   };
-  const looking = setInterval(reload, LOOK_INTERVAL_MS).unref();
+  const pollTimer = setInterval(reload, POLL_INTERVAL_MS).unref();
 
   return {
     current: () => loaded.material,
@@ -75,7 +75,7 @@ export function fileTlsSource(files: TlsFiles, options: FileTlsOptions = {}): Fi
     onChange: (listener) => subscribe(listeners, listener),
     reload,
     close() {
-      clearInterval(looking);
+      clearInterval(pollTimer);
     },
   };
 }
@@ -87,7 +87,7 @@ function load(files: TlsFiles): VerifiedMaterial {
     () => {
       const ca = readCertificateFile(files.ca);
       const cert = readCertificateFile(files.cert);
-      return verifiedMaterial({ ca, cert, key: readKeyFile(files.key) }, files);
+      return verifyTlsMaterial({ ca, cert, key: readKeyFile(files.key) }, files);
     },
   );
 }

@@ -16,7 +16,7 @@ export class TextFileError extends Error {
   readonly code: string | undefined;
 
   constructor(path: string, cause: unknown) {
-    const code = codeOf(cause);
+    const code = getErrorCode(cause);
     const reason = REASONS.get(code) ?? messageOf(cause);
     super(`${path === '-' ? 'standard input' : path} cannot be read: ${reason}`, { cause });
     this.reason = reason;
@@ -81,14 +81,14 @@ function readBlocking(descriptor: number, buffer: Buffer): number {
     try {
       return readSync(descriptor, buffer);
     } catch (error) {
-      if (codeOf(error) === 'EOF') return 0;
-      if (codeOf(error) !== 'EAGAIN') throw error;
+      if (getErrorCode(error) === 'EOF') return 0;
+      if (getErrorCode(error) !== 'EAGAIN') throw error;
       Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, RETRY_MS);
     }
   }
 }
 
-function codeOf(error: unknown): string | undefined {
+function getErrorCode(error: unknown): string | undefined {
   return error instanceof Error && 'code' in error && typeof error.code === 'string' ? error.code : undefined;
 }
 

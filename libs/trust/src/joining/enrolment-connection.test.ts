@@ -5,20 +5,20 @@ import { createServer } from 'node:tls';
 import { after, before, describe, it } from 'node:test';
 import { ExtendedKeyUsage } from '@peculiar/x509';
 import type { JsonGeneralName } from '@peculiar/x509';
-import type { Signer } from '../certificates/x509.ts';
+import type { CaSigner } from '../certificates/x509.ts';
 import { connectVerified } from './enrolment-connection.ts';
 import { EnrolmentError } from './enrolment-error.ts';
-import type { EnrolmentAddress } from '../credentials/identity-folder.ts';
+import type { EnrolmentAddress } from '../credentials/identity-directory.ts';
 import { shownRoot } from '../users/login.ts';
 import { pemOfDer } from '../certificates/pem.ts';
-import { DOMAIN } from '../testing/enrolment-stand-in.ts';
+import { DOMAIN } from '../testing/fake-enrolment-server.ts';
 import { forge, forgeRoot } from '../testing/forged.ts';
-import type { Wish } from '../testing/forged.ts';
+import type { ForgeOptions } from '../testing/forged.ts';
 
 const REGISTRY: JsonGeneralName = { type: 'url', value: `spiffe://${DOMAIN}/registry/r1` };
 const SERVER = { names: [REGISTRY], usages: [ExtendedKeyUsage.serverAuth] } as const;
 
-const REFUSED: readonly (readonly [string, Wish, RegExp])[] = [
+const REFUSED: readonly (readonly [string, ForgeOptions, RegExp])[] = [
   ['an authority', { ca: true }, /CA certificate/],
   ['a client', { usages: [ExtendedKeyUsage.clientAuth] }, /server|purpose/],
   ['two registries', { names: [REGISTRY, { type: 'url', value: `spiffe://${DOMAIN}/registry/r2` }] }, /2 URI names/],
@@ -27,7 +27,7 @@ const REFUSED: readonly (readonly [string, Wish, RegExp])[] = [
 ];
 
 describe('the server at an enrolment address', { timeout: 30_000 }, () => {
-  let anchor: Signer;
+  let anchor: CaSigner;
   let trust: string;
   before(async () => {
     anchor = await forgeRoot();
@@ -36,7 +36,7 @@ describe('the server at an enrolment address', { timeout: 30_000 }, () => {
   const closers: (() => void)[] = [];
   after(() => closers.forEach((close) => close()));
 
-  const shows = async (wish: Wish): Promise<EnrolmentAddress> => {
+  const shows = async (wish: ForgeOptions): Promise<EnrolmentAddress> => {
     const { der, key } = await forge(anchor, {
       ...SERVER,
       names: [...SERVER.names],

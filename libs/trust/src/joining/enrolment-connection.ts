@@ -2,7 +2,7 @@ import { connect as startTls } from 'node:tls';
 import type { ConnectionOptions, TLSSocket } from 'node:tls';
 import { ConnectError, formatHostPort, openTls, SERVER_CLOSED } from '@xylem/net';
 import { EnrolmentError } from './enrolment-error.ts';
-import type { EnrolmentAddress } from '../credentials/identity-folder.ts';
+import type { EnrolmentAddress } from '../credentials/identity-directory.ts';
 import { describeIdentity } from '../certificates/identity.ts';
 import { pinOf } from './join-token.ts';
 import { readVerifiedCertificate } from '../certificates/verified-certificate.ts';
@@ -11,7 +11,7 @@ import { readVerifiedCertificate } from '../certificates/verified-certificate.ts
 const TIMEOUT_MS = 10_000;
 
 /** Error text for a pin mismatch, by the source of the pin. */
-const OTHER_ROOT = {
+const PIN_MISMATCH = {
   token: { which: 'the pin in the join token', remedy: 'create a new token' },
   person: { which: 'the given pin', remedy: 'ask an administrator for the pin' },
 } as const;
@@ -26,14 +26,14 @@ export function connectVerified(target: EnrolmentAddress, domain: string, ca: st
   return connect(target, domain, {
     ca,
     rejectUnauthorized: true,
-    checkServerIdentity: (_host, { raw }) => notARegistry(raw, domain),
+    checkServerIdentity: (_host, { raw }) => checkRegistryIdentity(raw, domain),
   });
 }
 
 /** Root CA pins and their source. */
 interface Pinned {
   readonly pins: readonly string[];
-  readonly by: keyof typeof OTHER_ROOT;
+  readonly by: keyof typeof PIN_MISMATCH;
 }
 
 /**
@@ -46,26 +46,26 @@ interface Pinned {
 export async function fetchRoot(target: EnrolmentAddress, domain: string, pinned: Pinned | undefined): Promise<string> {
   const socket = await connect(target, domain, { rejectUnauthorized: false });
   try {
-    const shown = socket.getPeerX509Certificate();
-    const problem = notARegistry(shown?.raw, domain);
+    const presented = socket.getPeerX509Certificate();
+    const problem = checkRegistryIdentity(presented?.raw, domain);
     if (problem !== undefined) throw problem;
-    const root = shown?.issuerCertificate;
+    const root = presented?.issuerCertificate;
     if (root === undefined) throw new EnrolmentError('the server presented no root certificate', { stage: 'tls' });
     if (pinned === undefined || pinned.pins.includes(pinOf(root.raw))) return root.toString();
-    const { which, remedy } = OTHER_ROOT[pinned.by];
+    const { which, remedy } = PIN_MISMATCH[pinned.by];
     throw new EnrolmentError(`the registry's root certificate does not match ${which}`, {
       stage: 'tls',
       remedy: `${remedy}; if that does not help, another server is intercepting connections to the registry`,
     });
   } catch (error) {
-    throw at(target, error);
+    throw withAddress(target, error);
   } finally {
     socket.destroy();
   }
 }
 
 /** Returns an error unless the peer is a registry. Root proxies share its root CA but must not receive tokens. */
-function notARegistry(der: Uint8Array | undefined, domain: string): EnrolmentError | undefined {
+function checkRegistryIdentity(der: Uint8Array | undefined, domain: string): EnrolmentError | undefined {
   const verified = readVerifiedCertificate(der ?? new Uint8Array(), Date.now(), { domain, eku: 'server' });
   const identity = verified.kind === 'problem' ? verified : verified.identity;
   if (identity.kind === 'registry') return undefined;
@@ -93,26 +93,28 @@ async function connect(
     servername: `enrol.${domain}`,
     ...options,
   } as const;
-  const way = { address: formatHostPort(target), proxy: target.via, timeoutMs: TIMEOUT_MS };
+  const route = { address: formatHostPort(target), proxy: target.via, timeoutMs: TIMEOUT_MS };
   try {
-    return await openTls(way, (socket) => startTls({ ...tls, socket }));
+    return await openTls(route, (socket) => startTls({ ...tls, socket }));
   } catch (error) {
     if (!(error instanceof ConnectError)) throw error;
     const { stage, detail, cause } = error;
-    throw at(
+    throw withAddress(
       target,
-      cause instanceof EnrolmentError ? cause : new EnrolmentError(detail, { stage, cause, remedy: remedyOf(detail) }),
+      cause instanceof EnrolmentError
+        ? cause
+        : new EnrolmentError(detail, { stage, cause, remedy: suggestRemedy(detail) }),
     );
   }
 }
 
-function remedyOf(detail: string): string {
+function suggestRemedy(detail: string): string {
   if (detail.endsWith('is the port right?')) return 'agents and users connect to port 7200 by default';
   return detail === SERVER_CLOSED ? 'this happens when the root proxy cannot reach a registry' : '';
 }
 
 /** Prefixes the message of an EnrolmentError with the address. */
-function at(target: EnrolmentAddress, error: unknown): unknown {
+function withAddress(target: EnrolmentAddress, error: unknown): unknown {
   if (!(error instanceof EnrolmentError)) return error;
   const { stage, code, remedy, final, cause } = error;
   const where = `${formatHostPort(target)}${target.via === undefined ? '' : ` through ${target.via.name}`}`;

@@ -5,8 +5,8 @@ import * as z from 'zod';
 import { EnrolmentError } from './enrolment-error.ts';
 
 /** The registry responds within 5 s of the handshake, even when its store is slow. */
-const ANSWER_TIMEOUT_MS = 6_000;
-const MAX_ANSWER_BYTES = 64 * 1_024;
+const RESPONSE_TIMEOUT_MS = 6_000;
+const MAX_RESPONSE_BYTES = 64 * 1_024;
 const MAX_HEADER_BYTES = 8 * 1_024;
 /** Registry messages are displayed to users, so they are limited to printable ASCII. */
 const LINE = /^[\x20-\x7e]{0,300}$/;
@@ -46,22 +46,22 @@ const refused = z.object({
 });
 
 /** The registry's response to a successful join or renewal. */
-export type Granted = z.output<typeof granted>;
+export type EnrolmentResponse = z.output<typeof granted>;
 
 /** The registry's response to a successful login. */
-export type LoginAnswer = z.output<typeof loggedIn>;
+export type LoginResponseBody = z.output<typeof loggedIn>;
 
 /** The login methods that a registry offers. */
 export type WaysIn = z.output<typeof waysIn>;
 
 /** Schemas of successful (HTTP 200) responses. */
-export const ANSWERS = { granted, loggedIn, waysIn, done: z.object({}) } as const;
+export const ENROLMENT_RESPONSE_SCHEMAS = { granted, loggedIn, waysIn, done: z.object({}) } as const;
 
 /**
  * Sends one request (POST with a body, otherwise GET) on a verified connection, then closes it. Rejects with an
  * EnrolmentError if the registry returns an error or no valid response arrives in time.
  */
-export async function exchange<Answer>(
+export async function sendEnrolmentRequest<Answer>(
   socket: TLSSocket,
   path: string,
   host: string,
@@ -70,11 +70,11 @@ export async function exchange<Answer>(
 ): Promise<Answer> {
   const late = Promise.withResolvers<never>();
   const timer = setTimeout(() => {
-    late.reject(new EnrolmentError(`no answer within ${ANSWER_TIMEOUT_MS} ms`, { stage: 'http' }));
+    late.reject(new EnrolmentError(`no answer within ${RESPONSE_TIMEOUT_MS} ms`, { stage: 'http' }));
     socket.destroy();
-  }, ANSWER_TIMEOUT_MS);
+  }, RESPONSE_TIMEOUT_MS);
   try {
-    return readAnswer(
+    return parseEnrolmentResponse(
       await Promise.race([
         send(socket, path, host, body === undefined ? undefined : JSON.stringify(body)),
         late.promise,
@@ -88,15 +88,16 @@ export async function exchange<Answer>(
 }
 
 /** An unparsed response, from either HTTP or gRPC. */
-interface RawAnswer {
+interface RawResponse {
   readonly status: number;
   readonly retryAfterMs: number;
   readonly text: string;
 }
 
-function send(socket: TLSSocket, path: string, host: string, body: string | undefined): Promise<RawAnswer> {
+function send(socket: TLSSocket, path: string, host: string, body: string | undefined): Promise<RawResponse> {
   return new Promise((resolve, reject) => {
-    const fail = (error: Error): void => reject(new EnrolmentError(lossText(error), { stage: 'http', cause: error }));
+    const fail = (error: Error): void =>
+      reject(new EnrolmentError(describeConnectionError(error), { stage: 'http', cause: error }));
     const outgoing = request({
       createConnection: () => socket,
       method: body === undefined ? 'GET' : 'POST',
@@ -117,19 +118,19 @@ function send(socket: TLSSocket, path: string, host: string, body: string | unde
 }
 
 /** Describes a connection error. In TLS 1.3, rejection of a client certificate surfaces here, after the handshake. */
-function lossText(error: Error): string {
+function describeConnectionError(error: Error): string {
   const code = 'code' in error ? String(error.code) : '';
   if (code.startsWith('ERR_SSL') && code.includes('ALERT')) return 'the registry refused the certificate';
   return code === 'ECONNRESET' ? 'the connection was closed without an answer' : error.message;
 }
 
-async function readBody(response: IncomingMessage): Promise<RawAnswer> {
+async function readBody(response: IncomingMessage): Promise<RawResponse> {
   const chunks: Buffer[] = [];
   let bytes = 0;
   for await (const chunk of response) {
     const piece = Buffer.isBuffer(chunk) ? chunk : Buffer.from(String(chunk));
     bytes += piece.length;
-    if (bytes > MAX_ANSWER_BYTES) throw new Error(`the response is longer than ${MAX_ANSWER_BYTES} bytes`);
+    if (bytes > MAX_RESPONSE_BYTES) throw new Error(`the response is longer than ${MAX_RESPONSE_BYTES} bytes`);
     chunks.push(piece);
   }
   const { statusCode: status = 0, headers } = response;
@@ -139,7 +140,10 @@ async function readBody(response: IncomingMessage): Promise<RawAnswer> {
 }
 
 /** Parses a response. Throws an EnrolmentError unless it has status 200 and matches the schema. */
-export function readAnswer<Answer>({ status, retryAfterMs, text }: RawAnswer, shape: z.ZodType<Answer>): Answer {
+export function parseEnrolmentResponse<Answer>(
+  { status, retryAfterMs, text }: RawResponse,
+  shape: z.ZodType<Answer>,
+): Answer {
   const json = parse(text);
   if (status === 200) {
     const answer = shape.safeParse(json);
@@ -161,9 +165,9 @@ function parse(text: string): unknown {
   }
 }
 
-/** Error codes for which a retry, later or at another registry, may succeed (docs/reference/protocol.md, "Enrolment"). */
-const PASSING: ReadonlySet<string> = new Set(['generation', 'certificate-refused']);
+/** Error codes for which a retry, later or at another registry, may succeed. */
+const RETRYABLE_CODES: ReadonlySet<string> = new Set(['generation', 'certificate-refused']);
 
 function isFinal(status: number, code: string): boolean {
-  return status < 500 && status !== 429 && !PASSING.has(code);
+  return status < 500 && status !== 429 && !RETRYABLE_CODES.has(code);
 }

@@ -10,14 +10,14 @@ import { makeRoot } from '../certificates/root.ts';
 import { joinByToken, renewIdentity } from './enrolment.ts';
 import type { JoinAs, JoinOptions } from './enrolment.ts';
 import { EnrolmentError } from './enrolment-error.ts';
-import { readIdentityFolder } from '../credentials/identity-folder.ts';
-import { DOMAIN, EnrolmentStandIn } from '../testing/enrolment-stand-in.ts';
+import { readIdentityFolder } from '../credentials/identity-directory.ts';
+import { DOMAIN, FakeEnrolmentServer } from '../testing/fake-enrolment-server.ts';
 
 const AGENT: JoinAs = { role: 'agent', name: 'a1' };
 
 describe('enrolment', { timeout: 60_000 }, () => {
   const root = mkdtempSync(join(tmpdir(), 'xylem-enrol-'));
-  let registry: EnrolmentStandIn;
+  let registry: FakeEnrolmentServer;
   let serial = 0;
   const folder = (): string => join(root, `f${(serial += 1)}`);
   const options = (directory: string, changed: Partial<JoinOptions> = {}): JoinOptions => ({
@@ -34,7 +34,7 @@ describe('enrolment', { timeout: 60_000 }, () => {
   });
 
   before(async () => {
-    registry = await EnrolmentStandIn.start();
+    registry = await FakeEnrolmentServer.start();
   });
   afterEach(() => {
     registry.reply = undefined;
@@ -90,12 +90,12 @@ describe('enrolment', { timeout: 60_000 }, () => {
 
   it('sends the token only to a registry that matches the pin', async () => {
     const other = new CertificateIssuer({ domain: DOMAIN, root: await makeRoot(DOMAIN) });
-    const impostor = await EnrolmentStandIn.start({ authority: other });
-    const proxy = await EnrolmentStandIn.start({
+    const impostor = await FakeEnrolmentServer.start({ authority: other });
+    const proxy = await FakeEnrolmentServer.start({
       as: { kind: 'proxy', proxy: 'p1' },
       authority: registry.authority,
     });
-    const elsewhere = await EnrolmentStandIn.start({
+    const elsewhere = await FakeEnrolmentServer.start({
       authority: new CertificateIssuer({ domain: 'other.internal', root: await makeRoot('other.internal') }),
     });
     try {
@@ -116,7 +116,7 @@ describe('enrolment', { timeout: 60_000 }, () => {
   it('does not renew with a server whose root is untrusted', async () => {
     const directory = folder();
     await joinByToken(options(directory));
-    const impostor = await EnrolmentStandIn.start();
+    const impostor = await FakeEnrolmentServer.start();
     try {
       await assert.rejects(renewIdentity(directory, [impostor.address]), /is not signed by a trusted CA/);
       assert.deepEqual(impostor.seen, []);
@@ -129,7 +129,7 @@ describe('enrolment', { timeout: 60_000 }, () => {
     const mute = createServer((socket) => socket.destroy());
     await new Promise<void>((ready) => mute.listen(0, '127.0.0.1', ready));
     const { port } = mute.address() as { port: number };
-    const busy = await EnrolmentStandIn.start({ authority: registry.authority });
+    const busy = await FakeEnrolmentServer.start({ authority: registry.authority });
     try {
       for (const reply of [
         refusal(503, 'unavailable'),

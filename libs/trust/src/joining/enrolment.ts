@@ -1,14 +1,19 @@
 import { formatHostPort } from '@xylem/net';
 import type { HttpProxy } from '@xylem/net';
 import type * as z from 'zod';
-import { beginRenewal, installIdentity, nextKey, prepareIdentityFolder } from '../credentials/identity-folder.ts';
-import type { EnrolmentAddress, IdentityFacts, StoredIdentity } from '../credentials/identity-folder.ts';
-import { publicKeyOf, requestFor } from '../certificates/keys.ts';
-import type { KeyWithRequest } from '../certificates/keys.ts';
+import {
+  beginRenewal,
+  installIdentity,
+  getOrCreateNextKey,
+  prepareIdentityDirectory,
+} from '../credentials/identity-directory.ts';
+import type { EnrolmentAddress, IdentityMetadata, StoredIdentity } from '../credentials/identity-directory.ts';
+import { derivePublicKey, requestFor } from '../certificates/keys.ts';
+import type { KeyWithCsr } from '../certificates/keys.ts';
 import { connectVerified, fetchRoot } from './enrolment-connection.ts';
 import { EnrolmentError } from './enrolment-error.ts';
-import { ANSWERS, exchange, readAnswer } from './enrolment-exchange.ts';
-import type { Granted } from './enrolment-exchange.ts';
+import { ENROLMENT_RESPONSE_SCHEMAS, sendEnrolmentRequest, parseEnrolmentResponse } from './enrolment-exchange.ts';
+import type { EnrolmentResponse } from './enrolment-exchange.ts';
 import { identityUri } from '../certificates/identity.ts';
 import type { Identity } from '../certificates/identity.ts';
 import { KeyFileError } from '../credentials/key-file.ts';
@@ -37,7 +42,7 @@ export interface JoinOptions {
 }
 
 /** The new identity and, for a root proxy, the registry's gRPC port on the enrolment host. */
-export interface Joined extends StoredIdentity {
+export interface JoinByTokenResult extends StoredIdentity {
   readonly registryPort: number | undefined;
 }
 
@@ -45,22 +50,22 @@ export interface Joined extends StoredIdentity {
  * Exchanges a join token for an identity and stores it in the directory. Safe to retry: the key is reused, so the
  * registry repeats a lost response. Rejects with an EnrolmentError, or a KeyFileError if the directory is unusable.
  */
-export async function joinByToken(options: JoinOptions): Promise<Joined> {
+export async function joinByToken(options: JoinOptions): Promise<JoinByTokenResult> {
   const { directory, addresses, domain, token, as } = options;
-  prepareIdentityFolder(directory);
-  const made = requestFor(await nextKey(directory));
-  const body = { secret: token.secret.reveal(), ...as, request: made.request };
-  const granted = await inTurn(addresses, async (address) => {
+  prepareIdentityDirectory(directory);
+  const csr = requestFor(await getOrCreateNextKey(directory));
+  const body = { secret: token.secret.reveal(), ...as, request: csr.request };
+  const granted = await tryEachAddress(addresses, async (address) => {
     const ca = await fetchRoot(address, domain, { pins: token.pins, by: 'token' });
-    return ask(address, domain, ca, '/v1/join', body);
+    return requestCertificate(address, domain, ca, '/v1/join', body);
   });
-  const identity = checkedGrant(granted, made, domain);
-  if (!isWhatWasAsked(identity, as)) throw unusable(`the certificate is for ${granted.identity}`);
-  return { ...keepGranted(directory, addresses, granted, made), registryPort: granted.registryPort };
+  const identity = verifyIssuedCertificate(granted, csr, domain);
+  if (!matchesRequest(identity, as)) throw invalidResponse(`the certificate is for ${granted.identity}`);
+  return { ...storeIssuedCertificate(directory, addresses, granted, csr), registryPort: granted.registryPort };
 }
 
 /** Sends a renewal request (JSON) to RenewalService over an existing connection. Rejects if there is none. */
-export type StandingWay = (
+export type RenewalTransport = (
   body: string,
 ) => Promise<{ readonly status: number; readonly body: string; readonly retryAfterS: number }>;
 
@@ -69,17 +74,17 @@ export type StandingWay = (
  * final; the identity then expires with its current certificate. Rejects like `joinByToken`.
  *
  * @param expected If set, rejects with a KeyFileError when the directory contains a different identity.
- * @param standing Tried before the addresses, whose listeners unauthenticated clients may overload.
+ * @param transport Tried before the addresses, whose listeners unauthenticated clients may overload.
  */
 export async function renewIdentity(
   directory: string,
   addresses: readonly EnrolmentAddress[],
-  expected?: Pick<IdentityFacts, 'identity' | 'domain'>,
-  standing?: StandingWay,
+  expected?: Pick<IdentityMetadata, 'identity' | 'domain'>,
+  transport?: RenewalTransport,
 ): Promise<StoredIdentity> {
   const { stored, key } = await beginRenewal(directory);
-  assertSame(directory, stored.facts, expected ?? stored.facts);
-  const renewed = await requestRenewal(stored, key, addresses, standing);
+  assertSameIdentity(directory, stored.facts, expected ?? stored.facts);
+  const renewed = await requestRenewal(stored, key, addresses, transport);
   installIdentity(directory, renewed);
   return renewed;
 }
@@ -89,23 +94,25 @@ export async function requestRenewal(
   { facts, material }: StoredIdentity,
   key: Secret<string>,
   addresses: readonly EnrolmentAddress[],
-  standing?: StandingWay,
+  transport?: RenewalTransport,
 ): Promise<StoredIdentity> {
-  const made = requestFor(key);
-  const body = { generation: facts.generation, ...signRequest(RENEW_PATH, material, made.request) };
+  const csr = requestFor(key);
+  const body = { generation: facts.generation, ...signRequest(RENEW_PATH, material, csr.request) };
   const granted =
-    (standing === undefined ? undefined : await askStanding(standing, body)) ??
-    (await inTurn(addresses, (address) => ask(address, facts.domain, material.ca, RENEW_PATH, body)));
-  checkedGrant(granted, made, facts.domain);
-  if (granted.identity !== facts.identity) throw unusable(`the certificate is for ${granted.identity}`);
-  return identityOf(facts.enrol, granted, made);
+    (transport === undefined ? undefined : await renewOverTransport(transport, body)) ??
+    (await tryEachAddress(addresses, (address) =>
+      requestCertificate(address, facts.domain, material.ca, RENEW_PATH, body),
+    ));
+  verifyIssuedCertificate(granted, csr, facts.domain);
+  if (granted.identity !== facts.identity) throw invalidResponse(`the certificate is for ${granted.identity}`);
+  return toStoredIdentity(facts.enrol, granted, csr);
 }
 
 /** Throws a KeyFileError if the directory now contains another identity. A running process never changes identity. */
-export function assertSame(
+export function assertSameIdentity(
   directory: string,
-  found: Pick<IdentityFacts, 'identity' | 'domain'>,
-  expected: Pick<IdentityFacts, 'identity' | 'domain'>,
+  found: Pick<IdentityMetadata, 'identity' | 'domain'>,
+  expected: Pick<IdentityMetadata, 'identity' | 'domain'>,
 ): void {
   if (found.identity === expected.identity && found.domain === expected.domain) return;
   throw new KeyFileError(
@@ -115,25 +122,25 @@ export function assertSame(
 }
 
 /** Returns the HTTP proxy to use for an address (host:port), if any. */
-export type ProxyFor = (address: string) => HttpProxy | undefined;
+export type HttpProxyResolver = (address: string) => HttpProxy | undefined;
 
 /** Sends `text`, signed by the identity, to the addresses where it enrolled. Rejects with an EnrolmentError. */
-export function askAs<Answer>(
+export function sendSignedRequest<Answer>(
   { facts: { domain, enrol }, material }: StoredIdentity,
   path: string,
   text: string,
   answer: z.ZodType<Answer>,
-  proxyFor: ProxyFor,
+  proxyFor: HttpProxyResolver,
 ): Promise<Answer> {
   const addresses = enrol.map((address) => ({ ...address, via: proxyFor(formatHostPort(address)) }));
-  return inTurn(addresses, async (address) => {
+  return tryEachAddress(addresses, async (address) => {
     const socket = await connectVerified(address, domain, material.ca);
-    return exchange(socket, path, `enrol.${domain}`, signRequest(path, material, text), answer);
+    return sendEnrolmentRequest(socket, path, `enrol.${domain}`, signRequest(path, material, text), answer);
   });
 }
 
 /** Tries each address in order until one succeeds or fails permanently. */
-export async function inTurn<T>(
+export async function tryEachAddress<T>(
   addresses: readonly EnrolmentAddress[],
   attempt: (address: EnrolmentAddress) => Promise<T>,
 ): Promise<T> {
@@ -150,41 +157,44 @@ export async function inTurn<T>(
 }
 
 /** Requests a renewal over an existing connection. Returns undefined on a retryable failure. */
-async function askStanding(standing: StandingWay, body: object): Promise<Granted | undefined> {
+async function renewOverTransport(transport: RenewalTransport, body: object): Promise<EnrolmentResponse | undefined> {
   try {
-    const { status, body: text, retryAfterS } = await standing(JSON.stringify(body));
-    return readAnswer({ status, text, retryAfterMs: retryAfterS * 1_000 }, ANSWERS.granted);
+    const { status, body: text, retryAfterS } = await transport(JSON.stringify(body));
+    return parseEnrolmentResponse(
+      { status, text, retryAfterMs: retryAfterS * 1_000 },
+      ENROLMENT_RESPONSE_SCHEMAS.granted,
+    );
   } catch (error) {
     if (error instanceof EnrolmentError && error.final) throw error;
     return undefined;
   }
 }
 
-async function ask(
+async function requestCertificate(
   address: EnrolmentAddress,
   domain: string,
   ca: string,
   path: string,
   body: object,
-): Promise<Granted> {
+): Promise<EnrolmentResponse> {
   const socket = await connectVerified(address, domain, ca);
-  return exchange(socket, path, `enrol.${domain}`, body, ANSWERS.granted);
+  return sendEnrolmentRequest(socket, path, `enrol.${domain}`, body, ENROLMENT_RESPONSE_SCHEMAS.granted);
 }
 
 /** Validates an issued certificate before it replaces the stored one, and returns its identity. */
-export function checkedGrant(granted: Granted, made: KeyWithRequest, domain: string): Identity {
-  if (granted.domain !== domain) throw unusable(`it is for the domain ${JSON.stringify(granted.domain)}`);
+export function verifyIssuedCertificate(granted: EnrolmentResponse, csr: KeyWithCsr, domain: string): Identity {
+  if (granted.domain !== domain) throw invalidResponse(`it is for the domain ${JSON.stringify(granted.domain)}`);
   const [der] = derOfPem(granted.certificate);
   const verified = verifyCertificate(der, granted.trust, Date.now(), { domain, eku: 'client' });
-  if (verified.kind === 'problem') throw unusable(verified.detail);
-  if (!verified.publicKey.equals(publicKeyOf(made.key))) throw unusable('the certificate is for another key');
+  if (verified.kind === 'problem') throw invalidResponse(verified.detail);
+  if (!verified.publicKey.equals(derivePublicKey(csr.key))) throw invalidResponse('the certificate is for another key');
   if (identityUri(verified.identity, domain) !== `spiffe://${domain}/${granted.identity}`) {
-    throw unusable('the certificate and the response name different identities');
+    throw invalidResponse('the certificate and the response name different identities');
   }
   return verified.identity;
 }
 
-function isWhatWasAsked(identity: Identity, as: JoinAs): boolean {
+function matchesRequest(identity: Identity, as: JoinAs): boolean {
   switch (identity.kind) {
     case 'agent':
       return as.role === 'agent' && identity.agent === as.name && identity.leaf === (as.leaf ?? identity.leaf);
@@ -196,23 +206,27 @@ function isWhatWasAsked(identity: Identity, as: JoinAs): boolean {
   }
 }
 
-function unusable(why: string): EnrolmentError {
+function invalidResponse(why: string): EnrolmentError {
   return new EnrolmentError(`invalid response from the registry: ${why}`, { stage: 'http' });
 }
 
 /** Installs a granted certificate as the directory's active identity. */
-export function keepGranted(
+export function storeIssuedCertificate(
   directory: string,
   enrol: readonly EnrolmentAddress[],
-  granted: Granted,
-  made: KeyWithRequest,
+  granted: EnrolmentResponse,
+  csr: KeyWithCsr,
 ): StoredIdentity {
-  const stored = identityOf(enrol, granted, made);
+  const stored = toStoredIdentity(enrol, granted, csr);
   installIdentity(directory, stored);
   return stored;
 }
 
-function identityOf(enrol: readonly EnrolmentAddress[], granted: Granted, made: KeyWithRequest): StoredIdentity {
+function toStoredIdentity(
+  enrol: readonly EnrolmentAddress[],
+  granted: EnrolmentResponse,
+  csr: KeyWithCsr,
+): StoredIdentity {
   const { identity, domain, generation, issuedAtMs, notAfterMs, trustGeneration, certificate, trust } = granted;
   return {
     facts: {
@@ -224,6 +238,6 @@ function identityOf(enrol: readonly EnrolmentAddress[], granted: Granted, made: 
       trustGeneration,
       enrol: enrol.map(({ host, port }) => ({ host, port })),
     },
-    material: { ca: trust, cert: certificate, key: made.key.reveal() },
+    material: { ca: trust, cert: certificate, key: csr.key.reveal() },
   };
 }

@@ -5,7 +5,7 @@ import {
   joinLineText,
   parseJoinLine,
   joinTokenHash,
-  joinTokenText,
+  formatJoinToken,
   makeJoinToken,
   parseJoinToken,
   pinOf,
@@ -16,7 +16,7 @@ const PIN = pinOf(Buffer.from('a root'));
 describe('join token', () => {
   it('round-trips with all its pins', () => {
     const made = makeJoinToken([PIN, pinOf(Buffer.from('the next root'))]);
-    const read = parseJoinToken(` ${joinTokenText(made).reveal()}\n`);
+    const read = parseJoinToken(` ${formatJoinToken(made).reveal()}\n`);
     assert.ok(read !== undefined);
     assert.equal(read.secret.reveal(), made.secret.reveal());
     assert.deepEqual(read.pins, made.pins);
@@ -26,11 +26,11 @@ describe('join token', () => {
   it('is unique and redacted when printed', () => {
     const [one, two] = [makeJoinToken([PIN]), makeJoinToken([PIN])];
     assert.notEqual(one.secret.reveal(), two.secret.reveal());
-    assert.ok(!`${inspect(one)}${JSON.stringify(one)}${String(joinTokenText(one))}`.includes(one.secret.reveal()));
+    assert.ok(!`${inspect(one)}${JSON.stringify(one)}${String(formatJoinToken(one))}`.includes(one.secret.reveal()));
   });
 
   it('is rejected when a character is missing, added or invalid', () => {
-    const text = joinTokenText(makeJoinToken([PIN])).reveal();
+    const text = formatJoinToken(makeJoinToken([PIN])).reveal();
     const broken = [
       '',
       text.slice(1),

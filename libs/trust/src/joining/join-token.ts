@@ -1,6 +1,6 @@
 import { createHash, randomBytes } from 'node:crypto';
 import { Secret } from '../credentials/secret.ts';
-import type { EnrolmentAddress } from '../credentials/identity-folder.ts';
+import type { EnrolmentAddress } from '../credentials/identity-directory.ts';
 import { isDomain } from '../certificates/identity.ts';
 
 /** The credential that lets a machine join (docs/reference/protocol.md, "Enrolment"). */
@@ -24,7 +24,7 @@ export function makeJoinToken(pins: readonly string[]): JoinToken {
 }
 
 /** Serializes a token. The result is displayed once and never stored. */
-export function joinTokenText({ secret, pins }: JoinToken): Secret<string> {
+export function formatJoinToken({ secret, pins }: JoinToken): Secret<string> {
   return new Secret(`${PREFIX}.${secret.reveal()}.${pins.join(',')}`);
 }
 
@@ -46,7 +46,7 @@ export function pinOf(der: Uint8Array): string {
   return createHash('sha256').update(der).digest('base64url');
 }
 
-/** A join token as users paste it, with its role, enrolment address and domain (docs/reference/protocol.md, "Enrolment"). */
+/** A join token as users paste it, with its role, enrolment address and domain. */
 export interface JoinLine {
   readonly token: JoinToken;
   readonly role: 'agent' | 'proxy';
@@ -62,7 +62,7 @@ const LINE = /^([^/]+)\/(agent|proxy)(?:@([A-Za-z0-9._:-]+):(\d{1,5}))?(?:\/([a-
 export function joinLineText({ token, role, address, domain }: JoinLine): Secret<string> {
   const at = address === undefined ? '' : `@${address.host}:${address.port}`;
   const within = domain === DEFAULT_DOMAIN ? '' : `/${domain}`;
-  return new Secret(`${joinTokenText(token).reveal()}/${role}${at}${within}`);
+  return new Secret(`${formatJoinToken(token).reveal()}/${role}${at}${within}`);
 }
 
 /** Parses a full join token, ignoring quotes and line wrapping. Returns undefined if it is invalid or incomplete. */

@@ -46,7 +46,7 @@ export function verifySignedRequest(
   nowMs = Date.now(),
 ): ShownCertificate | IdentityProblem {
   const [der] = derOfPem(certificate);
-  const verified = verifyCertificate(der, trust, Math.min(nowMs, endOf(der)), { domain, eku: 'client' });
+  const verified = verifyCertificate(der, trust, Math.min(nowMs, readExpiry(der)), { domain, eku: 'client' });
   if (verified.kind === 'problem') return verified;
   const { publicKey } = verified;
   if (!verify('sha256', signedText(path, certificate, request), publicKey, Buffer.from(signature, 'base64'))) {
@@ -55,7 +55,7 @@ export function verifySignedRequest(
   return { ...verified, key: keyFingerprint(publicKey) };
 }
 
-function endOf(der: Uint8Array | undefined): number {
+function readExpiry(der: Uint8Array | undefined): number {
   try {
     return der === undefined ? Infinity : new X509Certificate(der).validToDate.getTime();
   } catch {

@@ -1,6 +1,6 @@
 import { escapeUserName } from '@xylem/base';
 import type { Policy } from '../policy/types.ts';
-import { appText, placeText, subjectText, targetText } from './grammar.ts';
+import { formatAppTarget, placeText, formatSubject, formatTargetPattern } from './grammar.ts';
 
 /**
  * Serializes a policy as canonical JSON for comparing, signing and hashing. The result is independent of the source's
@@ -9,19 +9,19 @@ import { appText, placeText, subjectText, targetText } from './grammar.ts';
 export function canonicalPolicy(policy: Policy): string {
   const rules = [...policy.rules].sort((a, b) => order(a.name, b.name));
   return JSON.stringify({
-    admins: sorted(policy.admins.map(subjectText)),
+    admins: sorted(policy.admins.map(formatSubject)),
     ...(policy.apps === undefined
       ? {}
-      : { apps: Object.fromEntries([...policy.apps].sort(byKey).map(([host, app]) => [host, appText(app)])) }),
+      : { apps: Object.fromEntries([...policy.apps].sort(byKey).map(([host, app]) => [host, formatAppTarget(app)])) }),
     cutOpenConnections: policy.cutOpenConnections,
     groups: Object.fromEntries(
       [...policy.groups].sort(byKey).map(([group, members]) => [group, sorted(members.map(escapeUserName))]),
     ),
     rules: rules.map(({ name, effect, subjects, leaves, targets, logins, publish }) => ({
       name,
-      [effect]: sorted(subjects.map(subjectText)),
+      [effect]: sorted(subjects.map(formatSubject)),
       leaves: sorted(leaves),
-      nodes: sorted(targets.map(targetText)),
+      nodes: sorted(targets.map(formatTargetPattern)),
       ...(logins === undefined ? {} : { logins: sorted(logins) }),
       ...(publish === undefined ? {} : { publish: sorted(publish.map(placeText)) }),
     })),

@@ -1,7 +1,7 @@
 import { printable } from '@xylem/base';
 import { isAlias, isMap, isScalar, isSeq, LineCounter, parseAllDocuments } from 'yaml';
 import type { Pair } from 'yaml';
-import { quoted } from './grammar.ts';
+import { quoteUntrusted } from './grammar.ts';
 
 /** An error in a policy document. Lines and columns start at 1. */
 export interface PolicyProblem {
@@ -12,9 +12,9 @@ export interface PolicyProblem {
 }
 
 /** A parsed YAML value. Scalars are strings, and mappings are objects without a prototype. */
-export type Plain = string | readonly Plain[] | { readonly [key: string]: Plain };
+export type YamlValue = string | readonly YamlValue[] | { readonly [key: string]: YamlValue };
 
-export type PlainPath = readonly PropertyKey[];
+export type YamlPath = readonly PropertyKey[];
 
 /** Maximum nesting depth, which exceeds that of any valid policy. */
 const MAX_DEPTH = 8;
@@ -31,15 +31,15 @@ export class PolicyDocument {
   }
 
   /** The document's values; an empty document is an empty mapping. */
-  plain(): Plain {
-    return this.#root === null ? noKeys() : this.#plainOf(this.#root, 0);
+  plain(): YamlValue {
+    return this.#root === null ? createEmptyMapping() : this.#toValue(this.#root, 0);
   }
 
   /** Returns the position of the value at `path`, or of its nearest existing ancestor. */
-  placeOf(path: PlainPath): { readonly line: number; readonly column: number } {
+  locate(path: YamlPath): { readonly line: number; readonly column: number } {
     let node = this.#root;
     for (const step of path) {
-      const next = inside(node, step);
+      const next = getChild(node, step);
       if (next === undefined) break;
       node = next;
     }
@@ -47,19 +47,19 @@ export class PolicyDocument {
   }
 
   /** Whether the document has a value at this path. */
-  has(path: PlainPath): boolean {
+  has(path: YamlPath): boolean {
     let node = this.#root;
     for (const step of path) {
-      node = inside(node, step);
+      node = getChild(node, step);
       if (node === undefined) return false;
     }
     return true;
   }
 
   /** Returns the position of a mapping key. */
-  placeOfKey(path: PlainPath, key: string): { readonly line: number; readonly column: number } {
+  locateKey(path: YamlPath, key: string): { readonly line: number; readonly column: number } {
     let node = this.#root;
-    for (const step of path) node = inside(node, step);
+    for (const step of path) node = getChild(node, step);
     const pair = isMap(node) ? node.items.find((item) => keyText(item) === key) : undefined;
     return this.#place(pair?.key ?? node);
   }
@@ -91,24 +91,24 @@ export class PolicyDocument {
     }
   }
 
-  #plainOf(node: unknown, depth: number): Plain {
+  #toValue(node: unknown, depth: number): YamlValue {
     if (depth > MAX_DEPTH) {
       this.#reportAt(node, `nests deeper than ${MAX_DEPTH} levels`);
       return '';
     }
     this.#refuseExtras(node);
     if (isScalar(node)) return typeof node.value === 'string' ? node.value : String(node.value);
-    if (isSeq(node)) return node.items.map((item) => this.#plainOf(item, depth + 1));
+    if (isSeq(node)) return node.items.map((item) => this.#toValue(item, depth + 1));
     if (!isMap(node)) return '';
-    const values: Record<string, Plain> = noKeys();
+    const values: Record<string, YamlValue> = createEmptyMapping();
     for (const pair of node.items) {
       const key = keyText(pair);
       this.#refuseExtras(pair.key);
       if (key === undefined) this.#reportAt(pair.key, 'keys must be strings');
       else if (key === '<<') this.#reportAt(pair.key, 'YAML merge keys are not supported; write the values out');
       else if (Object.hasOwn(values, key))
-        this.#reportAt(pair.key, `duplicate key ${quoted(key)}; merge the two entries`);
-      else values[key] = pair.value === null ? '' : this.#plainOf(pair.value, depth + 1);
+        this.#reportAt(pair.key, `duplicate key ${quoteUntrusted(key)}; merge the two entries`);
+      else values[key] = pair.value === null ? '' : this.#toValue(pair.value, depth + 1);
     }
     return values;
   }
@@ -133,27 +133,27 @@ export class PolicyDocument {
   }
 
   #report(offset: number, message: string): void {
-    this.problems.push({ ...this.#lineOf(offset), message });
+    this.problems.push({ ...this.#locateOffset(offset), message });
   }
 
   #place(node: unknown): { readonly line: number; readonly column: number } {
     const range = isScalar(node) || isSeq(node) || isMap(node) || isAlias(node) ? node.range : undefined;
-    return this.#lineOf(range?.[0] ?? 0);
+    return this.#locateOffset(range?.[0] ?? 0);
   }
 
-  #lineOf(offset: number): { readonly line: number; readonly column: number } {
+  #locateOffset(offset: number): { readonly line: number; readonly column: number } {
     const { line, col } = this.#lines.linePos(offset);
     return { line: Math.max(1, line), column: Math.max(1, col) };
   }
 }
 
 /** Converts a mapping to a list of entries, as the schema expects for `groups`. Other values are unchanged. */
-export function pairsOf(value: Plain): Plain {
+export function mappingToEntries(value: YamlValue): YamlValue {
   return typeof value === 'object' && !Array.isArray(value) ? Object.entries(value) : value;
 }
 
 /** Returns a child node. A number indexes a list or a mapping's entries; in an entry, 0 is the key and 1 the value. */
-function inside(node: unknown, step: PropertyKey): unknown {
+function getChild(node: unknown, step: PropertyKey): unknown {
   if (isSeq(node)) return typeof step === 'number' ? node.items[step] : undefined;
   if (isMap(node)) {
     if (typeof step === 'number') return node.items[step];
@@ -170,8 +170,8 @@ function keyText(pair: Pair): string | undefined {
   return isScalar(pair.key) ? String(pair.key.value) : undefined;
 }
 
-function noKeys(): Record<string, Plain> {
-  const empty: Record<string, Plain> = {};
+function createEmptyMapping(): Record<string, YamlValue> {
+  const empty: Record<string, YamlValue> = {};
   Object.setPrototypeOf(empty, null);
   return empty;
 }

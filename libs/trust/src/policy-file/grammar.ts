@@ -9,11 +9,13 @@ import {
   parsePortRange,
   unescapeUserName,
 } from '@xylem/base';
-import { normalizePorts, portSpecText } from '../policy/ports.ts';
+import { normalizePorts, formatPortSpec } from '../policy/ports.ts';
 import type { Pattern, Place, PortSpec, Subject, TargetPattern } from '../policy/types.ts';
 
 /** A parsed value, or a one-line error message that includes the remedy. */
-export type Parsed<Value> = { readonly ok: true; readonly value: Value } | { readonly ok: false; readonly why: string };
+export type PolicyParseResult<Value> =
+  | { readonly ok: true; readonly value: Value }
+  | { readonly ok: false; readonly why: string };
 
 /** Maximum number of ports that one target may list. */
 const MAX_PORTS = 256;
@@ -24,103 +26,114 @@ const LOGIN = /^(?=.{1,128}$)[\p{L}\p{N}_.](?:[\p{L}\p{M}\p{N}._@+'#\\ -]*[\p{L}
 /** Requires at least one dot, which browsers need in order to scope cookies. */
 const HOST_NAME = /^(?=.{1,253}$)(?:[a-z0-9](?:[a-z0-9-]{0,61}[a-z0-9])?\.)+[a-z](?:[a-z0-9-]*[a-z0-9])$/;
 const APP = /^([a-z0-9](?:[a-z0-9-]{0,61}[a-z0-9])?)\.([a-z0-9](?:[a-z0-9-]{0,61}[a-z0-9])?):([1-9][0-9]{0,4})$/;
-const SHOWN = 60;
+const MAX_QUOTED_LENGTH = 60;
 /** Current and former keywords, which cannot be user names. */
 const RESERVED: ReadonlySet<string> = new Set(['anonymous', 'everyone']);
 
-export function parseGroupName(text: string): Parsed<string> {
+export function parseGroupName(text: string): PolicyParseResult<string> {
   const group = normalizeGroupName(text);
-  return group === undefined ? bad(`invalid group name ${quoted(text)}; ${GROUP_NAME_RULE}`) : good(group);
+  return group === undefined
+    ? failure(`invalid group name ${quoteUntrusted(text)}; ${GROUP_NAME_RULE}`)
+    : success(group);
 }
 
-export function parseUserName(text: string): Parsed<string> {
+export function parseUserName(text: string): PolicyParseResult<string> {
   if (text.startsWith('user:'))
-    return bad(`write ${quoted(text.slice('user:'.length))}: group members take no "user:" prefix`);
-  if (text.startsWith('group:')) return bad('groups do not nest; list the users');
+    return failure(`write ${quoteUntrusted(text.slice('user:'.length))}: group members take no "user:" prefix`);
+  if (text.startsWith('group:')) return failure('groups do not nest; list the users');
   const user = normalizeUserName(unescapeUserName(text));
-  if (user === undefined) return bad(`invalid user name ${quoted(text)}; ${USER_NAME_RULE}`);
-  return RESERVED.has(user) ? bad(`invalid user name "${user}": it is a reserved word`) : good(user);
+  if (user === undefined) return failure(`invalid user name ${quoteUntrusted(text)}; ${USER_NAME_RULE}`);
+  return RESERVED.has(user) ? failure(`invalid user name "${user}": it is a reserved word`) : success(user);
 }
 
-export function parseRuleName(text: string): Parsed<string> {
-  return RULE_NAME.test(text) ? good(text) : bad(`invalid rule name ${quoted(text)}; use 1 to 63 of A-Z a-z 0-9 . _ -`);
+export function parseRuleName(text: string): PolicyParseResult<string> {
+  return RULE_NAME.test(text)
+    ? success(text)
+    : failure(`invalid rule name ${quoteUntrusted(text)}; use 1 to 63 of A-Z a-z 0-9 . _ -`);
 }
 
 /** Parses `user:alice`, `alice`, `group:dba` or `everyone`. */
-function parseSubject(text: string): Parsed<Subject> {
+function parseSubject(text: string): PolicyParseResult<Subject> {
   const lower = lowerCase(text);
-  if (lower === 'everyone') return good({ kind: lower });
+  if (lower === 'everyone') return success({ kind: lower });
   if (lower.startsWith('group:')) {
     const group = parseGroupName(text.slice('group:'.length));
-    return group.ok ? good({ kind: 'group', group: group.value }) : group;
+    return group.ok ? success({ kind: 'group', group: group.value }) : group;
   }
   const user = parseUserName(lower.replace(/^user:/, ''));
-  if (user.ok) return good({ kind: 'user', user: user.value });
+  if (user.ok) return success({ kind: 'user', user: user.value });
   const hint = text.includes('=') ? ", and quote a name that contains commas: 'group:CN=Ops,OU=G'" : '';
-  return bad(`invalid subject ${quoted(text)}; write user:NAME, group:NAME or everyone${hint}`);
+  return failure(`invalid subject ${quoteUntrusted(text)}; write user:NAME, group:NAME or everyone${hint}`);
 }
 
-/** A subject of a rule. `anonymous`, which format 1 accepted, matches nobody and yields undefined. */
-export function parseRuleSubject(text: string): Parsed<Subject | undefined> {
-  return lowerCase(text) === 'anonymous' ? good(undefined) : parseSubject(text);
+/** A subject of a rule. `anonymous`, which format 1 accepted, matches no users and yields undefined. */
+export function parseRuleSubject(text: string): PolicyParseResult<Subject | undefined> {
+  return lowerCase(text) === 'anonymous' ? success(undefined) : parseSubject(text);
 }
 
 /** Like `parseSubject`, but rejects `everyone`. */
-export function parseAdmin(text: string): Parsed<Subject> {
-  if (text === 'anonymous') return bad(`${text} cannot be an administrator; list users and groups`);
+export function parseAdmin(text: string): PolicyParseResult<Subject> {
+  if (text === 'anonymous') return failure(`${text} cannot be an administrator; list users and groups`);
   const subject = parseSubject(text);
   if (!subject.ok || subject.value.kind === 'user' || subject.value.kind === 'group') return subject;
-  return bad(`${text} cannot be an administrator; list users and groups`);
+  return failure(`${text} cannot be an administrator; list users and groups`);
 }
 
 /** Parses a leaf cluster or node name that may contain `*` wildcards. */
-export function parsePattern(written: string): Parsed<Pattern> {
+export function parsePattern(written: string): PolicyParseResult<Pattern> {
   const text = lowerCase(written);
   if (text.length > MAX_PATTERN_LENGTH || !/^[a-z0-9*-]+$/.test(text)) {
-    return bad(`invalid name pattern ${quoted(written)}; use 1 to 63 of a-z 0-9 - and * for any run of characters`);
+    return failure(
+      `invalid name pattern ${quoteUntrusted(written)}; use 1 to 63 of a-z 0-9 - and * for any run of characters`,
+    );
   }
   if (text.startsWith('-') || text.endsWith('-')) {
-    return bad(`invalid name pattern ${quoted(text)}: names cannot begin or end with -`);
+    return failure(`invalid name pattern ${quoteUntrusted(text)}: names cannot begin or end with -`);
   }
-  return good(text);
+  return success(text);
 }
 
 /** Parses a target such as `db-*:5432` or `web:80,443,8000-8100`. A node without ports matches every port. */
-export function parseTarget(text: string): Parsed<TargetPattern> {
+export function parseTargetPattern(text: string): PolicyParseResult<TargetPattern> {
   const [node = '', list, ...more] = text.split(':');
-  if (more.length > 0) return bad(`${quoted(text)} has more than one colon; write NODE or NODE:PORT,PORT`);
-  if (node.includes('.')) return bad(`${quoted(text)} includes a site name; list sites under leaves`);
+  if (more.length > 0) return failure(`${quoteUntrusted(text)} has more than one colon; write NODE or NODE:PORT,PORT`);
+  if (node.includes('.')) return failure(`${quoteUntrusted(text)} includes a site name; list sites under leaves`);
   const pattern = parsePattern(node);
   if (!pattern.ok) return pattern;
-  if (list === undefined) return good({ node: pattern.value, ports: undefined });
+  if (list === undefined) return success({ node: pattern.value, ports: undefined });
   const texts = list.split(',').map((port) => port.trim());
-  if (texts.length > MAX_PORTS) return bad(`${quoted(text)} lists ${texts.length} ports; at most ${MAX_PORTS}`);
+  if (texts.length > MAX_PORTS)
+    return failure(`${quoteUntrusted(text)} lists ${texts.length} ports; at most ${MAX_PORTS}`);
   const ports: PortSpec[] = [];
   for (const port of texts) {
     const read = parsePortRange(port);
     if (read === undefined)
-      return bad(
-        `invalid port ${quoted(port)}; write 80,443, 8000-8100 or 53/udp, from 1 to 65535, or no colon for every port`,
+      return failure(
+        `invalid port ${quoteUntrusted(port)}; write 80,443, 8000-8100 or 53/udp, from 1 to 65535, or no colon for every port`,
       );
     ports.push(read);
   }
-  return good({ node: pattern.value, ports: normalizePorts(ports) });
+  return success({ node: pattern.value, ports: normalizePorts(ports) });
 }
 
 /** Parses an account name on the node, or the placeholder `{user}`. */
-export function parseLogin(text: string): Parsed<string> {
+export function parseLogin(text: string): PolicyParseResult<string> {
   return text === '{user}' || LOGIN.test(text)
-    ? good(text)
-    : bad(`invalid login name ${quoted(text)}; write an account name on the node, or '{user}' for the user's own name`);
+    ? success(text)
+    : failure(
+        `invalid login name ${quoteUntrusted(text)}; write an account name on the node, or '{user}' for the user's own name`,
+      );
 }
 
 /** Parses a publish location: ports (`25565`, `20000-20099`, `5353/udp`) or a host pattern (`*.apps.example`). */
-export function parsePlace(text: string): Parsed<Place> {
+export function parsePublishLocation(text: string): PolicyParseResult<Place> {
   const range = parsePortRange(text);
-  if (range !== undefined) return good(range);
+  if (range !== undefined) return success(range);
   const host = lowerCase(text);
-  if (HOST_NAME.test(host.replace(/^\*\./, 'any.'))) return good(host);
-  return bad(`invalid publish location ${quoted(text)}; write ports such as 20000-20099 or 53/udp, or *.apps.example`);
+  if (HOST_NAME.test(host.replace(/^\*\./, 'any.'))) return success(host);
+  return failure(
+    `invalid publish location ${quoteUntrusted(text)}; write ports such as 20000-20099 or 53/udp, or *.apps.example`,
+  );
 }
 
 /** Formats a publish location as it is written in a policy. */
@@ -129,27 +142,27 @@ export function placeText(place: Place): string {
 }
 
 /** Parses the public host name of an app, such as `grafana-berlin.apps.example`. */
-export function parseHostName(text: string): Parsed<string> {
+export function parseHostName(text: string): PolicyParseResult<string> {
   return HOST_NAME.test(lowerCase(text))
-    ? good(lowerCase(text))
-    : bad(`${quoted(text)} is no host name; write one without a port, such as grafana.apps.example`);
+    ? success(lowerCase(text))
+    : failure(`${quoteUntrusted(text)} is no host name; write one without a port, such as grafana.apps.example`);
 }
 
 /** Parses an app's target, such as `grafana.berlin:3000`. */
-export function parseApp(text: string): Parsed<Target> {
+export function parseApp(text: string): PolicyParseResult<Target> {
   const [, node = '', leaf = '', port = ''] = APP.exec(lowerCase(text).replace(/\/tcp$/, '')) ?? [];
   return node !== '' && Number(port) <= 65_535
-    ? good({ node, leaf, port: Number(port) })
-    : bad(`invalid app target ${quoted(text)}; write NODE.SITE:PORT, such as grafana.berlin:3000`);
+    ? success({ node, leaf, port: Number(port) })
+    : failure(`invalid app target ${quoteUntrusted(text)}; write NODE.SITE:PORT, such as grafana.berlin:3000`);
 }
 
 /** Formats an app's target as it is written in a policy. */
-export function appText({ node, leaf, port }: Target): string {
+export function formatAppTarget({ node, leaf, port }: Target): string {
   return `${node}.${leaf}:${port}`;
 }
 
 /** Formats a subject, escaping user names so that format 2 can read them. */
-export function subjectText(subject: Subject): string {
+export function formatSubject(subject: Subject): string {
   switch (subject.kind) {
     case 'user':
       return `user:${escapeUserName(subject.user)}`;
@@ -161,14 +174,14 @@ export function subjectText(subject: Subject): string {
 }
 
 /** Formats a target pattern as it is written in a policy. */
-export function targetText({ node, ports }: TargetPattern): string {
-  return ports === undefined ? node : `${node}:${ports.map(portSpecText).join(',')}`;
+export function formatTargetPattern({ node, ports }: TargetPattern): string {
+  return ports === undefined ? node : `${node}:${ports.map(formatPortSpec).join(',')}`;
 }
 
 /** Truncates and quotes untrusted text for a message, escaping everything but printable ASCII. */
-export function quoted(text: string): string {
-  const shown = text.length > SHOWN ? `${text.slice(0, SHOWN)}...` : text;
-  return JSON.stringify(shown).replace(
+export function quoteUntrusted(text: string): string {
+  const truncated = text.length > MAX_QUOTED_LENGTH ? `${text.slice(0, MAX_QUOTED_LENGTH)}...` : text;
+  return JSON.stringify(truncated).replace(
     /[^\x20-\x7e]/g,
     (character) => `\\u${character.charCodeAt(0).toString(16).padStart(4, '0')}`,
   );
@@ -179,10 +192,10 @@ function lowerCase(text: string): string {
   return text.replaceAll(/[A-Z]/g, (letter) => letter.toLowerCase());
 }
 
-function good<Value>(value: Value): Parsed<Value> {
+function success<Value>(value: Value): PolicyParseResult<Value> {
   return { ok: true, value };
 }
 
-function bad(why: string): { readonly ok: false; readonly why: string } {
+function failure(why: string): { readonly ok: false; readonly why: string } {
   return { ok: false, why };
 }

@@ -1,14 +1,14 @@
 import type { Policy } from '../policy/types.ts';
 import type * as z from 'zod';
-import { PolicyDocument, pairsOf } from './document.ts';
-import type { Plain, PolicyProblem } from './document.ts';
+import { PolicyDocument, mappingToEntries } from './document.ts';
+import type { YamlValue, PolicyProblem } from './document.ts';
 import { canonicalPolicy } from './canonical.ts';
-import { POLICY_LIMITS, canonicalSchema, issueText, policySchema } from './schema.ts';
+import { POLICY_LIMITS, canonicalSchema, formatSchemaIssue, policySchema } from './schema.ts';
 import { findStrayPorts, withStrayPorts } from './stray-ports.ts';
-import { warningsOf } from './warnings.ts';
+import { findPolicyWarnings } from './warnings.ts';
 import type { KnownNames } from './warnings.ts';
 
-export type PolicyOutcome =
+export type ReadPolicyResult =
   | {
       readonly ok: true;
       readonly policy: Policy;
@@ -33,16 +33,16 @@ const MAPPINGS: ReadonlySet<string> = new Set(['groups', 'apps']);
  *
  * @param known Names from the registry's records, used for warnings.
  */
-export function readPolicy(text: string, known?: KnownNames): PolicyOutcome {
+export function readPolicy(text: string, known?: KnownNames): ReadPolicyResult {
   return read(text, known, false);
 }
 
 /** Like `readPolicy`, for a policy that is about to be stored: an ambiguous deny or record rule is a problem. */
-export function readNewPolicy(text: string, known?: KnownNames): PolicyOutcome {
+export function readNewPolicy(text: string, known?: KnownNames): ReadPolicyResult {
   return read(text, known, true);
 }
 
-function read(text: string, known: KnownNames | undefined, isNew: boolean): PolicyOutcome {
+function read(text: string, known: KnownNames | undefined, isNew: boolean): ReadPolicyResult {
   if (Buffer.byteLength(text) > POLICY_LIMITS.bytes) {
     const message = `the policy has more than ${POLICY_LIMITS.bytes} bytes; use groups and patterns to make it shorter`;
     return { ok: false, problems: [{ line: 1, column: 1, message }] };
@@ -54,14 +54,14 @@ function read(text: string, known: KnownNames | undefined, isNew: boolean): Poli
   if (!isYaml) return { ok: false, problems: ordered(document.problems) };
   const problems = [...document.problems];
   const parsed = policySchema.safeParse(withPairs(plain));
-  for (const issue of parsed.error?.issues ?? []) problems.push(problemOf(issue, document));
+  for (const issue of parsed.error?.issues ?? []) problems.push(issueToProblem(issue, document));
   problems.push(...duplicateNames(plain, document));
   if (isNew || !parsed.success) problems.push(...strayPortProblems(plain, document));
   if (problems.length > 0 || !parsed.success) return { ok: false, problems: ordered(problems) };
   const strays = coverStrayPorts(parsed.data, plain);
   const { policy } = strays;
   const notices = [...anonymousNotices(plain), ...strays.notices];
-  return { ok: true, policy, warnings: warningsOf(policy, known, notices), notices };
+  return { ok: true, policy, warnings: findPolicyWarnings(policy, known, notices), notices };
 }
 
 /**
@@ -85,25 +85,25 @@ export function problemText({ line, column, message }: PolicyProblem): string {
   return `line ${line}, column ${column}: ${message}`;
 }
 
-function withPairs(plain: Plain): unknown {
+function withPairs(plain: YamlValue): unknown {
   if (typeof plain === 'string' || isList(plain)) return plain;
   const pairs = Object.entries(plain).filter(([key]) => MAPPINGS.has(key));
-  return { ...plain, ...Object.fromEntries(pairs.map(([key, value]) => [key, pairsOf(value)])) };
+  return { ...plain, ...Object.fromEntries(pairs.map(([key, value]) => [key, mappingToEntries(value)])) };
 }
 
-function problemOf(issue: z.core.$ZodIssue, document: PolicyDocument): PolicyProblem {
+function issueToProblem(issue: z.core.$ZodIssue, document: PolicyDocument): PolicyProblem {
   const { path } = issue;
   const key = issue.code === 'unrecognized_keys' ? issue.keys[0] : undefined;
-  const place = key === undefined ? document.placeOf(path) : document.placeOfKey(path, key);
+  const place = key === undefined ? document.locate(path) : document.locateKey(path, key);
   const last = path.at(-1);
   if (issue.code === 'invalid_type' && !document.has(path)) {
-    return { ...place, message: `${pathText(path.slice(0, -1))}the key ${JSON.stringify(last)} is missing; add it` };
+    return { ...place, message: `${formatPath(path.slice(0, -1))}the key ${JSON.stringify(last)} is missing; add it` };
   }
-  return { ...place, message: `${pathText(path)}${issueText(issue)}` };
+  return { ...place, message: `${formatPath(path)}${formatSchemaIssue(issue)}` };
 }
 
 /** Formats a path as a message prefix, such as `rules[2].leaves: `. Indexes start at 1. */
-function pathText(path: readonly PropertyKey[]): string {
+function formatPath(path: readonly PropertyKey[]): string {
   if (path.length === 0) return '';
   const [first] = path;
   if (typeof first === 'string' && MAPPINGS.has(first) && path.length > 1) return `${first}: `;
@@ -113,38 +113,38 @@ function pathText(path: readonly PropertyKey[]): string {
   return `${steps.join('')}: `;
 }
 
-function duplicateNames(plain: Plain, document: PolicyDocument): readonly PolicyProblem[] {
-  const rules = fieldOf(plain, 'rules');
+function duplicateNames(plain: YamlValue, document: PolicyDocument): readonly PolicyProblem[] {
+  const rules = getField(plain, 'rules');
   if (rules === undefined || typeof rules === 'string' || !isList(rules)) return [];
   const first = new Map<string, number>();
   const problems: PolicyProblem[] = [];
   for (const [index, rule] of rules.entries()) {
-    const name = fieldOf(rule, 'name');
+    const name = getField(rule, 'name');
     if (typeof name !== 'string') continue;
     const earlier = first.get(name);
     if (earlier === undefined) first.set(name, index);
     else {
-      const { line } = document.placeOf(['rules', earlier, 'name']);
+      const { line } = document.locate(['rules', earlier, 'name']);
       const message = `rules[${index + 1}].name: the rule on line ${line} has the same name; rule names must be unique`;
-      problems.push({ ...document.placeOf(['rules', index, 'name']), message });
+      problems.push({ ...document.locate(['rules', index, 'name']), message });
     }
   }
   return problems;
 }
 
 /** In an allow rule a stray port opens nothing, so there it stays a warning. */
-function strayPortProblems(plain: Plain, document: PolicyDocument): readonly PolicyProblem[] {
-  return listOf(plain, 'rules').flatMap((rule, position) => {
-    if (fieldOf(rule, 'allow') !== undefined) return [];
-    return findStrayPorts(listOf(rule, 'nodes')).map(({ index, message }) => {
+function strayPortProblems(plain: YamlValue, document: PolicyDocument): readonly PolicyProblem[] {
+  return getList(plain, 'rules').flatMap((rule, position) => {
+    if (getField(rule, 'allow') !== undefined) return [];
+    return findStrayPorts(getList(rule, 'nodes')).map(({ index, message }) => {
       const path = ['rules', position, 'nodes', index];
-      return { ...document.placeOf(path), message: `${pathText(path)}${message}` };
+      return { ...document.locate(path), message: `${formatPath(path)}${message}` };
     });
   });
 }
 
-function coverStrayPorts(policy: Policy, plain: Plain): { policy: Policy; notices: readonly string[] } {
-  const nodes = new Map(listOf(plain, 'rules').map((rule) => [fieldOf(rule, 'name'), listOf(rule, 'nodes')]));
+function coverStrayPorts(policy: Policy, plain: YamlValue): { policy: Policy; notices: readonly string[] } {
+  const nodes = new Map(getList(plain, 'rules').map((rule) => [getField(rule, 'name'), getList(rule, 'nodes')]));
   const notices: string[] = [];
   const rules = policy.rules.map((rule) => {
     const strays = findStrayPorts(nodes.get(rule.name) ?? []);
@@ -155,10 +155,10 @@ function coverStrayPorts(policy: Policy, plain: Plain): { policy: Policy; notice
   return { policy: { ...policy, rules }, notices };
 }
 
-function anonymousNotices(plain: Plain): readonly string[] {
-  return listOf(plain, 'rules').flatMap((rule) => {
-    const name = fieldOf(rule, 'name');
-    const subjects = ['allow', 'deny', 'record'].flatMap((effect) => listOf(rule, effect));
+function anonymousNotices(plain: YamlValue): readonly string[] {
+  return getList(plain, 'rules').flatMap((rule) => {
+    const name = getField(rule, 'name');
+    const subjects = ['allow', 'deny', 'record'].flatMap((effect) => getList(rule, effect));
     if (
       typeof name !== 'string' ||
       !subjects.some((subject) => typeof subject === 'string' && /^anonymous$/i.test(subject))
@@ -168,17 +168,17 @@ function anonymousNotices(plain: Plain): readonly string[] {
   });
 }
 
-function listOf(plain: Plain, key: string): readonly Plain[] {
-  const value = fieldOf(plain, key);
+function getList(plain: YamlValue, key: string): readonly YamlValue[] {
+  const value = getField(plain, key);
   return value !== undefined && isList(value) ? value : [];
 }
 
-function fieldOf(plain: Plain | undefined, key: string): Plain | undefined {
+function getField(plain: YamlValue | undefined, key: string): YamlValue | undefined {
   if (plain === undefined || typeof plain === 'string' || isList(plain)) return undefined;
   return plain[key];
 }
 
-function isList(plain: Plain): plain is readonly Plain[] {
+function isList(plain: YamlValue): plain is readonly YamlValue[] {
   return Array.isArray(plain);
 }
 

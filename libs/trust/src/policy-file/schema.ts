@@ -7,14 +7,14 @@ import {
   parseHostName,
   parseLogin,
   parsePattern,
-  parsePlace,
+  parsePublishLocation,
   parseRuleName,
   parseRuleSubject,
-  parseTarget,
+  parseTargetPattern,
   parseUserName,
-  quoted,
+  quoteUntrusted,
 } from './grammar.ts';
-import type { Parsed } from './grammar.ts';
+import type { PolicyParseResult } from './grammar.ts';
 
 /** Size limits of a policy document (docs/reference/limits.md). */
 export const POLICY_LIMITS = {
@@ -28,7 +28,7 @@ export const POLICY_LIMITS = {
 } as const;
 
 /** Wraps a string parser as a schema. With YAML's failsafe schema, even `no`, `1e3` and `0755` arrive as strings. */
-function parsed<Value>(parse: (text: string) => Parsed<Value>) {
+function parsed<Value>(parse: (text: string) => PolicyParseResult<Value>) {
   return z.string().transform((text, context): Value => {
     const outcome = parse(text);
     if (outcome.ok) return outcome.value;
@@ -37,7 +37,7 @@ function parsed<Value>(parse: (text: string) => Parsed<Value>) {
   });
 }
 
-function names<Value>(parse: (text: string) => Parsed<Value>) {
+function names<Value>(parse: (text: string) => PolicyParseResult<Value>) {
   return z.array(parsed(parse)).min(1).max(POLICY_LIMITS.names);
 }
 
@@ -52,9 +52,9 @@ const rule = z
     deny: names(parseRuleSubject).optional(),
     record: names(parseRuleSubject).optional(),
     leaves: names(parsePattern),
-    nodes: names(parseTarget),
+    nodes: names(parseTargetPattern),
     logins: names(parseLogin).optional(),
-    publish: names(parsePlace).optional(),
+    publish: names(parsePublishLocation).optional(),
   })
   .transform(({ name, leaves, nodes, logins, publish, ...rest }, context): Rule => {
     const [written, ...more] = EFFECTS.filter((effect) => rest[effect] !== undefined);
@@ -110,7 +110,7 @@ export const policySchema = z
   .transform(({ groups, admins, rules, apps, cutOpenConnections }): Policy => ({
     groups: mergeGroups(groups ?? []),
     admins: admins ?? [],
-    // A rule that named only `anonymous` matches nobody. Leaving it out keeps the canonical form readable by format 2.
+    // A rule that named only `anonymous` matches no users. Leaving it out keeps the canonical form readable by format 2.
     rules: (rules ?? []).filter(({ subjects }) => subjects.length > 0),
     ...(apps === undefined ? {} : { apps: new Map(apps) }),
     cutOpenConnections: cutOpenConnections ?? true,
@@ -134,11 +134,11 @@ const KEYS = ['groups', 'admins', 'rules', 'apps', 'cutOpenConnections'];
 const RULE_KEYS = ['name', 'allow', 'deny', 'record', 'leaves', 'nodes', 'logins', 'publish'];
 
 /** Formats a schema issue, without its position. */
-export function issueText(issue: z.core.$ZodIssue): string {
+export function formatSchemaIssue(issue: z.core.$ZodIssue): string {
   switch (issue.code) {
     case 'unrecognized_keys': {
       const known = issue.path.length === 0 ? KEYS : RULE_KEYS;
-      const unknown = issue.keys.slice(0, 3).map(quoted).join(', ');
+      const unknown = issue.keys.slice(0, 3).map(quoteUntrusted).join(', ');
       const more = issue.keys.length > 3 ? ` and ${issue.keys.length - 3} more` : '';
       if (issue.keys[0] === 'ports')
         return `unknown key ${unknown}; write ports after the node name, as in nodes: ['web:80,443']`;

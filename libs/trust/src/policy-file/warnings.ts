@@ -1,7 +1,7 @@
 import { matchesPattern } from '../policy/pattern.ts';
 import { firstPortOutside } from '../policy/ports.ts';
 import type { Policy, Rule, Subject, TargetPattern } from '../policy/types.ts';
-import { subjectText } from './grammar.ts';
+import { formatSubject } from './grammar.ts';
 
 /** Names known to the registry, against which a policy is checked for likely mistakes. */
 export interface KnownNames {
@@ -19,7 +19,7 @@ const MAX_WARNINGS = 50;
 const MAX_COMPARISONS = 200_000;
 
 /** Returns one-line warnings about likely mistakes in a valid policy. */
-export function warningsOf(
+export function findPolicyWarnings(
   policy: Policy,
   known: KnownNames | undefined,
   notices: readonly string[],
@@ -78,7 +78,7 @@ function subjectWarnings(policy: Policy, known: KnownNames | undefined): readonl
   const places = new Map<string, { readonly subject: Subject; readonly where: string }>();
   const note = (subjects: readonly Subject[], where: string): void => {
     for (const subject of subjects) {
-      const text = subjectText(subject);
+      const text = formatSubject(subject);
       if (!places.has(text)) places.set(text, { subject, where });
     }
   };
@@ -86,10 +86,10 @@ function subjectWarnings(policy: Policy, known: KnownNames | undefined): readonl
   for (const rule of policy.rules) note(rule.subjects, `rule ${rule.name}`);
   const users = new Set([...policy.groups.values()].flat());
   for (const user of [...(known?.users ?? []), ...(known?.removedUsers ?? [])]) users.add(user);
-  return [...places.values()].flatMap(({ subject, where }) => oddSubject(subject, where, policy, users, known) ?? []);
+  return [...places.values()].flatMap(({ subject, where }) => checkSubject(subject, where, policy, users, known) ?? []);
 }
 
-function oddSubject(
+function checkSubject(
   subject: Subject,
   where: string,
   policy: Policy,
@@ -152,7 +152,7 @@ function covers(deny: Rule, allow: Rule): boolean {
 }
 
 function coversSubject(denied: Subject, subject: Subject): boolean {
-  return denied.kind === 'everyone' || subjectText(denied) === subjectText(subject);
+  return denied.kind === 'everyone' || formatSubject(denied) === formatSubject(subject);
 }
 
 function coversTarget(denied: TargetPattern, target: TargetPattern): boolean {

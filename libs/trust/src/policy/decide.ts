@@ -1,9 +1,9 @@
 import { matchesPattern } from './pattern.ts';
 import { firstPortOutside, includesPort } from './ports.ts';
-import { isSubject, principalsOf, subjectKeysOf } from './principals.ts';
+import { matchesSubject, resolvePrincipals, listSubjectKeys } from './principals.ts';
 import type { Principals } from './principals.ts';
-import { allowedBy, deniedBy, nearestMiss, noneAllows } from './reason.ts';
-import { candidates } from './rule-index.ts';
+import { explainAllow, explainDeny, explainClosestRule, explainNoMatch } from './reason.ts';
+import { findCandidateRules } from './rule-index.ts';
 import type { Decision, DialQuestion, Policy, PortSpec, Rule, TargetPattern, Place } from './types.ts';
 
 const TCP_PORTS = [{ from: 1, to: 65_535 }];
@@ -17,62 +17,63 @@ const OWN_NAME = '{user}';
  * The function is pure. It examines only the rules indexed under the leaf cluster or under the user, whichever are
  * fewer. The reason may need all rules, so it is computed lazily.
  */
-export function decide(policy: Policy, question: DialQuestion): Decision {
-  const principals = principalsOf(policy, question.user, question.groups);
+export function decide(policy: Policy, query: DialQuestion): Decision {
+  const principals = resolvePrincipals(policy, query.user, query.groups);
   let denying: Rule | undefined;
   let allowing: Rule | undefined;
   let recording: Rule | undefined;
-  for (const rule of candidates(policy, subjectKeysOf(principals), question.leaf)) {
-    if (!speaksOf(rule, principals, question) || !targetsOf(rule, question).some(hasPort(question.port))) continue;
-    if (rule.effect === 'deny') denying = firstOf(denying, rule);
-    else if (rule.effect === 'allow') allowing = firstOf(allowing, rule);
-    else recording = firstOf(recording, rule);
+  for (const rule of findCandidateRules(policy, listSubjectKeys(principals), query.leaf)) {
+    if (!matchesUserAndLeaf(rule, principals, query) || !matchingTargets(rule, query).some(hasPort(query.port)))
+      continue;
+    if (rule.effect === 'deny') denying = firstByName(denying, rule);
+    else if (rule.effect === 'allow') allowing = firstByName(allowing, rule);
+    else recording = firstByName(recording, rule);
   }
-  return decisionOf(policy, principals, question, { denying, allowing, recording });
+  return buildDecision(policy, principals, query, { denying, allowing, recording });
 }
 
 /**
  * Like `decide`, for a node whose port is not yet known: allows the dial if any port would be allowed. It costs about
  * one decision, however many ports the policy lists.
  */
-export function decideSomePort(policy: Policy, question: Omit<DialQuestion, 'port'>): Decision {
-  const principals = principalsOf(policy, question.user, question.groups);
-  const rules = candidates(policy, subjectKeysOf(principals), question.leaf).filter((rule) =>
-    speaksOf(rule, principals, question),
+export function decideSomePort(policy: Policy, query: Omit<DialQuestion, 'port'>): Decision {
+  const principals = resolvePrincipals(policy, query.user, query.groups);
+  const rules = findCandidateRules(policy, listSubjectKeys(principals), query.leaf).filter((rule) =>
+    matchesUserAndLeaf(rule, principals, query),
   );
-  const denied = portsOf(rules, 'deny', question);
-  const allowed = portsOf(rules, 'allow', question);
+  const denied = collectPorts(rules, 'deny', query);
+  const allowed = collectPorts(rules, 'allow', query);
   const port = denied === 'every' ? undefined : firstPortOutside(allowed === 'every' ? TCP_PORTS : allowed, denied);
   // If no port is allowed, test an unlisted one, so that a deny rule is reported only if it covers every port.
   const listed = [denied, allowed].flatMap((ports) => (ports === 'every' ? [] : ports));
-  return decide(policy, { ...question, port: port ?? firstPortOutside(TCP_PORTS, listed) ?? 1 });
+  return decide(policy, { ...query, port: port ?? firstPortOutside(TCP_PORTS, listed) ?? 1 });
 }
 
 /**
  * Returns the SSH logins granted by all rules that allow the dial, the user's own name first. Empty if it is denied.
  */
-export function loginsFor(policy: Policy, question: DialQuestion): readonly string[] {
-  if (!decide(policy, question).allowed) return [];
-  const logins = rulesFor(policy, question)
+export function loginsFor(policy: Policy, query: DialQuestion): readonly string[] {
+  if (!decide(policy, query).allowed) return [];
+  const logins = rulesFor(policy, query)
     .filter((rule) => rule.effect === 'allow')
     .flatMap((rule) => rule.logins ?? [OWN_NAME])
-    .map((login) => (login === OWN_NAME ? question.user : login));
-  const isOwn = (login: string): number => (login === question.user ? 0 : 1);
+    .map((login) => (login === OWN_NAME ? query.user : login));
+  const isOwn = (login: string): number => (login === query.user ? 0 : 1);
   return [...new Set(logins)].sort((a, b) => isOwn(a) - isOwn(b) || (a < b ? -1 : 1));
 }
 
 /** Returns the rules that match a dial. */
-function rulesFor(policy: Policy, question: DialQuestion): readonly Rule[] {
-  const principals = principalsOf(policy, question.user, question.groups);
-  return candidates(policy, subjectKeysOf(principals), question.leaf)
-    .filter((rule) => speaksOf(rule, principals, question))
-    .filter((rule) => targetsOf(rule, question).some(hasPort(question.port)));
+function rulesFor(policy: Policy, query: DialQuestion): readonly Rule[] {
+  const principals = resolvePrincipals(policy, query.user, query.groups);
+  return findCandidateRules(policy, listSubjectKeys(principals), query.leaf)
+    .filter((rule) => matchesUserAndLeaf(rule, principals, query))
+    .filter((rule) => matchingTargets(rule, query).some(hasPort(query.port)));
 }
 
-function decisionOf(
+function buildDecision(
   policy: Policy,
   principals: Principals,
-  question: DialQuestion,
+  query: DialQuestion,
   { denying, allowing, recording }: Readonly<Record<'denying' | 'allowing' | 'recording', Rule | undefined>>,
 ): Decision {
   if (denying !== undefined) {
@@ -81,7 +82,7 @@ function decisionOf(
       rule: denying.name,
       recordedBy: undefined,
       get reason() {
-        return deniedBy(denying, allowing, principals, question);
+        return explainDeny(denying, allowing, principals, query);
       },
     };
   }
@@ -91,7 +92,7 @@ function decisionOf(
       rule: allowing.name,
       recordedBy: recording?.name,
       get reason() {
-        return allowedBy(allowing, recording, principals, question);
+        return explainAllow(allowing, recording, principals, query);
       },
     };
   }
@@ -101,19 +102,19 @@ function decisionOf(
     recordedBy: undefined,
     get reason() {
       const { rules } = policy;
-      return nearestMiss(rules, principals, question) ?? noneAllows(rules, principals, question);
+      return explainClosestRule(rules, principals, query) ?? explainNoMatch(rules, principals, query);
     },
   };
 }
 
-function speaksOf(rule: Rule, principals: Principals, { leaf }: Pick<DialQuestion, 'leaf'>): boolean {
+function matchesUserAndLeaf(rule: Rule, principals: Principals, { leaf }: Pick<DialQuestion, 'leaf'>): boolean {
   return (
     rule.leaves.some((pattern) => matchesPattern(pattern, leaf)) &&
-    rule.subjects.some((subject) => isSubject(subject, principals))
+    rule.subjects.some((subject) => matchesSubject(subject, principals))
   );
 }
 
-function targetsOf({ targets }: Rule, { node }: Pick<DialQuestion, 'node'>): readonly TargetPattern[] {
+function matchingTargets({ targets }: Rule, { node }: Pick<DialQuestion, 'node'>): readonly TargetPattern[] {
   return targets.filter((target) => matchesPattern(target.node, node));
 }
 
@@ -122,15 +123,15 @@ function hasPort(port: number): (target: TargetPattern) => boolean {
 }
 
 /** Returns the ports of a node that rules with this effect match. */
-function portsOf(
+function collectPorts(
   rules: readonly Rule[],
   effect: Rule['effect'],
-  question: Pick<DialQuestion, 'node'>,
+  query: Pick<DialQuestion, 'node'>,
 ): readonly PortSpec[] | 'every' {
   const ports = new Set<PortSpec>();
   for (const rule of rules) {
     if (rule.effect !== effect) continue;
-    for (const target of targetsOf(rule, question)) {
+    for (const target of matchingTargets(rule, query)) {
       if (target.ports === undefined) return 'every';
       for (const port of target.ports) ports.add(port);
     }
@@ -138,7 +139,7 @@ function portsOf(
   return [...ports];
 }
 
-function firstOf(found: Rule | undefined, rule: Rule): Rule {
+function firstByName(found: Rule | undefined, rule: Rule): Rule {
   return found === undefined || rule.name < found.name ? rule : found;
 }
 
@@ -146,16 +147,16 @@ function firstOf(found: Rule | undefined, rule: Rule): Rule {
  * Whether the user may publish the target at a port or host name of the root cluster. A rule that allows the dial must
  * list that location. Targets that require recording, and the host names of apps, cannot be published.
  */
-export function mayPublish(policy: Policy, question: DialQuestion, at: number | string): boolean {
+export function mayPublish(policy: Policy, query: DialQuestion, at: number | string): boolean {
   const isTaken = typeof at === 'string' && policy.apps?.has(at) === true;
-  return !isTaken && placesFor(policy, question).some((place) => isAt(place, at));
+  return !isTaken && placesFor(policy, query).some((place) => isAt(place, at));
 }
 
 /** Returns the locations at which the user may publish the target. */
-export function placesFor(policy: Policy, question: DialQuestion): readonly Place[] {
-  const { allowed, recordedBy } = decide(policy, question);
+export function placesFor(policy: Policy, query: DialQuestion): readonly Place[] {
+  const { allowed, recordedBy } = decide(policy, query);
   if (!allowed || recordedBy !== undefined) return [];
-  return rulesFor(policy, question).flatMap(({ effect, publish = [] }) => (effect === 'allow' ? publish : []));
+  return rulesFor(policy, query).flatMap(({ effect, publish = [] }) => (effect === 'allow' ? publish : []));
 }
 
 /** Whether a port or host name matches a publish location. */

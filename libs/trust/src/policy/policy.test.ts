@@ -3,7 +3,7 @@ import { describe, it } from 'node:test';
 import fc from 'fast-check';
 import { decide, decideSomePort } from './decide.ts';
 import { denialText, isOpenWay } from './reason.ts';
-import { isAdmin, principalsOf } from './principals.ts';
+import { isAdmin, resolvePrincipals } from './principals.ts';
 import { matchesPattern } from './pattern.ts';
 import { sliceFor, withMembers } from './rule-index.ts';
 import type { DialQuestion, Policy, Rule, Subject } from './types.ts';
@@ -271,7 +271,7 @@ describe('patterns', () => {
 
 describe('principals', () => {
   it('combine policy groups with external groups', () => {
-    assert.deepEqual([...principalsOf(POLICY, 'alice', ['ops']).groups].sort(), ['dba', 'ops']);
+    assert.deepEqual([...resolvePrincipals(POLICY, 'alice', ['ops']).groups].sort(), ['dba', 'ops']);
   });
 
   it('are administrators only if listed by user or group', () => {

@@ -2,7 +2,7 @@ import { formatPortRange } from '@xylem/base';
 import type { PortRange } from '@xylem/base';
 import type { PortSpec, TargetPattern } from './types.ts';
 
-function rangeOf(spec: PortSpec): PortRange {
+function toRange(spec: PortSpec): PortRange {
   return typeof spec === 'number' ? { from: spec, to: spec } : spec;
 }
 
@@ -13,22 +13,22 @@ export function includesPort({ ports }: TargetPattern, port: number): boolean {
   );
 }
 
-export function portSpecText(spec: PortSpec): string {
-  return formatPortRange(rangeOf(spec));
+export function formatPortSpec(spec: PortSpec): string {
+  return formatPortRange(toRange(spec));
 }
 
 /** Sorts, removes duplicates and turns ranges of one port into numbers. */
 export function normalizePorts(specs: readonly PortSpec[]): readonly PortSpec[] {
-  const unique = new Map(specs.map((spec) => [portSpecText(spec), rangeOf(spec)]));
+  const unique = new Map(specs.map((spec) => [formatPortSpec(spec), toRange(spec)]));
   return [...unique.values()].sort(byStart).map((range) => (range.from === range.to ? range.from : range));
 }
 
 /** The lowest port that is in `wanted` and not in `excluded`. */
 export function firstPortOutside(wanted: readonly PortSpec[], excluded: readonly PortSpec[]): number | undefined {
-  const gaps = excluded.map(rangeOf).sort(byStart);
+  const gaps = excluded.map(toRange).sort(byStart);
   let next = 0;
   let port = 0;
-  for (const { from, to } of wanted.map(rangeOf).sort(byStart)) {
+  for (const { from, to } of wanted.map(toRange).sort(byStart)) {
     port = Math.max(port, from);
     for (let gap = gaps[next]; gap !== undefined && gap.from <= port; gap = gaps[next]) {
       port = Math.max(port, gap.to + 1);

@@ -1,4 +1,4 @@
-import { indexOf, subjectKey } from './rule-index.ts';
+import { getRuleIndex, subjectKey } from './rule-index.ts';
 import type { Policy, Subject } from './types.ts';
 
 /** A user and all of the user's groups. */
@@ -10,18 +10,18 @@ export interface Principals {
 /**
  * Combines the policy's groups for a user with external ones (from the registry or single sign-on). Groups do not nest.
  */
-export function principalsOf(policy: Policy, user: string, groups: readonly string[]): Principals {
-  return { user, groups: new Set([...groups, ...(indexOf(policy).groupsOfUser.get(user) ?? [])]) };
+export function resolvePrincipals(policy: Policy, user: string, groups: readonly string[]): Principals {
+  return { user, groups: new Set([...groups, ...(getRuleIndex(policy).groupsOfUser.get(user) ?? [])]) };
 }
 
 /** Returns the rule index keys of every subject that matches the user. */
-export function subjectKeysOf({ user, groups }: Principals): readonly string[] {
+export function listSubjectKeys({ user, groups }: Principals): readonly string[] {
   const named = [...groups].map((group) => subjectKey({ kind: 'group', group }));
   return [subjectKey({ kind: 'everyone' }), subjectKey({ kind: 'user', user }), ...named];
 }
 
 /** Whether a rule's subject matches the user. */
-export function isSubject(subject: Subject, principals: Principals): boolean {
+export function matchesSubject(subject: Subject, principals: Principals): boolean {
   switch (subject.kind) {
     case 'everyone':
       return true;
@@ -34,8 +34,8 @@ export function isSubject(subject: Subject, principals: Principals): boolean {
 
 /** Whether the user is an administrator. `everyone` is ignored, even if a programmatically built policy lists it. */
 export function isAdmin(policy: Policy, user: string, groups: readonly string[]): boolean {
-  const principals = principalsOf(policy, user, groups);
+  const principals = resolvePrincipals(policy, user, groups);
   return policy.admins.some(
-    (subject) => (subject.kind === 'user' || subject.kind === 'group') && isSubject(subject, principals),
+    (subject) => (subject.kind === 'user' || subject.kind === 'group') && matchesSubject(subject, principals),
   );
 }

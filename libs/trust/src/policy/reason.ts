@@ -1,50 +1,50 @@
 import { matchesPattern } from './pattern.ts';
 import { addressOf, portName } from '@xylem/base';
-import { includesPort, portSpecText } from './ports.ts';
-import { isSubject } from './principals.ts';
+import { includesPort, formatPortSpec } from './ports.ts';
+import { matchesSubject } from './principals.ts';
 import type { Principals } from './principals.ts';
 import { subjectKey } from './rule-index.ts';
 import type { DialQuestion, Rule, TargetPattern, Decision } from './types.ts';
 
 /** Describes how to open a recorded session. Root proxies accept SSH on the web UI's port. */
-function recordedWays({ node, leaf }: Pick<DialQuestion, 'node' | 'leaf'>): string {
+function describeRecordedAccess({ node, leaf }: Pick<DialQuestion, 'node' | 'leaf'>): string {
   return `the web terminal, or ssh -t ${node}.${leaf}@HOST -p PORT, with the host and port of the web UI`;
 }
 
 /** Maximum number of list items in a reason, which must fit on one line. */
-const SHOWN = 4;
+const MAX_LISTED_ITEMS = 4;
 
 /** Explains an allowed dial, such as `rule databases allows group:dba to reach db-1.berlin:5432`. */
-export function allowedBy(
+export function explainAllow(
   rule: Rule,
   recording: Rule | undefined,
   principals: Principals,
-  question: DialQuestion,
+  query: DialQuestion,
 ): string {
-  const allowed = `rule ${rule.name} allows ${subjectText(rule, principals)} to reach ${addressOf(question)}`;
+  const allowed = `rule ${rule.name} allows ${subjectText(rule, principals)} to reach ${addressOf(query)}`;
   if (recording === undefined) return allowed;
-  return `${allowed}, but rule ${recording.name} requires a recorded session: use ${recordedWays(question)}`;
+  return `${allowed}, but rule ${recording.name} requires a recorded session: use ${describeRecordedAccess(query)}`;
 }
 
 /** Explains a denial by naming the deny rule and any allow rule that it overrides. */
-export function deniedBy(
+export function explainDeny(
   rule: Rule,
   allowing: Rule | undefined,
   principals: Principals,
-  question: DialQuestion,
+  query: DialQuestion,
 ): string {
-  const denied = `rule ${rule.name} denies ${subjectText(rule, principals)} access to ${addressOf(question)}`;
+  const denied = `rule ${rule.name} denies ${subjectText(rule, principals)} access to ${addressOf(query)}`;
   return allowing === undefined ? denied : `${denied}; it overrides rule ${allowing.name}, which allows it`;
 }
 
 /** Explains a denial when no rule comes close to matching. */
-export function noneAllows(rules: readonly Rule[], principals: Principals, question: DialQuestion): string {
+export function explainNoMatch(rules: readonly Rule[], principals: Principals, query: DialQuestion): string {
   if (!rules.some((rule) => rule.effect === 'allow')) return 'the policy has no allow rules, so all access is denied';
-  return `no rule allows ${personText(principals)} to reach ${addressOf(question)}`;
+  return `no rule allows ${formatUser(principals)} to reach ${addressOf(query)}`;
 }
 
 /** A partial match of an allow rule. */
-interface Miss {
+interface PartialMatch {
   readonly rule: Rule;
   readonly who: boolean;
   readonly leaf: boolean;
@@ -56,76 +56,76 @@ interface Miss {
  * Explains a denial by the closest allow rule: one that matches two of subject, leaf cluster and target. The best score
  * wins, then the first name. Returns undefined if there is no such rule.
  */
-export function nearestMiss(
+export function explainClosestRule(
   rules: readonly Rule[],
   principals: Principals,
-  question: DialQuestion,
+  query: DialQuestion,
 ): string | undefined {
-  let nearest: Miss | undefined;
+  let nearest: PartialMatch | undefined;
   for (const rule of rules) {
     if (rule.effect !== 'allow') continue;
-    const miss = missOf(rule, principals, question);
+    const miss = scorePartialMatch(rule, principals, query);
     if (miss === undefined) continue;
     const nearer = nearest === undefined || miss.score > nearest.score;
     if (nearer || (miss.score === nearest?.score && rule.name < nearest.rule.name)) nearest = miss;
   }
-  return nearest === undefined ? undefined : missText(nearest, principals, question);
+  return nearest === undefined ? undefined : formatPartialMatch(nearest, principals, query);
 }
 
-function missOf(rule: Rule, principals: Principals, question: DialQuestion): Miss | undefined {
-  const who = rule.subjects.some((subject) => isSubject(subject, principals));
-  const leaf = rule.leaves.some((pattern) => matchesPattern(pattern, question.leaf));
-  const targets = rule.targets.filter((target) => matchesPattern(target.node, question.node));
+function scorePartialMatch(rule: Rule, principals: Principals, query: DialQuestion): PartialMatch | undefined {
+  const who = rule.subjects.some((subject) => matchesSubject(subject, principals));
+  const leaf = rule.leaves.some((pattern) => matchesPattern(pattern, query.leaf));
+  const targets = rule.targets.filter((target) => matchesPattern(target.node, query.node));
   const node = targets.length > 0;
-  const port = targets.some((target) => includesPort(target, question.port));
+  const port = targets.some((target) => includesPort(target, query.port));
   if ([who, leaf, port].filter(Boolean).length < 2) return undefined;
   // A rule that matches the user is more helpful than one that matches only the node.
   return { rule, who, leaf, node, score: (who ? 4 : 0) + (leaf ? 2 : 0) + (node ? 1 : 0) + (port ? 1 : 0) };
 }
 
-function missText(miss: Miss, principals: Principals, question: DialQuestion): string {
+function formatPartialMatch(miss: PartialMatch, principals: Principals, query: DialQuestion): string {
   const { rule } = miss;
   const allows = `rule ${rule.name} allows`;
   if (!miss.who) {
     const subjects = listed(rule.subjects.map(subjectKey));
-    return `${allows} ${addressOf(question)}, but only to ${subjects}, not to ${personText(principals)}`;
+    return `${allows} ${addressOf(query)}, but only to ${subjects}, not to ${formatUser(principals)}`;
   }
   const who = subjectText(rule, principals);
   if (!miss.leaf) {
-    return `${allows} ${who} ${question.node}:${portName(question.port)}, but only in ${listed(rule.leaves)}, not in ${question.leaf}`;
+    return `${allows} ${who} ${query.node}:${portName(query.port)}, but only in ${listed(rule.leaves)}, not in ${query.leaf}`;
   }
-  const onLeaf = `${allows} ${who} on ${question.leaf}, but only`;
-  if (!miss.node) return `${onLeaf} ${listed(rule.targets.map(targetName))}, not ${question.node}`;
-  const near = rule.targets.filter((target) => matchesPattern(target.node, question.node)).map(portsName);
-  return `${onLeaf} ${listed(near)}, not port ${portName(question.port)}`;
+  const onLeaf = `${allows} ${who} on ${query.leaf}, but only`;
+  if (!miss.node) return `${onLeaf} ${listed(rule.targets.map(targetName))}, not ${query.node}`;
+  const near = rule.targets.filter((target) => matchesPattern(target.node, query.node)).map(portsName);
+  return `${onLeaf} ${listed(near)}, not port ${portName(query.port)}`;
 }
 
 /** Returns the rule's most specific subject that matches: the user, then a group, then everyone. */
 function subjectText(rule: Rule, principals: Principals): string {
-  const names = rule.subjects.filter((subject) => isSubject(subject, principals)).map(subjectKey);
+  const names = rule.subjects.filter((subject) => matchesSubject(subject, principals)).map(subjectKey);
   const rank = (name: string): number => (name.startsWith('user:') ? 0 : name.startsWith('group:') ? 1 : 2);
   const [first] = names.sort((a, b) => rank(a) - rank(b) || (a < b ? -1 : 1));
-  return first ?? personText(principals);
+  return first ?? formatUser(principals);
 }
 
-function personText(principals: Principals): string {
+function formatUser(principals: Principals): string {
   const groups = [...principals.groups].sort();
   return groups.length === 0 ? principals.user : `${principals.user} (${listed(groups)})`;
 }
 
 function targetName(target: TargetPattern): string {
-  return target.ports === undefined ? target.node : `${target.node}:${listed(target.ports.map(portSpecText), ',')}`;
+  return target.ports === undefined ? target.node : `${target.node}:${listed(target.ports.map(formatPortSpec), ',')}`;
 }
 
 function portsName(target: TargetPattern): string {
-  const ports = (target.ports ?? []).map(portSpecText);
+  const ports = (target.ports ?? []).map(formatPortSpec);
   const isSingle = ports.length === 1 && typeof target.ports?.[0] === 'number';
   return `port${isSingle ? '' : 's'} ${listed(ports)} of ${target.node}`;
 }
 
 function listed(items: readonly string[], separator = ', '): string {
-  if (items.length <= SHOWN) return items.join(separator);
-  return `${items.slice(0, SHOWN).join(separator)} and ${items.length - SHOWN} more`;
+  if (items.length <= MAX_LISTED_ITEMS) return items.join(separator);
+  return `${items.slice(0, MAX_LISTED_ITEMS).join(separator)} and ${items.length - MAX_LISTED_ITEMS} more`;
 }
 
 /**
@@ -143,12 +143,12 @@ export function isOpenWay({ allowed, recordedBy }: Decision, isRecorded: boolean
  */
 export function denialText(
   { allowed, rule, recordedBy }: Decision,
-  question: Pick<DialQuestion, 'user' | 'leaf' | 'node' | 'port'>,
+  query: Pick<DialQuestion, 'user' | 'leaf' | 'node' | 'port'>,
 ): string {
-  const { user } = question;
-  const target = addressOf(question);
+  const { user } = query;
+  const target = addressOf(query);
   if (allowed && recordedBy !== undefined)
-    return `shells on ${target} are recorded (rule ${recordedBy} of the policy), and this connection cannot be recorded: use ${recordedWays(question)}`;
+    return `shells on ${target} are recorded (rule ${recordedBy} of the policy), and this connection cannot be recorded: use ${describeRecordedAccess(query)}`;
   if (rule !== undefined)
     return `rule ${rule} of the policy denies ${target} to ${user}; an administrator can change it`;
   return `no rule of the policy allows ${target} to ${user}; ask an administrator, who can run "xylem policy check ${user} ${target}" for details`;

@@ -18,7 +18,7 @@ const indexes = new WeakMap<Policy, RuleIndex>();
 const NONE: readonly Rule[] = [];
 
 /** Returns a policy's index, building it on first use (about 10 ms for 10,000 rules). */
-export function indexOf(policy: Policy): RuleIndex {
+export function getRuleIndex(policy: Policy): RuleIndex {
   const known = indexes.get(policy);
   if (known !== undefined) return known;
   const made = makeIndex(policy);
@@ -43,8 +43,8 @@ export function subjectKey(subject: Subject): string {
  *
  * @param keys The `subjectKey` of every subject that matches the user.
  */
-export function candidates(policy: Policy, keys: readonly string[], leaf: string): readonly Rule[] {
-  const { byLeaf, anyLeaf, bySubject } = indexOf(policy);
+export function findCandidateRules(policy: Policy, keys: readonly string[], leaf: string): readonly Rule[] {
+  const { byLeaf, anyLeaf, bySubject } = getRuleIndex(policy);
   const there = byLeaf.get(leaf) ?? NONE;
   const theirs = keys.map((key) => bySubject.get(key) ?? NONE);
   const theirCount = theirs.reduce((sum, { length }) => sum + length, 0);
@@ -52,8 +52,8 @@ export function candidates(policy: Policy, keys: readonly string[], leaf: string
 }
 
 /** Returns the rules that match a leaf cluster, in policy order. */
-function rulesOf(policy: Policy, leaf: string): readonly Rule[] {
-  const { byLeaf, anyLeaf, positions } = indexOf(policy);
+function findLeafRules(policy: Policy, leaf: string): readonly Rule[] {
+  const { byLeaf, anyLeaf, positions } = getRuleIndex(policy);
   const matching = anyLeaf.filter(({ leaves }) => leaves.some((pattern) => matchesPattern(pattern, leaf)));
   return [...(byLeaf.get(leaf) ?? NONE), ...matching].sort((a, b) => (positions.get(a) ?? 0) - (positions.get(b) ?? 0));
 }
@@ -85,7 +85,7 @@ function append<Value>(lists: Map<string, Value[]>, key: string, value: Value): 
  * denies everything else, and reveals neither other leaf clusters nor the administrators.
  */
 export function sliceFor(policy: Policy, leaf: string): Policy {
-  const rules = rulesOf(policy, leaf).map((rule) => ({ ...rule, leaves: [leaf] }));
+  const rules = findLeafRules(policy, leaf).map((rule) => ({ ...rule, leaves: [leaf] }));
   const named = new Set<string>();
   for (const rule of rules) for (const subject of rule.subjects) if (subject.kind === 'group') named.add(subject.group);
   const groups = new Map([...policy.groups].filter(([group]) => named.has(group)));

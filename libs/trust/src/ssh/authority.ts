@@ -3,12 +3,12 @@ import type { KeyObject } from 'node:crypto';
 import * as z from 'zod';
 import { sshKeyFields, sshKeyLine, sshPublicKey, sshString } from './wire.ts';
 import { derivedKey, derivedSecret } from '../certificates/derived-key.ts';
-import { askAs } from '../joining/enrolment.ts';
-import type { ProxyFor } from '../joining/enrolment.ts';
-import { readIdentityFolder } from '../credentials/identity-folder.ts';
+import { sendSignedRequest } from '../joining/enrolment.ts';
+import type { HttpProxyResolver } from '../joining/enrolment.ts';
+import { readIdentityFolder } from '../credentials/identity-directory.ts';
 
 /** The contents of an SSH user certificate. */
-export interface SshGrant {
+export interface SshCertificateOptions {
   /** The user's public key, P-256 or Ed25519. */
   readonly key: KeyObject;
   /** User name for the key ID, which the SSH server logs. */
@@ -52,7 +52,7 @@ export class SshNodeAuthority {
   }
 
   /** Issues a certificate in the one-line format of `id_ecdsa-cert.pub` (OpenSSH's PROTOCOL.certkeys). */
-  certify({ key, user, logins, notBeforeMs, notAfterMs }: SshGrant): string {
+  certify({ key, user, logins, notBeforeMs, notAfterMs }: SshCertificateOptions): string {
     if (logins.length === 0)
       throw new RangeError('an SSH certificate needs at least one login; without one it is valid for every account');
     const { type, fields } = sshKeyFields(key);
@@ -86,7 +86,7 @@ function uint64(value: bigint): Buffer {
 export const SSH_PATH = '/v1/ssh';
 
 const LINE = /^[\x20-\x7e]{0,4000}$/;
-const answer = z.object({
+const responseSchema = z.object({
   certificate: z.string().regex(LINE),
   logins: z.array(z.string().regex(/^[^\p{C}\p{Zl}\p{Zp}]{0,4000}$/u)),
   notAfterMs: z.int(),
@@ -95,7 +95,7 @@ const answer = z.object({
 });
 
 /** The registry's response to an SSH certificate request for one node. */
-export type SshLogin = z.output<typeof answer>;
+export type SshLogin = z.output<typeof responseSchema>;
 
 /**
  * Requests an SSH certificate for the login key in `directory`. Rejects with an EnrolmentError, or with a KeyFileError
@@ -106,7 +106,7 @@ export type SshLogin = z.output<typeof answer>;
 export async function askForSshCertificate(
   directory: string,
   target: string,
-  proxyFor: ProxyFor = () => undefined,
+  proxyFor: HttpProxyResolver = () => undefined,
 ): Promise<SshLogin> {
-  return askAs(readIdentityFolder(directory), SSH_PATH, target, answer, proxyFor);
+  return sendSignedRequest(readIdentityFolder(directory), SSH_PATH, target, responseSchema, proxyFor);
 }

@@ -6,7 +6,7 @@ import type { TlsMaterial } from '../credentials/tls-material.ts';
 import { verifyCertificate } from '../certificates/verified-certificate.ts';
 
 /** The dial for which an agent attests a host key. */
-export interface VouchedDial extends Target {
+export interface AttestedDial extends Target {
   /** The nonce of the user's dial signature, which binds the attestation to this dial. */
   readonly nonce: Uint8Array;
 }
@@ -16,7 +16,7 @@ export interface VouchedDial extends Target {
  *
  * @param own The agent's credentials.
  */
-export function signHostKey(own: TlsMaterial, key: Uint8Array, dial: VouchedDial): Buffer {
+export function signHostKey(own: TlsMaterial, key: Uint8Array, dial: AttestedDial): Buffer {
   const message = carry.SshHostKey.encode({
     key: Buffer.from(key),
     certificate: { certificates: [...derOfPem(own.cert)] },
@@ -33,11 +33,11 @@ export function signHostKey(own: TlsMaterial, key: Uint8Array, dial: VouchedDial
  * @param message The host key message without its length prefix.
  * @param trust The trusted roots, as PEM.
  */
-export function verifyHostKey(message: Uint8Array, trust: string, domain: string, dial: VouchedDial): Buffer | string {
+export function verifyHostKey(message: Uint8Array, trust: string, domain: string, dial: AttestedDial): Buffer | string {
   const { key, certificate, signature } = decode(message);
-  const shown = verifyCertificate(certificate?.certificates[0], trust, Date.now(), { domain, eku: 'client' });
-  if (shown.kind === 'problem') return `cannot verify the host key: ${shown.detail}`;
-  const { identity, publicKey } = shown;
+  const verified = verifyCertificate(certificate?.certificates[0], trust, Date.now(), { domain, eku: 'client' });
+  if (verified.kind === 'problem') return `cannot verify the host key: ${verified.detail}`;
+  const { identity, publicKey } = verified;
   const isAgent = identity.kind === 'agent' && identity.leaf === dial.leaf;
   if (isAgent && verify('sha256', signedText(key, dial), publicKey, signature)) return Buffer.from(key);
   return `the host key is not signed by an agent of ${dial.leaf}`;
@@ -52,7 +52,7 @@ function decode(message: Uint8Array): carry.SshHostKey {
 }
 
 /** Builds the signed bytes, as specified in docs/reference/protocol.md. */
-function signedText(key: Uint8Array, { leaf, node, port, nonce }: VouchedDial): Buffer {
+function signedText(key: Uint8Array, { leaf, node, port, nonce }: AttestedDial): Buffer {
   const fields = ['xylem-host-key-1', leaf, node, port, Buffer.from(nonce).toString('hex')];
   return Buffer.from([...fields, Buffer.from(key).toString('base64')].join('\n'));
 }

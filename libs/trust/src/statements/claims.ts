@@ -9,7 +9,7 @@ import { POLICY_LIMITS } from '../policy-file/schema.ts';
 import type { AccessToken, LeafPolicy, MembershipStatement, Session } from './types.ts';
 
 /** The issue and expiry times of a statement, in Unix seconds (RFC 7519, 4.1). */
-export interface Frame {
+export interface StatementTimes {
   readonly iat: number;
   readonly exp: number;
 }
@@ -50,7 +50,7 @@ const membershipClaims = z
     sha256: z.string().regex(/^[0-9a-f]{64}$/),
   })
   .transform((claims) => ({
-    frame: frameOf(claims),
+    frame: pickTimes(claims),
     content: { revision: claims.revision, sha256: claims.sha256 } satisfies MembershipStatement,
   }));
 
@@ -75,7 +75,7 @@ const policyClaims = z
     revoked: z.array(z.tuple([z.string(), z.int().min(0)])),
   })
   .transform((claims) => ({
-    frame: frameOf(claims),
+    frame: pickTimes(claims),
     content: {
       leaf: claims.aud,
       revision: claims.rev,
@@ -94,7 +94,7 @@ const accessClaims = z
     by: z.literal('ssh-key').optional(),
   })
   .transform((claims) => ({
-    frame: frameOf(claims),
+    frame: pickTimes(claims),
     content: {
       user: claims.sub,
       domain: claims.aud,
@@ -114,7 +114,7 @@ const sessionClaims = z
     only: z.string().max(MAX_TARGET_CHARACTERS).optional(),
   })
   .transform((claims) => ({
-    frame: frameOf(claims),
+    frame: pickTimes(claims),
     content: {
       user: claims.sub,
       proxy: claims.aud,
@@ -126,7 +126,7 @@ const sessionClaims = z
   }));
 
 /** Schemas that parse JWT claims into statement content. Any missing, malformed or unknown claim is an error. */
-export const CLAIMS = {
+export const CLAIM_SCHEMAS = {
   membership: membershipClaims,
   access: accessClaims,
   policy: policyClaims,
@@ -134,7 +134,7 @@ export const CLAIMS = {
 } as const;
 
 /** Functions that convert statement content to JWT claims. */
-export const TO_CLAIMS = {
+export const CLAIM_ENCODERS = {
   membership: ({ revision, sha256 }: MembershipStatement) => ({
     revision: revision.toString(),
     sha256,
@@ -157,6 +157,6 @@ export const TO_CLAIMS = {
   access: ({ user, domain, login, by }: AccessToken) => ({ sub: `user/${user}`, aud: domain, jti: login, by }),
 } as const;
 
-function frameOf({ iat, exp }: Frame): Frame {
+function pickTimes({ iat, exp }: StatementTimes): StatementTimes {
   return { iat, exp };
 }

@@ -57,7 +57,7 @@ export function isSignedDial(signature: carry.DialSignature, key: KeyObject, dia
   return verify('sha256', signedText(signature, dial), key, signature.signature);
 }
 
-/** Builds the signed bytes (docs/reference/protocol.md). Names cannot contain newlines, so the encoding is unambiguous. */
+/** Builds the signed bytes (docs/reference/protocol.md). Names contain no newlines, so fields cannot collide. */
 function signedText(
   { entry, port, signedAtMs, nonce }: Omit<carry.DialSignature, 'signature'>,
   { user, leaf, node, resumes }: WantedDial,

@@ -1,6 +1,6 @@
 import { sign } from 'node:crypto';
 import type { KeyObject } from 'node:crypto';
-import { TO_CLAIMS } from './claims.ts';
+import { CLAIM_ENCODERS } from './claims.ts';
 import type { StatementKey } from './registry-key.ts';
 import {
   MAX_ACCESS_LIFETIME_MS,
@@ -41,7 +41,7 @@ export class StatementSigner {
 
   /** @param lifetimeMs At most 15 minutes. */
   session(session: Session, lifetimeMs: number): string {
-    return this.#sign('session', TO_CLAIMS.session(session), bounded(lifetimeMs, MAX_SESSION_LIFETIME_MS));
+    return this.#sign('session', CLAIM_ENCODERS.session(session), checkLifetime(lifetimeMs, MAX_SESSION_LIFETIME_MS));
   }
 
   /**
@@ -49,17 +49,26 @@ export class StatementSigner {
    * @param issuedAtMs Issue time in Unix milliseconds. Defaults to now.
    */
   accessToken(token: AccessToken, lifetimeMs: number, issuedAtMs?: number): string {
-    return this.#sign('access', TO_CLAIMS.access(token), bounded(lifetimeMs, MAX_ACCESS_LIFETIME_MS), issuedAtMs);
+    return this.#sign(
+      'access',
+      CLAIM_ENCODERS.access(token),
+      checkLifetime(lifetimeMs, MAX_ACCESS_LIFETIME_MS),
+      issuedAtMs,
+    );
   }
 
   /** @param lifetimeMs At most 30 days. */
   membership(statement: MembershipStatement, lifetimeMs: number): string {
-    return this.#sign('membership', TO_CLAIMS.membership(statement), bounded(lifetimeMs, MAX_ACCESS_LIFETIME_MS));
+    return this.#sign(
+      'membership',
+      CLAIM_ENCODERS.membership(statement),
+      checkLifetime(lifetimeMs, MAX_ACCESS_LIFETIME_MS),
+    );
   }
 
   /** @param lifetimeMs At most 15 minutes. */
   leafPolicy(policy: LeafPolicy, lifetimeMs: number): string {
-    return this.#sign('policy', TO_CLAIMS.policy(policy), bounded(lifetimeMs, MAX_POLICY_LIFETIME_MS));
+    return this.#sign('policy', CLAIM_ENCODERS.policy(policy), checkLifetime(lifetimeMs, MAX_POLICY_LIFETIME_MS));
   }
 
   #sign(kind: StatementKind, claims: object, lifetimeMs: number, nowMs = (this.#options.now ?? Date.now)()): string {
@@ -75,9 +84,9 @@ export class StatementSigner {
   }
 }
 
-function bounded(lifetimeMs: number, mostMs: number): number {
-  if (lifetimeMs > 0 && lifetimeMs <= mostMs) return lifetimeMs;
-  throw new StatementError(`a lifetime of ${lifetimeMs} ms is not between 1 and ${mostMs} ms`);
+function checkLifetime(lifetimeMs: number, maxMs: number): number {
+  if (lifetimeMs > 0 && lifetimeMs <= maxMs) return lifetimeMs;
+  throw new StatementError(`a lifetime of ${lifetimeMs} ms is not between 1 and ${maxMs} ms`);
 }
 
 /** Signs a compact JWS with ES256 (RFC 7515; RFC 7518, 3.4). The key must be P-256. */

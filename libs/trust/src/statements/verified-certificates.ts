@@ -3,7 +3,7 @@ import { verifyCertificate } from '../certificates/verified-certificate.ts';
 import type { CertificatePurpose, VerifiedCertificate } from '../certificates/verified-certificate.ts';
 import { BoundedMap } from '@xylem/base';
 
-interface Known {
+interface CacheEntry {
   readonly certificate: VerifiedCertificate;
   readonly trust: string;
 }
@@ -11,7 +11,7 @@ interface Known {
 /** Caches certificate verification, which takes about a millisecond per certificate. */
 export class VerifiedCertificates {
   readonly #purpose: CertificatePurpose;
-  readonly #known: BoundedMap<string, Known>;
+  readonly #known: BoundedMap<string, CacheEntry>;
 
   /** @param limit Maximum number of cached certificates, about 2 KiB each. */
   constructor(purpose: CertificatePurpose, limit: number) {

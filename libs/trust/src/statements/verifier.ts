@@ -2,8 +2,8 @@ import { verify } from 'node:crypto';
 import type { KeyObject } from 'node:crypto';
 import * as z from 'zod';
 import { BoundedMap } from '@xylem/base';
-import { CLAIMS } from './claims.ts';
-import type { Frame } from './claims.ts';
+import { CLAIM_SCHEMAS } from './claims.ts';
+import type { StatementTimes } from './claims.ts';
 import { verifyRegistryKey } from './registry-key.ts';
 import {
   CLOCK_TOLERANCE_MS,
@@ -36,11 +36,11 @@ export interface VerifierOptions {
 
 /** A parsed statement whose validity period has not been checked. */
 interface Parsed<Content> {
-  readonly frame: Frame;
+  readonly frame: StatementTimes;
   readonly content: Content;
 }
 
-interface Repeated<Content> extends Parsed<Content> {
+interface CachedStatement<Content> extends Parsed<Content> {
   /** The trust bundle against which the signature was verified. */
   readonly trust: string;
 }
@@ -50,11 +50,11 @@ interface Kind<Content> {
   readonly maxLifetimeMs: number;
   readonly parse: (claims: unknown) => Parsed<Content> | undefined;
   /** Cache of verified statements by text. Undefined for kinds that are never presented twice. */
-  readonly repeated: BoundedMap<string, Repeated<Content>> | undefined;
+  readonly cache: BoundedMap<string, CachedStatement<Content>> | undefined;
 }
 
 /** Cache size for membership statements, of which there is one per registry and revision. */
-const MAX_REPEATED = 128;
+const MAX_CACHED_MEMBERSHIPS = 128;
 /** Cache size for access tokens. An evicted token is verified again on its next use. */
 const MAX_TOKENS = 1_024;
 const MS_PER_SECOND = 1_000;
@@ -74,27 +74,27 @@ export class StatementVerifier {
   readonly #session: Kind<Session> = {
     name: 'session',
     maxLifetimeMs: MAX_SESSION_LIFETIME_MS,
-    parse: (claims) => CLAIMS.session.safeParse(claims).data,
-    repeated: undefined,
+    parse: (claims) => CLAIM_SCHEMAS.session.safeParse(claims).data,
+    cache: undefined,
   };
   readonly #membership: Kind<MembershipStatement> = {
     name: 'membership',
     maxLifetimeMs: MAX_ACCESS_LIFETIME_MS,
-    parse: (claims) => CLAIMS.membership.safeParse(claims).data,
-    repeated: new BoundedMap(MAX_REPEATED),
+    parse: (claims) => CLAIM_SCHEMAS.membership.safeParse(claims).data,
+    cache: new BoundedMap(MAX_CACHED_MEMBERSHIPS),
   };
   readonly #policy: Kind<LeafPolicy> = {
     name: 'policy',
     maxLifetimeMs: MAX_POLICY_LIFETIME_MS,
-    parse: (claims) => CLAIMS.policy.safeParse(claims).data,
-    repeated: undefined,
+    parse: (claims) => CLAIM_SCHEMAS.policy.safeParse(claims).data,
+    cache: undefined,
   };
 
   readonly #access: Kind<AccessToken> = {
     name: 'access',
     maxLifetimeMs: MAX_ACCESS_LIFETIME_MS,
-    parse: (claims) => CLAIMS.access.safeParse(claims).data,
-    repeated: new BoundedMap(MAX_TOKENS),
+    parse: (claims) => CLAIM_SCHEMAS.access.safeParse(claims).data,
+    cache: new BoundedMap(MAX_TOKENS),
   };
 
   constructor(options: VerifierOptions) {
@@ -129,12 +129,12 @@ export class StatementVerifier {
       return refused(`it is too long (${text.length} characters; the limit is ${MAX_STATEMENT_CHARACTERS})`);
     }
     const trust = this.#options.trust();
-    const known = kind.repeated?.get(text);
+    const known = kind.cache?.get(text);
     const keysFor: SigningKeys = (x5c) => this.#keysFor(x5c, trust);
-    const parsed = known?.trust === trust ? known : signed(text, STATEMENT_TYPE[kind.name], keysFor, kind.parse);
+    const parsed = known?.trust === trust ? known : verifyJws(text, STATEMENT_TYPE[kind.name], keysFor, kind.parse);
     if (typeof parsed === 'string') return refused(parsed);
-    if (parsed !== known) kind.repeated?.set(text, { ...parsed, trust });
-    const flaw = flawOf(parsed.frame, kind.maxLifetimeMs, (this.#options.now ?? Date.now)());
+    if (parsed !== known) kind.cache?.set(text, { ...parsed, trust });
+    const flaw = checkValidityPeriod(parsed.frame, kind.maxLifetimeMs, (this.#options.now ?? Date.now)());
     return flaw === undefined ? verified(parsed) : flaw;
   }
 
@@ -151,27 +151,27 @@ export class StatementVerifier {
 type SigningKeys = (x5c: string | undefined) => readonly KeyObject[] | string;
 
 /** Verifies the header and the ES256 signature (RFC 7518, 3.4). Returns the parsed claims or an error message. */
-function signed<Content>(
+function verifyJws<Content>(
   text: string,
   type: string,
   keysFor: SigningKeys,
   parse: (claims: unknown) => Parsed<Content> | undefined,
 ): Parsed<Content> | string {
   if (!COMPACT_JWS.test(text)) return 'it is not a compact JWS';
-  const { data } = header.safeParse(jsonOf(text.slice(0, text.indexOf('.'))));
+  const { data } = header.safeParse(decodeJson(text.slice(0, text.indexOf('.'))));
   if (data === undefined) return BAD_HEADER;
   if (data.typ !== type) return `it is not a ${type}`;
   const end = text.lastIndexOf('.');
-  const [shown, signature] = [Buffer.from(text.slice(0, end)), Buffer.from(text.slice(end + 1), 'base64url')];
+  const [signingInput, signature] = [Buffer.from(text.slice(0, end)), Buffer.from(text.slice(end + 1), 'base64url')];
   const keys = keysFor(data.x5c?.[0]);
   if (typeof keys === 'string') return keys;
-  const isGood = keys.some((key) => verify('sha256', shown, { key, dsaEncoding: 'ieee-p1363' }, signature));
-  if (!isGood) return 'it is not signed by a trusted root CA';
-  return parse(jsonOf(text.slice(text.indexOf('.') + 1, end))) ?? 'its claims are invalid';
+  const isValid = keys.some((key) => verify('sha256', signingInput, { key, dsaEncoding: 'ieee-p1363' }, signature));
+  if (!isValid) return 'it is not signed by a trusted root CA';
+  return parse(decodeJson(text.slice(text.indexOf('.') + 1, end))) ?? 'its claims are invalid';
 }
 
 /** Decodes base64url JSON. Returns undefined if it is malformed. */
-function jsonOf(part: string): unknown {
+function decodeJson(part: string): unknown {
   try {
     return JSON.parse(Buffer.from(part, 'base64url').toString('utf8'));
   } catch {
@@ -179,7 +179,11 @@ function jsonOf(part: string): unknown {
   }
 }
 
-function flawOf({ iat, exp }: Frame, maxLifetimeMs: number, nowMs: number): RefusedStatement | undefined {
+function checkValidityPeriod(
+  { iat, exp }: StatementTimes,
+  maxLifetimeMs: number,
+  nowMs: number,
+): RefusedStatement | undefined {
   const untimely = (detail: string): RefusedStatement => ({ ...refused(detail), isUntimely: true });
   const aheadMs = iat * MS_PER_SECOND - nowMs;
   if (aheadMs > CLOCK_TOLERANCE_MS)

@@ -1,4 +1,4 @@
-import type { EnrolmentStandIn } from './enrolment-stand-in.ts';
+import type { FakeEnrolmentServer } from './fake-enrolment-server.ts';
 
 /** Models the registry's record of an identity's keys (docs/reference/protocol.md, "Enrolment"). */
 class Record {
@@ -19,7 +19,7 @@ class Record {
 }
 
 /** Counts the renewals since the latest join that a registry would treat as coming from a copied key. */
-export function countCopies(registry: EnrolmentStandIn): () => number {
+export function countCopies(registry: FakeEnrolmentServer): () => number {
   const record = new Record(registry.seen.at(-1)?.requestedKey ?? '');
   let copied = 0;
   let last = registry.seen.length;

@@ -15,15 +15,15 @@ import {
   exportPrivateKey,
   generateKeyPair,
   makeRootCertificate,
-  validity,
+  computeValidity,
 } from '../certificates/x509.ts';
-import type { Signer } from '../certificates/x509.ts';
-import { DOMAIN } from './enrolment-stand-in.ts';
+import type { CaSigner } from '../certificates/x509.ts';
+import { DOMAIN } from './fake-enrolment-server.ts';
 
 const HOUR_MS = 3_600_000;
 
 /** Certificate fields to override. The defaults match a real agent certificate. */
-export interface Wish {
+export interface ForgeOptions {
   readonly names?: JsonGeneralNames;
   readonly ca?: boolean;
   readonly usages?: ExtendedKeyUsage[];
@@ -31,25 +31,25 @@ export interface Wish {
   readonly to?: number;
 }
 
-export interface Forged {
+export interface ForgedEndEntity {
   readonly der: Uint8Array;
   /** PKCS #8 PEM. */
   readonly key: string;
 }
 
 /** Creates an arbitrary end-entity certificate, as anyone with the CA key could. */
-export async function forge(signer: Signer, wish: Wish = {}): Promise<Forged> {
+export async function forge(signer: CaSigner, options: ForgeOptions = {}): Promise<ForgedEndEntity> {
   const keys = await generateKeyPair();
   const now = Date.now();
-  const { names = [{ type: 'url', value: `spiffe://${DOMAIN}/leaf/berlin/agent/a1` }] } = wish;
-  const { ca = false, usages = [ExtendedKeyUsage.clientAuth] } = wish;
+  const { names = [{ type: 'url', value: `spiffe://${DOMAIN}/leaf/berlin/agent/a1` }] } = options;
+  const { ca = false, usages = [ExtendedKeyUsage.clientAuth] } = options;
   const certificate = await X509CertificateGenerator.create({
     subject: [{ CN: ['xylem'] }],
     issuer: signer.certificate.subjectName,
     publicKey: keys.publicKey,
     signingKey: signer.privateKey,
-    notBefore: new Date(wish.from ?? now - HOUR_MS),
-    notAfter: new Date(wish.to ?? now + HOUR_MS),
+    notBefore: new Date(options.from ?? now - HOUR_MS),
+    notAfter: new Date(options.to ?? now + HOUR_MS),
     signingAlgorithm: KEY_ALGORITHM,
     extensions: [
       new BasicConstraintsExtension(ca, undefined, true),
@@ -62,8 +62,8 @@ export async function forge(signer: Signer, wish: Wish = {}): Promise<Forged> {
 }
 
 /** Creates a root CA that is valid for ten hours. */
-export async function forgeRoot(): Promise<Signer> {
+export async function forgeRoot(): Promise<CaSigner> {
   const keys = await generateKeyPair();
-  const certificate = await makeRootCertificate('root', keys, validity(Date.now(), 10 * HOUR_MS));
+  const certificate = await makeRootCertificate('root', keys, computeValidity(Date.now(), 10 * HOUR_MS));
   return { certificate, privateKey: keys.privateKey };
 }

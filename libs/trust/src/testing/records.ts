@@ -1,10 +1,10 @@
 import { decodeIdentity, decodeRevocation, decodeToken } from '../authority/records.ts';
-import { identityKey, revocationKey, tokenKey } from '../authority/keys.ts';
+import { identityKey, revocationKey, tokenKey } from '../authority/store-keys.ts';
 import type { Plan, Read } from '../authority/records.ts';
 import type { IdentityRecord, RevocationRecord, TokenRecord } from '../authority/types.ts';
 
 /** A minimal in-memory store with revisions and atomic transactions. */
-export class Records {
+export class FakeRecordStore {
   readonly #kvs = new Map<string, { readonly value: string; readonly modRevision: bigint; readonly lease: bigint }>();
   #revision = 1n;
 
@@ -43,10 +43,10 @@ export class Records {
 
   /** Takes a snapshot and returns a function that restores it. */
   backup(): () => void {
-    const kept = new Map(this.#kvs);
+    const snapshot = new Map(this.#kvs);
     return () => {
       this.#kvs.clear();
-      for (const [key, kv] of kept) this.#kvs.set(key, kv);
+      for (const [key, kv] of snapshot) this.#kvs.set(key, kv);
     };
   }
 

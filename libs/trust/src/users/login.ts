@@ -2,22 +2,27 @@ import { createHash, randomBytes } from 'node:crypto';
 import { rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { certificateFingerprint, keyFingerprint } from '../certificates/keys.ts';
-import { publicKeyOf, requestFor } from '../certificates/keys.ts';
-import type { KeyWithRequest } from '../certificates/keys.ts';
+import { derivePublicKey, requestFor } from '../certificates/keys.ts';
+import type { KeyWithCsr } from '../certificates/keys.ts';
 import { connectVerified, fetchRoot } from '../joining/enrolment-connection.ts';
 import { EnrolmentError } from '../joining/enrolment-error.ts';
-import { ANSWERS, exchange } from '../joining/enrolment-exchange.ts';
-import type { LoginAnswer, WaysIn } from '../joining/enrolment-exchange.ts';
-import { askAs, checkedGrant, inTurn, keepGranted } from '../joining/enrolment.ts';
-import type { ProxyFor } from '../joining/enrolment.ts';
+import { ENROLMENT_RESPONSE_SCHEMAS, sendEnrolmentRequest } from '../joining/enrolment-exchange.ts';
+import type { LoginResponseBody, WaysIn } from '../joining/enrolment-exchange.ts';
+import {
+  sendSignedRequest,
+  verifyIssuedCertificate,
+  tryEachAddress,
+  storeIssuedCertificate,
+} from '../joining/enrolment.ts';
+import type { HttpProxyResolver } from '../joining/enrolment.ts';
 import {
   forgetIdentity,
   hasIdentity,
-  nextKey,
-  prepareIdentityFolder,
+  getOrCreateNextKey,
+  prepareIdentityDirectory,
   readIdentityFolder,
-} from '../credentials/identity-folder.ts';
-import type { EnrolmentAddress, StoredIdentity } from '../credentials/identity-folder.ts';
+} from '../credentials/identity-directory.ts';
+import type { EnrolmentAddress, StoredIdentity } from '../credentials/identity-directory.ts';
 import { KeyFileError, writeKeyFile } from '../credentials/key-file.ts';
 import { derOfPem } from '../certificates/pem.ts';
 import type { Secret } from '../credentials/secret.ts';
@@ -81,19 +86,19 @@ export function isUserPin(text: string): boolean {
 export function trustByPin(addresses: readonly EnrolmentAddress[], domain: string, pin: string): Promise<string> {
   const [, hex = ''] = PIN.exec(pin) ?? [];
   const pins = [Buffer.from(hex.replace(/[: ]/g, ''), 'hex').toString('base64url')];
-  return inTurn(addresses, (address) => fetchRoot(address, domain, { pins, by: 'person' }));
+  return tryEachAddress(addresses, (address) => fetchRoot(address, domain, { pins, by: 'person' }));
 }
 
 /** Fetches the root certificate (PEM) without verifying it. The user must confirm its pin before it is trusted. */
 export function shownRoot(addresses: readonly EnrolmentAddress[], domain: string): Promise<string> {
-  return inTurn(addresses, (address) => fetchRoot(address, domain, undefined));
+  return tryEachAddress(addresses, (address) => fetchRoot(address, domain, undefined));
 }
 
 /** Fetches the login methods that the registry offers. Rejects with an EnrolmentError. */
 export function waysToLogIn(addresses: readonly EnrolmentAddress[], domain: string, trust: string): Promise<WaysIn> {
-  return inTurn(addresses, async (address) => {
+  return tryEachAddress(addresses, async (address) => {
     const socket = await connectVerified(address, domain, trust);
-    return exchange(socket, LOGIN_PATH, `enrol.${domain}`, undefined, ANSWERS.waysIn);
+    return sendEnrolmentRequest(socket, LOGIN_PATH, `enrol.${domain}`, undefined, ENROLMENT_RESPONSE_SCHEMAS.waysIn);
   });
 }
 
@@ -103,18 +108,18 @@ export function waysToLogIn(addresses: readonly EnrolmentAddress[], domain: stri
  */
 export async function logIn(options: LoginOptions): Promise<StoredLogin> {
   const { directory, addresses, domain, trust } = options;
-  prepareIdentityFolder(directory);
-  const made = requestFor(await nextKey(directory));
-  const { path, body } = await bodyOf(options.proof, made, directory);
-  const answer = await inTurn(addresses, async (address) => {
+  prepareIdentityDirectory(directory);
+  const csr = requestFor(await getOrCreateNextKey(directory));
+  const { path, body } = await buildLoginRequest(options.proof, csr, directory);
+  const answer = await tryEachAddress(addresses, async (address) => {
     const socket = await connectVerified(address, domain, trust);
-    return exchange(socket, path, `enrol.${domain}`, body, ANSWERS.loggedIn);
+    return sendEnrolmentRequest(socket, path, `enrol.${domain}`, body, ENROLMENT_RESPONSE_SCHEMAS.loggedIn);
   });
-  return keep(options, answer, made);
+  return storeLogin(options, answer, csr);
 }
 
 /** The result of logging out. */
-export type LoggedOut =
+export type LogoutResult =
   | { readonly kind: 'nobody' }
   /** The login is invalid everywhere. */
   | { readonly kind: 'ended' }
@@ -122,12 +127,12 @@ export type LoggedOut =
   | { readonly kind: 'untold'; readonly identity: string; readonly notAfterMs: number; readonly detail: string };
 
 /** Revokes the login at the root cluster, and deletes its keys from the directory even if that fails. */
-export async function logOut(directory: string, proxyFor: ProxyFor = () => undefined): Promise<LoggedOut> {
+export async function logOut(directory: string, proxyFor: HttpProxyResolver = () => undefined): Promise<LogoutResult> {
   const stored = readLogin(directory);
-  const untold = stored === undefined ? undefined : await endLogin(stored, proxyFor);
+  const unconfirmed = stored === undefined ? undefined : await endLogin(stored, proxyFor);
   rmSync(join(directory, ACCESS_TOKEN_FILE), { force: true });
   const wasThere = forgetIdentity(directory);
-  return untold ?? { kind: wasThere ? 'ended' : 'nobody' };
+  return unconfirmed ?? { kind: wasThere ? 'ended' : 'nobody' };
 }
 
 /** Returns the stored login, or undefined if it is missing or unusable. */
@@ -140,11 +145,11 @@ function readLogin(directory: string): StoredIdentity | undefined {
   }
 }
 
-async function endLogin(stored: StoredIdentity, proxyFor: ProxyFor): Promise<LoggedOut | undefined> {
+async function endLogin(stored: StoredIdentity, proxyFor: HttpProxyResolver): Promise<LogoutResult | undefined> {
   const { identity, notAfterMs } = stored.facts;
   if (notAfterMs < Date.now()) return undefined;
   try {
-    await askAs(stored, LOGOUT_PATH, '', ANSWERS.done, proxyFor);
+    await sendSignedRequest(stored, LOGOUT_PATH, '', ENROLMENT_RESPONSE_SCHEMAS.done, proxyFor);
     return undefined;
   } catch (error) {
     if (!(error instanceof EnrolmentError)) throw error;
@@ -162,40 +167,43 @@ export function loginNonce(key: string, salt: string): string {
   return createHash('sha256').update(`xylem-login ${key} ${salt}`).digest('base64url');
 }
 
-async function bodyOf(
+async function buildLoginRequest(
   proof: LoginProof,
-  made: KeyWithRequest,
+  csr: KeyWithCsr,
   directory: string,
 ): Promise<{ readonly path: string; readonly body: object }> {
-  const { request } = made;
+  const { request } = csr;
   if (proof.kind === 'password') {
     const { user, password } = proof;
-    return { path: LOGIN_PATH, body: { user, password: password.reveal(), request, ...deviceOf(directory, request) } };
+    return {
+      path: LOGIN_PATH,
+      body: { user, password: password.reveal(), request, ...buildDeviceProof(directory, request) },
+    };
   }
   const salt = randomBytes(32).toString('base64url');
-  const idToken = await proof.fetch(loginNonce(keyFingerprint(publicKeyOf(made.key)), salt));
+  const idToken = await proof.fetch(loginNonce(keyFingerprint(derivePublicKey(csr.key)), salt));
   return { path: '/v1/login/oidc', body: { idToken: idToken.reveal(), salt, request } };
 }
 
 /** Returns proof that this device has logged in before, or an empty object if it has not. */
-function deviceOf(directory: string, request: string): object {
+function buildDeviceProof(directory: string, request: string): object {
   if (!hasIdentity(directory)) return {};
   const { certificate, signature } = signRequest(LOGIN_PATH, readIdentityFolder(directory).material, request);
   return { device: { certificate, signature } };
 }
 
-function keep(
+function storeLogin(
   { directory, addresses, domain, proof }: LoginOptions,
-  answer: LoginAnswer,
-  made: KeyWithRequest,
+  answer: LoginResponseBody,
+  csr: KeyWithCsr,
 ): StoredLogin {
-  const identity = checkedGrant(answer, made, domain);
-  const isAsked = identity.kind === 'user' && (proof.kind === 'idToken' || identity.user === proof.user);
-  if (!isAsked)
+  const identity = verifyIssuedCertificate(answer, csr, domain);
+  const isExpected = identity.kind === 'user' && (proof.kind === 'idToken' || identity.user === proof.user);
+  if (!isExpected)
     throw new EnrolmentError(`the registry issued a certificate for an unexpected identity: ${answer.identity}`, {
       stage: 'http',
     });
-  const stored = keepGranted(directory, addresses, answer, made);
+  const stored = storeIssuedCertificate(directory, addresses, answer, csr);
   writeKeyFile(join(directory, ACCESS_TOKEN_FILE), `${answer.accessToken}\n`);
   return { ...stored, user: identity.user, accessTokenNotAfterMs: answer.accessTokenNotAfterMs };
 }

@@ -1,12 +1,12 @@
 import * as z from 'zod';
-import { readIdentityFolder } from '../credentials/identity-folder.ts';
-import { askAs } from '../joining/enrolment.ts';
-import type { ProxyFor } from '../joining/enrolment.ts';
+import { readIdentityFolder } from '../credentials/identity-directory.ts';
+import { sendSignedRequest } from '../joining/enrolment.ts';
+import type { HttpProxyResolver } from '../joining/enrolment.ts';
 
 /** Activates a passkey that was registered in the web UI. Root proxies cannot relay this request. */
 export const APPROVE_PASSKEY_PATH = '/v1/passkeys/approve';
 
-const answer = z.object({ user: z.string().max(128), name: z.string().max(64) });
+const responseSchema = z.object({ user: z.string().max(128), name: z.string().max(64) });
 
 /**
  * Approves the pending passkey that has this code, signing the request with the login key in `directory`.
@@ -15,7 +15,7 @@ const answer = z.object({ user: z.string().max(128), name: z.string().max(64) })
 export async function approvePasskey(
   directory: string,
   code: string,
-  proxyFor: ProxyFor = () => undefined,
-): Promise<z.output<typeof answer>> {
-  return askAs(readIdentityFolder(directory), APPROVE_PASSKEY_PATH, code, answer, proxyFor);
+  proxyFor: HttpProxyResolver = () => undefined,
+): Promise<z.output<typeof responseSchema>> {
+  return sendSignedRequest(readIdentityFolder(directory), APPROVE_PASSKEY_PATH, code, responseSchema, proxyFor);
 }

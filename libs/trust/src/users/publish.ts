@@ -1,7 +1,7 @@
 import * as z from 'zod';
-import { askAs } from '../joining/enrolment.ts';
-import type { ProxyFor } from '../joining/enrolment.ts';
-import { readIdentityFolder } from '../credentials/identity-folder.ts';
+import { sendSignedRequest } from '../joining/enrolment.ts';
+import type { HttpProxyResolver } from '../joining/enrolment.ts';
+import { readIdentityFolder } from '../credentials/identity-directory.ts';
 
 /** HTTP path for listing and changing published services. */
 export const PUBLISH_PATH = '/v1/publish';
@@ -21,7 +21,7 @@ export const publishWish = z.union([
 export type PublishWish = z.output<typeof publishWish>;
 
 const line = z.string().regex(/^[\x20-\x7e]{0,300}$/);
-const answer = z.object({
+const responseSchema = z.object({
   /** Public host name of the root cluster, or empty if none is configured. */
   root: line,
   /** Where the service was published. Empty for other requests. */
@@ -29,7 +29,7 @@ const answer = z.object({
   /** The user's published services. Administrators get those of all users. */
   published: z.array(z.object({ at: line, to: line, user: line })),
 });
-export type PublishAnswer = z.output<typeof answer>;
+export type PublishAnswer = z.output<typeof responseSchema>;
 
 /**
  * Sends a publish request, signed with the login in `directory`. Rejects with an EnrolmentError, or with a KeyFileError
@@ -37,8 +37,14 @@ export type PublishAnswer = z.output<typeof answer>;
  */
 export async function askToPublish(
   directory: string,
-  wish: PublishWish,
-  proxyFor: ProxyFor = () => undefined,
+  request: PublishWish,
+  proxyFor: HttpProxyResolver = () => undefined,
 ): Promise<PublishAnswer> {
-  return askAs(readIdentityFolder(directory), PUBLISH_PATH, JSON.stringify(wish), answer, proxyFor);
+  return sendSignedRequest(
+    readIdentityFolder(directory),
+    PUBLISH_PATH,
+    JSON.stringify(request),
+    responseSchema,
+    proxyFor,
+  );
 }

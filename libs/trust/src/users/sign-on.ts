@@ -2,7 +2,7 @@ import type { Configuration } from 'openid-client';
 import type { WaysIn } from '../joining/enrolment-exchange.ts';
 import { Secret } from '../credentials/secret.ts';
 
-export interface SignOnOptions {
+export interface SingleSignOnOptions {
   readonly ways: NonNullable<WaysIn['oidc']>;
   /** Binds the ID token to the key of the login. */
   readonly nonce: string;
@@ -22,14 +22,14 @@ export class SignOn {
     readonly expectedState: string;
   };
 
-  private constructor(address: string, config: Configuration, verifier: string, { nonce, state }: SignOnOptions) {
+  private constructor(address: string, config: Configuration, verifier: string, { nonce, state }: SingleSignOnOptions) {
     this.address = address;
     this.#config = config;
     this.#checks = { pkceCodeVerifier: verifier, expectedNonce: nonce, expectedState: state };
   }
 
   /** Discovers the provider and starts the flow. Rejects if discovery fails. */
-  static async start(options: SignOnOptions): Promise<SignOn> {
+  static async start(options: SingleSignOnOptions): Promise<SignOn> {
     const { ways, nonce, redirect, state } = options;
     // Load the library lazily, because most processes never use single sign-on.
     const oidc = await import('openid-client');

@@ -1,5 +1,5 @@
 import { renewIdentity } from '../joining/enrolment.ts';
-import { readIdentityFolder } from '../credentials/identity-folder.ts';
+import { readIdentityFolder } from '../credentials/identity-directory.ts';
 
 /** Child process that renews the identity in a directory once per message and reports the outcome. */
 const [, , directory = ''] = process.argv;

@@ -1,5 +1,5 @@
 import { messageOf } from '@xylem/base';
-import { readIdentityFolder } from '../credentials/identity-folder.ts';
+import { readIdentityFolder } from '../credentials/identity-directory.ts';
 import { fileTlsSource } from '../credentials/tls-source.ts';
 import { join } from 'node:path';
 

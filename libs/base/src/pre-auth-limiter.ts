@@ -1,5 +1,5 @@
-interface Place {
-  readonly leave: () => void;
+interface Slot {
+  readonly release: () => void;
   readonly evict: () => void;
 }
 
@@ -11,15 +11,15 @@ interface Place {
 export class Gate {
   readonly #limit: number;
   /** Slots by source, oldest first. */
-  readonly #places = new Map<string, Set<Place>>();
-  #taken = 0;
+  readonly #slots = new Map<string, Set<Slot>>();
+  #used = 0;
 
   constructor(limit: number) {
     this.#limit = limit;
   }
 
-  get taken(): number {
-    return this.#taken;
+  get used(): number {
+    return this.#used;
   }
 
   /**
@@ -30,29 +30,29 @@ export class Gate {
    * @returns An idempotent function that releases the slot.
    */
   enter(source: string, evicted: () => void): () => void {
-    const places = this.#places.get(source) ?? new Set();
-    const leave = (): void => {
-      if (!places.delete(place)) return;
-      this.#taken -= 1;
-      if (places.size === 0) this.#places.delete(source);
+    const slots = this.#slots.get(source) ?? new Set();
+    const release = (): void => {
+      if (!slots.delete(slot)) return;
+      this.#used -= 1;
+      if (slots.size === 0) this.#slots.delete(source);
     };
-    const place: Place = {
-      leave,
+    const slot: Slot = {
+      release,
       evict: () => {
-        leave();
+        release();
         evicted();
       },
     };
-    if (this.#taken >= this.#limit) this.#evictOne();
-    places.add(place);
-    this.#places.set(source, places);
-    this.#taken += 1;
-    return leave;
+    if (this.#used >= this.#limit) this.#evictOne();
+    slots.add(slot);
+    this.#slots.set(source, slots);
+    this.#used += 1;
+    return release;
   }
 
   #evictOne(): void {
-    let largest: ReadonlySet<Place> = new Set();
-    for (const places of this.#places.values()) if (places.size > largest.size) largest = places;
+    let largest: ReadonlySet<Slot> = new Set();
+    for (const slots of this.#slots.values()) if (slots.size > largest.size) largest = slots;
     const [oldest] = largest;
     oldest?.evict();
   }

@@ -1,18 +1,18 @@
 import { messageOf } from '@xylem/base';
-import { assertSame } from '../joining/enrolment.ts';
-import type { StandingWay } from '../joining/enrolment.ts';
+import { assertSameIdentity } from '../joining/enrolment.ts';
+import type { RenewalTransport } from '../joining/enrolment.ts';
 import { EnrolmentError } from '../joining/enrolment-error.ts';
-import { readIdentityFacts, readIdentityFolder } from './identity-folder.ts';
-import type { EnrolmentAddress, IdentityFacts, StoredIdentity } from './identity-folder.ts';
+import { readIdentityFacts, readIdentityFolder } from './identity-directory.ts';
+import type { EnrolmentAddress, IdentityMetadata, StoredIdentity } from './identity-directory.ts';
 import { Renewer } from './renewer.ts';
 import type { TlsMaterial } from './tls-material.ts';
 import type { TlsSource } from './tls-source.ts';
 
 /** Lifecycle events of an identity, for logs and metrics. `detail` is one line and contains no secrets. */
-export type IdentityNews =
-  | { readonly kind: 'renewed'; readonly facts: IdentityFacts }
+export type IdentityEvent =
+  | { readonly kind: 'renewed'; readonly facts: IdentityMetadata }
   /** Another process installed a new version in the directory, for example by rejoining. */
-  | { readonly kind: 'replaced'; readonly facts: IdentityFacts }
+  | { readonly kind: 'replaced'; readonly facts: IdentityMetadata }
   | { readonly kind: 'renewal-failed'; readonly detail: string }
   /** The identity was revoked or replaced, and stops working when its certificate expires. */
   | { readonly kind: 'renewal-refused'; readonly detail: string }
@@ -26,25 +26,25 @@ export type IdentityNews =
   /** The directory's contents are unusable. The previous version stays in use. */
   | { readonly kind: 'folder-broken'; readonly detail: string };
 
-export interface IdentityKeeperOptions {
+export interface IdentityManagerOptions {
   /** A directory that contains an identity. */
   readonly directory: string;
   /** Returns the enrolment addresses to try, in order. Called before each renewal. */
   readonly addresses: () => readonly EnrolmentAddress[];
-  readonly onNews: (news: IdentityNews) => void;
+  readonly onEvent: (event: IdentityEvent) => void;
   /** An existing renewer for this directory, whose in-memory state is reused. */
   readonly renewer?: Renewer;
 }
 
 /** State of the current certificate. Times are on the monotonic clock. */
-interface Life {
+interface CertificateState {
   readonly lifetimeMs: number;
-  readonly takenAt: number;
+  readonly loadedAt: number;
   /**
    * Expiry time. Moves earlier if the wall clock jumps forward, but never later, since peers' clocks are unaffected.
    */
-  endsAt: number;
-  isOver: boolean;
+  expiresAt: number;
+  isExpired: boolean;
   isAlarmed: boolean;
   /** Why the last renewal attempt failed. */
   failure: string | undefined;
@@ -53,7 +53,7 @@ interface Life {
 /** Renewal happens at half the lifetime, within a random window of this fraction of the lifetime. */
 const JITTER = 0.1;
 /** The alarm is raised when this share of the lifetime is left. */
-const ALARM_SHARE = 1 / 3;
+const ALARM_FRACTION = 1 / 3;
 /** A service that starts with an old certificate has this long to renew it before the alarm. */
 const ALARM_GRACE_MS = 10_000;
 /** Initial and maximum delay of the exponential backoff after a failed renewal. */
@@ -62,41 +62,41 @@ const RETRY_MS = { first: 500, last: 30_000 } as const;
  * Minimum interval and jitter for renewals triggered by a trust change, so that a malicious peer cannot force constant
  * renewals.
  */
-const ADVICE_MS = { rest: 10_000, spread: 5_000 } as const;
+const TRUST_CHANGE_MS = { rest: 10_000, spread: 5_000 } as const;
 /** Caps every delay at this fraction of the lifetime, so that short-lived certificates are retried in time. */
-const PAUSE_SHARE = 1 / 10;
+const MAX_DELAY_FRACTION = 1 / 10;
 /** Maximum interval between checks of the directory and the wall clock. */
-const LOOK_INTERVAL_MS = 2_000;
+const POLL_INTERVAL_MS = 2_000;
 
 /**
  * Renews a joined identity automatically and serves as its service's TlsSource. The constructor throws a KeyFileError
  * if the directory is unusable.
  */
 export class IdentityKeeper implements TlsSource {
-  readonly #options: IdentityKeeperOptions;
+  readonly #options: IdentityManagerOptions;
   readonly #listeners = new Set<(material: TlsMaterial) => void>();
   readonly #renewer: Renewer;
   #stored: StoredIdentity;
-  #life: Life;
+  #state: CertificateState;
   /** Time of the next renewal. Undefined during a renewal and after a permanent rejection. */
   #renewAt: number | undefined;
   #isRenewing = false;
   /** Whether a trust change was reported during a renewal, whose response may predate the change. */
-  #isAdvised = false;
+  #isTrustChangePending = false;
   /** Number of consecutive failed renewals of this certificate. */
   #failures = 0;
   #timer: NodeJS.Timeout | undefined;
-  #standing: StandingWay | undefined;
+  #transport: RenewalTransport | undefined;
   #lastProblem = '';
   #closed = false;
 
-  constructor(options: IdentityKeeperOptions) {
+  constructor(options: IdentityManagerOptions) {
     this.#options = options;
     this.#renewer = options.renewer ?? new Renewer(options.directory);
     this.#stored = this.#renewer.unsaved?.current ?? readIdentityFolder(options.directory);
     this.#reportUnsaved();
-    this.#life = this.#begin();
-    this.#look();
+    this.#state = this.#begin();
+    this.#poll();
   }
 
   current(): TlsMaterial {
@@ -113,25 +113,25 @@ export class IdentityKeeper implements TlsSource {
     return this.#stored.facts.notAfterMs;
   }
 
-  facts(): IdentityFacts {
+  facts(): IdentityMetadata {
     return this.#stored.facts;
   }
 
   /** Whether the certificate is past two thirds of its lifetime, or its renewal was refused. */
   isAlarmed(): boolean {
-    return this.#life.isAlarmed;
+    return this.#state.isAlarmed;
   }
 
   /** Sets a transport over an existing connection, which renewals try before the enrolment addresses. */
-  renewThrough(standing: StandingWay): void {
-    this.#standing = standing;
+  renewThrough(transport: RenewalTransport): void {
+    this.#transport = transport;
   }
 
   /** Schedules an early renewal if `generation` is newer than the stored trust bundle. */
   trustChanged(generation: number): void {
     if (generation <= this.#stored.facts.trustGeneration) return;
-    if (this.#isRenewing) this.#isAdvised = true;
-    else this.#hurry();
+    if (this.#isRenewing) this.#isTrustChangePending = true;
+    else this.#renewEarly();
   }
 
   /** Stops renewing. Idempotent. The next process to open the directory completes any pending renewal. */
@@ -141,7 +141,7 @@ export class IdentityKeeper implements TlsSource {
   }
 
   /** Schedules the renewal of the stored certificate and returns its initial state. */
-  #begin(): Life {
+  #begin(): CertificateState {
     const { issuedAtMs, notAfterMs } = this.#stored.facts;
     const lifetimeMs = Math.max(1, notAfterMs - issuedAtMs);
     const takenAt = performance.now();
@@ -150,77 +150,80 @@ export class IdentityKeeper implements TlsSource {
     const share = 0.5 + JITTER * (Math.random() - 0.5);
     this.#renewAt = endsAt - lifetimeMs * share;
     this.#failures = 0;
-    return { lifetimeMs, takenAt, endsAt, isOver: false, isAlarmed: false, failure: undefined };
+    return { lifetimeMs, loadedAt: takenAt, expiresAt: endsAt, isExpired: false, isAlarmed: false, failure: undefined };
   }
 
-  #taken(kind: 'renewed' | 'replaced'): void {
-    const { isAlarmed } = this.#life;
-    this.#life = this.#begin();
-    this.#options.onNews({ kind, facts: this.#stored.facts });
-    if (isAlarmed) this.#options.onNews({ kind: 'alarm-cleared' });
+  #activate(kind: 'renewed' | 'replaced'): void {
+    const { isAlarmed } = this.#state;
+    this.#state = this.#begin();
+    this.#options.onEvent({ kind, facts: this.#stored.facts });
+    if (isAlarmed) this.#options.onEvent({ kind: 'alarm-cleared' });
     for (const listener of [...this.#listeners]) listener(this.#stored.material);
   }
 
   /** Runs everything that is due and schedules the next check. */
-  readonly #look = (): void => {
+  readonly #poll = (): void => {
     if (this.#closed) return;
     if (!this.#isRenewing) {
-      this.#lookAtFolder();
-      if (this.#renewer.save()) this.#options.onNews({ kind: 'saved' });
+      this.#pollDirectory();
+      if (this.#renewer.save()) this.#options.onEvent({ kind: 'saved' });
     }
     this.#followClock();
-    const life = this.#life;
+    const state = this.#state;
     const now = performance.now();
-    const alarmAt = Math.max(life.endsAt - life.lifetimeMs * ALARM_SHARE, life.takenAt + this.#pause(ALARM_GRACE_MS));
+    const alarmAt = Math.max(
+      state.expiresAt - state.lifetimeMs * ALARM_FRACTION,
+      state.loadedAt + this.#capDelay(ALARM_GRACE_MS),
+    );
     if (now >= alarmAt) this.#raiseAlarm();
-    if (now >= life.endsAt && !life.isOver) {
-      life.isOver = true;
-      this.#options.onNews({ kind: 'expired' });
+    if (now >= state.expiresAt && !state.isExpired) {
+      state.isExpired = true;
+      this.#options.onEvent({ kind: 'expired' });
     }
     if (this.#renewAt !== undefined && now >= this.#renewAt) void this.#renew();
-    const due = [this.#renewAt ?? Infinity, alarmAt, life.endsAt].filter((at) => at > now);
+    const due = [this.#renewAt ?? Infinity, alarmAt, state.expiresAt].filter((at) => at > now);
     clearTimeout(this.#timer);
-    this.#timer = setTimeout(this.#look, Math.ceil(Math.min(LOOK_INTERVAL_MS, ...due.map((at) => at - now)))).unref();
+    this.#timer = setTimeout(this.#poll, Math.ceil(Math.min(POLL_INTERVAL_MS, ...due.map((at) => at - now)))).unref();
   };
 
   #raiseAlarm(): void {
-    const life = this.#life;
-    if (life.isAlarmed) return;
-    life.isAlarmed = true;
-    const remainingMs = Math.max(0, Math.round(life.endsAt - performance.now()));
-    const detail = life.failure ?? 'the renewal request has not been answered';
-    this.#options.onNews({ kind: 'alarm-raised', detail, remainingMs });
+    const state = this.#state;
+    if (state.isAlarmed) return;
+    state.isAlarmed = true;
+    const remainingMs = Math.max(0, Math.round(state.expiresAt - performance.now()));
+    const detail = state.failure ?? 'the renewal request has not been answered';
+    this.#options.onEvent({ kind: 'alarm-raised', detail, remainingMs });
   }
 
   #followClock(): void {
-    const life = this.#life;
+    const state = this.#state;
     const endsAt = performance.now() + Math.max(0, this.#stored.facts.notAfterMs - Date.now());
-    const earlierMs = life.endsAt - endsAt;
+    const earlierMs = state.expiresAt - endsAt;
     if (earlierMs <= 0) return;
-    life.endsAt = endsAt;
+    state.expiresAt = endsAt;
     if (this.#renewAt !== undefined && this.#failures === 0) this.#renewAt -= earlierMs;
   }
 
   /** Brings the renewal forward, unless a retry is already scheduled, whose delay the registry may have requested. */
-  #hurry(): void {
+  #renewEarly(): void {
     if (this.#renewAt === undefined || this.#failures > 0) return;
-    const spreadMs = this.#pause(ADVICE_MS.spread) * Math.random();
-    const restedAt = this.#life.takenAt + this.#pause(ADVICE_MS.rest);
-    this.#renewAt = Math.min(this.#renewAt, Math.max(performance.now(), restedAt) + spreadMs);
-    this.#look();
+    const spreadMs = this.#capDelay(TRUST_CHANGE_MS.spread) * Math.random();
+    const earliestAt = this.#state.loadedAt + this.#capDelay(TRUST_CHANGE_MS.rest);
+    this.#renewAt = Math.min(this.#renewAt, Math.max(performance.now(), earliestAt) + spreadMs);
+    this.#poll();
   }
 
-  #pause(mostMs: number): number {
-    return Math.min(mostMs, this.#life.lifetimeMs * PAUSE_SHARE);
+  #capDelay(maxMs: number): number {
+    return Math.min(maxMs, this.#state.lifetimeMs * MAX_DELAY_FRACTION);
   }
 
   async #renew(): Promise<void> {
-    const { addresses, onNews } = this.#options;
+    const { addresses, onEvent } = this.#options;
     const wasUnsaved = this.#renewer.unsaved !== undefined;
     this.#renewAt = undefined;
     this.#isRenewing = true;
     try {
-      this.#stored = await this.#renewer.renew(addresses(), this.#stored.facts, this.#standing);
+      this.#stored = await this.#renewer.renew(addresses(), this.#stored.facts, this.#transport);
     } catch (error) {
       this.#isRenewing = false;
       if (!this.#closed) this.#failed(error);
@@ -228,65 +231,66 @@ export class IdentityKeeper implements TlsSource {
     }
     this.#isRenewing = false;
     if (this.#closed) return;
-    this.#taken('renewed');
+    this.#activate('renewed');
     this.#reportUnsaved();
-    if (wasUnsaved && this.#renewer.unsaved === undefined) onNews({ kind: 'saved' });
+    if (wasUnsaved && this.#renewer.unsaved === undefined) onEvent({ kind: 'saved' });
     // Enforce a minimum delay: with a wrong wall clock, the new certificate may already appear expired.
-    this.#renewAt = Math.max(this.#renewAt ?? 0, performance.now() + this.#pause(RETRY_MS.last));
-    if (this.#isAdvised) this.#hurry();
-    this.#isAdvised = false;
-    this.#look();
+    this.#renewAt = Math.max(this.#renewAt ?? 0, performance.now() + this.#capDelay(RETRY_MS.last));
+    if (this.#isTrustChangePending) this.#renewEarly();
+    this.#isTrustChangePending = false;
+    this.#poll();
   }
 
   #reportUnsaved(): void {
     const cause = this.#renewer.unsaved?.cause;
     if (cause === undefined) return;
     const detail = `cannot save the renewed certificate: ${cause}; renewals continue in memory; free space on that disk or repair it`;
-    this.#options.onNews({ kind: 'unsaved', detail });
+    this.#options.onEvent({ kind: 'unsaved', detail });
   }
 
   #failed(error: unknown): void {
-    const { onNews } = this.#options;
+    const { onEvent } = this.#options;
     const text = messageOf(error);
     const detail = error instanceof EnrolmentError && error.remedy !== '' ? `${text}; ${error.remedy}` : text;
-    this.#life.failure = detail;
+    this.#state.failure = detail;
     if (error instanceof EnrolmentError && error.final) {
-      onNews({ kind: 'renewal-refused', detail });
+      onEvent({ kind: 'renewal-refused', detail });
       this.#raiseAlarm();
     } else {
-      onNews({ kind: 'renewal-failed', detail });
-      const ceilingMs = Math.min(this.#pause(RETRY_MS.last), RETRY_MS.first * 2 ** this.#failures);
+      onEvent({ kind: 'renewal-failed', detail });
+      const ceilingMs = Math.min(this.#capDelay(RETRY_MS.last), RETRY_MS.first * 2 ** this.#failures);
       // Wait at least half the ceiling, so that immediate failures cannot cause a busy loop.
       const pauseMs = ceilingMs * (0.5 + 0.5 * Math.random());
-      const askedMs = error instanceof EnrolmentError ? this.#pause(Math.min(error.retryAfterMs, RETRY_MS.last)) : 0;
-      this.#renewAt = performance.now() + Math.max(pauseMs, askedMs);
+      const requestedMs =
+        error instanceof EnrolmentError ? this.#capDelay(Math.min(error.retryAfterMs, RETRY_MS.last)) : 0;
+      this.#renewAt = performance.now() + Math.max(pauseMs, requestedMs);
       this.#failures += 1;
     }
-    this.#look();
+    this.#poll();
   }
 
-  #lookAtFolder(): void {
-    const { directory, onNews } = this.#options;
+  #pollDirectory(): void {
+    const { directory, onEvent } = this.#options;
     try {
       const facts = readIdentityFacts(directory);
       const { facts: known, material } = this.#renewer.unsaved?.onDisk ?? this.#stored;
       if (facts === undefined || sameVersion(facts, known)) return;
       const found = readIdentityFolder(directory);
-      assertSame(directory, found.facts, known);
+      assertSameIdentity(directory, found.facts, known);
       this.#lastProblem = '';
       if (found.material.cert === material.cert || found.material.cert === this.#stored.material.cert) return;
       this.#renewer.discard();
       this.#stored = found;
     } catch (error) {
       const detail = messageOf(error);
-      if (detail !== this.#lastProblem) onNews({ kind: 'folder-broken', detail });
+      if (detail !== this.#lastProblem) onEvent({ kind: 'folder-broken', detail });
       this.#lastProblem = detail;
       return;
     }
-    this.#taken('replaced');
+    this.#activate('replaced');
   }
 }
 
-function sameVersion(a: IdentityFacts, b: IdentityFacts): boolean {
+function sameVersion(a: IdentityMetadata, b: IdentityMetadata): boolean {
   return a.generation === b.generation && a.issuedAtMs === b.issuedAtMs && a.notAfterMs === b.notAfterMs;
 }

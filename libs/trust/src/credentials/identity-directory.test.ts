@@ -8,8 +8,14 @@ import { after, before, describe, it } from 'node:test';
 import { CertificateIssuer } from '../certificates/issuer.ts';
 import { makeRoot } from '../certificates/root.ts';
 import { requestFor } from '../certificates/keys.ts';
-import { hasIdentity, installIdentity, nextKey, readIdentityFacts, readIdentityFolder } from './identity-folder.ts';
-import type { StoredIdentity } from './identity-folder.ts';
+import {
+  hasIdentity,
+  installIdentity,
+  getOrCreateNextKey,
+  readIdentityFacts,
+  readIdentityFolder,
+} from './identity-directory.ts';
+import type { StoredIdentity } from './identity-directory.ts';
 import { fileTlsSource } from './tls-source.ts';
 
 const DOMAIN = 'xylem.internal';
@@ -64,7 +70,7 @@ describe('identity directory', { timeout: 60_000 }, () => {
     const [first] = versions;
     assert.ok(first !== undefined);
     installIdentity(directory, first);
-    const reader = fork(new URL('../testing/folder-reader.ts', import.meta.url), [directory]);
+    const reader = fork(new URL('../testing/directory-reader.ts', import.meta.url), [directory]);
     const [ready] = await once(reader, 'message');
     assert.equal(ready, 'reading');
     for (let round = 0; round < 10; round += 1) for (const each of versions) installIdentity(directory, each);
@@ -91,12 +97,12 @@ describe('identity directory', { timeout: 60_000 }, () => {
     const [first, second] = versions;
     assert.ok(first !== undefined && second !== undefined);
     installIdentity(directory, first);
-    const key = await nextKey(directory);
-    assert.equal((await nextKey(directory)).reveal(), key.reveal());
+    const key = await getOrCreateNextKey(directory);
+    assert.equal((await getOrCreateNextKey(directory)).reveal(), key.reveal());
     const { request } = requestFor(key);
     const { cert, ca } = await authority.sign({ kind: 'proxy', proxy: 'p1' }, request, 3_600_000);
     installIdentity(directory, { ...second, material: { ca, cert, key: key.reveal() } });
-    assert.notEqual((await nextKey(directory)).reveal(), key.reveal());
+    assert.notEqual((await getOrCreateNextKey(directory)).reveal(), key.reveal());
   });
 
   it('does not delete the pending key of another process', async () => {
@@ -104,9 +110,9 @@ describe('identity directory', { timeout: 60_000 }, () => {
     const [first, second] = versions;
     assert.ok(first !== undefined && second !== undefined);
     installIdentity(directory, first);
-    const key = await nextKey(directory);
+    const key = await getOrCreateNextKey(directory);
     installIdentity(directory, second);
-    assert.equal((await nextKey(directory)).reveal(), key.reveal());
+    assert.equal((await getOrCreateNextKey(directory)).reveal(), key.reveal());
   });
 
   it('generates a new key when a crash left the active key as the pending one', async () => {
@@ -115,7 +121,7 @@ describe('identity directory', { timeout: 60_000 }, () => {
     assert.ok(first !== undefined);
     installIdentity(directory, first);
     writeFileSync(join(directory, 'next-key.pem'), first.material.key, { mode: 0o600 });
-    assert.notEqual((await nextKey(directory)).reveal(), first.material.key);
+    assert.notEqual((await getOrCreateNextKey(directory)).reveal(), first.material.key);
   });
 
   it('reports which file is invalid and how to fix it', async () => {
@@ -124,7 +130,7 @@ describe('identity directory', { timeout: 60_000 }, () => {
     assert.ok(first !== undefined);
     installIdentity(directory, first);
     writeFileSync(join(directory, 'next-key.pem'), 'half a k', { mode: 0o600 });
-    await assert.rejects(nextKey(directory), /next-key\.pem: is not a private key; remove it/);
+    await assert.rejects(getOrCreateNextKey(directory), /next-key\.pem: is not a private key; remove it/);
     writeFileSync(join(directory, 'identity.json'), '{');
     assert.throws(() => readIdentityFolder(directory), /identity\.json: is not a valid identity file; .*join again/);
   });

@@ -5,7 +5,7 @@ import * as z from 'zod';
 import { CertificateIssuer } from '../certificates/issuer.ts';
 import { makeRoot } from '../certificates/root.ts';
 import { requestedKeyFingerprint } from '../certificates/keys.ts';
-import type { EnrolmentAddress } from '../credentials/identity-folder.ts';
+import type { EnrolmentAddress } from '../credentials/identity-directory.ts';
 import { identityUri } from '../certificates/identity.ts';
 import type { Identity } from '../certificates/identity.ts';
 import { makeJoinToken, pinOf } from '../joining/join-token.ts';
@@ -28,7 +28,7 @@ const body = z.object({
 });
 
 /** A request that the fake server received. */
-export interface Seen {
+export interface ReceivedEnrolmentRequest {
   readonly path: string;
   readonly body: z.output<typeof body>;
   /** URI of the identity whose key signed the request; empty without one. */
@@ -50,8 +50,8 @@ interface Options {
 }
 
 /** A fake enrolment server that records requests and grants them all, unless a test sets `reply`. */
-export class EnrolmentStandIn {
-  readonly seen: Seen[] = [];
+export class FakeEnrolmentServer {
+  readonly seen: ReceivedEnrolmentRequest[] = [];
   readonly authority: CertificateIssuer;
   generation = 1;
   ttlMs = 3_600_000;
@@ -67,7 +67,7 @@ export class EnrolmentStandIn {
   static async start({
     as = { kind: 'registry', registry: 'r1' },
     authority,
-  }: Options = {}): Promise<EnrolmentStandIn> {
+  }: Options = {}): Promise<FakeEnrolmentServer> {
     const made = authority ?? new CertificateIssuer({ domain: DOMAIN, root: await makeRoot(DOMAIN) });
     const own = await made.issue(as, 3_600_000);
     const server = createServer(
@@ -78,16 +78,16 @@ export class EnrolmentStandIn {
         minVersion: 'TLSv1.3',
       },
       (request, response) => {
-        void standIn.#answer(request).then((reply) => {
+        void fake.#answer(request).then((reply) => {
           if (reply === 'destroy') return response.destroy();
           const content = typeof reply.json === 'string' ? reply.json : JSON.stringify(reply.json);
           return response.writeHead(reply.status, { connection: 'close' }).end(content);
         });
       },
     );
-    const standIn = new EnrolmentStandIn(made, server);
+    const fake = new FakeEnrolmentServer(made, server);
     await new Promise<void>((ready) => server.listen(0, '127.0.0.1', ready));
-    return standIn;
+    return fake;
   }
 
   get address(): EnrolmentAddress {
@@ -116,18 +116,21 @@ export class EnrolmentStandIn {
     return this.reply?.(granted) ?? { status: 200, json: granted };
   }
 
-  #shown(path: string, { certificate = '', request, signature = '' }: Seen['body']): ShownCertificate | undefined {
+  #shown(
+    path: string,
+    { certificate = '', request, signature = '' }: ReceivedEnrolmentRequest['body'],
+  ): ShownCertificate | undefined {
     const shown = verifySignedRequest(path, { certificate, request, signature }, this.authority.ca, DOMAIN);
     return shown.kind === 'verified' ? shown : undefined;
   }
 
-  async #grant(asked: Seen['body'], client: string): Promise<Record<string, unknown>> {
-    const identity = asked.secret === undefined ? uriPath(client) : joined(asked);
-    const signed = await this.authority.sign(identityOf(identity), asked.request, this.ttlMs);
+  async #grant(parsed: ReceivedEnrolmentRequest['body'], client: string): Promise<Record<string, unknown>> {
+    const identity = parsed.secret === undefined ? uriPath(client) : joined(parsed);
+    const signed = await this.authority.sign(parseIdentityPath(identity), parsed.request, this.ttlMs);
     return {
       identity,
       domain: DOMAIN,
-      generation: asked.generation === undefined ? this.generation : asked.generation + 1,
+      generation: parsed.generation === undefined ? this.generation : parsed.generation + 1,
       certificate: signed.cert,
       issuedAtMs: Date.now(),
       notAfterMs: signed.notAfterMs,
@@ -137,7 +140,7 @@ export class EnrolmentStandIn {
   }
 }
 
-function joined({ role = '', leaf = 'berlin', name = '' }: Seen['body']): string {
+function joined({ role = '', leaf = 'berlin', name = '' }: ReceivedEnrolmentRequest['body']): string {
   return role === 'agent' ? `leaf/${leaf}/agent/${name}` : `${role}/${name}`;
 }
 
@@ -145,7 +148,7 @@ function uriPath(names: string): string {
   return /^spiffe:\/\/[^/]+\/(.+)/.exec(names)?.[1] ?? '';
 }
 
-function identityOf(path: string): Identity {
+function parseIdentityPath(path: string): Identity {
   const [kind, first = '', , last = ''] = path.split('/');
   if (kind === 'leaf') return { kind: 'agent', leaf: first, agent: last };
   if (kind === 'proxy') return { kind, proxy: first };

@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { messageOf } from '@xylem/base';
 import type { HttpProxy } from '@xylem/net';
 import * as z from 'zod';
-import { makePrivateKey, publicKeyOf } from '../certificates/keys.ts';
+import { makePrivateKey, derivePublicKey } from '../certificates/keys.ts';
 import { identityUri } from '../certificates/identity.ts';
 import type { Identity } from '../certificates/identity.ts';
 import type { IssuedCertificate } from '../certificates/issuer.ts';
@@ -20,7 +20,7 @@ import {
   writeKeyFile,
 } from './key-file.ts';
 import { Secret } from './secret.ts';
-import { readStable, verifiedMaterial } from './tls-material.ts';
+import { readStable, verifyTlsMaterial } from './tls-material.ts';
 import type { TlsMaterial } from './tls-material.ts';
 
 /**
@@ -35,10 +35,10 @@ import type { TlsMaterial } from './tls-material.ts';
  */
 const CURRENT = 'current';
 const NEXT_KEY = 'next-key.pem';
-const FACTS = 'identity.json';
-const FILES = ['ca.pem', 'cert.pem', 'key.pem', FACTS] as const;
+const METADATA_FILE = 'identity.json';
+const FILES = ['ca.pem', 'cert.pem', 'key.pem', METADATA_FILE] as const;
 const VERSION = /^v(\d{1,16})-[0-9a-f]{8}$/;
-const VERSIONS_KEPT = 2;
+const RETAINED_VERSIONS = 2;
 const CRASH_AGE_MS = 60_000;
 const START_ATTEMPTS = 5;
 
@@ -61,11 +61,11 @@ export interface EnrolmentAddress extends Readonly<z.output<typeof address>> {
 }
 
 /** Non-secret metadata about an identity, stored in identity.json. */
-export type IdentityFacts = Readonly<z.output<typeof facts>>;
+export type IdentityMetadata = Readonly<z.output<typeof facts>>;
 
 /** One version of an identity, as stored in its directory. */
 export interface StoredIdentity {
-  readonly facts: IdentityFacts;
+  readonly facts: IdentityMetadata;
   readonly material: TlsMaterial;
 }
 
@@ -87,18 +87,18 @@ function readVersion(version: string): StoredIdentity {
   const files = { ca: join(version, 'ca.pem'), cert: join(version, 'cert.pem'), key: join(version, 'key.pem') };
   const ca = readCertificateFile(files.ca);
   const cert = readCertificateFile(files.cert);
-  const { material } = verifiedMaterial({ ca, cert, key: readKeyFile(files.key) }, files);
-  return { material, facts: readFacts(join(version, FACTS)) };
+  const { material } = verifyTlsMaterial({ ca, cert, key: readKeyFile(files.key) }, files);
+  return { material, facts: readMetadata(join(version, METADATA_FILE)) };
 }
 
 /** Reads the active identity's metadata without its key. Returns undefined if the directory has no identity. */
-export function readIdentityFacts(directory: string): IdentityFacts | undefined {
+export function readIdentityFacts(directory: string): IdentityMetadata | undefined {
   if (!hasIdentity(directory)) return undefined;
   const current = (): string => readlinkSync(join(directory, CURRENT));
-  return readStable(current, () => readFacts(join(directory, current(), FACTS)));
+  return readStable(current, () => readMetadata(join(directory, current(), METADATA_FILE)));
 }
 
-function readFacts(path: string): IdentityFacts {
+function readMetadata(path: string): IdentityMetadata {
   try {
     return facts.parse(JSON.parse(readCertificateFile(path)));
   } catch (error) {
@@ -108,7 +108,7 @@ function readFacts(path: string): IdentityFacts {
 }
 
 /** Creates the directory. Throws a KeyFileError if it contains unmanaged files that joining would replace. */
-export function prepareIdentityFolder(directory: string): void {
+export function prepareIdentityDirectory(directory: string): void {
   makePrivateDirectory(directory);
   const foreign = FILES.find((name) => existsSync(join(directory, name)) && !isLink(join(directory, name)));
   if (foreign === undefined) return;
@@ -118,7 +118,7 @@ export function prepareIdentityFolder(directory: string): void {
 
 /** Atomically installs a new version of the identity and makes it active. */
 export function installIdentity(directory: string, { facts: known, material }: StoredIdentity): void {
-  prepareIdentityFolder(directory);
+  prepareIdentityDirectory(directory);
   const name = `v${known.generation}-${randomBytes(4).toString('hex')}`;
   const version = join(directory, name);
   try {
@@ -126,7 +126,7 @@ export function installIdentity(directory: string, { facts: known, material }: S
     writeKeyFile(join(version, 'key.pem'), material.key);
     writeCertificateFile(join(version, 'cert.pem'), material.cert);
     writeCertificateFile(join(version, 'ca.pem'), material.ca);
-    writeCertificateFile(join(version, FACTS), `${JSON.stringify(known, null, 2)}\n`);
+    writeCertificateFile(join(version, METADATA_FILE), `${JSON.stringify(known, null, 2)}\n`);
     syncDirectory(version);
     link(directory, name, CURRENT);
   } catch (error) {
@@ -136,9 +136,9 @@ export function installIdentity(directory: string, { facts: known, material }: S
   }
   for (const file of FILES) if (!isLink(join(directory, file))) link(directory, join(CURRENT, file), file);
   syncDirectory(directory);
-  forgetNextKey(directory, material.key);
-  forgetOldVersions(directory, name);
-  forgetCrashes(directory);
+  deleteNextKey(directory, material.key);
+  deleteOldVersions(directory, name);
+  deleteStaleTemporaryFiles(directory);
 }
 
 /** Like `installIdentity`, for a certificate issued locally rather than through enrolment. */
@@ -146,7 +146,7 @@ export function installIssued(
   directory: string,
   identity: Identity,
   { ca, cert, key, issuedAtMs, notAfterMs }: IssuedCertificate,
-  known: Pick<IdentityFacts, 'domain' | 'trustGeneration' | 'enrol'>,
+  known: Pick<IdentityMetadata, 'domain' | 'trustGeneration' | 'enrol'>,
 ): void {
   const name = identityUri(identity, known.domain).slice(`spiffe://${known.domain}/`.length);
   installIdentity(directory, {
@@ -178,10 +178,10 @@ export interface RenewalStart {
 export async function beginRenewal(directory: string): Promise<RenewalStart> {
   for (let attempt = 1; ; attempt += 1) {
     const stored = readIdentityFolder(directory);
-    const key = await nextKey(directory);
+    const key = await getOrCreateNextKey(directory);
     // If another process renewed in between, the key may belong to a later version.
-    const isInForce = readIdentityFolder(directory).material.cert === stored.material.cert;
-    if (isInForce || attempt === START_ATTEMPTS) return { stored, key };
+    const isActive = readIdentityFolder(directory).material.cert === stored.material.cert;
+    if (isActive || attempt === START_ATTEMPTS) return { stored, key };
   }
 }
 
@@ -189,19 +189,19 @@ export async function beginRenewal(directory: string): Promise<RenewalStart> {
  * Returns the pending key, or generates and persists a new one. A request whose response was lost can then be retried
  * with the same key, even after a restart.
  */
-export async function nextKey(directory: string): Promise<Secret<string>> {
+export async function getOrCreateNextKey(directory: string): Promise<Secret<string>> {
   const path = join(directory, NEXT_KEY);
   for (let attempt = 1; attempt <= START_ATTEMPTS; attempt += 1) {
-    const kept = readIfThere(path);
-    if (kept !== undefined && !isCurrentKey(directory, kept, path)) return kept;
-    if (kept !== undefined) forgetNextKey(directory, kept.reveal());
-    const made = makePrivateKey();
-    if (createKeyFile(path, made.reveal())) return made;
+    const pending = readKeyIfExists(path);
+    if (pending !== undefined && !isCurrentKey(directory, pending, path)) return pending;
+    if (pending !== undefined) deleteNextKey(directory, pending.reveal());
+    const generated = makePrivateKey();
+    if (createKeyFile(path, generated.reveal())) return generated;
   }
   throw new KeyFileError(path, 'keeps changing; is another process using this directory?');
 }
 
-function readIfThere(path: string): Secret<string> | undefined {
+function readKeyIfExists(path: string): Secret<string> | undefined {
   try {
     return new Secret(readKeyFile(path));
   } catch (error) {
@@ -216,21 +216,21 @@ function isMissing(error: unknown): boolean {
 }
 
 /** Deletes the pending key only if it equals `key`. A different key belongs to another process's request. */
-function forgetNextKey(directory: string, key: string): void {
+function deleteNextKey(directory: string, key: string): void {
   const path = join(directory, NEXT_KEY);
-  if (readIfThere(path)?.reveal() === key) rmSync(path, { force: true });
+  if (readKeyIfExists(path)?.reveal() === key) rmSync(path, { force: true });
 }
 
 /** Whether the pending key is already the active key, which happens after a crash during installation. */
 function isCurrentKey(directory: string, key: Secret<string>, path: string): boolean {
   let next: KeyObject;
   try {
-    next = publicKeyOf(key);
+    next = derivePublicKey(key);
   } catch {
     throw new KeyFileError(path, 'is not a private key; remove it');
   }
   if (!hasIdentity(directory)) return false;
-  return next.equals(publicKeyOf(new Secret(readKeyFile(join(directory, CURRENT, 'key.pem')))));
+  return next.equals(derivePublicKey(new Secret(readKeyFile(join(directory, CURRENT, 'key.pem')))));
 }
 
 function link(directory: string, target: string, name: string): void {
@@ -250,7 +250,7 @@ function isLink(path: string): boolean {
 }
 
 /** Deletes temporary files left by a crash. Recent ones are skipped, because another process may be writing them. */
-function forgetCrashes(directory: string): void {
+function deleteStaleTemporaryFiles(directory: string): void {
   for (const name of readdirSync(directory)) {
     const path = join(directory, name);
     const stat = name.endsWith('.tmp') ? lstatSync(path, { throwIfNoEntry: false }) : undefined;
@@ -262,18 +262,18 @@ function forgetCrashes(directory: string): void {
  * Deletes old versions. Retains the previous version for concurrent readers, and recent versions of the last two
  * generations, which another process may be installing.
  */
-function forgetOldVersions(directory: string, current: string): void {
-  const generation = generationOf(current);
+function deleteOldVersions(directory: string, current: string): void {
+  const generation = parseGeneration(current);
   const others = readdirSync(directory).filter((name) => VERSION.test(name) && name !== current);
   const madeAt = (name: string): number => statSync(join(directory, name), { throwIfNoEntry: false })?.mtimeMs ?? 0;
   const newestFirst = others.map((name) => ({ name, at: madeAt(name) })).toSorted((a, b) => b.at - a.at);
-  for (const { name, at } of newestFirst.slice(VERSIONS_KEPT - 1)) {
-    const isYoung = Date.now() - at < CRASH_AGE_MS;
-    if (isYoung && generationOf(name) >= generation - 1) continue;
+  for (const { name, at } of newestFirst.slice(RETAINED_VERSIONS - 1)) {
+    const isRecent = Date.now() - at < CRASH_AGE_MS;
+    if (isRecent && parseGeneration(name) >= generation - 1) continue;
     rmSync(join(directory, name), { recursive: true, force: true });
   }
 }
 
-function generationOf(version: string): number {
+function parseGeneration(version: string): number {
   return Number(VERSION.exec(version)?.[1] ?? 0);
 }

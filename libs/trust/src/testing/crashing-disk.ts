@@ -19,7 +19,7 @@ const OPERATIONS = [
  *
  * @returns Whether the simulated crash occurred.
  */
-export async function withDiskThatDies(changes: number, run: () => unknown): Promise<boolean> {
+export async function withCrashingDisk(changes: number, run: () => unknown): Promise<boolean> {
   let left = changes;
   const originals = OPERATIONS.map((name) => [name, Reflect.get(fs, name)] as const);
   for (const [name, original] of originals) {

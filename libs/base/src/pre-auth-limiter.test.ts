@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { Gate } from './gate.ts';
+import { Gate } from './pre-auth-limiter.ts';
 
 /** Acquires a slot for each source in order, and returns the names of the evicted connections. */
 function evictions(gate: Gate, sources: readonly string[]): string[] {
@@ -18,6 +18,6 @@ test('releasing a slot frees it exactly once', () => {
   const leave = gate.enter('a', () => assert.fail('it had left'));
   leave();
   leave();
-  assert.equal(gate.taken, 0);
+  assert.equal(gate.used, 0);
   assert.deepEqual(evictions(gate, ['b', 'c']), []);
 });

@@ -22,8 +22,8 @@ export class Seal {
   close(text: string, purpose: string): string {
     const nonce = randomBytes(NONCE_BYTES);
     const cipher = createCipheriv(CIPHER, this.#key, nonce).setAAD(Buffer.from(purpose));
-    const hidden = Buffer.concat([cipher.update(deflateRawSync(text)), cipher.final()]);
-    return Buffer.concat([nonce, cipher.getAuthTag(), hidden]).toString('base64url');
+    const ciphertext = Buffer.concat([cipher.update(deflateRawSync(text)), cipher.final()]);
+    return Buffer.concat([nonce, cipher.getAuthTag(), ciphertext]).toString('base64url');
   }
 
   /** Decrypts a value. Returns undefined if it was altered, or encrypted with another key or purpose. */
