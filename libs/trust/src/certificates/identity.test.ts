@@ -2,13 +2,13 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { inspect } from 'node:util';
 import fc from 'fast-check';
-import { describeIdentity, identityUri, isDomain, parseIdentity } from './identity.ts';
+import { describeIdentity, identityUri, isDomain, isUserName, parseIdentity } from './identity.ts';
 import type { Identity } from './identity.ts';
 import { Secret } from '../credentials/secret.ts';
 
 const DOMAIN = 'xylem.internal';
 const name = fc.stringMatching(/^[a-z0-9](?:[a-z0-9-]{0,61}[a-z0-9])?$/);
-const user = fc.stringMatching(/^[a-z0-9._@-]{1,128}$/).filter((text) => text !== '.' && text !== '..');
+const user = fc.stringMatching(/^[a-z0-9._@-]{1,128}$/).filter(isUserName);
 const identity: fc.Arbitrary<Identity> = fc.oneof(
   fc.record({ kind: fc.constant('agent' as const), leaf: name, agent: name }, { noNullPrototype: true }),
   fc.record({ kind: fc.constant('proxy' as const), proxy: name }, { noNullPrototype: true }),
