@@ -4,36 +4,36 @@ import type { ResetReason } from './outcome.ts';
 import type { Side, SideListener } from './side.ts';
 import { stalled } from './stalled.ts';
 
-/** Reads of one turn of the event loop leave as one write, of about this size at most. */
+/** Reads from one event loop tick are combined into a single write of up to about this size. */
 const JOINED_BYTES = 262_144;
-/** Smaller ones are copied into one, because each costs some hundred bytes while it waits for a slow reader. */
+/** Chunks below this size are concatenated, because each buffered chunk has a few hundred bytes of overhead. */
 const SMALL_PIECE_BYTES = 1_024;
-/** The time that a slow reader has for waiting bytes after both directions have ended. */
+/** Time allowed for a slow reader to consume buffered data after both directions have ended. */
 const FLUSH_TIMEOUT_MS = 300_000;
 
 /** How a connection ended. */
 export interface ConnectionEnd {
-  /** `clean`: both directions ended in order, and all their bytes were handed on. */
+  /** `clean` means that both directions ended normally and all data was forwarded. */
   readonly kind: 'clean' | 'reset';
-  /** undefined for a clean end. */
+  /** Reset reason, or undefined for a clean close. */
   readonly reason: ResetReason | undefined;
-  /** One line for a person; empty for a clean end. */
+  /** Human-readable explanation, or an empty string for a clean close. */
   readonly detail: string;
-  /** The side that was lost or gave up; undefined when neither did. */
+  /** The endpoint that failed or reset the connection, if either did. */
   readonly lostSide: 'user' | 'node' | undefined;
-  /** Payload from the user to the node, and back. */
+  /** Payload bytes from the user to the node (up) and from the node to the user (down). */
   readonly upBytes: number;
   readonly downBytes: number;
 }
 
 /**
- * Carries bytes between the user's side and the node's side until both directions have ended. A half-close is kept, a slow
- * reader stops its sender, and whatever is lost ends as a reset at both far ends.
+ * Forwards bytes between the user's endpoint and the node's endpoint until both directions have ended. It preserves
+ * half-close, applies backpressure when a reader is slow, and propagates any failure as a reset to both peers.
  */
 export class Connection {
   /** Resolves exactly once and never rejects. */
   readonly closed: Promise<ConnectionEnd>;
-  /** The user, where one process carries for several. */
+  /** The user that this connection belongs to, in processes that serve several users. */
   owner = '';
   readonly #user: End;
   readonly #node: End;
@@ -41,7 +41,7 @@ export class Connection {
   #flushing: NodeJS.Timeout | undefined;
   #over = false;
 
-  /** @param gate Decides how fast both directions are read. Default: as fast as the other side takes it. */
+  /** @param gate Throttles reads in both directions. By default, only backpressure limits them. */
   constructor(user: Side, node: Side, gate?: OpenGate) {
     makeHeapRoomy();
     const { promise, resolve } = Promise.withResolvers<ConnectionEnd>();
@@ -63,7 +63,7 @@ export class Connection {
     return this.#node.bytes;
   }
 
-  /** Gives the connection up: both far ends see a reset. */
+  /** Aborts the connection, sending a reset to both peers. */
   abort(reason: ResetReason, detail: string): void {
     if (this.#over) return;
     this.#reset(this.#user, reason, detail);
@@ -71,7 +71,7 @@ export class Connection {
     this.#finish('reset', reason, detail);
   }
 
-  /** Hands the last bytes of a lost side on to the other side, then resets it. */
+  /** Forwards the remaining data of a failed endpoint to the other endpoint, then resets that one. */
   lost(end: End, reason: ResetReason, detail: string): void {
     if (this.#over) return;
     end.handOn();
@@ -79,15 +79,16 @@ export class Connection {
     this.#finish('reset', reason, detail, end === this.#user ? 'user' : 'node');
   }
 
-  /** A direction has ended, or what was written to a side has left. */
+  /** Checks for a clean close. Called whenever a direction ends or an endpoint has flushed its writes. */
   progressed(): void {
     if (this.#over || !this.#user.ended || !this.#node.ended) return;
     if (this.#user.flushed && this.#node.flushed) return this.#finish('clean', undefined, '');
-    const late = (): void => this.abort('timeout', `what waited was not taken within ${FLUSH_TIMEOUT_MS} ms`);
+    const late = (): void =>
+      this.abort('timeout', `the peer did not read the buffered data within ${FLUSH_TIMEOUT_MS} ms`);
     this.#flushing ??= setTimeout(late, FLUSH_TIMEOUT_MS);
   }
 
-  /** A lane that has heard and said everything may serve the next connection already. */
+  /** Resets an endpoint unless it has finished, since a finished lane may already be serving the next connection. */
   #reset(end: End, reason: ResetReason, detail: string): void {
     const isDone = this.#user.ended && this.#node.ended && end.flushed;
     if (!isDone) end.side.reset(reason, detail);
@@ -107,18 +108,18 @@ export class Connection {
   }
 }
 
-/** One side with the direction that is read from it. */
+/** One direction of a connection: reads from an endpoint and writes to the opposite one. */
 class End {
   readonly side: Side;
-  /** Where the bytes of this side go. */
+  /** The endpoint that receives this direction's data. */
   readonly opposite: Side;
   readonly #connection: Connection;
   readonly #gate: Gate | undefined;
-  /** Read from this side and handed on. */
+  /** Number of bytes forwarded. */
   bytes = 0;
-  /** This side has sent everything. */
+  /** Whether the source endpoint has reached end of stream. */
   ended = false;
-  /** Everything that was written to this side, and its end, has left. */
+  /** Whether all writes to the source endpoint, including end of stream, have been flushed. */
   flushed = false;
   #pieces: Buffer[] = [];
   #waitingBytes = 0;
@@ -126,7 +127,7 @@ class End {
   #full = false;
   #held = false;
   #closed = false;
-  /** Gives the place among those that stall back. */
+  /** Releases this direction's slot in `stalledConnections`. */
   #flows: (() => void) | undefined;
 
   constructor(connection: Connection, side: Side, opposite: Side, gate: OpenGate | undefined) {
@@ -139,7 +140,7 @@ class End {
     });
   }
 
-  /** Pauses a side whose gate is closed from the start. */
+  /** Pauses the endpoint if its throttle blocks the first read. */
   started(): void {
     if (this.#closed || this.ended || this.#gate?.opens?.() !== false) return;
     this.#held = true;
@@ -174,7 +175,7 @@ class End {
     if ((this.#full || this.#held) && !this.ended) this.side.pause();
   }
 
-  /** The opposite side takes more again. */
+  /** Resumes reading once the opposite endpoint accepts writes again. */
   drained(): void {
     this.#full = false;
     this.#flowOn();
@@ -184,7 +185,7 @@ class End {
   end(): void {
     this.ended = true;
     this.handOn();
-    // Only a reset can come yet, or the next connection of a lane.
+    // Keep reading, to receive a reset or the next connection on a lane.
     this.side.resume();
     this.opposite.end();
     this.#connection.progressed();
@@ -209,9 +210,9 @@ class End {
     this.#full = true;
     const connection = this.#connection;
     this.#flows ??= stalled.enter(connection.owner, () =>
-      connection.abort('overloaded', 'too many connections wait for an end that does not read'),
+      connection.abort('overloaded', 'too many connections are stalled on peers that are not reading'),
     );
-    // It was the one that had to go.
+    // The limiter may have evicted this very connection.
     if (this.#closed) this.#flowOn();
   }
 

@@ -1,6 +1,6 @@
 import type { ClientRequest, IncomingMessage } from 'node:http';
 
-/** Makes an answer fail when its connection is lost. Node takes one without a length for whole then. */
+/** Fails an HTTP response if its connection is lost. Node would treat a truncated body without a length as complete. */
 export function failWhenCut(asked: ClientRequest, answer: IncomingMessage): IncomingMessage {
   const { socket } = asked;
   const lost = (): void => {

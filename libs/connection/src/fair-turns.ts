@@ -1,37 +1,37 @@
 export interface TurnLimits {
-  /** What a flow gets when it is its turn, in the unit of what is shared. At least 1. */
+  /** Credit that a flow receives per round, in the unit of the shared resource. At least 1. */
   readonly quantum: number;
-  /** What is handed out in one turn, to the nearest quantum. At least one quantum. */
+  /** Total credit per event loop tick, rounded to a whole quantum. At least one quantum. */
   readonly perTurn: number;
 }
 
 interface Group {
   readonly key: string;
-  /** Flows that wait, the first in front. */
+  /** Waiting flows, in FIFO order. */
   readonly line: Set<Flow>;
   flows: number;
 }
 
-/** One that takes its share as it comes. It is charged afterwards, because the size of a read is known only then. */
+/** A consumer of the shared resource. It is charged after each read, because only then is the size known. */
 export interface Flow {
   readonly group: Group;
-  /** Called when the flow may go on. */
+  /** Called when the flow may resume. */
   readonly go: () => void;
-  /** Below 0 the flow has had more than it was given. */
+  /** Remaining credit. It is negative if the flow has used more than its share. */
   credit: number;
   isClosed: boolean;
 }
 
 /**
- * Shares the work of one turn of an event loop: groups take turns, and so do the flows of a group, with a quantum each time
- * (deficit round robin: M. Shreedhar and G. Varghese, 1995). A group of which no flow has waited comes before those that always have
- * (flow queueing of fq_codel, RFC 8290, 4.2): a flow that asks for little hardly waits, however many ask for all there is. No flow waits
- * while there is something left.
+ * Divides the work of each event loop tick fairly among groups, and among the flows of each group, by deficit round
+ * robin (M. Shreedhar and G. Varghese, 1995). Newly backlogged groups are served before continuously backlogged ones,
+ * as in fq_codel (RFC 8290, 4.2), so light flows see little delay however many bulk flows there are. No flow waits
+ * while the tick has credit left.
  */
 export class FairTurns {
   readonly #limits: TurnLimits;
   readonly #groups = new Map<string, Group>();
-  /** Groups with waiting flows, in two rounds: those of which none had waited before, and the others. */
+  /** Groups with waiting flows, in two queues: newly backlogged and continuously backlogged. */
   readonly #fresh = new Set<Group>();
   readonly #busy = new Set<Group>();
   #left: number;
@@ -44,7 +44,7 @@ export class FairTurns {
     this.#left = limits.perTurn;
   }
 
-  /** Flows that wait. */
+  /** Number of waiting flows. */
   get waiting(): number {
     return this.#waiting;
   }
@@ -56,12 +56,12 @@ export class FairTurns {
     return { group, go, credit: 0, isClosed: false };
   }
 
-  /** Charges the flow. Returns whether it may go on in this turn; if not, `turn` will return it. True for a flow that is closed. */
+  /** Charges the flow. Returns true if it may continue or is closed; otherwise it waits until `tick` returns it. */
   spend(flow: Flow, amount: number): boolean {
     if (flow.isClosed) return true;
     flow.credit -= amount;
     const { group } = flow;
-    // What was read before it was held back, and is passed on now.
+    // The flow is already waiting; this charge is for data that it read before it was paused.
     if (group.line.has(flow)) return false;
     while (flow.credit < 0 && this.#left > 0) this.#give(flow);
     if (flow.credit >= 0) return true;
@@ -71,7 +71,7 @@ export class FairTurns {
     return false;
   }
 
-  /** A turn of the event loop begins. Returns the flows that may go on in it, in order. */
+  /** Starts a new event loop tick and returns the flows that may resume, in order. */
   turn(): readonly Flow[] {
     this.#left = this.#limits.perTurn;
     const served = new Map<Group, Flow[]>();
@@ -80,9 +80,9 @@ export class FairTurns {
       const group = this.#nextGroup();
       const already = served.get(group) ?? [];
       const waiting = first(group.line);
-      // Where no other flow of the group waits, its turn is for those served before: few get as much as many.
+      // If none of the group's flows is waiting, credit one already served, so that small groups get an equal share.
       const flow = waiting ?? already.shift();
-      // A group stays for one round after its line has become empty: coming and going is no way to be always fresh.
+      // An emptied group stays queued for one more round, so that it cannot regain priority by briefly going idle.
       if (flow === undefined) continue;
       this.#busy.add(group);
       this.#give(flow);
@@ -100,7 +100,7 @@ export class FairTurns {
     return named;
   }
 
-  /** Idempotent. */
+  /** Removes a flow. Closing it again has no effect. */
   close(flow: Flow): void {
     if (flow.isClosed) return;
     flow.isClosed = true;
@@ -113,11 +113,11 @@ export class FairTurns {
     this.#busy.delete(group);
   }
 
-  /** Takes it out of its round. There is one while a flow waits. */
+  /** Dequeues the next group. Must be called only while a flow is waiting. */
   #nextGroup(): Group {
     const round = this.#fresh.size > 0 ? this.#fresh : this.#busy;
     const group = first(round);
-    if (group === undefined) throw new Error('assertion failed: a flow waits in no group');
+    if (group === undefined) throw new Error('assertion failed: a waiting flow has no queued group');
     round.delete(group);
     return group;
   }

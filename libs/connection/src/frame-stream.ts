@@ -7,13 +7,13 @@ import { MOST_WAITING_BYTES } from './side.ts';
 import type { SideListener } from './side.ts';
 
 const MAX_DATA_BYTES = 65_536;
-/** For the last message to be taken, before the stream is given up. */
+/** Time allowed for the client to read the last message before the stream is destroyed. */
 const LEAVE_MS = 1_000;
 
-/** A client that crashed ends its side as well; that it was cancelled is told next. */
+/** Delay before treating a half-close as clean: a client crash also emits 'end', shortly followed by 'cancelled'. */
 const CRASH_MS = 100;
 
-/** How the call ends when there is no connection, for scripts that look at nothing else: numbers of gRPC's status codes. */
+/** The gRPC status code for each failed dial, for scripts that check only the status. */
 const STATUS_OF: Readonly<Record<Exclude<DialOutcome, 'connected'>, number>> = {
   invalid: 3,
   'timed-out': 4,
@@ -26,10 +26,10 @@ const STATUS_OF: Readonly<Record<Exclude<DialOutcome, 'connected'>, number>> = {
   'leaf-offline': 14,
   'tunnel-lost': 14,
 };
-/** After a reset. */
+/** The gRPC status code after a reset. */
 const ABORTED = 10;
 
-/** The used part of grpc-js' ServerDuplexStream. */
+/** The subset of grpc-js's ServerDuplexStream that this module uses. */
 interface FrameCall {
   on(event: 'data', listener: (frame: carry.Frame) => void): unknown;
   on(event: 'error', listener: (error: Error) => void): unknown;
@@ -44,7 +44,7 @@ interface FrameCall {
   destroy(): unknown;
 }
 
-/** One connection as a gRPC stream of Frames, payload included: for programs that have no lanes. */
+/** Carries one connection, including its payload, over a gRPC stream, for clients that do not implement lanes. */
 export class FrameStream implements Requester {
   onClosed: (() => void) | undefined;
   readonly #stream: FrameCall;
@@ -64,7 +64,7 @@ export class FrameStream implements Requester {
     stream.on('data', (frame: carry.Frame) => this.#receive(frame.kind));
     stream.on('end', () => this.#ended());
     stream.on('error', (error) => this.#lose(error.message));
-    stream.on('cancelled', () => this.#lose('the client went away'));
+    stream.on('cancelled', () => this.#lose('the client disconnected'));
     stream.pause();
   }
 
@@ -97,7 +97,7 @@ export class FrameStream implements Requester {
 
   start(listener: SideListener): void {
     this.#listener = listener;
-    if (this.#over) queueMicrotask(() => this.#tellLost('tunnel-lost', 'the client went away'));
+    if (this.#over) queueMicrotask(() => this.#tellLost('tunnel-lost', 'the client disconnected'));
     else this.#stream.resume();
   }
 
@@ -152,7 +152,7 @@ export class FrameStream implements Requester {
     const listener = this.#listener;
     if (listener === undefined) {
       if (message !== undefined && message.$case !== 'data' && this.#awaiting !== undefined) this.#awaiting(message);
-      else this.reset('protocol-error', `the message ${message?.$case ?? 'without a kind'} has no place here`);
+      else this.reset('protocol-error', `unexpected message: ${message?.$case ?? 'unknown kind'}`);
       return;
     }
     switch (message?.$case) {
@@ -164,19 +164,19 @@ export class FrameStream implements Requester {
         this.#tellLost(reasonFromWire(message.value.reason), plainText(message.value.detail));
         return this.close();
       default:
-        return this.#fail('protocol-error', `the message ${message?.$case ?? 'without a kind'} has no place here`);
+        return this.#fail('protocol-error', `unexpected message: ${message?.$case ?? 'unknown kind'}`);
     }
   }
 
   #data(value: Uint8Array, listener: SideListener): void {
     if (value.length === 0 || value.length > MAX_DATA_BYTES || this.#receivedEnd)
-      return this.#fail('protocol-error', `data of ${value.length} bytes has no place here`);
+      return this.#fail('protocol-error', `unexpected data frame of ${value.length} bytes`);
     this.#receivedBytes += value.length;
     listener.read(Buffer.from(value.buffer, value.byteOffset, value.length));
   }
 
   #end(totalBytes: number): void {
-    if (this.#receivedEnd) return this.#fail('protocol-error', 'a second end came');
+    if (this.#receivedEnd) return this.#fail('protocol-error', 'duplicate end message');
     if (totalBytes !== this.#receivedBytes)
       return this.#fail('data-loss', `${totalBytes} bytes were sent and ${this.#receivedBytes} arrived`);
     this.#receivedEnd = true;
@@ -185,7 +185,7 @@ export class FrameStream implements Requester {
     listener?.ended();
   }
 
-  /** The client has ended its side of the call. grpcurl and its like do so after their last message, and know of no `end`. */
+  /** Handles the client's half-close as end of stream, because generic clients such as grpcurl send no `end` frame. */
   #ended(): void {
     this.#awaiting?.(undefined);
     setTimeout(() => {

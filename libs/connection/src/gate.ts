@@ -1,12 +1,12 @@
-/** Decides when one direction of a connection is read on, with all other connections in view. */
+/** Throttles reads in one direction of a connection, for rate limiting or fair scheduling. */
 export interface Gate {
-  /** Called once, before the first read. False: do not read until `go` is called. Default: true. */
+  /** Called once, before the first read. If it returns false, reading must wait for the resume callback. */
   opens?(): boolean;
-  /** Bytes were read. False: read no more until `go` was called. */
+  /** Records a read. If it returns false, reading must pause until the resume callback is called. */
   passed(bytes: number): boolean;
-  /** Nothing more will be read; `go` is not called any more. */
+  /** Releases the throttle. The resume callback is not called afterwards. */
   close(): void;
 }
 
-/** Makes the gate of one direction. `go` lets it be read again, in a later turn of the event loop. */
+/** Creates the throttle for one direction. The throttle calls `resume` in a later tick when reading may continue. */
 export type OpenGate = (go: () => void) => Gate;

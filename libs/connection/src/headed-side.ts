@@ -4,15 +4,15 @@ import type { Side, SideListener } from './side.ts';
 const LENGTH_BYTES = 4;
 const MAX_HEAD_BYTES = 65_536;
 
-/** A side whose first bytes are for this end alone: a length of four bytes, big-endian, and so many bytes. Those after them are carried. */
+/** An endpoint that consumes a preamble (a 4-byte big-endian length, then that many bytes) and forwards the rest. */
 export class HeadedSide implements Side {
   readonly #side: Side;
   readonly #take: (head: Buffer) => string | undefined;
   #listener: SideListener | undefined;
-  /** undefined: everything is carried from now on. */
+  /** The preamble bytes received so far, or undefined once the preamble has been accepted. */
   #head: Buffer | undefined = Buffer.alloc(0);
 
-  /** @param take Says in one line why the connection cannot go on; undefined when it can. */
+  /** @param take Validates the preamble. Returns the reason to reject the connection, or undefined to accept it. */
   constructor(side: Side, take: (head: Buffer) => string | undefined) {
     this.#side = side;
     this.#take = take;
@@ -55,7 +55,7 @@ export class HeadedSide implements Side {
     this.#head = head;
     if (head.length < LENGTH_BYTES) return;
     const end = LENGTH_BYTES + head.readUInt32BE(0);
-    if (end > MAX_HEAD_BYTES) return this.#refuse('the connection does not begin as it should');
+    if (end > MAX_HEAD_BYTES) return this.#refuse('the connection preamble is too long');
     if (head.length < end) return;
     const problem = this.#take(head.subarray(LENGTH_BYTES, end));
     if (problem !== undefined) return this.#refuse(problem);

@@ -1,21 +1,21 @@
 import { setFlagsFromString } from 'node:v8';
 
 /**
- * Buffers of carried bytes lie outside V8's heap and count against its limits. By default V8 marks the whole heap dozens of
- * times a second because of them. At four times what lives in the heap, and with young garbage collected when it fills a
- * quarter of its space, short-lived buffers go before that. A process that has not carried anything yet keeps the smaller heap.
+ * V8 flags for a process that forwards data. Payload buffers live outside the heap but count against its limits, which
+ * by default triggers dozens of full collections per second. Letting the heap grow to four times its live size, and
+ * collecting the young generation when it is a quarter full, frees short-lived buffers first.
  */
 const CARRIES = ['--heap-growing-percent=300', '--minor-gc-task-trigger=25'];
 /**
- * When a process rests, V8 shrinks its heap to the least and throws code away. The next dials would take a quarter more time. And it optimizes
- * what was called 3,000 times, which most of a dial's functions are after as many dials; sooner makes each an eighth cheaper.
+ * V8 flags for a busy process. When idle, V8 shrinks the heap and discards bytecode, which slows the next dials by a
+ * quarter. It also optimizes a function only after 3,000 calls; doing so sooner makes each dial an eighth cheaper.
  */
 const IS_BUSY = ['--no-memory-reducer-favors-memory', '--no-flush-bytecode', '--invocation-count-for-turbofan=500'];
 const BUSY = 100;
 
 let connections = 0;
 
-/** To call for each connection. */
+/** Tunes V8 as the number of connections grows, so that unused processes stay small. Call it for each connection. */
 export function makeHeapRoomy(): void {
   connections += 1;
   if (connections === 1) CARRIES.forEach(setFlagsFromString);

@@ -8,11 +8,9 @@ interface Idle {
   readonly since: number;
 }
 
-/**
- * Free lanes to one root proxy, as many as were lately used at once: the last one used is used first, and the others grow old.
- */
+/** A pool of idle lanes to one root proxy. Lanes are reused in LIFO order, so that surplus ones time out. */
 export class IdleLanes {
-  /** The next one to use is last. */
+  /** A stack: the last element is used next. */
   #lanes: Idle[] = [];
   #timer: NodeJS.Timeout | undefined;
   #closed = false;
@@ -28,7 +26,7 @@ export class IdleLanes {
     return undefined;
   }
 
-  /** @param first Use it before the others. */
+  /** Returns a lane to the pool. If `first` is true, it is reused before the others. */
   put(lane: Lane, first = true): void {
     lane.idle();
     if (!lane.isOpen) return;
@@ -39,7 +37,7 @@ export class IdleLanes {
     this.#timer ??= setTimeout(() => this.#closeQuiet(), QUIET_MS).unref();
   }
 
-  /** Closes the free lanes, and those that are put here later. */
+  /** Closes all idle lanes, and any that are returned later. */
   close(): void {
     this.#closed = true;
     clearTimeout(this.#timer);

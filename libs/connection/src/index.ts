@@ -1,3 +1,8 @@
+/**
+ * The data path of a user connection. A `Connection` forwards bytes between two endpoints, each of which is a socket,
+ * a lane (`lane.ts`), a gRPC stream or a UDP flow (`datagrams/`). This package also owns resuming a connection on a new
+ * lane (`resumable/`), mutual TLS, and fair scheduling of reads across connections.
+ */
 export { Connection } from './connection.ts';
 export type { ConnectionEnd } from './connection.ts';
 export { failWhenCut } from './cut-answer.ts';

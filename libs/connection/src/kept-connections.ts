@@ -2,7 +2,7 @@ import { Agent } from 'node:http';
 import type { ClientRequest, ClientRequestArgs } from 'node:http';
 import type { Duplex } from 'node:stream';
 
-/** HTTP headers of one connection, not of the request on it (RFC 9110, 7.6.1). */
+/** Hop-by-hop HTTP headers, which a proxy must not forward (RFC 9110, 7.6.1). */
 export const OF_CONNECTION: ReadonlySet<string> = new Set([
   'connection',
   'expect',
@@ -16,21 +16,21 @@ export const OF_CONNECTION: ReadonlySet<string> = new Set([
   'upgrade',
 ]);
 
-/** Where a request goes, and for whom. */
+/** The destination of an HTTP request, and how to connect to it on behalf of a user. */
 export interface Way {
-  /** Requests of the same name may follow each other on one connection. */
+  /** Pool key. Only requests with the same key share a connection. */
   readonly name: string;
   readonly dial: () => Promise<Duplex>;
 }
 
 type Options = ClientRequestArgs & { readonly way: Way };
 
-/** Of one name. A browser has six, beside its WebSockets. */
+/** Maximum connections per pool key. A browser opens six, plus its WebSockets. */
 const MAX_CONNECTIONS = 128;
-/** Node's own servers, among others, close after 5 s. */
+/** Idle timeout, set below the 5 s after which Node and other servers close idle connections. */
 const IDLE_MS = 4_000;
 
-/** HTTP connections that wait a moment for the next request of the same name. */
+/** An HTTP agent that pools keep-alive connections by route. */
 export class KeptConnections extends Agent {
   readonly #idle = new WeakMap<Duplex, NodeJS.Timeout>();
 
@@ -50,13 +50,13 @@ export class KeptConnections extends Agent {
     try {
       callback(null, await way.dial());
     } catch (error) {
-      // Node looks at the stream only where there is no error.
+      // Node ignores the stream argument when there is an error.
       callback(error instanceof Error ? error : new Error(String(error)), undefined as never);
     }
   }
 
   override keepSocketAlive(stream: Duplex): boolean {
-    // A server that ends its direction answers nothing more.
+    // A server that has half-closed cannot send another response.
     if (stream.readableEnded) return false;
     stream.once('end', close).resume();
     this.#idle.set(
@@ -69,7 +69,7 @@ export class KeptConnections extends Agent {
   override reuseSocket(stream: Duplex, request: ClientRequest): void {
     clearTimeout(this.#idle.get(stream));
     stream.off('end', close);
-    // Node expects a socket, which can keep a process alive.
+    // Node expects a net.Socket and calls its ref().
     super.reuseSocket(Object.assign(stream, { ref: () => stream }), request);
   }
 }

@@ -1,14 +1,15 @@
 /**
- * A lane carries one connection at a time over a stream of its own, usually TLS, and the next one after it.
+ * A lane is a reusable stream, usually TLS, that carries one user connection at a time.
  *
- *   frame     four bytes, big-endian, then what they announce
+ *   frame     a 4-byte big-endian header (kind and length), followed by the body
  *   payload   0x00 and a length of 1 to 2^24 - 1; the bytes are passed on as they arrive
  *   message   0x01 and a length of 1 to 65,536; then a xylem.carry.v1.Frame other than data
  *
- * The end that is nearer to the user begins each connection by a message. Then each direction is payload up to its `end`, which
- * says how many bytes there were. The far ends confirm what has arrived. After both ends, and the confirmation of each, the
- * lane is free for the next connection. A `reset` is the last message of a lane. A lane that closes before has lost its
- * connection, which may go on over another lane: TLS in Node does not tell a killed process from a clean end.
+ * The peer closer to the user starts each connection with a message. Each direction then carries payload until an `end`
+ * message with the total byte count. The client and the agent acknowledge received data with `confirmed` messages. Once
+ * both `end` messages are acknowledged, the lane is free for the next connection. A `reset` closes the lane. Any earlier
+ * close counts as a lost lane, because Node's TLS cannot distinguish a killed peer from a clean close; the connection
+ * may then be resumed on another lane.
  */
 import { carry } from '@xylem/wire';
 import type { Duplex } from 'node:stream';
@@ -22,26 +23,26 @@ const HEADER_BYTES = 4;
 const PAYLOAD = 0;
 const MESSAGE = 1;
 const MAX_MESSAGE_BYTES = 65_536;
-/** Up to here a copy costs less than a write of several parts. */
+/** Up to this size, copying into one buffer is cheaper than a vectored write. */
 const COPIED_BYTES = 2_048;
-/** The longest time that the last confirmation of a connection waits for the next one. */
+/** Maximum time that a connection's final acknowledgement is delayed, to share a write with the next connection. */
 const LAST_WORD_MS = 20;
-/** Frames that one turn of the event loop reads. Many tiny ones take fifty times as long as one with the same bytes, and other lanes would wait. */
+/** Frames read per tick. Tiny frames cost up to fifty times more per byte and would otherwise starve other lanes. */
 const MOST_FRAMES = 64;
-/** For the last message to leave, before the stream is destroyed. */
+/** Time allowed for the last message to be sent before the stream is destroyed. */
 const LEAVE_MS = 1_000;
 
 export type LaneMessage = NonNullable<carry.Frame['kind']>;
 
-/** Where a connection is asked for: a lane, or a gRPC stream of a program that has none. */
+/** A transport on which a client requests a connection: a lane or a gRPC stream. */
 export interface Requester extends Side {
   readonly isOpen: boolean;
   /** Called when the requester is gone. Only one callback at a time, so that the lane keeps no finished dial in memory. */
   onClosed: (() => void) | undefined;
-  /** The next message outside of a connection; undefined when this closes first, or nothing comes in time. */
+  /** Resolves with the next message between connections, or with undefined on close or timeout. */
   next(timeoutMs: number): Promise<LaneMessage | undefined>;
   send(message: LaneMessage): void;
-  /** Closes after what was sent. */
+  /** Closes the transport after flushing what was sent. */
   close(): void;
 }
 
@@ -50,25 +51,25 @@ export class PeerTimeoutError extends Error {}
 
 export class Lane implements Requester {
   onClosed: (() => void) | undefined;
-  /** Resolves with one line that says why, when it is gone. */
+  /** Resolves with the reason when the lane closes. */
   readonly closed: Promise<string>;
   readonly #stream: Duplex;
   readonly #gone: (detail: string) => void;
-  /** Waits for the present connection to leave this lane. */
+  /** Resolved when the current connection releases this lane. */
   #done: PromiseWithResolvers<void> | undefined;
   #listener: SideListener | undefined;
-  /** Waits for the message that begins a connection, or answers one. */
+  /** Callback of a pending `next` call. */
   #awaiting: ((message: LaneMessage | undefined) => void) | undefined;
-  /** Came before anything waited for it. */
+  /** A message that arrived before `next` was called. */
   #message: LaneMessage | undefined;
   #unread: Buffer | undefined;
-  /** Reads on in the next turn of the event loop. */
+  /** Timer that resumes reading in the next tick. */
   #later: NodeJS.Immediate | undefined;
   #header = 0;
   #headerBytes = 0;
-  /** Payload bytes of the present frame that are still to come. */
+  /** Payload bytes remaining in the current frame. */
   #payloadLeft = 0;
-  /** The message that is arriving. */
+  /** Chunks of a partially received message. */
   #parts: Buffer[] = [];
   #messageLeft = 0;
   #sentBytes = 0;
@@ -78,13 +79,13 @@ export class Lane implements Requester {
   /** Whether the end of each direction was confirmed. */
   #sentConfirmation = false;
   #receivedConfirmation = false;
-  /** The latest, while earlier bytes wait to leave: a far end that confirms without end takes no memory. */
+  /** The latest acknowledgement deferred by backpressure. Storing only one bounds memory if the peer floods them. */
   #lateConfirmation: number | undefined;
-  /** A message outside of a connection was received: what follows belongs to whatever comes next, `next` or `start`. */
+  /** Whether reading is paused after a message between connections, until `next` or `start` is called. */
   #held = false;
-  /** Connections on this lane begin here. */
+  /** Whether this peer initiates the connections on this lane. */
   #asks = false;
-  /** The last confirmation of a connection leaves as one write with the message that begins the next, or after some time. */
+  /** Timer that flushes the final acknowledgement if no new connection starts in time to share its write. */
   #lastWord: NodeJS.Timeout | undefined;
   #over = false;
   #hasSaid = false;
@@ -117,7 +118,7 @@ export class Lane implements Requester {
     return !this.#over;
   }
 
-  /** Resolves when a connection ends in order, so that the lane is free for the next one, or when the lane closes. To call before `start`. */
+  /** Resolves when the connection ends cleanly and frees the lane, or when the lane closes. Call it before `start`. */
   done(): Promise<void> {
     return this.#over ? Promise.resolve() : (this.#done ??= Promise.withResolvers()).promise;
   }
@@ -133,19 +134,19 @@ export class Lane implements Requester {
     this.#hasSaid = false;
   }
 
-  /** Call at an interval. Returns how many times in a row nothing was heard, though this end listened. */
+  /** Call at an interval. Returns the number of consecutive intervals without input; a paused lane resets the count. */
   countSilence(): number {
     this.#silentLooks = this.#hasHeard || this.#stream.isPaused() ? 0 : this.#silentLooks + 1;
     this.#hasHeard = false;
     return this.#silentLooks;
   }
 
-  /** No connection follows the last message: reads on, so that signs of life and the end of the lane are heard. */
+  /** Resumes reading when no connection follows the last message, so that heartbeats and a close are noticed. */
   idle(): void {
     if (this.#held && this.#message === undefined) this.#readNext();
   }
 
-  /** The other end has said something that nothing has waited for. */
+  /** Whether the peer has sent a message that no `next` call has consumed. */
   get hasUnasked(): boolean {
     return this.#message !== undefined;
   }
@@ -160,11 +161,11 @@ export class Lane implements Requester {
         this.#awaiting = undefined;
         resolve(first);
       };
-      // A process that was held up reads what has come meanwhile first.
+      // After an event loop stall, process pending input before timing out.
       const late = (): void => (this.#awaiting === settle ? settle(undefined) : undefined);
       const timer = setTimeout(() => void setImmediate(late), timeoutMs);
       this.#awaiting = settle;
-      // A peer that leaves answers unread is not read either: more answers would pile up here.
+      // Do not read from a peer that is not reading its responses, or they would pile up in memory.
       if (!this.#stream.writableNeedDrain) this.#readNext();
     });
   }
@@ -178,7 +179,7 @@ export class Lane implements Requester {
     this.#sayLastWord();
   }
 
-  /** Begins the payload of a connection. */
+  /** Starts delivering a connection's payload to `listener`. */
   start(listener: SideListener): void {
     this.#listener = listener;
     this.#held = false;
@@ -218,8 +219,8 @@ export class Lane implements Requester {
     if (isLate) return;
     this.#stream.cork();
     this.send({ $case: 'confirmed', value: { bytes: BigInt(bytes), end: hasEnd } });
-    // The last confirmation of a connection may wait for the next one, if this end begins that. Other confirmations leave as
-    // one write with the end, if that follows in this turn.
+    // The initiator delays the final acknowledgement to share a write with its next `open`. Other acknowledgements
+    // share a write with an `end` sent in the same tick.
     if (this.#asks && hasEnd && this.#receivedConfirmation)
       this.#lastWord = setTimeout(() => this.#sayLastWord(), LAST_WORD_MS);
     else process.nextTick(() => this.#stream.uncork());
@@ -240,7 +241,7 @@ export class Lane implements Requester {
     this.close();
   }
 
-  /** Hands the stream over, with everything that came after the last message. Nothing else uses the lane any more. */
+  /** Detaches and returns the stream, including any bytes after the last message. The lane is unusable afterwards. */
   release(): Duplex {
     const stream = this.#stream;
     const unread = this.#unread;
@@ -276,7 +277,7 @@ export class Lane implements Requester {
     this.#readOn();
   }
 
-  /** Reads what had to wait, then the stream. */
+  /** Processes buffered input, then resumes the stream. */
   #readOn(): void {
     const unread = this.#unread;
     this.#unread = undefined;
@@ -322,7 +323,7 @@ export class Lane implements Requester {
     if (kind === PAYLOAD && length > 0 && this.#listener !== undefined && !this.#receivedEnd)
       this.#payloadLeft = length;
     else if (kind === MESSAGE && length > 0 && length <= MAX_MESSAGE_BYTES) this.#messageLeft = length;
-    else this.#violate(`a frame of kind ${kind} and ${length} bytes has no place here`);
+    else this.#violate(`unexpected frame of kind ${kind} and length ${length}`);
     return at;
   }
 
@@ -342,7 +343,7 @@ export class Lane implements Requester {
     const body = this.#parts.length === 1 ? this.#parts[0] : Buffer.concat(this.#parts);
     this.#parts = [];
     const message = decode(body);
-    if (message === undefined) this.#violate('a message cannot be read');
+    if (message === undefined) this.#violate('malformed lane message');
     else this.#receive(message);
     return end;
   }
@@ -370,12 +371,12 @@ export class Lane implements Requester {
         return this.close();
       }
       default:
-        return this.#violate(`the message ${message.$case} has no place within a connection`);
+        return this.#violate(`unexpected ${message.$case} message during a connection`);
     }
   }
 
   #receiveEnd(totalBytes: number): void {
-    if (this.#receivedEnd) return this.#violate('a second end came');
+    if (this.#receivedEnd) return this.#violate('duplicate end message');
     if (totalBytes !== this.#receivedBytes)
       return this.fail('data-loss', `${totalBytes} bytes were sent and ${this.#receivedBytes} arrived`);
     this.#receivedEnd = true;
@@ -383,9 +384,9 @@ export class Lane implements Requester {
   }
 
   #receiveConfirmation(bytes: number, hasEnd: boolean): void {
-    if (!Number.isSafeInteger(bytes)) return this.#violate('more bytes were confirmed than a connection carries');
-    if (hasEnd && !this.#sentEnd) return this.#violate('an end was confirmed that was not sent');
-    if (this.#receivedConfirmation) return this.#violate('an end was confirmed twice');
+    if (!Number.isSafeInteger(bytes)) return this.#violate('the acknowledged byte count is out of range');
+    if (hasEnd && !this.#sentEnd) return this.#violate('the peer acknowledged an end message that was not sent');
+    if (this.#receivedConfirmation) return this.#violate('the peer acknowledged the end message twice');
     const listener = this.#listener;
     listener?.confirmed(bytes, hasEnd);
     if (!hasEnd) return;
@@ -411,7 +412,7 @@ export class Lane implements Requester {
     this.fail('protocol-error', detail);
   }
 
-  /** Ends the lane and the connection on it, for both ends of it. */
+  /** Resets the lane and its connection, notifying both the local listener and the peer. */
   fail(reason: ResetReason, detail: string): void {
     this.#tellLost(reason, detail);
     this.reset(reason, detail);
@@ -448,7 +449,7 @@ function headerOf(kind: number, length: number): Buffer {
   return header;
 }
 
-/** A message of a kind that this version does not have is passed over. */
+/** Placeholder for a message kind that this version does not know. Such messages are ignored. */
 const FROM_OTHER_VERSION: LaneMessage = { $case: 'alive', value: {} };
 
 function decode(body: Uint8Array | undefined): LaneMessage | undefined {

@@ -9,25 +9,25 @@ import type { TlsMaterial, TlsSource } from '@xylem/trust/pki';
 import { Lane } from './lane.ts';
 import { SessionPeer } from './session-peer.ts';
 
-/** Mutual TLS as all our connections use it: version 1.3, no resumption, HTTP/2 or a lane. */
+/** Mutual TLS for all Xylem connections: TLS 1.3 without session resumption, carrying HTTP/2 or a lane. */
 
 export const HTTP2_PROTOCOL = 'h2';
-/** See @xylem/connection. */
+/** ALPN protocol name of a lane. See lane.ts for the wire format. */
 export const LANE_PROTOCOL = 'xylem-lane';
 
 /**
- * The first is safe from quantum computers, and every server of ours takes it. By default Node makes a second key, for P-384: that
- * takes longer than the rest of the handshake, and the hello no longer fits into one packet.
+ * Key exchange groups. The first is post-quantum, and all Xylem servers support it. By default Node also generates a
+ * P-384 key share, which takes longer than the rest of the handshake and pushes the ClientHello past one packet.
  */
 const CLIENT_GROUPS = 'X25519MLKEM768:X25519:P-256:P-384';
 
 export interface MutualTlsWay extends TlsWay {
   readonly tls: TlsSource;
-  /** Sent as SNI, and what the server's certificate must bear. Default: the host of the address. */
+  /** Name sent as SNI and required in the server certificate. Defaults to the host of the address. */
   readonly serverName?: string;
 }
 
-/** A connection whose handshake is done, and the verified process at its other end. */
+/** An established TLS connection and its authenticated peer. */
 export interface Secured {
   readonly socket: TLSSocket;
   readonly peer: SessionPeer;
@@ -41,7 +41,7 @@ export async function openMutualTls(way: MutualTlsWay, protocol: string): Promis
       secureContext: clientContextOf(tls.current()),
       socket: tcp,
       ALPNProtocols: [protocol],
-      // SNI carries names only (RFC 6066 section 3); the certificate is checked against an IP address all the same.
+      // SNI cannot carry an IP address (RFC 6066 section 3), but the certificate is still verified against it.
       servername: isIP(serverName) === 0 ? serverName : '',
       checkServerIdentity: (_host, certificate) => checkServerIdentity(serverName, certificate),
     });
@@ -49,7 +49,7 @@ export async function openMutualTls(way: MutualTlsWay, protocol: string): Promis
   return { socket, peer: new SessionPeer(socket, farAddressOf(socket)) };
 }
 
-/** Rejects with a ConnectError. */
+/** Opens a lane over mutual TLS. Rejects with a ConnectError. */
 export async function openLane(way: MutualTlsWay): Promise<{ readonly lane: Lane; readonly peer: SessionPeer }> {
   const { socket, peer } = await openMutualTls(way, LANE_PROTOCOL);
   return { lane: new Lane(socket), peer };
@@ -60,12 +60,12 @@ interface Handshake {
   readonly done: (outcome: TLSSocket | Error) => void;
 }
 
-/** Completes TLS on connections that a port has accepted. Only clients with a verified certificate get through. */
+/** Performs the TLS handshake on accepted sockets, requiring a valid client certificate. */
 export class TlsServer {
   readonly #server: Server;
   readonly #timeoutMs: number;
   readonly #stopRenewal: () => void;
-  /** Node tells of a finished handshake without naming the socket that it began on, so they are found by their addresses. */
+  /** Pending handshakes, keyed by address pair because Node's events do not identify the underlying socket. */
   readonly #handshakes = new Map<string, Handshake>();
   #isClosed = false;
 
@@ -73,7 +73,7 @@ export class TlsServer {
     this.#timeoutMs = timeoutMs;
     this.#server = createServer({
       ...contextOf(tls.current()),
-      // Not ALPNProtocols: of these every connection keeps a copy, and with it 9 KB of Node's pool of buffers.
+      // With ALPNProtocols, each connection would hold a copy of the list, pinning 9 KB of Node's buffer pool.
       ALPNCallback: (offer) => protocols.find((protocol) => offer.protocols.includes(protocol)),
       requestCert: true,
     });
@@ -83,14 +83,14 @@ export class TlsServer {
   }
 
   /**
-   * Rejects when the handshake fails or is late; the connection is closed then.
+   * Performs the handshake. If it fails or times out, closes the socket and rejects.
    *
-   * @param raw Bytes that were read of it are put back.
-   * @param address Of the client. The socket's own may be that of a balancer, or of a root proxy that relays.
+   * @param raw The accepted socket. The caller must have unshifted any bytes that it read.
+   * @param address Client address. The socket's remote address may be that of a load balancer or a relaying root proxy.
    */
   async accept(raw: Socket, address: string): Promise<Secured> {
     raw.on('error', ignoreError);
-    // Neither HTTP/2 nor a lane is ever half closed: the client's FIN is its end.
+    // Neither HTTP/2 nor lanes use half-close, so a FIN from the client closes the connection.
     raw.allowHalfOpen = false;
     const outcome = await this.#handshake(raw);
     if (!(outcome instanceof Error)) return { socket: outcome, peer: new SessionPeer(outcome, address) };
@@ -121,7 +121,7 @@ export class TlsServer {
     if (handshake === undefined || outcome !== socket) socket.destroy();
   }
 
-  /** Ends the handshakes that are under way, and begins no more. */
+  /** Aborts pending handshakes and rejects new ones. */
   close(): void {
     this.#isClosed = true;
     this.#stopRenewal();
@@ -131,13 +131,13 @@ export class TlsServer {
 
 const GONE = 'the connection ended during the TLS handshake';
 
-/** The 'close' that follows tells the owner. A socket without a listener would end the process (CVE-2025-59465). */
+/** Prevents an unhandled socket error from crashing the process (CVE-2025-59465). Owners observe 'close' instead. */
 function ignoreError(): void {}
 
 function contextOf(material: TlsMaterial): SecureContextOptions {
   return {
     ca: material.ca,
-    // With the authority's: otherwise OpenSSL looks for it and checks the chain anew in each handshake, a twelfth of its time.
+    // Append the CA certificate, or OpenSSL rebuilds the chain in every handshake, at a twelfth of its cost.
     cert: `${material.cert}\n${material.ca}`,
     key: material.key,
     minVersion: 'TLSv1.3',
@@ -148,7 +148,7 @@ function contextOf(material: TlsMaterial): SecureContextOptions {
 
 const clientContexts = new WeakMap<TlsMaterial, SecureContext>();
 
-/** Made once: reading the certificates takes as long as half a handshake. */
+/** Returns a cached client context, because parsing the certificates takes as long as half a handshake. */
 function clientContextOf(material: TlsMaterial): SecureContext {
   const context =
     clientContexts.get(material) ?? createSecureContext({ ...contextOf(material), ecdhCurve: CLIENT_GROUPS });

@@ -1,9 +1,9 @@
 import { carry } from '@xylem/wire';
 
-/** What became of a dial; xylem.carry.v1.OutcomeCode without the wire's numbers. */
+/** The result of a dial. It mirrors xylem.carry.v1.OutcomeCode. */
 export type DialOutcome =
   | 'connected'
-  /** The node's host answered and refused. */
+  /** The node's host refused the connection. */
   | 'refused'
   | 'timed-out'
   /** Policy, or the agent's own list, forbids it. */
@@ -16,12 +16,12 @@ export type DialOutcome =
   /** The request itself is malformed. */
   | 'invalid'
   | 'overloaded'
-  /** The agent has no route to the node's host, or cannot find its name. */
+  /** The agent has no route to the node's host, or cannot resolve its name. */
   | 'unreachable'
-  /** The tunnel was lost before the outcome was known; the node may have seen the dial. The user's end makes another one. */
+  /** The tunnel was lost before the outcome was known. The dial may have reached the node; the client retries it. */
   | 'tunnel-lost';
 
-/** Why a carried connection ended other than cleanly; the rows of xylem.carry.v1.Reason that concern one. */
+/** Why a connection was reset. These are the values of xylem.carry.v1.Reason that apply to connections. */
 export type ResetReason =
   /** A TCP connection at either end was reset or failed. */
   | 'peer-reset'
@@ -32,7 +32,7 @@ export type ResetReason =
   | 'shutdown'
   | 'overloaded'
   | 'timeout'
-  /** The requester gave up. */
+  /** The client cancelled the request. */
   | 'cancelled'
   | 'denied'
   | 'stale-incarnation';
@@ -76,7 +76,7 @@ function invert<Name extends string, Code>(table: Readonly<Record<Name, Code>>):
   return names;
 }
 
-/** Outcomes that the user has to mend, and no operator. */
+/** Outcomes caused by the user's request rather than by a fault in the deployment. */
 export const USERS_MISTAKES: ReadonlySet<string> = new Set<DialOutcome>([
   'denied',
   'no-such-node',
@@ -90,7 +90,7 @@ export function outcomeToWire(outcome: DialOutcome): carry.OutcomeCode {
   return OUTCOME_TO_WIRE[outcome];
 }
 
-/** undefined: not a code of this version; the sender broke the protocol. */
+/** Converts a wire code to an outcome. Returns undefined for an unknown code, which is a protocol error. */
 export function outcomeFromWire(code: number): DialOutcome | undefined {
   for (const [known, name] of OUTCOME_FROM_WIRE) if (known === code) return name;
   return undefined;
@@ -100,7 +100,7 @@ export function reasonToWire(reason: ResetReason): carry.Reason {
   return REASON_TO_WIRE[reason];
 }
 
-/** A reason of a later version, or one that concerns tunnels only, still is a reset by the other end. */
+/** Converts a wire code to a reset reason. Unknown and tunnel-only codes map to `peer-reset`. */
 export function reasonFromWire(code: number): ResetReason {
   for (const [known, name] of REASON_FROM_WIRE) if (known === code) return name;
   return 'peer-reset';

@@ -2,29 +2,29 @@ import { FairTurns } from './fair-turns.ts';
 import type { TurnLimits } from './fair-turns.ts';
 import type { Gate } from './gate.ts';
 
-/** Reads that are handed on together. */
+/** Size of one batch of forwarded reads. */
 const QUANTUM_BYTES = 262_144;
-/** A turn takes a slow core two to three milliseconds, the longest that a keystroke has to wait behind copies. */
+/** Read budget. A full tick takes 2 to 3 ms on a slow core, which bounds the delay that bulk transfers add. */
 export const READS: TurnLimits = { quantum: QUANTUM_BYTES, perTurn: 4 * QUANTUM_BYTES };
-/** A dial, a call or a request costs a core up to a millisecond. */
+/** Budget for starting dials, calls and requests, each of which costs up to 1 ms of CPU time. */
 export const STARTS: TurnLimits = { quantum: 1, perTurn: 4 };
 
 /**
- * Shares the turns of the event loop among groups: leaf clusters, callers, networks. Without it a turn lasts as long as there is something to do, and
- * those who want most decide how long everybody else waits.
+ * Shares event loop time fairly among groups, such as leaf clusters, callers or client networks. Without it, a tick
+ * would last as long as there is work, and the heaviest users would determine everyone's latency.
  */
 export class Pacer {
-  /** Total time that gates waited for their turn. */
+  /** Total time that throttles spent waiting for credit. */
   heldBackMs = 0;
   readonly #turns: FairTurns;
-  /** Set while the next turn is to be begun. */
+  /** Set while the next tick is scheduled. */
   #turn: NodeJS.Immediate | undefined;
 
   constructor(limits: TurnLimits) {
     this.#turns = new FairTurns(limits);
   }
 
-  /** Makes the gate of one direction of a connection. A closed gate stops the reads of its socket, so that back-pressure reaches the sender. */
+  /** Creates the throttle for one direction of a connection. Pausing its reads applies backpressure to the sender. */
   gate(group: string, go: () => void): Gate {
     let heldAt: number | undefined;
     const flow = this.#turns.open(group, () => {
@@ -43,7 +43,7 @@ export class Pacer {
     };
   }
 
-  /** Calls `start` now or in a later turn, once. */
+  /** Calls `start` exactly once, either immediately or in a later tick. */
   begin(group: string, start: () => void): void {
     const go = (): void => {
       gate.close();
@@ -53,7 +53,7 @@ export class Pacer {
     if (gate.passed(1)) go();
   }
 
-  /** Resolves when the group may begin one more. */
+  /** Resolves when the group may start another operation. */
   turn(group: string): Promise<void> {
     return new Promise((resolve) => this.begin(group, resolve));
   }

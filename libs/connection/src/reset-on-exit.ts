@@ -4,9 +4,9 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { setZeroLinger } from './zero-linger.ts';
 import type { TcpHandle } from './zero-linger.ts';
 
-/** For the peer to acknowledge the last bytes. After that it gets a reset. */
+/** Time allowed for the peer to acknowledge the last bytes before the socket is reset. */
 const CLOSE_TIMEOUT_MS = 300_000;
-/** Each holds a descriptor. Beyond this the oldest is reset. */
+/** Maximum number of closing sockets, each of which holds a descriptor. Beyond this, the oldest is reset. */
 const MAX_CLOSING = 4_096;
 const LONGEST_POLL_MS = 250;
 
@@ -14,7 +14,7 @@ const LONGEST_POLL_MS = 250;
 const closing = new Map<TcpHandle, () => void>();
 
 /**
- * Makes the peer see a reset unless both directions end in order, even if this process is killed. Linux only.
+ * Makes the peer see a reset unless both directions end cleanly, even if this process is killed. Linux only.
  *
  * With SO_LINGER at zero, close(2) also discards what the kernel has not delivered. So after an orderly end the descriptor
  * stays open, and keeps the process alive, until the peer has acknowledged everything. `close` is emitted without delay.
@@ -22,7 +22,7 @@ const closing = new Map<TcpHandle, () => void>();
  * @param stream `tcp` itself, or TLS on top of it.
  */
 export function resetOnExit(tcp: Socket, stream: Duplex): void {
-  // A Unix socket has no reset, and no such address.
+  // Unix sockets have no local address and cannot be reset.
   if (tcp.localAddress === undefined) return;
   setZeroLinger(tcp, (handle) => {
     const close = handle.close.bind(handle);

@@ -1,43 +1,42 @@
 import type { TLSSocket } from 'node:tls';
 import { urisOf } from '@xylem/trust/pki';
 
-/** The other end of a connection, from the verified certificate only. One object per connection. */
+/** The peer of a connection, as identified by its verified certificate. There is one object per connection. */
 export interface StreamPeer {
-  /** host:port as the socket saw it, or as a balancer or a relaying root proxy told it. */
+  /** Peer address (host:port), from the socket or as reported by a load balancer or relaying root proxy. */
   readonly address: string;
   /** URI SANs of the verified client certificate; empty without one. Identity is exactly one of them (see @xylem/trust). */
   readonly uris: readonly string[];
-  /** End of the certificate that the peer showed in the handshake: milliseconds since 1970. undefined without a verified one. */
+  /** Expiry of the peer certificate in Unix milliseconds, or undefined without a verified certificate. */
   readonly notAfterMs: number | undefined;
-  /** Its beginning. */
+  /** Start of the certificate's validity in Unix milliseconds. */
   readonly notBeforeMs: number | undefined;
-  /** That certificate, DER; undefined without a verified one. */
+  /** The peer certificate in DER, or undefined without a verified certificate. */
   readonly certificate: Uint8Array | undefined;
   /**
-   * Calls back once when this end is about to end the session; last messages have `LifetimeOptions.lastWordsMs` to leave.
-   * At once when that has happened already. Returns the way to stop.
-   *
-   * @param listener Told the reason, one line for a person.
+   * Registers a listener that is called once, with the reason, shortly before this process closes the session, so that
+   * final messages can be sent. If the session is already closing, it is called immediately. Returns a function that
+   * removes the listener.
    */
   onEnding(listener: (detail: string) => void): () => void;
 }
 
-/** The far end of one connection. All or nothing: a certificate that was not verified says nothing. */
+/** The peer of one TLS connection. No fields are taken from a certificate that failed verification. */
 export class SessionPeer implements StreamPeer {
   readonly address: string;
   readonly uris: readonly string[];
-  /** Why no call of this peer is served; undefined when they are. */
+  /** Why all calls from this peer are rejected, or undefined if they are allowed. */
   refusal: string | undefined;
   readonly #socket: TLSSocket | undefined;
   readonly #listeners = new Set<(detail: string) => void>();
   readonly notAfterMs: number | undefined;
   readonly notBeforeMs: number | undefined;
-  /** When the certificate ends, on the clock of performance.now(); undefined without one. */
+  /** Certificate expiry on the performance.now() clock, or undefined without a certificate. */
   readonly validUntil: number | undefined;
   #certificate: Uint8Array | undefined;
   #ending: string | undefined;
 
-  /** @param socket Its handshake is done. */
+  /** @param socket A socket that has completed its handshake. */
   constructor(socket: TLSSocket | undefined, address: string) {
     this.address = address;
     this.#socket = socket;
@@ -46,13 +45,13 @@ export class SessionPeer implements StreamPeer {
     if (certificate === undefined) return;
     this.notAfterMs = certificate.validToDate.getTime();
     this.notBeforeMs = certificate.validFromDate.getTime();
-    // A wall clock that is wrong now cannot give more than the certificate's whole life.
+    // Cap the remaining time at the certificate's lifetime, in case the wall clock is wrong.
     const remainingMs = Math.min(this.notAfterMs - Date.now(), this.notAfterMs - this.notBeforeMs);
     this.validUntil = performance.now() + remainingMs;
   }
 
   get certificate(): Uint8Array | undefined {
-    // A socket that is gone tells nothing any more.
+    // Cache the certificate, because a closed socket does not return it.
     if (this.notAfterMs !== undefined) this.#certificate ??= this.#socket?.getPeerX509Certificate()?.raw;
     return this.#certificate;
   }
@@ -67,7 +66,7 @@ export class SessionPeer implements StreamPeer {
     return () => void this.#listeners.delete(listener);
   }
 
-  /** Tells everybody once. */
+  /** Notifies the `onEnding` listeners. Only the first call has an effect. */
   announce(ending: string): void {
     if (this.#ending !== undefined) return;
     this.#ending = ending;
@@ -77,5 +76,5 @@ export class SessionPeer implements StreamPeer {
   }
 }
 
-/** Of a connection that is gone. */
+/** Placeholder for the peer of a connection that has already closed. */
 export const UNKNOWN_PEER = new SessionPeer(undefined, 'unknown');

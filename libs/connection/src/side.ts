@@ -1,35 +1,35 @@
 import type { ResetReason } from './outcome.ts';
 
-/** Bytes that may wait at one side before the other is not read any more: the bound on memory of one direction. */
+/** Bytes buffered at an endpoint before the opposite one is paused. This bounds the memory used per direction. */
 export const MOST_WAITING_BYTES = 1_048_576;
 
-/** One of the two sides that a connection joins: a socket, a lane, or a stream of frames. */
+/** One of the two endpoints that a connection joins, such as a socket, a lane or a gRPC stream. */
 export interface Side {
-  /** Begins to read. Once for each connection. */
+  /** Starts reading. Called once per connection. */
   start(listener: SideListener): void;
-  /** Writes the pieces of one read; `bytes` is their length. False: MOST_WAITING_BYTES wait here, hold back until `drained`. */
+  /** Writes chunks totalling `bytes`. Returns false if the buffer is full; the caller must then wait for `drained`. */
   write(pieces: readonly Buffer[], bytes: number): boolean;
-  /** Ends this direction after everything written. The other direction goes on. */
+  /** Half-closes the endpoint after flushing all writes. Reading continues. */
   end(): void;
-  /** Ends both directions. The far end sees a reset, after everything written where it still reads. */
+  /** Aborts both directions. A peer that is still reading receives the data written so far, then a reset. */
   reset(reason: ResetReason, detail: string): void;
   pause(): void;
   resume(): void;
-  /** Passes on that the far end behind the other side has received so much. Only lanes carry it. */
+  /** Forwards an acknowledgement received from the opposite endpoint. Only lanes carry acknowledgements. */
   confirm?(bytes: number, hasEnd: boolean): void;
 }
 
-/** What a side tells the connection. */
+/** Receives the events of an endpoint. */
 export interface SideListener {
   read(piece: Buffer): void;
-  /** The far end has sent everything, and said so. */
+  /** Called when the peer has signalled end of stream. */
   ended(): void;
-  /** `write` may go on. */
+  /** Called when the endpoint can accept writes again. */
   drained(): void;
-  /** Everything written, and the end after it, is with the kernel; of a lane, with the far end. */
+  /** Called when all writes and the end of stream have reached the kernel or, for a lane, were acknowledged. */
   flushed(): void;
-  /** The far end has received so many payload bytes of the whole connection, and the end after them. Only lanes say so. */
+  /** Called on lanes when the remote end acknowledges `bytes` in total and, if `hasEnd`, the end of stream. */
   confirmed(bytes: number, hasEnd: boolean): void;
-  /** The side is gone without its end. The last call. */
+  /** Called when the endpoint fails or is reset. No further events follow. */
   lost(reason: ResetReason, detail: string): void;
 }

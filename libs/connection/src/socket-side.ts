@@ -6,22 +6,22 @@ import { resetOnExit } from './reset-on-exit.ts';
 import { MOST_WAITING_BYTES } from './side.ts';
 import type { Side, SideListener } from './side.ts';
 
-/** A reset throws away what the kernel has not sent yet, so it waits this long for a reader that is slow. */
+/** Time to wait for a slow reader before a reset, which discards data that the kernel has not sent. */
 const RESET_PATIENCE_MS = 1_000;
-/** After a far end's FIN its last words have this long to reach the other end, before a failed write resets that. */
+/** Time after the peer's FIN for its final data to be forwarded, before a failed write resets the connection. */
 const LINGER_MS = 2_000;
 
-/** The user's or the node's socket. Made with `allowHalfOpen: true`, and not read from before. */
+/** An endpoint backed by the user's or the node's socket, which must be unread and have `allowHalfOpen: true`. */
 export class SocketSide implements Side {
   readonly #socket: Duplex;
   readonly #tcp: Socket | undefined;
   #listener: SideListener | undefined;
-  /** Why writing failed. What the far end had sent before is still read. */
+  /** The error message of a failed write. Data that the peer sent earlier is still read. */
   #writeFailure: string | undefined;
   #lingering: NodeJS.Timeout | undefined;
   #hasLingered = false;
 
-  /** @param tcp Where a reset is made, when `socket` is TLS on top of it. Default: `socket`, if it is TCP. */
+  /** @param tcp The TCP socket to reset when `socket` is TLS. Defaults to `socket` if that is plain TCP. */
   constructor(socket: Duplex, tcp?: Socket) {
     this.#socket = socket;
     this.#tcp = tcp ?? (socket instanceof Socket && !(socket instanceof TLSSocket) ? socket : undefined);
@@ -43,7 +43,7 @@ export class SocketSide implements Side {
       if (!socket.readableEnded || !socket.writableFinished) this.#lost('the socket was closed');
     });
     if (socket.destroyed) queueMicrotask(() => this.#lost('the socket was closed'));
-    // A socket that ended with nothing to read before it came here has said so already, and will not again.
+    // A socket that has already emitted 'end' will not emit it again.
     else if (socket.readableEnded) queueMicrotask(() => this.#ended());
     else socket.resume();
   }
@@ -70,10 +70,10 @@ export class SocketSide implements Side {
     const socket = this.#socket;
     socket.on('error', ignore);
     if (socket.destroyed) return;
-    // Reads on, so that a far end that writes before it reads gets to what waits for it.
+    // Keep reading, so that a peer that finishes writing before it reads still receives the buffered data.
     socket.resume();
     const reset = (): void => {
-      // Without an error the other half of a pair of streams sees an end in order.
+      // Without an error, the other half of a duplex pair would see a clean close.
       if (this.#tcp === undefined) socket.destroy(new Error('reset'));
       else resetSocket(socket, this.#tcp);
     };
@@ -99,7 +99,7 @@ export class SocketSide implements Side {
     this.#listener?.ended();
   }
 
-  /** Node reads no more after a FIN, so only a write shows that the far end has gone. An empty one sends nothing. */
+  /** Probes the peer with an empty write. Node stops reading after a FIN, so only a write can detect a reset. */
   #lingered(): void {
     this.#hasLingered = true;
     if (this.#writeFailure !== undefined) this.#lost(this.#writeFailure);
@@ -115,8 +115,8 @@ export class SocketSide implements Side {
   }
 
   /**
-   * A far end that answers and closes before it has read everything (HTTP 413) makes writing fail. Node would then throw its
-   * answer away unread, together with the socket.
+   * Keeps the socket readable after a write fails. A peer may respond and close without reading all input (as with HTTP
+   * 413), and Node would otherwise destroy the socket and discard the unread response.
    */
   #keepReadingAfterFailedWrites(socket: Socket): void {
     const write = socket._write.bind(socket);
@@ -140,14 +140,14 @@ export class SocketSide implements Side {
 }
 
 /**
- * Ends a connection by a reset, now, and throws away what it still has to send.
+ * Resets a connection immediately, discarding unsent data.
  *
- * @param tcp Where the reset is made, when `socket` is TLS on top of it.
+ * @param tcp The TCP socket to reset, which is `socket` itself or the socket beneath its TLS layer.
  */
 export function resetSocket(socket: Duplex, tcp: Socket | undefined): void {
-  // Node answers EINVAL to a reset while the kernel shuts down, and never closes the descriptor. By then the kernel has every byte.
+  // During shutdown(2), a reset fails with EINVAL and Node leaks the descriptor. The kernel has all data by then.
   const shuttingDown = socket.writableEnded && !socket.writableFinished && socket.writableLength === 0;
-  // A socket file knows no reset, and has no such address.
+  // Unix sockets have no local address and cannot be reset.
   if (!shuttingDown && tcp?.destroyed === false && tcp.localAddress !== undefined) tcp.resetAndDestroy();
   socket.destroy();
 }

@@ -30,7 +30,7 @@ const buffer = Buffer.allocUnsafeSlow(65_536);
 /** Searches that wait for the next pass over each table. A table has an entry while it is being read. */
 const queued = new Map<SocketTable, Search[]>();
 
-/** The rows that contain `text`, read after this call. Concurrent searches share a pass, which stops when all are satisfied. */
+/** Returns the rows that contain `text`, read after this call. Concurrent searches share one pass over the table. */
 export function findSockets(table: SocketTable, text: string, wanted: Search['wanted']): Promise<readonly SocketRow[]> {
   return new Promise((resolve) => {
     const search = { text, wanted, rows: [], resolve };
@@ -77,7 +77,7 @@ export async function* readSocketTable(table: SocketTable): AsyncGenerator<strin
       yieldAt = performance.now() + SLICE_MS;
     }
   } catch {
-    // Other systems have no such table, nor has a kernel without IPv6.
+    // The table does not exist on other systems, or on kernels without IPv6.
   } finally {
     if (fd !== undefined) closeSync(fd);
   }

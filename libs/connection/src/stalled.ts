@@ -1,13 +1,13 @@
 import { totalmem } from 'node:os';
 import { Gate } from '@xylem/base';
 
-/** What this process may use: all of its container's, or of the machine's. */
+/** Memory available to this process: the container limit, or else the machine's total memory. */
 export const MEMORY_BYTES = Math.min(totalmem(), process.constrainedMemory() || Infinity);
-/** Twice what waits for an end that does not read. */
+/** Memory budget per stalled connection: twice the amount that one can buffer. */
 const ROOM_BYTES = 4 * 1_048_576;
 
 /**
- * Ends that do not take what waits for them. When too much memory waits, the user with the most of them loses the connection that has
- * stalled for longest, before the process loses all.
+ * Limits the number of connections that are blocked on a peer that does not read. At the limit, the user with the most
+ * stalled connections loses the oldest one, so that the process does not run out of memory.
  */
 export const stalled = new Gate(Math.ceil(MEMORY_BYTES / ROOM_BYTES));

@@ -10,7 +10,7 @@ import { randomBytes } from 'node:crypto';
 import { readSync, writeSync } from 'node:fs';
 import { createServer, Socket } from 'node:net';
 
-/** The used part of Node's TCPWrap. */
+/** The subset of Node's TCPWrap that this package uses. */
 export interface TcpHandle {
   readonly fd: number;
   close(closed?: () => void): void;
@@ -35,18 +35,18 @@ interface Bindings {
   readonly WriteWrap: new () => { oncomplete: (status: number) => void };
 }
 
-/** Far fewer than the Unix socket buffers: libuv must never queue a write whose handle could be closed meanwhile. */
+/** Kept far below the Unix socket's capacity, so that libuv never queues a write whose handle could be closed. */
 const MAX_IN_FLIGHT = 16;
 const TOKEN_BYTES = 16;
 
-/** Sockets that wait for their turn, each with its callback. */
+/** Queued sockets, each with its callback. */
 const waiting = new Map<Socket, (handle: TcpHandle) => void>();
 /** The sockets own the descriptors that the pipes use, so they stay referenced. */
 let channel: { readonly sender: IpcPipe; readonly bindings: Bindings; readonly owners: readonly object[] } | undefined;
 let state: 'new' | 'started' | 'unavailable' = process.platform === 'linux' ? 'new' : 'unavailable';
 let inFlight = 0;
 
-/** @param committed Called once the option is on its way; it takes effect in the next turn of the event loop and cannot be undone. */
+/** Sets SO_LINGER to zero. Once `committed` is called, the option takes effect in the next tick and cannot be undone. */
 export function setZeroLinger(socket: Socket, committed: (handle: TcpHandle) => void): void {
   if (state === 'new') openChannel();
   if (state === 'unavailable') return;
@@ -94,7 +94,7 @@ function openChannel(): void {
   const server = createServer({ pauseOnConnect: true }, (accepted) => {
     if (!presents(accepted, token)) return void accepted.destroy();
     server.close();
-    // libuv opens no descriptor that it is still polling.
+    // libuv refuses to open a descriptor that it is still polling.
     if (client.connecting) client.once('connect', () => join(accepted));
     else join(accepted);
   });
@@ -108,7 +108,7 @@ function openChannel(): void {
   }
 }
 
-/** Any local process can connect to an abstract socket. */
+/** Checks that the client sent the token, since any local process can connect to an abstract socket. */
 function presents(socket: Socket, token: Buffer): boolean {
   const shown = Buffer.alloc(token.length);
   try {
@@ -132,7 +132,7 @@ function joinPipes(client: Socket, accepted: Socket): NonNullable<typeof channel
   receiver.onread = () => {
     const duplicate = receiver.pendingHandle;
     receiver.pendingHandle = undefined;
-    // There is none when the process is out of descriptors.
+    // No duplicate arrives if the process is out of descriptors.
     duplicate?.reset(() => undefined);
     landed();
   };

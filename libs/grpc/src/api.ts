@@ -3,30 +3,30 @@ import type { Server } from '@grpc/grpc-js';
 import type { TlsSource } from '@xylem/trust/pki';
 
 export interface LifetimeOptions {
-  /** How long a connection that ends with its peer's certificate may outlive it. Default 30_000. */
+  /** How long a connection may outlive its peer's certificate, if `endsWithCertificate` applies. Default 30 s. */
   readonly graceMs?: number;
-  /** Between telling the handlers of the end and the end. Part of the grace after an expiry. Default 500. */
+  /** Time for handlers to send final messages before a session closes. Counts towards `graceMs`. Default 500 ms. */
   readonly lastWordsMs?: number;
 }
 
-/** How a stream ended; exactly one per stream, never thrown. */
+/** How a stream ended. Every stream has exactly one such result, which is never thrown. */
 export type StreamEnd =
-  /** Both directions were ended on purpose. Says nothing about the protocol on top: only its own closing message does. */
+  /** Both directions closed normally. This does not imply that the application protocol completed. */
   | { readonly kind: 'ended' }
-  /** The other side, or the connection, failed it. `code` is a gRPC status code. */
+  /** The peer or the connection failed the stream. `code` is a gRPC status code. */
   | { readonly kind: 'failed'; readonly code: number; readonly detail: string }
-  /** We cancelled it. */
+  /** The stream was cancelled locally. */
   | { readonly kind: 'cancelled'; readonly detail: string };
 
 export interface ServerOptions {
   readonly tls: TlsSource;
-  /** Made by handleStream, handleDuplex and handleUnary. */
+  /** Bindings created by handleStream, handleDuplex and handleUnary. */
   readonly services: readonly MethodBinding[];
-  /** Clients send payload by a method, and get a wide window for it. */
+  /** Whether clients stream payload to this server, which enables a larger flow control window. */
   readonly takesPayload?: boolean;
-  /** Greatest message. Default 128 KiB. */
+  /** Maximum message size. Default 128 KiB. */
   readonly maxMessageBytes?: number;
-  /** Greatest answer of a unary method. Default: `maxMessageBytes`. */
+  /** Maximum size of a unary response. Defaults to `maxMessageBytes`. */
   readonly maxAnswerBytes?: number;
   /** Bytes one MessageStream may have queued for a peer that does not read, before it is cancelled. Default 1 MiB. */
   readonly queueLimitBytes?: number;
@@ -34,20 +34,20 @@ export interface ServerOptions {
   readonly handshakeTimeoutMs?: number;
   readonly lifetime?: LifetimeOptions;
   /**
-   * Whether connections of this peer end with the certificate that they began with. Others outlive it: a peer that may come no more is
-   * cut. Time is counted on the monotonic clock from the handshake, so that setting the wall clock ends nothing. Default: none do.
+   * Reports whether this peer's connections are closed when its certificate expires. By default, connections stay open
+   * until `terminate` is called. Expiry is measured on the monotonic clock, so wall clock changes have no effect.
    */
   readonly endsWithCertificate?: (peer: StreamPeer) => boolean;
   /**
-   * Asked once per session, when its handshakes are done: one line that the peer may see says why it is not let in, and
-   * no handler is ever called for it.
+   * Called once per session, after the handshake. Returns undefined to admit the peer, or a rejection reason that is
+   * sent to the peer. No handler runs for a rejected peer.
    */
   readonly admit?: (peer: StreamPeer) => string | undefined;
-  /** Told of what a handler threw that is not a StatusError, and of refused handshakes. Peers never see the cause. */
+  /** Called for failed handshakes and for handler errors other than StatusError. Peers never see the cause. */
   readonly onError?: (error: ServerFault) => void;
 }
 
-/** Something that went wrong on a server and is hidden from the peer. */
+/** A server-side error that is not disclosed to the peer. */
 export interface ServerFault {
   readonly kind: 'handler' | 'handshake' | 'session';
   /** Full method name for a handler, otherwise the address of the peer. */
@@ -55,7 +55,7 @@ export interface ServerFault {
   readonly cause: unknown;
 }
 
-/** What the server gives to its handlers' bindings. */
+/** Server settings that are passed to each method binding. */
 export interface HandlerContext {
   readonly maxMessageBytes: number;
   readonly queueLimitBytes: number;
@@ -66,27 +66,27 @@ export interface HandlerContext {
 export interface MethodBinding {
   /** `/package.Service/Method` */
   readonly path: string;
-  /** False when the method has a handler already. */
+  /** Registers the handler. Returns false if the method already has one. */
   bind(server: Server, context: HandlerContext): boolean;
-  /** Answers a unary call that came by another way than gRPC: encoded messages. Rejects with what the handler threw. undefined for streams. */
+  /** Invokes a unary handler directly with an encoded request, for non-gRPC transports. Undefined for streams. */
   readonly call?: (request: Buffer, context: UnaryContext) => Promise<Buffer>;
 }
 
-/** What the handler of a unary method hears besides the request. */
+/** The caller and metadata of a unary call. */
 export interface UnaryContext {
   readonly peer: StreamPeer;
   metadata(key: string): string | undefined;
 }
 
-/** `timeoutMs` covers the server's HTTP/2 settings, too. */
+/** Options for a channel. `timeoutMs` includes waiting for the server's HTTP/2 settings. */
 export interface ChannelOptions extends Omit<MutualTlsWay, 'signal'> {
   /** As in ServerOptions. */
   readonly maxMessageBytes?: number;
 }
 
-/** How a channel's connection went. */
+/** Why a channel's connection ended. */
 export interface ConnectionLoss {
-  /** closed: by us. goaway: the server lets open streams finish but takes no new ones. broken: the connection is gone. */
+  /** `closed`: closed locally. `goaway`: the server accepts no new streams. `broken`: the connection was lost. */
   readonly kind: 'closed' | 'goaway' | 'broken';
   readonly detail: string;
 }

@@ -164,7 +164,7 @@ test('gives up a server that sends no settings at the deadline', async (t) => {
 test('gives up a silent peer at the deadline', async (t) => {
   const error = await failureOf({ address: await tcpServer(t, () => undefined), timeoutMs: 500 });
   assert.equal(error.stage, 'deadline');
-  assert.match(error.message, /takes the connection and says nothing/);
+  assert.match(error.message, /accepted the connection but did not respond/);
 });
 
 test('tries the next address when one refuses, and beside one that is silent', async (t) => {

@@ -17,9 +17,9 @@ const unchanged = (bytes: Buffer): Buffer => bytes;
 const CLOSED = 'the channel is closed';
 const MAX_REASON = 256;
 
-/** gRPC over one connection, which no other channel shares and which is never made again. */
+/** A gRPC client channel with one dedicated connection. It never reconnects. */
 export class GrpcChannel {
-  /** Resolves once, when a connection that was made goes, or on `close()`. */
+  /** Resolves when an established connection is lost, or on `close()`. */
   readonly lost: Promise<ConnectionLoss>;
   readonly #options: ChannelOptions;
   readonly #lost = Promise.withResolvers<ConnectionLoss>();
@@ -40,7 +40,7 @@ export class GrpcChannel {
     return this.#peer;
   }
 
-  /** Resolves when connected. Rejects with a ConnectError whose `stage` says how far it came; the channel is then closed. */
+  /** Connects to the server. On failure, closes the channel and rejects with a ConnectError. */
   connect(): Promise<void> {
     this.#connecting ??= this.#connect().catch((error: unknown) => {
       this.close();
@@ -59,7 +59,7 @@ export class GrpcChannel {
     socket.on('error', (error: Error) => (this.#failure ??= error));
     if (signal.aborted) throw new ConnectError('http2', peer.address, CLOSED);
     if (socket.alpnProtocol !== HTTP2_PROTOCOL)
-      throw new ConnectError('tls', peer.address, 'the server speaks no gRPC');
+      throw new ConnectError('tls', peer.address, 'the server does not support gRPC');
     const late = setTimeout(() => socket.destroy(noAnswer(peer.address, 'http2')), deadline - performance.now());
     const session = await startSession(client);
     clearTimeout(late);
@@ -70,7 +70,8 @@ export class GrpcChannel {
 
   #watch(session: ClientHttp2Session, socket: TLSSocket): void {
     const goaway = (reason = ''): void => {
-      const detail = reason === '' ? 'the server takes no new streams' : `the server ends the connection: ${reason}`;
+      const detail =
+        reason === '' ? 'the server is not accepting new streams' : `the server is closing the connection: ${reason}`;
       this.#lost.resolve({ kind: 'goaway', detail });
     };
     session.once('goaway', (_code, _stream, reason?: Buffer) => goaway(plainText(String(reason ?? ''), MAX_REASON)));
@@ -81,16 +82,16 @@ export class GrpcChannel {
       // grpc-js keeps timers for a client that is not closed.
       this.close();
     });
-    // Node would keep every pushed stream and every origin. nghttp2 ends floods of the frames that it has to answer.
+    // Node would retain every pushed stream and origin. nghttp2 already limits floods of frames that need a reply.
     const unasked = (): void => void socket.destroy(new Error('the server sends HTTP/2 frames that gRPC does not use'));
-    // A pushed stream gets the error of its socket, and would end the process without a listener.
+    // A pushed stream receives its socket's errors and would crash the process without a listener.
     session.on('stream', (pushed) => pushed.on('error', () => undefined));
     session.on('stream', unasked).on('origin', unasked);
-    // After GOAWAY and the last call Node ends its own direction, and would wait for the server's for ever.
+    // After GOAWAY and the last call, Node half-closes and would wait forever for the server to close.
     socket.once('finish', () => socket.destroy());
   }
 
-  /** After `connect()` has answered. The stream fails at once on a channel that is closed. */
+  /** Opens a stream. Call it after `connect()` has settled. On a closed channel, the stream fails immediately. */
   stream<Out, In>(
     method: MethodDefinition<Out, In>,
     metadata?: Readonly<Record<string, string>>,
@@ -110,8 +111,8 @@ export class GrpcChannel {
   }
 
   /**
-   * One request, one answer; connects first where that is still to do. Rejects with a StatusError. The deadline is a timer of our own:
-   * grpc-js takes an instant of the wall clock, which may be set in between.
+   * Makes a unary call, connecting first if necessary. Rejects with a StatusError. The deadline uses a local timer,
+   * because grpc-js deadlines are affected by wall clock changes.
    */
   async unary<Request, Response>(
     { path, requestSerialize, responseDeserialize }: MethodDefinition<Request, Response>,
@@ -137,7 +138,7 @@ export class GrpcChannel {
     });
   }
 
-  /** Closes at once; streams end as failed. Idempotent. */
+  /** Closes the channel immediately, failing its open streams. Closing it again has no effect. */
   close(): void {
     this.#closing.abort();
     this.#open?.socket.destroy();
@@ -155,16 +156,16 @@ function open(
   const metadata = new Metadata();
   for (const [key, value] of Object.entries(headers)) metadata.set(key, value);
   const call = client.makeBidiStreamRequest(path, unchanged, unchanged, metadata);
-  // Failure is told by 'status' as well; an 'error' that nobody listens to would end the process.
+  // Failures are also reported by 'status', but an unhandled 'error' event would crash the process.
   call.on('error', () => undefined);
-  // A cancel in the turn that opened the call overtakes the opening: grpc-js 1.14.7 then reports the end and opens the
-  // HTTP/2 stream all the same, which nobody would ever close.
+  // Defer cancellation. If a call is cancelled in the tick that opened it, grpc-js 1.14.7 reports it as ended but
+  // still opens the HTTP/2 stream, which then leaks.
   const cancel = call.cancel.bind(call);
   call.cancel = () => void setImmediate(cancel);
   return call;
 }
 
-/** The client's side of a MessageStream. */
+/** Returns the client transport of a MessageStream. */
 function clientSide(call: ClientDuplexStream<Buffer, Buffer>, peer: StreamPeer): StreamSide {
   return {
     duplex: call,
@@ -179,7 +180,7 @@ function clientSide(call: ClientDuplexStream<Buffer, Buffer>, peer: StreamPeer):
   };
 }
 
-/** A stream on a channel that is closed. */
+/** The transport of streams that are opened on a closed channel. */
 const CLOSED_SIDE: StreamSide = {
   duplex: { readableEnded: true, read: () => null, on: () => undefined, once: () => undefined },
   peer: UNKNOWN_PEER,

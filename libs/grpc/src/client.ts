@@ -4,17 +4,17 @@ import type { ClientHttp2Session } from 'node:http2';
 import type { TLSSocket } from 'node:tls';
 import { replaceDial, sessionOf } from './grpc-internals.ts';
 
-/** grpc-js asks for an address. It dials none, because it gets the socket. */
+/** A placeholder: grpc-js requires an address, but never dials it because the socket is injected. */
 const NO_ADDRESS = 'ipv4:0.0.0.0:1';
 
-/** A grpc-js client that speaks over this one connection, and makes no other after its loss. */
+/** Creates a grpc-js client that uses an existing socket and never reconnects. */
 export function clientOver(socket: TLSSocket, options: GrpcOptions): Client {
   const credentials = new OpenSocket(() => replaceDial(client, socket));
   const client: Client = new Client(NO_ADDRESS, credentials, options);
   return client;
 }
 
-/** Begins HTTP/2. Resolves when the server's settings have come; with undefined when the connection or the client was closed before. */
+/** Starts HTTP/2 and resolves once the server's settings arrive, or with undefined if the connection closes first. */
 export async function startSession(client: Client): Promise<ClientHttp2Session | undefined> {
   const channel = client.getChannel();
   let state = channel.getConnectivityState(true);
@@ -28,7 +28,7 @@ export async function startSession(client: Client): Promise<ClientHttp2Session |
   return session?.destroyed === false ? session : undefined;
 }
 
-/** Credentials are asked before each dial, and then secure its socket. These allow one dial, whose socket is secure already. */
+/** Channel credentials that permit exactly one dial, on a socket that has already completed its TLS handshake. */
 class OpenSocket extends ChannelCredentials {
   #beforeDial: (() => void) | undefined;
 
@@ -48,7 +48,8 @@ class OpenSocket extends ChannelCredentials {
   override _createSecureConnector(): experimental.SecureConnector {
     return {
       waitForReady: async () => {
-        if (this.#beforeDial === undefined) throw new Error('the connection was lost and is not made again');
+        if (this.#beforeDial === undefined)
+          throw new Error('the connection was lost, and this channel does not reconnect');
         this.#beforeDial();
         this.#beforeDial = undefined;
       },

@@ -1,11 +1,11 @@
 import { status as Status } from '@grpc/grpc-js';
 
-/** A gRPC status as an error: what `unary` rejects with, and what a handler throws to choose code and text itself. */
+/** An error with a gRPC status. `unary` rejects with it, and handlers throw it to set the status of a call. */
 export class StatusError extends Error {
   override readonly name = 'StatusError';
   /** gRPC status code. */
   readonly code: number;
-  /** One line for a person; the peer sees it. */
+  /** Human-readable message, which is sent to the peer. */
   readonly detail: string;
 
   constructor(code: number, detail: string, options?: ErrorOptions) {

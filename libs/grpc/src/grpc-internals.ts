@@ -4,7 +4,7 @@ import type { Socket } from 'node:net';
 
 /**
  * The only place that reads private fields of @grpc/grpc-js, which is pinned to an exact version for this reason. Each
- * reader checks what it finds and says what moved; every test of a channel or a server fails when an upgrade changes one of them.
+ * accessor validates its field, so an incompatible upgrade fails the channel and server tests with a clear error.
  */
 
 function inner(owner: object, field: string): unknown {
@@ -43,7 +43,7 @@ function isHttp2Server(value: unknown): value is Http2Server {
   return isObject(value) && 'on' in value && 'updateSettings' in value;
 }
 
-/** The HTTP/2 stream that carries a server's call: the only one who knows whether it was closed or reset. */
+/** Returns the HTTP/2 stream of a server call, which is the only way to distinguish a clean close from a reset. */
 export function http2StreamOf(call: object): ServerHttp2Stream {
   const intercepting = inner(call, 'call');
   const stream = isObject(intercepting) ? inner(intercepting, 'stream') : undefined;
@@ -55,14 +55,14 @@ function isServerStream(value: unknown): value is ServerHttp2Stream {
   return isObject(value) && 'rstCode' in value && 'pushStream' in value;
 }
 
-/** Has a client take this socket for its next dial. grpc-js has no option for it. */
+/** Makes a client use this socket for its next dial. grpc-js has no public option for this. */
 export function replaceDial(client: Client, socket: Socket): void {
   const connector = inner(subchannelOf(client) ?? {}, 'connector');
   if (!isObject(connector) || !('tcpConnect' in connector)) throw moved('Subchannel.connector.tcpConnect');
   connector.tcpConnect = async () => socket;
 }
 
-/** The session of a connected client; undefined when its connection has gone in the meantime. */
+/** Returns the HTTP/2 session of a connected client, or undefined if the connection has since closed. */
 export function sessionOf(client: Client): ClientHttp2Session | undefined {
   const subchannel = subchannelOf(client);
   if (subchannel === undefined) return undefined;
@@ -73,7 +73,7 @@ export function sessionOf(client: Client): ClientHttp2Session | undefined {
   return session;
 }
 
-/** A client with one address has one, while it connects and is connected. */
+/** Returns the client's only subchannel, which exists while it is connecting or connected. */
 function subchannelOf(client: Client): object | undefined {
   const internal = inner(client.getChannel(), 'internalChannel');
   const wrappers = isObject(internal) ? inner(internal, 'wrappedSubchannels') : undefined;

@@ -15,14 +15,14 @@ import { MessageStream } from './message-stream.ts';
 import { admittedPeerOf, failCall, serverSide } from './server-stream.ts';
 
 /**
- * Handlers as async functions, with one funnel for what they throw: a StatusError keeps its code and detail; anything
- * else is reported through `onFault` and hidden from the peer as INTERNAL. (grpc-js catches synchronous throws only.)
+ * Adapts async functions to grpc-js handlers, since grpc-js catches only synchronous errors. A thrown StatusError
+ * becomes the call's status. Any other error is reported through `onFault`, and the peer sees only INTERNAL.
  */
 
-/** Thousands of calls that one peer makes at once delay that peer alone. */
+/** Schedules calls fairly by peer, so that a burst from one peer does not delay the others. */
 const starts = new Pacer(STARTS);
 
-/** Who makes a call, when it is its turn. Rejects with a StatusError when no call of this peer is served. */
+/** Waits until the call is scheduled and returns its peer. Rejects with a StatusError if the peer was refused. */
 async function entered(call: ServerDuplexStream<unknown, unknown> | ServerUnaryCall<unknown, unknown>) {
   const peer = admittedPeerOf(call);
   await starts.turn(peer.uris.join());
@@ -31,7 +31,7 @@ async function entered(call: ServerDuplexStream<unknown, unknown> | ServerUnaryC
 
 const unchanged = (bytes: Buffer): Buffer => bytes;
 
-/** The funnel: what the peer is told about something a handler threw. */
+/** Converts an error thrown by a handler to the status that is sent to the peer. */
 function statusOf(error: unknown, where: string, context: HandlerContext): StatusError {
   if (error instanceof StatusError) return error;
   context.onFault({ kind: 'handler', where, cause: error });
@@ -39,8 +39,8 @@ function statusOf(error: unknown, where: string, context: HandlerContext): Statu
 }
 
 /**
- * A bidirectional stream. When the handler returns, our direction ends with status OK; when it throws, the stream fails.
- * A failing status may overtake messages: say last words in a message, then return.
+ * Binds a bidirectional stream handler. The stream ends with OK when the handler returns and fails when it throws. An
+ * error status can overtake queued messages, so to deliver a final message, send it and return normally.
  */
 export function handleStream<In, Out>(
   method: MethodDefinition<In, Out>,
@@ -72,7 +72,7 @@ export function handleStream<In, Out>(
 }
 
 /**
- * The bare grpc-js stream, for code that moves bytes at full speed. The handler ends the call itself, unless it throws.
+ * Binds a handler to the raw grpc-js stream, for bulk data. The handler must end the call itself, unless it throws.
  * `call` emits 'cancelled' when nothing more can be sent or received.
  */
 export function handleDuplex<In, Out>(
@@ -107,7 +107,7 @@ function registerBidi<In, Out>(
   return server.register(path, start, serialize, deserialize, 'bidi');
 }
 
-/** One request, one answer. */
+/** Binds a handler for a unary method. */
 export function handleUnary<In, Out>(
   method: MethodDefinition<In, Out>,
   handler: (request: In, context: UnaryContext) => Promise<Out>,

@@ -93,7 +93,7 @@ test('A10: thousands of calls that come reset end the connection after some hund
     return Buffer.concat([headers, frame(FRAME.reset, 0, stream, Buffer.alloc(4))]);
   };
   raw.greet().write(many(5_000, call));
-  assert.match(String((await within(target.firstFault, 'the report')).cause), /resets them at once/);
+  assert.match(String((await within(target.firstFault, 'the report')).cause), /opened and reset too many streams/);
   const again = await RawHttp2.open(t, target.port, attacker, SERVER_NAME);
   await within(again.greet().closed, 'the end of the next connection');
   await alive(t, target);

@@ -1,3 +1,7 @@
+/**
+ * gRPC clients and servers over mutual TLS, built on @grpc/grpc-js. This package adds single-connection channels, async
+ * handlers, message streams with bounded queues, HTTP/2 flood limits, session expiry, health checks and reflection.
+ */
 export type { LifetimeOptions, MethodBinding, ServerFault, ServerOptions, StreamEnd } from './api.ts';
 export { GrpcChannel } from './channel.ts';
 export { StatusError } from './errors.ts';

@@ -77,7 +77,7 @@ test("a connection ends with its user's certificate, and handlers are told first
   const notAfterMs = peer().notAfterMs ?? 0;
   const loss = await within(channel.lost, 'the loss');
   assert.equal(loss.kind, 'goaway');
-  assert.match(loss.detail, /the server ends the connection: the certificate ended /);
+  assert.match(loss.detail, /the server is closing the connection: the certificate ended /);
   const { ending, at } = await told.promise;
   assert.match(ending, /^the certificate ended /);
   assert.ok(at >= notAfterMs, 'not before the end of the certificate');

@@ -12,15 +12,15 @@ export interface ByteReader {
   once(event: 'end', listener: () => void): unknown;
 }
 
-/** What differs between the two sides of a stream. Messages pass as bytes, so that queues can be counted in bytes. */
+/** The client or server transport of a stream. Messages are passed encoded, so that queues are measured in bytes. */
 export interface StreamSide {
   readonly duplex: ByteReader;
   readonly peer: StreamPeer;
   /** `written` is called once the connection has taken the message. */
   write(bytes: Buffer, written: () => void): void;
-  /** Ends our direction after what was written. */
+  /** Half-closes the stream after flushing all writes. */
   end(): void;
-  /** Gives the stream up, also when the peer reads nothing any more. */
+  /** Aborts the stream, even if the peer has stopped reading. */
   cancel(code: number, detail: string): void;
   /** Calls back once, when nothing more can be sent or received. */
   onClosed(listener: (end: StreamEnd) => void): void;
@@ -33,23 +33,23 @@ export interface StreamCodec<Out, In> {
   readonly queueLimitBytes: number;
 }
 
-/** Above this `send` asks the sender to wait: one message of the greatest size, or many small ones. */
+/** Queue size above which `send` returns false to signal backpressure. */
 const SOFT_BOUND_BYTES = 64 * 1024;
 
 /**
- * One bidirectional stream of messages, the same shape on both sides. Iterating reads (with back-pressure: the next
- * message is fetched when asked for); iteration finishes when the stream has ended and never throws; `closed` says how.
+ * A bidirectional message stream with the same interface on clients and servers. Iterate over it to read with
+ * backpressure. Iteration stops when the stream ends and never throws; `closed` reports how it ended.
  */
 export class MessageStream<Out, In> implements AsyncIterable<In> {
   readonly closed: Promise<StreamEnd>;
   readonly #side: StreamSide;
   readonly #codec: StreamCodec<Out, In>;
   #end: StreamEnd | undefined;
-  /** Set by our own cancel, which is then how the stream ends, whatever grpc-js reports after it. */
+  /** Set by a local `cancel`. It takes precedence over any status that grpc-js reports later. */
   #cancelled: StreamEnd | undefined;
   #ended = false;
   #queuedBytes = 0;
-  /** Wakes whoever waits for something to read, or for the queue to shrink. */
+  /** Signals for waiting readers and writers. */
   readonly #readable = new Signal();
   readonly #writable = new Signal();
 
@@ -103,14 +103,14 @@ export class MessageStream<Out, In> implements AsyncIterable<In> {
     }
   }
 
-  /** Ends our direction after what is queued. Idempotent. */
+  /** Half-closes the stream after sending the queued messages. Further calls have no effect. */
   end(): void {
     if (this.#ended || this.#end !== undefined) return;
     this.#ended = true;
     this.#side.end();
   }
 
-  /** Gives the whole stream up. Idempotent. On a server `code` (default CANCELLED) becomes the status. */
+  /** Aborts the stream. On a server, `code` becomes the call's status. Further calls have no effect. */
   cancel(detail: string, code: number = Status.CANCELLED): void {
     if (this.#end !== undefined || this.#cancelled !== undefined) return;
     this.#cancelled = { kind: 'cancelled', detail };

@@ -10,32 +10,32 @@ const MIB = 1024 * KIB;
 export const DEFAULTS = {
   /** Frames of AccessService.Dial hold 64 KiB. Twice that leaves room for large memberships. */
   maxMessageBytes: 128 * KIB,
-  /** Each begins within the read that brings it, and takes 0.1 ms of everybody's time. */
+  /** Each stream starts synchronously when its headers are read, blocking the event loop for about 0.1 ms. */
   maxConcurrentStreams: 100,
   queueLimitBytes: MIB,
-  /** Slow handshakes are cut after this. */
+  /** Handshakes that take longer are aborted. */
   handshakeTimeoutMs: 10_000,
   connectTimeoutMs: 5_000,
 } as const;
 
 /**
- * The window for answers, which may have megabytes, and for payload. What clients send otherwise has HTTP/2's own window of 64 KiB, which fits
- * into the kernel's buffers. That matters: Node's HTTP/2 reads nothing while a write waits, so two ends with more would wait for each other.
+ * Flow control window for large responses and payload. Other client data uses HTTP/2's default of 64 KiB, which fits in
+ * the kernel's buffers. Node's HTTP/2 stops reading while a write is blocked, so large windows both ways can deadlock.
  */
 export const WIDE_WINDOW_BYTES = MIB;
 
 /**
- * Per session, in MB (Node counts in 10^6 bytes): headers, frame queues, and messages that are not read. Above it Node stops reading
- * the whole connection: sixty streams whose windows are full do that, so it stays clear of what streams with readers need.
+ * Memory limit per session in MB (10^6 bytes), covering headers, frame queues and unread messages. Above it, Node stops
+ * reading the whole connection. It takes about sixty streams with full windows, well above what active readers need.
  */
 const MAX_SESSION_MEMORY_MB = 64;
 
-/** Eleven days: off, and still clear of the 2^31 where timers overflow after grpc-js has added its jitter. */
+/** Eleven days: effectively disabled, but below the 2^31 ms timer overflow even after grpc-js adds jitter. */
 const NEVER_MS = 1_000_000_000;
 
 const COMMON = {
   'grpc-node.max_session_memory': MAX_SESSION_MEMORY_MB,
-  // Bookkeeping per message and connection that nothing reads.
+  // channelz adds bookkeeping per message and connection, and Xylem does not use it.
   'grpc.enable_channelz': 0,
 } as const satisfies GrpcOptions;
 
@@ -60,7 +60,7 @@ export function channelGrpcOptions(options: ChannelOptions, authority: string): 
     // Otherwise all channels would share the first one's connection.
     'grpc.use_local_subchannel_pool': 1,
     'grpc.enable_http_proxy': 0,
-    // Callers repeat calls themselves. Without a buffer for retries small messages cost a third less.
+    // Callers handle retries. Without the retry buffer, small messages cost a third less.
     'grpc.enable_retries': 0,
     'grpc.per_rpc_retry_buffer_size': 0,
     'grpc.service_config_disable_resolution': 1,
@@ -72,8 +72,8 @@ export function channelGrpcOptions(options: ChannelOptions, authority: string): 
 }
 
 /**
- * What grpc-js does not pass on to Node's HTTP/2 server. The limits answer the known floods (rapid reset, MadeYouReset,
- * CONTINUATION, SETTINGS and PING floods); nghttp2 and Node close the session when one is passed.
+ * HTTP/2 server options that grpc-js does not expose. The limits mitigate known floods (rapid reset, MadeYouReset,
+ * CONTINUATION, SETTINGS and PING); nghttp2 and Node close a session that exceeds one.
  */
 export const serverHttp2Options = ({ takesPayload = false }: ServerOptions): Http2Options => ({
   settings: {
@@ -88,7 +88,7 @@ export const serverHttp2Options = ({ takesPayload = false }: ServerOptions): Htt
   maxOutstandingPings: 10,
   maxSessionInvalidFrames: 100,
   maxSessionRejectedStreams: 50,
-  // Streams a peer may reset: a burst, then per second. An attack resets thousands.
+  // Rate limit on stream resets by the peer (burst, then per second).
   streamResetBurst: 200,
   streamResetRate: 50,
 });

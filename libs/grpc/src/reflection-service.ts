@@ -23,7 +23,7 @@ function reflectionBinding(service: string, names: readonly string[]): MethodBin
     responseDeserialize: unchanged,
   };
   return handleStream<Buffer, Buffer>(method, async (stream) => {
-    // Descriptors are large, and most servers are never asked.
+    // Imported lazily, because the descriptors are large and reflection is rarely used.
     const { answerReflection } = await import('./reflection.ts');
     for await (const request of stream) {
       stream.send(answerReflection(request, names));

@@ -8,10 +8,9 @@ type Answer = NonNullable<reflection.ServerReflectionResponse['messageResponse']
 const index = new DescriptorIndex(descriptors);
 
 /**
- * Answers a ServerReflectionRequest. Our files declare no extensions, so the two questions about extensions are answered
- * with what there is: nothing.
+ * Answers a ServerReflectionRequest. Xylem's proto files declare no extensions, so extension queries find none.
  *
- * @param services full names of what the server serves, sorted.
+ * @param services Sorted full names of the server's services.
  */
 export function answerReflection(bytes: Buffer, services: readonly string[]): Buffer {
   const request = decode(bytes);
@@ -24,7 +23,7 @@ function decode(bytes: Buffer): reflection.ServerReflectionRequest {
   try {
     return reflection.ServerReflectionRequest.decode(bytes);
   } catch {
-    throw new StatusError(Status.INVALID_ARGUMENT, 'the request is no ServerReflectionRequest');
+    throw new StatusError(Status.INVALID_ARGUMENT, 'malformed ServerReflectionRequest');
   }
 }
 
@@ -49,7 +48,7 @@ function answerTo(request: reflection.ServerReflectionRequest, services: readonl
         value: { baseTypeName: asked.value, extensionNumber: [] },
       };
     case undefined:
-      return error(Status.INVALID_ARGUMENT, 'the request asks nothing');
+      return error(Status.INVALID_ARGUMENT, 'the request contains no query');
   }
 }
 

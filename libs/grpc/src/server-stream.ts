@@ -33,8 +33,8 @@ function sessionPeerOf(call: object): SessionPeer {
 }
 
 /**
- * Reports how a server's call ended, once. grpc-js tells a crash of the client from a clean end by nothing at all: both
- * emit 'end' first, then 'cancelled'. The reset code of the HTTP/2 stream does.
+ * Reports once how a server call ended. grpc-js emits 'end' and then 'cancelled' for both a client crash and a clean
+ * close, so this uses the reset code of the HTTP/2 stream to distinguish them.
  */
 function onCallClosed<In, Out>(call: ServerDuplexStream<In, Out>, listener: (end: StreamEnd) => void): void {
   const stream = http2StreamOf(call);
@@ -78,7 +78,7 @@ export function failCall<In, Out>(call: ServerDuplexStream<In, Out>, code: numbe
   stream.once('close', () => clearTimeout(timer));
 }
 
-/** Messages of one turn leave together. grpc-js would send each in a turn of its own, which costs an attach a fifth of its time. */
+/** Batches the messages of one tick. grpc-js would use a tick for each, a fifth of the cost of tunnel setup. */
 function writeMessage(call: ServerDuplexStream<Buffer, Buffer>, bytes: Buffer, written: () => void): void {
   const stream = http2StreamOf(call);
   if (stream.closed || stream.destroyed) return;
@@ -92,7 +92,7 @@ function writeMessage(call: ServerDuplexStream<Buffer, Buffer>, bytes: Buffer, w
   process.nextTick(() => stream.uncork());
 }
 
-/** The server's side of a MessageStream. */
+/** Returns the server transport of a MessageStream. */
 export function serverSide(call: ServerDuplexStream<Buffer, Buffer>): StreamSide {
   return {
     duplex: call,

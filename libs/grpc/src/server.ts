@@ -36,7 +36,7 @@ export class GrpcServer {
     this.#health.isReady = isReady;
   }
 
-  /** Opens a port for gRPC alone, and answers with its number. Rejects with one line that names the address and the remedy. */
+  /** Listens on a dedicated gRPC port and resolves with its number. Errors name the address and the remedy. */
   async listen(address: string): Promise<number> {
     const { tls: source, handshakeTimeoutMs = DEFAULTS.handshakeTimeoutMs, onError } = this.#options;
     const tls = new TlsServer(source, [HTTP2_PROTOCOL], handshakeTimeoutMs);
@@ -52,25 +52,25 @@ export class GrpcServer {
     return bind(port, address, 'listen', (cause) => onError?.({ kind: 'session', where: address, cause }));
   }
 
-  /** Serves a connection of a port that is not for gRPC alone. */
+  /** Serves gRPC on a connection that was accepted on a shared port. */
   serve(secured: Secured): void {
     this.#sessions.accept(secured);
   }
 
-  /** Sessions of these peers take no new streams (GOAWAY) and end with their last open one. */
+  /** Sends GOAWAY to matching peers. Their sessions close when the last open stream ends. */
   retire(matches: (peer: StreamPeer) => boolean, detail: string): void {
     this.#sessions.retire(matches, detail);
   }
 
   /**
-   * Ends every session whose peer matches: tells its handlers (StreamPeer.onEnding), takes no new streams (GOAWAY), and
-   * cuts what is left after `lifetime.lastWordsMs`. `detail` is one line that the peer may see. Returns how many.
+   * Terminates the sessions of matching peers and returns their number. It notifies handlers (StreamPeer.onEnding), sends
+   * GOAWAY with `detail`, and closes the connections after `lifetime.lastWordsMs`.
    */
   cut(matches: (peer: StreamPeer) => boolean, detail: string): number {
     return this.#sessions.cut(matches, detail);
   }
 
-  /** Stops accepting; lets calls finish until the limit; then closes everything. A later call with a shorter limit holds. */
+  /** Stops accepting, waits up to `limitMs` for calls to finish, then closes all sessions. The shortest limit wins. */
   async close(limitMs: number): Promise<void> {
     this.#health.stop();
     this.#listening?.port.close();

@@ -6,17 +6,17 @@ const LIFETIME = { graceMs: 30_000, lastWordsMs: 500 } as const;
 /** setTimeout overflows above 2^31 - 1. */
 const LONGEST_WAIT_MS = 2 ** 31 - 1;
 
-/** What a session can do about its end. */
+/** The operations needed to shut down a session. */
 export interface EndingSession {
-  /** Takes no new streams. */
+  /** Stops accepting new streams. */
   retire(detail: string): void;
-  /** Ends at once what is still open. @param isExpired With the peer's certificate. */
+  /** Closes the session immediately. `isExpired` is true if the cause is the expiry of the peer certificate. */
   destroy(isExpired: boolean): void;
 }
 
 /**
- * Ends one session when asked to, or with its peer's certificate and the grace. Handlers are told first, and then have a moment for last
- * messages; after an expiry that moment is part of the grace.
+ * Closes a session on request, or when the peer certificate has expired and the grace period has passed. Handlers are
+ * notified first and get a short time to send final messages; on expiry, that time is part of the grace period.
  */
 export class SessionLife {
   readonly #peer: SessionPeer;
@@ -34,24 +34,24 @@ export class SessionLife {
     if (options.endsWithCertificate) this.#watch();
   }
 
-  /** Ends the session now. Idempotent. */
+  /** Notifies handlers and closes the session shortly afterwards. Further calls have no effect. */
   cut(detail: string): void {
     this.#end(detail, this.#lastWordsMs);
   }
 
-  /** Takes no new streams; the session ends with the last open one. */
+  /** Stops accepting new streams. The session closes when the last open stream ends. */
   retire(detail: string): void {
     if (!this.#over) this.#session.retire(detail);
   }
 
-  /** Its calls are refused from the beginning; the session goes when the first of them can have been answered. */
+  /** Rejects all calls, and closes the session after a delay that lets the first call receive the reason. */
   refuse(detail: string): void {
     this.#peer.refusal = detail;
     clearTimeout(this.#timer);
     this.#timer = setTimeout(() => this.cut(detail), this.#lastWordsMs);
   }
 
-  /** The session is gone. */
+  /** Cancels the timers. Call it when the session has closed. */
   over(): void {
     this.#over = true;
     clearTimeout(this.#timer);

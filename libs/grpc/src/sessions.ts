@@ -20,27 +20,27 @@ export interface SessionOptions extends Pick<
   readonly onFault: (fault: ServerFault) => void;
 }
 
-/** In the life of a connection. Clients send them once or twice; each costs the receiver far more than the sender. */
+/** Maximum SETTINGS frames per connection. Clients send one or two, and each is expensive for the receiver. */
 const MAX_SETTINGS = 100;
 
 /**
- * Calls that begin in one turn of the event loop. Fewer can be open, so others among them were reset: some by a peer whose calls ran out of time
- * while this process was held up, thousands by an attacker.
+ * Maximum calls started in one event loop tick. Any above the concurrency limit must have been reset: a few by a peer
+ * whose calls timed out while this process was stalled, or thousands in a rapid reset attack.
  */
 const MAX_BEGUN = 3 * DEFAULTS.maxConcurrentStreams;
 
-/** A peer that floods a connection is turned away for so long, or it would do the same on the next one. */
+/** How long a peer that flooded a connection is blocked, so that it cannot simply reconnect and continue. */
 const FLOODER_MS = 10_000;
 
-/** For a client to read the last answers of a connection. */
+/** Time allowed for a client to read the final responses on a connection. */
 const LINGER_MS = 1_000;
 
-/** The HTTP/2 sessions of one server, from their start to their end. */
+/** Tracks the HTTP/2 sessions of a server and enforces their limits and lifetimes. */
 export class Sessions {
   readonly #open = new Map<ServerHttp2Session, TLSSocket>();
   readonly #lives = new Map<SessionPeer, SessionLife>();
   readonly #options: SessionOptions;
-  /** By the name in the certificate. */
+  /** Temporarily blocked peers, by certificate identity. */
   readonly #flooders = new Set<string>();
   readonly #injector: ConnectionInjector;
   #starting: Secured | undefined;
@@ -69,9 +69,9 @@ export class Sessions {
       endsWithCertificate: endsWithCertificate(peer),
     });
     this.#lives.set(peer, life);
-    // After its last call Node ends its own direction, and would wait for the client's for ever.
+    // After the last call, Node half-closes and would wait forever for the client to close.
     socket.once('finish', () => setTimeout(() => socket.destroy(), LINGER_MS).unref());
-    // Settings give windows to streams only; the connection's own is raised by a WINDOW_UPDATE.
+    // SETTINGS affects only stream windows; the connection window needs a WINDOW_UPDATE.
     if (this.#options.takesPayload === true) session.setLocalWindowSize(WIDE_WINDOW_BYTES);
     const fail = (detail: string): void => {
       onFault({ kind: 'session', where, cause: new Error(detail) });
@@ -88,14 +88,14 @@ export class Sessions {
     session.on('remoteSettings', () => {
       clearTimeout(silent);
       settings += 1;
-      if (settings === MAX_SETTINGS) flooded('the peer floods with SETTINGS frames');
+      if (settings === MAX_SETTINGS) flooded('the peer sent too many SETTINGS frames');
     });
     let begun = 0;
     session.on('stream', () => {
       if (begun === 0) setImmediate(() => (begun = 0));
       begun += 1;
-      // nghttp2 counts resets, too, and ends the session some thousands later.
-      if (begun > MAX_BEGUN) flooded('the peer begins calls and resets them at once');
+      // nghttp2 also counts resets, but closes the session only after thousands more.
+      if (begun > MAX_BEGUN) flooded('the peer opened and reset too many streams');
     });
     session.once('close', () => {
       clearTimeout(silent);
@@ -104,7 +104,7 @@ export class Sessions {
       life.over();
     });
     session.on('error', (cause: NodeJS.ErrnoException) => {
-      // A client that hangs up is no fault, in order or not.
+      // A client disconnect, clean or not, is not a server error.
       if (cause.code !== 'ECONNRESET') onFault({ kind: 'session', where, cause });
     });
     if (this.#flooders.has(who)) return session.destroy();
@@ -112,7 +112,7 @@ export class Sessions {
     if (refusal !== undefined) life.refuse(refusal);
   }
 
-  /** See GrpcServer.cut. */
+  /** See GrpcServer.terminate. */
   cut(matches: (peer: StreamPeer) => boolean, detail: string): number {
     const lives = [...this.#lives].filter(([peer]) => matches(peer));
     for (const [, life] of lives) life.cut(detail);
@@ -125,8 +125,8 @@ export class Sessions {
   }
 
   /**
-   * Lets open streams finish and takes no new ones (GOAWAY), until the limit. Not grpc-js' tryShutdown: on Node 24 it
-   * reports the end at once, because Node's own close has marked the sessions closed before grpc-js looks at them.
+   * Sends GOAWAY and waits up to `limitMs` for open streams to finish. grpc-js's tryShutdown is not used: on Node 24 it
+   * returns immediately, because Node has marked the sessions as closed before grpc-js checks them.
    */
   async finish(limitMs: number): Promise<void> {
     const closed = [...this.#open.keys()].map(
@@ -139,13 +139,13 @@ export class Sessions {
     clearTimeout(timer);
     for (const [session, socket] of this.#open) {
       session.destroy();
-      // The session would wait until a peer that reads nothing has taken its last bytes.
+      // Destroying only the session would wait for the peer to read the remaining data.
       socket.destroy();
     }
   }
 }
 
-/** GOAWAY carries the reason to our channels; grpc-js does not look at it. */
+/** Returns the shutdown operations of a session. GOAWAY carries the reason, which GrpcChannel reads. */
 function ending(session: ServerHttp2Session, socket: TLSSocket): EndingSession {
   return {
     retire(detail) {

@@ -1,4 +1,4 @@
-/** Wakes everyone who waits at the moment it is raised; raising it with nobody waiting does nothing. */
+/** Wakes all current waiters when raised. Raising it without waiters has no effect. */
 export class Signal {
   #waiting: PromiseWithResolvers<void> | undefined;
 

@@ -1,7 +1,7 @@
 /**
  * Reads the server name (RFC 6066 section 3) and the protocols (ALPN, RFC 7301) out of a TLS ClientHello (RFC 8446
  * section 4.1.2) without answering it. A root proxy so chooses who serves a connection before any TLS work is done.
- * Works on the bytes that have arrived so far, over several records, and throws on no input.
+ * The parser accepts partial input and messages that span several records, and it never throws.
  */
 
 export interface ClientHello {
@@ -12,13 +12,13 @@ export interface ClientHello {
 }
 
 export type ClientHelloPeek =
-  /** Not all of it is there: ask again with more bytes. */
+  /** The ClientHello is incomplete. Call again with more bytes. */
   | { readonly kind: 'need-more' }
   | ({ readonly kind: 'hello' } & ClientHello)
-  /** Not a ClientHello that we would answer. */
+  /** The input is not a valid ClientHello. */
   | { readonly kind: 'malformed'; readonly why: string };
 
-/** Greatest ClientHello read, records included. A post-quantum one is about 2 KiB. */
+/** Maximum ClientHello size, including record headers. A post-quantum one is about 2 KiB. */
 export const MAX_CLIENT_HELLO_BYTES = 16_384;
 
 const RECORD_HEADER_BYTES = 5;
@@ -37,7 +37,7 @@ function malformed(why: string): ClientHelloPeek {
   return { kind: 'malformed', why };
 }
 
-/** A cursor that never reads past its end: what is missing reads as undefined. */
+/** A bounds-checked cursor. Reads past the end return undefined. */
 class Reader {
   readonly #bytes: Uint8Array;
   #offset = 0;
@@ -62,20 +62,20 @@ class Reader {
     return taken;
   }
 
-  /** A vector whose length comes first, in `width` bytes. */
+  /** Reads a vector with a length prefix of `width` bytes. */
   vector(width: 1 | 2): Uint8Array | undefined {
     const length = this.uint(width);
     return length === undefined ? undefined : this.take(length);
   }
 }
 
-/** `bytes`: everything received so far, from the first byte of the connection. */
+/** Parses the ClientHello from `bytes`, which must hold everything received on the connection so far. */
 export function peekClientHello(bytes: Uint8Array): ClientHelloPeek {
   const message = gatherHandshake(bytes);
   return message instanceof Uint8Array ? readClientHello(message) : message;
 }
 
-/** The body of the first handshake message, put together from its records. Linear in the bytes given. */
+/** Reassembles the body of the first handshake message from its records, in linear time. */
 function gatherHandshake(bytes: Uint8Array): Uint8Array | ClientHelloPeek {
   const joined = new Uint8Array(Math.min(bytes.length, MAX_CLIENT_HELLO_BYTES));
   let gathered = 0;
@@ -106,7 +106,7 @@ function checkRecordHeader(header: Uint8Array): string | undefined {
   return undefined;
 }
 
-/** The message body when it is complete, a fault when it can never be one, undefined while bytes are missing. */
+/** Returns the message body if it is complete, a `malformed` result if it is invalid, or undefined if more is needed. */
 function completeBody(joined: Uint8Array): Uint8Array | ClientHelloPeek | undefined {
   if (joined[0] !== undefined && joined[0] !== CLIENT_HELLO) return malformed('not a ClientHello');
   if (joined.length < HANDSHAKE_HEADER_BYTES) return undefined;
@@ -122,7 +122,7 @@ function readClientHello(body: Uint8Array): ClientHelloPeek {
   if (fixed.includes(undefined)) return malformed('a ClientHello that ends early');
   if (reader.empty) return { kind: 'hello', name: undefined, protocols: [] };
   const extensions = reader.vector(2);
-  if (extensions === undefined || !reader.empty) return malformed('extensions of a wrong length');
+  if (extensions === undefined || !reader.empty) return malformed('extensions with an invalid length');
   return readExtensions(new Reader(extensions));
 }
 
@@ -132,7 +132,7 @@ function readExtensions(reader: Reader): ClientHelloPeek {
   while (!reader.empty) {
     const type = reader.uint(2);
     const content = reader.vector(2);
-    if (type === undefined || content === undefined) return malformed('an extension of a wrong length');
+    if (type === undefined || content === undefined) return malformed('an extension with an invalid length');
     if (type === EXTENSION_SERVER_NAME) {
       if (name !== undefined) return malformed('two server name extensions');
       const read = readServerName(content);
@@ -141,7 +141,7 @@ function readExtensions(reader: Reader): ClientHelloPeek {
     } else if (type === EXTENSION_ALPN) {
       if (protocols !== undefined) return malformed('two protocol extensions');
       protocols = readProtocols(content);
-      if (protocols === undefined) return malformed('a protocol list of a wrong length');
+      if (protocols === undefined) return malformed('a protocol list with an invalid length');
     }
   }
   return { kind: 'hello', name, protocols: protocols ?? [] };
@@ -166,7 +166,8 @@ function readProtocols(content: Uint8Array): readonly string[] | undefined {
 function readServerName(content: Uint8Array): string | ClientHelloPeek {
   const outer = new Reader(content);
   const list = outer.vector(2);
-  if (list === undefined || list.length === 0 || !outer.empty) return malformed('a server name list of a wrong length');
+  if (list === undefined || list.length === 0 || !outer.empty)
+    return malformed('a server name list with an invalid length');
   const entries = new Reader(list);
   let name: Uint8Array | undefined;
   while (!entries.empty) {

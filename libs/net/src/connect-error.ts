@@ -2,7 +2,7 @@ import { messageOf } from '@xylem/base';
 
 export type ConnectStage = 'resolve' | 'tcp' | 'tls' | 'http2' | 'deadline';
 
-/** A connection that could not be made. `stage` is how far it came. */
+/** A failed connection attempt. `stage` is the step that failed. */
 export class ConnectError extends Error {
   override readonly name = 'ConnectError';
   readonly stage: ConnectStage;
@@ -26,12 +26,12 @@ export function connectError(stage: ConnectStage, address: string, cause: unknow
   return new ConnectError(unresolved ? 'resolve' : stage, address, remedyFor(text) ?? text, { cause });
 }
 
-/** When the deadline has passed. Firewalls drop packets without a word. */
+/** Returns the error for a connection attempt that timed out, often because a firewall drops its packets. */
 export function noAnswer(address: string, stage: ConnectStage): ConnectError {
   const detail =
     stage === 'tcp'
-      ? 'no answer; is the port open in the firewall there?'
-      : 'it takes the connection and says nothing; is the server process stopped or overloaded?';
+      ? 'no answer; check that the firewall allows this port'
+      : 'the server accepted the connection but did not respond; is the server process stopped or overloaded?';
   return new ConnectError('deadline', address, detail);
 }
 
@@ -43,8 +43,8 @@ const REMEDIES: readonly (readonly [RegExp, string])[] = [
   [/EAI_AGAIN/, 'the host name cannot be resolved now; is DNS reachable?'],
   [/EHOSTUNREACH|ENETUNREACH/, 'no route to the host'],
   [/ECONNRESET|socket disconnected before secure TLS/, SERVER_CLOSED],
-  [/alert no application protocol|\bALPN\b/, 'another service answers there; is the port right?'],
-  [/wrong version number|packet length too long/, 'the server speaks no TLS; is the port right?'],
+  [/alert no application protocol|\bALPN\b/, 'a different service is listening on this port; is the port right?'],
+  [/wrong version number|packet length too long/, 'the server does not support TLS; is the port right?'],
   [/certificate has expired/, "the server's certificate has expired; is this machine's clock right?"],
   [/certificate is not yet valid/, "the server's certificate is not valid yet; is this machine's clock right?"],
   [
@@ -53,7 +53,7 @@ const REMEDIES: readonly (readonly [RegExp, string])[] = [
   ],
 ];
 
-/** Node names everything that the certificate says; a person wants two names. */
+/** Matches Node's host name mismatch error, to extract the expected and actual names. */
 const OTHER_NAME = /does not match certificate's altnames: Host: (\S+?)\.? is not in the cert's altnames: (.*)/;
 /** `4091...:error:0A000438:SSL routines:ssl3_read_bytes:tlsv1 alert internal error:...:SSL alert number 80` */
 const OPENSSL = /\berror:[0-9A-F]{8}:[^:]*:[^:]*:([^:\n]+)/;
@@ -64,7 +64,7 @@ function remedyFor(text: string): string | undefined {
   const [, wanted, names = ''] = OTHER_NAME.exec(text) ?? [];
   if (wanted !== undefined) {
     const who = /\bURI:spiffe:\/\/([^,\s]+)/.exec(names)?.[1] ?? names;
-    return `the server is ${who}, not ${wanted}; are port and domain right?`;
+    return `the server is ${who}, not ${wanted}; check the port and the domain`;
   }
   const reason = OPENSSL.exec(text)?.[1];
   return reason === undefined ? undefined : `TLS failed: ${reason}`;

@@ -2,18 +2,18 @@ import { isIPv4, isIPv6 } from 'node:net';
 import { domainToASCII } from 'node:url';
 
 const HOST_NAME = /^(?=.{1,253}$)[A-Za-z0-9_](?:[A-Za-z0-9_-]{0,62})?(?:\.[A-Za-z0-9_](?:[A-Za-z0-9_-]{0,62})?)*\.?$/;
-/** As URLs have it: what ends in a number is an address or nothing, so that 0x7f.1 and 0177.1 are no names for 127.0.0.1. */
+/** As in URLs, a host that ends in a number must be an IP address. This rejects 0x7f.1 and 0177.1 as host names. */
 const NUMERIC_END = /(?:^|\.)(?:\d+|0[xX][0-9A-Fa-f]*)\.?$/;
 const PORT_MAX = 65_535;
 
 /** A TCP address as configuration and users write it: `host:port`, `1.2.3.4:5`, `[::1]:5`. */
 export interface HostPort {
-  /** Without brackets. */
+  /** Host name or IP address, without brackets. */
   readonly host: string;
   readonly port: number;
 }
 
-/** Splits `host:port` or `[v6]:port`; undefined when it is neither. Port 0 means: any free port. */
+/** Parses `host:port` or `[v6]:port`, returning undefined for anything else. Port 0 (any free port) is allowed. */
 export function parseHostPort(text: string): HostPort | undefined {
   const match = /^(?:\[([^\]]+)\]|([^:[\]]+)):(\d{1,5})$/.exec(text);
   if (match === null) return undefined;
@@ -49,11 +49,11 @@ export function parseAddress(text: string, defaultPort?: number): HostPort | und
   return parseHostPort(`${/\P{ASCII}/u.test(host) ? domainToASCII(host) : folded}:${port}`);
 }
 
-/** As `parseHostPort`. @throws Error naming the text and what it should look like. */
+/** Like `parseHostPort`, but throws an error that shows the expected format. */
 export function readHostPort(text: string): HostPort {
   const read = parseHostPort(text);
   if (read !== undefined) return read;
-  throw new Error(`"${text}" is no address; write host:port, for example 127.0.0.1:7200 or [::1]:7200`);
+  throw new Error(`invalid address "${text}"; write host:port, for example 127.0.0.1:7200 or [::1]:7200`);
 }
 
 export function formatHostPort({ host, port }: HostPort): string {

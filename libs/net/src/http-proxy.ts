@@ -4,9 +4,9 @@ import type { Socket } from 'node:net';
 
 const DEFAULT_PORT = 3_128;
 const UNREADABLE =
-  'the HTTP proxy cannot be read; write http://proxy.example:3128 or http://user:password@proxy.example:3128, and in a password %25 for %, %23 for #, %2F for /, %3F for ?, %40 for @';
+  'invalid HTTP proxy URL; write http://proxy.example:3128 or http://user:password@proxy.example:3128, and percent-encode the password: %25 for %, %23 for #, %2F for /, %3F for ?, %40 for @';
 
-/** A company's HTTP proxy on the way out. Its password is shown by nothing that prints or logs the object. */
+/** An outbound HTTP proxy. Its credentials are private, so printing or logging the object does not reveal them. */
 export class HttpProxy {
   readonly host: string;
   readonly port: number;
@@ -14,11 +14,11 @@ export class HttpProxy {
 
   /**
    * @param url As in HTTPS_PROXY: `http://user:password@proxy.example:3128`.
-   * @throws Error that does not hold the text, which may hold a password.
+   * @throws Error if the URL is invalid. The message omits the URL, which may contain a password.
    */
   constructor(url: string) {
     const parsed = URL.canParse(url) ? new URL(url) : undefined;
-    // `https:` is what tools make of an address without a scheme; the proxy itself speaks plain HTTP there, too.
+    // Some tools add `https:` to an address without a scheme, so it is accepted and treated as plain HTTP.
     if (parsed === undefined || !/^https?:$/.test(parsed.protocol) || parsed.hostname === '')
       throw new Error(UNREADABLE);
     const { hostname, port, username, password } = parsed;
@@ -27,14 +27,14 @@ export class HttpProxy {
     this.#authorization = username === '' ? undefined : `Basic ${base64Of(username, password)}`;
   }
 
-  /** For messages. */
+  /** Description for use in messages. */
   get name(): string {
     return `HTTP proxy ${this.host}:${this.port}`;
   }
 
   /**
-   * Asks for a connection to `target` (host:port) on a socket to the proxy. When this resolves, the socket leads there. Rejects with an
-   * Error that names the remedy; the caller has the deadline, and destroys the socket.
+   * Sends CONNECT for `target` (host:port) on a socket that is connected to the proxy. On success, the socket is tunnelled
+   * to the target. The caller is responsible for the timeout and for destroying the socket on failure.
    */
   connect(socket: Socket, target: string): Promise<void> {
     return new Promise((resolve, reject) => {
@@ -52,10 +52,12 @@ export class HttpProxy {
 
   #refusal({ statusCode = 0 }: IncomingMessage): string {
     if (statusCode !== 407 && statusCode !== 401) {
-      return `it answered ${statusCode} to CONNECT; many let only port 443 through: xylem server --port 443`;
+      return `the HTTP proxy answered ${statusCode} to CONNECT; many proxies allow only port 443, so try xylem server --port 443`;
     }
     const given =
-      this.#authorization === undefined ? 'it demands a user and a password' : 'it refuses this user or password';
+      this.#authorization === undefined
+        ? 'the HTTP proxy requires a user name and password'
+        : 'the HTTP proxy rejected the user name or password';
     return `${given}; set HTTPS_PROXY=http://user:password@${this.host}:${this.port}`;
   }
 }

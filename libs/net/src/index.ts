@@ -1,3 +1,7 @@
+/**
+ * Network primitives: address parsing, listening, TLS dialling with failover across addresses and through HTTP proxies,
+ * ClientHello parsing, and connection errors that state a cause and a remedy.
+ */
 export { MAX_CLIENT_HELLO_BYTES, peekClientHello } from './client-hello.ts';
 export type { ClientHello } from './client-hello.ts';
 export { ConnectError, SERVER_CLOSED, connectError, noAnswer } from './connect-error.ts';

@@ -8,24 +8,24 @@ import type { HostPort } from './host-port.ts';
 import type { HttpProxy } from './http-proxy.ts';
 
 export interface TlsWay {
-  /** host:port, or a list of them. One that is silent for a while does not hold up the next one. */
+  /** One or more addresses (host:port), tried in order. An unresponsive address does not block the next one. */
   readonly address: string | readonly string[];
-  /** The way to the addresses, whose names only the proxy resolves then. */
+  /** HTTP proxy to connect through. The proxy then resolves the host names. */
   readonly proxy?: HttpProxy | undefined;
-  /** Every address of a host name, in the order in which they are to be tried; given up by the signal. Default: the system's resolver. */
+  /** Resolves a host name to addresses, in the order to try them. Defaults to the system resolver. */
   readonly resolve?: (host: string, signal: AbortSignal) => Promise<readonly string[]>;
-  /** For names, TCP and TLS of all addresses together. Default 5_000. */
+  /** Overall timeout for DNS, TCP and TLS across all addresses. Default 5 s. */
   readonly timeoutMs?: number | undefined;
-  /** An address that is silent for so long may be that of a frozen process, or a balancer's that chose one. Default 1_000. */
+  /** Delay before the next address is tried in parallel, in case the server is frozen. Default 1 s. */
   readonly silentMs?: number | undefined;
-  /** Gives up before the time. */
+  /** Aborts the attempt. */
   readonly signal?: AbortSignal;
 }
 
-/** Starts TLS on a connected socket. `host`: of the address as configured. */
+/** Starts TLS on a connected socket. `host` is the configured host name, not the resolved address. */
 export type StartTls = (tcp: Socket, host: string) => TLSSocket;
 
-/** A peer whose host went away without a word is noticed after about 70 s, on either side, whatever runs on the connection. */
+/** TCP keepalive settings that detect a dead peer host after about 70 s, whatever the application protocol. */
 export const TCP_KEEPALIVE = { keepAlive: true, keepAliveInitialDelay: 60_000 } as const;
 
 const TIMEOUT_MS = 5_000;
@@ -53,8 +53,8 @@ export async function openTls(way: TlsWay, startTls: StartTls): Promise<TLSSocke
 }
 
 /**
- * Tries the ways in their order. The next one begins when the one before has failed, or beside it when that one is silent. Rejects with
- * the failure of the first way, which is the one that a person has named.
+ * Tries the candidates in order, starting the next one when the previous one fails or is slow to respond. If all fail,
+ * rejects with the error of the first candidate, which is the one that the user specified.
  */
 function firstToAnswer<Way>(
   ways: readonly Way[],
@@ -94,7 +94,7 @@ function firstToAnswer<Way>(
   return promise;
 }
 
-/** Every address of a host, at least one. Rejects with a ConnectError, at the latest when the signal is aborted. */
+/** Resolves a host to at least one address. Rejects with a ConnectError on failure or when the signal is aborted. */
 async function resolveHost(
   at: HostPort,
   resolve: TlsWay['resolve'] = systemResolve,
@@ -122,14 +122,14 @@ async function systemResolve(host: string): Promise<readonly string[]> {
 }
 
 interface Route {
-  /** An address of the server, or of the proxy before it. */
+  /** Resolved address of the server or of the HTTP proxy. */
   readonly at: HostPort;
-  /** The server as configured. */
+  /** Server address as configured. */
   readonly named: HostPort;
   readonly proxy: HttpProxy | undefined;
 }
 
-/** Rejects with a ConnectError. */
+/** Connects over one route and completes the TLS handshake. Rejects with a ConnectError. */
 function dial({ at, named, proxy }: Route, startTls: StartTls, giveUp: AbortSignal): Promise<TLSSocket> {
   const address = formatHostPort(proxy === undefined ? at : named);
   return new Promise((resolve, reject) => {
@@ -146,12 +146,12 @@ function dial({ at, named, proxy }: Route, startTls: StartTls, giveUp: AbortSign
     const fail = (error: Error): void => settle(error);
     if (giveUp.aborted) return late();
     giveUp.addEventListener('abort', late, { once: true });
-    // Stays: the proxy may close a connection that was given up.
+    // This listener is never removed, because the proxy may close an abandoned connection later.
     tcp.on('error', fail);
     const secure = (): void => {
       stage = 'tls';
       socket = startTls(tcp, named.host);
-      // Stays: an error that nothing listens to would end the process.
+      // This listener is never removed, because an unhandled error would crash the process.
       socket.on('error', fail);
       socket.once('close', () => settle(new Error(SERVER_CLOSED)));
       socket.once('secureConnect', () => settle());

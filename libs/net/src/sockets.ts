@@ -2,11 +2,11 @@ import type { Server, Socket } from 'node:net';
 import { formatHostPort, parseHostPort } from './host-port.ts';
 
 /**
- * Binds and listens. Answers with the real port. Rejects with one line that names the configuration key, the address and
- * the remedy.
+ * Starts listening and resolves with the bound port. On failure, the error names the configuration key, the address
+ * and the remedy.
  *
- * @param onAcceptFailed Told when one connection could not be accepted, for example for want of descriptors. The server
- *   goes on: the next one may be.
+ * @param onAcceptFailed Called when accepting a connection fails, for example for lack of file descriptors. The server
+ *   keeps listening.
  */
 export function bind(
   server: Server,
@@ -35,7 +35,7 @@ function remedy(error: NodeJS.ErrnoException, address: string): string {
     case 'EADDRINUSE':
       return `${address} is taken by another process; stop it or choose another port`;
     case 'EACCES':
-      return `this user may not listen on ${address}; choose a port above 1023`;
+      return `permission denied to listen on ${address}; choose a port above 1023`;
     case 'EADDRNOTAVAIL':
       return `${address} is not an address of this machine`;
     default:
@@ -43,7 +43,7 @@ function remedy(error: NodeJS.ErrnoException, address: string): string {
   }
 }
 
-/** host:port of the far end as the socket saw it; `unknown` once the socket has gone. */
+/** Returns the socket's remote address as host:port, or `unknown` if the socket has closed. */
 export function farAddressOf(socket: Socket): string {
   const { remoteAddress, remotePort } = socket;
   return remoteAddress === undefined || remotePort === undefined
@@ -51,7 +51,7 @@ export function farAddressOf(socket: Socket): string {
     : formatHostPort({ host: remoteAddress, port: remotePort });
 }
 
-/** Names a live TCP connection. A TLS socket has the addresses of the socket below it. */
+/** Returns a unique key for an open TCP connection. A TLS socket has the same key as its underlying socket. */
 export function connectionKey({ remoteAddress, remotePort, localAddress, localPort }: Socket): string {
   return `${remoteAddress} ${remotePort} ${localAddress} ${localPort}`;
 }

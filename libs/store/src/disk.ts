@@ -2,11 +2,11 @@ import { randomUUID } from 'node:crypto';
 import { accessSync, constants, rmSync, statfsSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 
-/** Below this much free space a test write decides, because root may still use the reserved blocks. */
+/** Below this much free space, a test write is needed, because root may still be able to use reserved blocks. */
 const LOW_BYTES = 16 * 1024 * 1024;
 const TEST_WRITE_BYTES = 64 * 1024;
 
-/** Why the file system of a directory accepts no writes, such as `is full`; undefined when it does, or when that is unknown. */
+/** Returns why a directory's file system rejects writes, such as `is full`, or undefined if no problem is found. */
 export function diskProblem(directory: string): string | undefined {
   try {
     accessSync(directory, constants.W_OK);

@@ -1,3 +1,8 @@
+/**
+ * The registry's key-value store. `RecordStore` offers etcd's model (revisions, transactions, leases and watches) with
+ * two backends: an etcd cluster (`etcd/`), and an embedded store (`embedded/`) that persists an in-memory MVCC core
+ * (`mvcc/`) to SQLite. This package also owns snapshots, restores and migration from the embedded store to etcd.
+ */
 export { diskProblem } from './disk.ts';
 export { restoreEmbeddedStore } from './embedded/restore.ts';
 export { openEmbeddedStore } from './embedded/store.ts';

@@ -8,36 +8,36 @@ export interface KeyRange {
 }
 
 export interface StoreClientOptions {
-  /** What is watched. */
+  /** The key range that the client's watch covers. */
   readonly watched: KeyRange;
-  /** Monotonic. */
+  /** Monotonic clock. */
   readonly now: () => Instant;
-  /** Never called from within a call of the client. */
+  /** Receives watch and lease notifications. It is never called synchronously from a client method. */
   readonly onNews: (news: StoreNews) => void;
 }
 
-/** Where registries keep their records. Access to it is access to the certificate authority. */
+/** The store that holds the registry's records. Access to it grants access to the CA. */
 export interface RecordStore {
-  /** For people: URLs of etcd, or the file. */
+  /** Description for messages: the etcd URLs or the file path. */
   readonly name: string;
   connect(options: StoreClientOptions): StoreClient;
   maintain(): StoreMaintenance;
   /** Embedded store only: writes a consistent copy of its file to a new path, and syncs it. */
   copyFile?(path: string): void;
-  /** Ends the store where it is part of this process. Idempotent. */
+  /** Shuts down an embedded store; does nothing for etcd. It is safe to call more than once. */
   close(): void;
 }
 
-/** Transactions, lists, leases and one watch of one user of the store. */
+/** A store client that supports transactions, range reads, leases and one watch. */
 export interface StoreClient {
-  /** Never rejects; answers within the time and a little. */
+  /** Runs an operation. Never rejects, and resolves at most slightly after `timeoutMs`. */
   run(operation: StoreOperation, timeoutMs: number): Promise<StoreOutcome>;
   keepAlive(lease: LeaseId): void;
   /** Replaces the watch that is open, if any. */
   openWatch(watch: number, fromRevision: bigint): void;
-  /** No news of this watch any more. */
+  /** Closes a watch. No further notifications are delivered for it. */
   closeWatch(watch: number): void;
-  /** No news of any kind any more. Idempotent. */
+  /** Closes the client and stops all notifications. It is safe to call more than once. */
   close(): void;
 }
 
@@ -53,13 +53,13 @@ export type StoreCondition =
 
 /** Health checks and housekeeping. Every call has a deadline; all but `check` reject with a one-line Error. */
 export interface StoreMaintenance {
-  /** Changes no record and no revision. */
+  /** Checks whether the store accepts writes, without changing any record or the revision. */
   check(): Promise<StoreCondition>;
   /** Discards old history if that is due, and resolves with the revision it compacted to. Call it every few seconds. */
   compact(): Promise<bigint | undefined>;
   /** Size on disk. */
   sizeBytes(): Promise<number>;
-  /** 0 for a lease that has expired. */
+  /** Returns the remaining lifetime of a lease, or 0 if it has expired. */
   leaseRemainingMs(lease: LeaseId): Promise<number>;
   close(): void;
 }

@@ -22,11 +22,12 @@ export class RestoreRefusedError extends Error {
 const BUMP = 1_000_000_000n;
 
 /**
- * A revision above any that the source of a snapshot can have reached since, so that revisions and fencing tokens never go back. Stores
- * average far less than one write per millisecond, and an embedded store jumps to the current time in milliseconds at each start.
+ * Returns a revision above any that the snapshot's source can have reached since, so that revisions and fencing tokens
+ * never decrease. Stores average far less than one write per millisecond, and an embedded store jumps to the current
+ * Unix time in milliseconds at each start.
  */
 export function revisionAfterRestore(revision: bigint, takenAtMs: number, nowMs: number): bigint {
-  // A clock behind the snapshot says nothing about the time that has passed.
+  // If the clock is behind the snapshot, the elapsed time is unknown.
   const since = nowMs > takenAtMs ? BigInt(nowMs - takenAtMs) : BUMP;
   return largest(revision + since, BigInt(nowMs), BigInt(takenAtMs) + since);
 }
@@ -35,12 +36,12 @@ export function largest(first: bigint, ...others: readonly bigint[]): bigint {
   return others.reduce((a, b) => (a > b ? a : b), first);
 }
 
-/** Whether these durable keys amount to a deployment. */
+/** Reports whether these durable keys include anything other than the format stamp. */
 export function holdsDeployment(keys: readonly { readonly key: string }[]): boolean {
   return keys.some(({ key }) => key !== FORMAT_KEY);
 }
 
-/** The lifetime of a restored record's lease. Leases shorter than two seconds do not exist. */
+/** Returns the lease TTL for a restored record. The minimum TTL is two seconds. */
 export function leaseSeconds(ttlMs: number): number {
   return Math.max(2, Math.ceil(ttlMs / 1_000));
 }

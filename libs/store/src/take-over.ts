@@ -8,13 +8,13 @@ import { parseEndpoints } from './etcd/endpoints.ts';
 import { StoreRequests } from './etcd/requests.ts';
 import type { EtcdOptions } from './etcd/store.ts';
 
-/** What the registry keeps for good. All else belongs to root proxies, and goes with their connections to the registry. */
+/** The registry's durable records. All others belong to root proxy sessions and are not migrated. */
 const KEPT = { start: '/xylem/authority/', end: '/xylem/authority0' } as const;
 const PATIENCE_MS = 10_000;
 
 /**
- * Copies what a registry had in an embedded store to an etcd where no registry has written yet, and gives the file another name. Does nothing
- * without such a file or such an etcd. After a crash the next call begins anew. Rejects with an Error of one line.
+ * Migrates an embedded store to an empty etcd, then renames the store file. Does nothing if there is no file or etcd
+ * already holds records. After a crash, the next call restarts the migration.
  */
 export async function takeOverEmbeddedStore(dataDir: string, { endpoints, tls }: EtcdOptions): Promise<void> {
   const file = join(dataDir, FILE_NAME);
@@ -34,7 +34,7 @@ export async function takeOverEmbeddedStore(dataDir: string, { endpoints, tls }:
   renameSync(file, `${file}.moved`);
 }
 
-/** Also when an earlier copy was broken off. */
+/** Reports whether etcd is empty or holds only an interrupted migration. */
 async function isFree(requests: StoreRequests): Promise<boolean> {
   const { steps } = await ask(requests, txn({ type: 'get', key: BASE_KEY }), 'txn');
   if (steps[0] !== undefined) return steps[0].value === COPYING;
@@ -43,7 +43,7 @@ async function isFree(requests: StoreRequests): Promise<boolean> {
 }
 
 async function copy(requests: StoreRequests, state: MvccState): Promise<void> {
-  // As the embedded store does at each start: above all revisions that it can have given.
+  // As the embedded store does at startup, continue above every revision that it can have issued.
   const base = [BigInt(Date.now()), state.revision].reduce((a, b) => (a > b ? a : b));
   const leases = new Map([[0n, 0n]]);
   await ask(requests, txn(putBase(COPYING)), 'txn');
@@ -78,8 +78,8 @@ async function ask<Type extends StoreResult['type']>(
 ): Promise<Extract<StoreResult, { readonly type: Type }>> {
   const outcome = await requests.run(operation, PATIENCE_MS);
   if (outcome.status === 'done' && isOf(type, outcome.result)) return outcome.result;
-  const detail = outcome.status === 'done' ? 'it answered something else' : outcome.detail;
-  throw new Error(`etcd cannot take the embedded store over: ${detail}`);
+  const detail = outcome.status === 'done' ? 'unexpected response' : outcome.detail;
+  throw new Error(`cannot migrate the embedded store to etcd: ${detail}`);
 }
 
 function isOf<Type extends StoreResult['type']>(

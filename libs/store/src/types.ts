@@ -5,19 +5,19 @@ export type LeaseId = bigint;
 
 /** Notifications that a store client delivers on its own. */
 export type StoreNews =
-  /** The store acknowledged a keepalive. `ttlMs` 0: it knows no such lease. */
+  /** The store acknowledged a keepalive. `ttlMs` is 0 if the lease does not exist. */
   | { readonly type: 'leaseKeptAlive'; readonly lease: LeaseId; readonly sentAt: Instant; readonly ttlMs: number }
   | { readonly type: 'watchOpened'; readonly watch: number }
-  /** All events of the revisions up to `revision` that were not told yet; whole revisions only. No events: progress. */
+  /** New events up to `revision`, always in whole revisions. An empty list is a progress notification. */
   | {
       readonly type: 'watchAdvanced';
       readonly watch: number;
       readonly revision: bigint;
       readonly events: readonly StoreEvent[];
     }
-  /** Revisions this watch still needed are gone. Ends the watch. */
+  /** The watch ended because revisions that it needed were compacted. */
   | { readonly type: 'watchCompacted'; readonly watch: number }
-  /** Ends the watch. */
+  /** The watch ended because of an error. */
   | { readonly type: 'watchLost'; readonly watch: number; readonly detail: string };
 
 /**
@@ -32,7 +32,7 @@ export type StoreOperation =
       readonly key: string;
       readonly end: string;
       readonly revision: bigint;
-      /** How many keys are enough for one answer. A store in the same process gives all at once. */
+      /** Maximum number of keys per response. The embedded store ignores it and returns all keys. */
       readonly limit: number;
     }
   | { readonly type: 'leaseGrant'; readonly ttlMs: number }
@@ -64,7 +64,7 @@ export interface KeyValue {
   readonly lease: LeaseId;
 }
 
-/** What every answer of the store says about itself. */
+/** Store metadata included in every response. */
 export interface StoreHeader {
   readonly cluster: bigint;
   readonly revision: bigint;
@@ -73,19 +73,19 @@ export interface StoreHeader {
 
 export type StoreOutcome =
   | { readonly status: 'done'; readonly header: StoreHeader; readonly result: StoreResult }
-  /** Certainly not executed. */
+  /** The operation was definitely not executed. */
   | { readonly status: 'failed'; readonly cause: StoreFailure; readonly detail: string }
-  /** May have been executed, or may still be. */
+  /** The operation may have been executed, or may still be executed later. */
   | { readonly status: 'unknown'; readonly detail: string };
 
 export type StoreFailure =
   | 'unavailable'
   | 'lease-not-found'
-  /** The revision asked for was compacted. */
+  /** The requested revision was compacted. */
   | 'compacted'
-  /** The store takes no writes until it is given space. */
+  /** The store is out of space and rejects writes. */
   | 'no-space'
-  /** The store understood and refused: credentials, limits, a malformed request. */
+  /** The store rejected the request because of credentials, limits or invalid input. */
   | 'refused';
 
 export type StoreResult =

@@ -5,17 +5,17 @@ import { isIPv6 } from 'node:net';
 import type { DatagramSide } from './datagram-side.ts';
 import { Flows } from './flows.ts';
 
-/** Datagrams wait there while the process does something else. Linux gives at most `net.core.rmem_max`. */
+/** Kernel buffer for datagrams that arrive while the process is busy. Linux caps it at `net.core.rmem_max`. */
 const RECEIVE_BUFFER_BYTES = 1_048_576;
 
 type Open = (from: RemoteInfo, flow: DatagramSide) => void;
 
-/** A UDP socket, not bound yet, for addresses of the same family. */
+/** Creates an unbound UDP socket of the same address family as `host`. */
 export function udpSocket(host: string): Socket {
   return createSocket({ type: isIPv6(host) ? 'udp6' : 'udp4', recvBufferSize: RECEIVE_BUFFER_BYTES });
 }
 
-/** A UDP port of this machine. Each far address that sends to it has a flow of its own, and gets the answers of that flow alone. */
+/** A UDP listener. Each remote address gets its own flow and receives only that flow's replies. */
 export class DatagramPort {
   readonly port: number;
   /** Datagrams received so far. */
@@ -28,18 +28,18 @@ export class DatagramPort {
     this.port = socket.address().port;
     socket.on('message', (datagram, from) => {
       this.received += 1;
-      // No answer can go there, and Node throws at the attempt.
+      // Source port 0 cannot be replied to, and Node throws on the attempt.
       if (from.port === 0) return;
       const answer = (sent: Buffer): void => socket.send(sent, from.port, from.address, () => undefined);
       this.#flows.receive(`${sourceOf(from.address)} ${from.address} ${from.port}`, datagram, answer, (flow) =>
         open(from, flow),
       );
     });
-    // Of a datagram that could not be sent: UDP promises nothing.
+    // Ignore send errors, since UDP delivery is best effort.
     socket.on('error', () => undefined);
   }
 
-  /** Rejects with the system's error. @param sourceOf What flows are counted by. Default: their address. */
+  /** Binds the port, or rejects with the system error. `sourceOf` maps an address to its key for the flow limit. */
   static async listen(
     host: string,
     port: number,

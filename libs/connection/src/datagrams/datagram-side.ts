@@ -1,21 +1,21 @@
 /**
- * One flow of datagrams as a side of a connection, like a TCP connection's.
+ * Adapts a UDP flow to a connection endpoint by framing its datagrams in a byte stream.
  *
  *   datagram   its length in two bytes, big-endian, up to 65,507; then the datagram
- *   mark       0xffff asks the other end to answer 0xfffe at once: Pace measures the way by it
+ *   probe      0xffff requests an immediate 0xfffe reply, which CongestionWindow uses to measure the round-trip time
  */
 import type { ResetReason } from '../outcome.ts';
 import type { Side, SideListener } from '../side.ts';
 import { Pace } from './pace.ts';
 
 const LENGTH_BYTES = 2;
-/** What IPv4 has room for. */
+/** Maximum UDP payload over IPv4. */
 const MOST_BYTES = 65_507;
 const ASK = 0xffff;
 const ANSWER = 0xfffe;
-/** Each takes so much memory beside its bytes. */
+/** Memory overhead of each queued datagram. */
 const KEPT_EXTRA_BYTES = 100;
-/** Queue for datagrams that wait for the dial, the flow's turn or the pacing window. It holds two of the largest. */
+/** Size of the queue for datagrams waiting on the dial, the scheduler or the window. It fits two of the largest. */
 const MOST_KEPT_BYTES = 2 * (MOST_BYTES + KEPT_EXTRA_BYTES);
 /** Queueing for longer than this would only add delay to every datagram. */
 const BURST_MS = 1_000;
@@ -23,7 +23,7 @@ const BURST_MS = 1_000;
 export interface DatagramPeer {
   /** Sends a datagram to the program that the flow is for. */
   readonly send: (datagram: Buffer) => void;
-  /** The flow is over. Called once. */
+  /** Called once, when the flow closes. */
   readonly closed: () => void;
 }
 
@@ -31,10 +31,10 @@ export class DatagramSide implements Side {
   readonly #peer: DatagramPeer;
   readonly #pace = new Pace();
   #listener: SideListener | undefined;
-  /** Came before `start`, during a pause, or beyond the pacing window. */
+  /** Datagrams that arrived before `start`, during a pause, or while the window was full. */
   #kept: Buffer[] = [];
   #keptBytes = 0;
-  /** From the connection, until a whole datagram is there. */
+  /** Chunks of a partially received datagram. */
   #parts: Buffer[] = [];
   #partBytes = 0;
   #neededBytes = LENGTH_BYTES;
@@ -42,7 +42,7 @@ export class DatagramSide implements Side {
   #isSending = false;
   #excessSince = 0;
   #lastExcessAt = -Infinity;
-  /** The far end has one mark under way at a time, so one answer serves all that have come. */
+  /** Whether a probe reply is pending. The peer has one probe in flight at a time, so one reply is enough. */
   #owesAnswer = false;
   #over = false;
 
@@ -67,7 +67,7 @@ export class DatagramSide implements Side {
     if (this.#listener !== undefined) this.#endAfterKept(this.#listener);
   }
 
-  /** The program cannot be reached any more. */
+  /** Aborts the flow and reports it to the listener as a reset. */
   fail(detail: string): void {
     const listener = this.#listener;
     this.#close();
@@ -131,7 +131,7 @@ export class DatagramSide implements Side {
     return now - this.#excessSince <= BURST_MS;
   }
 
-  /** False: the datagram has to wait. */
+  /** Sends a datagram, or returns false if it has to wait. */
   #send(datagram: Buffer): boolean {
     const listener = this.#listener;
     if (listener === undefined || this.#isPaused) return false;
@@ -158,7 +158,7 @@ export class DatagramSide implements Side {
     listener.ended();
   }
 
-  /** Hands on every datagram that is complete. */
+  /** Delivers every complete datagram in the receive buffer. */
   #take(): void {
     const bytes = this.#parts.length === 1 && this.#parts[0] ? this.#parts[0] : Buffer.concat(this.#parts);
     let at = 0;
@@ -171,7 +171,7 @@ export class DatagramSide implements Side {
       at += LENGTH_BYTES;
       if (length === ASK) this.#owesAnswer = true;
       else if (length === ANSWER) this.#pace.answered(performance.now());
-      else if (size < length) return this.fail(`a datagram of ${length} bytes cannot be`);
+      else if (size < length) return this.fail(`invalid datagram length ${length}`);
       else this.#peer.send(bytes.subarray(at, at + size));
       at += size;
       this.#neededBytes = LENGTH_BYTES;

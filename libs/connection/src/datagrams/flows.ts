@@ -2,16 +2,16 @@ import { Gate } from '@xylem/base';
 import { DatagramSide } from './datagram-side.ts';
 import type { DatagramPeer } from './datagram-side.ts';
 
-/** When another one comes, the source with the most of them loses the one that was quiet for longest. */
+/** Maximum number of flows. Beyond this, the source with the most flows loses its least recently used one. */
 const MOST_FLOWS = 1_024;
-/** How long a flow lasts without a datagram. Most are one question and its answer, as of DNS. The others are those of Linux' own connection tracking. */
+/** Idle timeouts. A single exchange, such as a DNS query, expires quickly; the other values match Linux conntrack. */
 const QUIET_MS = { unanswered: 30_000, answered: 5_000, talk: 120_000 } as const;
 
 interface Flow {
   readonly side: DatagramSide;
   state: keyof typeof QUIET_MS;
   quiet: NodeJS.Timeout;
-  /** Gives its place back. */
+  /** Releases the flow's slot in the limiter. */
   leave: () => void;
 }
 
@@ -21,11 +21,11 @@ export class Flows {
   readonly #places = new Gate(MOST_FLOWS);
 
   /**
-   * Takes a datagram of the flow with this name.
+   * Delivers a datagram to the named flow, creating the flow if necessary.
    *
-   * @param name Begins with its source and a space.
-   * @param send Answers to it.
-   * @param open Told of a new flow, which keeps its first datagrams until it is started.
+   * @param name Flow key, starting with the source and a space.
+   * @param send Sends a reply to the source.
+   * @param open Called with a new flow, which queues datagrams until it is started.
    */
   receive(name: string, datagram: Buffer, send: DatagramPeer['send'], open: (flow: DatagramSide) => void): void {
     const known = this.#flows.get(name);
@@ -33,7 +33,7 @@ export class Flows {
     if (known !== undefined) prolong(known, 'talk');
     flow.leave();
     const [source = ''] = name.split(' ', 1);
-    flow.leave = this.#places.enter(source, () => flow.side.fail('other flows took its place'));
+    flow.leave = this.#places.enter(source, () => flow.side.fail('evicted because there are too many UDP flows'));
     flow.side.receive(datagram);
     if (known === undefined) open(flow.side);
   }

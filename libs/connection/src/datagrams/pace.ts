@@ -1,24 +1,24 @@
 import { MOST_WAITING_BYTES } from '../side.ts';
 
-/** As TCP begins (RFC 6928). */
+/** Initial window, similar to TCP's (RFC 6928). */
 const FIRST_BYTES = 16_384;
 const LEAST_BYTES = 4_096;
-/** A datagram may wait about so long behind others on the way. */
+/** Target queueing delay. */
 const PATIENCE_MS = 50;
 
 /**
- * Says which datagrams fit on the way now. A late one is worth less than none, and a connection would keep them all: so a mark travels among
- * them, one at a time, and its answer tells how long the way is. Where it gets longer, fewer may be under way.
+ * Delay-based congestion control for datagrams. A reliable connection would queue them all, but a late datagram is worse
+ * than a lost one. One probe at a time measures the round-trip time, and the window shrinks when that time grows.
  */
 export class Pace {
-  /** May be under way behind the mark. */
+  /** Bytes that may be sent while a probe is in flight. */
   #limit = FIRST_BYTES;
   #bytes = 0;
   #askedAt: number | undefined;
-  /** The way when nothing waits on it. */
+  /** Minimum observed round-trip time. */
   #leastMs = Infinity;
 
-  /** `ask`: it fits, and a mark goes first. */
+  /** Decides whether a datagram fits in the window. `ask` means that it fits and must be preceded by a probe. */
   next(bytes: number, now: number): 'drop' | 'send' | 'ask' {
     const isAsking = this.#askedAt === undefined;
     if (isAsking) {
@@ -36,7 +36,7 @@ export class Pace {
     this.#askedAt = undefined;
     this.#leastMs = Math.min(tookMs, this.#leastMs);
     const room = Math.min(2, (this.#leastMs + PATIENCE_MS) / tookMs);
-    // Little is under way, and it is late all the same: the way itself is another one.
+    // High delay at the minimum window means that the path has changed, so reset the baseline.
     if (room < 1 && this.#limit === LEAST_BYTES) this.#leastMs = tookMs;
     if (room < 1 || this.#bytes >= this.#limit / 2)
       this.#limit = Math.min(MOST_WAITING_BYTES, Math.max(LEAST_BYTES, this.#limit * room));

@@ -3,27 +3,27 @@ import type { Instant } from '@xylem/base';
 import { LastingSide } from './lasting-side.ts';
 import type { Ledger } from './ledger.ts';
 
-/** A connection without a lane waits so long for its user. */
+/** How long a connection that has lost its lane can be resumed. */
 export const APART_MS = 120_000;
-/** Connections of one owner without a lane: as many as a user may have open at a root proxy. Then the oldest is given up. */
+/** Detached connections per owner, matching the per-user limit at a root proxy. Beyond this, the oldest is aborted. */
 const MOST_APART = 2_000;
-/** After a reset by the node: its last words may have been lost with the lane. */
+/** How long a reset connection stays resumable, in case its final data was lost with the lane. */
 const LAST_WORDS_MS = 15_000;
-/** Connections that are over and wait for that, the oldest goes first. */
+/** Maximum number of reset connections that are retained. The oldest is evicted first. */
 const MOST_LAST_WORDS = 256;
 const SWEEP_MS = 5_000;
 
 interface Lasting {
-  /** The only one that may go on with it. */
+  /** The only principal allowed to resume the connection. */
   readonly owner: string;
   readonly side: LastingSide;
-  /** While it waits: when it is given up. */
+  /** Deadline for resuming, while the connection is detached. */
   until: Instant;
 }
 
 export interface TakenOver {
   readonly side: LastingSide;
-  /** By the agent's end. */
+  /** Bytes that the agent has received. */
   readonly receivedBytes: number;
 }
 
@@ -33,11 +33,11 @@ export interface LastingOptions {
   readonly ledger?: () => Ledger;
 }
 
-/** The agent's ends of all connections, by the signed dial that began each. */
+/** The agent's table of resumable connections, keyed by the ID of the signed dial that opened each one. */
 export class LastingConnections {
   readonly #all = new Map<string, Lasting>();
   readonly #waiting = new Map<string, Lasting>();
-  /** The same by owner, the oldest first. */
+  /** IDs of detached connections by owner, oldest first. */
   readonly #waitingOf = new Map<string, Set<string>>();
   readonly #lastWords = new Set<string>();
   readonly #now: () => Instant;
@@ -53,7 +53,7 @@ export class LastingConnections {
     return this.#all.has(id);
   }
 
-  /** @param id Of none that there is. */
+  /** Registers a new connection. `id` must not be in use. */
   begin(id: string, owner: string, lane: Side): LastingSide {
     const side = new LastingSide(lane, () => this.#wait(id, lasting, APART_MS), this.#ledger?.());
     const lasting: Lasting = { owner, side, until: 0 };
@@ -61,19 +61,19 @@ export class LastingConnections {
     return side;
   }
 
-  /** Takes the connection from its present lane, for its owner. `old`: a later attempt was here before. */
+  /** Detaches a connection from its lane so that its owner can resume it. Returns `old` for a superseded attempt. */
   takeOver(id: string, owner: string, attempt: number): TakenOver | 'old' | 'unknown' {
     const lasting = this.#all.get(id);
     if (lasting === undefined || lasting.owner !== owner) return 'unknown';
     const { side } = lasting;
     const receivedBytes = side.takeOver(attempt);
     if (receivedBytes === undefined) return 'old';
-    // One that was reset is not carried again: the user only hears of the reset.
+    // A reset connection stays scheduled for removal; resuming it only delivers the final data and the reset.
     if (!side.isReset) this.#waitNoMore(id, owner);
     return { side, receivedBytes };
   }
 
-  /** Both directions have ended, or the node or the agent has reset it. */
+  /** Removes a finished connection. One that the node or the agent reset is retained briefly. */
   over(id: string): void {
     const lasting = this.#all.get(id);
     if (lasting?.side.isReset !== true) return this.#forget(id);
@@ -83,15 +83,15 @@ export class LastingConnections {
     this.#wait(id, lasting, LAST_WORDS_MS);
   }
 
-  /** Gives up the connections whose users have not come back in time. */
+  /** Aborts connections that were not resumed in time. */
   sweep(): void {
     for (const [id, { until }] of this.#waiting) {
-      if (until <= this.#now()) this.#giveUp(id, `none was found for ${APART_MS / 1_000} s`);
+      if (until <= this.#now()) this.#giveUp(id, `it was not resumed within ${APART_MS / 1_000} s`);
     }
     this.#timer = this.#waiting.size === 0 ? undefined : setTimeout(() => this.sweep(), SWEEP_MS).unref();
   }
 
-  /** Gives up all connections, of which none has a lane any more. */
+  /** Aborts all connections. Call it once all lanes have closed. */
   close(detail: string): void {
     clearTimeout(this.#timer);
     for (const [id, { side }] of this.#all) {
@@ -107,14 +107,15 @@ export class LastingConnections {
     const own = this.#waitingOf.get(lasting.owner) ?? new Set();
     this.#waitingOf.set(lasting.owner, own.add(id));
     const [oldest = id] = own;
-    if (own.size > MOST_APART) this.#giveUp(oldest, `${MOST_APART} newer ones wait for the same user`);
+    if (own.size > MOST_APART)
+      this.#giveUp(oldest, `${MOST_APART} newer connections of the same user are waiting to resume`);
     this.#timer ??= setTimeout(() => this.sweep(), SWEEP_MS).unref();
   }
 
   #giveUp(id: string, why: string): void {
     const side = this.#all.get(id)?.side;
     this.#forget(id);
-    side?.giveUp('timeout', `the way to the user was lost, and ${why}`);
+    side?.giveUp('timeout', `the connection to the user was lost, and ${why}`);
   }
 
   #waitNoMore(id: string, owner: string): void {

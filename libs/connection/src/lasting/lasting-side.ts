@@ -2,51 +2,51 @@ import type { ResetReason } from '../outcome.ts';
 import type { Side, SideListener } from '../side.ts';
 import { Ledger } from './ledger.ts';
 
-/** Received bytes are confirmed after this time. */
+/** Maximum delay before received bytes are acknowledged. */
 const CONFIRM_MS = 1_000;
-/** The same for many bytes. A confirmation costs as much time as 30 KB, and unconfirmed bytes cost the far end memory. */
+/** Acknowledgement delay for bulk data. Each one costs as much CPU as 30 KB, but waiting costs the sender memory. */
 const CONFIRM_MUCH_MS = 5;
-/** Of up to 64 KiB each. */
+/** Chunks per write during retransmission, of up to 64 KiB each. */
 const PIECES_AT_ONCE = 4;
 
-/** Ends that have received something since they last confirmed. */
+/** Endpoints that have received data since their last acknowledgement. */
 const owing = new Set<LastingSide>();
 let timer: NodeJS.Timeout | undefined;
 
 /**
- * One far end of a connection that outlives its lanes. Both far ends keep what they have sent until the other one confirms
- * it. When a lane is lost, they meet again over another one, and send what is missing.
+ * An endpoint whose connection survives the loss of its lane. The client and the agent each buffer sent data until the
+ * other acknowledges it. When the lane is lost, they reconnect over a new lane and retransmit what is missing.
  *
- * The user's end looks for the other lane: `leave`, then `goOn`. The agent's end waits to be asked: `takeOver`, then `goOn`.
+ * The client initiates this by calling `detach` and then `attach`. The agent responds with `takeOver` and then `attach`.
  */
 export class LastingSide implements Side, SideListener {
-  /** Called when the lane is lost and the connection is not. */
+  /** Called when the lane is lost but the connection can still be resumed. */
   readonly #onApart: (detail: string) => void;
   readonly #ledger: Ledger;
-  /** undefined while there is none. */
+  /** The current lane, or undefined while detached. */
   #lane: Side | undefined;
-  /** Sent before, and not to this lane yet: it gets no more than it takes. */
+  /** Data waiting to be retransmitted on the current lane, subject to backpressure. */
   #missing: Buffer[] = [];
-  /** On this lane: the end of the far end has come, it has not heard so, and it has this one's. */
+  /** Per-lane state: the peer's `end` was received; it still needs acknowledging; the local `end` was acknowledged. */
   #hasItsEnd = false;
   #owesEnd = false;
   #hasMyEnd = false;
   #listener: SideListener | undefined;
   #isPaused = false;
   #isLaneFull = false;
-  /** `write` has said so. */
+  /** Whether `write` has returned false, so that the listener is waiting for `drained`. */
   #isHeldBack = false;
-  /** This end has reset the connection. */
+  /** Set when the connection was reset locally. */
   #reset: { readonly reason: ResetReason; readonly detail: string } | undefined;
 
-  /** @param onApart Default: the connection is lost with its lane. */
+  /** @param onDetached Called when the lane is lost. By default, the connection is aborted. */
   constructor(lane: Side, onApart?: (detail: string) => void, ledger = new Ledger()) {
     this.#lane = lane;
     this.#onApart = onApart ?? ((detail) => this.giveUp('tunnel-lost', detail));
     this.#ledger = ledger;
   }
 
-  /** This end has reset the connection, and the far end may not know. */
+  /** Whether the connection was reset locally. The peer may not have received the reset yet. */
   get isReset(): boolean {
     return this.#reset !== undefined;
   }
@@ -73,7 +73,7 @@ export class LastingSide implements Side, SideListener {
   reset(reason: ResetReason, detail: string): void {
     this.#reset = { reason, detail };
     this.#listener = undefined;
-    // There is no room for last words either.
+    // Under memory pressure, do not retain the final data either.
     if (reason === 'overloaded') this.close();
     if (this.#missing.length > 0) return;
     this.#lane?.reset(reason, detail);
@@ -91,29 +91,30 @@ export class LastingSide implements Side, SideListener {
     this.#lane?.resume();
   }
 
-  /** Tells the far end what has arrived, if it does not know. */
+  /** Sends an acknowledgement if any received data is unacknowledged. */
   confirm(): void {
     if (this.#owesEnd || this.#ledger.owes) this.#confirm();
   }
 
-  /** The user's end gives its lane up, if it still has one. Returns what the agent is to know. */
+  /** Drops the client's current lane, if any, and returns the values to send in a resume request. */
   leave(): { readonly attempt: number; readonly receivedBytes: number } {
     this.#leaveLane();
     return { attempt: this.#ledger.nextAttempt(), receivedBytes: this.#ledger.receivedBytes };
   }
 
-  /** The agent's end gives its lane up for another one. Returns the number of bytes received; undefined when the attempt is an old one. */
+  /** Drops the agent's current lane. Returns the number of bytes received, or undefined if the attempt is stale. */
   takeOver(attempt: number): number | undefined {
     if (!this.#ledger.takeAttempt(attempt)) return undefined;
     this.#leaveLane();
     return this.#ledger.receivedBytes;
   }
 
-  /** Sends what the far end lacks, and all that follows, over this lane. @param receivedBytes What the far end has. */
+  /** Resumes on `lane`, retransmitting everything after the `receivedBytes` that the peer already has. */
   goOn(lane: Side, receivedBytes: number): void {
     const missing = this.#ledger.missing(receivedBytes);
     this.#lane = lane;
-    if (missing === undefined) return this.giveUp('data-loss', 'more was under way than this end keeps');
+    if (missing === undefined)
+      return this.giveUp('data-loss', 'cannot resume: the missing data is not in the retransmission buffer');
     this.#missing = missing;
     this.#readFrom(lane);
     if (this.#isPaused) lane.pause();
@@ -121,7 +122,7 @@ export class LastingSide implements Side, SideListener {
     this.#writeOn();
   }
 
-  /** The connection is lost: there is no way to the far end, or it does not want to go on. */
+  /** Aborts the connection, because the peer is unreachable or has refused to resume. */
   giveUp(reason: ResetReason, detail: string): void {
     const listener = this.#listener;
     this.#listener = undefined;
@@ -131,13 +132,13 @@ export class LastingSide implements Side, SideListener {
     listener?.lost(reason, detail);
   }
 
-  /** Keeps nothing any more. */
+  /** Discards all buffered data. */
   close(): void {
     this.#missing = [];
     this.#ledger.close();
   }
 
-  /** The lane has received a piece. */
+  /** Handles a chunk received from the lane. */
   read(piece: Buffer): void {
     if (this.#ledger.receive(piece.length)) setTimeout(() => this.confirm(), CONFIRM_MUCH_MS).unref();
     confirmSoon(this);
@@ -148,7 +149,7 @@ export class LastingSide implements Side, SideListener {
     const isNew = this.#ledger.receiveEnd();
     this.#hasItsEnd = true;
     this.#owesEnd = true;
-    // Until both have ended it can wait, and leave as one write with the own end.
+    // Until both directions have ended, delay the acknowledgement so that it can share a write with the local `end`.
     if (this.#ledger.hasSentEnd) this.#confirm();
     else confirmSoon(this);
     this.#freeAfterBothEnds();
@@ -162,14 +163,17 @@ export class LastingSide implements Side, SideListener {
   }
 
   flushed(): void {
-    // `confirmed` has said so.
+    // `confirmed` has already notified the listener.
   }
 
   confirmed(bytes: number, hasEnd: boolean): void {
     this.#hasMyEnd ||= hasEnd;
     this.#freeAfterBothEnds();
     if (!this.#ledger.confirm(bytes, hasEnd)) {
-      return this.giveUp('protocol-error', `${bytes} bytes were confirmed, which were not sent`);
+      return this.giveUp(
+        'protocol-error',
+        `invalid acknowledgement of ${bytes} bytes: it does not match the data sent`,
+      );
     }
     if (hasEnd) this.#listener?.flushed();
     else this.#writeOn();
@@ -178,7 +182,7 @@ export class LastingSide implements Side, SideListener {
   lost(reason: ResetReason, detail: string): void {
     this.#lane = undefined;
     this.#isLaneFull = false;
-    // After a reset by this end, the time in which the far end may ask for the last words goes on.
+    // After a local reset, losing the lane does not restart the period in which the peer can fetch the final data.
     if (reason !== 'tunnel-lost') this.giveUp(reason, detail);
     else if (!this.isReset) this.#onApart(detail);
   }
@@ -190,12 +194,12 @@ export class LastingSide implements Side, SideListener {
     lane.start(this);
   }
 
-  /** The lane may serve the next connection already. */
+  /** Releases the lane once both directions are complete, since it may already be serving the next connection. */
   #freeAfterBothEnds(): void {
     if (this.#hasItsEnd && this.#hasMyEnd) this.#lane = undefined;
   }
 
-  /** Then comes what this end has said since. */
+  /** Retransmits missing data, followed by any pending reset or end of stream. */
   #sendMissing(lane: Side): void {
     while (this.#missing.length > 0 && !this.#isLaneFull) {
       const pieces = this.#missing.splice(0, PIECES_AT_ONCE);
@@ -208,14 +212,14 @@ export class LastingSide implements Side, SideListener {
   }
 
   #confirm(): void {
-    // Or it would keep everything of a short connection in memory until the timer.
+    // Otherwise a short connection would stay in memory until the timer fires.
     owing.delete(this);
     this.#owesEnd = false;
     this.#lane?.confirm?.(this.#ledger.confirmed(), this.#hasItsEnd);
   }
 
   #leaveLane(): void {
-    this.#lane?.reset('tunnel-lost', 'the connection goes on over another lane');
+    this.#lane?.reset('tunnel-lost', 'the connection is being resumed on another lane');
     this.#lane = undefined;
     this.#isLaneFull = false;
   }
@@ -224,7 +228,7 @@ export class LastingSide implements Side, SideListener {
     if (this.#isLaneFull) return true;
     if (!this.#ledger.isFull) return false;
     if (!this.#isPaused || this.#lane === undefined) return true;
-    // Confirmations are behind bytes that this end does not read now. A program that writes before it reads must not wait for them.
+    // Acknowledgements are queued behind unread data. Waiting would deadlock a program that writes before it reads.
     this.#ledger.forgetOldest();
     return false;
   }

@@ -1,33 +1,33 @@
 import { MEMORY_BYTES } from '../stalled.ts';
 
-/** For each piece that is kept, beside its bytes. */
+/** Memory overhead of each buffered chunk. */
 const PIECE_BYTES = 256;
-/** Kept of one direction of a connection, until the far end confirms it: as much as a fast line holds on a long way. */
+/** Maximum unacknowledged bytes per direction, sized for the bandwidth-delay product of a fast, long link. */
 const MOST_KEPT_BYTES = 8 * 1_048_576;
-/** The same where all connections of the process together keep PLENTY_BYTES. */
+/** The reduced limit that applies once all connections together exceed PROCESS_BUFFER_BYTES. */
 const LEAST_KEPT_BYTES = 524_288;
 const PLENTY_BYTES = Math.min(256 * 1_048_576, MEMORY_BYTES / 8);
-/** So much is confirmed soon: half of the least that is kept, because each piece costs more than its bytes. */
+/** Received bytes that trigger an early acknowledgement: half the smallest buffer, allowing for chunk overhead. */
 const MUCH_BYTES = LEAST_KEPT_BYTES / 2;
 
-/** What all connections of this process keep. */
+/** Total bytes buffered by all connections in this process. */
 let keptByAll = 0;
 
 /**
- * One end's account of a connection that outlives its lanes: what it has sent and keeps, and what it has received. Bytes are
- * numbered from the beginning of the connection.
+ * Tracks the sent, acknowledged and received bytes at one end of a resumable connection, and buffers unacknowledged
+ * data for retransmission. Offsets count from the start of the connection.
  */
 export class Ledger {
-  /** Sent, and not confirmed by the far end. */
+  /** Data that was sent but not yet acknowledged. */
   #kept: Buffer[] = [];
-  /** The number of the first kept byte. */
+  /** Offset of the first buffered byte. */
   #keptFrom = 0;
   #sentBytes = 0;
   #hasSentEnd = false;
   #receivedBytes = 0;
   #hasReceivedEnd = false;
   #confirmedBytes = 0;
-  /** The last try to go on over another lane. */
+  /** Number of the latest resume attempt. */
   #attempt = 0;
 
   get receivedBytes(): number {
@@ -38,12 +38,12 @@ export class Ledger {
     return this.#hasSentEnd;
   }
 
-  /** No more is to be sent until the far end confirms some of it. */
+  /** Whether sending must wait for an acknowledgement. */
   get isFull(): boolean {
     return this.keptBytes > (keptByAll > PLENTY_BYTES ? LEAST_KEPT_BYTES : MOST_KEPT_BYTES);
   }
 
-  /** Sent and not confirmed, with what each piece costs beside its bytes. */
+  /** Size of the unacknowledged data, including per-chunk overhead. */
   get keptBytes(): number {
     return this.#sentBytes - this.#keptFrom + this.#kept.length * PIECE_BYTES;
   }
@@ -58,62 +58,62 @@ export class Ledger {
     this.#hasSentEnd = true;
   }
 
-  /** The far end has received so many bytes. False: it cannot have. */
+  /** Applies an acknowledgement from the peer. Returns false if it is inconsistent with what was sent. */
   confirm(bytes: number, hasEnd: boolean): boolean {
     if (bytes > this.#sentBytes || (hasEnd && (!this.#hasSentEnd || bytes < this.#sentBytes))) return false;
     this.#forgetUntil(bytes);
     return true;
   }
 
-  /** Keeps the newest bytes only. The connection cannot go on over another lane until the far end has confirmed the others. */
+  /** Discards all but the newest data. Resuming is impossible until the peer has received the discarded part. */
   forgetOldest(): void {
     this.#forgetUntil(this.#sentBytes - LEAST_KEPT_BYTES);
   }
 
-  /** More has arrived than the far end was told. */
+  /** Whether any received data has not been acknowledged yet. */
   get owes(): boolean {
     return this.#receivedBytes > this.#confirmedBytes;
   }
 
-  /** True: by these bytes it has become much that the far end was not told of. */
+  /** Records received bytes. Returns true if they cross the threshold for an early acknowledgement. */
   receive(bytes: number): boolean {
     const before = this.#receivedBytes - this.#confirmedBytes;
     this.#receivedBytes += bytes;
     return before < MUCH_BYTES && before + bytes >= MUCH_BYTES;
   }
 
-  /** False: it came before, over another lane. */
+  /** Records the peer's end of stream. Returns false if it was already received on an earlier lane. */
   receiveEnd(): boolean {
     const isNew = !this.#hasReceivedEnd;
     this.#hasReceivedEnd = true;
     return isNew;
   }
 
-  /** The far end is told now how much has arrived. */
+  /** Marks all received data as acknowledged and returns the byte count to send. */
   confirmed(): number {
     return (this.#confirmedBytes = this.#receivedBytes);
   }
 
-  /** The user's end begins another try to go on. */
+  /** Returns the number of the client's next resume attempt. */
   nextAttempt(): number {
     return (this.#attempt += 1);
   }
 
-  /** The agent's end is asked to go on. False: by a copy that is older than the last one. */
+  /** Records a resume attempt at the agent. Returns false unless it is newer than the previous one. */
   takeAttempt(attempt: number): boolean {
     if (attempt <= this.#attempt) return false;
     this.#attempt = attempt;
     return true;
   }
 
-  /** What the far end lacks, having received so many bytes; undefined when that cannot be, or is kept no longer. */
+  /** Returns the data after `receivedBytes`, or undefined if that offset is invalid or was already discarded. */
   missing(receivedBytes: number): Buffer[] | undefined {
     if (receivedBytes < this.#keptFrom || receivedBytes > this.#sentBytes) return undefined;
     this.#forgetUntil(receivedBytes);
     return [...this.#kept];
   }
 
-  /** Nothing is sent again any more. */
+  /** Discards all buffered data. */
   close(): void {
     this.#forgetUntil(this.#sentBytes);
   }

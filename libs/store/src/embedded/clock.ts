@@ -1,13 +1,13 @@
 import type { Instant } from '@xylem/base';
 
-/** Looks at the time at least this often. */
+/** Interval at which the clock is sampled. */
 const BEAT_MS = 100;
-/** A longer silence is not work but a stopped process: SIGSTOP, a suspended machine, a debugger. */
+/** A longer gap between samples means that the process was suspended (SIGSTOP, system sleep or a debugger). */
 const PAUSE_MS = 1_000;
 
 /**
- * A monotonic clock that stands still while the process does. Nobody could renew a lease in that time, so it must not count
- * against them; granting more time than asked for is always allowed.
+ * A monotonic clock that excludes time during which the process was suspended. Leases cannot be renewed then, so that
+ * time must not count against them. Extending a lease beyond its TTL is always safe.
  */
 export class PauseAwareClock {
   readonly #read: () => number;

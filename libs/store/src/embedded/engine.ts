@@ -10,13 +10,13 @@ export interface EngineOptions {
   readonly config: Pick<MvccConfig, 'keepRevisions' | 'quotaBytes'>;
   readonly opened: Pick<OpenedStore, 'clusterId'> & {
     readonly file: Pick<OpenedStore['file'], 'commit' | 'close'>;
-    /** undefined: nothing has happened yet. */
+    /** The persisted state, or undefined for a new store. */
     readonly state: OpenedStore['state'] | undefined;
   };
   readonly clock: Pick<PauseAwareClock, 'now' | 'stop'>;
 }
 
-/** After a failed commit, the next attempt. */
+/** Delay before retrying a failed commit. */
 const RETRY_MS = 500;
 /** setTimeout's own bound is 2^31 - 1 ms. */
 const MAX_TIMER_MS = 60_000;
@@ -25,9 +25,9 @@ const NOT_WRITTEN = 'the store file cannot be written';
 const cryptoRandom = { next: () => randomBytes(6).readUIntBE(0, 6) / 2 ** 48 };
 
 /**
- * Runs the store: one commit for all that one turn of the event loop brought (group commit), and no answer, read or news before
- * everything it rests on was written down. While the file cannot be written, every operation fails and the commit is tried again,
- * so memory and file never part.
+ * Runs the embedded store with group commit: all changes from one event loop tick are written in one transaction. No
+ * response or notification is delivered until the data that it depends on is durable. While the file cannot be written,
+ * operations fail and the commit is retried, so that memory and file never diverge.
  */
 export class Engine {
   readonly store: MvccStore;
@@ -53,7 +53,7 @@ export class Engine {
     this.#arm();
   }
 
-  /** The newest revision that was written down. */
+  /** The latest revision that has been committed to disk. */
   get kept(): bigint {
     return this.#kept;
   }
@@ -63,12 +63,12 @@ export class Engine {
     return this.#failing ? this.#lastError : undefined;
   }
 
-  /** 0 for a lease that has expired. */
+  /** Returns the remaining lifetime of a lease, or 0 if it has expired. */
   leaseRemainingMs(lease: LeaseId): number {
     return Math.max(0, Math.ceil((this.store.leaseExpiry(lease) ?? -Infinity) - this.#options.clock.now()));
   }
 
-  /** Goes on from this revision, or from the next one where the store is further on. */
+  /** Advances to `revision`, or by one revision if the store has already reached it. */
   goOnFrom(revision: bigint): void {
     this.store.jump(revision > this.store.revision ? revision : this.store.revision + 1n);
     this.#schedule();
@@ -93,21 +93,21 @@ export class Engine {
     });
   }
 
-  /** `reply` hears how long the lease has now, 0 when there is none; nothing while the store does not work. */
+  /** Renews a lease and calls `reply` with its TTL (0 if it does not exist). There is no reply while commits fail. */
   keepAlive(lease: LeaseId, reply: (ttlMs: number) => void): void {
     if (this.#failing || this.#closed) return;
     const ttlMs = this.store.keepAlive(lease, this.#options.clock.now());
     this.#whenKept((kept) => kept && reply(ttlMs));
   }
 
-  /** `read` is called whenever there may be something new that is kept, and soon after this call. Returns the way to stop. */
+  /** Calls `read` soon, and again whenever new data may have been committed. Returns a function that unsubscribes. */
   follow(read: () => void): () => void {
     this.#readers.add(read);
     this.#schedule();
     return () => void this.#readers.delete(read);
   }
 
-  /** Writes down what is left and closes the file. Idempotent. */
+  /** Commits pending changes and closes the file. It is safe to call more than once. */
   close(): void {
     if (this.#closed) return;
     if (this.#flushing !== undefined) this.#flush();
@@ -150,7 +150,7 @@ export class Engine {
     }
   }
 
-  /** Due leases may only make the timer early: a later time is armed when the early one has passed. */
+  /** Sets the lease expiry timer. It is only ever moved earlier; a later deadline is set after it fires. */
   #arm(): void {
     const due = this.store.nextTimeout() ?? Infinity;
     if (due >= this.#timerAt || this.#closed || this.#failing) return;

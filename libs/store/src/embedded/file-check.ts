@@ -2,10 +2,10 @@ import { closeSync, openSync, readSync, rmSync, statSync } from 'node:fs';
 import { DatabaseSync } from 'node:sqlite';
 import { pathToFileURL } from 'node:url';
 
-/** A store file that must not be used as it is; the message is one line and names file and remedy. The file was not changed. */
+/** The store file is unusable and was left unchanged. The message names the file and the remedy. */
 export class StoreFileError extends Error {}
 
-/** "xylm": SQLite's application id, so that nobody's other database is taken for a store. */
+/** The SQLite application ID ("xylm"), which distinguishes a store from other databases. */
 export const APPLICATION_ID = 0x78796c6d;
 export const SCHEMA_VERSION = 1;
 
@@ -19,13 +19,13 @@ const SQLITE_CORRUPT = 11;
 const SQLITE_CANTOPEN = 14;
 const SQLITE_NOTADB = 26;
 
-/** Throws a StoreFileError, having changed nothing, unless the file is a sound store of a version that is known. */
+/** Throws a StoreFileError unless the file is an intact store with a supported schema. Never modifies the file. */
 export function checkStoreFile(path: string): void {
   checkHeader(path);
   checkPages(path);
 }
 
-/** Reads the header without SQLite, which would already write beside a file that is not ours. */
+/** Reads the header without SQLite, which would create auxiliary files next to an unrelated database. */
 function checkHeader(path: string): void {
   const header = Buffer.alloc(HEADER_BYTES);
   const descriptor = openSync(path, 'r');
@@ -36,19 +36,19 @@ function checkHeader(path: string): void {
   }
   const isSqlite = header.toString('latin1', 0, SQLITE_MAGIC.length) === SQLITE_MAGIC;
   if (!isSqlite || header.readUInt32BE(APPLICATION_ID_OFFSET) !== APPLICATION_ID) {
-    throw new StoreFileError(`${path} is not a Xylem store; move it away, or give another data directory`);
+    throw new StoreFileError(`${path} is not a Xylem store; move it, or use a different data directory`);
   }
   const version = header.readUInt32BE(USER_VERSION_OFFSET);
   if (version > SCHEMA_VERSION) {
     throw new StoreFileError(
-      `${path} has schema ${version}, this program knows ${SCHEMA_VERSION}; start the newer Xylem that wrote it`,
+      `${path} has schema ${version}, but this release supports only ${SCHEMA_VERSION}; start the newer Xylem that wrote it`,
     );
   }
 }
 
 /**
- * Reads through a connection that cannot write. Without a log the file is whole by itself, and "immutable" keeps SQLite from making
- * one. With a log, which a killed process leaves, SQLite makes an index of it that is of no use afterwards.
+ * Checks integrity over a read-only connection. If there is no write-ahead log, `immutable` stops SQLite from creating
+ * one. If a killed process left a log, SQLite creates an index file for it, which is removed afterwards.
  */
 function checkPages(path: string): void {
   const location = pathToFileURL(path);
@@ -69,7 +69,7 @@ export function exists(path: string): boolean {
   return statSync(path, { throwIfNoEntry: false }) !== undefined;
 }
 
-/** A sound file whose contents make no store, or an unsound one. */
+/** Returns the error for a file that is corrupt or does not contain a valid store. */
 export function damaged(path: string, what: string): StoreFileError {
   const oneLine = what.replaceAll(/\s+/g, ' ').replace('*** in database main *** ', '');
   return new StoreFileError(
@@ -77,7 +77,7 @@ export function damaged(path: string, what: string): StoreFileError {
   );
 }
 
-/** The one-line error for whatever went wrong with the file. */
+/** Converts any error from accessing the file to a StoreFileError with a remedy. */
 export function explain(path: string, error: unknown): StoreFileError {
   if (error instanceof StoreFileError) return error;
   if (error instanceof RangeError) return damaged(path, error.message);
@@ -85,7 +85,10 @@ export function explain(path: string, error: unknown): StoreFileError {
   const cause = { cause: error };
   switch (code) {
     case SQLITE_BUSY:
-      return new StoreFileError(`${path} is in use by another process; stop it, or give another data directory`, cause);
+      return new StoreFileError(
+        `${path} is in use by another process; stop it, or use a different data directory`,
+        cause,
+      );
     case SQLITE_CORRUPT:
     case SQLITE_NOTADB:
       return damaged(path, message);
@@ -93,12 +96,12 @@ export function explain(path: string, error: unknown): StoreFileError {
     case 'EACCES':
     case 'EPERM':
       return new StoreFileError(
-        `${path} cannot be opened for reading and writing; give this user the rights to it`,
+        `${path} cannot be opened for reading and writing; check its owner and permissions`,
         cause,
       );
     default:
       return new StoreFileError(
-        `${path} cannot be used (${message}); give another data directory or repair this one`,
+        `${path} cannot be used (${message}); repair the data directory or use a different one`,
         cause,
       );
   }

@@ -112,7 +112,7 @@ test('a store of a newer version is refused', async () => {
   const database = new DatabaseSync(path);
   database.exec('PRAGMA user_version = 7');
   database.close();
-  await refuses(/has schema 7, this program knows 1; start the newer Xylem/);
+  await refuses(/has schema 7, but this release supports only 1; start the newer Xylem/);
 });
 
 test('a damaged page is found before anything is served', async () => {
@@ -177,7 +177,7 @@ test('a store in use by this process is refused, and stays locked for others', a
 
 test('a folder that cannot be one is named', async () => {
   await writeFile(path, 'x');
-  assert.throws(() => openEmbeddedStore({ dataDir: path }), /cannot be used .*; give another data/);
+  assert.throws(() => openEmbeddedStore({ dataDir: path }), /cannot be used .*; repair the data directory/);
   await mkdir(join(folder.path, 'sub', 'store.db'), { recursive: true });
   assert.throws(() => openEmbeddedStore({ dataDir: join(folder.path, 'sub') }), /cannot be used/);
 });

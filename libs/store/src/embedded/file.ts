@@ -20,8 +20,8 @@ import {
 export const FILE_NAME = 'store.db';
 
 /**
- * `writes` has the last write of each key; `sub` is its place in its revision, `version` unused. Files of older versions have earlier
- * writes as well, and deletions, whose value is NULL: a key's next write removes them.
+ * `writes` holds the latest write of each key. `sub` is the write's index within its revision, and `version` is unused.
+ * Files from older releases also hold earlier writes and deletions (NULL values), which the key's next write removes.
  */
 const SCHEMA = `
   CREATE TABLE writes (
@@ -38,23 +38,23 @@ const SCHEMA = `
   CREATE TABLE facts (name TEXT PRIMARY KEY, value INTEGER NOT NULL) STRICT, WITHOUT ROWID;
 `;
 
-/** The newest revision, under the name by which older versions know that no earlier one can be read. */
+/** The latest revision. It is stored as `compact_revision` so that older releases do not try to read earlier ones. */
 const REVISION = 'compact_revision';
 const CLUSTER_ID = 'cluster_id';
 
-/** Files that this process has open: closing a second descriptor of one, as any look at it does, would give up its lock (fcntl(2)). */
+/** Files open in this process. They must not be reopened: closing a second descriptor releases the lock (fcntl(2)). */
 const openPaths = new Set<string>();
 
 export interface OpenedStore {
   readonly file: SqliteFile;
   readonly state: MvccState;
-  /** Made with the file, the same for its life. */
+  /** Random ID assigned when the file is created. */
   readonly clusterId: bigint;
 }
 
 /**
- * Opens the store in `dataDir`, making folder and file when there are none. It belongs to this process until it is closed or the
- * process ends. Throws a StoreFileError, having changed nothing, when the file cannot be used.
+ * Opens and locks the store in `dataDir`, creating the directory and file if necessary. The lock is held until the store
+ * is closed or the process exits. Throws a StoreFileError, without modifying the file, if it is unusable.
  */
 export function openStoreFile(dataDir: string): OpenedStore {
   let path = join(resolve(dataDir), FILE_NAME);
@@ -62,7 +62,7 @@ export function openStoreFile(dataDir: string): OpenedStore {
     mkdirSync(dataDir, { recursive: true, mode: 0o700 });
     path = join(realpathSync(dataDir), FILE_NAME);
     if (openPaths.has(path)) {
-      throw new StoreFileError(`${path} is in use by this process already; give another data directory`);
+      throw new StoreFileError(`${path} is in use by this process already; use a different data directory`);
     }
     if (!exists(path)) create(path);
     checkStoreFile(path);
@@ -74,7 +74,7 @@ export function openStoreFile(dataDir: string): OpenedStore {
   }
 }
 
-/** Made aside and then given its name, so that a file of that name is always whole; whoever comes second uses the first one's. */
+/** Creates the file atomically by linking a temporary file into place. If two processes race, the first file wins. */
 function create(path: string): void {
   const draft = `${path}.${randomBytes(6).toString('hex')}.new`;
   closeSync(openSync(draft, 'wx', 0o600));
@@ -96,7 +96,7 @@ function fillDraft(draft: string): void {
     database.exec(`PRAGMA application_id = ${APPLICATION_ID}; PRAGMA user_version = ${SCHEMA_VERSION}`);
     database.exec(SCHEMA);
     const insert = database.prepare('INSERT INTO facts (name, value) VALUES (?, ?)');
-    // Positive, as etcd's.
+    // The ID is positive, like etcd's.
     insert.run(CLUSTER_ID, randomBytes(8).readBigUInt64BE() >> 1n);
     insert.run(REVISION, 1n);
     database.exec('COMMIT; PRAGMA journal_mode = WAL');
@@ -117,12 +117,12 @@ export function syncFolder(folder: string): void {
 function load(path: string): OpenedStore {
   const database = new DatabaseSync(path, { timeout: 0 });
   try {
-    // Held for this connection's life: the kernel ends it with the process, so no stale lock can remain.
+    // The lock lasts as long as the connection. The kernel releases it on exit, so it can never be stale.
     database.exec('PRAGMA locking_mode = EXCLUSIVE; BEGIN IMMEDIATE; ROLLBACK');
     const facts = readFacts(database);
     const revision = facts.get(REVISION);
     const clusterId = facts.get(CLUSTER_ID);
-    if (revision === undefined || clusterId === undefined) throw damaged(path, 'a fact is missing');
+    if (revision === undefined || clusterId === undefined) throw damaged(path, 'required metadata is missing');
     const state = { ...readKeys(path, database, revision), leases: readLeases(database) };
     checkStoreFormat(state.keys.find(({ key }) => key === FORMAT_KEY)?.value, path);
     database.exec('CREATE INDEX IF NOT EXISTS writes_by_key ON writes (key)');
@@ -158,7 +158,7 @@ class SqliteFile {
     this.#setFact = database.prepare('UPDATE facts SET value = ? WHERE name = ?');
   }
 
-  /** Writes all of them down, or none and throws. Returns when they outlive the machine's crash. */
+  /** Commits all changes atomically, or throws. When it returns, they are durable. */
   commit(changes: readonly MvccChange[]): void {
     if (this.#database.isTransaction) this.#database.exec('ROLLBACK');
     this.#database.exec('BEGIN IMMEDIATE');
@@ -227,7 +227,7 @@ function readLeases(database: DatabaseSync): readonly LeaseGrant[] {
   );
 }
 
-/** What the writes lead to; `revision` is the newest that was written down as such. */
+/** Replays the stored writes to rebuild the keys. `revision` is the latest revision recorded in `facts`. */
 function readKeys(path: string, database: DatabaseSync, revision: bigint): Omit<MvccState, 'leases'> {
   const statement = database.prepare(
     'SELECT revision, key, value, create_revision, lease FROM writes ORDER BY revision, sub',

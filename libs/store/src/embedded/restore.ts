@@ -9,8 +9,8 @@ import { StoreFileError } from './file-check.ts';
 import { FILE_NAME, openStoreFile, syncFolder } from './file.ts';
 
 /**
- * Replaces the embedded store in `dataDir` with a new file, which is complete before it gets its name. Returns the new name of the
- * previous file, if that held anything. Throws a RestoreRefusedError for a store that is in use, or not empty and not forced.
+ * Atomically replaces the embedded store in `dataDir`. Returns the new path of the previous file, unless it was empty.
+ * Throws a RestoreRefusedError if the store is in use, or if it is not empty and `force` is not set.
  */
 export function restoreEmbeddedStore(dataDir: string, request: RestoreRequest): string | undefined {
   const file = join(dataDir, FILE_NAME);
@@ -19,7 +19,7 @@ export function restoreEmbeddedStore(dataDir: string, request: RestoreRequest): 
   const draft = mkdtempSync(join(dataDir, '.restore-'));
   try {
     write(draft, request.records, largest(request.minRevision, before.revision) + 1n);
-    // Again, because a registry may have started while the draft was written.
+    // Check again, because a registry may have started while the new file was being written.
     const { isEmpty } = inspect(dataDir, request.force);
     const aside = `${file}.before-restore-${Date.now()}`;
     // A log left by the previous file would be replayed into the new one.

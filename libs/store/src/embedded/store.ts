@@ -7,20 +7,20 @@ import { openStoreFile } from './file.ts';
 import { embeddedMaintenance } from './maintenance.ts';
 
 export interface EmbeddedOptions {
-  /** Folder of the file; made when missing. */
+  /** Directory of the store file. It is created if it does not exist. */
   readonly dataDir: string;
-  /** History beyond so many revisions is dropped. Default 10,000. */
+  /** Number of revisions of history to retain. Default 10,000. */
   readonly keepRevisions?: number;
 }
 
-/** Writes are refused once the store holds so much, all of it in memory. */
+/** Size at which writes are rejected. The whole store is held in memory. */
 const QUOTA_BYTES = 256 * 1024 * 1024;
-/** Revisions that a watch tells in one piece. */
+/** Approximate maximum number of revisions per watch notification. */
 const PIECE_REVISIONS = 1_000n;
 
 /**
- * Opens a store that lives in this process and in one file, and that no other process can reach. Throws an error of one line that
- * names the file and the remedy.
+ * Opens an in-process store that is backed by one file and is inaccessible to other processes. Throws an error that
+ * names the file and the remedy if it cannot be opened.
  */
 export function openEmbeddedStore(options: EmbeddedOptions): RecordStore {
   const { dataDir, keepRevisions = 10_000 } = options;
@@ -30,7 +30,7 @@ export function openEmbeddedStore(options: EmbeddedOptions): RecordStore {
     opened,
     clock: new PauseAwareClock(),
   });
-  // The file may be an older backup. The milliseconds since 1970 run ahead of its writes, so revisions go on above all that were given.
+  // The file may be an old backup. Unix milliseconds grow faster than revisions, so this skips all issued revisions.
   engine.goOnFrom(BigInt(Date.now()));
   return {
     name: join(dataDir, 'store.db'),
@@ -86,7 +86,7 @@ class EmbeddedClient implements StoreClient {
     this.#watch = undefined;
   }
 
-  /** Tells everything from `from` on; answers where to go on. */
+  /** Delivers all committed events from revision `from` onwards, and returns the next revision to deliver. */
   #tell(watch: number, from: bigint): bigint {
     const { onNews, watched } = this.#options;
     const { store, kept } = this.#engine;

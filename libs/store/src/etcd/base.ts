@@ -2,16 +2,16 @@ import type { Compare, KeyValue, StoreEvent, StoreOperation, StoreOutcome, Store
 import type { StoreRequests } from './requests.ts';
 
 /**
- * Registries, root proxies and agents order by revisions, and an etcd counts its own from 1. One that took over from another store has a
- * base: a revision above all that were given before. Outside this folder the sum of both is the revision.
+ * Key of the revision base. Xylem relies on revisions never decreasing, but a new etcd counts from 1. After a migration
+ * or restore, the base is above all earlier revisions, and code outside this directory sees base + etcd revision.
  */
 export const BASE_KEY = '/xylem/revisions-after';
-/** In place of the base while records are being copied. */
+/** Value of BASE_KEY during a migration. */
 export const COPYING = 'copying';
-/** In place of the base while a backup is being restored; the future base follows it. */
+/** Prefix of the value of BASE_KEY during a restore. It is followed by the future base. */
 export const RESTORING = 'restoring:';
 
-/** 0n for an etcd that took over nothing; else why it cannot be told. */
+/** Returns the revision base (0n if none is set), or a failed outcome if it is not available. */
 export async function readBase(requests: StoreRequests, timeoutMs: number): Promise<bigint | StoreOutcome> {
   const get = { type: 'txn', compares: [], success: [{ type: 'get', key: BASE_KEY }], failure: [] } as const;
   const outcome = await requests.run(get, timeoutMs);
@@ -26,7 +26,7 @@ export async function readBase(requests: StoreRequests, timeoutMs: number): Prom
   return { status: 'failed', cause: 'unavailable', detail };
 }
 
-/** An operation as etcd counts. */
+/** Converts the revisions in an operation to etcd's numbering. */
 export function toEtcd(operation: StoreOperation, base: bigint): StoreOperation {
   switch (operation.type) {
     case 'txn':
@@ -39,7 +39,7 @@ export function toEtcd(operation: StoreOperation, base: bigint): StoreOperation 
   }
 }
 
-/** No write has revision 1: it stands for all of the store before. */
+/** Subtracts the base. Revisions from the previous store map to 1, which no etcd write has. */
 export function revisionToEtcd(revision: bigint, base: bigint): bigint {
   if (revision === 0n) return 0n;
   return revision > base ? revision - base : 1n;

@@ -2,7 +2,7 @@ import type { Instant } from '@xylem/base';
 
 /** History stays for this long, so that an interrupted watch or a paged read can continue. */
 const KEEP_MS = 5 * 60_000;
-/** Under a high write rate less stays: about 4 MiB of identity records. */
+/** Under a high write rate, history is limited to this many revisions (about 4 MiB of identity records). */
 const KEEP_REVISIONS = 5_000n;
 /** A compaction reads the whole database, so it waits for this many revisions, or for `KEEP_MS`. */
 const STEP_REVISIONS = 1_000n;
@@ -18,7 +18,7 @@ export class CompactionPlanner {
   /**
    * The revision to compact to, or undefined when nothing is due.
    *
-   * @param isFull etcd is out of space: all history goes, so that a defragmentation frees as much as possible.
+   * @param isFull Whether etcd is out of space. If so, all history is discarded so that defragmentation frees the most.
    */
   due(revision: bigint, now: Instant, isFull: boolean): bigint | undefined {
     if (this.#sample === undefined || now - this.#sample.at >= KEEP_MS) {
@@ -31,7 +31,7 @@ export class CompactionPlanner {
     return this.#aged > this.#compacted ? this.#aged : undefined;
   }
 
-  /** etcd is compacted up to this revision, by this registry or by another. */
+  /** Records that etcd has been compacted up to this revision, by any registry. */
   compacted(revision: bigint): void {
     this.#compacted = revision;
   }

@@ -10,7 +10,7 @@ export interface EtcdTls {
 
 /** One etcd member. */
 export interface Endpoint {
-  /** As configured, for people. */
+  /** The URL as configured, for messages. */
   readonly url: string;
   /** `host:port` for grpc-js. */
   readonly target: string;
@@ -22,20 +22,20 @@ const KEEPALIVE_TIME_MS = 10_000;
 const KEEPALIVE_TIMEOUT_MS = 3_000;
 const MAX_MESSAGE_BYTES = 16 * 1024 * 1024;
 
-/** Throws a RangeError that names the endpoint and what one looks like. */
+/** Parses etcd URLs. Throws a RangeError that names an invalid endpoint and the expected format. */
 export function parseEndpoints(urls: readonly string[]): readonly Endpoint[] {
   if (urls.length === 0) throw new RangeError('no etcd endpoint: give at least one, e.g. http://etcd:2379');
   const schemes = new Set<string>();
   const endpoints = urls.map((url) => {
     const [, scheme, host, port] = ENDPOINT.exec(url) ?? [];
     if (scheme === undefined || host === undefined || !(Number(port) >= 1 && Number(port) <= 65_535)) {
-      throw new RangeError(`etcd endpoint ${JSON.stringify(url)}: http://host:port or https://host:port wanted`);
+      throw new RangeError(`etcd endpoint ${JSON.stringify(url)}: expected http://host:port or https://host:port`);
     }
     schemes.add(scheme);
     return { url, target: `${host}:${port}` };
   });
   if (schemes.size > 1)
-    throw new RangeError('etcd endpoints: all http or all https, so that no password or key goes in the clear');
+    throw new RangeError('etcd endpoints: use all http or all https; mixing them could send secrets unencrypted');
   return endpoints;
 }
 
@@ -49,7 +49,7 @@ export function isSecure(endpoints: readonly Endpoint[]): boolean {
   return endpoints.some((endpoint) => endpoint.url.startsWith('https:'));
 }
 
-/** A connection of its own, dialled again soon after a loss, never through a proxy. */
+/** Channel options for a dedicated connection that reconnects quickly and never uses an HTTP proxy. */
 export const CHANNEL_OPTIONS: ChannelOptions = {
   'grpc.use_local_subchannel_pool': 1,
   'grpc.enable_http_proxy': 0,
@@ -62,7 +62,7 @@ export const CHANNEL_OPTIONS: ChannelOptions = {
   'grpc.max_send_message_length': MAX_MESSAGE_BYTES,
 };
 
-/** Which endpoint a kind of traffic uses: the same one until it fails, then the next. */
+/** Selects an endpoint, using the same one until it fails and then moving to the next. */
 export class EndpointRing {
   readonly #endpoints: readonly Endpoint[];
   #index = 0;
@@ -81,7 +81,7 @@ export class EndpointRing {
     return endpoint;
   }
 
-  /** What was sent to that endpoint failed; others that fail there afterwards do not move on again. */
+  /** Records a failure at an endpoint. Only a failure at the current endpoint advances the ring. */
   failed(index: number): void {
     if (index === this.#index) this.#index = (this.#index + 1) % this.#endpoints.length;
   }

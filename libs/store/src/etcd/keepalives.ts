@@ -9,14 +9,14 @@ export interface KeepalivesOptions {
   readonly endpoints: readonly Endpoint[];
   readonly credentials: ChannelCredentials;
   readonly now: () => Instant;
-  /** `sentAt`: when the keepalive that is acknowledged was given to the connection. `ttlMs` 0: no such lease. */
+  /** Called for each acknowledged keepalive, with the time it was sent. `ttlMs` is 0 if the lease does not exist. */
   readonly onKeptAlive: (lease: LeaseId, sentAt: Instant, ttlMs: number) => void;
 }
 
-/** An answer that took longer is not waited for: the next keepalive goes to the next endpoint. */
+/** Keepalive timeout. After a timeout, the next keepalive goes to the next endpoint. */
 const PATIENCE_MS = 1_500;
 
-/** Keepalives of all leases, on a connection of their own. One without an answer is not repeated: the core sends the next in time. */
+/** Sends lease keepalives on a dedicated connection. Failures are not retried, since the caller sends them regularly. */
 export class Keepalives {
   readonly #options: KeepalivesOptions;
   readonly #ring: EndpointRing;

@@ -74,7 +74,7 @@ export class EtcdMaintenance implements StoreMaintenance {
     try {
       await this.#requests.call((client, call) => client.kv.compact({ revision: String(revision) }, call), TIMEOUT_MS);
     } catch (error) {
-      // Another registry, or etcd itself, was first.
+      // Another registry, or etcd itself, has already compacted this revision.
       if (!(error instanceof Error && error.message.includes('has been compacted'))) throw error;
     }
     this.#planner.compacted(revision);

@@ -4,19 +4,19 @@ import type { StoreOutcome } from '../types.ts';
 
 type Failure = Exclude<StoreOutcome, { readonly status: 'done' }>;
 
-/** `14 UNAVAILABLE: detail`: all that etcd3 leaves of a gRPC status. */
+/** Matches `14 UNAVAILABLE: detail`, which is all that etcd3 preserves of a gRPC status. */
 const GRPC_MESSAGE = /^(?:\w+: )?([0-9]{1,2}) [A-Z_]+: (.*)$/s;
 const MAX_DETAIL_LENGTH = 200;
 
 /**
- * Tells what certainly did not happen from what may have. Only what never left this process, and what etcd answers
- * before it proposes anything, is certain; everything else may have been, or may still be, executed.
+ * Classifies an error as a definite failure or an unknown outcome. A failure is definite only if the request never left
+ * this process, or etcd rejected it before proposing it to Raft. Anything else may have been, or may still be, executed.
  */
 export function failureOf(error: unknown, endpoint: string): Failure {
   const text = messageOf(error);
   const [, code, detail = text] = GRPC_MESSAGE.exec(text) ?? [];
   const shown = `${endpoint}: ${oneLine(detail)}`;
-  // etcd3 rewrites this one beyond recognition of its code.
+  // etcd3 rewrites this error and drops its status code.
   if (text.includes('requested lease not found')) return { status: 'failed', cause: 'lease-not-found', detail: shown };
   switch (Number(code)) {
     case status.UNAVAILABLE:
@@ -39,7 +39,7 @@ export function failureOf(error: unknown, endpoint: string): Failure {
   }
 }
 
-/** grpc-js's own words for a call that found no connection. */
+/** Recognizes the grpc-js messages for a call that never got a connection. */
 function neverSent(detail: string): boolean {
   return detail.includes('No connection established') || detail.includes('Waiting for LB pick');
 }

@@ -86,7 +86,7 @@ test('goes on with the next member when one is killed or stands still', { timeou
 
 test('what is no endpoint is named', () => {
   assert.throws(() => parseEndpoints([]), /no etcd endpoint/);
-  assert.throws(() => parseEndpoints(['etcd:2379']), /"etcd:2379": http:\/\/host:port or https:\/\/host:port wanted/);
+  assert.throws(() => parseEndpoints(['etcd:2379']), /"etcd:2379": expected http:\/\/host:port or https:\/\/host:port/);
   assert.throws(() => parseEndpoints(['http://a:1', 'https://b:2']), /all http or all https/);
   assert.deepEqual(parseEndpoints(['https://[::1]:2379/']), [{ url: 'https://[::1]:2379/', target: '[::1]:2379' }]);
 });

@@ -10,10 +10,10 @@ const FIRST_PAGE_KEYS = 100;
 const PAGE_BYTES = 1024 * 1024;
 
 /**
- * Unary calls through etcd3. Its fault handling is off, because it repeats transactions whose outcome is unknown and
- * holds calls back for 5 s after three failures; its client spans one endpoint each, because it picks hosts at random
- * and so keeps asking a dead one. Every call has a deadline. The package is loaded here, because it takes 19 MB that a
- * registry with an embedded store never needs.
+ * Makes unary calls through the etcd3 package, each with a deadline. etcd3's fault handling is disabled, because it
+ * retries transactions whose outcome is unknown and blocks calls for 5 s after three failures. There is one client per
+ * endpoint, because etcd3 picks hosts at random, including dead ones. The package is imported lazily, because it uses
+ * 19 MB that a registry with an embedded store does not need.
  */
 export class StoreRequests {
   readonly endpointCount: number;
@@ -29,7 +29,7 @@ export class StoreRequests {
     this.#clients = connect(endpoints, tls);
   }
 
-  /** Never rejects. */
+  /** Runs an operation on the current endpoint. Never rejects. */
   async run(operation: StoreOperation, timeoutMs: number): Promise<StoreOutcome> {
     const { index, current } = this.#ring;
     const client = (await this.#clients)[index];
@@ -90,7 +90,7 @@ function nextPageKeys({ kvs, more }: Extract<StoreResult, { readonly type: 'rang
 }
 
 async function connect(endpoints: readonly Endpoint[], tls: EtcdTls | undefined): Promise<readonly Etcd3[]> {
-  // Packages in CommonJS have only a default export in the packaged program.
+  // In the bundled build, CommonJS packages have only a default export.
   const [{ default: etcd3 }, { default: cockatiel }] = await Promise.all([import('etcd3'), import('cockatiel')]);
   const faultHandling = { global: cockatiel.noop, host: () => cockatiel.noop };
   return endpoints.map((endpoint) => new etcd3.Etcd3({ ...options(endpoint, tls), faultHandling }));

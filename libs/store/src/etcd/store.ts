@@ -12,11 +12,11 @@ import { StoreWatch } from './watch.ts';
 export interface EtcdOptions {
   /** `http://host:port` or `https://host:port`; several members of one cluster are tried in turn. */
   readonly endpoints: readonly string[];
-  /** For https; undefined: the system's authorities and no client certificate. */
+  /** TLS settings for https endpoints. By default, the system CAs are trusted and no client certificate is sent. */
   readonly tls?: EtcdTls | undefined;
 }
 
-/** Throws a RangeError for an endpoint that is none. Connects at the first use. */
+/** Returns an etcd-backed store that connects on first use. Throws a RangeError for an invalid endpoint. */
 export function openEtcdStore({ endpoints: urls, tls }: EtcdOptions): RecordStore {
   const endpoints = parseEndpoints(urls);
   return {
@@ -68,7 +68,7 @@ class EtcdClient implements StoreClient {
     this.#watch?.stream.close();
     const { now, onNews, watched } = this.#options;
     const endpoint = this.#watchRing.index;
-    // Whoever watches has read first, and knows from where on.
+    // Callers read before they watch, so the base is already known.
     const base = this.#base ?? 0n;
     const stream = new StoreWatch({
       endpoint: this.#watchRing.current,
@@ -111,7 +111,7 @@ class EtcdClient implements StoreClient {
 const PATIENCE_MS = 1_000;
 const ANY_KEY = { type: 'range', key: '/', end: '0', revision: 0n, limit: 1 } as const;
 
-/** Endpoints that answer a client without a certificate. One that does not answer at all is not among them. */
+/** Returns the endpoints that allow reads without a client certificate. Unreachable endpoints are not included. */
 export async function openToStrangers({ endpoints, tls }: EtcdOptions): Promise<readonly string[]> {
   const asked = parseEndpoints(endpoints).map(async (endpoint) => {
     const stranger = new StoreRequests([endpoint], tls && { ca: tls.ca });

@@ -2,7 +2,7 @@ import type { mvcc } from '@xylem/wire/etcd';
 import type { ICompare, IKeyValue, IRequestOp, IResponseHeader, ITxnRequest, ITxnResponse } from 'etcd3';
 import type { Compare, KeyValue, StoreEvent, StoreHeader, TxnOperation, TxnResult, TxnStep } from '../types.ts';
 
-/** Between the core's operations and etcd's messages. Keys and values are UTF-8. */
+/** Converts between store operations and etcd messages. Keys and values are UTF-8. */
 
 export function txnRequest(txn: TxnOperation): ITxnRequest {
   return {
@@ -37,7 +37,7 @@ export function keyValue(kv: IKeyValue): KeyValue {
   };
 }
 
-/** undefined for an event without a key, which etcd never sends. */
+/** Converts an etcd watch event. Returns undefined for an event without a key, which etcd never sends. */
 export function storeEvent(event: mvcc.Event): StoreEvent | undefined {
   const { kv } = event;
   if (kv === undefined) return undefined;

@@ -16,21 +16,21 @@ export interface WatchOptions {
   readonly keys: KeyRange;
   readonly now: () => Instant;
   readonly onOpened: () => void;
-  /** Whole revisions only, up to `revision`. */
+  /** Called with the events up to `revision`, always in whole revisions. */
   readonly onEvents: (events: readonly StoreEvent[], revision: bigint) => void;
-  /** Exactly once, unless `close` comes first. */
+  /** Called exactly once when the watch ends, unless `close` is called first. */
   readonly onEnded: (end: { readonly kind: 'compacted' } | { readonly kind: 'lost'; readonly detail: string }) => void;
 }
 
-/** Nothing heard for so long: ask for progress. */
+/** Idle time after which a progress notification is requested. */
 const QUIET_MS = 1_000;
-/** Nothing heard for so long, though asked: the store is gone or stands still. */
+/** Idle time after which the store is considered unreachable or frozen. */
 const DEAD_MS = 3_000;
 const CHECK_MS = 500;
 
 /**
- * One watch on a range of keys, on a connection of its own. Ends at the first sign of trouble: going on is the core's
- * decision. Progress is asked for and heard as a sign of life only: etcd before 3.4.25 may tell of progress ahead of events.
+ * Watches a key range on a dedicated connection. It ends on any error and leaves reconnecting to the caller. Progress
+ * notifications serve only as heartbeats, because etcd before 3.4.25 can send them ahead of events.
  */
 export class StoreWatch {
   readonly #options: WatchOptions;
@@ -39,7 +39,7 @@ export class StoreWatch {
   readonly #check: NodeJS.Timeout;
   #heardAt: Instant;
   #askedAt: Instant;
-  /** Parts of an answer that etcd split. */
+  /** Events from the fragments of an incomplete response. */
   #parts: mvcc.Event[] = [];
   #ended = false;
 
@@ -58,7 +58,7 @@ export class StoreWatch {
     this.#check = setInterval(() => this.#checkAlive(), CHECK_MS);
   }
 
-  /** Ends it without a word. Idempotent. */
+  /** Closes the watch without calling `onEnded`. It is safe to call more than once. */
   close(): void {
     this.#ended = true;
     clearInterval(this.#check);
@@ -86,7 +86,8 @@ export class StoreWatch {
 
   #checkAlive(): void {
     const now = this.#options.now();
-    if (now - this.#heardAt > DEAD_MS) return this.#end({ kind: 'lost', detail: `nothing heard for ${DEAD_MS} ms` });
+    if (now - this.#heardAt > DEAD_MS)
+      return this.#end({ kind: 'lost', detail: `no response from etcd for ${DEAD_MS} ms` });
     if (now - this.#heardAt < QUIET_MS || now - this.#askedAt < QUIET_MS) return;
     this.#askedAt = now;
     this.#call.write({ requestUnion: { $case: 'progressRequest', value: {} } });

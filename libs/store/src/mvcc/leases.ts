@@ -1,13 +1,13 @@
 import type { Instant } from '@xylem/base';
 import type { LeaseId } from '../types.ts';
 
-/** Chance as an argument; every draw names its site. */
+/** An injected random source. Each draw names its call site, for deterministic simulation. */
 export interface Random {
   /** A number in [0, 1). */
   next(site: string): number;
 }
 
-/** A lease as it is written down: its end is not, so it gets its whole time again when a store is made from it. */
+/** The persisted form of a lease. The expiry is not stored, so a lease gets its full TTL again after a restart. */
 export interface LeaseGrant {
   readonly id: LeaseId;
   readonly ttlSeconds: number;
@@ -20,17 +20,17 @@ interface Lease extends LeaseGrant {
 const ID_HIGH = 2 ** 31;
 const ID_LOW = 2 ** 32;
 
-/** Grants and their ends. Decides nothing about keys: the store removes those of an ended lease. */
+/** Tracks leases and their expiry. The store, not this class, deletes the keys of an expired lease. */
 export class Leases {
   readonly #leases = new Map<LeaseId, Lease>();
-  /** No lease ends earlier. Keepalives leave it behind; the next look at it moves it on. */
+  /** A lower bound on the earliest expiry. Keepalives do not update it; `due` recomputes it. */
   #dueAt: Instant = Infinity;
 
   constructor(grants: readonly LeaseGrant[], now: Instant) {
     for (const grant of grants) this.#add(grant, now);
   }
 
-  /** Those that end first before the others. */
+  /** Returns all leases in order of expiry. */
   list(): readonly Lease[] {
     return [...this.#leases.values()].sort((a, b) => a.expiresAt - b.expiresAt || (a.id < b.id ? -1 : 1));
   }
@@ -51,19 +51,19 @@ export class Leases {
     }
   }
 
-  /** Gives the lease its whole time again; undefined when there is no such lease. */
+  /** Renews a lease for its full TTL. Returns undefined if it does not exist. */
   keepAlive(id: LeaseId, now: Instant): LeaseGrant | undefined {
     const lease = this.#leases.get(id);
     if (lease !== undefined) lease.expiresAt = now + lease.ttlSeconds * 1_000;
     return lease;
   }
 
-  /** False when there is no such lease. */
+  /** Removes a lease. Returns false if it does not exist. */
   end(id: LeaseId): boolean {
     return this.#leases.delete(id);
   }
 
-  /** Leases whose time is over, in order of their ends. */
+  /** Returns the expired leases in order of expiry. */
   due(now: Instant): readonly Lease[] {
     if (now < this.#dueAt) return [];
     const leases = this.list();
@@ -71,7 +71,7 @@ export class Leases {
     return leases.filter(({ expiresAt }) => expiresAt <= now);
   }
 
-  /** When to ask for `due` next; undefined without leases. May be early, never late. */
+  /** Returns when to call `due` next, or undefined if there are no leases. The time may be early but is never late. */
   nextDue(): Instant | undefined {
     return this.#leases.size === 0 ? undefined : this.#dueAt;
   }

@@ -14,22 +14,22 @@ import { Leases } from './leases.ts';
 import type { LeaseGrant, Random } from './leases.ts';
 
 export interface MvccConfig {
-  /** Writes are refused once the keys take this much. Default: no bound. */
+  /** Total size of keys and values at which writes are rejected. Unlimited by default. */
   readonly quotaBytes?: number;
-  /** The events of so many revisions are kept, and of fewer where they take more than a quarter of the quota. Default 10,000. */
+  /** Revisions of history to retain, or fewer if they exceed a quarter of the quota. Default 10,000. */
   readonly keepRevisions?: number;
-  /** Told what has to be written down before the call that caused it is answered. */
+  /** Called with each change, which must be persisted before the operation's result is delivered. */
   readonly onChange?: (change: MvccChange) => void;
 }
 
-/** All that outlives a restart. A value: restoring it twice gives two stores that know nothing of each other. */
+/** The durable state of a store. It is immutable, so stores created from the same state are independent. */
 export interface MvccState {
   readonly revision: bigint;
   readonly keys: readonly KeyValue[];
   readonly leases: readonly LeaseGrant[];
 }
 
-/** What has to be written down so that a store can be made again; in the order in which it happened. */
+/** A change that must be persisted to rebuild the store. Changes are reported in order. */
 export type MvccChange =
   | { readonly type: 'committed'; readonly revision: bigint; readonly events: readonly StoreEvent[] }
   | { readonly type: 'leaseGranted'; readonly lease: LeaseGrant }
@@ -42,7 +42,7 @@ export interface Refusal {
   readonly detail: string;
 }
 
-/** What a watch has to tell: whole revisions up to `revision`, or that the revisions it wanted are gone. */
+/** The result of reading history: the events up to `revision`, or `compacted` if they have been discarded. */
 export type Changes =
   | { readonly type: 'changes'; readonly events: readonly StoreEvent[]; readonly revision: bigint }
   | { readonly type: 'compacted' };
@@ -51,15 +51,15 @@ const MIN_LEASE_SECONDS = 2;
 /** etcd's default bounds of one transaction. */
 const MAX_TXN_STEPS = 128;
 const MAX_REQUEST_BYTES = 1.5 * 1024 * 1024;
-/** What a key costs beside its name and value: a rough figure for the record, its place in the map and in the file. */
+/** Estimated overhead per key, in memory and in the file. */
 const KEY_OVERHEAD_BYTES = 256;
 
 const LEASE_NOT_FOUND = refusal('lease-not-found', 'there is no such lease');
 
 /**
- * A store of keys with revisions, transactions, leases and the events of recent revisions. Does what etcd does for the same operation,
- * but for reading the past: of that it has events only. Performs no I/O and reads no clock. `now` never goes backwards; a method that
- * takes it first ends the leases due.
+ * An in-memory key-value store with revisions, transactions, leases and recent event history. It behaves like etcd,
+ * except that it cannot read keys at past revisions. It performs no I/O and reads no clock. `now` must never decrease,
+ * and every method that takes it first expires any leases that are due.
  */
 export class MvccStore {
   readonly #config: MvccConfig;
@@ -72,7 +72,7 @@ export class MvccStore {
   #keyBytes = 0;
   #historyBytes = 0;
 
-  /** Without `state` the store is new. Its leases get their whole time again: how much was left is not written down. */
+  /** Creates an empty store, or restores one from `state`. Restored leases get their full TTL again. */
   constructor(config: MvccConfig, random: Random, now: Instant, state?: MvccState) {
     this.#config = config;
     this.#random = random;
@@ -82,7 +82,7 @@ export class MvccStore {
     for (const kv of this.#keys.values()) this.#keyBytes += bytesOf(kv);
   }
 
-  /** What a restart would keep; restore an older one to play a backup. */
+  /** Returns the durable state. Restoring an older snapshot simulates restoring a backup. */
   snapshot(): MvccState {
     const leases = this.#leases.list().map(({ id, ttlSeconds }) => ({ id, ttlSeconds }));
     return { revision: this.#revision, keys: [...this.#keys.values()], leases };
@@ -112,7 +112,7 @@ export class MvccStore {
     }
   }
 
-  /** Gives a lease its whole time again; answers how long that is, 0 when there is no such lease. */
+  /** Renews a lease and returns its TTL in milliseconds, or 0 if it does not exist. */
   keepAlive(lease: LeaseId, now: Instant): number {
     this.advance(now);
     return (this.#leases.keepAlive(lease, now)?.ttlSeconds ?? 0) * 1_000;
@@ -130,12 +130,12 @@ export class MvccStore {
     return this.#leases.expiry(lease);
   }
 
-  /** Those that end first before the others. */
+  /** Returns all lease IDs in order of expiry. */
   leases(): readonly LeaseId[] {
     return this.#leases.list().map(({ id }) => id);
   }
 
-  /** What happened to keys in [start, end) from revision `from` to `upTo`, or to the newest. */
+  /** Returns the events for keys in [start, end) from revision `from` through `upTo` or the latest revision. */
   changesSince(from: bigint, upTo: bigint, { start, end }: { readonly start: string; readonly end: string }): Changes {
     const oldest = this.#revision + 1n - BigInt(this.#history.length);
     if (from < oldest) return { type: 'compacted' };
@@ -148,14 +148,14 @@ export class MvccStore {
     };
   }
 
-  /** Forgets the events of all revisions but the newest. */
+  /** Discards the history of all revisions except the latest. */
   compact(): void {
     this.#keepHistory(1);
   }
 
   /**
-   * Goes on from a later revision, without history: what etcd does for a backup that is restored with
-   * `--bump-revision --mark-compacted`. So revisions never go back for those who saw the store before.
+   * Advances to a later revision and discards all history, like an etcd restore with `--bump-revision --mark-compacted`.
+   * Clients that saw the previous store therefore never see the revision decrease.
    */
   jump(revision: bigint): void {
     this.#revision = revision;
@@ -164,19 +164,19 @@ export class MvccStore {
     this.#config.onChange?.({ type: 'committed', revision, events: [] });
   }
 
-  /** Ends leases that are due. */
+  /** Expires the leases that are due. */
   advance(now: Instant): void {
     for (const { id } of this.#leases.due(now)) this.#endLease(id);
   }
 
-  /** When to call `advance` next; undefined: never. */
+  /** Returns when to call `advance` next, or undefined if there are no leases. */
   nextTimeout(): Instant | undefined {
     return this.#leases.nextDue();
   }
 
-  /** All keys in one answer, whatever the limit: who reads on as of that revision finds that there is no more. */
+  /** Returns all matching keys regardless of the limit, because a later page could not be read at the same revision. */
   #range({ key, end, revision }: Extract<StoreOperation, { type: 'range' }>): StoreResult | Refusal {
-    if (revision > this.#revision) return refusal('refused', `revision ${revision} has not happened yet`);
+    if (revision > this.#revision) return refusal('refused', `revision ${revision} is in the future`);
     if (revision !== 0n && revision < this.#revision) return refusal('compacted', `revision ${revision} was compacted`);
     return { type: 'range', kvs: this.list(key, end), more: false };
   }
@@ -208,7 +208,7 @@ export class MvccStore {
     }
   }
 
-  /** Writes are of the next revision. */
+  /** Executes one transaction step. Writes are assigned the next revision. */
   #perform(step: TxnStep, events: StoreEvent[]): KeyValue | undefined {
     const { key } = step;
     const before = this.#keys.get(key);
@@ -231,7 +231,7 @@ export class MvccStore {
     this.#history.push(events);
     this.#historyBytes += sizeOf(events);
     const { keepRevisions = 10_000, quotaBytes = Infinity } = this.#config;
-    // An eighth more at a time: each cut copies the list.
+    // Let the history overshoot by an eighth, because each trim copies the array.
     if (this.#history.length > keepRevisions * 1.125) this.#keepHistory(keepRevisions);
     if (this.#historyBytes > quotaBytes / 4) this.#keepHistory(Math.ceil(this.#history.length / 2));
     this.#config.onChange?.({ type: 'committed', revision: this.#revision, events });
@@ -274,7 +274,7 @@ function sizeOf(events: readonly StoreEvent[]): number {
   return events.reduce((sum, event) => sum + (event.type === 'put' ? bytesOf(event.kv) : KEY_OVERHEAD_BYTES), 0);
 }
 
-/** What etcd refuses without a look at the keys. */
+/** Applies the validation that etcd performs before it reads any keys. */
 function checkTxn({ compares, success, failure }: TxnOperation): Refusal | undefined {
   if (Math.max(compares.length, success.length, failure.length) > MAX_TXN_STEPS)
     return refusal('refused', `a transaction has at most ${MAX_TXN_STEPS} steps`);
