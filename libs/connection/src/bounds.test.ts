@@ -5,7 +5,7 @@ import { duplexPair } from 'node:stream';
 import { describe, test } from 'node:test';
 import { Connection } from './connection.ts';
 import { Lane } from './lane.ts';
-import type { Side } from './side.ts';
+import type { Side } from './endpoint.ts';
 import { makeWorld } from './testing/world.ts';
 
 const MIB = 1_048_576;

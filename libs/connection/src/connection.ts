@@ -1,13 +1,13 @@
-import type { Gate, OpenGate } from './gate.ts';
-import { makeHeapRoomy } from './heap.ts';
+import type { Gate, OpenGate } from './read-throttle.ts';
+import { tuneHeap } from './heap.ts';
 import type { ResetReason } from './outcome.ts';
-import type { Side, SideListener } from './side.ts';
-import { stalled } from './stalled.ts';
+import type { Side, SideListener } from './endpoint.ts';
+import { stalledConnections } from './stalled.ts';
 
 /** Reads from one event loop tick are combined into a single write of up to about this size. */
-const JOINED_BYTES = 262_144;
+const MAX_BATCH_BYTES = 262_144;
 /** Chunks below this size are concatenated, because each buffered chunk has a few hundred bytes of overhead. */
-const SMALL_PIECE_BYTES = 1_024;
+const SMALL_CHUNK_BYTES = 1_024;
 /** Time allowed for a slow reader to consume buffered data after both directions have ended. */
 const FLUSH_TIMEOUT_MS = 300_000;
 
@@ -35,22 +35,22 @@ export class Connection {
   readonly closed: Promise<ConnectionEnd>;
   /** The user that this connection belongs to, in processes that serve several users. */
   owner = '';
-  readonly #user: End;
-  readonly #node: End;
+  readonly #user: Direction;
+  readonly #node: Direction;
   readonly #close: (end: ConnectionEnd) => void;
   #flushing: NodeJS.Timeout | undefined;
-  #over = false;
+  #finished = false;
 
   /** @param gate Throttles reads in both directions. By default, only backpressure limits them. */
   constructor(user: Side, node: Side, gate?: OpenGate) {
-    makeHeapRoomy();
+    tuneHeap();
     const { promise, resolve } = Promise.withResolvers<ConnectionEnd>();
     this.closed = promise;
     this.#close = resolve;
-    this.#user = new End(this, user, node, gate);
-    this.#node = new End(this, node, user, gate);
-    user.start(listenerOf(this.#user, this.#node));
-    if (!this.#over) node.start(listenerOf(this.#node, this.#user));
+    this.#user = new Direction(this, user, node, gate);
+    this.#node = new Direction(this, node, user, gate);
+    user.start(createListener(this.#user, this.#node));
+    if (!this.#finished) node.start(createListener(this.#node, this.#user));
     this.#user.started();
     this.#node.started();
   }
@@ -65,23 +65,23 @@ export class Connection {
 
   /** Aborts the connection, sending a reset to both peers. */
   abort(reason: ResetReason, detail: string): void {
-    if (this.#over) return;
+    if (this.#finished) return;
     this.#reset(this.#user, reason, detail);
     this.#reset(this.#node, reason, detail);
     this.#finish('reset', reason, detail);
   }
 
   /** Forwards the remaining data of a failed endpoint to the other endpoint, then resets that one. */
-  lost(end: End, reason: ResetReason, detail: string): void {
-    if (this.#over) return;
-    end.handOn();
+  lost(end: Direction, reason: ResetReason, detail: string): void {
+    if (this.#finished) return;
+    end.forward();
     this.#reset(end === this.#user ? this.#node : this.#user, reason, detail);
     this.#finish('reset', reason, detail, end === this.#user ? 'user' : 'node');
   }
 
   /** Checks for a clean close. Called whenever a direction ends or an endpoint has flushed its writes. */
   progressed(): void {
-    if (this.#over || !this.#user.ended || !this.#node.ended) return;
+    if (this.#finished || !this.#user.ended || !this.#node.ended) return;
     if (this.#user.flushed && this.#node.flushed) return this.#finish('clean', undefined, '');
     const late = (): void =>
       this.abort('timeout', `the peer did not read the buffered data within ${FLUSH_TIMEOUT_MS} ms`);
@@ -89,9 +89,9 @@ export class Connection {
   }
 
   /** Resets an endpoint unless it has finished, since a finished lane may already be serving the next connection. */
-  #reset(end: End, reason: ResetReason, detail: string): void {
+  #reset(end: Direction, reason: ResetReason, detail: string): void {
     const isDone = this.#user.ended && this.#node.ended && end.flushed;
-    if (!isDone) end.side.reset(reason, detail);
+    if (!isDone) end.endpoint.reset(reason, detail);
   }
 
   #finish(
@@ -100,7 +100,7 @@ export class Connection {
     detail: string,
     lostSide?: ConnectionEnd['lostSide'],
   ): void {
-    this.#over = true;
+    this.#finished = true;
     clearTimeout(this.#flushing);
     this.#user.close();
     this.#node.close();
@@ -109,84 +109,84 @@ export class Connection {
 }
 
 /** One direction of a connection: reads from an endpoint and writes to the opposite one. */
-class End {
-  readonly side: Side;
+class Direction {
+  readonly endpoint: Side;
   /** The endpoint that receives this direction's data. */
   readonly opposite: Side;
   readonly #connection: Connection;
-  readonly #gate: Gate | undefined;
+  readonly #throttle: Gate | undefined;
   /** Number of bytes forwarded. */
   bytes = 0;
   /** Whether the source endpoint has reached end of stream. */
   ended = false;
   /** Whether all writes to the source endpoint, including end of stream, have been flushed. */
   flushed = false;
-  #pieces: Buffer[] = [];
+  #chunks: Buffer[] = [];
   #waitingBytes = 0;
   #scheduled = false;
   #full = false;
-  #held = false;
+  #throttled = false;
   #closed = false;
   /** Releases this direction's slot in `stalledConnections`. */
-  #flows: (() => void) | undefined;
+  #releaseStall: (() => void) | undefined;
 
   constructor(connection: Connection, side: Side, opposite: Side, gate: OpenGate | undefined) {
     this.#connection = connection;
-    this.side = side;
+    this.endpoint = side;
     this.opposite = opposite;
-    this.#gate = gate?.(() => {
-      this.#held = false;
-      this.#readOn();
+    this.#throttle = gate?.(() => {
+      this.#throttled = false;
+      this.#resumeIfReady();
     });
   }
 
   /** Pauses the endpoint if its throttle blocks the first read. */
   started(): void {
-    if (this.#closed || this.ended || this.#gate?.opens?.() !== false) return;
-    this.#held = true;
-    this.side.pause();
+    if (this.#closed || this.ended || this.#throttle?.opens?.() !== false) return;
+    this.#throttled = true;
+    this.endpoint.pause();
   }
 
   read(piece: Buffer): void {
     if (this.#closed) return;
-    this.#pieces.push(piece);
+    this.#chunks.push(piece);
     this.#waitingBytes += piece.length;
-    if (this.#waitingBytes >= JOINED_BYTES) return this.handOn();
+    if (this.#waitingBytes >= MAX_BATCH_BYTES) return this.forward();
     if (this.#scheduled) return;
     this.#scheduled = true;
-    setImmediate(this.#turnIsOver);
+    setImmediate(this.#onTickEnd);
   }
 
-  readonly #turnIsOver = (): void => {
+  readonly #onTickEnd = (): void => {
     this.#scheduled = false;
-    if (!this.#closed) this.handOn();
+    if (!this.#closed) this.forward();
   };
 
-  handOn(): void {
+  forward(): void {
     const bytes = this.#waitingBytes;
     if (bytes === 0) return;
-    const isSmall = bytes < this.#pieces.length * SMALL_PIECE_BYTES && this.#pieces.length > 1;
-    const pieces = isSmall ? [Buffer.concat(this.#pieces, bytes)] : this.#pieces;
-    this.#pieces = [];
+    const isSmall = bytes < this.#chunks.length * SMALL_CHUNK_BYTES && this.#chunks.length > 1;
+    const pieces = isSmall ? [Buffer.concat(this.#chunks, bytes)] : this.#chunks;
+    this.#chunks = [];
     this.#waitingBytes = 0;
     this.bytes += bytes;
     if (!this.opposite.write(pieces, bytes)) this.#stall();
-    if (this.#gate?.passed(bytes) === false) this.#held = true;
-    if ((this.#full || this.#held) && !this.ended) this.side.pause();
+    if (this.#throttle?.passed(bytes) === false) this.#throttled = true;
+    if ((this.#full || this.#throttled) && !this.ended) this.endpoint.pause();
   }
 
   /** Resumes reading once the opposite endpoint accepts writes again. */
   drained(): void {
     this.#full = false;
-    this.#flowOn();
-    this.#readOn();
+    this.#clearStall();
+    this.#resumeIfReady();
   }
 
   end(): void {
     this.ended = true;
-    this.handOn();
+    this.forward();
     // Keep reading, to receive a reset or the next connection on a lane.
-    this.side.resume();
+    this.endpoint.resume();
     this.opposite.end();
     this.#connection.progressed();
   }
@@ -202,37 +202,37 @@ class End {
 
   close(): void {
     this.#closed = true;
-    this.#flowOn();
-    this.#gate?.close();
+    this.#clearStall();
+    this.#throttle?.close();
   }
 
   #stall(): void {
     this.#full = true;
     const connection = this.#connection;
-    this.#flows ??= stalled.enter(connection.owner, () =>
+    this.#releaseStall ??= stalledConnections.enter(connection.owner, () =>
       connection.abort('overloaded', 'too many connections are stalled on peers that are not reading'),
     );
     // The limiter may have evicted this very connection.
-    if (this.#closed) this.#flowOn();
+    if (this.#closed) this.#clearStall();
   }
 
-  #flowOn(): void {
-    this.#flows?.();
-    this.#flows = undefined;
+  #clearStall(): void {
+    this.#releaseStall?.();
+    this.#releaseStall = undefined;
   }
 
-  #readOn(): void {
-    if (!this.#full && !this.#held && !this.#closed && !this.ended) this.side.resume();
+  #resumeIfReady(): void {
+    if (!this.#full && !this.#throttled && !this.#closed && !this.ended) this.endpoint.resume();
   }
 }
 
-function listenerOf(own: End, other: End): SideListener {
+function createListener(own: Direction, other: Direction): SideListener {
   return {
     read: (piece) => own.read(piece),
     ended: () => own.end(),
     drained: () => other.drained(),
     flushed: () => own.hasFlushed(),
-    confirmed: (bytes, hasEnd) => other.side.confirm?.(bytes, hasEnd),
+    confirmed: (bytes, hasEnd) => other.endpoint.confirm?.(bytes, hasEnd),
     lost: (reason, detail) => own.lost(reason, detail),
   };
 }

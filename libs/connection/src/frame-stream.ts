@@ -3,18 +3,18 @@ import type { LaneMessage, Requester } from './lane.ts';
 import { outcomeFromWire, reasonFromWire, reasonToWire } from './outcome.ts';
 import type { DialOutcome, ResetReason } from './outcome.ts';
 import { plainText } from '@xylem/base';
-import { MOST_WAITING_BYTES } from './side.ts';
-import type { SideListener } from './side.ts';
+import { MAX_BUFFERED_BYTES } from './endpoint.ts';
+import type { SideListener } from './endpoint.ts';
 
 const MAX_DATA_BYTES = 65_536;
 /** Time allowed for the client to read the last message before the stream is destroyed. */
-const LEAVE_MS = 1_000;
+const CLOSE_TIMEOUT_MS = 1_000;
 
 /** Delay before treating a half-close as clean: a client crash also emits 'end', shortly followed by 'cancelled'. */
-const CRASH_MS = 100;
+const HALF_CLOSE_DELAY_MS = 100;
 
 /** The gRPC status code for each failed dial, for scripts that check only the status. */
-const STATUS_OF: Readonly<Record<Exclude<DialOutcome, 'connected'>, number>> = {
+const STATUS_BY_OUTCOME: Readonly<Record<Exclude<DialOutcome, 'connected'>, number>> = {
   invalid: 3,
   'timed-out': 4,
   'no-such-leaf': 5,
@@ -55,7 +55,7 @@ export class FrameStream implements Requester {
   #receivedBytes = 0;
   #sentEnd = false;
   #receivedEnd = false;
-  #over = false;
+  #isClosed = false;
   #failure: { readonly code: number; readonly details: string } | undefined;
 
   /** @param stream The server's end of a bidirectional call, not read from yet. */
@@ -69,7 +69,7 @@ export class FrameStream implements Requester {
   }
 
   get isOpen(): boolean {
-    return !this.#over;
+    return !this.#isClosed;
   }
 
   next(timeoutMs: number): Promise<LaneMessage | undefined> {
@@ -87,17 +87,17 @@ export class FrameStream implements Requester {
   }
 
   send(message: NonNullable<carry.Frame['kind']>, sent?: (error?: Error | null) => void): void {
-    if (this.#over) return;
+    if (this.#isClosed) return;
     this.#stream.write({ kind: message }, sent);
     if (message.$case !== 'outcome') return;
     const { code, detail: details } = message.value;
     const outcome = outcomeFromWire(code);
-    if (outcome !== undefined && outcome !== 'connected') this.#failure = { code: STATUS_OF[outcome], details };
+    if (outcome !== undefined && outcome !== 'connected') this.#failure = { code: STATUS_BY_OUTCOME[outcome], details };
   }
 
   start(listener: SideListener): void {
     this.#listener = listener;
-    if (this.#over) queueMicrotask(() => this.#tellLost('tunnel-lost', 'the client disconnected'));
+    if (this.#isClosed) queueMicrotask(() => this.#notifyLost('tunnel-lost', 'the client disconnected'));
     else this.#stream.resume();
   }
 
@@ -109,7 +109,7 @@ export class FrameStream implements Requester {
       this.send({ $case: 'data', value }, () => this.#sent(value.length));
     }
     this.#sentBytes += bytes;
-    return this.#waitingBytes <= MOST_WAITING_BYTES;
+    return this.#waitingBytes <= MAX_BUFFERED_BYTES;
   }
 
   end(): void {
@@ -129,12 +129,12 @@ export class FrameStream implements Requester {
   }
 
   close(): void {
-    if (this.#over) return;
+    if (this.#isClosed) return;
     const stream = this.#stream;
     stream.resume();
     if (this.#failure === undefined) stream.end();
     else stream.emit('error', Object.assign(new Error(this.#failure.details), this.#failure));
-    const late = setTimeout(() => stream.destroy(), LEAVE_MS);
+    const late = setTimeout(() => stream.destroy(), CLOSE_TIMEOUT_MS);
     stream.once('cancelled', () => clearTimeout(late));
     this.#lose('closed by this end');
   }
@@ -148,7 +148,7 @@ export class FrameStream implements Requester {
   }
 
   #receive(message: carry.Frame['kind']): void {
-    if (this.#over) return;
+    if (this.#isClosed) return;
     const listener = this.#listener;
     if (listener === undefined) {
       if (message !== undefined && message.$case !== 'data' && this.#awaiting !== undefined) this.#awaiting(message);
@@ -161,7 +161,7 @@ export class FrameStream implements Requester {
       case 'end':
         return this.#end(Number(message.value.totalBytes));
       case 'reset':
-        this.#tellLost(reasonFromWire(message.value.reason), plainText(message.value.detail));
+        this.#notifyLost(reasonFromWire(message.value.reason), plainText(message.value.detail));
         return this.close();
       default:
         return this.#fail('protocol-error', `unexpected message: ${message?.$case ?? 'unknown kind'}`);
@@ -189,8 +189,8 @@ export class FrameStream implements Requester {
   #ended(): void {
     this.#awaiting?.(undefined);
     setTimeout(() => {
-      if (!this.#over && !this.#receivedEnd) this.#end(this.#receivedBytes);
-    }, CRASH_MS);
+      if (!this.#isClosed && !this.#receivedEnd) this.#end(this.#receivedBytes);
+    }, HALF_CLOSE_DELAY_MS);
   }
 
   #closeAfterBothEnds(): void {
@@ -202,25 +202,25 @@ export class FrameStream implements Requester {
   #sent(bytes: number): void {
     const before = this.#waitingBytes;
     this.#waitingBytes -= bytes;
-    if (before > MOST_WAITING_BYTES / 2 && this.#waitingBytes <= MOST_WAITING_BYTES / 2) this.#listener?.drained();
+    if (before > MAX_BUFFERED_BYTES / 2 && this.#waitingBytes <= MAX_BUFFERED_BYTES / 2) this.#listener?.drained();
   }
 
   #fail(reason: ResetReason, detail: string): void {
-    this.#tellLost(reason, detail);
+    this.#notifyLost(reason, detail);
     this.reset(reason, detail);
   }
 
-  #tellLost(reason: ResetReason, detail: string): void {
+  #notifyLost(reason: ResetReason, detail: string): void {
     const listener = this.#listener;
     this.#listener = undefined;
     listener?.lost(reason, detail);
   }
 
   #lose(detail: string): void {
-    if (this.#over) return;
-    this.#over = true;
+    if (this.#isClosed) return;
+    this.#isClosed = true;
     this.#awaiting?.(undefined);
-    this.#tellLost('tunnel-lost', detail);
+    this.#notifyLost('tunnel-lost', detail);
     this.onClosed?.();
   }
 }

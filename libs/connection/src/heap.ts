@@ -5,19 +5,19 @@ import { setFlagsFromString } from 'node:v8';
  * by default triggers dozens of full collections per second. Letting the heap grow to four times its live size, and
  * collecting the young generation when it is a quarter full, frees short-lived buffers first.
  */
-const CARRIES = ['--heap-growing-percent=300', '--minor-gc-task-trigger=25'];
+const FORWARDING_FLAGS = ['--heap-growing-percent=300', '--minor-gc-task-trigger=25'];
 /**
  * V8 flags for a busy process. When idle, V8 shrinks the heap and discards bytecode, which slows the next dials by a
  * quarter. It also optimizes a function only after 3,000 calls; doing so sooner makes each dial an eighth cheaper.
  */
-const IS_BUSY = ['--no-memory-reducer-favors-memory', '--no-flush-bytecode', '--invocation-count-for-turbofan=500'];
-const BUSY = 100;
+const BUSY_FLAGS = ['--no-memory-reducer-favors-memory', '--no-flush-bytecode', '--invocation-count-for-turbofan=500'];
+const BUSY_CONNECTION_COUNT = 100;
 
 let connections = 0;
 
 /** Tunes V8 as the number of connections grows, so that unused processes stay small. Call it for each connection. */
-export function makeHeapRoomy(): void {
+export function tuneHeap(): void {
   connections += 1;
-  if (connections === 1) CARRIES.forEach(setFlagsFromString);
-  if (connections === BUSY) IS_BUSY.forEach(setFlagsFromString);
+  if (connections === 1) FORWARDING_FLAGS.forEach(setFlagsFromString);
+  if (connections === BUSY_CONNECTION_COUNT) BUSY_FLAGS.forEach(setFlagsFromString);
 }

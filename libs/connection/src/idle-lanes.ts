@@ -1,7 +1,7 @@
 import type { Lane } from './lane.ts';
 
 /** A lane without a connection for this long is closed. */
-const QUIET_MS = 60_000;
+const IDLE_TIMEOUT_MS = 60_000;
 
 interface Idle {
   readonly lane: Lane;
@@ -34,7 +34,7 @@ export class IdleLanes {
     const idle = { lane, since: performance.now() };
     if (first) this.#lanes.push(idle);
     else this.#lanes.unshift(idle);
-    this.#timer ??= setTimeout(() => this.#closeQuiet(), QUIET_MS).unref();
+    this.#timer ??= setTimeout(() => this.#closeExpired(), IDLE_TIMEOUT_MS).unref();
   }
 
   /** Closes all idle lanes, and any that are returned later. */
@@ -44,10 +44,11 @@ export class IdleLanes {
     for (const { lane } of this.#lanes.splice(0)) lane.close();
   }
 
-  #closeQuiet(): void {
-    const quiet = performance.now() - QUIET_MS;
+  #closeExpired(): void {
+    const quiet = performance.now() - IDLE_TIMEOUT_MS;
     for (const { lane, since } of this.#lanes) if (since <= quiet) lane.close();
     this.#lanes = this.#lanes.filter(({ lane }) => lane.isOpen);
-    this.#timer = this.#lanes.length === 0 ? undefined : setTimeout(() => this.#closeQuiet(), QUIET_MS / 4).unref();
+    this.#timer =
+      this.#lanes.length === 0 ? undefined : setTimeout(() => this.#closeExpired(), IDLE_TIMEOUT_MS / 4).unref();
   }
 }

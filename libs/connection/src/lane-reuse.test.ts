@@ -10,7 +10,7 @@ import { Connection } from './connection.ts';
 import { IdleLanes } from './idle-lanes.ts';
 import { Lane } from './lane.ts';
 import type { LaneMessage } from './lane.ts';
-import type { SideListener } from './side.ts';
+import type { SideListener } from './endpoint.ts';
 
 const OPEN: LaneMessage = { $case: 'outcome', value: { code: 1, detail: '', via: [] } };
 /** A message `end` after no payload. */

@@ -16,21 +16,21 @@ import type { Duplex } from 'node:stream';
 import { reasonFromWire, reasonToWire } from './outcome.ts';
 import type { ResetReason } from './outcome.ts';
 import { plainText } from '@xylem/base';
-import { MOST_WAITING_BYTES } from './side.ts';
-import type { Side, SideListener } from './side.ts';
+import { MAX_BUFFERED_BYTES } from './endpoint.ts';
+import type { Side, SideListener } from './endpoint.ts';
 
 const HEADER_BYTES = 4;
 const PAYLOAD = 0;
 const MESSAGE = 1;
 const MAX_MESSAGE_BYTES = 65_536;
 /** Up to this size, copying into one buffer is cheaper than a vectored write. */
-const COPIED_BYTES = 2_048;
+const MAX_COPY_BYTES = 2_048;
 /** Maximum time that a connection's final acknowledgement is delayed, to share a write with the next connection. */
-const LAST_WORD_MS = 20;
+const FINAL_ACK_DELAY_MS = 20;
 /** Frames read per tick. Tiny frames cost up to fifty times more per byte and would otherwise starve other lanes. */
-const MOST_FRAMES = 64;
+const MAX_FRAMES_PER_TICK = 64;
 /** Time allowed for the last message to be sent before the stream is destroyed. */
-const LEAVE_MS = 1_000;
+const CLOSE_TIMEOUT_MS = 1_000;
 
 export type LaneMessage = NonNullable<carry.Frame['kind']>;
 
@@ -54,7 +54,7 @@ export class Lane implements Requester {
   /** Resolves with the reason when the lane closes. */
   readonly closed: Promise<string>;
   readonly #stream: Duplex;
-  readonly #gone: (detail: string) => void;
+  readonly #resolveClosed: (detail: string) => void;
   /** Resolved when the current connection releases this lane. */
   #done: PromiseWithResolvers<void> | undefined;
   #listener: SideListener | undefined;
@@ -84,20 +84,20 @@ export class Lane implements Requester {
   /** Whether reading is paused after a message between connections, until `next` or `start` is called. */
   #held = false;
   /** Whether this peer initiates the connections on this lane. */
-  #asks = false;
+  #isInitiator = false;
   /** Timer that flushes the final acknowledgement if no new connection starts in time to share its write. */
-  #lastWord: NodeJS.Timeout | undefined;
-  #over = false;
-  #hasSaid = false;
-  #hasHeard = false;
-  #silentLooks = 0;
+  #finalAckTimer: NodeJS.Timeout | undefined;
+  #isClosed = false;
+  #hasSent = false;
+  #hasReceived = false;
+  #silentIntervals = 0;
   #peerSendsHeartbeats = false;
 
   /** @param stream Connected, its handshake done, and not read from yet. */
   constructor(stream: Duplex) {
     const { promise, resolve } = Promise.withResolvers<string>();
     this.closed = promise;
-    this.#gone = resolve;
+    this.#resolveClosed = resolve;
     this.#stream = stream;
     stream.on('data', (bytes: Buffer) => this.#read(bytes));
     stream.on('drain', () => {
@@ -106,7 +106,7 @@ export class Lane implements Requester {
       if (this.#awaiting !== undefined) this.#readNext();
     });
     stream.on('error', (error) => {
-      if (error instanceof PeerTimeoutError) this.#tellLost('timeout', error.message);
+      if (error instanceof PeerTimeoutError) this.#notifyLost('timeout', error.message);
       this.#lose(error.message);
     });
     stream.on('end', () => this.#lose('the other end closed the lane'));
@@ -115,12 +115,12 @@ export class Lane implements Requester {
   }
 
   get isOpen(): boolean {
-    return !this.#over;
+    return !this.#isClosed;
   }
 
   /** Resolves when the connection ends cleanly and frees the lane, or when the lane closes. Call it before `start`. */
   done(): Promise<void> {
-    return this.#over ? Promise.resolve() : (this.#done ??= Promise.withResolvers()).promise;
+    return this.#isClosed ? Promise.resolve() : (this.#done ??= Promise.withResolvers()).promise;
   }
 
   /** Whether silence means that the peer is gone. Format 2 clients send no heartbeats. */
@@ -130,15 +130,15 @@ export class Lane implements Requester {
 
   /** Call at an interval: sends a heartbeat unless something else was sent since the last call. */
   beat(): void {
-    if (!this.#hasSaid) this.send({ $case: 'alive', value: {} });
-    this.#hasSaid = false;
+    if (!this.#hasSent) this.send({ $case: 'alive', value: {} });
+    this.#hasSent = false;
   }
 
   /** Call at an interval. Returns the number of consecutive intervals without input; a paused lane resets the count. */
   countSilence(): number {
-    this.#silentLooks = this.#hasHeard || this.#stream.isPaused() ? 0 : this.#silentLooks + 1;
-    this.#hasHeard = false;
-    return this.#silentLooks;
+    this.#silentIntervals = this.#hasReceived || this.#stream.isPaused() ? 0 : this.#silentIntervals + 1;
+    this.#hasReceived = false;
+    return this.#silentIntervals;
   }
 
   /** Resumes reading when no connection follows the last message, so that heartbeats and a close are noticed. */
@@ -154,7 +154,7 @@ export class Lane implements Requester {
   next(timeoutMs: number): Promise<LaneMessage | undefined> {
     const message = this.#message;
     this.#message = undefined;
-    if (message !== undefined || this.#over) return Promise.resolve(message);
+    if (message !== undefined || this.#isClosed) return Promise.resolve(message);
     return new Promise((resolve) => {
       const settle = (first: LaneMessage | undefined): void => {
         clearTimeout(timer);
@@ -171,41 +171,41 @@ export class Lane implements Requester {
   }
 
   send(message: LaneMessage): void {
-    if (this.#over) return;
+    if (this.#isClosed) return;
     const body = carry.Frame.encode({ kind: message }).finish();
-    this.#hasSaid = true;
-    this.#asks ||= message.$case === 'open';
-    this.#stream.write(Buffer.concat([headerOf(MESSAGE, body.length), body]));
-    this.#sayLastWord();
+    this.#hasSent = true;
+    this.#isInitiator ||= message.$case === 'open';
+    this.#stream.write(Buffer.concat([encodeHeader(MESSAGE, body.length), body]));
+    this.#flushFinalAck();
   }
 
   /** Starts delivering a connection's payload to `listener`. */
   start(listener: SideListener): void {
     this.#listener = listener;
     this.#held = false;
-    if (this.#over) {
-      queueMicrotask(() => this.#tellLost('tunnel-lost', 'the lane was closed'));
+    if (this.#isClosed) {
+      queueMicrotask(() => this.#notifyLost('tunnel-lost', 'the lane was closed'));
       return;
     }
     const early = this.#message;
     this.#message = undefined;
     if (early !== undefined) this.#receiveInConnection(early);
-    this.#readOn();
+    this.#resumeReading();
   }
 
   write(pieces: readonly Buffer[], bytes: number): boolean {
     const stream = this.#stream;
-    const parts = [headerOf(PAYLOAD, bytes), ...pieces];
+    const parts = [encodeHeader(PAYLOAD, bytes), ...pieces];
     this.#sentBytes += bytes;
-    this.#hasSaid = true;
-    if (bytes <= COPIED_BYTES) {
+    this.#hasSent = true;
+    if (bytes <= MAX_COPY_BYTES) {
       stream.write(Buffer.concat(parts));
     } else {
       stream.cork();
       for (const part of parts) stream.write(part);
       stream.uncork();
     }
-    return stream.writableLength <= MOST_WAITING_BYTES;
+    return stream.writableLength <= MAX_BUFFERED_BYTES;
   }
 
   end(): void {
@@ -221,17 +221,17 @@ export class Lane implements Requester {
     this.send({ $case: 'confirmed', value: { bytes: BigInt(bytes), end: hasEnd } });
     // The initiator delays the final acknowledgement to share a write with its next `open`. Other acknowledgements
     // share a write with an `end` sent in the same tick.
-    if (this.#asks && hasEnd && this.#receivedConfirmation)
-      this.#lastWord = setTimeout(() => this.#sayLastWord(), LAST_WORD_MS);
+    if (this.#isInitiator && hasEnd && this.#receivedConfirmation)
+      this.#finalAckTimer = setTimeout(() => this.#flushFinalAck(), FINAL_ACK_DELAY_MS);
     else process.nextTick(() => this.#stream.uncork());
     this.#sentConfirmation ||= hasEnd;
     this.#freeAfterBothEnds();
   }
 
-  #sayLastWord(): void {
-    if (this.#lastWord === undefined) return;
-    clearTimeout(this.#lastWord);
-    this.#lastWord = undefined;
+  #flushFinalAck(): void {
+    if (this.#finalAckTimer === undefined) return;
+    clearTimeout(this.#finalAckTimer);
+    this.#finalAckTimer = undefined;
     this.#stream.uncork();
   }
 
@@ -253,10 +253,10 @@ export class Lane implements Requester {
 
   /** Closes the lane after the last sent message, and discards later input. */
   close(): void {
-    if (this.#over) return;
+    if (this.#isClosed) return;
     this.#lose('closed by this end', false);
     const stream = this.#stream;
-    const late = setTimeout(() => stream.destroy(), LEAVE_MS);
+    const late = setTimeout(() => stream.destroy(), CLOSE_TIMEOUT_MS);
     stream.once('close', () => clearTimeout(late));
     stream.once('end', () => stream.destroy());
     stream.resume();
@@ -269,16 +269,16 @@ export class Lane implements Requester {
   }
 
   resume(): void {
-    this.#readOn();
+    this.#resumeReading();
   }
 
   #readNext(): void {
     this.#held = false;
-    this.#readOn();
+    this.#resumeReading();
   }
 
   /** Processes buffered input, then resumes the stream. */
-  #readOn(): void {
+  #resumeReading(): void {
     const unread = this.#unread;
     this.#unread = undefined;
     if (unread !== undefined) this.#read(unread);
@@ -286,15 +286,15 @@ export class Lane implements Requester {
   }
 
   #read(bytes: Buffer): void {
-    this.#hasHeard = true;
+    this.#hasReceived = true;
     let [at, frames] = [0, 0];
-    while (at < bytes.length && !this.#over) {
+    while (at < bytes.length && !this.#isClosed) {
       if (this.#held) {
         this.#unread = at === 0 ? bytes : bytes.subarray(at);
         this.#stream.pause();
         return;
       }
-      if (frames > MOST_FRAMES) {
+      if (frames > MAX_FRAMES_PER_TICK) {
         this.#stream.pause().unshift(bytes.subarray(at));
         this.#later = setImmediate(() => (this.#held ? undefined : this.#stream.resume()));
         return;
@@ -323,7 +323,7 @@ export class Lane implements Requester {
     if (kind === PAYLOAD && length > 0 && this.#listener !== undefined && !this.#receivedEnd)
       this.#payloadLeft = length;
     else if (kind === MESSAGE && length > 0 && length <= MAX_MESSAGE_BYTES) this.#messageLeft = length;
-    else this.#violate(`unexpected frame of kind ${kind} and length ${length}`);
+    else this.#failProtocol(`unexpected frame of kind ${kind} and length ${length}`);
     return at;
   }
 
@@ -343,14 +343,14 @@ export class Lane implements Requester {
     const body = this.#parts.length === 1 ? this.#parts[0] : Buffer.concat(this.#parts);
     this.#parts = [];
     const message = decode(body);
-    if (message === undefined) this.#violate('malformed lane message');
+    if (message === undefined) this.#failProtocol('malformed lane message');
     else this.#receive(message);
     return end;
   }
 
   #receive(message: LaneMessage): void {
     if (message.$case === 'alive') {
-      this.#peerSendsHeartbeats ||= message !== FROM_OTHER_VERSION;
+      this.#peerSendsHeartbeats ||= message !== UNKNOWN_MESSAGE;
       return;
     }
     if (this.#listener !== undefined) return this.#receiveInConnection(message);
@@ -367,16 +367,16 @@ export class Lane implements Requester {
         return this.#receiveConfirmation(Number(message.value.bytes), message.value.end);
       case 'reset': {
         const { reason, detail } = message.value;
-        this.#tellLost(reasonFromWire(reason), plainText(detail));
+        this.#notifyLost(reasonFromWire(reason), plainText(detail));
         return this.close();
       }
       default:
-        return this.#violate(`unexpected ${message.$case} message during a connection`);
+        return this.#failProtocol(`unexpected ${message.$case} message during a connection`);
     }
   }
 
   #receiveEnd(totalBytes: number): void {
-    if (this.#receivedEnd) return this.#violate('duplicate end message');
+    if (this.#receivedEnd) return this.#failProtocol('duplicate end message');
     if (totalBytes !== this.#receivedBytes)
       return this.fail('data-loss', `${totalBytes} bytes were sent and ${this.#receivedBytes} arrived`);
     this.#receivedEnd = true;
@@ -384,9 +384,9 @@ export class Lane implements Requester {
   }
 
   #receiveConfirmation(bytes: number, hasEnd: boolean): void {
-    if (!Number.isSafeInteger(bytes)) return this.#violate('the acknowledged byte count is out of range');
-    if (hasEnd && !this.#sentEnd) return this.#violate('the peer acknowledged an end message that was not sent');
-    if (this.#receivedConfirmation) return this.#violate('the peer acknowledged the end message twice');
+    if (!Number.isSafeInteger(bytes)) return this.#failProtocol('the acknowledged byte count is out of range');
+    if (hasEnd && !this.#sentEnd) return this.#failProtocol('the peer acknowledged an end message that was not sent');
+    if (this.#receivedConfirmation) return this.#failProtocol('the peer acknowledged the end message twice');
     const listener = this.#listener;
     listener?.confirmed(bytes, hasEnd);
     if (!hasEnd) return;
@@ -404,58 +404,58 @@ export class Lane implements Requester {
     this.#receivedConfirmation = false;
     this.#sentBytes = 0;
     this.#receivedBytes = 0;
-    this.#readOn();
-    this.#tellDone();
+    this.#resumeReading();
+    this.#notifyDone();
   }
 
-  #violate(detail: string): void {
+  #failProtocol(detail: string): void {
     this.fail('protocol-error', detail);
   }
 
   /** Resets the lane and its connection, notifying both the local listener and the peer. */
   fail(reason: ResetReason, detail: string): void {
-    this.#tellLost(reason, detail);
+    this.#notifyLost(reason, detail);
     this.reset(reason, detail);
   }
 
-  #tellLost(reason: ResetReason, detail: string): void {
+  #notifyLost(reason: ResetReason, detail: string): void {
     const listener = this.#listener;
     this.#listener = undefined;
     listener?.lost(reason, detail);
   }
 
   #lose(detail: string, destroy = true): void {
-    if (this.#over) return;
-    this.#over = true;
+    if (this.#isClosed) return;
+    this.#isClosed = true;
     clearImmediate(this.#later);
     this.#unread = undefined;
     if (destroy) this.#stream.destroy();
     this.#awaiting?.(undefined);
-    this.#tellLost('tunnel-lost', detail);
+    this.#notifyLost('tunnel-lost', detail);
     this.onClosed?.();
-    this.#tellDone();
-    this.#gone(detail);
+    this.#notifyDone();
+    this.#resolveClosed(detail);
   }
 
-  #tellDone(): void {
+  #notifyDone(): void {
     this.#done?.resolve();
     this.#done = undefined;
   }
 }
 
-function headerOf(kind: number, length: number): Buffer {
+function encodeHeader(kind: number, length: number): Buffer {
   const header = Buffer.allocUnsafe(HEADER_BYTES);
   header.writeUInt32BE(kind * 2 ** 24 + length, 0);
   return header;
 }
 
 /** Placeholder for a message kind that this version does not know. Such messages are ignored. */
-const FROM_OTHER_VERSION: LaneMessage = { $case: 'alive', value: {} };
+const UNKNOWN_MESSAGE: LaneMessage = { $case: 'alive', value: {} };
 
 function decode(body: Uint8Array | undefined): LaneMessage | undefined {
   try {
     const { kind } = carry.Frame.decode(body ?? new Uint8Array());
-    if (kind === undefined) return FROM_OTHER_VERSION;
+    if (kind === undefined) return UNKNOWN_MESSAGE;
     return kind.$case === 'data' ? undefined : kind;
   } catch {
     return undefined;

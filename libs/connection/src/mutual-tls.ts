@@ -34,11 +34,11 @@ export interface Secured {
 }
 
 /** Opens one connection. Rejects with a ConnectError. */
-export async function openMutualTls(way: MutualTlsWay, protocol: string): Promise<Secured> {
-  const socket = await openTls(way, (tcp, host) => {
-    const { tls, serverName = host } = way;
+export async function openMutualTls(options: MutualTlsWay, protocol: string): Promise<Secured> {
+  const socket = await openTls(options, (tcp, host) => {
+    const { tls, serverName = host } = options;
     return connect({
-      secureContext: clientContextOf(tls.current()),
+      secureContext: getClientContext(tls.current()),
       socket: tcp,
       ALPNProtocols: [protocol],
       // SNI cannot carry an IP address (RFC 6066 section 3), but the certificate is still verified against it.
@@ -50,8 +50,8 @@ export async function openMutualTls(way: MutualTlsWay, protocol: string): Promis
 }
 
 /** Opens a lane over mutual TLS. Rejects with a ConnectError. */
-export async function openLane(way: MutualTlsWay): Promise<{ readonly lane: Lane; readonly peer: SessionPeer }> {
-  const { socket, peer } = await openMutualTls(way, LANE_PROTOCOL);
+export async function openLane(options: MutualTlsWay): Promise<{ readonly lane: Lane; readonly peer: SessionPeer }> {
+  const { socket, peer } = await openMutualTls(options, LANE_PROTOCOL);
   return { lane: new Lane(socket), peer };
 }
 
@@ -72,14 +72,14 @@ export class TlsServer {
   constructor(tls: TlsSource, protocols: readonly string[], timeoutMs: number) {
     this.#timeoutMs = timeoutMs;
     this.#server = createServer({
-      ...contextOf(tls.current()),
+      ...toContextOptions(tls.current()),
       // With ALPNProtocols, each connection would hold a copy of the list, pinning 9 KB of Node's buffer pool.
       ALPNCallback: (offer) => protocols.find((protocol) => offer.protocols.includes(protocol)),
       requestCert: true,
     });
     this.#server.on('secureConnection', (socket) => this.#finished(socket, socket));
     this.#server.on('tlsClientError', (error, socket) => this.#finished(socket, error));
-    this.#stopRenewal = tls.onChange((material) => this.#server.setSecureContext(contextOf(material)));
+    this.#stopRenewal = tls.onChange((material) => this.#server.setSecureContext(toContextOptions(material)));
   }
 
   /**
@@ -100,9 +100,10 @@ export class TlsServer {
 
   async #handshake(raw: Socket): Promise<TLSSocket | Error> {
     const key = connectionKey(raw);
-    if (this.#isClosed || raw.remoteAddress === undefined || this.#handshakes.has(key)) return new Error(GONE);
+    if (this.#isClosed || raw.remoteAddress === undefined || this.#handshakes.has(key))
+      return new Error(HANDSHAKE_CLOSED);
     const { promise, resolve } = Promise.withResolvers<TLSSocket | Error>();
-    const gone = (): void => resolve(new Error(GONE));
+    const gone = (): void => resolve(new Error(HANDSHAKE_CLOSED));
     const late = setTimeout(() => resolve(new Error('the TLS handshake took too long')), this.#timeoutMs);
     this.#handshakes.set(key, { raw, done: resolve });
     raw.once('close', gone);
@@ -129,12 +130,12 @@ export class TlsServer {
   }
 }
 
-const GONE = 'the connection ended during the TLS handshake';
+const HANDSHAKE_CLOSED = 'the connection ended during the TLS handshake';
 
 /** Prevents an unhandled socket error from crashing the process (CVE-2025-59465). Owners observe 'close' instead. */
 function ignoreError(): void {}
 
-function contextOf(material: TlsMaterial): SecureContextOptions {
+function toContextOptions(material: TlsMaterial): SecureContextOptions {
   return {
     ca: material.ca,
     // Append the CA certificate, or OpenSSL rebuilds the chain in every handshake, at a twelfth of its cost.
@@ -149,9 +150,9 @@ function contextOf(material: TlsMaterial): SecureContextOptions {
 const clientContexts = new WeakMap<TlsMaterial, SecureContext>();
 
 /** Returns a cached client context, because parsing the certificates takes as long as half a handshake. */
-function clientContextOf(material: TlsMaterial): SecureContext {
+function getClientContext(material: TlsMaterial): SecureContext {
   const context =
-    clientContexts.get(material) ?? createSecureContext({ ...contextOf(material), ecdhCurve: CLIENT_GROUPS });
+    clientContexts.get(material) ?? createSecureContext({ ...toContextOptions(material), ecdhCurve: CLIENT_GROUPS });
   clientContexts.set(material, context);
   return context;
 }

@@ -8,7 +8,7 @@ import type { TcpHandle } from './zero-linger.ts';
 const CLOSE_TIMEOUT_MS = 300_000;
 /** Maximum number of closing sockets, each of which holds a descriptor. Beyond this, the oldest is reset. */
 const MAX_CLOSING = 4_096;
-const LONGEST_POLL_MS = 250;
+const MAX_POLL_MS = 250;
 
 /** Sockets that have ended in both directions and whose last bytes are still in the kernel, oldest first. */
 const closing = new Map<TcpHandle, () => void>();
@@ -40,7 +40,7 @@ export async function socketsDelivered(timeoutMs: number): Promise<void> {
   const deadline = performance.now() + timeoutMs;
   // A connection reports its end just before its socket is closed.
   await delay(0);
-  while (closing.size > 0 && performance.now() < deadline) await delay(LONGEST_POLL_MS / 10);
+  while (closing.size > 0 && performance.now() < deadline) await delay(MAX_POLL_MS / 10);
 }
 
 /** getpeername(2) fails once TCP has reached CLOSED or TIME_WAIT: our FIN, and so all data, was acknowledged, or the peer reset. */
@@ -58,7 +58,7 @@ function closeWhenDelivered(handle: TcpHandle, close: () => void): void {
   };
   const poll = (waitedMs: number): void => {
     if (isDelivered(handle) || performance.now() > deadline) return finish();
-    const nextMs = Math.min(2 * waitedMs, LONGEST_POLL_MS);
+    const nextMs = Math.min(2 * waitedMs, MAX_POLL_MS);
     timer = setTimeout(poll, nextMs, nextMs);
   };
   let timer = setTimeout(poll, 1, 1);

@@ -9,7 +9,7 @@ test('A51: a user with many connections that are not read loses the oldest of th
   // Room for three.
   t.mock.method(process, 'constrainedMemory', () => 12 * MIB);
   const { Connection } = await import('./connection.ts');
-  const { SocketSide } = await import('./socket-side.ts');
+  const { SocketSide } = await import('./socket-endpoint.ts');
   const open = (
     owner: string,
   ): { readonly user: Duplex; readonly closed: InstanceType<typeof Connection>['closed'] } => {

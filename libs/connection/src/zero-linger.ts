@@ -58,17 +58,17 @@ function sendWaiting(): void {
   for (const [socket, committed] of waiting) {
     if (channel === undefined || inFlight >= MAX_IN_FLIGHT || channel.sender.writeQueueSize > 0) return;
     waiting.delete(socket);
-    const handle = handleOf(socket);
+    const handle = getHandle(socket);
     if (socket.destroyed || handle === undefined || handle.fd < 0) continue;
     const request = new channel.bindings.WriteWrap();
-    request.oncomplete = (status) => (status === 0 ? undefined : landed());
+    request.oncomplete = (status) => (status === 0 ? undefined : onTransferDone());
     if (channel.sender.writeUtf8String(request, '.', handle) !== 0) continue;
     inFlight += 1;
     committed(handle);
   }
 }
 
-function landed(): void {
+function onTransferDone(): void {
   inFlight -= 1;
   sendWaiting();
 }
@@ -92,7 +92,7 @@ function openChannel(): void {
     }
   };
   const server = createServer({ pauseOnConnect: true }, (accepted) => {
-    if (!presents(accepted, token)) return void accepted.destroy();
+    if (!hasToken(accepted, token)) return void accepted.destroy();
     server.close();
     // libuv refuses to open a descriptor that it is still polling.
     if (client.connecting) client.once('connect', () => join(accepted));
@@ -102,17 +102,17 @@ function openChannel(): void {
   try {
     server.on('error', giveUp).listen({ path, exclusive: true }).unref();
     if (!server.listening) return giveUp();
-    writeSync(handleOf(client.connect(path))?.fd ?? -1, token);
+    writeSync(getHandle(client.connect(path))?.fd ?? -1, token);
   } catch {
     giveUp();
   }
 }
 
 /** Checks that the client sent the token, since any local process can connect to an abstract socket. */
-function presents(socket: Socket, token: Buffer): boolean {
+function hasToken(socket: Socket, token: Buffer): boolean {
   const shown = Buffer.alloc(token.length);
   try {
-    return readSync(handleOf(socket)?.fd ?? -1, shown) === token.length && shown.equals(token);
+    return readSync(getHandle(socket)?.fd ?? -1, shown) === token.length && shown.equals(token);
   } catch {
     return false;
   }
@@ -125,7 +125,7 @@ function joinPipes(client: Socket, accepted: Socket): NonNullable<typeof channel
   const pipeOn = (socket: Socket): IpcPipe => {
     const pipe = new Pipe(constants.IPC);
     pipe.unref();
-    if (pipe.open(handleOf(socket)?.fd ?? -1) !== 0) throw new Error('cannot open the Unix socket for IPC');
+    if (pipe.open(getHandle(socket)?.fd ?? -1) !== 0) throw new Error('cannot open the Unix socket for IPC');
     return pipe;
   };
   const [sender, receiver] = [pipeOn(client), pipeOn(accepted)];
@@ -134,12 +134,12 @@ function joinPipes(client: Socket, accepted: Socket): NonNullable<typeof channel
     receiver.pendingHandle = undefined;
     // No duplicate arrives if the process is out of descriptors.
     duplicate?.reset(() => undefined);
-    landed();
+    onTransferDone();
   };
   receiver.readStart();
   return { sender, bindings, owners: [client, accepted, receiver] };
 }
 
-function handleOf(socket: Socket): TcpHandle | undefined {
+function getHandle(socket: Socket): TcpHandle | undefined {
   return (Reflect.get(socket, '_handle') as TcpHandle | null) ?? undefined;
 }

@@ -79,7 +79,7 @@ export interface UnaryContext {
 }
 
 /** Options for a channel. `timeoutMs` includes waiting for the server's HTTP/2 settings. */
-export interface ChannelOptions extends Omit<MutualTlsWay, 'signal'> {
+export interface GrpcChannelOptions extends Omit<MutualTlsWay, 'signal'> {
   /** As in ServerOptions. */
   readonly maxMessageBytes?: number;
 }

@@ -9,7 +9,7 @@ import { ConnectError } from '@xylem/net';
 import { GrpcChannel } from './channel.ts';
 import { handleStream, handleUnary } from './handlers.ts';
 import { StatusError } from './errors.ts';
-import type { ChannelOptions } from './api.ts';
+import type { GrpcChannelOptions } from './api.ts';
 import { makeAuthority, sourceOf } from './testing/certificates.ts';
 import { within } from './testing/deadline.ts';
 import { Echo } from './testing/echo.ts';
@@ -47,7 +47,9 @@ function portOf(address: AddressInfo | string | null): number {
   return address.port;
 }
 
-async function failureOf(options: Partial<ChannelOptions> & Pick<ChannelOptions, 'address'>): Promise<ConnectError> {
+async function failureOf(
+  options: Partial<GrpcChannelOptions> & Pick<GrpcChannelOptions, 'address'>,
+): Promise<ConnectError> {
   const channel = new GrpcChannel({ tls: world.clientTls, serverName: SERVER_NAME, ...options });
   try {
     await within(channel.connect(), 'the answer of connect');

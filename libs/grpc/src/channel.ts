@@ -6,11 +6,11 @@ import { assert, messageOf, plainText } from '@xylem/base';
 import { connectError, ConnectError, noAnswer, SERVER_CLOSED } from '@xylem/net';
 import { UNKNOWN_PEER, HTTP2_PROTOCOL, openMutualTls } from '@xylem/connection';
 import type { StreamPeer } from '@xylem/connection';
-import type { ChannelOptions, ConnectionLoss, StreamEnd } from './api.ts';
-import { clientOver, startSession } from './client.ts';
+import type { GrpcChannelOptions, ConnectionLoss, StreamEnd } from './api.ts';
+import { createClientOnSocket, startSession } from './client.ts';
 import { StatusError } from './errors.ts';
 import { MessageStream } from './message-stream.ts';
-import type { StreamCodec, StreamSide } from './message-stream.ts';
+import type { StreamCodec, StreamTransport } from './message-stream.ts';
 import { channelGrpcOptions, DEFAULTS } from './options.ts';
 
 const unchanged = (bytes: Buffer): Buffer => bytes;
@@ -21,7 +21,7 @@ const MAX_REASON = 256;
 export class GrpcChannel {
   /** Resolves when an established connection is lost, or on `close()`. */
   readonly lost: Promise<ConnectionLoss>;
-  readonly #options: ChannelOptions;
+  readonly #options: GrpcChannelOptions;
   readonly #lost = Promise.withResolvers<ConnectionLoss>();
   readonly #closing = new AbortController();
   #connecting: Promise<void> | undefined;
@@ -30,7 +30,7 @@ export class GrpcChannel {
   /** The first error of the socket. */
   #failure: Error | undefined;
 
-  constructor(options: ChannelOptions) {
+  constructor(options: GrpcChannelOptions) {
     this.#options = options;
     this.lost = this.#lost.promise;
   }
@@ -54,7 +54,7 @@ export class GrpcChannel {
     const { signal } = this.#closing;
     const deadline = performance.now() + timeoutMs;
     const { socket, peer } = await openMutualTls({ ...this.#options, timeoutMs, signal }, HTTP2_PROTOCOL);
-    const client = clientOver(socket, channelGrpcOptions(this.#options, serverName ?? peer.address));
+    const client = createClientOnSocket(socket, channelGrpcOptions(this.#options, serverName ?? peer.address));
     this.#open = { socket, client };
     socket.on('error', (error: Error) => (this.#failure ??= error));
     if (signal.aborted) throw new ConnectError('http2', peer.address, CLOSED);
@@ -102,12 +102,12 @@ export class GrpcChannel {
       maxMessageBytes: this.#options.maxMessageBytes ?? DEFAULTS.maxMessageBytes,
       queueLimitBytes: DEFAULTS.queueLimitBytes,
     };
-    if (this.#closing.signal.aborted) return new MessageStream(CLOSED_SIDE, codec);
+    if (this.#closing.signal.aborted) return new MessageStream(CLOSED_TRANSPORT, codec);
     assert(
       this.#open !== undefined && this.#peer !== undefined,
       `${method.path} is opened before its channel is connected`,
     );
-    return new MessageStream(clientSide(open(this.#open.client, method.path, metadata), this.#peer), codec);
+    return new MessageStream(createClientTransport(open(this.#open.client, method.path, metadata), this.#peer), codec);
   }
 
   /**
@@ -166,7 +166,7 @@ function open(
 }
 
 /** Returns the client transport of a MessageStream. */
-function clientSide(call: ClientDuplexStream<Buffer, Buffer>, peer: StreamPeer): StreamSide {
+function createClientTransport(call: ClientDuplexStream<Buffer, Buffer>, peer: StreamPeer): StreamTransport {
   return {
     duplex: call,
     peer,
@@ -175,13 +175,13 @@ function clientSide(call: ClientDuplexStream<Buffer, Buffer>, peer: StreamPeer):
     cancel: () => call.cancel(),
     onClosed: (listener) => {
       // Always emitted exactly once, after the messages that came before it.
-      call.once('status', (status: StatusObject) => listener(endOfStatus(status)));
+      call.once('status', (status: StatusObject) => listener(toStreamEnd(status)));
     },
   };
 }
 
 /** The transport of streams that are opened on a closed channel. */
-const CLOSED_SIDE: StreamSide = {
+const CLOSED_TRANSPORT: StreamTransport = {
   duplex: { readableEnded: true, read: () => null, on: () => undefined, once: () => undefined },
   peer: UNKNOWN_PEER,
   write: () => undefined,
@@ -190,7 +190,7 @@ const CLOSED_SIDE: StreamSide = {
   onClosed: (listener) => process.nextTick(listener, { kind: 'failed', code: Status.UNAVAILABLE, detail: CLOSED }),
 };
 
-function endOfStatus(status: Pick<StatusObject, 'code' | 'details'>): StreamEnd {
+function toStreamEnd(status: Pick<StatusObject, 'code' | 'details'>): StreamEnd {
   if (status.code === Status.OK) return { kind: 'ended' };
   return { kind: 'failed', code: status.code, detail: status.details };
 }

@@ -2,13 +2,13 @@ import { CallCredentials, ChannelCredentials, Client, connectivityState } from '
 import type { ChannelOptions as GrpcOptions, experimental } from '@grpc/grpc-js';
 import type { ClientHttp2Session } from 'node:http2';
 import type { TLSSocket } from 'node:tls';
-import { replaceDial, sessionOf } from './grpc-internals.ts';
+import { replaceDial, getClientSession } from './grpc-internals.ts';
 
 /** A placeholder: grpc-js requires an address, but never dials it because the socket is injected. */
 const NO_ADDRESS = 'ipv4:0.0.0.0:1';
 
 /** Creates a grpc-js client that uses an existing socket and never reconnects. */
-export function clientOver(socket: TLSSocket, options: GrpcOptions): Client {
+export function createClientOnSocket(socket: TLSSocket, options: GrpcOptions): Client {
   const credentials = new OpenSocket(() => replaceDial(client, socket));
   const client: Client = new Client(NO_ADDRESS, credentials, options);
   return client;
@@ -24,7 +24,7 @@ export async function startSession(client: Client): Promise<ClientHttp2Session |
     state = channel.getConnectivityState(false);
     if (state === connectivityState.IDLE) break;
   }
-  const session = state === connectivityState.READY ? sessionOf(client) : undefined;
+  const session = state === connectivityState.READY ? getClientSession(client) : undefined;
   return session?.destroyed === false ? session : undefined;
 }
 

@@ -15,7 +15,7 @@ function isObject(value: unknown): value is object {
   return typeof value === 'object' && value !== null;
 }
 
-function moved(what: string): Error {
+function missingFieldError(what: string): Error {
   return new Error(
     `@grpc/grpc-js has changed: ${what} is not where 1.14.7 has it. Adapt libs/grpc/src/grpc-internals.ts`,
   );
@@ -26,16 +26,16 @@ function moved(what: string): Error {
  */
 export function addHttp2Options(server: Server, options: Http2Options): void {
   const common = inner(server, 'commonServerOptions');
-  if (!isObject(common)) throw moved('Server.commonServerOptions');
+  if (!isObject(common)) throw missingFieldError('Server.commonServerOptions');
   Object.assign(common, options);
 }
 
 /** The HTTP/2 server behind the one connection injector that was made from `server`. */
-export function http2ServerOf(server: Server): Http2Server {
+export function getHttp2Server(server: Server): Http2Server {
   const servers = inner(server, 'http2Servers');
-  if (!(servers instanceof Map) || servers.size !== 1) throw moved('Server.http2Servers');
+  if (!(servers instanceof Map) || servers.size !== 1) throw missingFieldError('Server.http2Servers');
   const [first] = servers.keys();
-  if (!isHttp2Server(first)) throw moved('the key of Server.http2Servers');
+  if (!isHttp2Server(first)) throw missingFieldError('the key of Server.http2Servers');
   return first;
 }
 
@@ -44,10 +44,10 @@ function isHttp2Server(value: unknown): value is Http2Server {
 }
 
 /** Returns the HTTP/2 stream of a server call, which is the only way to distinguish a clean close from a reset. */
-export function http2StreamOf(call: object): ServerHttp2Stream {
+export function getHttp2Stream(call: object): ServerHttp2Stream {
   const intercepting = inner(call, 'call');
   const stream = isObject(intercepting) ? inner(intercepting, 'stream') : undefined;
-  if (!isServerStream(stream)) throw moved('ServerDuplexStreamImpl.call.stream');
+  if (!isServerStream(stream)) throw missingFieldError('ServerDuplexStreamImpl.call.stream');
   return stream;
 }
 
@@ -57,27 +57,27 @@ function isServerStream(value: unknown): value is ServerHttp2Stream {
 
 /** Makes a client use this socket for its next dial. grpc-js has no public option for this. */
 export function replaceDial(client: Client, socket: Socket): void {
-  const connector = inner(subchannelOf(client) ?? {}, 'connector');
-  if (!isObject(connector) || !('tcpConnect' in connector)) throw moved('Subchannel.connector.tcpConnect');
+  const connector = inner(getSubchannel(client) ?? {}, 'connector');
+  if (!isObject(connector) || !('tcpConnect' in connector)) throw missingFieldError('Subchannel.connector.tcpConnect');
   connector.tcpConnect = async () => socket;
 }
 
 /** Returns the HTTP/2 session of a connected client, or undefined if the connection has since closed. */
-export function sessionOf(client: Client): ClientHttp2Session | undefined {
-  const subchannel = subchannelOf(client);
+export function getClientSession(client: Client): ClientHttp2Session | undefined {
+  const subchannel = getSubchannel(client);
   if (subchannel === undefined) return undefined;
   const transport = inner(subchannel, 'transport');
   if (transport === null) return undefined;
   const session = isObject(transport) ? inner(transport, 'session') : undefined;
-  if (!isClientSession(session)) throw moved('Subchannel.transport.session');
+  if (!isClientSession(session)) throw missingFieldError('Subchannel.transport.session');
   return session;
 }
 
 /** Returns the client's only subchannel, which exists while it is connecting or connected. */
-function subchannelOf(client: Client): object | undefined {
+function getSubchannel(client: Client): object | undefined {
   const internal = inner(client.getChannel(), 'internalChannel');
   const wrappers = isObject(internal) ? inner(internal, 'wrappedSubchannels') : undefined;
-  if (!(wrappers instanceof Set)) throw moved('Channel.internalChannel.wrappedSubchannels');
+  if (!(wrappers instanceof Set)) throw missingFieldError('Channel.internalChannel.wrappedSubchannels');
   const [wrapper]: Iterable<unknown> = wrappers;
   const subchannel = isObject(wrapper) ? inner(wrapper, 'child') : undefined;
   return isObject(subchannel) ? subchannel : undefined;

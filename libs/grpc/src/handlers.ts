@@ -12,7 +12,7 @@ import type { StreamPeer } from '@xylem/connection';
 import type { HandlerContext, MethodBinding, UnaryContext } from './api.ts';
 import { StatusError } from './errors.ts';
 import { MessageStream } from './message-stream.ts';
-import { admittedPeerOf, failCall, serverSide } from './server-stream.ts';
+import { getAdmittedPeer, failCall, createServerTransport } from './server-stream.ts';
 
 /**
  * Adapts async functions to grpc-js handlers, since grpc-js catches only synchronous errors. A thrown StatusError
@@ -23,8 +23,8 @@ import { admittedPeerOf, failCall, serverSide } from './server-stream.ts';
 const starts = new Pacer(STARTS);
 
 /** Waits until the call is scheduled and returns its peer. Rejects with a StatusError if the peer was refused. */
-async function entered(call: ServerDuplexStream<unknown, unknown> | ServerUnaryCall<unknown, unknown>) {
-  const peer = admittedPeerOf(call);
+async function admitCall(call: ServerDuplexStream<unknown, unknown> | ServerUnaryCall<unknown, unknown>) {
+  const peer = getAdmittedPeer(call);
   await starts.turn(peer.uris.join());
   return peer;
 }
@@ -32,7 +32,7 @@ async function entered(call: ServerDuplexStream<unknown, unknown> | ServerUnaryC
 const unchanged = (bytes: Buffer): Buffer => bytes;
 
 /** Converts an error thrown by a handler to the status that is sent to the peer. */
-function statusOf(error: unknown, where: string, context: HandlerContext): StatusError {
+function toStatusError(error: unknown, where: string, context: HandlerContext): StatusError {
   if (error instanceof StatusError) return error;
   context.onFault({ kind: 'handler', where, cause: error });
   return new StatusError(Status.INTERNAL, 'internal error');
@@ -51,18 +51,18 @@ export function handleStream<In, Out>(
     path,
     bind(server, context) {
       const run = async (call: ServerDuplexStream<Buffer, Buffer>): Promise<void> => {
-        const stream = new MessageStream<Out, In>(serverSide(call), {
+        const stream = new MessageStream<Out, In>(createServerTransport(call), {
           encode: method.responseSerialize,
           decode: method.requestDeserialize,
           maxMessageBytes: context.maxMessageBytes,
           queueLimitBytes: context.queueLimitBytes,
         });
         try {
-          admittedPeerOf(call);
+          getAdmittedPeer(call);
           await handler(stream);
           stream.end();
         } catch (error) {
-          const { code, detail } = statusOf(error, path, context);
+          const { code, detail } = toStatusError(error, path, context);
           stream.cancel(detail, code);
         }
       };
@@ -85,10 +85,10 @@ export function handleDuplex<In, Out>(
     bind(server, context) {
       const run = async (call: ServerDuplexStream<In, Out>): Promise<void> => {
         try {
-          const peer = await entered(call);
+          const peer = await admitCall(call);
           if (!call.cancelled) await handler(call, peer);
         } catch (error) {
-          const { code, detail } = statusOf(error, path, context);
+          const { code, detail } = toStatusError(error, path, context);
           failCall(call, code, detail);
         }
       };
@@ -120,12 +120,12 @@ export function handleUnary<In, Out>(
     bind(server, context) {
       const run = async (call: ServerUnaryCall<In, Out>, answer: sendUnaryData<Out>): Promise<void> => {
         try {
-          const peer = await entered(call);
+          const peer = await admitCall(call);
           if (call.cancelled) return;
           const metadata = (key: string): string | undefined => call.metadata.get(key)[0]?.toString();
           answer(null, await handler(call.request, { peer, metadata }));
         } catch (error) {
-          const { code, detail } = statusOf(error, path, context);
+          const { code, detail } = toStatusError(error, path, context);
           answer({ code, details: detail });
         }
       };

@@ -8,4 +8,4 @@ export { StatusError } from './errors.ts';
 export { handleDuplex, handleStream, handleUnary } from './handlers.ts';
 export { MessageStream } from './message-stream.ts';
 export { GrpcServer } from './server.ts';
-export { SessionLife } from './session-life.ts';
+export { SessionLife } from './session-lifetime.ts';

@@ -13,7 +13,7 @@ export interface ByteReader {
 }
 
 /** The client or server transport of a stream. Messages are passed encoded, so that queues are measured in bytes. */
-export interface StreamSide {
+export interface StreamTransport {
   readonly duplex: ByteReader;
   readonly peer: StreamPeer;
   /** `written` is called once the connection has taken the message. */
@@ -42,7 +42,7 @@ const SOFT_BOUND_BYTES = 64 * 1024;
  */
 export class MessageStream<Out, In> implements AsyncIterable<In> {
   readonly closed: Promise<StreamEnd>;
-  readonly #side: StreamSide;
+  readonly #transport: StreamTransport;
   readonly #codec: StreamCodec<Out, In>;
   #end: StreamEnd | undefined;
   /** Set by a local `cancel`. It takes precedence over any status that grpc-js reports later. */
@@ -53,8 +53,8 @@ export class MessageStream<Out, In> implements AsyncIterable<In> {
   readonly #readable = new Signal();
   readonly #writable = new Signal();
 
-  constructor(side: StreamSide, codec: StreamCodec<Out, In>) {
-    this.#side = side;
+  constructor(side: StreamTransport, codec: StreamCodec<Out, In>) {
+    this.#transport = side;
     this.#codec = codec;
     side.duplex.on('readable', () => this.#readable.raise());
     side.duplex.once('end', () => this.#readable.raise());
@@ -69,7 +69,7 @@ export class MessageStream<Out, In> implements AsyncIterable<In> {
   }
 
   get peer(): StreamPeer {
-    return this.#side.peer;
+    return this.#transport.peer;
   }
 
   /**
@@ -89,7 +89,7 @@ export class MessageStream<Out, In> implements AsyncIterable<In> {
       this.cancel(`the peer does not read: ${this.#queuedBytes} bytes are queued`, Status.RESOURCE_EXHAUSTED);
       return false;
     }
-    this.#side.write(bytes, () => {
+    this.#transport.write(bytes, () => {
       this.#queuedBytes -= bytes.length;
       if (this.#queuedBytes <= SOFT_BOUND_BYTES) this.#writable.raise();
     });
@@ -107,26 +107,26 @@ export class MessageStream<Out, In> implements AsyncIterable<In> {
   end(): void {
     if (this.#ended || this.#end !== undefined) return;
     this.#ended = true;
-    this.#side.end();
+    this.#transport.end();
   }
 
   /** Aborts the stream. On a server, `code` becomes the call's status. Further calls have no effect. */
   cancel(detail: string, code: number = Status.CANCELLED): void {
     if (this.#end !== undefined || this.#cancelled !== undefined) return;
     this.#cancelled = { kind: 'cancelled', detail };
-    this.#side.cancel(code, detail);
+    this.#transport.cancel(code, detail);
     this.#readable.raise();
     this.#writable.raise();
   }
 
   async *[Symbol.asyncIterator](): AsyncGenerator<In, void, undefined> {
     while (this.#cancelled === undefined) {
-      const bytes: unknown = this.#side.duplex.read();
+      const bytes: unknown = this.#transport.duplex.read();
       if (Buffer.isBuffer(bytes)) {
         const message = this.#decode(bytes);
         if (message === undefined) return;
         yield message.value;
-      } else if (this.#end !== undefined || this.#side.duplex.readableEnded) {
+      } else if (this.#end !== undefined || this.#transport.duplex.readableEnded) {
         return;
       } else {
         await this.#readable.raised();

@@ -1,6 +1,6 @@
 import type { ChannelOptions as GrpcOptions } from '@grpc/grpc-js';
 import type { ServerOptions as Http2Options } from 'node:http2';
-import type { ChannelOptions, ServerOptions } from './api.ts';
+import type { GrpcChannelOptions, ServerOptions } from './api.ts';
 
 /** Every option that is passed to grpc-js and to Node's HTTP/2, with its reason. grpc-js' own defaults are unlimited. */
 
@@ -49,7 +49,7 @@ export function serverGrpcOptions(options: ServerOptions): GrpcOptions {
   };
 }
 
-export function channelGrpcOptions(options: ChannelOptions, authority: string): GrpcOptions {
+export function channelGrpcOptions(options: GrpcChannelOptions, authority: string): GrpcOptions {
   const maxMessageBytes = options.maxMessageBytes ?? DEFAULTS.maxMessageBytes;
   return {
     ...COMMON,

@@ -6,8 +6,8 @@ import { UNKNOWN_PEER } from '@xylem/connection';
 import type { StreamPeer, SessionPeer } from '@xylem/connection';
 import type { StreamEnd } from './api.ts';
 import { StatusError } from './errors.ts';
-import { http2StreamOf } from './grpc-internals.ts';
-import type { StreamSide } from './message-stream.ts';
+import { getHttp2Stream } from './grpc-internals.ts';
+import type { StreamTransport } from './message-stream.ts';
 
 /** How long a peer may leave our status unread, or its own direction open after it, before the stream is reset. */
 const CLOSE_GRACE_MS = 1_000;
@@ -21,14 +21,14 @@ export function setSessionPeer(session: Http2Session, peer: SessionPeer): void {
 }
 
 /** The peer that opened a call. @throws StatusError when that peer was refused. */
-export function admittedPeerOf(call: object): StreamPeer {
-  const peer = sessionPeerOf(call);
+export function getAdmittedPeer(call: object): StreamPeer {
+  const peer = getSessionPeer(call);
   if (peer.refusal !== undefined) throw new StatusError(Status.PERMISSION_DENIED, peer.refusal);
   return peer;
 }
 
-function sessionPeerOf(call: object): SessionPeer {
-  const { session } = http2StreamOf(call);
+function getSessionPeer(call: object): SessionPeer {
+  const { session } = getHttp2Stream(call);
   return (session === undefined ? undefined : peersBySession.get(session)) ?? UNKNOWN_PEER;
 }
 
@@ -37,7 +37,7 @@ function sessionPeerOf(call: object): SessionPeer {
  * close, so this uses the reset code of the HTTP/2 stream to distinguish them.
  */
 function onCallClosed<In, Out>(call: ServerDuplexStream<In, Out>, listener: (end: StreamEnd) => void): void {
-  const stream = http2StreamOf(call);
+  const stream = getHttp2Stream(call);
   const report = (): void => {
     const clean = stream.rstCode === constants.NGHTTP2_NO_ERROR && call.writableFinished && !stream.aborted;
     listener(clean ? { kind: 'ended' } : { kind: 'failed', ...statusOfReset(stream.rstCode) });
@@ -51,7 +51,7 @@ function onCallClosed<In, Out>(call: ServerDuplexStream<In, Out>, listener: (end
   call.once('cancelled', () => closeLater(stream));
 }
 
-function closeLater(stream: ReturnType<typeof http2StreamOf>): void {
+function closeLater(stream: ReturnType<typeof getHttp2Stream>): void {
   if (stream.closed) return;
   const timer = setTimeout(() => stream.close(constants.NGHTTP2_NO_ERROR), CLOSE_GRACE_MS);
   stream.once('close', () => clearTimeout(timer));
@@ -70,7 +70,7 @@ function statusOfReset(rstCode: number | undefined): { readonly code: number; re
 
 /** Ends a call with a status; resets it when the status cannot be delivered because the peer reads nothing. */
 export function failCall<In, Out>(call: ServerDuplexStream<In, Out>, code: number, detail: string): void {
-  const stream = http2StreamOf(call);
+  const stream = getHttp2Stream(call);
   if (stream.closed || stream.destroyed) return;
   // grpc-js takes the status out of an 'error' event, then ends the stream after what is queued.
   call.emit('error', { code, details: detail });
@@ -80,7 +80,7 @@ export function failCall<In, Out>(call: ServerDuplexStream<In, Out>, code: numbe
 
 /** Batches the messages of one tick. grpc-js would use a tick for each, a fifth of the cost of tunnel setup. */
 function writeMessage(call: ServerDuplexStream<Buffer, Buffer>, bytes: Buffer, written: () => void): void {
-  const stream = http2StreamOf(call);
+  const stream = getHttp2Stream(call);
   if (stream.closed || stream.destroyed) return;
   if (!stream.headersSent) call.sendMetadata(new Metadata());
   const message = Buffer.allocUnsafe(PREFIX_BYTES + bytes.length);
@@ -93,10 +93,10 @@ function writeMessage(call: ServerDuplexStream<Buffer, Buffer>, bytes: Buffer, w
 }
 
 /** Returns the server transport of a MessageStream. */
-export function serverSide(call: ServerDuplexStream<Buffer, Buffer>): StreamSide {
+export function createServerTransport(call: ServerDuplexStream<Buffer, Buffer>): StreamTransport {
   return {
     duplex: call,
-    peer: sessionPeerOf(call),
+    peer: getSessionPeer(call),
     write: (bytes, written) => writeMessage(call, bytes, written),
     end: () => call.end(),
     cancel: (code, detail) => failCall(call, code, detail),

@@ -9,13 +9,13 @@ import { addHttp2Options } from './grpc-internals.ts';
 import { Health } from './health.ts';
 import { DEFAULTS, serverGrpcOptions, serverHttp2Options } from './options.ts';
 import { reflectionBindings } from './reflection-service.ts';
-import { Sessions } from './sessions.ts';
+import { Http2Sessions } from './sessions.ts';
 
 /** A gRPC server with health (grpc.health.v1) and reflection beside its services. */
 export class GrpcServer {
   readonly #options: ServerOptions;
   readonly #server: Server;
-  readonly #sessions: Sessions;
+  readonly #sessions: Http2Sessions;
   readonly #health: Health;
   #listening: { readonly port: NetServer; readonly tls: TlsServer } | undefined;
 
@@ -26,9 +26,9 @@ export class GrpcServer {
     this.#options = options;
     this.#server = new Server(serverGrpcOptions(options));
     addHttp2Options(this.#server, serverHttp2Options(options));
-    this.#health = new Health(options.services.map(({ path }) => serviceOf(path)));
+    this.#health = new Health(options.services.map(({ path }) => parseServiceName(path)));
     bindServices(this.#server, options, this.#health, onFault);
-    this.#sessions = new Sessions(this.#server, { ...options, settingsTimeoutMs, onFault });
+    this.#sessions = new Http2Sessions(this.#server, { ...options, settingsTimeoutMs, onFault });
   }
 
   /** Makes the health service report SERVING only while `isReady` returns true. By default it does until `close`. */
@@ -67,7 +67,7 @@ export class GrpcServer {
    * GOAWAY with `detail`, and closes the connections after `lifetime.lastWordsMs`.
    */
   cut(matches: (peer: StreamPeer) => boolean, detail: string): number {
-    return this.#sessions.cut(matches, detail);
+    return this.#sessions.terminate(matches, detail);
   }
 
   /** Stops accepting, waits up to `limitMs` for calls to finish, then closes all sessions. The shortest limit wins. */
@@ -92,13 +92,13 @@ function bindServices(
     onFault,
   };
   const services = [...options.services, ...health.bindings()];
-  const names = new Set(services.map(({ path }) => serviceOf(path)));
+  const names = new Set(services.map(({ path }) => parseServiceName(path)));
   for (const binding of [...services, ...reflectionBindings(names)]) {
     if (!binding.bind(server, context)) throw new Error(`two handlers for ${binding.path}; give each method one`);
   }
 }
 
 /** `/package.Service/Method` -> `package.Service` */
-function serviceOf(path: string): string {
+function parseServiceName(path: string): string {
   return path.slice(1, path.lastIndexOf('/'));
 }

@@ -4,14 +4,14 @@ import type { TLSSocket } from 'node:tls';
 import { ServerCredentials } from '@grpc/grpc-js';
 import type { ConnectionInjector, Server } from '@grpc/grpc-js';
 import type { StreamPeer, SessionPeer, Secured } from '@xylem/connection';
-import { http2ServerOf } from './grpc-internals.ts';
+import { getHttp2Server } from './grpc-internals.ts';
 import type { ServerFault, ServerOptions } from './api.ts';
 import { DEFAULTS, WIDE_WINDOW_BYTES } from './options.ts';
 import { setSessionPeer } from './server-stream.ts';
-import { SessionLife } from './session-life.ts';
-import type { EndingSession } from './session-life.ts';
+import { SessionLife } from './session-lifetime.ts';
+import type { ClosableSession } from './session-lifetime.ts';
 
-export interface SessionOptions extends Pick<
+export interface Http2SessionOptions extends Pick<
   ServerOptions,
   'takesPayload' | 'lifetime' | 'endsWithCertificate' | 'admit'
 > {
@@ -27,29 +27,29 @@ const MAX_SETTINGS = 100;
  * Maximum calls started in one event loop tick. Any above the concurrency limit must have been reset: a few by a peer
  * whose calls timed out while this process was stalled, or thousands in a rapid reset attack.
  */
-const MAX_BEGUN = 3 * DEFAULTS.maxConcurrentStreams;
+const MAX_CALLS_PER_TICK = 3 * DEFAULTS.maxConcurrentStreams;
 
 /** How long a peer that flooded a connection is blocked, so that it cannot simply reconnect and continue. */
-const FLOODER_MS = 10_000;
+const FLOOD_BLOCK_MS = 10_000;
 
 /** Time allowed for a client to read the final responses on a connection. */
 const LINGER_MS = 1_000;
 
 /** Tracks the HTTP/2 sessions of a server and enforces their limits and lifetimes. */
-export class Sessions {
+export class Http2Sessions {
   readonly #open = new Map<ServerHttp2Session, TLSSocket>();
-  readonly #lives = new Map<SessionPeer, SessionLife>();
-  readonly #options: SessionOptions;
+  readonly #lifetimes = new Map<SessionPeer, SessionLife>();
+  readonly #options: Http2SessionOptions;
   /** Temporarily blocked peers, by certificate identity. */
   readonly #flooders = new Set<string>();
   readonly #injector: ConnectionInjector;
   #starting: Secured | undefined;
 
-  constructor(server: Server, options: SessionOptions) {
+  constructor(server: Server, options: Http2SessionOptions) {
     this.#options = options;
     // grpc-js gets connections that are verified already, hence its insecure credentials.
     this.#injector = server.createConnectionInjector(ServerCredentials.createInsecure());
-    http2ServerOf(server).on('session', (session) => this.#starting && this.#prepare(session, this.#starting));
+    getHttp2Server(server).on('session', (session) => this.#starting && this.#prepare(session, this.#starting));
   }
 
   /** Serves gRPC on a connection whose handshake is done. Node creates and emits its session within this call. */
@@ -68,7 +68,7 @@ export class Sessions {
       ...lifetime,
       endsWithCertificate: endsWithCertificate(peer),
     });
-    this.#lives.set(peer, life);
+    this.#lifetimes.set(peer, life);
     // After the last call, Node half-closes and would wait forever for the client to close.
     socket.once('finish', () => setTimeout(() => socket.destroy(), LINGER_MS).unref());
     // SETTINGS affects only stream windows; the connection window needs a WINDOW_UPDATE.
@@ -80,7 +80,7 @@ export class Sessions {
     const who = peer.uris[0] ?? where;
     const flooded = (detail: string): void => {
       this.#flooders.add(who);
-      setTimeout(() => this.#flooders.delete(who), FLOODER_MS).unref();
+      setTimeout(() => this.#flooders.delete(who), FLOOD_BLOCK_MS).unref();
       fail(detail);
     };
     const silent = setTimeout(fail, settingsTimeoutMs, 'no HTTP/2 settings before the deadline');
@@ -95,12 +95,12 @@ export class Sessions {
       if (begun === 0) setImmediate(() => (begun = 0));
       begun += 1;
       // nghttp2 also counts resets, but closes the session only after thousands more.
-      if (begun > MAX_BEGUN) flooded('the peer opened and reset too many streams');
+      if (begun > MAX_CALLS_PER_TICK) flooded('the peer opened and reset too many streams');
     });
     session.once('close', () => {
       clearTimeout(silent);
       this.#open.delete(session);
-      this.#lives.delete(peer);
+      this.#lifetimes.delete(peer);
       life.over();
     });
     session.on('error', (cause: NodeJS.ErrnoException) => {
@@ -113,15 +113,15 @@ export class Sessions {
   }
 
   /** See GrpcServer.terminate. */
-  cut(matches: (peer: StreamPeer) => boolean, detail: string): number {
-    const lives = [...this.#lives].filter(([peer]) => matches(peer));
+  terminate(matches: (peer: StreamPeer) => boolean, detail: string): number {
+    const lives = [...this.#lifetimes].filter(([peer]) => matches(peer));
     for (const [, life] of lives) life.cut(detail);
     return lives.length;
   }
 
   /** See GrpcServer.retire. */
   retire(matches: (peer: StreamPeer) => boolean, detail: string): void {
-    for (const [peer, life] of this.#lives) if (matches(peer)) life.retire(detail);
+    for (const [peer, life] of this.#lifetimes) if (matches(peer)) life.retire(detail);
   }
 
   /**
@@ -146,7 +146,7 @@ export class Sessions {
 }
 
 /** Returns the shutdown operations of a session. GOAWAY carries the reason, which GrpcChannel reads. */
-function ending(session: ServerHttp2Session, socket: TLSSocket): EndingSession {
+function ending(session: ServerHttp2Session, socket: TLSSocket): ClosableSession {
   return {
     retire(detail) {
       if (session.destroyed) return;

@@ -3,7 +3,7 @@ import { test } from 'node:test';
 import { noAnswer } from './connect-error.ts';
 
 test('a server that never answers is told from one that stops answering', () => {
-  assert.match(noAnswer('root.example:7200', 'tcp').message, /: no answer; check that the firewall allows this port/);
+  assert.match(noAnswer('root.example:7200', 'tcp').message, /: no answer; is the port open in the server firewall\?/);
   assert.match(
     noAnswer('root.example:7200', 'tls').message,
     /: the server accepted the connection but did not respond; is the server process stopped/,

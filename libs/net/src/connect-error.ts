@@ -30,13 +30,14 @@ export function connectError(stage: ConnectStage, address: string, cause: unknow
 export function noAnswer(address: string, stage: ConnectStage): ConnectError {
   const detail =
     stage === 'tcp'
-      ? 'no answer; check that the firewall allows this port'
+      ? 'no answer; is the port open in the server firewall?'
       : 'the server accepted the connection but did not respond; is the server process stopped or overloaded?';
   return new ConnectError('deadline', address, detail);
 }
 
 export const SERVER_CLOSED = 'the server closed the connection';
 
+/** Callers match on these texts: a question mark means that a remedy is included, and some look for the ending. */
 const REMEDIES: readonly (readonly [RegExp, string])[] = [
   [/ECONNREFUSED/, 'connection refused; is the server running there?'],
   [/ENOTFOUND|ENODATA/, 'the host name is unknown'],
@@ -64,7 +65,7 @@ function remedyFor(text: string): string | undefined {
   const [, wanted, names = ''] = OTHER_NAME.exec(text) ?? [];
   if (wanted !== undefined) {
     const who = /\bURI:spiffe:\/\/([^,\s]+)/.exec(names)?.[1] ?? names;
-    return `the server is ${who}, not ${wanted}; check the port and the domain`;
+    return `the server is ${who}, not ${wanted}; are the port and domain right?`;
   }
   const reason = OPENSSL.exec(text)?.[1];
   return reason === undefined ? undefined : `TLS failed: ${reason}`;

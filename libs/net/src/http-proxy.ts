@@ -3,7 +3,7 @@ import type { IncomingMessage } from 'node:http';
 import type { Socket } from 'node:net';
 
 const DEFAULT_PORT = 3_128;
-const UNREADABLE =
+const INVALID_URL =
   'invalid HTTP proxy URL; write http://proxy.example:3128 or http://user:password@proxy.example:3128, and percent-encode the password: %25 for %, %23 for #, %2F for /, %3F for ?, %40 for @';
 
 /** An outbound HTTP proxy. Its credentials are private, so printing or logging the object does not reveal them. */
@@ -20,11 +20,11 @@ export class HttpProxy {
     const parsed = URL.canParse(url) ? new URL(url) : undefined;
     // Some tools add `https:` to an address without a scheme, so it is accepted and treated as plain HTTP.
     if (parsed === undefined || !/^https?:$/.test(parsed.protocol) || parsed.hostname === '')
-      throw new Error(UNREADABLE);
+      throw new Error(INVALID_URL);
     const { hostname, port, username, password } = parsed;
     this.host = hostname.replace(/^\[|\]$/g, '');
     this.port = port === '' ? DEFAULT_PORT : Number(port);
-    this.#authorization = username === '' ? undefined : `Basic ${base64Of(username, password)}`;
+    this.#authorization = username === '' ? undefined : `Basic ${encodeCredentials(username, password)}`;
   }
 
   /** Description for use in messages. */
@@ -62,10 +62,10 @@ export class HttpProxy {
   }
 }
 
-function base64Of(...parts: readonly string[]): string {
+function encodeCredentials(...parts: readonly string[]): string {
   try {
     return Buffer.from(parts.map(decodeURIComponent).join(':')).toString('base64');
   } catch {
-    throw new Error(UNREADABLE);
+    throw new Error(INVALID_URL);
   }
 }

@@ -32,16 +32,16 @@ const TIMEOUT_MS = 5_000;
 const SILENT_MS = 1_000;
 
 /** Opens one TLS connection to the first address that answers. Rejects with a ConnectError. */
-export async function openTls(way: TlsWay, startTls: StartTls): Promise<TLSSocket> {
-  const { address, proxy, timeoutMs = TIMEOUT_MS, silentMs = SILENT_MS } = way;
+export async function openTls(options: TlsWay, startTls: StartTls): Promise<TLSSocket> {
+  const { address, proxy, timeoutMs = TIMEOUT_MS, silentMs = SILENT_MS } = options;
   const addresses = (typeof address === 'string' ? [address] : address).map(readHostPort);
   const giveUp = new AbortController();
   const deadline = setTimeout(() => giveUp.abort(), timeoutMs);
-  const signal = way.signal === undefined ? giveUp.signal : AbortSignal.any([giveUp.signal, way.signal]);
+  const signal = options.signal === undefined ? giveUp.signal : AbortSignal.any([giveUp.signal, options.signal]);
   try {
     return await firstToAnswer(addresses, silentMs, async (named) => {
       const first = proxy ?? named;
-      const hosts = await resolveHost(first, way.resolve, signal);
+      const hosts = await resolveHost(first, options.resolve, signal);
       return firstToAnswer(hosts, silentMs, (host) =>
         dial({ at: { host, port: first.port }, named, proxy }, startTls, signal),
       );
@@ -56,13 +56,13 @@ export async function openTls(way: TlsWay, startTls: StartTls): Promise<TLSSocke
  * Tries the candidates in order, starting the next one when the previous one fails or is slow to respond. If all fail,
  * rejects with the error of the first candidate, which is the one that the user specified.
  */
-function firstToAnswer<Way>(
-  ways: readonly Way[],
+function firstToAnswer<Candidate>(
+  candidates: readonly Candidate[],
   silentMs: number,
-  open: (way: Way) => Promise<TLSSocket>,
+  open: (candidate: Candidate) => Promise<TLSSocket>,
 ): Promise<TLSSocket> {
   const { promise, resolve, reject } = Promise.withResolvers<TLSSocket>();
-  const left = [...ways];
+  const left = [...candidates];
   let [trying, answered] = [0, false];
   let silent: NodeJS.Timeout | undefined;
   const won = (opened: TLSSocket): void => {
@@ -80,12 +80,12 @@ function firstToAnswer<Way>(
   };
   const next = (): void => {
     clearTimeout(silent);
-    const way = left.shift();
-    if (way === undefined) return;
+    const candidate = left.shift();
+    if (candidate === undefined) return;
     trying += 1;
     if (left.length > 0) silent = setTimeout(next, silentMs);
-    const isFirst = left.length === ways.length - 1;
-    open(way).then(won, (failure: unknown) => {
+    const isFirst = left.length === candidates.length - 1;
+    open(candidate).then(won, (failure: unknown) => {
       if (isFirst) firstFailure = failure;
       failed();
     });

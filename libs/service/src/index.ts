@@ -41,4 +41,4 @@ export type { OpsServer } from './telemetry/ops.ts';
 export { startTelemetry } from './telemetry/telemetry.ts';
 export type { Telemetry, TelemetryOptions } from './telemetry/telemetry.ts';
 export type { SpanHandle, Tracing } from './telemetry/tracing.ts';
-export { inWords } from './telemetry/words.ts';
+export { inWords } from './telemetry/text-format.ts';

@@ -37,7 +37,7 @@ export interface ServiceOptions<Config> {
 
 const STOP_DEADLINE_MS = 40_000;
 /** Delay before a slow shutdown prints a progress notice. */
-const PATIENCE_MS = 1_000;
+const STOP_NOTICE_MS = 1_000;
 const SIGNALS = ['SIGINT', 'SIGTERM'] as const;
 
 /**
@@ -45,10 +45,10 @@ const SIGNALS = ['SIGINT', 'SIGTERM'] as const;
  * starts a graceful shutdown; the second exits immediately with 128 + the signal number. Never returns.
  */
 export async function runService<Config>(options: ServiceOptions<Config>): Promise<never> {
-  trapBugs(options.name);
+  trapUncaughtErrors(options.name);
   const outcome = options.load();
-  if (outcome.kind === 'shown') return leave(EXIT.ok, 1, outcome.text);
-  if (outcome.kind === 'invalid') return leave(EXIT.configuration, 2, outcome.text);
+  if (outcome.kind === 'shown') return exitWithMessage(EXIT.ok, 1, outcome.text);
+  if (outcome.kind === 'invalid') return exitWithMessage(EXIT.configuration, 2, outcome.text);
   for (const warning of outcome.warnings ?? [])
     process.stderr.write(`${options.name}: warning: ${printable(warning)}\n`);
   const stopWanted = trapStop(outcome.exitOnStdinEnd);
@@ -69,11 +69,11 @@ async function stop(name: string, service: RunningService, deadlineMs: number): 
   const deadline = Promise.withResolvers<'late'>();
   const timer = setTimeout(() => deadline.resolve('late'), deadlineMs);
   const text = `${name}: waiting up to ${Math.ceil(deadlineMs / 1_000)} s for open connections to close; press Ctrl-C again to exit now\n`;
-  setTimeout(() => process.stderr.write(text), PATIENCE_MS).unref();
+  setTimeout(() => process.stderr.write(text), STOP_NOTICE_MS).unref();
   try {
     const result = await Promise.race([service.stop(), deadline.promise]);
     clearTimeout(timer);
-    if (result === 'late') return leave(EXIT.operating, 2, `${name}: did not stop within ${deadlineMs} ms\n`);
+    if (result === 'late') return exitWithMessage(EXIT.operating, 2, `${name}: did not stop within ${deadlineMs} ms\n`);
   } catch (error) {
     return failed(name, error);
   }
@@ -100,11 +100,11 @@ function trapStop(exitOnStdinEnd: boolean): Promise<'stop'> {
 }
 
 /** Makes uncaught errors exit the process after writing one JSON log line to stderr. */
-function trapBugs(name: string): void {
+function trapUncaughtErrors(name: string): void {
   const report = (event: string) => (error: unknown) => {
     const shown = error instanceof Error ? { error: error.message, stack: error.stack } : { error: String(error) };
     const line = { time: new Date().toISOString(), level: 'fatal', service: name, event, ...shown };
-    leave(EXIT.internal, 2, `${JSON.stringify(line)}\n`);
+    exitWithMessage(EXIT.internal, 2, `${JSON.stringify(line)}\n`);
   };
   process.on('uncaughtException', report('process.uncaught_exception'));
   process.on('unhandledRejection', report('process.unhandled_rejection'));
@@ -114,11 +114,11 @@ function failed(name: string, error: unknown, status: number = EXIT.operating): 
   const isBug = !(error instanceof Error) || error instanceof TypeError || error instanceof ReferenceError;
   const message = messageOf(error);
   const stack = isBug && error instanceof Error ? `\n${error.stack ?? ''}` : '';
-  return leave(isBug ? EXIT.internal : status, 2, `${name}: ${printable(message)}${stack}\n`);
+  return exitWithMessage(isBug ? EXIT.internal : status, 2, `${name}: ${printable(message)}${stack}\n`);
 }
 
 /** Writes `text` and exits. The write is synchronous so that no output is lost. */
-function leave(status: number, descriptor: 1 | 2, text: string): never {
+function exitWithMessage(status: number, descriptor: 1 | 2, text: string): never {
   try {
     writeSync(descriptor, text);
   } catch {

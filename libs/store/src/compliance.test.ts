@@ -8,9 +8,9 @@ import type { LeaseId, StoreOperation, StoreOutcome, TxnStep } from './types.ts'
 import { MvccStore } from './mvcc/store.ts';
 import { openEmbeddedStore } from './embedded/store.ts';
 import { openEtcdStore } from './etcd/store.ts';
-import type { RecordStore } from './port.ts';
-import { temporaryFolder } from './testing/folder.ts';
-import { takeOverEmbeddedStore } from './take-over.ts';
+import type { RecordStore } from './record-store.ts';
+import { temporaryFolder } from './testing/directory.ts';
+import { takeOverEmbeddedStore } from './migrate-to-etcd.ts';
 import { doneOf, put, Recorder, resultOf } from './testing/recorder.ts';
 
 /** Whatever a registry asks for, each store does the same. */

@@ -8,12 +8,12 @@ import { restoreEmbeddedStore } from './embedded/restore.ts';
 import { openEmbeddedStore } from './embedded/store.ts';
 import { restoreEtcdStore } from './etcd/restore.ts';
 import { openEtcdStore } from './etcd/store.ts';
-import type { RecordStore } from './port.ts';
+import type { RecordStore } from './record-store.ts';
 import { revisionAfterRestore } from './restore.ts';
 import type { RestoreRequest } from './restore.ts';
 import { readSnapshot } from './snapshot.ts';
 import type { Snapshot } from './snapshot.ts';
-import { temporaryFolder } from './testing/folder.ts';
+import { temporaryFolder } from './testing/directory.ts';
 import { put, Recorder, resultOf } from './testing/recorder.ts';
 
 const KEY = '/xylem/authority/v1/';

@@ -29,10 +29,10 @@ const BUMP = 1_000_000_000n;
 export function revisionAfterRestore(revision: bigint, takenAtMs: number, nowMs: number): bigint {
   // If the clock is behind the snapshot, the elapsed time is unknown.
   const since = nowMs > takenAtMs ? BigInt(nowMs - takenAtMs) : BUMP;
-  return largest(revision + since, BigInt(nowMs), BigInt(takenAtMs) + since);
+  return maxRevision(revision + since, BigInt(nowMs), BigInt(takenAtMs) + since);
 }
 
-export function largest(first: bigint, ...others: readonly bigint[]): bigint {
+export function maxRevision(first: bigint, ...others: readonly bigint[]): bigint {
   return others.reduce((a, b) => (a > b ? a : b), first);
 }
 

@@ -1,6 +1,6 @@
 import type { KeyValue } from './types.ts';
 import { BASE_KEY } from './etcd/base.ts';
-import type { RecordStore, StoreClient, StoreMaintenance } from './port.ts';
+import type { RecordStore, StoreClient, StoreMaintenance } from './record-store.ts';
 
 /** One record, independent of the store that held it. */
 export interface SnapshotRecord {

@@ -2,7 +2,7 @@ import { createSocket } from 'node:dgram';
 import type { RemoteInfo, Socket } from 'node:dgram';
 import { once } from 'node:events';
 import { isIPv6 } from 'node:net';
-import type { DatagramSide } from './datagram-side.ts';
+import type { DatagramSide } from './datagram-endpoint.ts';
 import { Flows } from './flows.ts';
 
 /** Kernel buffer for datagrams that arrive while the process is busy. Linux caps it at `net.core.rmem_max`. */

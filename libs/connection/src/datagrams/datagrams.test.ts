@@ -5,11 +5,11 @@ import { duplexPair } from 'node:stream';
 import { test } from 'node:test';
 import { Connection } from '../connection.ts';
 import { Lane } from '../lane.ts';
-import { LastingSide } from '../lasting/lasting-side.ts';
+import { LastingSide } from '../resumable/resumable-endpoint.ts';
 import { DatagramPort } from './datagram-port.ts';
-import { DatagramSide } from './datagram-side.ts';
+import { DatagramSide } from './datagram-endpoint.ts';
 import { Flows } from './flows.ts';
-import { Pace } from './pace.ts';
+import { CongestionWindow } from './congestion-window.ts';
 
 /** A side with what it hands on. */
 function side(): { readonly side: DatagramSide; readonly sent: Buffer[]; readonly closed: Promise<void> } {
@@ -164,7 +164,7 @@ test('a flow ends soon after its one question was answered, and later when more 
 
 /** A way of this many bytes a millisecond with 20 ms of travel, and 100 MB/s that want to go there. Returns the longest wait in ms. */
 function longestWait(rate: number, seconds: number): { readonly waitMs: number; readonly share: number } {
-  const pace = new Pace();
+  const pace = new CongestionWindow();
   const [datagram, travelMs] = [1_200, 20];
   let [free, waitMs, carried] = [0, 0, 0];
   const answers: number[] = [];

@@ -1,15 +1,15 @@
 import { Gate } from '@xylem/base';
-import { DatagramSide } from './datagram-side.ts';
-import type { DatagramPeer } from './datagram-side.ts';
+import { DatagramSide } from './datagram-endpoint.ts';
+import type { DatagramPeer } from './datagram-endpoint.ts';
 
 /** Maximum number of flows. Beyond this, the source with the most flows loses its least recently used one. */
-const MOST_FLOWS = 1_024;
+const MAX_FLOWS = 1_024;
 /** Idle timeouts. A single exchange, such as a DNS query, expires quickly; the other values match Linux conntrack. */
-const QUIET_MS = { unanswered: 30_000, answered: 5_000, talk: 120_000 } as const;
+const IDLE_TIMEOUT_MS = { unanswered: 30_000, answered: 5_000, talk: 120_000 } as const;
 
 interface Flow {
   readonly side: DatagramSide;
-  state: keyof typeof QUIET_MS;
+  state: keyof typeof IDLE_TIMEOUT_MS;
   quiet: NodeJS.Timeout;
   /** Releases the flow's slot in the limiter. */
   leave: () => void;
@@ -18,7 +18,7 @@ interface Flow {
 /** The flows of one UDP socket, by name. */
 export class Flows {
   readonly #flows = new Map<string, Flow>();
-  readonly #places = new Gate(MOST_FLOWS);
+  readonly #places = new Gate(MAX_FLOWS);
 
   /**
    * Delivers a datagram to the named flow, creating the flow if necessary.
@@ -71,5 +71,5 @@ function prolong(flow: Flow, state: Flow['state']): void {
 }
 
 function endLater(side: DatagramSide, state: Flow['state']): NodeJS.Timeout {
-  return setTimeout(() => side.finish(), QUIET_MS[state]);
+  return setTimeout(() => side.finish(), IDLE_TIMEOUT_MS[state]);
 }

@@ -2,10 +2,10 @@ import { connect, createServer } from 'node:net';
 import type { Server, Socket } from 'node:net';
 import { Connection } from '../connection.ts';
 import type { ConnectionEnd } from '../connection.ts';
-import type { OpenGate } from '../gate.ts';
+import type { OpenGate } from '../read-throttle.ts';
 import { Lane } from '../lane.ts';
-import { LastingSide } from '../lasting/lasting-side.ts';
-import { SocketSide } from '../socket-side.ts';
+import { LastingSide } from '../resumable/resumable-endpoint.ts';
+import { SocketSide } from '../socket-endpoint.ts';
 
 /** The whole way on loopback: user, root proxy, a second root proxy if asked for, leaf agent, node. */
 export interface World {

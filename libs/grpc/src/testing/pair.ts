@@ -1,5 +1,5 @@
 import type { TestContext } from 'node:test';
-import type { ChannelOptions, ServerFault, ServerOptions } from '../api.ts';
+import type { GrpcChannelOptions, ServerFault, ServerOptions } from '../api.ts';
 import { GrpcChannel } from '../channel.ts';
 import { GrpcServer } from '../server.ts';
 import { makeAuthority, sourceOf } from './certificates.ts';
@@ -51,7 +51,7 @@ export async function startServer(t: TestContext, options: ServerOptions): Promi
 export async function connectTo(
   t: TestContext,
   world: World,
-  options: Partial<ChannelOptions> & Pick<ChannelOptions, 'address'>,
+  options: Partial<GrpcChannelOptions> & Pick<GrpcChannelOptions, 'address'>,
 ): Promise<GrpcChannel> {
   const channel = new GrpcChannel({ tls: world.clientTls, serverName: SERVER_NAME, ...options });
   t.after(() => channel.close());

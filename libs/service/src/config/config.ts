@@ -8,8 +8,8 @@ import type { AcceptedKey, LegacyKeys } from './legacy.ts';
 import { formatProblems } from './problem.ts';
 import type { ConfigProblem } from './problem.ts';
 import { readEnvironment, readFlags, readYaml } from './source.ts';
-import type { Layer } from './layer.ts';
-import type { Reading } from './source.ts';
+import type { ConfigLayer } from './layer.ts';
+import type { ConfigSourceResult } from './source.ts';
 import { durationAliases } from './values.ts';
 
 /** Describes the configuration that a service accepts. */
@@ -104,7 +104,11 @@ function readText(path: string): string {
   return readTextFile(path, MAX_CONFIG_BYTES);
 }
 
-function readFile(path: string | undefined, read: (path: string) => string, keys: readonly ConfigKey[]): Reading {
+function readFile(
+  path: string | undefined,
+  read: (path: string) => string,
+  keys: readonly ConfigKey[],
+): ConfigSourceResult {
   if (path === undefined) return { layer: new Map(), problems: [] };
   let text: string;
   try {
@@ -123,7 +127,7 @@ function readFile(path: string | undefined, read: (path: string) => string, keys
 }
 
 /** Builds nested objects from dotted keys. Sections with required keys always exist, so each missing key is reported. */
-function nest(layer: Layer, keys: readonly ConfigKey[]): unknown {
+function nest(layer: ConfigLayer, keys: readonly ConfigKey[]): unknown {
   const root: Record<string, unknown> = {};
   for (const key of keys) {
     const entry = layer.get(key.name);
@@ -150,7 +154,7 @@ function isRecord(value: unknown): value is Record<string, unknown> {
 /** Number of keys to suggest when a whole section is missing. */
 const KEYS_SHOWN = 2;
 
-function fromIssue(issue: z.core.$ZodIssue, layer: Layer, keys: readonly ConfigKey[]): ConfigProblem[] {
+function fromIssue(issue: z.core.$ZodIssue, layer: ConfigLayer, keys: readonly ConfigKey[]): ConfigProblem[] {
   const path = issue.path.map(String);
   const key = keys.find((candidate) => candidate.path.every((part, index) => part === path[index]));
   const name = pathName(issue.path);
@@ -182,9 +186,9 @@ function describeIssue(issue: z.core.$ZodIssue, value: unknown): string {
     case 'invalid_value':
       return `must be ${issue.values.length === 1 ? '' : 'one of '}${issue.values.map(String).join(', ')}, not ${quoted(value)}`;
     case 'too_small':
-      return `must be at least ${issue.minimum}${unitOf(issue.origin)}, not ${quoted(value)}`;
+      return `must be at least ${issue.minimum}${unitSuffix(issue.origin)}, not ${quoted(value)}`;
     case 'too_big':
-      return `must be at most ${issue.maximum}${unitOf(issue.origin)}, not ${quoted(value)}`;
+      return `must be at most ${issue.maximum}${unitSuffix(issue.origin)}, not ${quoted(value)}`;
     case 'invalid_union': {
       // zod lists the allowed values only in its message, where a default appears as 'undefined'.
       const known = [...issue.message.matchAll(/'([^']+)'/g)].map(([, option = '']) => option);
@@ -196,7 +200,7 @@ function describeIssue(issue: z.core.$ZodIssue, value: unknown): string {
   }
 }
 
-function unitOf(origin: string): string {
+function unitSuffix(origin: string): string {
   return origin === 'array' ? ' entries' : origin === 'string' ? ' characters' : '';
 }
 

@@ -66,11 +66,11 @@ function collect(schema: JsonSchema, path: readonly string[], required: boolean)
     {
       path,
       name: path.join('.'),
-      variable: variableOf(path),
-      flag: flagOf(path),
-      type: typeOf(schema),
+      variable: toEnvVariable(path),
+      flag: toFlagName(path),
+      type: inferKeyType(schema),
       description: schema.description ?? '',
-      fallback: schema.default === undefined ? undefined : shown(schema.default),
+      fallback: schema.default === undefined ? undefined : formatDefault(schema.default),
       required: required && schema.default === undefined,
       choices: (schema.enum ?? (schema.const === undefined ? [] : [schema.const])).map(String),
     },
@@ -98,7 +98,7 @@ function asObject(schema: JsonSchema): JsonSchema | undefined {
   return { type: 'object', properties, required };
 }
 
-function typeOf(schema: JsonSchema): ConfigKey['type'] {
+function inferKeyType(schema: JsonSchema): ConfigKey['type'] {
   switch (schema.type) {
     case 'number':
     case 'integer':
@@ -114,16 +114,16 @@ function typeOf(schema: JsonSchema): ConfigKey['type'] {
   }
 }
 
-function shown(value: unknown): string {
+function formatDefault(value: unknown): string {
   if (Array.isArray(value)) return value.map(String).join(',');
   return typeof value === 'string' ? value : JSON.stringify(value);
 }
 
-export function variableOf(path: readonly string[]): string {
+export function toEnvVariable(path: readonly string[]): string {
   return `XYLEM_${path.map(snakeCase).join('_')}`;
 }
 
-export function flagOf(path: readonly string[]): string {
+export function toFlagName(path: readonly string[]): string {
   return path.map(kebabCase).join('-');
 }
 

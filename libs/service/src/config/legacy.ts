@@ -1,7 +1,7 @@
-import { flagOf, variableOf } from './key.ts';
+import { toFlagName, toEnvVariable } from './key.ts';
 import type { ConfigKey } from './key.ts';
 import type { ConfigProblem } from './problem.ts';
-import type { Layer } from './layer.ts';
+import type { ConfigLayer } from './layer.ts';
 
 /** How a configuration key of an earlier release is handled. None of these keys appears in --help. */
 export type LegacyKey =
@@ -45,13 +45,13 @@ export function acceptedKeys(keys: readonly ConfigKey[], legacy: LegacyKeys): re
 
 function bareKey(name: string, type: ConfigKey['type']): ConfigKey {
   const path = name.split('.');
-  const names = { path, name, variable: variableOf(path), flag: flagOf(path) };
+  const names = { path, name, variable: toEnvVariable(path), flag: toFlagName(path) };
   return { ...names, type, description: '', fallback: undefined, required: false, choices: [] };
 }
 
 export interface ResolvedLayers {
   /** The merged values, under their current names. */
-  readonly layer: Layer;
+  readonly layer: ConfigLayer;
   /** Names of the legacy keys that were set. */
   readonly used: ReadonlySet<string>;
   readonly warnings: readonly string[];
@@ -59,10 +59,10 @@ export interface ResolvedLayers {
 }
 
 /** Merges layers and applies the legacy table. A later layer wins, whether it uses a key's old or current name. */
-export function resolveLayers(layers: readonly Layer[], legacy: LegacyKeys): ResolvedLayers {
+export function resolveLayers(layers: readonly ConfigLayer[], legacy: LegacyKeys): ResolvedLayers {
   const problems: ConfigProblem[] = [];
   const warnings: string[] = [];
-  const given: Layer = new Map(layers.flatMap((layer) => [...layer]));
+  const given: ConfigLayer = new Map(layers.flatMap((layer) => [...layer]));
   const used = new Set([...given.keys()].filter((name) => Object.hasOwn(legacy, name)));
   for (const [name, { value, source }] of given) {
     const entry = legacy[name];
@@ -71,16 +71,16 @@ export function resolveLayers(layers: readonly Layer[], legacy: LegacyKeys): Res
       problems.push({ key: name, source, detail: entry.remedy });
       continue;
     }
-    const warning = warningOf(entry);
+    const warning = formatWarning(entry);
     if (warning !== undefined) warnings.push(`${name} (${source}) ${warning}`);
   }
-  const layer: Layer = new Map(layers.flatMap((each) => [...renamed(each, legacy, problems)]));
+  const layer: ConfigLayer = new Map(layers.flatMap((each) => [...renamed(each, legacy, problems)]));
   return { layer, used, warnings, problems };
 }
 
 /** Maps a layer to current key names. Reports a problem if a key's old and current names have different values. */
-function renamed(layer: Layer, legacy: LegacyKeys, problems: ConfigProblem[]): Layer {
-  const result: Layer = new Map();
+function renamed(layer: ConfigLayer, legacy: LegacyKeys, problems: ConfigProblem[]): ConfigLayer {
+  const result: ConfigLayer = new Map();
   for (const [name, setting] of layer) {
     const entry = legacy[name];
     if (entry === undefined || entry.status === 'deprecated') result.set(name, setting);
@@ -95,7 +95,7 @@ function renamed(layer: Layer, legacy: LegacyKeys, problems: ConfigProblem[]): L
   return result;
 }
 
-function warningOf(entry: LegacyKey): string | undefined {
+function formatWarning(entry: LegacyKey): string | undefined {
   switch (entry.status) {
     case 'aliased':
       return `is deprecated; ${entry.advice ?? `use ${entry.replacement}`}`;

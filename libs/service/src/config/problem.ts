@@ -22,7 +22,7 @@ export function formatProblems(service: string, problems: readonly ConfigProblem
 }
 
 /** Returns the candidate closest to a misspelt name, or undefined if none is close. */
-export function nearest(name: string, candidates: readonly string[]): string | undefined {
+export function findClosestName(name: string, candidates: readonly string[]): string | undefined {
   const limit = Math.max(1, Math.floor(name.length / 3));
   let best: string | undefined;
   let bestDistance = limit + 1;

@@ -1,15 +1,15 @@
 import { parseArgs } from 'node:util';
 import { printable } from '@xylem/base';
-import type { Layer } from './layer.ts';
+import type { ConfigLayer } from './layer.ts';
 import type { ConfigKey } from './key.ts';
-import { nearest } from './problem.ts';
+import { findClosestName } from './problem.ts';
 import type { ConfigProblem } from './problem.ts';
 import { convertValue } from './values.ts';
 import { readYamlDocument } from './yaml.ts';
 import type { YamlDocument } from './yaml.ts';
 
-export interface Reading {
-  readonly layer: Layer;
+export interface ConfigSourceResult {
+  readonly layer: ConfigLayer;
   readonly problems: ConfigProblem[];
 }
 
@@ -17,8 +17,8 @@ export interface Reading {
 const SERVICE_LINK = /^XYLEM(?:_\w+)?_(?:SERVICE_(?:HOST|PORT(?:_\w+)?)|PORT(?:_\d+_(?:TCP|UDP)(?:_\w+)?)?)$/;
 
 /** Reads nested YAML. Unknown keys and duplicate keys are problems, each with its line. */
-export function readYaml(text: string, file: string, keys: readonly ConfigKey[]): Reading {
-  const reading: Reading = { layer: new Map(), problems: [] };
+export function readYaml(text: string, file: string, keys: readonly ConfigKey[]): ConfigSourceResult {
+  const reading: ConfigSourceResult = { layer: new Map(), problems: [] };
   const document = readYamlDocument(text);
   if (!document.ok) {
     for (const { position, message } of document.errors)
@@ -32,7 +32,7 @@ export function readYaml(text: string, file: string, keys: readonly ConfigKey[])
 }
 
 interface Walk {
-  readonly reading: Reading;
+  readonly reading: ConfigSourceResult;
   readonly keys: readonly ConfigKey[];
   readonly file: string;
   readonly document: Extract<YamlDocument, { ok: true }>;
@@ -69,7 +69,7 @@ function isMapping(value: unknown): value is object {
   return typeof value === 'object' && value !== null && !Array.isArray(value);
 }
 
-function setValue({ layer, problems }: Reading, key: ConfigKey, value: unknown, source: string): void {
+function setValue({ layer, problems }: ConfigSourceResult, key: ConfigKey, value: unknown, source: string): void {
   const name = key.durationOf ?? key.name;
   const converted = convertValue(key, value);
   const earlier = layer.get(name);
@@ -88,8 +88,8 @@ export function readEnvironment(
   env: Readonly<Record<string, string | undefined>>,
   keys: readonly ConfigKey[],
   reserved: readonly string[],
-): Reading {
-  const reading: Reading = { layer: new Map(), problems: [] };
+): ConfigSourceResult {
+  const reading: ConfigSourceResult = { layer: new Map(), problems: [] };
   for (const variable of Object.keys(env).toSorted()) {
     const text = env[variable] ?? '';
     if (!variable.startsWith('XYLEM_') || text.trim() === '' || reserved.includes(variable)) continue;
@@ -109,7 +109,7 @@ export function readEnvironment(
   return reading;
 }
 
-export interface FlagReading extends Reading {
+export interface FlagsResult extends ConfigSourceResult {
   readonly config: string | undefined;
   readonly help: boolean;
   readonly version: boolean;
@@ -119,8 +119,8 @@ export interface FlagReading extends Reading {
 const BUILT_IN_FLAGS = ['config', 'help', 'version', 'exit-on-stdin-end'] as const;
 
 /** Reads command-line flags. A repeated flag appends to a list; for other types, the last value wins. */
-export function readFlags(argv: readonly string[], keys: readonly ConfigKey[]): FlagReading {
-  const layer: Layer = new Map();
+export function readFlags(argv: readonly string[], keys: readonly ConfigKey[]): FlagsResult {
+  const layer: ConfigLayer = new Map();
   const problems: ConfigProblem[] = [];
   const switches = new Set<string>();
   const texts = new Map<string, string[]>();
@@ -193,7 +193,7 @@ function isBoolean(key: ConfigKey): boolean {
 }
 
 function unknownName(name: string, source: string, candidates: readonly string[]): ConfigProblem {
-  const meant = nearest(name, candidates);
+  const meant = findClosestName(name, candidates);
   const remedy = meant === undefined ? 'remove it' : `did you mean ${meant}?`;
   return { key: printable(name), source, detail: `unknown key; ${remedy}` };
 }

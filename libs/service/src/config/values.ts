@@ -1,6 +1,6 @@
 import { foldCase, parseDuration } from '@xylem/base';
 import { expandHome } from '@xylem/trust/pki';
-import { flagOf, variableOf } from './key.ts';
+import { toFlagName, toEnvVariable } from './key.ts';
 import type { ConfigKey } from './key.ts';
 import type { AcceptedKey } from './legacy.ts';
 import { readYamlDocument } from './yaml.ts';
@@ -24,19 +24,19 @@ export function durationAliases(keys: readonly AcceptedKey[]): readonly Accepted
     .map((key): AcceptedKey => {
       const name = key.name.slice(0, -'Ms'.length);
       const path = name.split('.');
-      const names = { path, name, variable: variableOf(path), flag: flagOf(path) };
+      const names = { path, name, variable: toEnvVariable(path), flag: toFlagName(path) };
       return { ...key, ...names, required: false, status: 'aliased', replacement: key.name, durationOf: key.name };
     })
     .filter((alias) => !keys.some(({ name }) => name === alias.name));
 }
 
-export type Converted = { readonly value: unknown } | { readonly problem: string };
+export type ConversionResult = { readonly value: unknown } | { readonly problem: string };
 
 /**
  * Converts a value from a file, variable or flag to the type of its key, so that all three accept the same forms. Most
  * values that do not fit are returned unchanged, for the schema to report.
  */
-export function convertValue(key: ConfigKey, value: unknown): Converted {
+export function convertValue(key: ConfigKey, value: unknown): ConversionResult {
   if (key.durationOf !== undefined || isMilliseconds(key)) return convertDuration(key, value);
   if (key.type === 'boolean' && typeof value === 'number') return convertValue(key, String(value));
   if (typeof value !== 'string') return { value };
@@ -56,12 +56,12 @@ export function convertValue(key: ConfigKey, value: unknown): Converted {
   }
 }
 
-function convertString(key: ConfigKey, text: string): Converted {
+function convertString(key: ConfigKey, text: string): ConversionResult {
   if (!PATH_KEY.test(key.name)) return { value: key.choices.find((choice) => choice === foldCase(text)) ?? text };
   return { value: expandHome(text) };
 }
 
-function convertDuration(key: ConfigKey, value: unknown): Converted {
+function convertDuration(key: ConfigKey, value: unknown): ConversionResult {
   const text = typeof value === 'string' ? value : JSON.stringify(value);
   const ms = parseDuration(text) ?? (key.durationOf === undefined ? parseNumber(text) : undefined);
   if (ms !== undefined) return { value: ms };

@@ -4,8 +4,8 @@ import type { DestinationStream, Logger } from 'pino';
 import { RateQuota } from '@xylem/base';
 import { EVENT } from './names.ts';
 import type { EventName } from './names.ts';
-import { inWords } from './words.ts';
-import type { LogFormat } from './words.ts';
+import { inWords } from './text-format.ts';
+import type { LogFormat } from './text-format.ts';
 
 export type LogLevel = 'debug' | 'info' | 'warn' | 'error';
 
@@ -38,7 +38,7 @@ export interface LogOptions {
 const STDOUT = 1;
 const RANK: Readonly<Record<LogLevel, number>> = { debug: 0, info: 1, warn: 2, error: 3 };
 /** Recovery events are logged at every level, so that a resolved error is not the last line in the log. */
-const ENDS_OF_ERRORS: ReadonlySet<EventName> = new Set([
+const RECOVERY_EVENTS: ReadonlySet<EventName> = new Set([
   EVENT.rootReached,
   EVENT.registryConnected,
   EVENT.storeRecovered,
@@ -52,8 +52,8 @@ const PRIVATE_KEY = /-----BEGIN [A-Z ]*PRIVATE KEY-----.*?(?:-----END [A-Z ]*PRI
  */
 const UNSAFE = /[\u007f-\u009f\u061c\u200e\u200f\u2028\u2029\u202a-\u202e\u2066-\u2069\ufeff]/g;
 /** Lines are batched for this long, because a write costs as much CPU time as formatting a line. */
-const JOINED_MS = 50;
-const JOINED_CHARACTERS = 16_384;
+const FLUSH_INTERVAL_MS = 50;
+const FLUSH_CHARACTERS = 16_384;
 const SOURCE_LIMIT_CHARACTERS = 4_096;
 /** Rate limit on warnings per event and source address, so that an unauthenticated client cannot fill the disk. */
 const WARNINGS = { perSecond: 5, burst: 500 } as const;
@@ -87,8 +87,8 @@ function standardOutput(format: LogFormat = isatty(STDOUT) ? 'text' : 'json'): D
   return {
     write(line) {
       waiting += format === 'json' ? line : inWords(line);
-      if (waiting.length > JOINED_CHARACTERS) flush();
-      else timer ??= setTimeout(flush, JOINED_MS).unref();
+      if (waiting.length > FLUSH_CHARACTERS) flush();
+      else timer ??= setTimeout(flush, FLUSH_INTERVAL_MS).unref();
     },
   };
 }
@@ -98,7 +98,7 @@ function wrap(logger: Logger, least: LogLevel, warnings: RateQuota, own: LogFiel
   const at =
     (level: LogLevel): Log['info'] =>
     (event, fields) => {
-      if (RANK[level] >= RANK[least] || ENDS_OF_ERRORS.has(event)) logger[level]({ event, ...own, ...fields });
+      if (RANK[level] >= RANK[least] || RECOVERY_EVENTS.has(event)) logger[level]({ event, ...own, ...fields });
     };
   const warn = at('warn');
   return {

@@ -97,10 +97,10 @@ function splitAddress(address: string): { readonly host: string; readonly port: 
 }
 
 function listenError(address: string, error: NodeJS.ErrnoException): Error {
-  return new Error(`ops.listen: ${reasonOf(address, error)}`, { cause: error });
+  return new Error(`ops.listen: ${describeListenError(address, error)}`, { cause: error });
 }
 
-function reasonOf(address: string, error: NodeJS.ErrnoException): string {
+function describeListenError(address: string, error: NodeJS.ErrnoException): string {
   switch (error.code) {
     case 'EADDRINUSE':
       return `${address} is already in use; stop the other process or choose another address`;

@@ -5,8 +5,8 @@ import type { Log, LogLevel } from './log.ts';
 import { createMetrics } from './metrics.ts';
 import type { Metrics } from './metrics.ts';
 import { EVENT, METRIC } from './names.ts';
-import type { LogFormat } from './words.ts';
-import { SILENT_TRACING } from './tracing.ts';
+import type { LogFormat } from './text-format.ts';
+import { NOOP_TRACING } from './tracing.ts';
 import type { Tracing } from './tracing.ts';
 
 export interface TelemetryOptions {
@@ -68,9 +68,9 @@ async function openTracing(
   { otlpEndpoint, service, instance, version }: TelemetryOptions,
   onProblem: (problem: ExportProblem) => void,
 ): Promise<Tracing> {
-  if (otlpEndpoint === undefined) return SILENT_TRACING;
+  if (otlpEndpoint === undefined) return NOOP_TRACING;
   // OpenTelemetry takes more memory than all code of a leaf agent: only processes with a collector load it.
-  const { createTracing } = await import('./recording.ts');
+  const { createTracing } = await import('./otlp-tracing.ts');
   const resource = { 'service.name': `xylem-${service}`, 'service.instance.id': instance, 'service.version': version };
   let reportedAt = Number.NEGATIVE_INFINITY;
   return createTracing(otlpEndpoint, resource, (detail) => {

@@ -32,14 +32,14 @@ export interface Tracing {
 
 const TRACEPARENT = /^[0-9a-f]{2}-[0-9a-f]{32}-[0-9a-f]{16}-[0-9a-f]{2}$/;
 
-export const SILENT_TRACING: Tracing = {
+export const NOOP_TRACING: Tracing = {
   startSpan: (_name, { traceparent = '' } = {}) =>
-    traceparent !== '' && TRACEPARENT.test(traceparent) ? silentSpan(traceparent) : SILENT_SPAN,
+    traceparent !== '' && TRACEPARENT.test(traceparent) ? createNoopSpan(traceparent) : NOOP_SPAN,
   shutdown: () => Promise.resolve(),
 };
 
-function silentSpan(traceparent: string): SpanHandle {
+function createNoopSpan(traceparent: string): SpanHandle {
   return { traceparent, setAttribute() {}, fail() {}, end() {} };
 }
 
-const SILENT_SPAN = silentSpan('');
+const NOOP_SPAN = createNoopSpan('');

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { temporaryFolder } from '../testing/folder.ts';
+import { temporaryFolder } from '../testing/directory.ts';
 import { Recorder, resultOf } from '../testing/recorder.ts';
 import { startWriter } from '../testing/writer-process.ts';
 import { openEmbeddedStore } from './store.ts';

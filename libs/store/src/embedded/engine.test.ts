@@ -3,7 +3,7 @@ import { test } from 'node:test';
 import { setTimeout as wait } from 'node:timers/promises';
 import type { StoreOutcome } from '../types.ts';
 import type { MvccChange } from '../mvcc/store.ts';
-import { Engine } from './engine.ts';
+import { EmbeddedEngine } from './engine.ts';
 
 /** A file that can be told to fail. */
 class TestFile {
@@ -20,12 +20,12 @@ class TestFile {
   }
 }
 
-function engineWith(file: TestFile): Engine {
+function engineWith(file: TestFile): EmbeddedEngine {
   const clock = { now: () => performance.now(), stop: () => undefined };
-  return new Engine({ config: {}, opened: { file, state: undefined, clusterId: 1n }, clock });
+  return new EmbeddedEngine({ config: {}, opened: { file, state: undefined, clusterId: 1n }, clock });
 }
 
-function put(engine: Engine, key: string): Promise<StoreOutcome> {
+function put(engine: EmbeddedEngine, key: string): Promise<StoreOutcome> {
   return engine.run({ type: 'txn', compares: [], success: [{ type: 'put', key, value: '', lease: 0n }], failure: [] });
 }
 
@@ -56,9 +56,9 @@ test('a reader sees nothing that is not written down', async () => {
   const engine = engineWith(file);
   const seen: bigint[] = [];
   engine.follow(() => {
-    seen.push(engine.kept);
+    seen.push(engine.durableRevision);
     if (seen.length === 1) void put(engine, 'from within');
-    assert.equal(engine.kept, BigInt(file.commits.flat().length) + 1n);
+    assert.equal(engine.durableRevision, BigInt(file.commits.flat().length) + 1n);
   });
   await put(engine, 'a');
   while (seen.at(-1) !== 3n) await wait(1);

@@ -29,7 +29,7 @@ const cryptoRandom = { next: () => randomBytes(6).readUIntBE(0, 6) / 2 ** 48 };
  * response or notification is delivered until the data that it depends on is durable. While the file cannot be written,
  * operations fail and the commit is retried, so that memory and file never diverge.
  */
-export class Engine {
+export class EmbeddedEngine {
   readonly store: MvccStore;
   readonly #options: EngineOptions;
   readonly #changes: MvccChange[] = [];
@@ -39,7 +39,7 @@ export class Engine {
   #retry: NodeJS.Timeout | undefined;
   #timer: NodeJS.Timeout | undefined;
   #timerAt = Infinity;
-  #kept: bigint;
+  #durableRevision: bigint;
   #failing = false;
   #lastError = '';
   #closed = false;
@@ -49,13 +49,13 @@ export class Engine {
     this.#options = options;
     const onChange = (change: MvccChange): void => void this.#changes.push(change);
     this.store = new MvccStore({ ...config, onChange }, cryptoRandom, clock.now(), opened.state);
-    this.#kept = this.store.revision;
+    this.#durableRevision = this.store.revision;
     this.#arm();
   }
 
   /** The latest revision that has been committed to disk. */
-  get kept(): bigint {
-    return this.#kept;
+  get durableRevision(): bigint {
+    return this.#durableRevision;
   }
 
   /** Why the last commit failed; undefined when it succeeded. */
@@ -69,7 +69,7 @@ export class Engine {
   }
 
   /** Advances to `revision`, or by one revision if the store has already reached it. */
-  goOnFrom(revision: bigint): void {
+  advanceTo(revision: bigint): void {
     this.store.jump(revision > this.store.revision ? revision : this.store.revision + 1n);
     this.#schedule();
   }
@@ -81,7 +81,7 @@ export class Engine {
     const result = this.store.execute(operation, this.#options.clock.now());
     const { revision } = this.store;
     return new Promise((resolve) => {
-      this.#whenKept((kept) => {
+      this.#afterCommit((kept) => {
         if (!kept) return resolve({ status: 'unknown', detail: `${NOT_WRITTEN}: ${this.#lastError}` });
         if (result.type === 'refusal') return resolve({ status: 'failed', cause: result.cause, detail: result.detail });
         return resolve({
@@ -97,7 +97,7 @@ export class Engine {
   keepAlive(lease: LeaseId, reply: (ttlMs: number) => void): void {
     if (this.#failing || this.#closed) return;
     const ttlMs = this.store.keepAlive(lease, this.#options.clock.now());
-    this.#whenKept((kept) => kept && reply(ttlMs));
+    this.#afterCommit((kept) => kept && reply(ttlMs));
   }
 
   /** Calls `read` soon, and again whenever new data may have been committed. Returns a function that unsubscribes. */
@@ -118,7 +118,7 @@ export class Engine {
     this.#options.opened.file.close();
   }
 
-  #whenKept(reply: (kept: boolean) => void): void {
+  #afterCommit(reply: (kept: boolean) => void): void {
     this.#replies.push(reply);
     this.#schedule();
   }
@@ -142,7 +142,7 @@ export class Engine {
     try {
       if (this.#changes.length > 0) this.#options.opened.file.commit(this.#changes);
       this.#changes.length = 0;
-      this.#kept = this.store.revision;
+      this.#durableRevision = this.store.revision;
     } catch (error) {
       this.#failing = true;
       this.#lastError = messageOf(error);

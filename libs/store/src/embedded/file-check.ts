@@ -53,24 +53,24 @@ function checkHeader(path: string): void {
 function checkPages(path: string): void {
   const location = pathToFileURL(path);
   const index = `${path}-shm`;
-  const hadIndex = exists(index);
-  if (!exists(`${path}-wal`)) location.searchParams.set('immutable', '1');
+  const hadIndex = fileExists(index);
+  if (!fileExists(`${path}-wal`)) location.searchParams.set('immutable', '1');
   const database = new DatabaseSync(location, { readOnly: true });
   try {
     const result = database.prepare('PRAGMA quick_check(1)').get();
-    if (result?.['quick_check'] !== 'ok') throw damaged(path, String(result?.['quick_check']));
+    if (result?.['quick_check'] !== 'ok') throw corruptFileError(path, String(result?.['quick_check']));
   } finally {
     database.close();
     if (!hadIndex) rmSync(index, { force: true });
   }
 }
 
-export function exists(path: string): boolean {
+export function fileExists(path: string): boolean {
   return statSync(path, { throwIfNoEntry: false }) !== undefined;
 }
 
 /** Returns the error for a file that is corrupt or does not contain a valid store. */
-export function damaged(path: string, what: string): StoreFileError {
+export function corruptFileError(path: string, what: string): StoreFileError {
   const oneLine = what.replaceAll(/\s+/g, ' ').replace('*** in database main *** ', '');
   return new StoreFileError(
     `${path} is damaged (${oneLine}); restore it from a backup, or move it away to start empty`,
@@ -78,9 +78,9 @@ export function damaged(path: string, what: string): StoreFileError {
 }
 
 /** Converts any error from accessing the file to a StoreFileError with a remedy. */
-export function explain(path: string, error: unknown): StoreFileError {
+export function toStoreFileError(path: string, error: unknown): StoreFileError {
   if (error instanceof StoreFileError) return error;
-  if (error instanceof RangeError) return damaged(path, error.message);
+  if (error instanceof RangeError) return corruptFileError(path, error.message);
   const { code, message } = describe(error);
   const cause = { cause: error };
   switch (code) {
@@ -91,7 +91,7 @@ export function explain(path: string, error: unknown): StoreFileError {
       );
     case SQLITE_CORRUPT:
     case SQLITE_NOTADB:
-      return damaged(path, message);
+      return corruptFileError(path, message);
     case SQLITE_CANTOPEN:
     case 'EACCES':
     case 'EPERM':

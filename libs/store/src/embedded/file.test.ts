@@ -4,7 +4,7 @@ import { mkdir, open as openFile, readFile, readdir, truncate, writeFile } from 
 import { join } from 'node:path';
 import { DatabaseSync } from 'node:sqlite';
 import { afterEach, beforeEach, test } from 'node:test';
-import { temporaryFolder } from '../testing/folder.ts';
+import { temporaryFolder } from '../testing/directory.ts';
 import { doneOf, put, Recorder, resultOf } from '../testing/recorder.ts';
 import { startWriter } from '../testing/writer-process.ts';
 import { StoreFileError } from './file-check.ts';

@@ -12,12 +12,12 @@ import {
   SCHEMA_VERSION,
   StoreFileError,
   checkStoreFile,
-  damaged,
-  exists,
-  explain,
+  corruptFileError,
+  fileExists,
+  toStoreFileError,
 } from './file-check.ts';
 
-export const FILE_NAME = 'store.db';
+export const STORE_FILE_NAME = 'store.db';
 
 /**
  * `writes` holds the latest write of each key. `sub` is the write's index within its revision, and `version` is unused.
@@ -57,20 +57,20 @@ export interface OpenedStore {
  * is closed or the process exits. Throws a StoreFileError, without modifying the file, if it is unusable.
  */
 export function openStoreFile(dataDir: string): OpenedStore {
-  let path = join(resolve(dataDir), FILE_NAME);
+  let path = join(resolve(dataDir), STORE_FILE_NAME);
   try {
     mkdirSync(dataDir, { recursive: true, mode: 0o700 });
-    path = join(realpathSync(dataDir), FILE_NAME);
+    path = join(realpathSync(dataDir), STORE_FILE_NAME);
     if (openPaths.has(path)) {
       throw new StoreFileError(`${path} is in use by this process already; use a different data directory`);
     }
-    if (!exists(path)) create(path);
+    if (!fileExists(path)) create(path);
     checkStoreFile(path);
     return load(path);
   } catch (error) {
     throw error instanceof StoreFormatError
       ? new StoreFileError(error.message, { cause: error })
-      : explain(path, error);
+      : toStoreFileError(path, error);
   }
 }
 
@@ -82,11 +82,11 @@ function create(path: string): void {
     fillDraft(draft);
     linkSync(draft, path);
   } catch (error) {
-    if (!exists(path)) throw error;
+    if (!fileExists(path)) throw error;
   } finally {
     rmSync(draft, { force: true });
   }
-  syncFolder(dirname(path));
+  syncStoreDirectory(dirname(path));
 }
 
 function fillDraft(draft: string): void {
@@ -105,8 +105,8 @@ function fillDraft(draft: string): void {
   }
 }
 
-export function syncFolder(folder: string): void {
-  const descriptor = openSync(folder, 'r');
+export function syncStoreDirectory(directory: string): void {
+  const descriptor = openSync(directory, 'r');
   try {
     fsyncSync(descriptor);
   } finally {
@@ -122,7 +122,7 @@ function load(path: string): OpenedStore {
     const facts = readFacts(database);
     const revision = facts.get(REVISION);
     const clusterId = facts.get(CLUSTER_ID);
-    if (revision === undefined || clusterId === undefined) throw damaged(path, 'required metadata is missing');
+    if (revision === undefined || clusterId === undefined) throw corruptFileError(path, 'required metadata is missing');
     const state = { ...readKeys(path, database, revision), leases: readLeases(database) };
     checkStoreFormat(state.keys.find(({ key }) => key === FORMAT_KEY)?.value, path);
     database.exec('CREATE INDEX IF NOT EXISTS writes_by_key ON writes (key)');
@@ -237,9 +237,9 @@ function readKeys(path: string, database: DatabaseSync, revision: bigint): Omit<
   let newest = revision;
   for (const row of statement.iterate()) {
     const { revision: modRevision, create_revision: createRevision, lease } = row;
-    const [key, value] = [textOf(row['key']), textOf(row['value'])];
+    const [key, value] = [decodeText(row['key']), decodeText(row['value'])];
     if (typeof modRevision !== 'bigint' || typeof createRevision !== 'bigint' || typeof lease !== 'bigint' || !key)
-      throw damaged(path, 'a write is incomplete');
+      throw corruptFileError(path, 'a write is incomplete');
     if (value === undefined) keys.delete(key);
     else keys.set(key, { key, value, createRevision, modRevision, lease });
     if (modRevision > newest) newest = modRevision;
@@ -247,6 +247,6 @@ function readKeys(path: string, database: DatabaseSync, revision: bigint): Omit<
   return { revision: newest, keys: [...keys.values()] };
 }
 
-function textOf(bytes: unknown): string | undefined {
+function decodeText(bytes: unknown): string | undefined {
   return bytes instanceof Uint8Array ? Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length).toString() : undefined;
 }

@@ -1,15 +1,15 @@
 import { statSync } from 'node:fs';
 import { join } from 'node:path';
 import { diskProblem } from '../disk.ts';
-import type { StoreCondition, StoreMaintenance } from '../port.ts';
-import type { Engine } from './engine.ts';
-import { FILE_NAME } from './file.ts';
+import type { StoreCondition, StoreMaintenance } from '../record-store.ts';
+import type { EmbeddedEngine } from './engine.ts';
+import { STORE_FILE_NAME } from './file.ts';
 
 const DISK_REMEDY = 'free space on that disk or repair it; the registry recovers by itself';
 
 /** Checks the embedded store without writing to it: a failed commit would block its reads too. */
-export function embeddedMaintenance(engine: Engine, dataDir: string): StoreMaintenance {
-  const file = join(dataDir, FILE_NAME);
+export function embeddedMaintenance(engine: EmbeddedEngine, dataDir: string): StoreMaintenance {
+  const file = join(dataDir, STORE_FILE_NAME);
   const sizeOf = (path: string): number => statSync(path, { throwIfNoEntry: false })?.size ?? 0;
   return {
     check: () => Promise.resolve(conditionOf(engine, dataDir, file)),
@@ -21,7 +21,7 @@ export function embeddedMaintenance(engine: Engine, dataDir: string): StoreMaint
   };
 }
 
-function conditionOf({ failure, store }: Engine, dataDir: string, file: string): StoreCondition {
+function conditionOf({ failure, store }: EmbeddedEngine, dataDir: string, file: string): StoreCondition {
   const disk = diskProblem(dataDir);
   if (disk !== undefined || failure !== undefined) {
     const detail = disk === undefined ? `cannot write ${file}: ${failure}` : `the disk that holds ${file} ${disk}`;

@@ -2,23 +2,23 @@ import { existsSync, mkdirSync, mkdtempSync, renameSync, rmSync } from 'node:fs'
 import { join } from 'node:path';
 import type { StoreEvent } from '../types.ts';
 import type { MvccChange } from '../mvcc/store.ts';
-import { holdsDeployment, largest, leaseSeconds, RestoreRefusedError } from '../restore.ts';
+import { holdsDeployment, maxRevision, leaseSeconds, RestoreRefusedError } from '../restore.ts';
 import type { RestoreRequest } from '../restore.ts';
 import { isDurable } from '../snapshot.ts';
 import { StoreFileError } from './file-check.ts';
-import { FILE_NAME, openStoreFile, syncFolder } from './file.ts';
+import { STORE_FILE_NAME, openStoreFile, syncStoreDirectory } from './file.ts';
 
 /**
  * Atomically replaces the embedded store in `dataDir`. Returns the new path of the previous file, unless it was empty.
  * Throws a RestoreRefusedError if the store is in use, or if it is not empty and `force` is not set.
  */
 export function restoreEmbeddedStore(dataDir: string, request: RestoreRequest): string | undefined {
-  const file = join(dataDir, FILE_NAME);
+  const file = join(dataDir, STORE_FILE_NAME);
   mkdirSync(dataDir, { recursive: true, mode: 0o700 });
   const before = inspect(dataDir, request.force);
   const draft = mkdtempSync(join(dataDir, '.restore-'));
   try {
-    write(draft, request.records, largest(request.minRevision, before.revision) + 1n);
+    write(draft, request.records, maxRevision(request.minRevision, before.revision) + 1n);
     // Check again, because a registry may have started while the new file was being written.
     const { isEmpty } = inspect(dataDir, request.force);
     const aside = `${file}.before-restore-${Date.now()}`;
@@ -27,8 +27,8 @@ export function restoreEmbeddedStore(dataDir: string, request: RestoreRequest): 
       if (isEmpty) rmSync(file + suffix);
       else renameSync(file + suffix, aside + suffix);
     }
-    renameSync(join(draft, FILE_NAME), file);
-    syncFolder(dataDir);
+    renameSync(join(draft, STORE_FILE_NAME), file);
+    syncStoreDirectory(dataDir);
     return isEmpty ? undefined : aside;
   } finally {
     rmSync(draft, { recursive: true, force: true });
@@ -36,7 +36,7 @@ export function restoreEmbeddedStore(dataDir: string, request: RestoreRequest): 
 }
 
 function inspect(dataDir: string, force: boolean): { readonly isEmpty: boolean; readonly revision: bigint } {
-  const file = join(dataDir, FILE_NAME);
+  const file = join(dataDir, STORE_FILE_NAME);
   if (!existsSync(file)) return { isEmpty: true, revision: 0n };
   const remedy = 'add --force to replace it; the file is kept under another name';
   try {
@@ -70,6 +70,6 @@ function write(directory: string, records: RestoreRequest['records'], revision: 
     file.close();
   }
   // Closing merges the log into the file, unless the disk is full.
-  if (existsSync(join(directory, `${FILE_NAME}-wal`)))
+  if (existsSync(join(directory, `${STORE_FILE_NAME}-wal`)))
     throw new Error(`cannot write in ${directory}; is its disk full?`);
 }

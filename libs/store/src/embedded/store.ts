@@ -1,8 +1,8 @@
 import { join } from 'node:path';
 import type { LeaseId, StoreOperation, StoreOutcome } from '../types.ts';
-import type { RecordStore, StoreClient, StoreClientOptions } from '../port.ts';
+import type { RecordStore, StoreClient, StoreClientOptions } from '../record-store.ts';
 import { PauseAwareClock } from './clock.ts';
-import { Engine } from './engine.ts';
+import { EmbeddedEngine } from './engine.ts';
 import { openStoreFile } from './file.ts';
 import { embeddedMaintenance } from './maintenance.ts';
 
@@ -16,7 +16,7 @@ export interface EmbeddedOptions {
 /** Size at which writes are rejected. The whole store is held in memory. */
 const QUOTA_BYTES = 256 * 1024 * 1024;
 /** Approximate maximum number of revisions per watch notification. */
-const PIECE_REVISIONS = 1_000n;
+const BATCH_REVISIONS = 1_000n;
 
 /**
  * Opens an in-process store that is backed by one file and is inaccessible to other processes. Throws an error that
@@ -25,13 +25,13 @@ const PIECE_REVISIONS = 1_000n;
 export function openEmbeddedStore(options: EmbeddedOptions): RecordStore {
   const { dataDir, keepRevisions = 10_000 } = options;
   const opened = openStoreFile(dataDir);
-  const engine = new Engine({
+  const engine = new EmbeddedEngine({
     config: { keepRevisions, quotaBytes: QUOTA_BYTES },
     opened,
     clock: new PauseAwareClock(),
   });
   // The file may be an old backup. Unix milliseconds grow faster than revisions, so this skips all issued revisions.
-  engine.goOnFrom(BigInt(Date.now()));
+  engine.advanceTo(BigInt(Date.now()));
   return {
     name: join(dataDir, 'store.db'),
     connect: (client) => new EmbeddedClient(engine, client),
@@ -42,12 +42,12 @@ export function openEmbeddedStore(options: EmbeddedOptions): RecordStore {
 }
 
 class EmbeddedClient implements StoreClient {
-  readonly #engine: Engine;
+  readonly #engine: EmbeddedEngine;
   readonly #options: StoreClientOptions;
   #watch: { readonly id: number; readonly stop: () => void } | undefined;
   #closed = false;
 
-  constructor(engine: Engine, options: StoreClientOptions) {
+  constructor(engine: EmbeddedEngine, options: StoreClientOptions) {
     this.#engine = engine;
     this.#options = options;
   }
@@ -69,7 +69,7 @@ class EmbeddedClient implements StoreClient {
     let next: bigint | undefined;
     const stop = this.#engine.follow(() => {
       if (next === undefined) this.#options.onNews({ type: 'watchOpened', watch });
-      next = this.#tell(watch, next ?? fromRevision);
+      next = this.#deliverEvents(watch, next ?? fromRevision);
     });
     this.#watch = { id: watch, stop };
   }
@@ -87,12 +87,12 @@ class EmbeddedClient implements StoreClient {
   }
 
   /** Delivers all committed events from revision `from` onwards, and returns the next revision to deliver. */
-  #tell(watch: number, from: bigint): bigint {
+  #deliverEvents(watch: number, from: bigint): bigint {
     const { onNews, watched } = this.#options;
-    const { store, kept } = this.#engine;
+    const { store, durableRevision: kept } = this.#engine;
     let next = from;
     while (this.#watch?.id === watch && next <= kept) {
-      const upTo = kept - next < PIECE_REVISIONS ? kept : next + PIECE_REVISIONS;
+      const upTo = kept - next < BATCH_REVISIONS ? kept : next + BATCH_REVISIONS;
       const changes = store.changesSince(next, upTo, watched);
       if (changes.type === 'compacted') {
         this.closeWatch(watch);

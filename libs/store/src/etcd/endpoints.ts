@@ -9,7 +9,7 @@ export interface EtcdTls {
 }
 
 /** One etcd member. */
-export interface Endpoint {
+export interface EtcdEndpoint {
   /** The URL as configured, for messages. */
   readonly url: string;
   /** `host:port` for grpc-js. */
@@ -23,7 +23,7 @@ const KEEPALIVE_TIMEOUT_MS = 3_000;
 const MAX_MESSAGE_BYTES = 16 * 1024 * 1024;
 
 /** Parses etcd URLs. Throws a RangeError that names an invalid endpoint and the expected format. */
-export function parseEndpoints(urls: readonly string[]): readonly Endpoint[] {
+export function parseEndpoints(urls: readonly string[]): readonly EtcdEndpoint[] {
   if (urls.length === 0) throw new RangeError('no etcd endpoint: give at least one, e.g. http://etcd:2379');
   const schemes = new Set<string>();
   const endpoints = urls.map((url) => {
@@ -39,13 +39,13 @@ export function parseEndpoints(urls: readonly string[]): readonly Endpoint[] {
   return endpoints;
 }
 
-export function channelCredentials(endpoints: readonly Endpoint[], tls: EtcdTls | undefined): ChannelCredentials {
+export function channelCredentials(endpoints: readonly EtcdEndpoint[], tls: EtcdTls | undefined): ChannelCredentials {
   if (!isSecure(endpoints)) return credentials.createInsecure();
   if (tls === undefined) return credentials.createSsl();
   return credentials.createSsl(Buffer.from(tls.ca), pem(tls.key), pem(tls.cert));
 }
 
-export function isSecure(endpoints: readonly Endpoint[]): boolean {
+export function isSecure(endpoints: readonly EtcdEndpoint[]): boolean {
   return endpoints.some((endpoint) => endpoint.url.startsWith('https:'));
 }
 
@@ -64,10 +64,10 @@ export const CHANNEL_OPTIONS: ChannelOptions = {
 
 /** Selects an endpoint, using the same one until it fails and then moving to the next. */
 export class EndpointRing {
-  readonly #endpoints: readonly Endpoint[];
+  readonly #endpoints: readonly EtcdEndpoint[];
   #index = 0;
 
-  constructor(endpoints: readonly Endpoint[]) {
+  constructor(endpoints: readonly EtcdEndpoint[]) {
     this.#endpoints = endpoints;
   }
 
@@ -75,7 +75,7 @@ export class EndpointRing {
     return this.#index;
   }
 
-  get current(): Endpoint {
+  get current(): EtcdEndpoint {
     const endpoint = this.#endpoints[this.#index];
     if (endpoint === undefined) throw new Error('an endpoint ring without endpoints');
     return endpoint;

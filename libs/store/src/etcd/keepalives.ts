@@ -3,10 +3,10 @@ import type { Instant } from '@xylem/base';
 import { etcd } from '@xylem/wire/etcd';
 import type { LeaseId } from '../types.ts';
 import { CHANNEL_OPTIONS, EndpointRing } from './endpoints.ts';
-import type { Endpoint } from './endpoints.ts';
+import type { EtcdEndpoint } from './endpoints.ts';
 
 export interface KeepalivesOptions {
-  readonly endpoints: readonly Endpoint[];
+  readonly endpoints: readonly EtcdEndpoint[];
   readonly credentials: ChannelCredentials;
   readonly now: () => Instant;
   /** Called for each acknowledged keepalive, with the time it was sent. `ttlMs` is 0 if the lease does not exist. */
@@ -14,10 +14,10 @@ export interface KeepalivesOptions {
 }
 
 /** Keepalive timeout. After a timeout, the next keepalive goes to the next endpoint. */
-const PATIENCE_MS = 1_500;
+const TIMEOUT_MS = 1_500;
 
 /** Sends lease keepalives on a dedicated connection. Failures are not retried, since the caller sends them regularly. */
-export class Keepalives {
+export class LeaseKeepalives {
   readonly #options: KeepalivesOptions;
   readonly #ring: EndpointRing;
   readonly #clients = new Map<string, InstanceType<typeof etcd.LeaseClient>>();
@@ -33,7 +33,7 @@ export class Keepalives {
     const { now, onKeptAlive } = this.#options;
     const { index, current } = this.#ring;
     const sentAt = now();
-    const call = this.#clientOf(current).leaseKeepAlive({ deadline: Date.now() + PATIENCE_MS });
+    const call = this.#clientOf(current).leaseKeepAlive({ deadline: Date.now() + TIMEOUT_MS });
     call.on('data', ({ TTL }: etcd.LeaseKeepAliveResponse) => {
       if (!this.#closed) onKeptAlive(lease, sentAt, Number(TTL) * 1_000);
     });
@@ -47,7 +47,7 @@ export class Keepalives {
     for (const client of this.#clients.values()) client.close();
   }
 
-  #clientOf({ target }: Endpoint): InstanceType<typeof etcd.LeaseClient> {
+  #clientOf({ target }: EtcdEndpoint): InstanceType<typeof etcd.LeaseClient> {
     const known = this.#clients.get(target) ?? new etcd.LeaseClient(target, this.#options.credentials, CHANNEL_OPTIONS);
     this.#clients.set(target, known);
     return known;

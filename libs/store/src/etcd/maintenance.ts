@@ -1,5 +1,5 @@
 import type { StoreOperation } from '../types.ts';
-import type { StoreCondition, StoreMaintenance } from '../port.ts';
+import type { StoreCondition, StoreMaintenance } from '../record-store.ts';
 import { BASE_KEY } from './base.ts';
 import { CompactionPlanner } from './compaction.ts';
 import type { StoreRequests } from './requests.ts';

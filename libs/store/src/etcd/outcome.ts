@@ -12,7 +12,7 @@ const MAX_DETAIL_LENGTH = 200;
  * Classifies an error as a definite failure or an unknown outcome. A failure is definite only if the request never left
  * this process, or etcd rejected it before proposing it to Raft. Anything else may have been, or may still be, executed.
  */
-export function failureOf(error: unknown, endpoint: string): Failure {
+export function classifyEtcdError(error: unknown, endpoint: string): Failure {
   const text = messageOf(error);
   const [, code, detail = text] = GRPC_MESSAGE.exec(text) ?? [];
   const shown = `${endpoint}: ${oneLine(detail)}`;

@@ -5,7 +5,7 @@ import { test } from 'node:test';
 import type { TestContext } from 'node:test';
 import { startEtcd, startEtcdCluster } from '@xylem/testkit';
 import { parseEndpoints } from './endpoints.ts';
-import { failureOf } from './outcome.ts';
+import { classifyEtcdError } from './outcome.ts';
 import { doneOf, put, Recorder } from '../testing/recorder.ts';
 
 const A = '/xylem/v1/a';
@@ -93,7 +93,7 @@ test('what is no endpoint is named', () => {
 
 test('only what etcd certainly did not do counts as failed', () => {
   const kind = (message: string): string => {
-    const failure = failureOf(new Error(message), 'e1');
+    const failure = classifyEtcdError(new Error(message), 'e1');
     return failure.status === 'failed' ? failure.cause : failure.status;
   };
   assert.equal(kind('14 UNAVAILABLE: No connection established. Last error: connect ECONNREFUSED'), 'unavailable');

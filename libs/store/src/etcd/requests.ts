@@ -2,9 +2,9 @@ import { messageOf } from '@xylem/base';
 import type { Etcd3, IOptions } from 'etcd3';
 import type { StoreOperation, StoreOutcome, StoreResult, StoreHeader } from '../types.ts';
 import { CHANNEL_OPTIONS, EndpointRing, isSecure } from './endpoints.ts';
-import type { Endpoint, EtcdTls } from './endpoints.ts';
-import { failureOf } from './outcome.ts';
-import { header, keyValue, txnRequest, txnResult } from './translate.ts';
+import type { EtcdEndpoint, EtcdTls } from './endpoints.ts';
+import { classifyEtcdError } from './outcome.ts';
+import { toStoreHeader, toKeyValue, toTxnRequest, toTxnResult } from './translate.ts';
 
 const FIRST_PAGE_KEYS = 100;
 const PAGE_BYTES = 1024 * 1024;
@@ -23,7 +23,7 @@ export class StoreRequests {
   #pageKeys = FIRST_PAGE_KEYS;
   #closed = false;
 
-  constructor(endpoints: readonly Endpoint[], tls: EtcdTls | undefined) {
+  constructor(endpoints: readonly EtcdEndpoint[], tls: EtcdTls | undefined) {
     this.endpointCount = endpoints.length;
     this.#ring = new EndpointRing(endpoints);
     this.#clients = connect(endpoints, tls);
@@ -50,7 +50,7 @@ export class StoreRequests {
         if (operation.limit > 1 && messageOf(error).includes('message larger than max'))
           return this.run(operation, timeoutMs);
       }
-      const failure = failureOf(error, current.url);
+      const failure = classifyEtcdError(error, current.url);
       if (failure.status === 'unknown' || failure.cause === 'unavailable') this.#ring.failed(index);
       return failure;
     }
@@ -68,7 +68,7 @@ export class StoreRequests {
       try {
         return await send(client, { deadline: Date.now() + timeoutMs });
       } catch (error) {
-        const failure = failureOf(error, current.url);
+        const failure = classifyEtcdError(error, current.url);
         const wasNotSent = failure.status === 'failed' && failure.cause === 'unavailable';
         if (wasNotSent || failure.status === 'unknown') this.#ring.failed(index);
         if (!wasNotSent || attempt >= this.endpointCount) throw new Error(failure.detail, { cause: error });
@@ -89,7 +89,7 @@ function nextPageKeys({ kvs, more }: Extract<StoreResult, { readonly type: 'rang
   return Math.max(1, Math.floor((PAGE_BYTES * kvs.length) / bytes));
 }
 
-async function connect(endpoints: readonly Endpoint[], tls: EtcdTls | undefined): Promise<readonly Etcd3[]> {
+async function connect(endpoints: readonly EtcdEndpoint[], tls: EtcdTls | undefined): Promise<readonly Etcd3[]> {
   // In the bundled build, CommonJS packages have only a default export.
   const [{ default: etcd3 }, { default: cockatiel }] = await Promise.all([import('etcd3'), import('cockatiel')]);
   const faultHandling = { global: cockatiel.noop, host: () => cockatiel.noop };
@@ -104,8 +104,8 @@ interface Done {
 async function execute(client: Etcd3, operation: StoreOperation, call: { readonly deadline: number }): Promise<Done> {
   switch (operation.type) {
     case 'txn': {
-      const response = await client.kv.txn(txnRequest(operation), call);
-      return { header: header(response.header), result: txnResult(response) };
+      const response = await client.kv.txn(toTxnRequest(operation), call);
+      return { header: toStoreHeader(response.header), result: toTxnResult(response) };
     }
     case 'range': {
       const response = await client.kv.range(
@@ -117,22 +117,22 @@ async function execute(client: Etcd3, operation: StoreOperation, call: { readonl
         },
         call,
       );
-      const result = { type: 'range', kvs: response.kvs.map(keyValue), more: response.more } as const;
-      return { header: header(response.header), result };
+      const result = { type: 'range', kvs: response.kvs.map(toKeyValue), more: response.more } as const;
+      return { header: toStoreHeader(response.header), result };
     }
     case 'leaseGrant': {
       const response = await client.leaseClient.leaseGrant({ TTL: Math.ceil(operation.ttlMs / 1_000) }, call);
       const result = { type: 'leaseGrant', lease: BigInt(response.ID), ttlMs: Number(response.TTL) * 1_000 } as const;
-      return { header: header(response.header), result };
+      return { header: toStoreHeader(response.header), result };
     }
     case 'leaseRevoke': {
       const response = await client.leaseClient.leaseRevoke({ ID: operation.lease.toString() }, call);
-      return { header: header(response.header), result: { type: 'leaseRevoke' } };
+      return { header: toStoreHeader(response.header), result: { type: 'leaseRevoke' } };
     }
   }
 }
 
-function options(endpoint: Endpoint, tls: EtcdTls | undefined): IOptions {
+function options(endpoint: EtcdEndpoint, tls: EtcdTls | undefined): IOptions {
   const common: IOptions = {
     hosts: endpoint.url.replace(/\/$/, ''),
     grpcOptions: CHANNEL_OPTIONS,

@@ -1,6 +1,6 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { StoreOutcome, StoreOperation, TxnStep } from '../types.ts';
-import { holdsDeployment, largest, leaseSeconds, RestoreRefusedError } from '../restore.ts';
+import { holdsDeployment, maxRevision, leaseSeconds, RestoreRefusedError } from '../restore.ts';
 import type { RestoreRequest } from '../restore.ts';
 import { ALL_KEYS, isDurable, readSnapshot, SESSION_KEYS } from '../snapshot.ts';
 import type { Snapshot, SnapshotRecord } from '../snapshot.ts';
@@ -29,7 +29,7 @@ const BATCH = { records: 100, bytes: 512 * 1024 } as const;
 export async function restoreEtcdStore(etcd: EtcdOptions, request: EtcdRestoreRequest): Promise<void> {
   const requests = new StoreRequests(parseEndpoints(etcd.endpoints), etcd.tls);
   try {
-    const base = largest(request.minRevision, await prepare(etcd, requests, request));
+    const base = maxRevision(request.minRevision, await prepare(etcd, requests, request));
     await commit(requests, [putBase(`${RESTORING}${base}`)]);
     await deleteRange(requests, ALL_KEYS.start, BASE_KEY);
     await deleteRange(requests, `${BASE_KEY}\0`, ALL_KEYS.end);

@@ -1,10 +1,10 @@
 import type { ChannelCredentials } from '@grpc/grpc-js';
 import type { LeaseId, StoreOperation, StoreOutcome } from '../types.ts';
-import type { RecordStore, StoreClient, StoreClientOptions } from '../port.ts';
+import type { RecordStore, StoreClient, StoreClientOptions } from '../record-store.ts';
 import { eventFromEtcd, outcomeFromEtcd, readBase, revisionToEtcd, toEtcd } from './base.ts';
 import { channelCredentials, EndpointRing, parseEndpoints } from './endpoints.ts';
-import type { Endpoint, EtcdTls } from './endpoints.ts';
-import { Keepalives } from './keepalives.ts';
+import type { EtcdEndpoint, EtcdTls } from './endpoints.ts';
+import { LeaseKeepalives } from './keepalives.ts';
 import { EtcdMaintenance } from './maintenance.ts';
 import { StoreRequests } from './requests.ts';
 import { StoreWatch } from './watch.ts';
@@ -31,19 +31,19 @@ class EtcdClient implements StoreClient {
   readonly #options: StoreClientOptions;
   readonly #credentials: ChannelCredentials;
   readonly #requests: StoreRequests;
-  readonly #keepalives: Keepalives;
+  readonly #keepalives: LeaseKeepalives;
   readonly #watchRing: EndpointRing;
   /** Read before the first operation. */
   #base: bigint | undefined;
   #watch: { readonly id: number; readonly stream: StoreWatch } | undefined;
 
-  constructor(endpoints: readonly Endpoint[], tls: EtcdTls | undefined, options: StoreClientOptions) {
+  constructor(endpoints: readonly EtcdEndpoint[], tls: EtcdTls | undefined, options: StoreClientOptions) {
     const { now, onNews } = options;
     this.#options = options;
     this.#credentials = channelCredentials(endpoints, tls);
     this.#requests = new StoreRequests(endpoints, tls);
     this.#watchRing = new EndpointRing(endpoints);
-    this.#keepalives = new Keepalives({
+    this.#keepalives = new LeaseKeepalives({
       endpoints,
       credentials: this.#credentials,
       now,
@@ -108,16 +108,16 @@ class EtcdClient implements StoreClient {
   }
 }
 
-const PATIENCE_MS = 1_000;
+const PROBE_TIMEOUT_MS = 1_000;
 const ANY_KEY = { type: 'range', key: '/', end: '0', revision: 0n, limit: 1 } as const;
 
 /** Returns the endpoints that allow reads without a client certificate. Unreachable endpoints are not included. */
 export async function openToStrangers({ endpoints, tls }: EtcdOptions): Promise<readonly string[]> {
-  const asked = parseEndpoints(endpoints).map(async (endpoint) => {
-    const stranger = new StoreRequests([endpoint], tls && { ca: tls.ca });
-    const { status } = await stranger.run(ANY_KEY, PATIENCE_MS);
-    stranger.close();
+  const probes = parseEndpoints(endpoints).map(async (endpoint) => {
+    const anonymous = new StoreRequests([endpoint], tls && { ca: tls.ca });
+    const { status } = await anonymous.run(ANY_KEY, PROBE_TIMEOUT_MS);
+    anonymous.close();
     return status === 'done' ? [endpoint.url] : [];
   });
-  return (await Promise.all(asked)).flat();
+  return (await Promise.all(probes)).flat();
 }

@@ -4,7 +4,7 @@ import type { Compare, KeyValue, StoreEvent, StoreHeader, TxnOperation, TxnResul
 
 /** Converts between store operations and etcd messages. Keys and values are UTF-8. */
 
-export function txnRequest(txn: TxnOperation): ITxnRequest {
+export function toTxnRequest(txn: TxnOperation): ITxnRequest {
   return {
     compare: txn.compares.map(compareRequest),
     success: txn.success.map(stepRequest),
@@ -12,22 +12,22 @@ export function txnRequest(txn: TxnOperation): ITxnRequest {
   };
 }
 
-export function txnResult(response: ITxnResponse): TxnResult {
+export function toTxnResult(response: ITxnResponse): TxnResult {
   return {
     type: 'txn',
     succeeded: response.succeeded,
     steps: response.responses.map((step) => {
       const [kv] = step.response_range?.kvs ?? [];
-      return kv === undefined ? undefined : keyValue(kv);
+      return kv === undefined ? undefined : toKeyValue(kv);
     }),
   };
 }
 
-export function header(value: IResponseHeader): StoreHeader {
+export function toStoreHeader(value: IResponseHeader): StoreHeader {
   return { cluster: BigInt(value.cluster_id), revision: BigInt(value.revision), term: BigInt(value.raft_term) };
 }
 
-export function keyValue(kv: IKeyValue): KeyValue {
+export function toKeyValue(kv: IKeyValue): KeyValue {
   return {
     key: kv.key.toString(),
     value: kv.value.toString(),
@@ -38,7 +38,7 @@ export function keyValue(kv: IKeyValue): KeyValue {
 }
 
 /** Converts an etcd watch event. Returns undefined for an event without a key, which etcd never sends. */
-export function storeEvent(event: mvcc.Event): StoreEvent | undefined {
+export function toStoreEvent(event: mvcc.Event): StoreEvent | undefined {
   const { kv } = event;
   if (kv === undefined) return undefined;
   const key = kv.key.toString();

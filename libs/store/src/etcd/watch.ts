@@ -4,13 +4,13 @@ import type { Instant } from '@xylem/base';
 import { etcd } from '@xylem/wire/etcd';
 import type { mvcc } from '@xylem/wire/etcd';
 import type { StoreEvent } from '../types.ts';
-import type { KeyRange } from '../port.ts';
+import type { KeyRange } from '../record-store.ts';
 import { CHANNEL_OPTIONS } from './endpoints.ts';
-import type { Endpoint } from './endpoints.ts';
-import { storeEvent } from './translate.ts';
+import type { EtcdEndpoint } from './endpoints.ts';
+import { toStoreEvent } from './translate.ts';
 
 export interface WatchOptions {
-  readonly endpoint: Endpoint;
+  readonly endpoint: EtcdEndpoint;
   readonly credentials: ChannelCredentials;
   readonly fromRevision: bigint;
   readonly keys: KeyRange;
@@ -37,15 +37,15 @@ export class StoreWatch {
   readonly #client: InstanceType<typeof etcd.WatchClient>;
   readonly #call: ClientDuplexStream<etcd.WatchRequest, etcd.WatchResponse>;
   readonly #check: NodeJS.Timeout;
-  #heardAt: Instant;
-  #askedAt: Instant;
+  #lastReceivedAt: Instant;
+  #lastProbeAt: Instant;
   /** Events from the fragments of an incomplete response. */
   #parts: mvcc.Event[] = [];
   #ended = false;
 
   constructor(options: WatchOptions) {
     this.#options = options;
-    this.#heardAt = this.#askedAt = options.now();
+    this.#lastReceivedAt = this.#lastProbeAt = options.now();
     this.#client = new etcd.WatchClient(options.endpoint.target, options.credentials, CHANNEL_OPTIONS);
     const metadata = new Metadata();
     // A member that lost its leader ends the stream instead of going quiet.
@@ -68,7 +68,7 @@ export class StoreWatch {
 
   #received(response: etcd.WatchResponse): void {
     if (this.#ended) return;
-    this.#heardAt = this.#options.now();
+    this.#lastReceivedAt = this.#options.now();
     if (response.compactRevision !== 0n) return this.#end({ kind: 'compacted' });
     if (response.canceled)
       return this.#end({ kind: 'lost', detail: response.cancelReason || 'the store cancelled the watch' });
@@ -77,7 +77,7 @@ export class StoreWatch {
     this.#parts.push(...response.events);
     if (response.fragment) return;
     const wanted = this.#parts.filter(({ kv }) => kv !== undefined && kv.modRevision >= this.#options.fromRevision);
-    const events = wanted.flatMap((event) => storeEvent(event) ?? []);
+    const events = wanted.flatMap((event) => toStoreEvent(event) ?? []);
     this.#parts = [];
     const last = events.at(-1);
     if (last !== undefined)
@@ -86,10 +86,10 @@ export class StoreWatch {
 
   #checkAlive(): void {
     const now = this.#options.now();
-    if (now - this.#heardAt > DEAD_MS)
+    if (now - this.#lastReceivedAt > DEAD_MS)
       return this.#end({ kind: 'lost', detail: `no response from etcd for ${DEAD_MS} ms` });
-    if (now - this.#heardAt < QUIET_MS || now - this.#askedAt < QUIET_MS) return;
-    this.#askedAt = now;
+    if (now - this.#lastReceivedAt < QUIET_MS || now - this.#lastProbeAt < QUIET_MS) return;
+    this.#lastProbeAt = now;
     this.#call.write({ requestUnion: { $case: 'progressRequest', value: {} } });
   }
 

@@ -3,7 +3,7 @@ import { test } from 'node:test';
 import type { LeaseId, StoreResult, TxnStep } from '../types.ts';
 import type { Random } from './leases.ts';
 import { MvccStore } from './store.ts';
-import type { Changes, MvccConfig, Refusal } from './store.ts';
+import type { MvccHistoryResult, MvccConfig, MvccRejection } from './store.ts';
 
 const END = '~';
 
@@ -16,7 +16,7 @@ function storeWith(config: MvccConfig = {}): MvccStore {
   return new MvccStore(config, seeded(), 0);
 }
 
-function txn(store: MvccStore, now: number, ...success: readonly TxnStep[]): StoreResult | Refusal {
+function txn(store: MvccStore, now: number, ...success: readonly TxnStep[]): StoreResult | MvccRejection {
   return store.execute({ type: 'txn', compares: [], success, failure: [] }, now);
 }
 
@@ -30,11 +30,11 @@ function grant(store: MvccStore, seconds: number, now = 0): LeaseId {
   return result.lease;
 }
 
-function causeOf(result: StoreResult | Refusal): string {
+function causeOf(result: StoreResult | MvccRejection): string {
   return result.type === 'refusal' ? result.cause : result.type;
 }
 
-function changesOf(store: MvccStore, from: bigint): Changes {
+function changesOf(store: MvccStore, from: bigint): MvccHistoryResult {
   return store.changesSince(from, store.revision, { start: '', end: END });
 }
 

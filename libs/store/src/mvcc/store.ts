@@ -36,14 +36,14 @@ export type MvccChange =
   | { readonly type: 'leaseEnded'; readonly lease: LeaseId };
 
 /** An operation that was certainly not executed. */
-export interface Refusal {
+export interface MvccRejection {
   readonly type: 'refusal';
   readonly cause: StoreFailure;
   readonly detail: string;
 }
 
 /** The result of reading history: the events up to `revision`, or `compacted` if they have been discarded. */
-export type Changes =
+export type MvccHistoryResult =
   | { readonly type: 'changes'; readonly events: readonly StoreEvent[]; readonly revision: bigint }
   | { readonly type: 'compacted' };
 
@@ -93,7 +93,7 @@ export class MvccStore {
     return this.#revision;
   }
 
-  execute(operation: StoreOperation, now: Instant): StoreResult | Refusal {
+  execute(operation: StoreOperation, now: Instant): StoreResult | MvccRejection {
     this.advance(now);
     switch (operation.type) {
       case 'txn':
@@ -136,7 +136,11 @@ export class MvccStore {
   }
 
   /** Returns the events for keys in [start, end) from revision `from` through `upTo` or the latest revision. */
-  changesSince(from: bigint, upTo: bigint, { start, end }: { readonly start: string; readonly end: string }): Changes {
+  changesSince(
+    from: bigint,
+    upTo: bigint,
+    { start, end }: { readonly start: string; readonly end: string },
+  ): MvccHistoryResult {
     const oldest = this.#revision + 1n - BigInt(this.#history.length);
     if (from < oldest) return { type: 'compacted' };
     const last = upTo < this.#revision ? upTo : this.#revision;
@@ -175,13 +179,13 @@ export class MvccStore {
   }
 
   /** Returns all matching keys regardless of the limit, because a later page could not be read at the same revision. */
-  #range({ key, end, revision }: Extract<StoreOperation, { type: 'range' }>): StoreResult | Refusal {
+  #range({ key, end, revision }: Extract<StoreOperation, { type: 'range' }>): StoreResult | MvccRejection {
     if (revision > this.#revision) return refusal('refused', `revision ${revision} is in the future`);
     if (revision !== 0n && revision < this.#revision) return refusal('compacted', `revision ${revision} was compacted`);
     return { type: 'range', kvs: this.list(key, end), more: false };
   }
 
-  #txn(operation: TxnOperation): StoreResult | Refusal {
+  #txn(operation: TxnOperation): StoreResult | MvccRejection {
     const { compares, success, failure } = operation;
     const refused = checkTxn(operation);
     if (refused !== undefined) return refused;
@@ -275,7 +279,7 @@ function sizeOf(events: readonly StoreEvent[]): number {
 }
 
 /** Applies the validation that etcd performs before it reads any keys. */
-function checkTxn({ compares, success, failure }: TxnOperation): Refusal | undefined {
+function checkTxn({ compares, success, failure }: TxnOperation): MvccRejection | undefined {
   if (Math.max(compares.length, success.length, failure.length) > MAX_TXN_STEPS)
     return refusal('refused', `a transaction has at most ${MAX_TXN_STEPS} steps`);
   if ([...compares, ...success, ...failure].some(({ key }) => key === '')) return refusal('refused', 'a key is empty');
@@ -292,10 +296,10 @@ function checkTxn({ compares, success, failure }: TxnOperation): Refusal | undef
   return bytes > MAX_REQUEST_BYTES ? refusal('refused', 'the transaction is too large') : undefined;
 }
 
-function noSpace(): Refusal {
+function noSpace(): MvccRejection {
   return refusal('no-space', 'the store is full');
 }
 
-function refusal(cause: StoreFailure, detail: string): Refusal {
+function refusal(cause: StoreFailure, detail: string): MvccRejection {
   return { type: 'refusal', cause, detail };
 }

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import type { StoreEvent, StoreOutcome, StoreResult, TxnStep, StoreNews } from '../types.ts';
 import { openEtcdStore } from '../etcd/store.ts';
-import type { RecordStore, StoreClient } from '../port.ts';
+import type { RecordStore, StoreClient } from '../record-store.ts';
 
 const DEADLINE_MS = 15_000;
 const REQUEST_MS = 2_000;

@@ -1,7 +1,7 @@
 import type { ResetReason } from './outcome.ts';
 
 /** Bytes buffered at an endpoint before the opposite one is paused. This bounds the memory used per direction. */
-export const MOST_WAITING_BYTES = 1_048_576;
+export const MAX_BUFFERED_BYTES = 1_048_576;
 
 /** One of the two endpoints that a connection joins, such as a socket, a lane or a gRPC stream. */
 export interface Side {

@@ -3,12 +3,12 @@ import type { Lane, LaneMessage } from '../lane.ts';
 import { outcomeFromWire, reasonFromWire } from '../outcome.ts';
 import type { DialOutcome, ResetReason } from '../outcome.ts';
 import { plainText } from '@xylem/base';
-import type { Side } from '../side.ts';
-import { APART_MS } from './lasting-connections.ts';
-import { LastingSide } from './lasting-side.ts';
+import type { Side } from '../endpoint.ts';
+import { RESUME_TIMEOUT_MS } from './resumable-connections.ts';
+import { LastingSide } from './resumable-endpoint.ts';
 
-const FIRST_PAUSE_MS = 50;
-const LONGEST_PAUSE_MS = 2_000;
+const INITIAL_BACKOFF_MS = 50;
+const MAX_BACKOFF_MS = 2_000;
 
 /** The result of one attempt to resume a connection on a new lane. */
 export type Resumed =
@@ -18,12 +18,12 @@ export type Resumed =
   | { readonly kind: 'over'; readonly reason: ResetReason; readonly detail: string };
 
 /** Sends a resume request to the agent that holds the connection. Never rejects. */
-export type Resume = (from: ReturnType<LastingSide['leave']>) => Promise<Resumed>;
+export type Resume = (from: ReturnType<LastingSide['detach']>) => Promise<Resumed>;
 
 /** The client's end of a resumable connection. After losing its lane, it tries to resume for two minutes. */
 export class UsersEnd extends LastingSide {
   constructor(lane: Side, resume: Resume) {
-    super(lane, (detail) => void findWay(this, resume, detail));
+    super(lane, (detail) => void resumeWithBackoff(this, resume, detail));
   }
 
   /** Resets the connection and discards unacknowledged data, which is not retransmitted after a reset by the user. */
@@ -33,18 +33,18 @@ export class UsersEnd extends LastingSide {
   }
 }
 
-async function findWay(side: LastingSide, resume: Resume, lostBy: string): Promise<void> {
-  const giveUpAt = performance.now() + APART_MS;
-  for (let pauseMs = FIRST_PAUSE_MS; ; pauseMs = Math.min(2 * pauseMs, LONGEST_PAUSE_MS)) {
-    const found = await resume(side.leave());
+async function resumeWithBackoff(side: LastingSide, resume: Resume, lostBy: string): Promise<void> {
+  const giveUpAt = performance.now() + RESUME_TIMEOUT_MS;
+  for (let pauseMs = INITIAL_BACKOFF_MS; ; pauseMs = Math.min(2 * pauseMs, MAX_BACKOFF_MS)) {
+    const found = await resume(side.detach());
     if (found.kind === 'connected') return side.goOn(found.lane, found.receivedBytes);
-    if (found.kind === 'over') return side.giveUp(found.reason, found.detail);
+    if (found.kind === 'over') return side.abort(found.reason, found.detail);
     // A reset connection counts against no quota, so try only briefly to notify the agent, which otherwise times out.
-    if (side.isReset && pauseMs === LONGEST_PAUSE_MS) return;
+    if (side.isReset && pauseMs === MAX_BACKOFF_MS) return;
     if (performance.now() > giveUpAt) {
-      return side.giveUp(
+      return side.abort(
         'tunnel-lost',
-        `${lostBy}; could not resume the connection within ${APART_MS / 1_000} s: ${found.detail}`,
+        `${lostBy}; could not resume the connection within ${RESUME_TIMEOUT_MS / 1_000} s: ${found.detail}`,
       );
     }
     await delay(pauseMs * (0.5 + Math.random() / 2));

@@ -2,22 +2,22 @@ import { existsSync, renameSync } from 'node:fs';
 import { join } from 'node:path';
 import type { KeyValue, StoreOperation, StoreResult, TxnStep } from './types.ts';
 import type { MvccState } from './mvcc/store.ts';
-import { FILE_NAME, openStoreFile } from './embedded/file.ts';
+import { STORE_FILE_NAME, openStoreFile } from './embedded/file.ts';
 import { BASE_KEY, COPYING } from './etcd/base.ts';
 import { parseEndpoints } from './etcd/endpoints.ts';
 import { StoreRequests } from './etcd/requests.ts';
 import type { EtcdOptions } from './etcd/store.ts';
 
 /** The registry's durable records. All others belong to root proxy sessions and are not migrated. */
-const KEPT = { start: '/xylem/authority/', end: '/xylem/authority0' } as const;
-const PATIENCE_MS = 10_000;
+const DURABLE_KEYS = { start: '/xylem/authority/', end: '/xylem/authority0' } as const;
+const TIMEOUT_MS = 10_000;
 
 /**
  * Migrates an embedded store to an empty etcd, then renames the store file. Does nothing if there is no file or etcd
  * already holds records. After a crash, the next call restarts the migration.
  */
 export async function takeOverEmbeddedStore(dataDir: string, { endpoints, tls }: EtcdOptions): Promise<void> {
-  const file = join(dataDir, FILE_NAME);
+  const file = join(dataDir, STORE_FILE_NAME);
   if (!existsSync(file)) return;
   const requests = new StoreRequests(parseEndpoints(endpoints), tls);
   try {
@@ -36,31 +36,31 @@ export async function takeOverEmbeddedStore(dataDir: string, { endpoints, tls }:
 
 /** Reports whether etcd is empty or holds only an interrupted migration. */
 async function isFree(requests: StoreRequests): Promise<boolean> {
-  const { steps } = await ask(requests, txn({ type: 'get', key: BASE_KEY }), 'txn');
+  const { steps } = await runOrThrow(requests, txn({ type: 'get', key: BASE_KEY }), 'txn');
   if (steps[0] !== undefined) return steps[0].value === COPYING;
-  const any = { type: 'range', key: KEPT.start, end: KEPT.end, revision: 0n, limit: 1 } as const;
-  return (await ask(requests, any, 'range')).kvs.length === 0;
+  const any = { type: 'range', key: DURABLE_KEYS.start, end: DURABLE_KEYS.end, revision: 0n, limit: 1 } as const;
+  return (await runOrThrow(requests, any, 'range')).kvs.length === 0;
 }
 
 async function copy(requests: StoreRequests, state: MvccState): Promise<void> {
   // As the embedded store does at startup, continue above every revision that it can have issued.
   const base = [BigInt(Date.now()), state.revision].reduce((a, b) => (a > b ? a : b));
   const leases = new Map([[0n, 0n]]);
-  await ask(requests, txn(putBase(COPYING)), 'txn');
+  await runOrThrow(requests, txn(putBase(COPYING)), 'txn');
   for (const { key, value, lease: old } of state.keys.filter(isKept)) {
     let lease = leases.get(old);
     if (lease === undefined) {
       const seconds = state.leases.find(({ id }) => id === old)?.ttlSeconds ?? 0;
-      ({ lease } = await ask(requests, { type: 'leaseGrant', ttlMs: seconds * 1_000 }, 'leaseGrant'));
+      ({ lease } = await runOrThrow(requests, { type: 'leaseGrant', ttlMs: seconds * 1_000 }, 'leaseGrant'));
       leases.set(old, lease);
     }
-    await ask(requests, txn({ type: 'put', key, value, lease }), 'txn');
+    await runOrThrow(requests, txn({ type: 'put', key, value, lease }), 'txn');
   }
-  await ask(requests, txn(putBase(String(base))), 'txn');
+  await runOrThrow(requests, txn(putBase(String(base))), 'txn');
 }
 
 function isKept({ key }: KeyValue): boolean {
-  return key >= KEPT.start && key < KEPT.end;
+  return key >= DURABLE_KEYS.start && key < DURABLE_KEYS.end;
 }
 
 function putBase(value: string): TxnStep {
@@ -71,12 +71,12 @@ function txn(step: TxnStep): StoreOperation {
   return { type: 'txn', compares: [], success: [step], failure: [] };
 }
 
-async function ask<Type extends StoreResult['type']>(
+async function runOrThrow<Type extends StoreResult['type']>(
   requests: StoreRequests,
   operation: StoreOperation,
   type: Type,
 ): Promise<Extract<StoreResult, { readonly type: Type }>> {
-  const outcome = await requests.run(operation, PATIENCE_MS);
+  const outcome = await requests.run(operation, TIMEOUT_MS);
   if (outcome.status === 'done' && isOf(type, outcome.result)) return outcome.result;
   const detail = outcome.status === 'done' ? 'unexpected response' : outcome.detail;
   throw new Error(`cannot migrate the embedded store to etcd: ${detail}`);

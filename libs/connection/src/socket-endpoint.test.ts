@@ -3,7 +3,7 @@ import { once } from 'node:events';
 import { connect, createServer } from 'node:net';
 import type { AddressInfo, Socket } from 'node:net';
 import { test } from 'node:test';
-import { SocketSide } from './socket-side.ts';
+import { SocketSide } from './socket-endpoint.ts';
 
 /** Both ends of a TCP connection. */
 async function pair(): Promise<readonly [Socket, Socket]> {

@@ -7,7 +7,7 @@ const LIFETIME = { graceMs: 30_000, lastWordsMs: 500 } as const;
 const LONGEST_WAIT_MS = 2 ** 31 - 1;
 
 /** The operations needed to shut down a session. */
-export interface EndingSession {
+export interface ClosableSession {
   /** Stops accepting new streams. */
   retire(detail: string): void;
   /** Closes the session immediately. `isExpired` is true if the cause is the expiry of the peer certificate. */
@@ -20,13 +20,17 @@ export interface EndingSession {
  */
 export class SessionLife {
   readonly #peer: SessionPeer;
-  readonly #session: EndingSession;
+  readonly #session: ClosableSession;
   readonly #graceMs: number;
   readonly #lastWordsMs: number;
   #timer: NodeJS.Timeout | undefined;
   #over = false;
 
-  constructor(peer: SessionPeer, session: EndingSession, options: LifetimeOptions & { endsWithCertificate: boolean }) {
+  constructor(
+    peer: SessionPeer,
+    session: ClosableSession,
+    options: LifetimeOptions & { endsWithCertificate: boolean },
+  ) {
     this.#peer = peer;
     this.#session = session;
     this.#graceMs = options.graceMs ?? LIFETIME.graceMs;

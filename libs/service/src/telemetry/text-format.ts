@@ -10,7 +10,7 @@ const STYLE = { error: 'red', warn: 'yellow', info: 'reset', debug: 'gray' } as 
 const UNSAFE = /[\p{Cc}\p{Cf}\p{Zl}\p{Zp}]/gu;
 
 /** Messages for the most common events. Other events are printed by name. */
-const WORDS: Readonly<Record<string, string>> = {
+const MESSAGES: Readonly<Record<string, string>> = {
   [EVENT.serviceStarted]: 'started',
   [EVENT.serviceReady]: 'ready',
   [EVENT.nodesOffered]: 'node list updated',
@@ -45,16 +45,16 @@ export function inWords(line: string): string {
   const entry: Readonly<Record<string, unknown>> = typeof parsed === 'object' && parsed !== null ? { ...parsed } : {};
   const { time, level, instance, event, detail, remedy } = entry;
   const fields = Object.entries(entry).filter(([name, value]) => !PLACED.has(name) && value !== '' && value !== null);
-  const said = [WORDS[plain(event)] ?? plain(event).replaceAll(/[._]/g, ' '), plain(detail)]
+  const message = [MESSAGES[plain(event)] ?? plain(event).replaceAll(/[._]/g, ' '), plain(detail)]
     .filter((text) => text !== '')
     .join(': ');
   const more = fields.map(([name, value]) => named(name, plain(value))).join(', ');
   const style = level === 'error' || level === 'warn' || level === 'debug' ? level : 'info';
-  const loud = style === 'error' || style === 'warn' ? `${style.toUpperCase()} ` : '';
+  const severity = style === 'error' || style === 'warn' ? `${style.toUpperCase()} ` : '';
   const clock = new Date(plain(time)).toLocaleTimeString('en-GB');
   const todo = remedy === undefined ? '' : `; ${plain(remedy)}`;
   const rest = more === '' ? '' : ` ${styleText('gray', `(${more})`)}`;
-  return `${styleText('gray', `${clock} ${plain(instance)}`)} ${styleText(STYLE[style], `${loud}${said}${todo}`)}${rest}\n`;
+  return `${styleText('gray', `${clock} ${plain(instance)}`)} ${styleText(STYLE[style], `${severity}${message}${todo}`)}${rest}\n`;
 }
 
 function plain(value: unknown): string {

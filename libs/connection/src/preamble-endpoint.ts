@@ -1,27 +1,28 @@
 import type { ResetReason } from './outcome.ts';
-import type { Side, SideListener } from './side.ts';
+import type { Side, SideListener } from './endpoint.ts';
 
 const LENGTH_BYTES = 4;
-const MAX_HEAD_BYTES = 65_536;
+const MAX_PREAMBLE_BYTES = 65_536;
 
 /** An endpoint that consumes a preamble (a 4-byte big-endian length, then that many bytes) and forwards the rest. */
 export class HeadedSide implements Side {
-  readonly #side: Side;
+  readonly #endpoint: Side;
   readonly #take: (head: Buffer) => string | undefined;
   #listener: SideListener | undefined;
   /** The preamble bytes received so far, or undefined once the preamble has been accepted. */
-  #head: Buffer | undefined = Buffer.alloc(0);
+  #preamble: Buffer | undefined = Buffer.alloc(0);
 
   /** @param take Validates the preamble. Returns the reason to reject the connection, or undefined to accept it. */
   constructor(side: Side, take: (head: Buffer) => string | undefined) {
-    this.#side = side;
+    this.#endpoint = side;
     this.#take = take;
   }
 
   start(listener: SideListener): void {
     this.#listener = listener;
-    this.#side.start({
-      read: (piece) => (this.#head === undefined ? listener.read(piece) : this.#readHead(this.#head, piece)),
+    this.#endpoint.start({
+      read: (piece) =>
+        this.#preamble === undefined ? listener.read(piece) : this.#readPreamble(this.#preamble, piece),
       ended: () => listener.ended(),
       drained: () => listener.drained(),
       flushed: () => listener.flushed(),
@@ -31,40 +32,40 @@ export class HeadedSide implements Side {
   }
 
   write(pieces: readonly Buffer[], bytes: number): boolean {
-    return this.#side.write(pieces, bytes);
+    return this.#endpoint.write(pieces, bytes);
   }
 
   end(): void {
-    this.#side.end();
+    this.#endpoint.end();
   }
 
   reset(reason: ResetReason, detail: string): void {
-    this.#side.reset(reason, detail);
+    this.#endpoint.reset(reason, detail);
   }
 
   pause(): void {
-    this.#side.pause();
+    this.#endpoint.pause();
   }
 
   resume(): void {
-    this.#side.resume();
+    this.#endpoint.resume();
   }
 
-  #readHead(before: Buffer, piece: Buffer): void {
+  #readPreamble(before: Buffer, piece: Buffer): void {
     const head = Buffer.concat([before, piece]);
-    this.#head = head;
+    this.#preamble = head;
     if (head.length < LENGTH_BYTES) return;
     const end = LENGTH_BYTES + head.readUInt32BE(0);
-    if (end > MAX_HEAD_BYTES) return this.#refuse('the connection preamble is too long');
+    if (end > MAX_PREAMBLE_BYTES) return this.#refuse('the connection preamble is too long');
     if (head.length < end) return;
     const problem = this.#take(head.subarray(LENGTH_BYTES, end));
     if (problem !== undefined) return this.#refuse(problem);
-    this.#head = undefined;
+    this.#preamble = undefined;
     if (head.length > end) this.#listener?.read(head.subarray(end));
   }
 
   #refuse(detail: string): void {
-    this.#side.reset('denied', detail);
+    this.#endpoint.reset('denied', detail);
     this.#listener?.lost('denied', detail);
   }
 }

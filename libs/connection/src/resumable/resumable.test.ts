@@ -1,11 +1,11 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
-import { PRODUCTION, runLasting } from '../testing/lasting-world.ts';
-import type { Parts } from '../testing/lasting-world.ts';
-import type { SideListener } from '../side.ts';
-import { LastingConnections } from './lasting-connections.ts';
-import { LastingSide } from './lasting-side.ts';
-import { Ledger } from './ledger.ts';
+import { PRODUCTION, runLasting } from '../testing/resume-model.ts';
+import type { Parts } from '../testing/resume-model.ts';
+import type { SideListener } from '../endpoint.ts';
+import { LastingConnections } from './resumable-connections.ts';
+import { LastingSide } from './resumable-endpoint.ts';
+import { ReplayBuffer } from './replay-buffer.ts';
 
 const SEEDS = 500;
 
@@ -33,13 +33,13 @@ test('a megabyte that arrives at once is confirmed by one message, and soon', ({
 const MISTAKES: Readonly<Record<string, { readonly parts: Partial<Parts>; readonly found: RegExp }>> = {
   'sends again what has arrived': {
     parts: {
-      Ledger: class extends Ledger {
+      Ledger: class extends ReplayBuffer {
         #confirmed = 0;
         override confirm(bytes: number, hasEnd: boolean): boolean {
           this.#confirmed = bytes;
           return super.confirm(bytes, hasEnd);
         }
-        override missing(receivedBytes: number): ReturnType<Ledger['missing']> {
+        override missing(receivedBytes: number): ReturnType<ReplayBuffer['missing']> {
           return super.missing(Math.min(receivedBytes, this.#confirmed));
         }
       },
@@ -48,8 +48,8 @@ const MISTAKES: Readonly<Record<string, { readonly parts: Partial<Parts>; readon
   },
   'sends nothing again': {
     parts: {
-      Ledger: class extends Ledger {
-        override missing(): ReturnType<Ledger['missing']> {
+      Ledger: class extends ReplayBuffer {
+        override missing(): ReturnType<ReplayBuffer['missing']> {
           return [];
         }
       },
@@ -58,7 +58,7 @@ const MISTAKES: Readonly<Record<string, { readonly parts: Partial<Parts>; readon
   },
   'does not count what arrives': {
     parts: {
-      Ledger: class extends Ledger {
+      Ledger: class extends ReplayBuffer {
         override get receivedBytes(): number {
           return 0;
         }
@@ -68,7 +68,7 @@ const MISTAKES: Readonly<Record<string, { readonly parts: Partial<Parts>; readon
   },
   'keeps what was confirmed': {
     parts: {
-      Ledger: class extends Ledger {
+      Ledger: class extends ReplayBuffer {
         override confirm(_bytes: number, hasEnd: boolean): boolean {
           return super.confirm(0, false) || hasEnd;
         }
@@ -78,7 +78,7 @@ const MISTAKES: Readonly<Record<string, { readonly parts: Partial<Parts>; readon
   },
   'forgets an end that was sent on a lost lane': {
     parts: {
-      Ledger: class extends Ledger {
+      Ledger: class extends ReplayBuffer {
         override get hasSentEnd(): boolean {
           return false;
         }
@@ -88,7 +88,7 @@ const MISTAKES: Readonly<Record<string, { readonly parts: Partial<Parts>; readon
   },
   'takes an end that comes again for another one': {
     parts: {
-      Ledger: class extends Ledger {
+      Ledger: class extends ReplayBuffer {
         override receiveEnd(): boolean {
           super.receiveEnd();
           return true;
@@ -99,7 +99,7 @@ const MISTAKES: Readonly<Record<string, { readonly parts: Partial<Parts>; readon
   },
   'goes on with an old copy of the user': {
     parts: {
-      Ledger: class extends Ledger {
+      Ledger: class extends ReplayBuffer {
         override takeAttempt(): boolean {
           return true;
         }

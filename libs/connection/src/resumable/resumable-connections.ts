@@ -1,19 +1,19 @@
-import type { Side } from '../side.ts';
+import type { Side } from '../endpoint.ts';
 import type { Instant } from '@xylem/base';
-import { LastingSide } from './lasting-side.ts';
-import type { Ledger } from './ledger.ts';
+import { LastingSide } from './resumable-endpoint.ts';
+import type { ReplayBuffer } from './replay-buffer.ts';
 
 /** How long a connection that has lost its lane can be resumed. */
-export const APART_MS = 120_000;
+export const RESUME_TIMEOUT_MS = 120_000;
 /** Detached connections per owner, matching the per-user limit at a root proxy. Beyond this, the oldest is aborted. */
-const MOST_APART = 2_000;
+const MAX_DETACHED_PER_OWNER = 2_000;
 /** How long a reset connection stays resumable, in case its final data was lost with the lane. */
-const LAST_WORDS_MS = 15_000;
+const RESET_RETENTION_MS = 15_000;
 /** Maximum number of reset connections that are retained. The oldest is evicted first. */
-const MOST_LAST_WORDS = 256;
+const MAX_RETAINED_RESETS = 256;
 const SWEEP_MS = 5_000;
 
-interface Lasting {
+interface ResumableEntry {
   /** The only principal allowed to resume the connection. */
   readonly owner: string;
   readonly side: LastingSide;
@@ -21,30 +21,30 @@ interface Lasting {
   until: Instant;
 }
 
-export interface TakenOver {
+export interface TakeOverResult {
   readonly side: LastingSide;
   /** Bytes that the agent has received. */
   readonly receivedBytes: number;
 }
 
-export interface LastingOptions {
+export interface ResumableConnectionsOptions {
   /** Default: performance.now */
   readonly now?: () => Instant;
-  readonly ledger?: () => Ledger;
+  readonly ledger?: () => ReplayBuffer;
 }
 
 /** The agent's table of resumable connections, keyed by the ID of the signed dial that opened each one. */
 export class LastingConnections {
-  readonly #all = new Map<string, Lasting>();
-  readonly #waiting = new Map<string, Lasting>();
+  readonly #all = new Map<string, ResumableEntry>();
+  readonly #waiting = new Map<string, ResumableEntry>();
   /** IDs of detached connections by owner, oldest first. */
-  readonly #waitingOf = new Map<string, Set<string>>();
-  readonly #lastWords = new Set<string>();
+  readonly #waitingByOwner = new Map<string, Set<string>>();
+  readonly #retainedResets = new Set<string>();
   readonly #now: () => Instant;
-  readonly #ledger: (() => Ledger) | undefined;
+  readonly #ledger: (() => ReplayBuffer) | undefined;
   #timer: NodeJS.Timeout | undefined;
 
-  constructor({ now = () => performance.now(), ledger }: LastingOptions = {}) {
+  constructor({ now = () => performance.now(), ledger }: ResumableConnectionsOptions = {}) {
     this.#now = now;
     this.#ledger = ledger;
   }
@@ -55,21 +55,21 @@ export class LastingConnections {
 
   /** Registers a new connection. `id` must not be in use. */
   begin(id: string, owner: string, lane: Side): LastingSide {
-    const side = new LastingSide(lane, () => this.#wait(id, lasting, APART_MS), this.#ledger?.());
-    const lasting: Lasting = { owner, side, until: 0 };
+    const side = new LastingSide(lane, () => this.#wait(id, lasting, RESUME_TIMEOUT_MS), this.#ledger?.());
+    const lasting: ResumableEntry = { owner, side, until: 0 };
     this.#all.set(id, lasting);
     return side;
   }
 
   /** Detaches a connection from its lane so that its owner can resume it. Returns `old` for a superseded attempt. */
-  takeOver(id: string, owner: string, attempt: number): TakenOver | 'old' | 'unknown' {
+  takeOver(id: string, owner: string, attempt: number): TakeOverResult | 'old' | 'unknown' {
     const lasting = this.#all.get(id);
     if (lasting === undefined || lasting.owner !== owner) return 'unknown';
     const { side } = lasting;
     const receivedBytes = side.takeOver(attempt);
     if (receivedBytes === undefined) return 'old';
     // A reset connection stays scheduled for removal; resuming it only delivers the final data and the reset.
-    if (!side.isReset) this.#waitNoMore(id, owner);
+    if (!side.isReset) this.#stopWaiting(id, owner);
     return { side, receivedBytes };
   }
 
@@ -77,16 +77,16 @@ export class LastingConnections {
   over(id: string): void {
     const lasting = this.#all.get(id);
     if (lasting?.side.isReset !== true) return this.#forget(id);
-    this.#lastWords.add(id);
-    const [oldest = id] = this.#lastWords;
-    if (this.#lastWords.size > MOST_LAST_WORDS) this.#forget(oldest);
-    this.#wait(id, lasting, LAST_WORDS_MS);
+    this.#retainedResets.add(id);
+    const [oldest = id] = this.#retainedResets;
+    if (this.#retainedResets.size > MAX_RETAINED_RESETS) this.#forget(oldest);
+    this.#wait(id, lasting, RESET_RETENTION_MS);
   }
 
   /** Aborts connections that were not resumed in time. */
   sweep(): void {
     for (const [id, { until }] of this.#waiting) {
-      if (until <= this.#now()) this.#giveUp(id, `it was not resumed within ${APART_MS / 1_000} s`);
+      if (until <= this.#now()) this.#abort(id, `it was not resumed within ${RESUME_TIMEOUT_MS / 1_000} s`);
     }
     this.#timer = this.#waiting.size === 0 ? undefined : setTimeout(() => this.sweep(), SWEEP_MS).unref();
   }
@@ -96,32 +96,32 @@ export class LastingConnections {
     clearTimeout(this.#timer);
     for (const [id, { side }] of this.#all) {
       this.#forget(id);
-      side.giveUp('shutdown', detail);
+      side.abort('shutdown', detail);
     }
   }
 
-  #wait(id: string, lasting: Lasting, ms: number): void {
+  #wait(id: string, lasting: ResumableEntry, ms: number): void {
     if (this.#all.get(id) !== lasting) return;
     lasting.until = this.#now() + ms;
     this.#waiting.set(id, lasting);
-    const own = this.#waitingOf.get(lasting.owner) ?? new Set();
-    this.#waitingOf.set(lasting.owner, own.add(id));
+    const own = this.#waitingByOwner.get(lasting.owner) ?? new Set();
+    this.#waitingByOwner.set(lasting.owner, own.add(id));
     const [oldest = id] = own;
-    if (own.size > MOST_APART)
-      this.#giveUp(oldest, `${MOST_APART} newer connections of the same user are waiting to resume`);
+    if (own.size > MAX_DETACHED_PER_OWNER)
+      this.#abort(oldest, `${MAX_DETACHED_PER_OWNER} newer connections of the same user are waiting to resume`);
     this.#timer ??= setTimeout(() => this.sweep(), SWEEP_MS).unref();
   }
 
-  #giveUp(id: string, why: string): void {
+  #abort(id: string, why: string): void {
     const side = this.#all.get(id)?.side;
     this.#forget(id);
-    side?.giveUp('timeout', `the connection to the user was lost, and ${why}`);
+    side?.abort('timeout', `the connection to the user was lost, and ${why}`);
   }
 
-  #waitNoMore(id: string, owner: string): void {
+  #stopWaiting(id: string, owner: string): void {
     this.#waiting.delete(id);
-    const own = this.#waitingOf.get(owner);
-    if (own?.delete(id) === true && own.size === 0) this.#waitingOf.delete(owner);
+    const own = this.#waitingByOwner.get(owner);
+    if (own?.delete(id) === true && own.size === 0) this.#waitingByOwner.delete(owner);
   }
 
   #forget(id: string): void {
@@ -129,7 +129,7 @@ export class LastingConnections {
     if (lasting === undefined) return;
     lasting.side.close();
     this.#all.delete(id);
-    this.#waitNoMore(id, lasting.owner);
-    this.#lastWords.delete(id);
+    this.#stopWaiting(id, lasting.owner);
+    this.#retainedResets.delete(id);
   }
 }

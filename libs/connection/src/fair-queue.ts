@@ -1,22 +1,22 @@
-export interface TurnLimits {
+export interface TickBudget {
   /** Credit that a flow receives per round, in the unit of the shared resource. At least 1. */
   readonly quantum: number;
   /** Total credit per event loop tick, rounded to a whole quantum. At least one quantum. */
-  readonly perTurn: number;
+  readonly perTick: number;
 }
 
 interface Group {
   readonly key: string;
   /** Waiting flows, in FIFO order. */
-  readonly line: Set<Flow>;
+  readonly queue: Set<ScheduledFlow>;
   flows: number;
 }
 
 /** A consumer of the shared resource. It is charged after each read, because only then is the size known. */
-export interface Flow {
+export interface ScheduledFlow {
   readonly group: Group;
   /** Called when the flow may resume. */
-  readonly go: () => void;
+  readonly resume: () => void;
   /** Remaining credit. It is negative if the flow has used more than its share. */
   credit: number;
   isClosed: boolean;
@@ -28,8 +28,8 @@ export interface Flow {
  * as in fq_codel (RFC 8290, 4.2), so light flows see little delay however many bulk flows there are. No flow waits
  * while the tick has credit left.
  */
-export class FairTurns {
-  readonly #limits: TurnLimits;
+export class FairQueue {
+  readonly #limits: TickBudget;
   readonly #groups = new Map<string, Group>();
   /** Groups with waiting flows, in two queues: newly backlogged and continuously backlogged. */
   readonly #fresh = new Set<Group>();
@@ -37,11 +37,11 @@ export class FairTurns {
   #left: number;
   #waiting = 0;
 
-  constructor(limits: TurnLimits) {
+  constructor(limits: TickBudget) {
     if (!(limits.quantum >= 1)) throw new RangeError(`quantum ${limits.quantum} is less than 1`);
-    if (!(limits.perTurn >= limits.quantum)) throw new RangeError(`perTurn ${limits.perTurn} is less than quantum`);
+    if (!(limits.perTick >= limits.quantum)) throw new RangeError(`perTurn ${limits.perTick} is less than quantum`);
     this.#limits = limits;
-    this.#left = limits.perTurn;
+    this.#left = limits.perTick;
   }
 
   /** Number of waiting flows. */
@@ -49,37 +49,37 @@ export class FairTurns {
     return this.#waiting;
   }
 
-  open(key: string, go: () => void): Flow {
-    const group = this.#groups.get(key) ?? { key, line: new Set(), flows: 0 };
+  open(key: string, go: () => void): ScheduledFlow {
+    const group = this.#groups.get(key) ?? { key, queue: new Set(), flows: 0 };
     this.#groups.set(key, group);
     group.flows += 1;
-    return { group, go, credit: 0, isClosed: false };
+    return { group, resume: go, credit: 0, isClosed: false };
   }
 
   /** Charges the flow. Returns true if it may continue or is closed; otherwise it waits until `tick` returns it. */
-  spend(flow: Flow, amount: number): boolean {
+  spend(flow: ScheduledFlow, amount: number): boolean {
     if (flow.isClosed) return true;
     flow.credit -= amount;
     const { group } = flow;
     // The flow is already waiting; this charge is for data that it read before it was paused.
-    if (group.line.has(flow)) return false;
+    if (group.queue.has(flow)) return false;
     while (flow.credit < 0 && this.#left > 0) this.#give(flow);
     if (flow.credit >= 0) return true;
-    if (group.line.size === 0 && !this.#busy.has(group)) this.#fresh.add(group);
-    group.line.add(flow);
+    if (group.queue.size === 0 && !this.#busy.has(group)) this.#fresh.add(group);
+    group.queue.add(flow);
     this.#waiting += 1;
     return false;
   }
 
   /** Starts a new event loop tick and returns the flows that may resume, in order. */
-  turn(): readonly Flow[] {
-    this.#left = this.#limits.perTurn;
-    const served = new Map<Group, Flow[]>();
-    const named: Flow[] = [];
+  tick(): readonly ScheduledFlow[] {
+    this.#left = this.#limits.perTick;
+    const served = new Map<Group, ScheduledFlow[]>();
+    const named: ScheduledFlow[] = [];
     while (this.#left > 0 && this.#waiting > 0) {
       const group = this.#nextGroup();
       const already = served.get(group) ?? [];
-      const waiting = first(group.line);
+      const waiting = first(group.queue);
       // If none of the group's flows is waiting, credit one already served, so that small groups get an equal share.
       const flow = waiting ?? already.shift();
       // An emptied group stays queued for one more round, so that it cannot regain priority by briefly going idle.
@@ -87,9 +87,9 @@ export class FairTurns {
       this.#busy.add(group);
       this.#give(flow);
       if (waiting !== undefined) {
-        group.line.delete(flow);
+        group.queue.delete(flow);
         if (flow.credit < 0) {
-          group.line.add(flow);
+          group.queue.add(flow);
           continue;
         }
         this.#waiting -= 1;
@@ -101,11 +101,11 @@ export class FairTurns {
   }
 
   /** Removes a flow. Closing it again has no effect. */
-  close(flow: Flow): void {
+  close(flow: ScheduledFlow): void {
     if (flow.isClosed) return;
     flow.isClosed = true;
     const { group } = flow;
-    if (group.line.delete(flow)) this.#waiting -= 1;
+    if (group.queue.delete(flow)) this.#waiting -= 1;
     group.flows -= 1;
     if (group.flows > 0) return;
     this.#groups.delete(group.key);
@@ -122,7 +122,7 @@ export class FairTurns {
     return group;
   }
 
-  #give(flow: Flow): void {
+  #give(flow: ScheduledFlow): void {
     flow.credit += this.#limits.quantum;
     this.#left -= this.#limits.quantum;
   }

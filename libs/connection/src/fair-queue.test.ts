@@ -1,15 +1,15 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
-import { FairTurns } from './fair-turns.ts';
-import type { Flow } from './fair-turns.ts';
+import { FairQueue } from './fair-queue.ts';
+import type { ScheduledFlow } from './fair-queue.ts';
 
 const KIB = 1_024;
 const LIMITS = { quantum: 64 * KIB, perTurn: 256 * KIB };
 
 /** Sources that always have more, read whenever they may be; and an event loop that goes round. */
 class Loop {
-  readonly turns = new FairTurns(LIMITS);
+  readonly turns = new FairQueue(LIMITS);
   readonly read = new Map<string, number>();
   readonly #sources: (() => void)[] = [];
 
@@ -23,7 +23,7 @@ class Loop {
   }
 
   turn(): void {
-    for (const { go } of this.turns.turn()) go();
+    for (const { resume: go } of this.turns.tick()) go();
   }
 
   bytes(name: string): number {
@@ -77,20 +77,20 @@ test('small exchanges beside a flood wait for at most the next turn, and most do
     loop.turn();
     if (loop.turns.spend(quiet, KIB)) continue;
     waited += 1;
-    const [first, ...others] = loop.turns.turn();
+    const [first, ...others] = loop.turns.tick();
     assert.equal(first, quiet, 'before all that always wait');
-    for (const { go } of others) go();
+    for (const { resume: go } of others) go();
   }
   assert.ok(waited <= 1_000 / 64 + 1, `${waited} of 1,000 waited`);
 });
 
 test('a flow that is read while it waits is charged for it, waits on, and is returned once', () => {
-  const turns = new FairTurns(LIMITS);
+  const turns = new FairQueue(LIMITS);
   const flow = turns.open('berlin', () => undefined);
   while (turns.spend(flow, 64 * KIB));
   for (let reads = 0; reads < 10; reads += 1) assert.equal(turns.spend(flow, 64 * KIB), false);
   let returned = 0;
-  while (turns.waiting > 0) returned += turns.turn().length;
+  while (turns.waiting > 0) returned += turns.tick().length;
   assert.equal(returned, 1);
 });
 
@@ -105,11 +105,11 @@ test('whatever comes and goes, each flow that waits is returned once, and in the
   );
   fc.assert(
     fc.property(steps, (list) => {
-      const turns = new FairTurns(LIMITS);
-      const flows = new Map<number, Flow>();
-      const held = new Set<Flow>();
+      const turns = new FairQueue(LIMITS);
+      const flows = new Map<number, ScheduledFlow>();
+      const held = new Set<ScheduledFlow>();
       const turn = (): void => {
-        for (const flow of turns.turn()) assert.ok(held.delete(flow), 'returned without waiting, or twice');
+        for (const flow of turns.tick()) assert.ok(held.delete(flow), 'returned without waiting, or twice');
       };
       for (const { act, which, bytes } of list) {
         const flow = flows.get(which);
@@ -138,6 +138,6 @@ test('whatever comes and goes, each flow that waits is returned once, and in the
 });
 
 test('refuses limits that make no sense', () => {
-  assert.throws(() => new FairTurns({ quantum: 0, perTurn: 1 }), RangeError);
-  assert.throws(() => new FairTurns({ quantum: 2, perTurn: 1 }), RangeError);
+  assert.throws(() => new FairQueue({ quantum: 0, perTick: 1 }), RangeError);
+  assert.throws(() => new FairQueue({ quantum: 2, perTick: 1 }), RangeError);
 });

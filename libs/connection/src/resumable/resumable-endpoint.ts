@@ -1,16 +1,16 @@
 import type { ResetReason } from '../outcome.ts';
-import type { Side, SideListener } from '../side.ts';
-import { Ledger } from './ledger.ts';
+import type { Side, SideListener } from '../endpoint.ts';
+import { ReplayBuffer } from './replay-buffer.ts';
 
 /** Maximum delay before received bytes are acknowledged. */
 const CONFIRM_MS = 1_000;
 /** Acknowledgement delay for bulk data. Each one costs as much CPU as 30 KB, but waiting costs the sender memory. */
-const CONFIRM_MUCH_MS = 5;
+const BULK_CONFIRM_MS = 5;
 /** Chunks per write during retransmission, of up to 64 KiB each. */
-const PIECES_AT_ONCE = 4;
+const CHUNKS_PER_WRITE = 4;
 
 /** Endpoints that have received data since their last acknowledgement. */
-const owing = new Set<LastingSide>();
+const pendingAcks = new Set<LastingSide>();
 let timer: NodeJS.Timeout | undefined;
 
 /**
@@ -21,16 +21,16 @@ let timer: NodeJS.Timeout | undefined;
  */
 export class LastingSide implements Side, SideListener {
   /** Called when the lane is lost but the connection can still be resumed. */
-  readonly #onApart: (detail: string) => void;
-  readonly #ledger: Ledger;
+  readonly #onDetached: (detail: string) => void;
+  readonly #buffer: ReplayBuffer;
   /** The current lane, or undefined while detached. */
   #lane: Side | undefined;
   /** Data waiting to be retransmitted on the current lane, subject to backpressure. */
   #missing: Buffer[] = [];
   /** Per-lane state: the peer's `end` was received; it still needs acknowledging; the local `end` was acknowledged. */
-  #hasItsEnd = false;
-  #owesEnd = false;
-  #hasMyEnd = false;
+  #hasPeerEnd = false;
+  #needsEndAck = false;
+  #isEndAcked = false;
   #listener: SideListener | undefined;
   #isPaused = false;
   #isLaneFull = false;
@@ -40,10 +40,10 @@ export class LastingSide implements Side, SideListener {
   #reset: { readonly reason: ResetReason; readonly detail: string } | undefined;
 
   /** @param onDetached Called when the lane is lost. By default, the connection is aborted. */
-  constructor(lane: Side, onApart?: (detail: string) => void, ledger = new Ledger()) {
+  constructor(lane: Side, onApart?: (detail: string) => void, ledger = new ReplayBuffer()) {
     this.#lane = lane;
-    this.#onApart = onApart ?? ((detail) => this.giveUp('tunnel-lost', detail));
-    this.#ledger = ledger;
+    this.#onDetached = onApart ?? ((detail) => this.abort('tunnel-lost', detail));
+    this.#buffer = ledger;
   }
 
   /** Whether the connection was reset locally. The peer may not have received the reset yet. */
@@ -57,7 +57,7 @@ export class LastingSide implements Side, SideListener {
   }
 
   write(pieces: readonly Buffer[], bytes: number): boolean {
-    this.#ledger.send(pieces, bytes);
+    this.#buffer.send(pieces, bytes);
     if (this.#missing.length > 0) this.#missing.push(...pieces);
     else if (this.#lane?.write(pieces, bytes) === false) this.#isLaneFull = true;
     this.#isHeldBack = this.#mustHoldBack();
@@ -65,8 +65,8 @@ export class LastingSide implements Side, SideListener {
   }
 
   end(): void {
-    this.#ledger.sendEnd();
-    if (this.#owesEnd) this.#confirm();
+    this.#buffer.sendEnd();
+    if (this.#needsEndAck) this.#confirm();
     if (this.#missing.length === 0) this.#lane?.end();
   }
 
@@ -83,7 +83,7 @@ export class LastingSide implements Side, SideListener {
   pause(): void {
     this.#isPaused = true;
     this.#lane?.pause();
-    this.#writeOn();
+    this.#notifyIfDrained();
   }
 
   resume(): void {
@@ -93,37 +93,37 @@ export class LastingSide implements Side, SideListener {
 
   /** Sends an acknowledgement if any received data is unacknowledged. */
   confirm(): void {
-    if (this.#owesEnd || this.#ledger.owes) this.#confirm();
+    if (this.#needsEndAck || this.#buffer.needsAck) this.#confirm();
   }
 
   /** Drops the client's current lane, if any, and returns the values to send in a resume request. */
-  leave(): { readonly attempt: number; readonly receivedBytes: number } {
-    this.#leaveLane();
-    return { attempt: this.#ledger.nextAttempt(), receivedBytes: this.#ledger.receivedBytes };
+  detach(): { readonly attempt: number; readonly receivedBytes: number } {
+    this.#dropLane();
+    return { attempt: this.#buffer.nextAttempt(), receivedBytes: this.#buffer.receivedBytes };
   }
 
   /** Drops the agent's current lane. Returns the number of bytes received, or undefined if the attempt is stale. */
   takeOver(attempt: number): number | undefined {
-    if (!this.#ledger.takeAttempt(attempt)) return undefined;
-    this.#leaveLane();
-    return this.#ledger.receivedBytes;
+    if (!this.#buffer.takeAttempt(attempt)) return undefined;
+    this.#dropLane();
+    return this.#buffer.receivedBytes;
   }
 
   /** Resumes on `lane`, retransmitting everything after the `receivedBytes` that the peer already has. */
   goOn(lane: Side, receivedBytes: number): void {
-    const missing = this.#ledger.missing(receivedBytes);
+    const missing = this.#buffer.missing(receivedBytes);
     this.#lane = lane;
     if (missing === undefined)
-      return this.giveUp('data-loss', 'cannot resume: the missing data is not in the retransmission buffer');
+      return this.abort('data-loss', 'cannot resume: the missing data is not in the retransmission buffer');
     this.#missing = missing;
     this.#readFrom(lane);
     if (this.#isPaused) lane.pause();
     this.#sendMissing(lane);
-    this.#writeOn();
+    this.#notifyIfDrained();
   }
 
   /** Aborts the connection, because the peer is unreachable or has refused to resume. */
-  giveUp(reason: ResetReason, detail: string): void {
+  abort(reason: ResetReason, detail: string): void {
     const listener = this.#listener;
     this.#listener = undefined;
     this.#lane?.reset(reason, detail);
@@ -135,22 +135,22 @@ export class LastingSide implements Side, SideListener {
   /** Discards all buffered data. */
   close(): void {
     this.#missing = [];
-    this.#ledger.close();
+    this.#buffer.close();
   }
 
   /** Handles a chunk received from the lane. */
   read(piece: Buffer): void {
-    if (this.#ledger.receive(piece.length)) setTimeout(() => this.confirm(), CONFIRM_MUCH_MS).unref();
+    if (this.#buffer.receive(piece.length)) setTimeout(() => this.confirm(), BULK_CONFIRM_MS).unref();
     confirmSoon(this);
     this.#listener?.read(piece);
   }
 
   ended(): void {
-    const isNew = this.#ledger.receiveEnd();
-    this.#hasItsEnd = true;
-    this.#owesEnd = true;
+    const isNew = this.#buffer.receiveEnd();
+    this.#hasPeerEnd = true;
+    this.#needsEndAck = true;
     // Until both directions have ended, delay the acknowledgement so that it can share a write with the local `end`.
-    if (this.#ledger.hasSentEnd) this.#confirm();
+    if (this.#buffer.hasSentEnd) this.#confirm();
     else confirmSoon(this);
     this.#freeAfterBothEnds();
     if (isNew) this.#listener?.ended();
@@ -159,7 +159,7 @@ export class LastingSide implements Side, SideListener {
   drained(): void {
     this.#isLaneFull = false;
     if (this.#missing.length > 0 && this.#lane !== undefined) this.#sendMissing(this.#lane);
-    this.#writeOn();
+    this.#notifyIfDrained();
   }
 
   flushed(): void {
@@ -167,58 +167,55 @@ export class LastingSide implements Side, SideListener {
   }
 
   confirmed(bytes: number, hasEnd: boolean): void {
-    this.#hasMyEnd ||= hasEnd;
+    this.#isEndAcked ||= hasEnd;
     this.#freeAfterBothEnds();
-    if (!this.#ledger.confirm(bytes, hasEnd)) {
-      return this.giveUp(
-        'protocol-error',
-        `invalid acknowledgement of ${bytes} bytes: it does not match the data sent`,
-      );
+    if (!this.#buffer.confirm(bytes, hasEnd)) {
+      return this.abort('protocol-error', `invalid acknowledgement of ${bytes} bytes: it does not match the data sent`);
     }
     if (hasEnd) this.#listener?.flushed();
-    else this.#writeOn();
+    else this.#notifyIfDrained();
   }
 
   lost(reason: ResetReason, detail: string): void {
     this.#lane = undefined;
     this.#isLaneFull = false;
     // After a local reset, losing the lane does not restart the period in which the peer can fetch the final data.
-    if (reason !== 'tunnel-lost') this.giveUp(reason, detail);
-    else if (!this.isReset) this.#onApart(detail);
+    if (reason !== 'tunnel-lost') this.abort(reason, detail);
+    else if (!this.isReset) this.#onDetached(detail);
   }
 
   #readFrom(lane: Side): void {
-    this.#hasItsEnd = false;
-    this.#owesEnd = false;
-    this.#hasMyEnd = false;
+    this.#hasPeerEnd = false;
+    this.#needsEndAck = false;
+    this.#isEndAcked = false;
     lane.start(this);
   }
 
   /** Releases the lane once both directions are complete, since it may already be serving the next connection. */
   #freeAfterBothEnds(): void {
-    if (this.#hasItsEnd && this.#hasMyEnd) this.#lane = undefined;
+    if (this.#hasPeerEnd && this.#isEndAcked) this.#lane = undefined;
   }
 
   /** Retransmits missing data, followed by any pending reset or end of stream. */
   #sendMissing(lane: Side): void {
     while (this.#missing.length > 0 && !this.#isLaneFull) {
-      const pieces = this.#missing.splice(0, PIECES_AT_ONCE);
+      const pieces = this.#missing.splice(0, CHUNKS_PER_WRITE);
       const bytes = pieces.reduce((total, { length }) => total + length, 0);
       this.#isLaneFull = !lane.write(pieces, bytes);
     }
     if (this.#missing.length > 0) return;
     if (this.#reset !== undefined) this.reset(this.#reset.reason, this.#reset.detail);
-    else if (this.#ledger.hasSentEnd) lane.end();
+    else if (this.#buffer.hasSentEnd) lane.end();
   }
 
   #confirm(): void {
     // Otherwise a short connection would stay in memory until the timer fires.
-    owing.delete(this);
-    this.#owesEnd = false;
-    this.#lane?.confirm?.(this.#ledger.confirmed(), this.#hasItsEnd);
+    pendingAcks.delete(this);
+    this.#needsEndAck = false;
+    this.#lane?.confirm?.(this.#buffer.confirmed(), this.#hasPeerEnd);
   }
 
-  #leaveLane(): void {
+  #dropLane(): void {
     this.#lane?.reset('tunnel-lost', 'the connection is being resumed on another lane');
     this.#lane = undefined;
     this.#isLaneFull = false;
@@ -226,14 +223,14 @@ export class LastingSide implements Side, SideListener {
 
   #mustHoldBack(): boolean {
     if (this.#isLaneFull) return true;
-    if (!this.#ledger.isFull) return false;
+    if (!this.#buffer.isFull) return false;
     if (!this.#isPaused || this.#lane === undefined) return true;
     // Acknowledgements are queued behind unread data. Waiting would deadlock a program that writes before it reads.
-    this.#ledger.forgetOldest();
+    this.#buffer.forgetOldest();
     return false;
   }
 
-  #writeOn(): void {
+  #notifyIfDrained(): void {
     if (!this.#isHeldBack || this.#mustHoldBack()) return;
     this.#isHeldBack = false;
     this.#listener?.drained();
@@ -241,13 +238,13 @@ export class LastingSide implements Side, SideListener {
 }
 
 function confirmSoon(side: LastingSide): void {
-  owing.add(side);
+  pendingAcks.add(side);
   timer ??= setTimeout(confirmAll, CONFIRM_MS).unref();
 }
 
 function confirmAll(): void {
   timer = undefined;
-  const sides = [...owing];
-  owing.clear();
+  const sides = [...pendingAcks];
+  pendingAcks.clear();
   for (const side of sides) side.confirm();
 }

@@ -1,13 +1,13 @@
-import { FairTurns } from './fair-turns.ts';
-import type { TurnLimits } from './fair-turns.ts';
-import type { Gate } from './gate.ts';
+import { FairQueue } from './fair-queue.ts';
+import type { TickBudget } from './fair-queue.ts';
+import type { Gate } from './read-throttle.ts';
 
 /** Size of one batch of forwarded reads. */
 const QUANTUM_BYTES = 262_144;
 /** Read budget. A full tick takes 2 to 3 ms on a slow core, which bounds the delay that bulk transfers add. */
-export const READS: TurnLimits = { quantum: QUANTUM_BYTES, perTurn: 4 * QUANTUM_BYTES };
+export const READS: TickBudget = { quantum: QUANTUM_BYTES, perTick: 4 * QUANTUM_BYTES };
 /** Budget for starting dials, calls and requests, each of which costs up to 1 ms of CPU time. */
-export const STARTS: TurnLimits = { quantum: 1, perTurn: 4 };
+export const STARTS: TickBudget = { quantum: 1, perTick: 4 };
 
 /**
  * Shares event loop time fairly among groups, such as leaf clusters, callers or client networks. Without it, a tick
@@ -16,18 +16,18 @@ export const STARTS: TurnLimits = { quantum: 1, perTurn: 4 };
 export class Pacer {
   /** Total time that throttles spent waiting for credit. */
   heldBackMs = 0;
-  readonly #turns: FairTurns;
+  readonly #queue: FairQueue;
   /** Set while the next tick is scheduled. */
-  #turn: NodeJS.Immediate | undefined;
+  #nextTick: NodeJS.Immediate | undefined;
 
-  constructor(limits: TurnLimits) {
-    this.#turns = new FairTurns(limits);
+  constructor(limits: TickBudget) {
+    this.#queue = new FairQueue(limits);
   }
 
   /** Creates the throttle for one direction of a connection. Pausing its reads applies backpressure to the sender. */
   gate(group: string, go: () => void): Gate {
     let heldAt: number | undefined;
-    const flow = this.#turns.open(group, () => {
+    const flow = this.#queue.open(group, () => {
       if (heldAt !== undefined) this.heldBackMs += performance.now() - heldAt;
       heldAt = undefined;
       go();
@@ -35,11 +35,11 @@ export class Pacer {
     return {
       passed: (amount) => {
         this.#wake();
-        if (this.#turns.spend(flow, amount)) return true;
+        if (this.#queue.spend(flow, amount)) return true;
         heldAt ??= performance.now();
         return false;
       },
-      close: () => this.#turns.close(flow),
+      close: () => this.#queue.close(flow),
     };
   }
 
@@ -59,12 +59,12 @@ export class Pacer {
   }
 
   #begin(): void {
-    this.#turn = undefined;
-    for (const flow of this.#turns.turn()) if (!flow.isClosed) flow.go();
-    if (this.#turns.waiting > 0) this.#wake();
+    this.#nextTick = undefined;
+    for (const flow of this.#queue.tick()) if (!flow.isClosed) flow.resume();
+    if (this.#queue.waiting > 0) this.#wake();
   }
 
   #wake(): void {
-    if (this.#turn === undefined) this.#turn = setImmediate(() => this.#begin());
+    if (this.#nextTick === undefined) this.#nextTick = setImmediate(() => this.#begin());
   }
 }

@@ -50,7 +50,7 @@ export function createTracing(
   });
   const provider = new TracerProvider({
     resource: detectResources({ detectors: [resourceAttributesEnvDetector] }).merge(resourceFromAttributes(resource)),
-    sampler: samplerOf(getStringFromEnv('OTEL_TRACES_SAMPLER')),
+    sampler: createSampler(getStringFromEnv('OTEL_TRACES_SAMPLER')),
     spanProcessors: [
       new BatchSpanProcessor({
         exporter,
@@ -98,7 +98,7 @@ export function createTracing(
 }
 
 /** Creates the named sampler, which the SDK does not do itself. Unknown names select parentbased_always_on. */
-function samplerOf(name = ''): Sampler {
+function createSampler(name = ''): Sampler {
   switch (name.replace(/^parentbased_/, '')) {
     case 'always_off':
       return within(name, new AlwaysOffSampler());

@@ -3,11 +3,11 @@ import type { Duplex } from 'node:stream';
 import { TLSSocket } from 'node:tls';
 import type { ResetReason } from './outcome.ts';
 import { resetOnExit } from './reset-on-exit.ts';
-import { MOST_WAITING_BYTES } from './side.ts';
-import type { Side, SideListener } from './side.ts';
+import { MAX_BUFFERED_BYTES } from './endpoint.ts';
+import type { Side, SideListener } from './endpoint.ts';
 
 /** Time to wait for a slow reader before a reset, which discards data that the kernel has not sent. */
-const RESET_PATIENCE_MS = 1_000;
+const RESET_DELAY_MS = 1_000;
 /** Time after the peer's FIN for its final data to be forwarded, before a failed write resets the connection. */
 const LINGER_MS = 2_000;
 
@@ -58,7 +58,7 @@ export class SocketSide implements Side {
       for (const piece of pieces) socket.write(piece);
       socket.uncork();
     }
-    return socket.writableLength <= MOST_WAITING_BYTES;
+    return socket.writableLength <= MAX_BUFFERED_BYTES;
   }
 
   end(): void {
@@ -77,7 +77,7 @@ export class SocketSide implements Side {
       if (this.#tcp === undefined) socket.destroy(new Error('reset'));
       else resetSocket(socket, this.#tcp);
     };
-    const late = setTimeout(reset, RESET_PATIENCE_MS);
+    const late = setTimeout(reset, RESET_DELAY_MS);
     socket.once('close', () => clearTimeout(late));
     if (!socket.writableEnded) socket.write(NOTHING, reset);
     else if (!socket.writableFinished) socket.once('finish', reset);

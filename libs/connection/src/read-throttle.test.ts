@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { randomBytes } from 'node:crypto';
 import type { Socket } from 'node:net';
 import { test } from 'node:test';
-import type { OpenGate } from './gate.ts';
+import type { OpenGate } from './read-throttle.ts';
 import { makeWorld } from './testing/world.ts';
 
 function readAll(socket: Socket): Promise<Buffer> {

@@ -1,27 +1,27 @@
 import { MEMORY_BYTES } from '../stalled.ts';
 
 /** Memory overhead of each buffered chunk. */
-const PIECE_BYTES = 256;
+const CHUNK_OVERHEAD_BYTES = 256;
 /** Maximum unacknowledged bytes per direction, sized for the bandwidth-delay product of a fast, long link. */
-const MOST_KEPT_BYTES = 8 * 1_048_576;
+const MAX_UNACKED_BYTES = 8 * 1_048_576;
 /** The reduced limit that applies once all connections together exceed PROCESS_BUFFER_BYTES. */
-const LEAST_KEPT_BYTES = 524_288;
-const PLENTY_BYTES = Math.min(256 * 1_048_576, MEMORY_BYTES / 8);
+const REDUCED_UNACKED_BYTES = 524_288;
+const PROCESS_BUFFER_BYTES = Math.min(256 * 1_048_576, MEMORY_BYTES / 8);
 /** Received bytes that trigger an early acknowledgement: half the smallest buffer, allowing for chunk overhead. */
-const MUCH_BYTES = LEAST_KEPT_BYTES / 2;
+const EARLY_ACK_BYTES = REDUCED_UNACKED_BYTES / 2;
 
 /** Total bytes buffered by all connections in this process. */
-let keptByAll = 0;
+let totalBufferedBytes = 0;
 
 /**
  * Tracks the sent, acknowledged and received bytes at one end of a resumable connection, and buffers unacknowledged
  * data for retransmission. Offsets count from the start of the connection.
  */
-export class Ledger {
+export class ReplayBuffer {
   /** Data that was sent but not yet acknowledged. */
-  #kept: Buffer[] = [];
+  #unacked: Buffer[] = [];
   /** Offset of the first buffered byte. */
-  #keptFrom = 0;
+  #unackedFrom = 0;
   #sentBytes = 0;
   #hasSentEnd = false;
   #receivedBytes = 0;
@@ -40,18 +40,18 @@ export class Ledger {
 
   /** Whether sending must wait for an acknowledgement. */
   get isFull(): boolean {
-    return this.keptBytes > (keptByAll > PLENTY_BYTES ? LEAST_KEPT_BYTES : MOST_KEPT_BYTES);
+    return this.bufferedBytes > (totalBufferedBytes > PROCESS_BUFFER_BYTES ? REDUCED_UNACKED_BYTES : MAX_UNACKED_BYTES);
   }
 
   /** Size of the unacknowledged data, including per-chunk overhead. */
-  get keptBytes(): number {
-    return this.#sentBytes - this.#keptFrom + this.#kept.length * PIECE_BYTES;
+  get bufferedBytes(): number {
+    return this.#sentBytes - this.#unackedFrom + this.#unacked.length * CHUNK_OVERHEAD_BYTES;
   }
 
   send(pieces: readonly Buffer[], bytes: number): void {
-    this.#kept.push(...pieces);
+    this.#unacked.push(...pieces);
     this.#sentBytes += bytes;
-    keptByAll += bytes + pieces.length * PIECE_BYTES;
+    totalBufferedBytes += bytes + pieces.length * CHUNK_OVERHEAD_BYTES;
   }
 
   sendEnd(): void {
@@ -67,11 +67,11 @@ export class Ledger {
 
   /** Discards all but the newest data. Resuming is impossible until the peer has received the discarded part. */
   forgetOldest(): void {
-    this.#forgetUntil(this.#sentBytes - LEAST_KEPT_BYTES);
+    this.#forgetUntil(this.#sentBytes - REDUCED_UNACKED_BYTES);
   }
 
   /** Whether any received data has not been acknowledged yet. */
-  get owes(): boolean {
+  get needsAck(): boolean {
     return this.#receivedBytes > this.#confirmedBytes;
   }
 
@@ -79,7 +79,7 @@ export class Ledger {
   receive(bytes: number): boolean {
     const before = this.#receivedBytes - this.#confirmedBytes;
     this.#receivedBytes += bytes;
-    return before < MUCH_BYTES && before + bytes >= MUCH_BYTES;
+    return before < EARLY_ACK_BYTES && before + bytes >= EARLY_ACK_BYTES;
   }
 
   /** Records the peer's end of stream. Returns false if it was already received on an earlier lane. */
@@ -108,9 +108,9 @@ export class Ledger {
 
   /** Returns the data after `receivedBytes`, or undefined if that offset is invalid or was already discarded. */
   missing(receivedBytes: number): Buffer[] | undefined {
-    if (receivedBytes < this.#keptFrom || receivedBytes > this.#sentBytes) return undefined;
+    if (receivedBytes < this.#unackedFrom || receivedBytes > this.#sentBytes) return undefined;
     this.#forgetUntil(receivedBytes);
-    return [...this.#kept];
+    return [...this.#unacked];
   }
 
   /** Discards all buffered data. */
@@ -119,19 +119,19 @@ export class Ledger {
   }
 
   #forgetUntil(bytes: number): void {
-    const before = this.keptBytes;
+    const before = this.bufferedBytes;
     let gone = 0;
-    for (const piece of this.#kept) {
-      if (this.#keptFrom + piece.length > bytes) break;
-      this.#keptFrom += piece.length;
+    for (const piece of this.#unacked) {
+      if (this.#unackedFrom + piece.length > bytes) break;
+      this.#unackedFrom += piece.length;
       gone += 1;
     }
-    this.#kept.splice(0, gone);
-    const [first] = this.#kept;
-    if (first !== undefined && this.#keptFrom < bytes) {
-      this.#kept[0] = first.subarray(bytes - this.#keptFrom);
-      this.#keptFrom = bytes;
+    this.#unacked.splice(0, gone);
+    const [first] = this.#unacked;
+    if (first !== undefined && this.#unackedFrom < bytes) {
+      this.#unacked[0] = first.subarray(bytes - this.#unackedFrom);
+      this.#unackedFrom = bytes;
     }
-    keptByAll += this.keptBytes - before;
+    totalBufferedBytes += this.bufferedBytes - before;
   }
 }

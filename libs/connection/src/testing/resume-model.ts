@@ -1,16 +1,16 @@
-import { LastingConnections } from '../lasting/lasting-connections.ts';
-import { LastingSide } from '../lasting/lasting-side.ts';
-import { Ledger } from '../lasting/ledger.ts';
+import { LastingConnections } from '../resumable/resumable-connections.ts';
+import { LastingSide } from '../resumable/resumable-endpoint.ts';
+import { ReplayBuffer } from '../resumable/replay-buffer.ts';
 import type { ResetReason } from '../outcome.ts';
-import type { Side, SideListener } from '../side.ts';
+import type { Side, SideListener } from '../endpoint.ts';
 
 /** What a mistake changes: the parts that both ends are made of. */
 export interface Parts {
-  readonly Ledger: typeof Ledger;
+  readonly Ledger: typeof ReplayBuffer;
   readonly Connections: typeof LastingConnections;
 }
 
-export const PRODUCTION: Parts = { Ledger, Connections: LastingConnections };
+export const PRODUCTION: Parts = { Ledger: ReplayBuffer, Connections: LastingConnections };
 
 type Message =
   | { readonly kind: 'payload'; readonly bytes: Buffer }
@@ -250,8 +250,8 @@ export function runLasting(seed: number, { Ledger: Account, Connections }: Parts
   let now = 0;
   const [upBytes, downBytes] = [random(3) === 0 ? 0 : random(40_000), random(40_000)];
   const isResetByNode = random(4) === 0;
-  const accounts: Ledger[] = [];
-  const account = (): Ledger => accounts[accounts.push(new Account()) - 1] ?? new Account();
+  const accounts: ReplayBuffer[] = [];
+  const account = (): ReplayBuffer => accounts[accounts.push(new Account()) - 1] ?? new Account();
   let agent = new Connections({ now: () => now, ledger: account });
   const first = openLane();
   /** Requests to go on that are on their way to the agent. */
@@ -268,7 +268,7 @@ export function runLasting(seed: number, { Ledger: Account, Connections }: Parts
   let isNodeReset = false;
 
   const ask = (): void => {
-    current = { owner: OWNER, ...userSide.leave(), lane: openLane() };
+    current = { owner: OWNER, ...userSide.detach(), lane: openLane() };
     asked.push(current);
     // A root proxy may repeat it, and a stranger may have seen it.
     if (random(4) === 0) asked.push({ ...current, lane: openLane() });
@@ -280,7 +280,7 @@ export function runLasting(seed: number, { Ledger: Account, Connections }: Parts
     const isCurrent = current?.lane === lane;
     if (taken === 'old' || taken === 'unknown') {
       lane.forEach((end) => (end.isCut = true));
-      if (isCurrent && taken === 'unknown') userSide.giveUp('peer-reset', 'the agent has no such connection');
+      if (isCurrent && taken === 'unknown') userSide.abort('peer-reset', 'the agent has no such connection');
       return;
     }
     if (owner !== OWNER) say('a stranger goes on with the connection');
@@ -337,6 +337,6 @@ export function runLasting(seed: number, { Ledger: Account, Connections }: Parts
   if (user.lostBy === 'peer-reset' && isNodeReset && !hasRestarted && user.receivedBytes !== node.sentBytes)
     return 'the last words of a node that resets are lost';
   if (node.lostBy === undefined && node.receivedBytes !== upBytes) return 'the node sees a clean end too early';
-  if (!isLost && accounts.some(({ keptBytes }) => keptBytes > 0)) return 'bytes are kept after the end';
+  if (!isLost && accounts.some(({ bufferedBytes: keptBytes }) => keptBytes > 0)) return 'bytes are kept after the end';
   return undefined;
 }

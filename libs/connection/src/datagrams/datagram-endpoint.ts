@@ -5,18 +5,18 @@
  *   probe      0xffff requests an immediate 0xfffe reply, which CongestionWindow uses to measure the round-trip time
  */
 import type { ResetReason } from '../outcome.ts';
-import type { Side, SideListener } from '../side.ts';
-import { Pace } from './pace.ts';
+import type { Side, SideListener } from '../endpoint.ts';
+import { CongestionWindow } from './congestion-window.ts';
 
 const LENGTH_BYTES = 2;
 /** Maximum UDP payload over IPv4. */
-const MOST_BYTES = 65_507;
-const ASK = 0xffff;
-const ANSWER = 0xfffe;
+const MAX_DATAGRAM_BYTES = 65_507;
+const PROBE = 0xffff;
+const PROBE_REPLY = 0xfffe;
 /** Memory overhead of each queued datagram. */
-const KEPT_EXTRA_BYTES = 100;
+const QUEUE_OVERHEAD_BYTES = 100;
 /** Size of the queue for datagrams waiting on the dial, the scheduler or the window. It fits two of the largest. */
-const MOST_KEPT_BYTES = 2 * (MOST_BYTES + KEPT_EXTRA_BYTES);
+const MAX_QUEUED_BYTES = 2 * (MAX_DATAGRAM_BYTES + QUEUE_OVERHEAD_BYTES);
 /** Queueing for longer than this would only add delay to every datagram. */
 const BURST_MS = 1_000;
 
@@ -29,11 +29,11 @@ export interface DatagramPeer {
 
 export class DatagramSide implements Side {
   readonly #peer: DatagramPeer;
-  readonly #pace = new Pace();
+  readonly #window = new CongestionWindow();
   #listener: SideListener | undefined;
   /** Datagrams that arrived before `start`, during a pause, or while the window was full. */
-  #kept: Buffer[] = [];
-  #keptBytes = 0;
+  #queue: Buffer[] = [];
+  #queuedBytes = 0;
   /** Chunks of a partially received datagram. */
   #parts: Buffer[] = [];
   #partBytes = 0;
@@ -43,7 +43,7 @@ export class DatagramSide implements Side {
   #excessSince = 0;
   #lastExcessAt = -Infinity;
   /** Whether a probe reply is pending. The peer has one probe in flight at a time, so one reply is enough. */
-  #owesAnswer = false;
+  #needsProbeReply = false;
   #over = false;
 
   constructor(peer: DatagramPeer) {
@@ -53,18 +53,18 @@ export class DatagramSide implements Side {
   /** Takes a datagram from the program. A burst is queued; under sustained overload the excess is dropped. */
   receive(datagram: Buffer): void {
     if (this.#over) return;
-    if (this.#listener === undefined || this.#isPaused) return this.#keep(datagram);
-    if (this.#kept.length === 0 && this.#send(datagram)) return;
-    if (this.#isBurst(performance.now())) this.#keep(datagram);
+    if (this.#listener === undefined || this.#isPaused) return this.#enqueue(datagram);
+    if (this.#queue.length === 0 && this.#send(datagram)) return;
+    if (this.#isBurst(performance.now())) this.#enqueue(datagram);
   }
 
   /** Ends the flow after its queued datagrams, also when it has not started yet. */
   finish(): void {
     if (this.#over) return;
-    const queued = this.#kept;
+    const queued = this.#queue;
     this.#close();
-    this.#kept = queued;
-    if (this.#listener !== undefined) this.#endAfterKept(this.#listener);
+    this.#queue = queued;
+    if (this.#listener !== undefined) this.#flushAndEnd(this.#listener);
   }
 
   /** Aborts the flow and reports it to the listener as a reset. */
@@ -76,8 +76,8 @@ export class DatagramSide implements Side {
 
   start(listener: SideListener): void {
     this.#listener = listener;
-    if (this.#over) return queueMicrotask(() => this.#endAfterKept(listener));
-    this.#sendKept();
+    if (this.#over) return queueMicrotask(() => this.#flushAndEnd(listener));
+    this.#sendQueued();
   }
 
   write(pieces: readonly Buffer[]): boolean {
@@ -88,7 +88,7 @@ export class DatagramSide implements Side {
       if (this.#partBytes >= this.#neededBytes) this.#take();
     }
     this.#answer();
-    this.#sendKept();
+    this.#sendQueued();
     return true;
   }
 
@@ -109,19 +109,20 @@ export class DatagramSide implements Side {
   resume(): void {
     this.#isPaused = false;
     this.#answer();
-    this.#sendKept();
+    this.#sendQueued();
   }
 
   #answer(): void {
-    if (!this.#owesAnswer || this.#isPaused || this.#over) return;
-    this.#owesAnswer = false;
-    this.#listener?.read(lengthOf(ANSWER));
+    if (!this.#needsProbeReply || this.#isPaused || this.#over) return;
+    this.#needsProbeReply = false;
+    this.#listener?.read(encodeLength(PROBE_REPLY));
   }
 
-  #keep(datagram: Buffer): void {
-    this.#kept.push(datagram);
-    this.#keptBytes += KEPT_EXTRA_BYTES + datagram.length;
-    while (this.#keptBytes > MOST_KEPT_BYTES) this.#keptBytes -= KEPT_EXTRA_BYTES + (this.#kept.shift()?.length ?? 0);
+  #enqueue(datagram: Buffer): void {
+    this.#queue.push(datagram);
+    this.#queuedBytes += QUEUE_OVERHEAD_BYTES + datagram.length;
+    while (this.#queuedBytes > MAX_QUEUED_BYTES)
+      this.#queuedBytes -= QUEUE_OVERHEAD_BYTES + (this.#queue.shift()?.length ?? 0);
   }
 
   /** Records that a datagram exceeded the pacing window. False once that has gone on for longer than a burst. */
@@ -135,26 +136,26 @@ export class DatagramSide implements Side {
   #send(datagram: Buffer): boolean {
     const listener = this.#listener;
     if (listener === undefined || this.#isPaused) return false;
-    const pace = this.#pace.next(LENGTH_BYTES + datagram.length, performance.now());
+    const pace = this.#window.next(LENGTH_BYTES + datagram.length, performance.now());
     if (pace === 'drop') return false;
-    if (pace === 'ask') listener.read(lengthOf(ASK));
+    if (pace === 'ask') listener.read(encodeLength(PROBE));
     frame(datagram, listener);
     return true;
   }
 
-  #sendKept(): void {
+  #sendQueued(): void {
     // Sending can call back into this method.
     if (this.#isSending || this.#over) return;
     this.#isSending = true;
-    for (let next = this.#kept[0]; next !== undefined && this.#send(next); next = this.#kept[0]) {
-      this.#kept.shift();
-      this.#keptBytes -= KEPT_EXTRA_BYTES + next.length;
+    for (let next = this.#queue[0]; next !== undefined && this.#send(next); next = this.#queue[0]) {
+      this.#queue.shift();
+      this.#queuedBytes -= QUEUE_OVERHEAD_BYTES + next.length;
     }
     this.#isSending = false;
   }
 
-  #endAfterKept(listener: SideListener): void {
-    for (const datagram of this.#kept.splice(0)) frame(datagram, listener);
+  #flushAndEnd(listener: SideListener): void {
+    for (const datagram of this.#queue.splice(0)) frame(datagram, listener);
     listener.ended();
   }
 
@@ -165,12 +166,12 @@ export class DatagramSide implements Side {
     this.#neededBytes = LENGTH_BYTES;
     while (bytes.length - at >= LENGTH_BYTES) {
       const length = bytes.readUInt16BE(at);
-      const size = length > MOST_BYTES ? 0 : length;
+      const size = length > MAX_DATAGRAM_BYTES ? 0 : length;
       this.#neededBytes = LENGTH_BYTES + size;
       if (bytes.length - at < this.#neededBytes) break;
       at += LENGTH_BYTES;
-      if (length === ASK) this.#owesAnswer = true;
-      else if (length === ANSWER) this.#pace.answered(performance.now());
+      if (length === PROBE) this.#needsProbeReply = true;
+      else if (length === PROBE_REPLY) this.#window.answered(performance.now());
       else if (size < length) return this.fail(`invalid datagram length ${length}`);
       else this.#peer.send(bytes.subarray(at, at + size));
       at += size;
@@ -183,18 +184,18 @@ export class DatagramSide implements Side {
   #close(): void {
     if (this.#over) return;
     this.#over = true;
-    this.#kept = [];
+    this.#queue = [];
     this.#parts = [];
     this.#peer.closed();
   }
 }
 
 function frame(datagram: Buffer, listener: SideListener): void {
-  listener.read(lengthOf(datagram.length));
+  listener.read(encodeLength(datagram.length));
   if (datagram.length > 0) listener.read(datagram);
 }
 
-function lengthOf(length: number): Buffer {
+function encodeLength(length: number): Buffer {
   const header = Buffer.allocUnsafe(LENGTH_BYTES);
   header.writeUInt16BE(length);
   return header;

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { test } from 'node:test';
-import { STARTS, Pacer, READS } from './pacer.ts';
+import { STARTS, Pacer, READS } from './fair-scheduler.ts';
 
 const KIB = 1_024;
 
