@@ -10,7 +10,7 @@ import { makeWorld } from './testing/world.ts';
 
 const MIB = 1_048_576;
 
-/** Writes until the way is full and nothing moves any more; answers with the bytes that went in. */
+/** Writes until backpressure stops all progress, and returns the number of bytes written. */
 async function fill(socket: Socket): Promise<number> {
   const chunk = Buffer.alloc(65_536);
   let last = -1;
@@ -26,13 +26,13 @@ async function fill(socket: Socket): Promise<number> {
   }
 }
 
-describe('a reader that stops', { timeout: 60_000 }, () => {
+describe('a stalled reader', { timeout: 60_000 }, () => {
   for (const hops of [0, 1] as const) {
     test(`holds bounded memory over ${hops} extra hops and does not slow its neighbour`, async () => {
       const world = await makeWorld({ hops });
       const stopped = await world.dial();
       const taken = await fill(stopped.node);
-      // Kernel buffers hold most of it, up to 10 MiB a connection; each hop adds what it lets wait and one read.
+      // Kernel buffers hold most of it, up to 10 MiB per connection. Each hop adds its own buffer and one read.
       assert.ok(taken < (3 + hops) * 12 * MIB, `${taken} bytes were taken`);
       const neighbour = await world.dial();
       let received = 0;
@@ -44,7 +44,7 @@ describe('a reader that stops', { timeout: 60_000 }, () => {
       await once(neighbour.user, 'end');
       assert.equal(received, 20 * MIB);
       assert.ok(performance.now() - started < 10_000, 'the neighbour is not held up');
-      // The stopped reader reads on: nothing was lost.
+      // When the reader resumes, it receives all the data.
       const before = stopped.node.bytesWritten;
       let caughtUp = 0;
       stopped.user.on('data', (bytes: Buffer) => {
@@ -57,14 +57,14 @@ describe('a reader that stops', { timeout: 60_000 }, () => {
     });
   }
 
-  test('is reset promptly when the connection is given up', async () => {
+  test('is reset promptly when the connection is aborted', async () => {
     const world = await makeWorld();
     const { user, node, atAgent, ends } = await world.dial();
     await fill(node);
     const reset = once(node, 'error');
     atAgent.abort('drain-deadline', 'test');
     await reset;
-    // What was sent before the reset comes first, so the user hears of it when it reads on.
+    // Data sent before the reset is delivered first, so the user sees the reset only after reading it.
     user.resume();
     assert.deepEqual(
       (await ends).map((end) => end.kind),
@@ -73,7 +73,7 @@ describe('a reader that stops', { timeout: 60_000 }, () => {
     await world.close();
   });
 
-  test('is reset promptly when the root proxy gives up', async () => {
+  test('is reset promptly when the root proxy aborts the connection', async () => {
     const world = await makeWorld();
     const { user, node, atProxy, ends } = await world.dial();
     await fill(user);
@@ -91,7 +91,7 @@ describe('a reader that stops', { timeout: 60_000 }, () => {
   });
 });
 
-test('A55: payload in frames of one byte is read a little in each turn, and that waits as one piece', async () => {
+test('A55: one-byte frames are read in small batches per tick and buffered as one chunk', async () => {
   const [sender, stream] = duplexPair();
   const all = Promise.withResolvers<void>();
   const nothing = (): void => undefined;
@@ -111,7 +111,7 @@ test('A55: payload in frames of one byte is read a little in each turn, and that
   await connection.closed;
 });
 
-test('1,000 quick connections leave nothing behind', { timeout: 60_000 }, async () => {
+test('1,000 short connections leak no resources', { timeout: 60_000 }, async () => {
   const world = await makeWorld();
   const dialOnce = async (): Promise<void> => {
     const { user, node, ends } = await world.dial();
@@ -121,11 +121,11 @@ test('1,000 quick connections leave nothing behind', { timeout: 60_000 }, async 
     await Promise.all([ends, once(user, 'close'), once(node, 'close')]);
   };
   const resources = (): string => process.getActiveResourcesInfo().sort().join(' ');
-  // As many lanes as are used at once.
+  // There is one lane per concurrent connection.
   await Promise.all(Array.from({ length: 20 }, dialOnce));
   const before = resources();
   for (let round = 0; round < 50; round += 1) await Promise.all(Array.from({ length: 20 }, dialOnce));
-  // Sockets close in their own turn.
+  // Sockets close in a later tick.
   for (let turn = 0; turn < 20 && resources() !== before; turn += 1)
     await new Promise((resolve) => setTimeout(resolve, 100));
   assert.equal(resources(), before);

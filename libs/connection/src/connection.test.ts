@@ -14,7 +14,7 @@ function sha(bytes: Uint8Array): string {
   return createHash('sha256').update(bytes).digest('hex');
 }
 
-/** How a socket ends when nothing more is expected of it: 'end' for a FIN, else the error's code. */
+/** Resolves with how a socket closes: 'end' for a FIN, otherwise the error code. */
 function ending(socket: Socket): Promise<string> {
   return new Promise((resolve) => {
     socket.once('error', (error: NodeJS.ErrnoException) => resolve(error.code ?? 'error'));
@@ -28,14 +28,14 @@ async function write(socket: Socket, chunks: readonly Uint8Array[]): Promise<voi
 }
 
 for (const hops of [0, 1] as const) {
-  describe(`carried over ${hops} extra hops`, LIMIT, () => {
+  describe(`a connection over ${hops} extra hops`, LIMIT, () => {
     let world: World;
     before(async () => {
       world = await makeWorld({ hops });
     });
     after(() => world.close());
 
-    test('delivers any chunking of any bytes, both ways at once', async () => {
+    test('delivers arbitrarily chunked data in both directions concurrently', async () => {
       const chunks = fc.array(fc.integer({ min: 1, max: 200_000 }), { maxLength: 12 });
       await fc.assert(
         fc.asyncProperty(chunks, chunks, async (up, down) => {
@@ -64,7 +64,7 @@ for (const hops of [0, 1] as const) {
       );
     });
 
-    test('keeps a half-close: a user that ended first still receives 10 MB', async () => {
+    test('preserves half-close: a user that ended first still receives 10 MB', async () => {
       const { user, node, ends } = await world.dial();
       user.end('question');
       assert.equal((await readToEnd(node)).toString(), 'question');
@@ -79,7 +79,7 @@ for (const hops of [0, 1] as const) {
       );
     });
 
-    test('keeps a half-close: a node that ended first still receives 10 MB', async () => {
+    test('preserves half-close: a node that ended first still receives 10 MB', async () => {
       const { user, node, ends } = await world.dial();
       node.end('banner');
       assert.equal((await readToEnd(user)).toString(), 'banner');
@@ -123,7 +123,7 @@ for (const hops of [0, 1] as const) {
       );
     });
 
-    test('resets both ends when the connection is given up, with the reason', async () => {
+    test('resets both ends with the reason when the connection is aborted', async () => {
       const { user, node, atProxy, ends } = await world.dial();
       const both = Promise.all([ending(user), ending(node)]);
       atProxy.abort('drain-deadline', 'this root proxy stops');
@@ -182,7 +182,7 @@ describe('a tunnel that is lost', LIMIT, () => {
     await world.close();
   });
 
-  test('A7: resets both ends on a frame that is none', async () => {
+  test('A7: resets both ends on an invalid frame', async () => {
     const world = await makeWorld({ tamper: (bytes) => (bytes.includes('x') ? Buffer.alloc(5, 0xff) : bytes) });
     const { user, node, ends } = await world.dial();
     const both = Promise.all([ending(user), ending(node)]);
@@ -193,7 +193,7 @@ describe('a tunnel that is lost', LIMIT, () => {
   });
 });
 
-describe('ends as real programs make them', LIMIT, () => {
+describe('connection shutdown patterns of real programs', LIMIT, () => {
   test('a lane serves one connection after another, and none after a reset', async () => {
     const world = await makeWorld();
     for (let round = 0; round < 20; round += 1) {
@@ -213,14 +213,14 @@ describe('ends as real programs make them', LIMIT, () => {
     await world.close();
   });
 
-  test('a node that answers and closes before it has read everything is heard', async () => {
+  test('delivers the response of a node that closes before reading all input', async () => {
     const world = await makeWorld();
     for (let round = 0; round < 50; round += 1) {
       const { user, node, ends } = await world.dial();
       let answer = '';
       user.on('data', (part: Buffer) => (answer += part.toString()));
       const ended = ending(user);
-      // More than the ways between hold, so that writing goes on when the node has gone.
+      // Exceed all intermediate buffers, so that the user is still writing when the node closes.
       for (let part = 0; part < 64; part += 1) user.write(Buffer.alloc(65_536));
       node.once('readable', () => {
         node.write('413 too large', () => node.destroy());

@@ -130,9 +130,9 @@ class Direction {
   /** Releases this direction's slot in `stalledConnections`. */
   #releaseStall: (() => void) | undefined;
 
-  constructor(connection: Connection, side: Side, opposite: Side, gate: OpenGate | undefined) {
+  constructor(connection: Connection, endpoint: Side, opposite: Side, gate: OpenGate | undefined) {
     this.#connection = connection;
-    this.endpoint = side;
+    this.endpoint = endpoint;
     this.opposite = opposite;
     this.#throttle = gate?.(() => {
       this.#throttled = false;

@@ -5,9 +5,9 @@ import { FairQueue } from './fair-queue.ts';
 import type { ScheduledFlow } from './fair-queue.ts';
 
 const KIB = 1_024;
-const LIMITS = { quantum: 64 * KIB, perTurn: 256 * KIB };
+const LIMITS = { quantum: 64 * KIB, perTick: 256 * KIB };
 
-/** Sources that always have more, read whenever they may be; and an event loop that goes round. */
+/** Simulates an event loop with sources that always have data and read whenever allowed. */
 class Loop {
   readonly turns = new FairQueue(LIMITS);
   readonly read = new Map<string, number>();
@@ -36,7 +36,7 @@ class Loop {
   }
 }
 
-test('in one turn no more is read than the turn has, and one read of each flow', () => {
+test('a tick reads at most its budget plus one read per flow', () => {
   const loop = new Loop();
   for (let index = 0; index < 10; index += 1) loop.greedy(`f${index}`, 'mallory');
   loop.all();
@@ -49,7 +49,7 @@ test('in one turn no more is read than the turn has, and one read of each flow',
   }
 });
 
-test('a flow that is alone has every turn for itself', () => {
+test('a single flow gets the whole budget of every tick', () => {
   const loop = new Loop();
   loop.greedy('alone', 'berlin');
   loop.all();
@@ -67,7 +67,7 @@ test('a leaf cluster with fifty connections gets no more than one with a single 
   assert.ok(Math.abs(share - 0.5) < 0.01, `its share is ${share}`);
 });
 
-test('small exchanges beside a flood wait for at most the next turn, and most do not wait at all', () => {
+test('small exchanges during a flood wait at most one tick, and most do not wait', () => {
   const loop = new Loop();
   for (let index = 0; index < 50; index += 1) loop.greedy('crowd', 'mallory');
   loop.all();
@@ -84,7 +84,7 @@ test('small exchanges beside a flood wait for at most the next turn, and most do
   assert.ok(waited <= 1_000 / 64 + 1, `${waited} of 1,000 waited`);
 });
 
-test('a flow that is read while it waits is charged for it, waits on, and is returned once', () => {
+test('a waiting flow is charged for further reads and is resumed only once', () => {
   const turns = new FairQueue(LIMITS);
   const flow = turns.open('berlin', () => undefined);
   while (turns.spend(flow, 64 * KIB));
@@ -94,7 +94,7 @@ test('a flow that is read while it waits is charged for it, waits on, and is ret
   assert.equal(returned, 1);
 });
 
-test('whatever comes and goes, each flow that waits is returned once, and in the end none waits', () => {
+test('every waiting flow is resumed exactly once as flows open and close', () => {
   const steps = fc.array(
     fc.record({
       act: fc.constantFrom('open', 'spend', 'close', 'turn'),
@@ -137,7 +137,7 @@ test('whatever comes and goes, each flow that waits is returned once, and in the
   );
 });
 
-test('refuses limits that make no sense', () => {
+test('rejects invalid limits', () => {
   assert.throws(() => new FairQueue({ quantum: 0, perTick: 1 }), RangeError);
   assert.throws(() => new FairQueue({ quantum: 2, perTick: 1 }), RangeError);
 });

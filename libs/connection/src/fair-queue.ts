@@ -39,7 +39,7 @@ export class FairQueue {
 
   constructor(limits: TickBudget) {
     if (!(limits.quantum >= 1)) throw new RangeError(`quantum ${limits.quantum} is less than 1`);
-    if (!(limits.perTick >= limits.quantum)) throw new RangeError(`perTurn ${limits.perTick} is less than quantum`);
+    if (!(limits.perTick >= limits.quantum)) throw new RangeError(`perTick ${limits.perTick} is less than quantum`);
     this.#limits = limits;
     this.#left = limits.perTick;
   }

@@ -5,7 +5,7 @@ import { STARTS, Pacer, READS } from './fair-scheduler.ts';
 
 const KIB = 1_024;
 
-test('a gate is held in one turn of the event loop and told to go in the next', async () => {
+test('a throttle that is paused in one tick is resumed in the next', async () => {
   const pacer = new Pacer(READS);
   let gone = 0;
   const gate = pacer.gate('berlin', () => (gone += 1));
@@ -19,7 +19,7 @@ test('a gate is held in one turn of the event loop and told to go in the next', 
   gate.close();
 });
 
-test('a closed gate is told nothing more, and holds nobody', async () => {
+test('a closed throttle is never resumed and does not block others', async () => {
   const gate = new Pacer(READS).gate('berlin', () => assert.fail('it was told to go'));
   while (gate.passed(64 * KIB));
   gate.close();
@@ -29,14 +29,14 @@ test('a closed gate is told nothing more, and holds nobody', async () => {
   await nextTurn();
 });
 
-test('few dials begin at once', () => {
+test('a small number of dials start immediately', () => {
   const pacer = new Pacer(STARTS);
   let begun = 0;
   for (let dial = 0; dial < 4; dial += 1) pacer.begin('berlin', () => (begun += 1));
   assert.equal(begun, 4);
 });
 
-test('of a crowd so many begin in each turn of the event loop, all of them in the end and in order', async () => {
+test('a burst of dials starts in order, a limited number per tick', async () => {
   const pacer = new Pacer(STARTS);
   const begun: number[] = [];
   for (let dial = 0; dial < 100; dial += 1) pacer.begin('mallory', () => void begun.push(dial));
@@ -52,7 +52,7 @@ test('of a crowd so many begin in each turn of the event loop, all of them in th
   );
 });
 
-test("a dial of one leaf cluster does not wait for another's crowd", async () => {
+test('a burst of dials for one leaf cluster does not delay another leaf cluster', async () => {
   const pacer = new Pacer(STARTS);
   let crowd = 0;
   for (let dial = 0; dial < 1_000; dial += 1) pacer.begin('mallory', () => (crowd += 1));
@@ -64,7 +64,7 @@ test("a dial of one leaf cluster does not wait for another's crowd", async () =>
   assert.ok(crowd - before <= 8, `${crowd - before} of the crowd went first`);
 });
 
-test('a dial that dials again when it begins waits like everybody', async () => {
+test('a dial started from within another dial is scheduled normally', async () => {
   const pacer = new Pacer(STARTS);
   let begun = 0;
   const again = (): void => {

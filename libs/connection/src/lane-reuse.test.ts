@@ -13,7 +13,7 @@ import type { LaneMessage } from './lane.ts';
 import type { SideListener } from './endpoint.ts';
 
 const OPEN: LaneMessage = { $case: 'outcome', value: { code: 1, detail: '', via: [] } };
-/** A message `end` after no payload. */
+/** An `end` message for an empty payload. */
 const END = Buffer.from([1, 0, 0, 2, 0x12, 0]);
 
 function listener(changes: Partial<SideListener>): SideListener {
@@ -29,7 +29,7 @@ function listener(changes: Partial<SideListener>): SideListener {
   return { ...nowhere, ...changes };
 }
 
-test('a lane serves the next connection when both far ends have everything, and not before', async () => {
+test('a lane is reused only after both ends have acknowledged all data', async () => {
   const [opened, accepted] = duplexPair();
   const [atNode, towardsNode] = duplexPair();
   const [user, station, node] = [new Lane(opened), new Lane(accepted), new Lane(atNode)];
@@ -55,7 +55,7 @@ test('a lane serves the next connection when both far ends have everything, and 
   assert.ok(station.isOpen);
 });
 
-test('a lane that is free after a refused dial hears signs of life, and notices silence', async () => {
+test('a lane that is idle after a refused dial receives heartbeats and detects their absence', async () => {
   const [near, far] = duplexPair();
   const [user, proxy] = [new Lane(near), new Lane(far)];
   proxy.send(OPEN);
@@ -68,7 +68,7 @@ test('a lane that is free after a refused dial hears signs of life, and notices 
   idle.close();
 });
 
-test('a peer that leaves answers unread is not heard until it reads them', async () => {
+test('a lane stops reading from a peer until the peer reads its responses', async () => {
   const [asking, answering] = duplexPair();
   const server = new Lane(answering);
   let answered = 0;
@@ -89,7 +89,7 @@ test('a peer that leaves answers unread is not heard until it reads them', async
   await served;
 });
 
-test('confirmations without end take no memory where the next lane is not read, and the last one arrives', async () => {
+test('a flood of acknowledgements to a blocked lane uses no memory, and the last one is delivered', async () => {
   const [user, accepted] = duplexPair();
   const [atNode, towardsNode] = duplexPair();
   void new Connection(new Lane(accepted), new Lane(towardsNode));
@@ -110,7 +110,7 @@ function frameOf(message: LaneMessage): Buffer {
   return Buffer.concat([Buffer.from([1, 0, 0, body.length]), body]);
 }
 
-test('an answer that came in time is read by a process that was held up until after its deadline', async (context) => {
+test('a response that arrived in time is read even if the event loop stalls past the deadline', async (context) => {
   const server = createServer().listen(0, '127.0.0.1');
   const accepted = once(server, 'connection');
   await once(server, 'listening');

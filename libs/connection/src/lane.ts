@@ -7,9 +7,9 @@
  *
  * The peer closer to the user starts each connection with a message. Each direction then carries payload until an `end`
  * message with the total byte count. The client and the agent acknowledge received data with `confirmed` messages. Once
- * both `end` messages are acknowledged, the lane is free for the next connection. A `reset` closes the lane. Any earlier
- * close counts as a lost lane, because Node's TLS cannot distinguish a killed peer from a clean close; the connection
- * may then be resumed on another lane.
+ * both `end` messages are acknowledged, the lane is free for the next connection. A `reset` closes the lane. Any
+ * earlier close counts as a lost lane, because Node's TLS cannot distinguish a killed peer from a clean close; the
+ * connection may then be resumed on another lane.
  */
 import { carry } from '@xylem/wire';
 import type { Duplex } from 'node:stream';
@@ -37,7 +37,9 @@ export type LaneMessage = NonNullable<carry.Frame['kind']>;
 /** A transport on which a client requests a connection: a lane or a gRPC stream. */
 export interface Requester extends Side {
   readonly isOpen: boolean;
-  /** Called when the requester is gone. Only one callback at a time, so that the lane keeps no finished dial in memory. */
+  /**
+   * Called when the requester is gone. Only one callback at a time, so that the lane keeps no finished dial in memory.
+   */
   onClosed: (() => void) | undefined;
   /** Resolves with the next message between connections, or with undefined on close or timeout. */
   next(timeoutMs: number): Promise<LaneMessage | undefined>;
@@ -46,7 +48,9 @@ export interface Requester extends Side {
   close(): void;
 }
 
-/** The peer has stopped responding for longer than its connection may wait, so the connection is reset and not resumed. */
+/**
+ * The peer has stopped responding for longer than its connection may wait, so the connection is reset and not resumed.
+ */
 export class PeerTimeoutError extends Error {}
 
 export class Lane implements Requester {

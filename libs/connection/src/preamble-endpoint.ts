@@ -13,8 +13,8 @@ export class HeadedSide implements Side {
   #preamble: Buffer | undefined = Buffer.alloc(0);
 
   /** @param take Validates the preamble. Returns the reason to reject the connection, or undefined to accept it. */
-  constructor(side: Side, take: (head: Buffer) => string | undefined) {
-    this.#endpoint = side;
+  constructor(endpoint: Side, take: (head: Buffer) => string | undefined) {
+    this.#endpoint = endpoint;
     this.#take = take;
   }
 

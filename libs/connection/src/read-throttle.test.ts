@@ -14,7 +14,7 @@ function readAll(socket: Socket): Promise<Buffer> {
 }
 
 for (const hops of [0, 1] as const) {
-  test(`every byte and both ends arrive though each read waits for leave, over ${hops} extra hops`, async (t) => {
+  test(`all data and both half-closes arrive when every read is throttled, over ${hops} extra hops`, async (t) => {
     let opened = 0;
     let closed = 0;
     const gate: OpenGate = (go) => {

@@ -16,8 +16,9 @@ const closing = new Map<TcpHandle, () => void>();
 /**
  * Makes the peer see a reset unless both directions end cleanly, even if this process is killed. Linux only.
  *
- * With SO_LINGER at zero, close(2) also discards what the kernel has not delivered. So after an orderly end the descriptor
- * stays open, and keeps the process alive, until the peer has acknowledged everything. `close` is emitted without delay.
+ * With SO_LINGER at zero, close(2) also discards what the kernel has not delivered. So after an orderly end the
+ * descriptor stays open, and keeps the process alive, until the peer has acknowledged everything. `close` is emitted
+ * without delay.
  *
  * @param stream `tcp` itself, or TLS on top of it.
  */
@@ -43,7 +44,10 @@ export async function socketsDelivered(timeoutMs: number): Promise<void> {
   while (closing.size > 0 && performance.now() < deadline) await delay(MAX_POLL_MS / 10);
 }
 
-/** getpeername(2) fails once TCP has reached CLOSED or TIME_WAIT: our FIN, and so all data, was acknowledged, or the peer reset. */
+/**
+ * getpeername(2) fails once TCP has reached CLOSED or TIME_WAIT: our FIN, and so all data, was acknowledged, or the
+ * peer reset.
+ */
 function isDelivered(handle: TcpHandle): boolean {
   return handle.getpeername({}) !== 0;
 }

@@ -24,7 +24,7 @@ const silent = {
   lost: () => undefined,
 };
 
-test('a reset in the turn of a half-close reaches the other end and gives the descriptor back', async () => {
+test('a reset in the same tick as a half-close reaches the peer and releases the descriptor', async () => {
   const [near, far] = await pair();
   const side = new SocketSide(near);
   side.start(silent);
@@ -54,7 +54,7 @@ test('what was written arrives before a reset', async () => {
   assert.equal(text, 'last words');
 });
 
-test('a reader that is slow sees a reset, never a clean end, where a part of what it was sent is given up', async () => {
+test('a slow reader sees a reset, not a clean close, when unsent data is discarded', async () => {
   const [near, far] = await pair();
   const side = new SocketSide(near);
   side.start(silent);
@@ -71,7 +71,7 @@ test('a reader that is slow sees a reset, never a clean end, where a part of wha
   assert.ok(far.bytesRead < sent);
 });
 
-/** A side whose far end has sent its FIN, and the reason of its loss. */
+/** Returns an endpoint whose peer has sent FIN, and a promise of its reset reason. */
 async function halfClosed() {
   const [near, far] = await pair();
   const side = new SocketSide(near);
@@ -80,7 +80,7 @@ async function halfClosed() {
   return { side, far, lost };
 }
 
-test('a far end that has closed is lost when writing to it fails', { timeout: 10_000 }, async (t) => {
+test('a failed write to a closed peer reports the endpoint as lost', { timeout: 10_000 }, async (t) => {
   const { side, far, lost } = await halfClosed();
   far.destroy();
   const writing = setInterval(() => side.write([Buffer.from('more')]), 10);

@@ -61,7 +61,10 @@ async function serveSearches(table: SocketTable): Promise<void> {
   queued.delete(table);
 }
 
-/** Yields the table in blocks of whole lines, and stops where it cannot be read. Blocks the event loop for 2 ms at a time. */
+/**
+ * Yields the table in blocks of whole lines, and stops where it cannot be read. Blocks the event loop for 2 ms at a
+ * time.
+ */
 export async function* readSocketTable(table: SocketTable): AsyncGenerator<string> {
   let fd: number | undefined;
   try {

@@ -5,8 +5,8 @@ import { test } from 'node:test';
 
 const MIB = 1_048_576;
 
-test('A51: a user with many connections that are not read loses the oldest of them, and nobody else one', async (t) => {
-  // Room for three.
+test('A51: a user with too many stalled connections loses the oldest, and other users are unaffected', async (t) => {
+  // Allow three stalled connections.
   t.mock.method(process, 'constrainedMemory', () => 12 * MIB);
   const { Connection } = await import('./connection.ts');
   const { SocketSide } = await import('./socket-endpoint.ts');

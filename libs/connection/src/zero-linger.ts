@@ -1,10 +1,10 @@
 /**
  * Sets SO_LINGER to zero on an open TCP socket, so that the kernel sends RST instead of FIN when the process dies.
  *
- * Node sets this option only in `resetAndDestroy`, which also closes the descriptor. The option belongs to the socket and
- * not to the descriptor, so we duplicate the descriptor and reset the duplicate. Node has no dup(2) either, but a descriptor
- * that a process sends to itself over a Unix socket (SCM_RIGHTS) arrives as a duplicate. This uses the handles behind
- * `child_process` IPC, which are not public API; where they are missing, sockets keep the default.
+ * Node sets this option only in `resetAndDestroy`, which also closes the descriptor. The option belongs to the socket
+ * and not to the descriptor, so we duplicate the descriptor and reset the duplicate. Node has no dup(2) either, but a
+ * descriptor that a process sends to itself over a Unix socket (SCM_RIGHTS) arrives as a duplicate. This uses the
+ * handles behind `child_process` IPC, which are not public API; where they are missing, sockets keep the default.
  */
 import { randomBytes } from 'node:crypto';
 import { readSync, writeSync } from 'node:fs';
@@ -46,7 +46,9 @@ let channel: { readonly sender: IpcPipe; readonly bindings: Bindings; readonly o
 let state: 'new' | 'started' | 'unavailable' = process.platform === 'linux' ? 'new' : 'unavailable';
 let inFlight = 0;
 
-/** Sets SO_LINGER to zero. Once `committed` is called, the option takes effect in the next tick and cannot be undone. */
+/**
+ * Sets SO_LINGER to zero. Once `committed` is called, the option takes effect in the next tick and cannot be undone.
+ */
 export function setZeroLinger(socket: Socket, committed: (handle: TcpHandle) => void): void {
   if (state === 'new') openChannel();
   if (state === 'unavailable') return;
@@ -73,7 +75,9 @@ function onTransferDone(): void {
   sendWaiting();
 }
 
-/** Connects this process to itself. Descriptors are only ever sent into the client end, which leads to our own listener. */
+/**
+ * Connects this process to itself. Descriptors are only ever sent into the client end, which leads to our own listener.
+ */
 function openChannel(): void {
   state = 'started';
   const [path, token] = [`\0xylem-${randomBytes(TOKEN_BYTES).toString('hex')}`, randomBytes(TOKEN_BYTES)];

@@ -13,8 +13,8 @@ import type { ServerUnderTest } from './testing/pair.ts';
 import { callHeaders, END_HEADERS, END_STREAM, FRAME, frame, RawHttp2 } from './testing/raw-http2.ts';
 
 /**
- * Authenticated peers that write HTTP/2 frames by hand. Each ends as its own connection only: the server answers another peer, and
- * tells what happened once.
+ * Authenticated peers that send hand-crafted HTTP/2 frames. Each attack must close only its own connection and be
+ * reported once, while the server keeps serving other peers.
  */
 
 const world = await makeWorld();
@@ -69,25 +69,25 @@ test('A11: a flood of empty DATA frames on an open call ends the connection', as
   const { raw, target } = await attack(t);
   raw.greet().write(frame(FRAME.headers, END_HEADERS, 1, callHeaders(Echo.stream.path)));
   await raw.flood(() => many(200, () => frame(FRAME.data, 0, 1)), 200);
-  // Node's own bound on invalid frames is reached before ours.
+  // Node's limit on invalid frames is reached first.
   assert.match(String((await within(target.firstFault, 'the report')).cause), /empty DATA|TOO_MANY_INVALID_FRAMES/);
   await alive(t, target);
 });
 
-test('A11: a window that grows past its end is refused', async (t) => {
+test('A11: a flow control window overflow is rejected', async (t) => {
   const { raw, target } = await attack(t);
   raw.greet().write(frame(FRAME.windowUpdate, 0, 0, window(0x7fff_ffff)));
   await within(raw.closed, 'the end of the connection');
   await alive(t, target);
 });
 
-test('A11: GOAWAY upon GOAWAY ends the connection', async (t) => {
+test('A11: repeated GOAWAY frames end the connection', async (t) => {
   const { raw, target } = await attack(t);
   await raw.greet().flood(() => many(5, () => frame(FRAME.goaway, 0, 0, Buffer.alloc(8))), 400);
   await alive(t, target);
 });
 
-test('A11: data after GOAWAY serves nobody and ends the connection', async (t) => {
+test('A11: data after GOAWAY is not served and ends the connection', async (t) => {
   const { raw, target } = await attack(t);
   const before = calls;
   raw.greet().write(frame(FRAME.goaway, 0, 0, Buffer.alloc(8)), frame(FRAME.data, 0, 1, Buffer.alloc(100)));
@@ -197,7 +197,7 @@ const MESSAGES: readonly (readonly [what: string, encoding: string, bytes: () =>
   ['above the limit', 'identity', () => message(0, Buffer.alloc(65 * 1024))],
   ['compressed from 32 MiB of zeros', 'gzip', () => message(1, gzipSync(Buffer.alloc(32 * 2 ** 20)))],
   ['that says it is compressed and is not', 'gzip', () => message(1, Buffer.alloc(1_000, 0x61))],
-  ['compressed in a way nobody knows', 'br', () => message(1, Buffer.alloc(1_000, 0x61))],
+  ['compressed with an unknown algorithm', 'br', () => message(1, Buffer.alloc(1_000, 0x61))],
 ];
 for (const [what, encoding, bytes] of MESSAGES) {
   test(`A8: a message ${what} never reaches the handler`, async (t) => {
@@ -231,7 +231,7 @@ for (const path of [
   '/',
   '*',
 ]) {
-  test(`A20: the path ${path} is no method`, async (t) => {
+  test(`A20: the path ${path} matches no method`, async (t) => {
     const { raw, target } = await attack(t);
     const before = calls;
     const refused = raw.streamEnds(1);

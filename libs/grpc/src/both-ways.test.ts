@@ -16,7 +16,7 @@ import { connectTo, makeWorld, startServer } from './testing/pair.ts';
 const world = await makeWorld();
 const BLOCK = Buffer.alloc(60_000);
 
-/** Sends as fast as it is taken, for as long as the stream lasts. */
+/** Sends as fast as backpressure allows until the stream ends. */
 async function pour(stream: MessageStream<Buffer, Buffer>): Promise<void> {
   let open = true;
   void stream.closed.then(() => {
@@ -51,7 +51,7 @@ test('twenty streams busy in both directions do not stop each other', async (t) 
   await within(Promise.all(received), 'the progress of every stream', 60_000);
 });
 
-/** Raw connections go through here, so that they can be broken from below. */
+/** Intercepts raw connections, so that a test can break them below TLS. */
 async function front(t: TestContext, grpc: GrpcServer): Promise<{ address: string; sockets: Socket[] }> {
   const sockets: Socket[] = [];
   const tls = new TlsServer(world.serverTls, [HTTP2_PROTOCOL], 10_000);
@@ -87,7 +87,7 @@ for (const how of ['reset', 'closed'] as const) {
       const ends = Promise.all(streams.map((stream) => stream.closed));
       const flowing = Promise.all(streams.map((stream) => stream[Symbol.asyncIterator]().next()));
       for (const stream of streams) void pour(stream);
-      // Every stream has received something, so both ends are at it.
+      // Every stream has received data, so both ends are writing.
       await within(flowing, 'the first message of every stream');
       const raw = sockets.at(-1);
       if (how === 'reset') raw?.resetAndDestroy();
@@ -99,7 +99,7 @@ for (const how of ['reset', 'closed'] as const) {
   });
 }
 
-test('a server hears at once of an idle client that was killed', async (t) => {
+test('a server immediately detects that an idle client was killed', async (t) => {
   const ends: Promise<unknown>[] = [];
   const silent = handleStream<Buffer, Buffer>(Echo.stream, async (stream) => {
     ends.push(stream.closed);

@@ -24,7 +24,7 @@ const echo = handleStream(Echo.stream, async (stream) => {
   }
 });
 
-/** A TCP server that treats each connection in its own way. */
+/** Starts a TCP server with a custom connection handler. */
 async function tcpServer(t: TestContext, onConnection: (socket: Socket) => void): Promise<string> {
   const sockets = new Set<Socket>();
   const server = createTcpServer((socket) => {
@@ -87,7 +87,7 @@ test('connects at the first call without connect()', async (t) => {
   await channel.connect();
 });
 
-test('says how far a connection came: nobody listens', async (t) => {
+test('reports the failed stage: connection refused', async (t) => {
   const address = await tcpServer(t, () => undefined);
   t.mock.method(console, 'error', () => undefined);
   const closed = address.replace(/\d+$/, '1');
@@ -96,7 +96,7 @@ test('says how far a connection came: nobody listens', async (t) => {
   assert.equal(error.message, `cannot connect to ${closed}: connection refused; is the server running there? (tcp)`);
 });
 
-test('asks the resolver it is given, and tries each address in turn', async (t) => {
+test('uses the given resolver and tries each address in order', async (t) => {
   const { address, port } = await startServer(t, { tls: world.serverTls, services: [echo] });
   const asked: string[] = [];
   const resolve = async (host: string): Promise<readonly string[]> => {
@@ -117,22 +117,22 @@ test('asks the resolver it is given, and tries each address in turn', async (t) 
   await assert.rejects(slow.connect(), { stage: 'deadline' });
 });
 
-test('says how far a connection came: unknown host', async () => {
+test('reports the failed stage: unknown host', async () => {
   const error = await failureOf({ address: 'nowhere.invalid:7200' });
   assert.equal(error.stage, 'resolve');
   assert.match(error.message, /cannot connect to nowhere\.invalid:7200: the host name/);
 });
 
-test('says how far a connection came: the peer closes or speaks no TLS', async (t) => {
+test('reports the failed stage: the peer closes or does not support TLS', async (t) => {
   const closing = await failureOf({ address: await tcpServer(t, (socket) => socket.destroy()) });
   assert.equal(closing.stage, 'tls');
   const talking = await failureOf({ address: await tcpServer(t, (socket) => socket.end('SSH-2.0-OpenSSH_9\r\n')) });
   assert.equal(talking.stage, 'tls');
 });
 
-test('says how far a connection came: a certificate of another CA, or with another name', async (t) => {
-  const stranger = sourceOf(await (await makeAuthority()).issue({ dns: [SERVER_NAME] }));
-  const other = await startServer(t, { tls: stranger, services: [echo] });
+test('reports the failed stage: a certificate with the wrong CA or name', async (t) => {
+  const untrusted = sourceOf(await (await makeAuthority()).issue({ dns: [SERVER_NAME] }));
+  const other = await startServer(t, { tls: untrusted, services: [echo] });
   const untrusted = await failureOf({ address: other.address });
   assert.equal(untrusted.stage, 'tls');
   assert.match(untrusted.message, /certificate is not signed by a trusted CA/);
@@ -142,7 +142,7 @@ test('says how far a connection came: a certificate of another CA, or with anoth
   assert.match(misnamed.message, /b\.xylem\.internal/);
 });
 
-test('says how far a connection came: TLS without HTTP/2', async (t) => {
+test('reports the failed stage: TLS without HTTP/2', async (t) => {
   const { ca, cert, key } = world.serverTls.current();
   const server = createTlsServer({ ca, cert, key, requestCert: true, ALPNProtocols: ['h2'] }, (socket) => socket.end());
   const { promise, resolve } = Promise.withResolvers<void>();
@@ -153,7 +153,7 @@ test('says how far a connection came: TLS without HTTP/2', async (t) => {
   assert.equal(error.stage, 'http2');
 });
 
-test('gives up a server that sends no settings at the deadline', async (t) => {
+test('times out when the server sends no HTTP/2 settings', async (t) => {
   const server = createTlsServer({ ...world.serverTls.current(), ALPNProtocols: ['h2'] }, (socket) => {
     socket.on('error', () => undefined).resume();
   }).listen(0, '127.0.0.1');
@@ -163,13 +163,13 @@ test('gives up a server that sends no settings at the deadline', async (t) => {
   assert.equal(error.stage, 'deadline');
 });
 
-test('gives up a silent peer at the deadline', async (t) => {
+test('times out when the peer does not respond', async (t) => {
   const error = await failureOf({ address: await tcpServer(t, () => undefined), timeoutMs: 500 });
   assert.equal(error.stage, 'deadline');
   assert.match(error.message, /accepted the connection but did not respond/);
 });
 
-test('tries the next address when one refuses, and beside one that is silent', async (t) => {
+test('tries the next address after a refusal, and in parallel with an unresponsive one', async (t) => {
   const { address } = await startServer(t, { tls: world.serverTls, services: [echo] });
   const channel = await connectTo(t, world, {
     address: ['127.0.0.1:1', await tcpServer(t, () => undefined), address],
@@ -204,7 +204,7 @@ test('makes exactly one TCP connection, also after it was lost', async (t) => {
   second.close();
 });
 
-test('tells a server that takes no new streams from a loss, and lets open streams finish', async (t) => {
+test('distinguishes GOAWAY from a lost connection, and lets open streams finish', async (t) => {
   const { server, address } = await startServer(t, { tls: world.serverTls, services: [echo] });
   const channel = await connectTo(t, world, { address });
   const stream = channel.stream(Echo.stream);
@@ -233,7 +233,7 @@ test('close() ends open streams as failed, and the channel as closed', async (t)
   await assert.rejects(channel.unary(Echo.unary, Buffer.alloc(0), 100), { detail: 'the channel is closed' });
 });
 
-test('close() ends a connect() that is still at work', async (t) => {
+test('close() aborts a pending connect()', async (t) => {
   const dialled = Promise.withResolvers<void>();
   const address = await tcpServer(t, () => dialled.resolve());
   const channel = new GrpcChannel({ address, tls: world.clientTls, serverName: SERVER_NAME });

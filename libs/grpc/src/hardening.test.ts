@@ -8,7 +8,7 @@ import { occurs, within } from './testing/deadline.ts';
 import { Echo } from './testing/echo.ts';
 import { connectTo, makeWorld, SERVER_NAME, startServer } from './testing/pair.ts';
 
-/** Authenticated peers that misuse HTTP/2: the session goes, the server and its other sessions stay. */
+/** Authenticated peers that misuse HTTP/2. Their session is closed; the server and other sessions are unaffected. */
 
 const world = await makeWorld();
 
@@ -35,7 +35,7 @@ function call(session: ClientHttp2Session, headers: OutgoingHttpHeaders = {}): C
   return stream;
 }
 
-/** Another peer of the same server goes on. */
+/** Checks that the server still serves another peer. */
 async function alive(t: TestContext, address: string): Promise<void> {
   const channel = await connectTo(t, world, { address });
   assert.equal((await channel.unary(Echo.unary, Buffer.from('alive'), 2_000)).toString(), 'alive');
@@ -49,21 +49,21 @@ test('A10: a flood of resets ends its session (rapid reset)', async (t) => {
   const flood = (): void => {
     const calls: ClientHttp2Stream[] = [];
     while (usable() && calls.length < 50) calls.push(call(session));
-    // A reset in the same turn would take the headers back before they are sent.
+    // A reset in the same tick would cancel the headers before they are sent.
     setTimeout(() => {
       for (const each of calls) each.close(constants.NGHTTP2_CANCEL);
       resets += calls.length;
-      // The count keeps a slow machine from drowning in its own attack.
+      // Cap the count so that the flood does not overwhelm a slow test machine.
       if (usable() && resets < 4_000) flood();
     }, 2);
   };
   flood();
-  // Not the attacker's 'close': Node's client may never notice that it was cut off (see socket-bridge.ts).
+  // Do not wait for the client's 'close': Node's client may never notice the disconnect.
   assert.equal((await within(firstFault, 'the end of the session')).kind, 'session');
   await alive(t, address);
 });
 
-test('users who hang up do not end the session', async (t) => {
+test('ordinary call cancellations do not end the session', async (t) => {
   const { address } = await startServer(t, { tls: world.serverTls, services: [echo] });
   const channel = await connectTo(t, world, { address });
   const calls = Array.from({ length: 150 }, () => channel.stream(Echo.stream));
@@ -72,7 +72,7 @@ test('users who hang up do not end the session', async (t) => {
   assert.equal((await channel.unary(Echo.unary, Buffer.from('alive'), 2_000)).toString(), 'alive');
 });
 
-test('A9: more headers than any call has are refused', async (t) => {
+test('A9: a request with too many headers is rejected', async (t) => {
   const { address } = await startServer(t, { tls: world.serverTls, services: [echo] });
   const session = await rawSession(t, address);
   const many = Object.fromEntries(Array.from({ length: 100 }, (_, index) => [`x-${index}`, 'v']));
@@ -82,7 +82,7 @@ test('A9: more headers than any call has are refused', async (t) => {
   await alive(t, address);
 });
 
-test('A8: a length prefix of 4 GiB is refused before anything is kept', async (t) => {
+test('A8: a length prefix of 4 GiB is rejected before any data is buffered', async (t) => {
   const { address } = await startServer(t, { tls: world.serverTls, services: [echo] });
   const session = await rawSession(t, address);
   const stream = call(session);
@@ -92,7 +92,7 @@ test('A8: a length prefix of 4 GiB is refused before anything is kept', async (t
   await alive(t, address);
 });
 
-test('what is not gRPC is answered and changes nothing', async (t) => {
+test('a non-gRPC request gets a response and does not affect the server', async (t) => {
   const { address } = await startServer(t, { tls: world.serverTls, services: [echo] });
   const session = await rawSession(t, address);
   const stream = call(session, { ':method': 'GET', 'content-type': 'text/html' });

@@ -10,14 +10,14 @@ import type { ServerUnderTest } from './testing/pair.ts';
 import { callHeaders, END_HEADERS, END_STREAM, FRAME, frame, RawHttp2 } from './testing/raw-http2.ts';
 
 /**
- * An authenticated peer that never resets a stream itself, and makes the server do so again and again (CVE-2025-8671), or that takes
- * nothing of what it asks for. The connection ends in time, and others go on.
+ * An authenticated peer that repeatedly provokes stream resets from the server (CVE-2025-8671), or never reads its
+ * responses. Its connection must close promptly, and other connections must be unaffected.
  */
 
 const world = await makeWorld();
 const attacker = await world.authority.issue({ uris: ['spiffe://xylem.internal/leaf/mallory/agent/one'] });
 const ENDS_WITHIN_MS = 2_000;
-/** A slow machine may take longer to send the attack; the end comes so soon after the bound was reached. */
+/** Time allowed for the connection to close, measured from when the limit is reached rather than from the start. */
 const SLACK_MS = 8_000;
 const ANSWER_BYTES = 100_000;
 let answered = 0;
@@ -84,7 +84,7 @@ for (const [what, after] of PROVOCATIONS) {
   });
 }
 
-test('A10: thousands of calls that come reset end the connection after some hundred, and the next one at once', async (t) => {
+test('A10: a rapid reset flood ends the connection after a few hundred calls, and a reconnect is rejected', async (t) => {
   const { raw, target } = await attack(t);
   let stream = -1;
   const call = (): Buffer => {
@@ -99,7 +99,7 @@ test('A10: thousands of calls that come reset end the connection after some hund
   await alive(t, target);
 });
 
-test('A56: a hundred calls that one peer makes at once delay that peer, and no other', async (t) => {
+test('A56: a burst of a hundred calls from one peer does not delay other peers', async (t) => {
   const served: string[] = [];
   const slow = handleUnary(Echo.unary, async (request, { peer }) => {
     const until = performance.now() + 2;
@@ -118,7 +118,7 @@ test('A56: a hundred calls that one peer makes at once delay that peer, and no o
   assert.ok(before < 50, `${before} of 100 came first`);
 });
 
-test('A11: a peer that takes no byte of its answers has no more of them than it may have calls, and others go on', async (t) => {
+test('A11: a peer that never reads responses is bounded by the stream limit and does not affect others', async (t) => {
   const { raw, target } = await attack(t);
   const before = answered;
   const settings = Buffer.alloc(6);

@@ -10,7 +10,7 @@ import { Echo } from './testing/echo.ts';
 import { connectTo, makeWorld, startServer } from './testing/pair.ts';
 import { END_HEADERS, FRAME, frame } from './testing/raw-http2.ts';
 
-/** A server with a certificate that is trusted, and bad manners: the channel is lost, the process and other channels are not. */
+/** A trusted server that misbehaves. Its channel is lost, but the process and other channels are unaffected. */
 
 const GOAWAY = 0x7;
 const world = await makeWorld();
@@ -19,7 +19,7 @@ const many = (count: number, one: () => Buffer): Buffer => Buffer.concat(Array.f
 /** The end of the frame header with which a client begins its first call. */
 const CALL_HEADERS = frame(FRAME.headers, END_HEADERS, 1).subarray(3);
 
-/** A server that greets, waits for a call, and then writes batch after batch until it is cut off. */
+/** Starts a server that sends its settings, waits for a call, then floods the client until it is disconnected. */
 async function hostileServer(t: TestContext, batch: () => Buffer): Promise<string> {
   const { ca, cert, key } = world.serverTls.current();
   const sockets = new Set<TLSSocket>();
@@ -28,7 +28,7 @@ async function hostileServer(t: TestContext, batch: () => Buffer): Promise<strin
     socket.on('error', () => undefined);
     socket.resume();
     socket.write(frame(FRAME.settings, 0, 0));
-    // A push is taken only for a call that is open.
+    // A push is accepted only for an open call.
     socket.on('data', function untilCall(bytes: Buffer) {
       if (!bytes.includes(CALL_HEADERS)) return;
       socket.off('data', untilCall);
@@ -66,7 +66,7 @@ const FLOODS: readonly (readonly [what: string, batch: () => Buffer])[] = [
   ['random bytes', () => Buffer.alloc(4_096, 0xa5)],
 ];
 for (const [what, batch] of FLOODS) {
-  test(`A12: a root proxy that sends ${what} is dropped, and other channels go on`, async (t) => {
+  test(`A12: a root proxy that sends ${what} is dropped without affecting other channels`, async (t) => {
     const honest = await startServer(t, { tls: world.serverTls, services: [] });
     const other = await connectTo(t, world, { address: honest.address });
     const address = await hostileServer(t, batch);
@@ -78,14 +78,14 @@ for (const [what, batch] of FLOODS) {
   });
 }
 
-test('A12: a server that says GOAWAY and never closes keeps no connection of ours', async (t) => {
+test('A12: the client closes the connection if the server sends GOAWAY and never closes', async (t) => {
   const gone = Promise.withResolvers<void>();
   const options = { ...world.serverTls.current(), ALPNProtocols: ['h2'], allowHalfOpen: true };
   const server = createServer(options, (socket) => {
     t.after(() => socket.destroy());
     socket.write(frame(FRAME.settings, 0, 0));
     socket.once('data', () => socket.write(frame(GOAWAY, 0, 0, Buffer.alloc(8))));
-    // Only a socket that is closed answers more bytes with a reset.
+    // Only a closed socket responds to further data with a reset.
     const ping = (): void =>
       void socket.write(frame(FRAME.ping, 0, 0, Buffer.alloc(8)), (error) => error ?? setImmediate(ping));
     socket.once('end', ping).on('error', () => gone.resolve());

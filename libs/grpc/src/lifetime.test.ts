@@ -16,7 +16,7 @@ import { AGENT_URI, connectTo, SERVER_NAME, startServer } from './testing/pair.t
 import type { World } from './testing/pair.ts';
 import { FRAME, frame } from './testing/raw-http2.ts';
 
-/** Certificates of a few seconds: X.509 counts whole seconds, so ends are rounded up. */
+/** Certificates that last a few seconds. X.509 has one-second resolution, so expiry times are rounded up. */
 
 const LIFETIME: LifetimeOptions = { graceMs: 300, lastWordsMs: 100 };
 const PROXY_URI = 'spiffe://xylem.internal/proxy/a';
@@ -45,11 +45,11 @@ const echo = handleStream(Echo.stream, async (stream) => {
 interface Rig {
   readonly world: World;
   readonly address: string;
-  /** Of the last unary call. */
+  /** The peer of the most recent unary call. */
   peer(): StreamPeer;
 }
 
-/** Connections of users end with their certificates. */
+/** Starts a server that closes user connections when their certificates expire. */
 async function rig(t: TestContext, own: TlsMaterial, ofServer: TlsMaterial): Promise<Rig> {
   const serverTls = sourceOf(ofServer);
   let seen: StreamPeer | undefined;
@@ -67,7 +67,7 @@ async function rig(t: TestContext, own: TlsMaterial, ofServer: TlsMaterial): Pro
   return { world: { authority, clientTls: sourceOf(own), serverTls }, address, peer };
 }
 
-test("a connection ends with its user's certificate, and handlers are told first", async (t) => {
+test('a connection closes when the user certificate expires, after handlers are notified', async (t) => {
   const { world, address, peer } = await rig(t, await client(1_000, USER_URI), await server(DAY_MS));
   const channel = await connectTo(t, world, { address });
   await channel.unary(Echo.unary, Buffer.alloc(0), 1_000);
@@ -99,7 +99,7 @@ for (const [what, jumpMs] of [
   ['ahead', DAY_MS],
   ['back', -DAY_MS],
 ] as const) {
-  test(`a wall clock that is set a day ${what} ends no connection sooner or later`, async (t) => {
+  test(`setting the wall clock a day ${what} does not change when a connection closes`, async (t) => {
     const { world, address } = await rig(t, await client(2_000, USER_URI), await server(DAY_MS));
     const channel = await connectTo(t, world, { address });
     const notAfterMs = new X509Certificate(world.clientTls.current().cert).validToDate.getTime();
@@ -112,7 +112,7 @@ for (const [what, jumpMs] of [
   });
 }
 
-test('the certificate of a peer can be read, and who signed it', async (t) => {
+test('the peer certificate and its issuer are available to handlers', async (t) => {
   const { world, address, peer } = await rig(t, await client(60_000), await server(60_000));
   const channel = await connectTo(t, world, { address });
   await channel.unary(Echo.unary, Buffer.alloc(0), 1_000);
@@ -121,7 +121,7 @@ test('the certificate of a peer can be read, and who signed it', async (t) => {
   assert.deepEqual(seen.certificate, raw);
 });
 
-test('sessions that are asked for are cut, others go on', async (t) => {
+test('terminating matching sessions leaves the others open', async (t) => {
   const clientTls = sourceOf(await client(DAY_MS));
   const serverTls = sourceOf(await server(DAY_MS));
   const under = await startServer(t, { tls: serverTls, services: [echo], lifetime: LIFETIME });
@@ -148,7 +148,7 @@ test('sessions that are asked for are cut, others go on', async (t) => {
   assert.equal((await messages.next()).value?.toString(), '2');
 });
 
-test('a peer that is not admitted learns why, and reaches no handler', async (t) => {
+test('a rejected peer receives the reason and reaches no handler', async (t) => {
   const clientTls = sourceOf(await client(DAY_MS));
   const serverTls = sourceOf(await server(DAY_MS));
   let calls = 0;
@@ -173,14 +173,14 @@ test('a peer that is not admitted learns why, and reaches no handler', async (t)
   assert.equal(asked.length, 2);
 });
 
-test('A21: a peer that is not admitted loses its connection, though it never closes its own direction', async (t) => {
+test('A21: a rejected peer is disconnected even if it never closes its end', async (t) => {
   const options = { tls: sourceOf(await server(DAY_MS)), services: [], lifetime: LIFETIME, admit: () => 'revoked' };
   const { port } = await startServer(t, options);
-  const way = { port, host: '127.0.0.1', servername: SERVER_NAME, ALPNProtocols: ['h2'], allowHalfOpen: true };
-  const socket = connect({ ...(await client(DAY_MS)), ...way }).resume();
+  const options = { port, host: '127.0.0.1', servername: SERVER_NAME, ALPNProtocols: ['h2'], allowHalfOpen: true };
+  const socket = connect({ ...(await client(DAY_MS)), ...options }).resume();
   t.after(() => socket.destroy());
   socket.write(Buffer.concat([Buffer.from('PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n'), frame(FRAME.settings, 0, 0)]));
-  // Only a socket that is closed answers more bytes with a reset.
+  // Only a closed socket responds to further data with a reset.
   const knocks = setInterval(() => socket.write(frame(FRAME.ping, 0, 0, Buffer.alloc(8))), 100);
   t.after(() => clearInterval(knocks));
   await within(new Promise((resolve) => socket.on('error', resolve)), 'the end of the connection');

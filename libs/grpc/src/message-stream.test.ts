@@ -43,7 +43,7 @@ const echo = async (stream: Bytes): Promise<void> => {
   }
 };
 
-/** Sends until the other side has been stopped for a while. Answers with the bytes that were taken. */
+/** Sends until backpressure has blocked the sender for a while. Returns the number of bytes accepted. */
 async function fill(stream: Bytes): Promise<number> {
   let taken = 0;
   for (;;) {
@@ -57,21 +57,21 @@ async function fill(stream: Bytes): Promise<number> {
   }
 }
 
-test('a reader that stops stops the sender: nothing piles up', async (t) => {
+test('a stalled reader applies backpressure to the sender', async (t) => {
   const filled = Promise.withResolvers<number>();
   const channel = await pair(t, async (stream) => {
     filled.resolve(await fill(stream));
     await stream.closed;
   });
   const stream = channel.stream(Echo.stream);
-  // The window of a lone stream, the queue's soft bound and what grpc-js takes on top.
+  // Allow for one stream's window, the queue's soft limit and the buffers of grpc-js.
   const bound = 5 * MIB;
   const up = await within(fill(stream), 'the stop upwards', 10_000);
   const down = await within(filled.promise, 'the stop downwards', 10_000);
   assert.ok(up < bound && down < bound, `${up} bytes taken upwards, ${down} downwards`);
 });
 
-test('fifty stopped readers do not stop another stream on their connection', async (t) => {
+test('fifty stalled readers do not block another stream on the same connection', async (t) => {
   let streams = 0;
   const channel = await pair(t, async (stream) => {
     streams += 1;
@@ -96,7 +96,7 @@ test('fifty stopped readers do not stop another stream on their connection', asy
   assert.deepEqual(await stream.closed, { kind: 'ended' });
 });
 
-test('a cancel ends every wait for the queue', async (t) => {
+test('cancelling a stream resolves all pending drained() calls', async (t) => {
   const ends: StreamEnd[] = [];
   const cancelledByServer = Promise.withResolvers<void>();
   const channel = await pair(t, async (stream) => {
@@ -122,7 +122,7 @@ test('a cancel ends every wait for the queue', async (t) => {
   assert.equal(byClient.send(BLOCK), false);
 });
 
-test('a peer that never reads costs the queue limit, then the stream', async (t) => {
+test('a stream whose peer never reads is cancelled at the queue limit', async (t) => {
   const seen = Promise.withResolvers<StreamEnd>();
   const channel = await pair(t, async (stream) => seen.resolve(await stream.closed));
   const stream = channel.stream(Echo.stream);
@@ -136,13 +136,13 @@ test('a peer that never reads costs the queue limit, then the stream', async (t)
   assert.equal((await within(seen.promise, 'the end at the server')).kind, 'failed');
 });
 
-test('a stream that is cancelled in the turn it was opened ends at the server too', async (t) => {
+test('a stream cancelled in the tick that opened it also ends at the server', async (t) => {
   const seen = Promise.withResolvers<StreamEnd>();
   const channel = await pair(t, async (stream) => seen.resolve(await stream.closed));
   const stream = channel.stream(Echo.stream);
   stream.cancel('never mind');
   assert.equal((await within(stream.closed, 'the end')).kind, 'cancelled');
-  // Either the server never hears of it, or it hears of the end.
+  // The server must either never see the stream or see it end.
   const marker = channel.stream(Echo.stream);
   marker.send(BLOCK);
   const first = await within(Promise.race([seen.promise, marker.closed]), 'the end at the server');
@@ -241,7 +241,7 @@ function child(t: TestContext, ...args: readonly string[]): { process: ChildProc
   return { process: started, firstLine: once(lines, 'line').then(([line]) => String(line)) };
 }
 
-test('a server that is killed fails the stream, it does not end it', async (t) => {
+test('killing the server fails the stream instead of ending it cleanly', async (t) => {
   const { process: server, firstLine } = child(t, 'serve');
   const channel = await connectTo(t, world, { address: `127.0.0.1:${await firstLine}` });
   const stream = channel.stream(Echo.stream);
@@ -252,12 +252,12 @@ test('a server that is killed fails the stream, it does not end it', async (t) =
   assert.equal((await within(channel.lost, 'the loss')).kind, 'broken');
 });
 
-test('a client that is killed fails the stream at the server, it does not end it', async (t) => {
+test('killing the client fails the stream at the server instead of ending it cleanly', async (t) => {
   const seen = Promise.withResolvers<StreamEnd>();
   const handler = handleStream(Echo.stream, async (stream) => {
     void stream.closed.then(seen.resolve);
     for await (const message of stream) stream.send(message);
-    // Returning ends the stream with OK, as a handler does that takes the end of its input for a clean one.
+    // Returning ends the stream with OK, like a handler that mistakes the end of its input for a clean close.
   });
   const { port } = await startServer(t, { tls: world.serverTls, services: [handler] });
   const { process: client, firstLine } = child(t, 'dial', String(port));
@@ -267,7 +267,7 @@ test('a client that is killed fails the stream at the server, it does not end it
   assert.equal(end.kind, 'failed', JSON.stringify(end));
 });
 
-test('messages that a server sends in one turn leave together', async (t) => {
+test('messages that a server sends in one tick are written together', async (t) => {
   const handler = async (stream: Bytes): Promise<void> => {
     for (const text of ['a', 'b', 'c']) stream.send(Buffer.from(text));
     await stream.closed;

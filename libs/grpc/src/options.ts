@@ -2,7 +2,9 @@ import type { ChannelOptions as GrpcOptions } from '@grpc/grpc-js';
 import type { ServerOptions as Http2Options } from 'node:http2';
 import type { GrpcChannelOptions, ServerOptions } from './api.ts';
 
-/** Every option that is passed to grpc-js and to Node's HTTP/2, with its reason. grpc-js' own defaults are unlimited. */
+/**
+ * Every option that is passed to grpc-js and to Node's HTTP/2, with its reason. grpc-js' own defaults are unlimited.
+ */
 
 const KIB = 1024;
 const MIB = 1024 * KIB;

@@ -30,16 +30,16 @@ async function served(t: TestContext): Promise<ServerUnderTest> {
 
 /** Runs `buf curl` with the client's certificate, and with no schema but the server's. */
 async function bufCurl(t: TestContext, ...args: readonly string[]): Promise<string> {
-  const folder = await mkdtemp(join(tmpdir(), 'xylem-grpc-'));
-  t.after(() => rm(folder, { recursive: true }));
+  const directory = await mkdtemp(join(tmpdir(), 'xylem-grpc-'));
+  t.after(() => rm(directory, { recursive: true }));
   const { ca, cert, key } = world.clientTls.current();
-  await writeFile(join(folder, 'ca'), ca);
-  await writeFile(join(folder, 'cert'), cert);
-  await writeFile(join(folder, 'key'), key);
-  const tls = ['--cacert', join(folder, 'ca'), '--cert', join(folder, 'cert'), '--key', join(folder, 'key')];
+  await writeFile(join(directory, 'ca'), ca);
+  await writeFile(join(directory, 'cert'), cert);
+  await writeFile(join(directory, 'key'), key);
+  const tls = ['--cacert', join(directory, 'ca'), '--cert', join(directory, 'cert'), '--key', join(directory, 'key')];
   const options = ['curl', '--protocol', 'grpc', '--servername', SERVER_NAME, ...tls, ...args];
   // HOME: buf writes a cache, and reads configuration, there.
-  const { stdout } = await run(process.execPath, [buf, ...options], { cwd: folder, env: { HOME: folder } });
+  const { stdout } = await run(process.execPath, [buf, ...options], { cwd: directory, env: { HOME: directory } });
   return stdout;
 }
 
@@ -72,7 +72,7 @@ test('buf curl lists and calls services over mTLS through reflection', async (t)
   assert.deepEqual(status, { status: 'SERVING' });
 });
 
-test('answers what it does not have with NOT_FOUND, and goes on answering', async (t) => {
+test('responds with NOT_FOUND to unknown queries and keeps the stream open', async (t) => {
   const { address } = await served(t);
   const channel = await connectTo(t, world, { address });
   const stream = channel.stream(reflection.ServerReflectionService.serverReflectionInfo);

@@ -20,7 +20,7 @@ const world = await makeWorld();
 
 const echo = handleUnary(Echo.unary, async (request) => request);
 
-/** Who the handler sees. */
+/** Returns a handler that records its peers in `seen`. */
 function whoami(seen: StreamPeer[]): ReturnType<typeof handleUnary> {
   return handleUnary(Echo.unary, async (request, { peer }) => {
     seen.push(peer);
@@ -40,12 +40,12 @@ function timersOf(port: number): string[] {
     .map(([, , , , , timer = '']) => timer.slice(0, 2));
 }
 
-test('a peer that vanished is noticed by the kernel on both sides', { skip: NO_PROC }, async (t) => {
+test('TCP keepalive is enabled on both ends of a connection', { skip: NO_PROC }, async (t) => {
   const { port, address } = await startServer(t, { tls: world.serverTls, services: [echo] });
   await connectTo(t, world, { address });
   const keepalive = '02';
   const deadline = performance.now() + 5_000;
-  // Another timer shows while something sent is not acknowledged yet.
+  // The retransmission timer is shown instead while data is unacknowledged.
   while (timersOf(port).some((timer) => timer !== keepalive) && performance.now() < deadline) await sleep(20);
   assert.deepEqual(timersOf(port), [keepalive, keepalive]);
 });
@@ -71,9 +71,9 @@ test('refuses a client without a certificate in the handshake, and calls no hand
 test('refuses certificates of another CA, expired ones and TLS 1.2', async (t) => {
   const seen: StreamPeer[] = [];
   const { address, port, faults } = await startServer(t, { tls: world.serverTls, services: [whoami(seen)] });
-  const stranger = await (await makeAuthority()).issue({ uris: [AGENT_URI] });
+  const untrusted = await (await makeAuthority()).issue({ uris: [AGENT_URI] });
   const expired = await world.authority.issue({ uris: [AGENT_URI], validTo: new Date(Date.now() - 1_000) });
-  for (const material of [{ ...stranger, ca: world.authority.pem }, expired]) {
+  for (const material of [{ ...untrusted, ca: world.authority.pem }, expired]) {
     const channel = new GrpcChannel({ address, tls: sourceOf(material), serverName: SERVER_NAME });
     await assert.rejects(within(channel.connect(), 'the refusal'), ConnectError);
   }
@@ -87,7 +87,7 @@ test('refuses certificates of another CA, expired ones and TLS 1.2', async (t) =
   );
 });
 
-test('shows every URI of the certificate, so that a second one cannot hide', async (t) => {
+test('exposes every URI SAN of the certificate', async (t) => {
   const seen: StreamPeer[] = [];
   const { address } = await startServer(t, { tls: world.serverTls, services: [whoami(seen)] });
   const uris = [AGENT_URI, 'spiffe://xylem.internal/proxy/p1'];
@@ -110,7 +110,7 @@ test('reads a URI with a comma and quotes as the one URI it is', async (t) => {
   assert.deepEqual(seen[0]?.uris, uris);
 });
 
-test('a certificate whose names cannot be read gives no identity, and its connection alone bears it', async (t) => {
+test('a certificate with unparsable names yields no identity and affects only its own connection', async (t) => {
   const seen: StreamPeer[] = [];
   const { address } = await startServer(t, { tls: world.serverTls, services: [whoami(seen)] });
   const nameless = await connectTo(t, world, { address, tls: sourceOf(await world.authority.issue({ uris: [] })) });
@@ -122,7 +122,7 @@ test('a certificate whose names cannot be read gives no identity, and its connec
   );
 });
 
-test('new connections use renewed credentials on both sides, open ones go on', async (t) => {
+test('new connections use renewed credentials on both sides, and open ones are unaffected', async (t) => {
   const seen: StreamPeer[] = [];
   const serverTls = sourceOf(await world.authority.issue({ dns: [SERVER_NAME], uris: ['spiffe://x/proxy/old'] }));
   const clientTls = sourceOf(await world.authority.issue({ uris: ['spiffe://x/user/old'] }));
@@ -149,7 +149,7 @@ test('a CA that is no longer trusted is refused after renewal', async (t) => {
   await assert.rejects(within(channel.connect(), 'the refusal'), ConnectError);
 });
 
-test('cuts a handshake that takes too long, and a session that never speaks HTTP/2', async (t) => {
+test('aborts a slow handshake and a session that never starts HTTP/2', async (t) => {
   const { port, faults } = await startServer(t, { tls: world.serverTls, handshakeTimeoutMs: 80, services: [echo] });
   const silent = createConnection(port, '127.0.0.1');
   silent.on('error', () => undefined);
@@ -165,7 +165,7 @@ test('cuts a handshake that takes too long, and a session that never speaks HTTP
   );
 });
 
-test('survives peers that vanish at any moment of the handshake, and blames none that hangs up after it', async (t) => {
+test('survives disconnects during the handshake, and reports no error for disconnects after it', async (t) => {
   const { port, address, faults } = await startServer(t, { tls: world.serverTls, services: [echo] });
   const { ca, cert, key } = world.clientTls.current();
   for (const event of ['connect', 'secureConnect'] as const) {
@@ -173,7 +173,7 @@ test('survives peers that vanish at any moment of the handshake, and blames none
     const socket = tlsConnect({ socket: raw, ca, cert, key, servername: SERVER_NAME, ALPNProtocols: ['h2'] });
     socket.on('error', () => undefined);
     await within(once(event === 'connect' ? raw : socket, event), event);
-    // The server's settings: the session has begun.
+    // The server's settings show that the session has started.
     if (event === 'secureConnect') await within(once(socket, 'data'), 'the settings');
     raw.resetAndDestroy();
   }
@@ -185,7 +185,7 @@ test('survives peers that vanish at any moment of the handshake, and blames none
   );
 });
 
-test('says which address is taken and what to do', async (t) => {
+test('reports an address that is in use, with the remedy', async (t) => {
   const { port } = await startServer(t, { tls: world.serverTls, services: [] });
   const second = new GrpcServer({ tls: world.serverTls, services: [] });
   await assert.rejects(second.listen(`127.0.0.1:${port}`), {
@@ -196,7 +196,7 @@ test('says which address is taken and what to do', async (t) => {
   await second.close(0);
 });
 
-test('hides what a handler threw, and keeps a StatusError', async (t) => {
+test('hides handler errors from the peer, except for a StatusError', async (t) => {
   const { address, faults } = await startServer(t, {
     tls: world.serverTls,
     services: [

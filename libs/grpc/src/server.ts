@@ -63,8 +63,8 @@ export class GrpcServer {
   }
 
   /**
-   * Terminates the sessions of matching peers and returns their number. It notifies handlers (StreamPeer.onEnding), sends
-   * GOAWAY with `detail`, and closes the connections after `lifetime.lastWordsMs`.
+   * Terminates the sessions of matching peers and returns their number. It notifies handlers (StreamPeer.onEnding),
+   * sends GOAWAY with `detail`, and closes the connections after `lifetime.lastWordsMs`.
    */
   cut(matches: (peer: StreamPeer) => boolean, detail: string): number {
     return this.#sessions.terminate(matches, detail);

@@ -23,7 +23,7 @@ async function listen(t: TestContext, accept: (socket: Socket) => Promise<unknow
   return `127.0.0.1:${(server.address() as AddressInfo).port}`;
 }
 
-test('a lane relayed over another lane is TLS within TLS, with the address that the relay told', async (t) => {
+test('a relayed lane uses TLS within TLS and has the address that the relay reported', async (t) => {
   const tls = new TlsServer(world.serverTls, [LANE_PROTOCOL], 10_000);
   const arrived = Promise.withResolvers<Secured>();
   const far = await listen(t, async (socket) => {
@@ -46,7 +46,7 @@ test('a lane relayed over another lane is TLS within TLS, with the address that 
   lane.close();
 });
 
-test('A13: a handshake that goes on byte by byte is cut at its deadline', async (t) => {
+test('A13: a handshake that is sent byte by byte is aborted at its deadline', async (t) => {
   const tls = new TlsServer(world.serverTls, [LANE_PROTOCOL], 200);
   const outcome = Promise.withResolvers<Secured>();
   const address = await listen(t, async (socket) => outcome.resolve(tls.accept(socket, 'slow')));
@@ -60,7 +60,7 @@ test('A13: a handshake that goes on byte by byte is cut at its deadline', async 
   await assert.rejects(outcome.promise, /took too long/);
 });
 
-test("a client's hello fits into one packet", async (t) => {
+test('the ClientHello fits in one packet', async (t) => {
   const hello = Promise.withResolvers<number>();
   const server = createTcpServer((socket) => {
     socket
@@ -74,11 +74,11 @@ test("a client's hello fits into one packet", async (t) => {
   t.after(() => server.close());
   const address = `127.0.0.1:${(server.address() as AddressInfo).port}`;
   await assert.rejects(openLane({ address, tls: world.clientTls, serverName: 'p1.xylem.internal' }));
-  // Of 1,500 bytes in Ethernet's packets TCP leaves 1,448.
+  // A 1,500-byte Ethernet payload leaves 1,448 bytes for TCP data.
   assert.ok((await hello.promise) <= 1_448, `${await hello.promise} bytes`);
 });
 
-test('an address that is silent does not hold up the next one', async (t) => {
+test('an unresponsive address does not block the next one', async (t) => {
   const silent = createTcpServer(() => undefined).listen(0, '127.0.0.1');
   await once(silent, 'listening');
   t.after(() => silent.close());

@@ -84,7 +84,7 @@ test('reads the protocols that a real client offers, in its order', async () => 
   assert.deepEqual(peekClientHello(bytes), { kind: 'hello', name: 'p1.xylem.internal', protocols: offer });
 });
 
-test('asks for more at every cut of a real ClientHello and never guesses', () => {
+test('reports need-more for every prefix of a real ClientHello', () => {
   for (let length = 0; length < real.length; length += 1) {
     assert.deepEqual(peekClientHello(real.subarray(0, length)), { kind: 'need-more' });
   }
@@ -94,18 +94,18 @@ test('ignores bytes after the ClientHello', () => {
   assert.equal(peekClientHello(Uint8Array.from([...real, 20, 3, 3, 0, 1, 1])).kind, 'hello');
 });
 
-test('puts a ClientHello together from records of one byte each', () => {
+test('reassembles a ClientHello from one-byte records', () => {
   const extensions = serverNameExtension(nameEntry('p2.example'));
   assert.deepEqual(peekClientHello(hello(extensions, 1)), { kind: 'hello', name: 'p2.example', protocols: [] });
 });
 
-test('passes over GREASE extensions (RFC 8701)', () => {
+test('skips GREASE extensions (RFC 8701)', () => {
   const grease = [0x2a, 0x2a, 0, 0, 0x0a, 0x0a, 0, 1, 0];
   const extensions = [...grease, ...serverNameExtension(nameEntry('p2.example'))];
   assert.deepEqual(peekClientHello(hello(extensions)), { kind: 'hello', name: 'p2.example', protocols: [] });
 });
 
-test('a ClientHello without extensions names nobody', () => {
+test('a ClientHello without extensions has no server name', () => {
   assert.deepEqual(peekClientHello(hello(undefined)), { kind: 'hello', name: undefined, protocols: [] });
   assert.deepEqual(peekClientHello(hello([])), { kind: 'hello', name: undefined, protocols: [] });
 });
@@ -140,7 +140,7 @@ for (const [what, bytes] of [
   });
 }
 
-test('never asks for more than the bound, however thin the records are', () => {
+test('never needs more than the size limit, however small the records are', () => {
   const endless: number[] = [22, 3, 1, 0, 4, 1, 0, 0x3f, 0xff];
   while (endless.length < MAX_CLIENT_HELLO_BYTES + 6) endless.push(22, 3, 1, 0, 1, 0);
   const bytes = Uint8Array.from(endless);
@@ -148,7 +148,7 @@ test('never asks for more than the bound, however thin the records are', () => {
   assert.equal(peekClientHello(bytes).kind, 'malformed');
 });
 
-test('throws on no bytes at all, random or mutated', () => {
+test('never throws on random or mutated input', () => {
   fc.assert(fc.property(fc.uint8Array({ maxLength: 600 }), (bytes) => void peekClientHello(bytes)));
   const mutation = fc.array(fc.record({ at: fc.nat(), to: fc.nat(255) }), { maxLength: 12 });
   fc.assert(
@@ -162,7 +162,7 @@ test('throws on no bytes at all, random or mutated', () => {
   );
 });
 
-test('server names and proxy ids lead to each other', () => {
+test('server names and proxy IDs convert to each other', () => {
   const domain = 'xylem.internal';
   assert.equal(proxyOfServerName(serverNameFor('p1' as ProxyId, domain), domain), 'p1');
   assert.equal(proxyOfServerName('P1.Xylem.Internal.', domain), 'p1');

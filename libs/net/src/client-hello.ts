@@ -106,7 +106,9 @@ function checkRecordHeader(header: Uint8Array): string | undefined {
   return undefined;
 }
 
-/** Returns the message body if it is complete, a `malformed` result if it is invalid, or undefined if more is needed. */
+/**
+ * Returns the message body if it is complete, a `malformed` result if it is invalid, or undefined if more is needed.
+ */
 function completeBody(joined: Uint8Array): Uint8Array | ClientHelloPeek | undefined {
   if (joined[0] !== undefined && joined[0] !== CLIENT_HELLO) return malformed('not a ClientHello');
   if (joined.length < HANDSHAKE_HEADER_BYTES) return undefined;

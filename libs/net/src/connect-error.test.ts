@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { noAnswer } from './connect-error.ts';
 
-test('a server that never answers is told from one that stops answering', () => {
+test('a TCP timeout and a handshake timeout have different messages', () => {
   assert.match(noAnswer('root.example:7200', 'tcp').message, /: no answer; is the port open in the server firewall\?/);
   assert.match(
     noAnswer('root.example:7200', 'tls').message,

@@ -33,9 +33,9 @@ const SCHEME_PORTS = new Map([
 ]);
 
 /**
- * Parses an address as a person writes it: `host:port`, a host alone, an IPv6 address with or without brackets, or a URL
- * copied from a browser, whose path is ignored. Internationalized names become Punycode. Returns undefined for anything
- * else, including a URL with credentials.
+ * Parses an address as a person writes it: `host:port`, a host alone, an IPv6 address with or without brackets, or a
+ * URL copied from a browser, whose path is ignored. Internationalized names become Punycode. Returns undefined for
+ * anything else, including a URL with credentials.
  *
  * @param defaultPort Used if neither the text nor its URL scheme gives a port.
  */

@@ -33,8 +33,8 @@ export class HttpProxy {
   }
 
   /**
-   * Sends CONNECT for `target` (host:port) on a socket that is connected to the proxy. On success, the socket is tunnelled
-   * to the target. The caller is responsible for the timeout and for destroying the socket on failure.
+   * Sends CONNECT for `target` (host:port) on a socket that is connected to the proxy. On success, the socket is
+   * tunnelled to the target. The caller is responsible for the timeout and for destroying the socket on failure.
    */
   connect(socket: Socket, target: string): Promise<void> {
     return new Promise((resolve, reject) => {

@@ -9,7 +9,9 @@ export function plainAddress(address: string): string {
   return mapped ?? address;
 }
 
-/** Returns the rate limit key of an address: the IPv4 address, or the IPv6 /56 that ISPs often assign to one customer. */
+/**
+ * Returns the rate limit key of an address: the IPv4 address, or the IPv6 /56 that ISPs often assign to one customer.
+ */
 export function addressGroup(address: string): string {
   const plain = plainAddress(address);
   if (isIP(plain) !== 6) return plain;

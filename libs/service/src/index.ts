@@ -1,7 +1,7 @@
 /**
- * The runtime shared by the registry, the root proxy and the leaf agent: configuration from files, environment variables
- * and flags (`config/`); logs, metrics, traces and health endpoints (`telemetry/`); and the process lifecycle, from
- * startup to graceful shutdown (`run.ts`).
+ * The runtime shared by the registry, the root proxy and the leaf agent: configuration from files, environment
+ * variables and flags (`config/`); logs, metrics, traces and health endpoints (`telemetry/`); and the process
+ * lifecycle, from startup to graceful shutdown (`run.ts`).
  */
 export { addressGroup, httpProxyFor, httpProxyUrlFor, plainAddress, reachableHost } from './addresses.ts';
 export { commonKeys, identityKeys } from './config/common.ts';

@@ -9,31 +9,31 @@ import { MvccStore } from './mvcc/store.ts';
 import { openEmbeddedStore } from './embedded/store.ts';
 import { openEtcdStore } from './etcd/store.ts';
 import type { RecordStore } from './record-store.ts';
-import { temporaryFolder } from './testing/directory.ts';
+import { temporaryDirectory } from './testing/directory.ts';
 import { takeOverEmbeddedStore } from './migrate-to-etcd.ts';
 import { doneOf, put, Recorder, resultOf } from './testing/recorder.ts';
 
-/** Whatever a registry asks for, each store does the same. */
+/** Checks that both store backends behave identically for every operation that a registry uses. */
 
 const A = '/xylem/v1/a';
 const ALL = { type: 'range', key: '/xylem/v1/', end: '/xylem/v10', revision: 0n, limit: 100 } as const;
 const KEPT = '/xylem/authority/v1/trust';
 const PATIENCE_MS = 5_000;
-/** The embedded store forgets by itself what is older than so many revisions. */
+/** Number of revisions of history that the embedded store retains. */
 const KEPT_REVISIONS = 16;
 
 interface Opened {
   readonly client: Recorder;
-  /** Forgets revisions before this one, which is followed by at least KEPT_REVISIONS others. */
+  /** Compacts the history before this revision, which must be followed by at least KEPT_REVISIONS others. */
   compact(revision: bigint): Promise<void>;
 }
 
 async function openEmbedded(t: TestContext): Promise<Opened> {
-  const folder = await temporaryFolder();
-  const store = openEmbeddedStore({ dataDir: folder.path, keepRevisions: KEPT_REVISIONS });
+  const directory = await temporaryDirectory();
+  const store = openEmbeddedStore({ dataDir: directory.path, keepRevisions: KEPT_REVISIONS });
   t.after(async () => {
     store.close();
-    await folder.remove();
+    await directory.remove();
   });
   return { client: connect(t, store), compact: () => Promise.resolve() };
 }
@@ -46,9 +46,9 @@ async function openEtcd(t: TestContext): Promise<Opened> {
 }
 
 async function openMoved(t: TestContext): Promise<Opened> {
-  const [folder, etcd] = [await temporaryFolder(), await startEtcd()];
-  t.after(() => Promise.all([folder.remove(), etcd.dispose()]));
-  const before = openEmbeddedStore({ dataDir: folder.path });
+  const [directory, etcd] = [await temporaryDirectory(), await startEtcd()];
+  t.after(() => Promise.all([directory.remove(), etcd.dispose()]));
+  const before = openEmbeddedStore({ dataDir: directory.path });
   const client = connect(t, before);
   const { lease } = resultOf(await client.store.run({ type: 'leaseGrant', ttlMs: 60_000 }, PATIENCE_MS), 'leaseGrant');
   const newest = await client.write(
@@ -59,8 +59,8 @@ async function openMoved(t: TestContext): Promise<Opened> {
   before.close();
 
   const options = { endpoints: [etcd.endpoint] };
-  await takeOverEmbeddedStore(folder.path, options);
-  assert.deepEqual(readdirSync(folder.path), ['store.db.moved']);
+  await takeOverEmbeddedStore(directory.path, options);
+  assert.deepEqual(readdirSync(directory.path), ['store.db.moved']);
   const moved = connect(t, openEtcdStore(options));
   const kept = doneOf(await moved.store.run({ ...ALL, key: KEPT, end: `${KEPT}0` }, PATIENCE_MS));
   assert.ok(kept.header.revision > newest, 'revisions go on');
@@ -127,7 +127,7 @@ for (const { name, open } of [
       assert.deepEqual(resultOf(await store.run(ALL, PATIENCE_MS), 'range').kvs, []);
     });
 
-    it('reads lists as of one revision, in as many answers as it takes, and says when history is gone', async (t) => {
+    it('reads a paginated range at one revision, and reports compacted history', async (t) => {
       const { client, compact } = await open(t);
       await client.write(put('/xylem/v1/a', '1'), put('/xylem/v1/b', '2'), put('/xylem/v1/c', '3'));
       const first = doneOf(await client.store.run({ ...ALL, limit: 2 }, PATIENCE_MS));
@@ -147,7 +147,7 @@ for (const { name, open } of [
       await client.until('compaction', (event) => (event.type === 'watchCompacted' ? event : undefined));
     });
 
-    it('loses keys with their lease, and puts none under a lease that is gone', async (t) => {
+    it('deletes keys when their lease ends, and rejects writes under an expired lease', async (t) => {
       const { client } = await open(t);
       const grant = { type: 'leaseGrant', ttlMs: 10_000 } as const;
       const { lease, ttlMs } = resultOf(await client.store.run(grant, PATIENCE_MS), 'leaseGrant');
@@ -161,7 +161,7 @@ for (const { name, open } of [
       assert.deepEqual(resultOf(await client.store.run(ALL, PATIENCE_MS), 'range').kvs, [], 'all or nothing');
     });
 
-    it('keeps a lease alive, and hears of one that lapsed and of what went with it', async (t) => {
+    it('keeps a lease alive, and reports an expired lease and its deleted keys', async (t) => {
       const { client } = await open(t);
       const grant = { type: 'leaseGrant', ttlMs: 2_000 } as const;
       const { lease } = resultOf(await client.store.run(grant, PATIENCE_MS), 'leaseGrant');
@@ -180,7 +180,7 @@ for (const { name, open } of [
       assert.equal((await answer(4_711n)).ttlMs, 0);
     });
 
-    it('watches everything from a revision on, what was before the watch too, and nothing after it is closed', async (t) => {
+    it('watches from a past revision, and delivers nothing after the watch is closed', async (t) => {
       const { client } = await open(t);
       const first = await client.write(put(A, '1'));
       await client.write(put('/elsewhere', 'x'));
@@ -210,7 +210,7 @@ for (const { name, open } of [
       assert.equal(client.told(1).length, told);
     });
 
-    it('is refused what no store would do', async (t) => {
+    it('rejects invalid operations', async (t) => {
       const { store } = (await open(t)).client;
       const many = Array.from({ length: 129 }, (_, index) => put(`/xylem/v1/${index}`, 'x'));
       const wrong = [txn(put(A, '1'), put(A, '2')), txn(put('', 'x')), txn(...many), { ...ALL, revision: 1n << 60n }];

@@ -1,9 +1,13 @@
-/** Format of the records that this release reads and writes. Raise it only for a change that older registries would misread. */
+/**
+ * Format of the records that this release reads and writes. Raise it only for a change that older registries would
+ * misread.
+ */
 export const STORE_FORMAT = 2;
 
 /**
- * Holds the store's format as a decimal number. The key is outside both ranges that registries watch, so a registry that predates it
- * is unaffected, and inside the range that moves from the embedded store to etcd. Stores of formats 1 and 2 may lack it.
+ * Holds the store's format as a decimal number. The key is outside both ranges that registries watch, so a registry
+ * that predates it is unaffected, and inside the range that moves from the embedded store to etcd. Stores of formats 1
+ * and 2 may lack it.
  */
 export const FORMAT_KEY = '/xylem/authority/format';
 
@@ -16,7 +20,8 @@ export class StoreFormatError extends Error {
 }
 
 /**
- * Returns the format in a stamp, or undefined for an unstamped store. Throws a StoreFormatError for a newer or unreadable stamp.
+ * Returns the format in a stamp, or undefined for an unstamped store. Throws a StoreFormatError for a newer or
+ * unreadable stamp.
  *
  * @param stamp Value of `FORMAT_KEY`.
  * @param storeName File or endpoints, for the message.

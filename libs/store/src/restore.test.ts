@@ -13,7 +13,7 @@ import { revisionAfterRestore } from './restore.ts';
 import type { RestoreRequest } from './restore.ts';
 import { readSnapshot } from './snapshot.ts';
 import type { Snapshot } from './snapshot.ts';
-import { temporaryFolder } from './testing/directory.ts';
+import { temporaryDirectory } from './testing/directory.ts';
 import { put, Recorder, resultOf } from './testing/recorder.ts';
 
 const KEY = '/xylem/authority/v1/';
@@ -24,9 +24,9 @@ interface Place {
 }
 
 async function directory(t: TestContext): Promise<string> {
-  const folder = await temporaryFolder();
-  t.after(() => folder.remove());
-  return folder.path;
+  const directory = await temporaryDirectory();
+  t.after(() => directory.remove());
+  return directory.path;
 }
 
 async function embedded(t: TestContext): Promise<Place> {
@@ -74,7 +74,7 @@ async function leaseOf({ store }: Recorder, ttlMs: number): Promise<bigint> {
 }
 
 for (const [name, make] of Object.entries({ embedded, etcd })) {
-  test(`${name}: a snapshot of 20 MB taken under write load is of one revision`, async (t) => {
+  test(`${name}: a 20 MB snapshot taken under write load is consistent`, async (t) => {
     const place = await make(t);
     const records = Array.from({ length: 2_500 }, (_, n) => ({ key: `${KEY}m/${n}`, value: 'é'.repeat(4_000) }));
     await place.restore({ records, minRevision: 0n, force: false });
@@ -109,7 +109,7 @@ for (const [name, make] of Object.entries({ embedded, etcd })) {
     assert.ok((await using(target, (recorder) => recorder.write(put(`${KEY}c`, '')))) > minRevision);
   });
 
-  test(`${name}: a deployment is replaced only by force, and its revisions do not go back`, async (t) => {
+  test(`${name}: a deployment is replaced only by force, and its revisions do not decrease`, async (t) => {
     const place = await make(t);
     await place.restore({ ...one('old'), minRevision: 9_000_000_000_000n });
     await assert.rejects(place.restore(one('new')), /already holds a deployment; .*--force/);
@@ -138,7 +138,7 @@ test('embedded: a damaged file is replaced only by force, and is kept', async (t
   assert.equal(readFileSync(restoreEmbeddedStore(dataDir, one('new', true)) ?? '', 'utf8'), 'damaged');
 });
 
-test('etcd: replaced records are handed over first, foreign keys stay, and a running registry notices', async (t) => {
+test('etcd: a restore saves the replaced records first, preserves unrelated keys and is detected by a running registry', async (t) => {
   const place = await etcd(t);
   await etcdctl(place.endpoint, ['put', '/other', 'kept']);
   await place.restore(one('old'));

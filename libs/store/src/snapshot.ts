@@ -18,7 +18,10 @@ export interface Snapshot {
 
 /** Every key that Xylem uses. */
 export const ALL_KEYS = { start: '/xylem/', end: '/xylem0' } as const;
-/** Membership and claims. They belong to the sessions of running root proxies, which write them again when they reconnect. */
+/**
+ * Membership and claims. They belong to the sessions of running root proxies, which write them again when they
+ * reconnect.
+ */
 export const SESSION_KEYS = { start: '/xylem/v1/', end: '/xylem/v10' } as const;
 
 const PAGE_SIZE = 1_000;

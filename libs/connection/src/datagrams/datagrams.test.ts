@@ -11,14 +11,14 @@ import { DatagramSide } from './datagram-endpoint.ts';
 import { Flows } from './flows.ts';
 import { CongestionWindow } from './congestion-window.ts';
 
-/** A side with what it hands on. */
+/** Creates an endpoint and records the datagrams that it delivers. */
 function side(): { readonly side: DatagramSide; readonly sent: Buffer[]; readonly closed: Promise<void> } {
   const sent: Buffer[] = [];
   const { promise: closed, resolve } = Promise.withResolvers<void>();
   return { side: new DatagramSide({ send: (datagram) => sent.push(datagram), closed: resolve }), sent, closed };
 }
 
-/** What one side says reaches the other, in pieces of this size. */
+/** Pipes one endpoint's output to the other in chunks of this size. */
 function joined(from: DatagramSide, to: DatagramSide, size: number, ended = (): unknown => to.end()): void {
   from.start({
     read: (piece) => {
@@ -34,7 +34,7 @@ function joined(from: DatagramSide, to: DatagramSide, size: number, ended = (): 
 
 const ignore = (): void => undefined;
 
-test('datagrams arrive whole, however the connection cuts them, the empty one and those before the start included', () => {
+test('datagram boundaries survive any chunking, including empty datagrams and those sent before start', () => {
   for (const size of [1, 3, 65_536]) {
     const [near, far] = [side(), side()];
     const datagrams = ['', 'a question', 'x'.repeat(65_507)].map((text) => Buffer.from(text));
@@ -79,13 +79,13 @@ test('a flow that is finished before its dial succeeds still delivers its datagr
   assert.deepEqual(far.sent.map(String), ['last']);
 });
 
-test('a length that no datagram has ends the flow', async () => {
+test('an invalid datagram length aborts the flow', async () => {
   const { side: flow, closed } = side();
   flow.write([Buffer.from([0xff, 0xf0])]);
   await closed;
 });
 
-test('the end of a flow is clean at both ends of a lane, which is free again', async () => {
+test('a finished flow closes cleanly at both ends and frees the lane', async () => {
   const [a, b] = duplexPair();
   const [lane, farLane] = [new Lane(a), new Lane(b)];
   const [near, far] = [side(), side()];
@@ -103,7 +103,7 @@ test('the end of a flow is clean at both ends of a lane, which is free again', a
   farLane.close();
 });
 
-test('datagrams that come during a pause are handed on after it, the latest ones where there are many', () => {
+test('datagrams received during a pause are delivered afterwards, and the oldest are dropped on overflow', () => {
   const [near, far] = [side(), side()];
   joined(near.side, far.side, 65_536);
   near.side.pause();
@@ -117,7 +117,7 @@ test('datagrams that come during a pause are handed on after it, the latest ones
   far.side.reset('cancelled', '');
 });
 
-test('a flow lasts while answers come, however long ago the one question was', (context) => {
+test('replies keep a flow alive without further requests', (context) => {
   context.mock.timers.enable({ apis: ['setTimeout'] });
   const flows = new Flows();
   const ended: string[] = [];
@@ -135,7 +135,7 @@ test('a flow lasts while answers come, however long ago the one question was', (
   assert.deepEqual(ended, ['over']);
 });
 
-test('a flow ends soon after its one question was answered, and later when more were asked', (context) => {
+test('a flow expires soon after a single exchange, and later after several', (context) => {
   context.mock.timers.enable({ apis: ['setTimeout'] });
   for (const [questions, answers, quietMs] of [
     [1, 0, 30_000],
@@ -162,7 +162,7 @@ test('a flow ends soon after its one question was answered, and later when more 
   }
 });
 
-/** A way of this many bytes a millisecond with 20 ms of travel, and 100 MB/s that want to go there. Returns the longest wait in ms. */
+/** Offers 100 MB/s to a link with this rate in bytes per ms and 20 ms of latency. Returns the longest delay in ms. */
 function longestWait(rate: number, seconds: number): { readonly waitMs: number; readonly share: number } {
   const pace = new CongestionWindow();
   const [datagram, travelMs] = [1_200, 20];
@@ -183,7 +183,7 @@ function longestWait(rate: number, seconds: number): { readonly waitMs: number; 
   return { waitMs, share: carried / (rate * totalMs) };
 }
 
-test('on a slow way datagrams are dropped instead of waiting, and a fast one is used', (context) => {
+test('datagrams are dropped rather than queued on a slow link, and a fast link is fully used', (context) => {
   for (const rate of [125, 1_250, 12_500]) {
     const { waitMs, share } = longestWait(rate, 20);
     context.diagnostic(`${(rate * 8) / 1_000} Mbit/s: ${Math.round(waitMs)} ms, ${Math.round(share * 100)} % used`);
@@ -192,7 +192,7 @@ test('on a slow way datagrams are dropped instead of waiting, and a fast one is 
   }
 });
 
-test('each address has a flow of its own, and the quietest goes when there are too many', async () => {
+test('each address has its own flow, and the least recently used is evicted at the limit', async () => {
   const flows: DatagramSide[] = [];
   const port = await DatagramPort.listen('127.0.0.1', 0, (_from, flow) => flows.push(flow));
   const clients = [createSocket('udp4'), createSocket('udp4')];
@@ -207,7 +207,7 @@ test('each address has a flow of its own, and the quietest goes when there are t
   port.close();
 });
 
-test('datagrams wait while the process does something else', async () => {
+test('datagrams are buffered while the event loop is blocked', async () => {
   let received = 0;
   const { promise: all, resolve } = Promise.withResolvers<void>();
   const port = await DatagramPort.listen('127.0.0.1', 0, (_from, flow) => {
@@ -224,10 +224,10 @@ test('datagrams wait while the process does something else', async () => {
   port.close();
 });
 
-test('a port that another program has leaves no socket open', async () => {
+test('failing to bind a port that is in use leaks no socket', async () => {
   const taken = await DatagramPort.listen('127.0.0.1', 0, ignore);
   const sockets = async (): Promise<number> => {
-    // What is closed goes at the end of a turn.
+    // Closed handles are released at the end of the tick.
     for (let turn = 0; turn < 2; turn += 1) await new Promise((resolve) => setImmediate(resolve));
     return process.getActiveResourcesInfo().filter((name) => name.startsWith('UDP')).length;
   };
@@ -237,7 +237,7 @@ test('a port that another program has leaves no socket open', async () => {
   taken.close();
 });
 
-test('A47: a stranger with thousands of flows takes no place of others, however quiet they are', () => {
+test('A47: a source with thousands of flows cannot evict the idle flows of other sources', () => {
   const flows = new Flows();
   const open = (name: string): void =>
     flows.receive(name, Buffer.from('?'), ignore, (flow) => joined(flow, side().side, 100));
@@ -247,7 +247,7 @@ test('A47: a stranger with thousands of flows takes no place of others, however 
   flows.close();
 });
 
-test('A47: a datagram from port 0, which no answer can reach, begins no flow', async (t) => {
+test('A47: a datagram from port 0 does not create a flow', async (t) => {
   const bind = t.mock.method(Socket.prototype, 'bind');
   const port = await DatagramPort.listen('127.0.0.1', 0, () => assert.fail('a flow has begun'));
   t.after(() => port.close());
@@ -256,7 +256,7 @@ test('A47: a datagram from port 0, which no answer can reach, begins no flow', a
   socket.emit('message', Buffer.from('?'), { address: '127.0.0.1', family: 'IPv4', port: 0, size: 1 });
 });
 
-test('A51: marks of a far end that does not read get one answer, when it reads again', () => {
+test('A51: probes from a peer that is not reading get a single reply when it resumes', () => {
   const { side: flow } = side();
   const answers: string[] = [];
   const read = (piece: Buffer): void => void answers.push(piece.toString('hex'));

@@ -8,7 +8,7 @@ const MAX_FLOWS = 1_024;
 const IDLE_TIMEOUT_MS = { unanswered: 30_000, answered: 5_000, talk: 120_000 } as const;
 
 interface Flow {
-  readonly side: DatagramSide;
+  readonly endpoint: DatagramSide;
   state: keyof typeof IDLE_TIMEOUT_MS;
   quiet: NodeJS.Timeout;
   /** Releases the flow's slot in the limiter. */
@@ -33,21 +33,21 @@ export class Flows {
     if (known !== undefined) prolong(known, 'talk');
     flow.leave();
     const [source = ''] = name.split(' ', 1);
-    flow.leave = this.#places.enter(source, () => flow.side.fail('evicted because there are too many UDP flows'));
-    flow.side.receive(datagram);
-    if (known === undefined) open(flow.side);
+    flow.leave = this.#places.enter(source, () => flow.endpoint.fail('evicted because there are too many UDP flows'));
+    flow.endpoint.receive(datagram);
+    if (known === undefined) open(flow.endpoint);
   }
 
   finish(): void {
-    for (const { side } of this.#flows.values()) side.finish();
+    for (const { endpoint } of this.#flows.values()) endpoint.finish();
   }
 
   close(): void {
-    for (const { side } of this.#flows.values()) side.fail('the port was closed');
+    for (const { endpoint } of this.#flows.values()) endpoint.fail('the port was closed');
   }
 
   #make(name: string, send: DatagramPeer['send']): Flow {
-    const side = new DatagramSide({
+    const endpoint = new DatagramSide({
       send: (datagram) => {
         prolong(flow, flow.state === 'talk' ? 'talk' : 'answered');
         send(datagram);
@@ -58,7 +58,12 @@ export class Flows {
         this.#flows.delete(name);
       },
     });
-    const flow: Flow = { side, state: 'unanswered', quiet: endLater(side, 'unanswered'), leave: () => undefined };
+    const flow: Flow = {
+      endpoint,
+      state: 'unanswered',
+      quiet: endLater(endpoint, 'unanswered'),
+      leave: () => undefined,
+    };
     this.#flows.set(name, flow);
     return flow;
   }
@@ -67,9 +72,9 @@ export class Flows {
 function prolong(flow: Flow, state: Flow['state']): void {
   clearTimeout(flow.quiet);
   flow.state = state;
-  flow.quiet = endLater(flow.side, state);
+  flow.quiet = endLater(flow.endpoint, state);
 }
 
-function endLater(side: DatagramSide, state: Flow['state']): NodeJS.Timeout {
-  return setTimeout(() => side.finish(), IDLE_TIMEOUT_MS[state]);
+function endLater(endpoint: DatagramSide, state: Flow['state']): NodeJS.Timeout {
+  return setTimeout(() => endpoint.finish(), IDLE_TIMEOUT_MS[state]);
 }

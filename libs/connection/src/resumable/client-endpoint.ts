@@ -33,16 +33,16 @@ export class UsersEnd extends LastingSide {
   }
 }
 
-async function resumeWithBackoff(side: LastingSide, resume: Resume, lostBy: string): Promise<void> {
+async function resumeWithBackoff(endpoint: LastingSide, resume: Resume, lostBy: string): Promise<void> {
   const giveUpAt = performance.now() + RESUME_TIMEOUT_MS;
   for (let pauseMs = INITIAL_BACKOFF_MS; ; pauseMs = Math.min(2 * pauseMs, MAX_BACKOFF_MS)) {
-    const found = await resume(side.detach());
-    if (found.kind === 'connected') return side.goOn(found.lane, found.receivedBytes);
-    if (found.kind === 'over') return side.abort(found.reason, found.detail);
+    const found = await resume(endpoint.detach());
+    if (found.kind === 'connected') return endpoint.goOn(found.lane, found.receivedBytes);
+    if (found.kind === 'over') return endpoint.abort(found.reason, found.detail);
     // A reset connection counts against no quota, so try only briefly to notify the agent, which otherwise times out.
-    if (side.isReset && pauseMs === MAX_BACKOFF_MS) return;
+    if (endpoint.isReset && pauseMs === MAX_BACKOFF_MS) return;
     if (performance.now() > giveUpAt) {
-      return side.abort(
+      return endpoint.abort(
         'tunnel-lost',
         `${lostBy}; could not resume the connection within ${RESUME_TIMEOUT_MS / 1_000} s: ${found.detail}`,
       );

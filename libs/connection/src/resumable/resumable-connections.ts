@@ -55,17 +55,17 @@ export class LastingConnections {
 
   /** Registers a new connection. `id` must not be in use. */
   begin(id: string, owner: string, lane: Side): LastingSide {
-    const side = new LastingSide(lane, () => this.#wait(id, lasting, RESUME_TIMEOUT_MS), this.#ledger?.());
-    const lasting: ResumableEntry = { owner, side, until: 0 };
-    this.#all.set(id, lasting);
+    const side = new LastingSide(lane, () => this.#wait(id, entry, RESUME_TIMEOUT_MS), this.#ledger?.());
+    const entry: ResumableEntry = { owner, side, until: 0 };
+    this.#all.set(id, entry);
     return side;
   }
 
   /** Detaches a connection from its lane so that its owner can resume it. Returns `old` for a superseded attempt. */
   takeOver(id: string, owner: string, attempt: number): TakeOverResult | 'old' | 'unknown' {
-    const lasting = this.#all.get(id);
-    if (lasting === undefined || lasting.owner !== owner) return 'unknown';
-    const { side } = lasting;
+    const entry = this.#all.get(id);
+    if (entry === undefined || entry.owner !== owner) return 'unknown';
+    const { side } = entry;
     const receivedBytes = side.takeOver(attempt);
     if (receivedBytes === undefined) return 'old';
     // A reset connection stays scheduled for removal; resuming it only delivers the final data and the reset.
@@ -75,12 +75,12 @@ export class LastingConnections {
 
   /** Removes a finished connection. One that the node or the agent reset is retained briefly. */
   over(id: string): void {
-    const lasting = this.#all.get(id);
-    if (lasting?.side.isReset !== true) return this.#forget(id);
+    const entry = this.#all.get(id);
+    if (entry?.side.isReset !== true) return this.#forget(id);
     this.#retainedResets.add(id);
     const [oldest = id] = this.#retainedResets;
     if (this.#retainedResets.size > MAX_RETAINED_RESETS) this.#forget(oldest);
-    this.#wait(id, lasting, RESET_RETENTION_MS);
+    this.#wait(id, entry, RESET_RETENTION_MS);
   }
 
   /** Aborts connections that were not resumed in time. */
@@ -100,12 +100,12 @@ export class LastingConnections {
     }
   }
 
-  #wait(id: string, lasting: ResumableEntry, ms: number): void {
-    if (this.#all.get(id) !== lasting) return;
-    lasting.until = this.#now() + ms;
-    this.#waiting.set(id, lasting);
-    const own = this.#waitingByOwner.get(lasting.owner) ?? new Set();
-    this.#waitingByOwner.set(lasting.owner, own.add(id));
+  #wait(id: string, entry: ResumableEntry, ms: number): void {
+    if (this.#all.get(id) !== entry) return;
+    entry.until = this.#now() + ms;
+    this.#waiting.set(id, entry);
+    const own = this.#waitingByOwner.get(entry.owner) ?? new Set();
+    this.#waitingByOwner.set(entry.owner, own.add(id));
     const [oldest = id] = own;
     if (own.size > MAX_DETACHED_PER_OWNER)
       this.#abort(oldest, `${MAX_DETACHED_PER_OWNER} newer connections of the same user are waiting to resume`);
@@ -125,11 +125,11 @@ export class LastingConnections {
   }
 
   #forget(id: string): void {
-    const lasting = this.#all.get(id);
-    if (lasting === undefined) return;
-    lasting.side.close();
+    const entry = this.#all.get(id);
+    if (entry === undefined) return;
+    entry.side.close();
     this.#all.delete(id);
-    this.#stopWaiting(id, lasting.owner);
+    this.#stopWaiting(id, entry.owner);
     this.#retainedResets.delete(id);
   }
 }

@@ -17,7 +17,8 @@ let timer: NodeJS.Timeout | undefined;
  * An endpoint whose connection survives the loss of its lane. The client and the agent each buffer sent data until the
  * other acknowledges it. When the lane is lost, they reconnect over a new lane and retransmit what is missing.
  *
- * The client initiates this by calling `detach` and then `attach`. The agent responds with `takeOver` and then `attach`.
+ * The client initiates this by calling `detach` and then `attach`. The agent responds with `takeOver` and then
+ * `attach`.
  */
 export class LastingSide implements Side, SideListener {
   /** Called when the lane is lost but the connection can still be resumed. */
@@ -40,9 +41,9 @@ export class LastingSide implements Side, SideListener {
   #reset: { readonly reason: ResetReason; readonly detail: string } | undefined;
 
   /** @param onDetached Called when the lane is lost. By default, the connection is aborted. */
-  constructor(lane: Side, onApart?: (detail: string) => void, ledger = new ReplayBuffer()) {
+  constructor(lane: Side, onDetached?: (detail: string) => void, ledger = new ReplayBuffer()) {
     this.#lane = lane;
-    this.#onDetached = onApart ?? ((detail) => this.abort('tunnel-lost', detail));
+    this.#onDetached = onDetached ?? ((detail) => this.abort('tunnel-lost', detail));
     this.#buffer = ledger;
   }
 
@@ -237,8 +238,8 @@ export class LastingSide implements Side, SideListener {
   }
 }
 
-function confirmSoon(side: LastingSide): void {
-  pendingAcks.add(side);
+function confirmSoon(endpoint: LastingSide): void {
+  pendingAcks.add(endpoint);
   timer ??= setTimeout(confirmAll, CONFIRM_MS).unref();
 }
 
@@ -246,5 +247,5 @@ function confirmAll(): void {
   timer = undefined;
   const sides = [...pendingAcks];
   pendingAcks.clear();
-  for (const side of sides) side.confirm();
+  for (const endpoint of sides) endpoint.confirm();
 }

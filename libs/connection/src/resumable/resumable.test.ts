@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
-import { PRODUCTION, runLasting } from '../testing/resume-model.ts';
+import { PRODUCTION, runResumeModel } from '../testing/resume-model.ts';
 import type { Parts } from '../testing/resume-model.ts';
 import type { SideListener } from '../endpoint.ts';
 import { LastingConnections } from './resumable-connections.ts';
@@ -9,11 +9,11 @@ import { ReplayBuffer } from './replay-buffer.ts';
 
 const SEEDS = 500;
 
-test('whatever becomes of its lanes, a connection delivers every byte once, or both ends hear of a reset', () => {
-  for (let seed = 0; seed < SEEDS; seed += 1) assert.equal(runLasting(seed), undefined, `seed ${seed}`);
+test('under any lane failures, a connection delivers every byte exactly once or resets both ends', () => {
+  for (let seed = 0; seed < SEEDS; seed += 1) assert.equal(runResumeModel(seed), undefined, `seed ${seed}`);
 });
 
-test('a megabyte that arrives at once is confirmed by one message, and soon', ({ mock }) => {
+test('a one-megabyte burst is acknowledged promptly with a single message', ({ mock }) => {
   mock.timers.enable({ apis: ['setTimeout'] });
   const confirmed: number[] = [];
   let lane: SideListener | undefined;
@@ -29,9 +29,9 @@ test('a megabyte that arrives at once is confirmed by one message, and soon', ({
   assert.deepEqual(confirmed, [1_048_576]);
 });
 
-/** What each mistake must be found out by. */
+/** Injected bugs, each with the violation that must detect it. */
 const MISTAKES: Readonly<Record<string, { readonly parts: Partial<Parts>; readonly found: RegExp }>> = {
-  'sends again what has arrived': {
+  'retransmits data that was already received': {
     parts: {
       Ledger: class extends ReplayBuffer {
         #confirmed = 0;
@@ -56,7 +56,7 @@ const MISTAKES: Readonly<Record<string, { readonly parts: Partial<Parts>; readon
     },
     found: /another byte|clean end too early/,
   },
-  'does not count what arrives': {
+  'does not count received bytes': {
     parts: {
       Ledger: class extends ReplayBuffer {
         override get receivedBytes(): number {
@@ -66,7 +66,7 @@ const MISTAKES: Readonly<Record<string, { readonly parts: Partial<Parts>; readon
     },
     found: /for nothing/,
   },
-  'keeps what was confirmed': {
+  'retains acknowledged data': {
     parts: {
       Ledger: class extends ReplayBuffer {
         override confirm(_bytes: number, hasEnd: boolean): boolean {
@@ -76,7 +76,7 @@ const MISTAKES: Readonly<Record<string, { readonly parts: Partial<Parts>; readon
     },
     found: /kept after the end/,
   },
-  'forgets an end that was sent on a lost lane': {
+  'does not retransmit an end message that was sent on a lost lane': {
     parts: {
       Ledger: class extends ReplayBuffer {
         override get hasSentEnd(): boolean {
@@ -86,7 +86,7 @@ const MISTAKES: Readonly<Record<string, { readonly parts: Partial<Parts>; readon
     },
     found: /waits for ever/,
   },
-  'takes an end that comes again for another one': {
+  'treats a retransmitted end message as a new one': {
     parts: {
       Ledger: class extends ReplayBuffer {
         override receiveEnd(): boolean {
@@ -97,7 +97,7 @@ const MISTAKES: Readonly<Record<string, { readonly parts: Partial<Parts>; readon
     },
     found: /second end/,
   },
-  'goes on with an old copy of the user': {
+  'accepts a stale resume attempt': {
     parts: {
       Ledger: class extends ReplayBuffer {
         override takeAttempt(): boolean {
@@ -105,9 +105,9 @@ const MISTAKES: Readonly<Record<string, { readonly parts: Partial<Parts>; readon
         }
       },
     },
-    found: /old copy/,
+    found: /stale attempt/,
   },
-  'goes on with a stranger': {
+  'accepts a resume request from another user': {
     parts: {
       Connections: class extends LastingConnections {
         override takeOver(id: string, _owner: string, attempt: number): ReturnType<LastingConnections['takeOver']> {
@@ -115,19 +115,19 @@ const MISTAKES: Readonly<Record<string, { readonly parts: Partial<Parts>; readon
         }
       },
     },
-    found: /stranger/,
+    found: /another user/,
   },
-  'waits for a user without end': {
+  'waits forever for the user to resume': {
     parts: {
       Connections: class extends LastingConnections {
         override sweep(): void {
-          // Never gives up.
+          // Never times out.
         }
       },
     },
     found: /the node waits for ever/,
   },
-  'forgets a connection with its last words on the way': {
+  'discards a reset connection before its final data is delivered': {
     parts: {
       Connections: class extends LastingConnections {
         override over(): void {
@@ -142,7 +142,7 @@ const MISTAKES: Readonly<Record<string, { readonly parts: Partial<Parts>; readon
 const nothing = (): void => undefined;
 const NO_LANE = { start: nothing, write: () => true, end: nothing, reset: nothing, pause: nothing, resume: nothing };
 
-test('A49: a user who goes on again and again, and reads nothing, gets no more than each lane takes', () => {
+test('A49: a user who resumes repeatedly without reading is sent only what each lane can buffer', () => {
   const [most, kept] = [1_048_576, 64];
   const side = new LastingSide({ ...NO_LANE }, nothing);
   for (let piece = 0; piece < kept; piece += 1) side.write([Buffer.alloc(65_536)], 65_536);
@@ -155,12 +155,12 @@ test('A49: a user who goes on again and again, and reads nothing, gets no more t
   }
 });
 
-describe('the checkers find a part that', () => {
+describe('the invariant checks detect an implementation that', () => {
   for (const [name, { parts, found }] of Object.entries(MISTAKES)) {
     test(name, () => {
       const seen = new Set<string>();
       for (let seed = 0; seed < SEEDS; seed += 1) {
-        const violation = runLasting(seed, { ...PRODUCTION, ...parts });
+        const violation = runResumeModel(seed, { ...PRODUCTION, ...parts });
         if (violation !== undefined && found.test(violation)) return;
         if (violation !== undefined) seen.add(violation);
       }

@@ -4,7 +4,7 @@ import { ReplayBuffer } from '../resumable/replay-buffer.ts';
 import type { ResetReason } from '../outcome.ts';
 import type { Side, SideListener } from '../endpoint.ts';
 
-/** What a mistake changes: the parts that both ends are made of. */
+/** Factories for the components of both ends, which tests replace to inject bugs. */
 export interface Parts {
   readonly Ledger: typeof ReplayBuffer;
   readonly Connections: typeof LastingConnections;
@@ -21,17 +21,17 @@ type Message =
 const MOST_ON_WIRE = 4_000;
 const OWNER = 'user/alice';
 const ID = 'nonce';
-/** Longer than any connection without a way may take to be given up. */
+/** Longer than the timeout of any detached connection. */
 const GIVEN_UP_MS = 130_000;
 
-/** One end of a lane, and what is on its way to it. */
+/** One end of a simulated lane, with the messages in flight to it. */
 class WireEnd implements Side {
   readonly #say: (violation: string) => void;
   far: WireEnd | undefined;
   arriving: Message[] = [];
   listener: SideListener | undefined;
   isPaused = false;
-  /** Broken: what is on its way may still come, then the loss. */
+  /** Whether the lane has failed. Messages in flight may still arrive before the failure is reported. */
   isCut = false;
   #isOver = false;
   #isFree = false;
@@ -90,7 +90,7 @@ class WireEnd implements Side {
     this.isPaused = false;
   }
 
-  /** Hands on the next message, or the loss behind the last one. */
+  /** Delivers the next message, or reports the failure after the last one. */
   deliver(): void {
     const message = this.isPaused ? undefined : this.arriving.shift();
     const { listener, far } = this;
@@ -136,7 +136,7 @@ class WireEnd implements Side {
   }
 }
 
-/** A program at one end: writes numbered bytes when it may, and looks at those that come. */
+/** A simulated application that writes numbered bytes and verifies those it receives. */
 class Program implements SideListener {
   readonly side: Side;
   readonly #name: string;
@@ -214,7 +214,7 @@ function numbered(at: number): number {
   return (at * 31 + (at >> 8) * 7) & 255;
 }
 
-/** mulberry32 */
+/** The mulberry32 pseudorandom number generator. */
 function randomOf(seed: number): (below: number) => number {
   let state = seed;
   return (below) => {
@@ -233,10 +233,10 @@ interface Asked {
 }
 
 /**
- * A user and a node talk over one connection while its lanes are cut, requests to go on come late, twice or from strangers, and the
- * agent may restart. Returns the first thing that must not be.
+ * Simulates one connection while lanes fail, the agent restarts, and resume requests arrive late, twice or from another
+ * user. Returns the first invariant violation.
  */
-export function runLasting(seed: number, { Ledger: Account, Connections }: Parts = PRODUCTION): string | undefined {
+export function runResumeModel(seed: number, { Ledger: Account, Connections }: Parts = PRODUCTION): string | undefined {
   const random = randomOf(seed);
   const violations: string[] = [];
   const say = (violation: string): void => void violations.push(violation);
@@ -254,7 +254,7 @@ export function runLasting(seed: number, { Ledger: Account, Connections }: Parts
   const account = (): ReplayBuffer => accounts[accounts.push(new Account()) - 1] ?? new Account();
   let agent = new Connections({ now: () => now, ledger: account });
   const first = openLane();
-  /** Requests to go on that are on their way to the agent. */
+  /** Resume requests in flight to the agent. */
   const asked: Asked[] = [];
   let isApart = false;
   let lastAttempt = 0;
@@ -270,7 +270,7 @@ export function runLasting(seed: number, { Ledger: Account, Connections }: Parts
   const ask = (): void => {
     current = { owner: OWNER, ...userSide.detach(), lane: openLane() };
     asked.push(current);
-    // A root proxy may repeat it, and a stranger may have seen it.
+    // A root proxy may repeat the request, and an attacker may have observed it.
     if (random(4) === 0) asked.push({ ...current, lane: openLane() });
     if (random(4) === 0)
       asked.push({ ...current, owner: 'user/mallory', attempt: current.attempt + 1, lane: openLane() });
@@ -283,11 +283,11 @@ export function runLasting(seed: number, { Ledger: Account, Connections }: Parts
       if (isCurrent && taken === 'unknown') userSide.abort('peer-reset', 'the agent has no such connection');
       return;
     }
-    if (owner !== OWNER) say('a stranger goes on with the connection');
-    if (attempt <= lastAttempt) say('an old copy of the user goes on with the connection');
+    if (owner !== OWNER) say('another user resumed the connection');
+    if (attempt <= lastAttempt) say('a stale attempt resumed the connection');
     lastAttempt = attempt;
     taken.side.goOn(lane[1], receivedBytes);
-    // The answer may be lost on its way, or be too late.
+    // The response may be lost or arrive too late.
     if (!isCurrent || random(5) === 0) return lane.forEach((end) => (end.isCut = true));
     isApart = false;
     userSide.goOn(lane[0], taken.receivedBytes);

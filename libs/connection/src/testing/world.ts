@@ -7,9 +7,9 @@ import { Lane } from '../lane.ts';
 import { LastingSide } from '../resumable/resumable-endpoint.ts';
 import { SocketSide } from '../socket-endpoint.ts';
 
-/** The whole way on loopback: user, root proxy, a second root proxy if asked for, leaf agent, node. */
+/** A complete data path on loopback: user, root proxy, optional second root proxy, leaf agent and node. */
 export interface World {
-  /** A user's connection to the node; its way is open. Lanes are used again. */
+  /** Opens a user connection to the node, reusing idle lanes. */
   dial(): Promise<Dialled>;
   /** Lanes that the agent has opened so far. */
   readonly lanesOpened: number;
@@ -24,7 +24,7 @@ export interface Dialled {
   readonly node: Socket;
   readonly atProxy: Connection;
   readonly atAgent: Connection;
-  /** The second root proxy's part, with hops. */
+  /** The connection at the second root proxy, if there is one. */
   readonly hop: Connection | undefined;
   readonly ends: Promise<readonly ConnectionEnd[]>;
 }
@@ -34,7 +34,7 @@ export interface WorldOptions {
   readonly hops?: 0 | 1;
   /** Changes the bytes of the agent's lanes, from the first payload on. */
   readonly tamper?: (bytes: Buffer) => Buffer;
-  /** Paces everything that a root proxy reads. Default: nothing does. */
+  /** Throttles all reads at the root proxies. By default, reads are not throttled. */
   readonly gate?: OpenGate;
 }
 
@@ -72,7 +72,7 @@ export async function makeWorld(options: WorldOptions = {}): Promise<World> {
   const wires: Socket[] = [];
   let lanesOpened = 0;
 
-  /** Both ends of a free lane, the opener's first. */
+  /** Returns both ends of an idle lane, with the initiator first. */
   const lane = async (between: 'agent' | 'peer'): Promise<readonly [Lane, Lane]> => {
     for (const [near, far] of idle[between]) {
       idle[between].delete(near);
@@ -143,7 +143,7 @@ function keep(sockets: Set<Socket>, socket: Socket): Socket {
   return socket;
 }
 
-/** Hands things from where they happen to what awaits them, in order. */
+/** An asynchronous FIFO queue. */
 class Queue<T> {
   readonly #items: T[] = [];
   readonly #waiting: ((item: T) => void)[] = [];

@@ -3,7 +3,7 @@ import 'reflect-metadata';
 import * as x509 from '@peculiar/x509';
 import type { TlsMaterial, TlsSource } from '@xylem/trust/pki';
 
-/** Certificates for tests of this lib: the product's come from @xylem/trust. */
+/** Certificates for this package's tests. Production certificates come from @xylem/trust. */
 
 const ALGORITHM = { name: 'ECDSA', namedCurve: 'P-256', hash: 'SHA-256' } as const;
 const DAY_MS = 86_400_000;

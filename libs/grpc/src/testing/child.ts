@@ -8,8 +8,8 @@ import { Echo } from './echo.ts';
 import { SERVER_NAME } from './pair.ts';
 
 /**
- * A process of its own, to be killed. `serve`: an echo server that prints its port. `dial <port>`: opens an echo stream,
- * sends one message and prints the answer. Its certificate comes by standard input.
+ * A child process for tests to kill. `serve` runs an echo server and prints its port. `dial <port>` opens an echo
+ * stream, sends one message and prints the response. The certificate is read from standard input.
  */
 
 const [mode, port] = process.argv.slice(2);

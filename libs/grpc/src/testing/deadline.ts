@@ -1,6 +1,6 @@
 import type { EventEmitter } from 'node:events';
 
-/** Waits for something that has to happen. @throws Error naming it when it does not happen in time. */
+/** Waits for a promise, and throws a descriptive error if it does not settle in time. */
 export async function within<T>(promise: Promise<T>, what: string, limitMs = 5_000): Promise<T> {
   const late = Promise.withResolvers<never>();
   const timer = setTimeout(() => late.reject(new Error(`${what} did not happen within ${limitMs} ms`)), limitMs);

@@ -1,6 +1,6 @@
 import type { MethodDefinition } from '@grpc/grpc-js';
 
-/** Methods of bytes, so that tests need no proto of their own. */
+/** Methods with raw byte messages, so that tests need no proto file. */
 
 const unchanged = (bytes: Buffer): Buffer => bytes;
 

@@ -29,7 +29,7 @@ export interface ServerUnderTest {
   readonly port: number;
   readonly address: string;
   readonly faults: readonly ServerFault[];
-  /** The first of them. */
+  /** Resolves with the first fault. */
   readonly firstFault: Promise<ServerFault>;
 }
 
@@ -47,7 +47,7 @@ export async function startServer(t: TestContext, options: ServerOptions): Promi
   return { server, port, address: `127.0.0.1:${port}`, faults, firstFault: firstFault.promise };
 }
 
-/** Connected until the test ends. */
+/** Returns a connected channel that is closed when the test ends. */
 export async function connectTo(
   t: TestContext,
   world: World,

@@ -22,7 +22,7 @@ export const FRAME = {
 export const END_STREAM = 0x1;
 export const END_HEADERS = 0x4;
 
-/** RFC 9113 4.1. */
+/** Encodes an HTTP/2 frame (RFC 9113, 4.1). */
 export function frame(type: number, flags: number, stream: number, payload: Buffer = Buffer.alloc(0)): Buffer {
   const head = Buffer.alloc(9);
   head.writeUIntBE(payload.length, 0, 3);
@@ -58,7 +58,7 @@ function text(value: string): Buffer {
   return Buffer.concat([Buffer.from([bytes.length]), bytes]);
 }
 
-/** A TLS connection on which the test writes the bytes of HTTP/2 itself; reads and forgets the answers. */
+/** A TLS connection on which the test writes raw HTTP/2 bytes. Responses are read and discarded. */
 export class RawHttp2 {
   readonly socket: TLSSocket;
   readonly closed: Promise<void>;
@@ -96,7 +96,9 @@ export class RawHttp2 {
     return within(answered, 'the answer to the PING');
   }
 
-  /** Resolves when the server has ended or reset the stream, or closed the connection. Call it before the first write. */
+  /**
+   * Resolves when the server has ended or reset the stream, or closed the connection. Call it before the first write.
+   */
   streamEnds(stream: number): Promise<void> {
     const ended = this.#receives(
       (type, flags, id) => id === stream && (type === FRAME.reset || (flags & END_STREAM) !== 0),
@@ -117,7 +119,7 @@ export class RawHttp2 {
     });
   }
 
-  /** Writes batch after batch until the server has closed the connection; fails after so many. */
+  /** Writes batches until the server closes the connection, and fails if the batch limit is reached first. */
   async flood(batch: () => Buffer, most: number): Promise<void> {
     let open = true;
     void this.closed.then(() => {
@@ -125,7 +127,7 @@ export class RawHttp2 {
     });
     for (let count = 0; open && count < most; count += 1) {
       if (!this.socket.write(batch())) await Promise.race([once(this.socket, 'drain').catch(() => []), this.closed]);
-      // Lets the server's answer in.
+      // Yield so that the server's response can be read.
       await new Promise((resolve) => void setImmediate(resolve));
     }
     await within(this.closed, 'the end of the connection');

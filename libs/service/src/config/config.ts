@@ -126,7 +126,9 @@ function readFile(
   return readYaml(text, path, keys);
 }
 
-/** Builds nested objects from dotted keys. Sections with required keys always exist, so each missing key is reported. */
+/**
+ * Builds nested objects from dotted keys. Sections with required keys always exist, so each missing key is reported.
+ */
 function nest(layer: ConfigLayer, keys: readonly ConfigKey[]): unknown {
   const root: Record<string, unknown> = {};
   for (const key of keys) {

@@ -4,7 +4,9 @@ import { printable } from '@xylem/base';
 export interface ConfigProblem {
   /** Dotted key, e.g. `tunnel.listen`, or the unknown name as it was written. */
   readonly key: string;
-  /** Where the value came from, e.g. `root.yaml:12`, `XYLEM_TUNNEL_LISTEN`, `--tunnel-listen`; empty for a missing key. */
+  /**
+   * Where the value came from, e.g. `root.yaml:12`, `XYLEM_TUNNEL_LISTEN`, `--tunnel-listen`; empty for a missing key.
+   */
   readonly source: string;
   /** What is wrong and what to do about it, one line. */
   readonly detail: string;

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { PauseAwareClock } from './clock.ts';
 
-test('the clock runs while the process does and stands still while it does not', () => {
+test('the clock does not advance while the process is suspended', () => {
   let real = 5_000;
   const clock = new PauseAwareClock(() => real);
   const start = clock.now();

@@ -1,12 +1,12 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { temporaryFolder } from '../testing/directory.ts';
+import { temporaryDirectory } from '../testing/directory.ts';
 import { Recorder, resultOf } from '../testing/recorder.ts';
 import { startWriter } from '../testing/writer-process.ts';
 import { openEmbeddedStore } from './store.ts';
 
 const ROUNDS = 6;
-/** Acknowledged writes of a round after which the process is killed, in the middle of others. */
+/** Number of acknowledged writes per round before the process is killed, with more writes in flight. */
 const ACKNOWLEDGED = 150;
 
 interface Acknowledged {
@@ -14,7 +14,7 @@ interface Acknowledged {
   readonly value: string;
 }
 
-/** What is acknowledged is there; what is not is there as a whole or not at all. */
+/** Checks that acknowledged writes are present, and that unacknowledged ones are atomic. */
 async function check(dataDir: string, kept: ReadonlyMap<string, Acknowledged>): Promise<void> {
   const store = openEmbeddedStore({ dataDir });
   const all = { type: 'range', key: '', end: '~', revision: 0n, limit: 10_000 } as const;
@@ -32,12 +32,12 @@ async function check(dataDir: string, kept: ReadonlyMap<string, Acknowledged>): 
 }
 
 test('nothing acknowledged is lost when the process is killed while it writes', { timeout: 120_000 }, async (t) => {
-  const folder = await temporaryFolder();
-  t.after(() => folder.remove());
+  const directory = await temporaryDirectory();
+  t.after(() => directory.remove());
   const kept = new Map<string, Acknowledged>();
   let acknowledged = 0;
   for (let round = 0; round < ROUNDS; round += 1) {
-    const writer = await startWriter(folder.path, round);
+    const writer = await startWriter(directory.path, round);
     let killed: Promise<void> | undefined;
     let written = 0;
     for await (const line of writer.lines) {
@@ -51,7 +51,7 @@ test('nothing acknowledged is lost when the process is killed while it writes', 
       if (written === ACKNOWLEDGED) killed = writer.kill();
     }
     await killed;
-    await check(folder.path, kept);
+    await check(directory.path, kept);
     acknowledged += written;
   }
   t.diagnostic(`${acknowledged} acknowledged transactions over ${ROUNDS} kills, none lost`);

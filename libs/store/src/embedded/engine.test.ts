@@ -5,7 +5,7 @@ import type { StoreOutcome } from '../types.ts';
 import type { MvccChange } from '../mvcc/store.ts';
 import { EmbeddedEngine } from './engine.ts';
 
-/** A file that can be told to fail. */
+/** A fake store file whose commits can be made to fail. */
 class TestFile {
   readonly commits: (readonly MvccChange[])[] = [];
   failing = false;
@@ -34,7 +34,7 @@ function revisionOf(outcome: StoreOutcome): bigint {
   return outcome.header.revision;
 }
 
-test('what one turn of the event loop brings is one commit, and is answered after it', async () => {
+test('operations from one tick share one commit and are answered after it', async () => {
   const file = new TestFile();
   const engine = engineWith(file);
   const answers = ['a', 'b', 'c'].map(async (name) => {
@@ -51,7 +51,7 @@ test('what one turn of the event loop brings is one commit, and is answered afte
   engine.close();
 });
 
-test('a reader sees nothing that is not written down', async () => {
+test('a reader sees only committed data', async () => {
   const file = new TestFile();
   const engine = engineWith(file);
   const seen: bigint[] = [];
@@ -65,7 +65,7 @@ test('a reader sees nothing that is not written down', async () => {
   engine.close();
 });
 
-test('while nothing can be written every operation fails; afterwards memory and file are as one', async () => {
+test('operations fail while the file is unwritable, and memory and file agree after recovery', async () => {
   const file = new TestFile();
   const engine = engineWith(file);
   await put(engine, 'before');
@@ -84,7 +84,7 @@ test('while nothing can be written every operation fails; afterwards memory and 
   engine.close();
 });
 
-test('a closed engine has written down all that it was asked for', async () => {
+test('closing the engine commits all pending operations', async () => {
   const file = new TestFile();
   const engine = engineWith(file);
   const answer = put(engine, 'a');

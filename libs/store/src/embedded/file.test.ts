@@ -4,7 +4,7 @@ import { mkdir, open as openFile, readFile, readdir, truncate, writeFile } from 
 import { join } from 'node:path';
 import { DatabaseSync } from 'node:sqlite';
 import { afterEach, beforeEach, test } from 'node:test';
-import { temporaryFolder } from '../testing/directory.ts';
+import { temporaryDirectory } from '../testing/directory.ts';
 import { doneOf, put, Recorder, resultOf } from '../testing/recorder.ts';
 import { startWriter } from '../testing/writer-process.ts';
 import { StoreFileError } from './file-check.ts';
@@ -13,19 +13,19 @@ import { openEmbeddedStore } from './store.ts';
 const ALL = { type: 'range', key: '', end: '~', revision: 0n, limit: 1_000 } as const;
 const REQUEST_MS = 1_000;
 
-let folder: Awaited<ReturnType<typeof temporaryFolder>>;
+let directory: Awaited<ReturnType<typeof temporaryDirectory>>;
 let path: string;
 
 beforeEach(async () => {
-  folder = await temporaryFolder();
-  path = join(folder.path, 'store.db');
+  directory = await temporaryDirectory();
+  path = join(directory.path, 'store.db');
 });
 
-afterEach(() => folder.remove());
+afterEach(() => directory.remove());
 
-/** Opens the store for one visit. */
-async function visit<T>(action: (client: Recorder) => Promise<T>): Promise<T> {
-  const store = openEmbeddedStore({ dataDir: folder.path });
+/** Opens the store for the duration of a callback. */
+async function withStore<T>(action: (client: Recorder) => Promise<T>): Promise<T> {
+  const store = openEmbeddedStore({ dataDir: directory.path });
   try {
     return await action(new Recorder(store));
   } finally {
@@ -35,13 +35,13 @@ async function visit<T>(action: (client: Recorder) => Promise<T>): Promise<T> {
 
 /** A store of many pages. */
 async function fill(): Promise<void> {
-  await visit(async (client) => {
+  await withStore(async (client) => {
     for (let index = 0; index < 40; index += 1) await client.write(put(`k${index}`, 'x'.repeat(2_000)));
   });
 }
 
 async function contents(): Promise<unknown> {
-  const names = (await readdir(folder.path)).sort();
+  const names = (await readdir(directory.path)).sort();
   const digest = createHash('sha256')
     .update(await readFile(path))
     .digest('hex');
@@ -49,10 +49,10 @@ async function contents(): Promise<unknown> {
 }
 
 function open(): unknown {
-  return openEmbeddedStore({ dataDir: folder.path });
+  return openEmbeddedStore({ dataDir: directory.path });
 }
 
-/** Opening fails in one line that names the file and says what to do, and leaves everything as it was. */
+/** Asserts that opening fails with a one-line error naming the file and the remedy, and modifies nothing. */
 async function refuses(reason: RegExp): Promise<void> {
   const before = await contents();
   assert.throws(open, (error: unknown) => {
@@ -64,8 +64,8 @@ async function refuses(reason: RegExp): Promise<void> {
   assert.deepEqual(await contents(), before);
 }
 
-test('keys and leases outlive the process, and revisions go on above those that a lost time had', async () => {
-  const before = await visit(async (client) => {
+test('keys and leases survive a restart, and revisions continue above all earlier ones', async () => {
+  const before = await withStore(async (client) => {
     const { lease } = resultOf(
       await client.store.run({ type: 'leaseGrant', ttlMs: 100_000 }, REQUEST_MS),
       'leaseGrant',
@@ -77,9 +77,9 @@ test('keys and leases outlive the process, and revisions go on above those that 
     return { lease, first, kvs };
   });
   const backup = await readFile(path);
-  const lost = await visit((client) => client.write(put('lost', 'x')));
+  const lost = await withStore((client) => client.write(put('lost', 'x')));
   await writeFile(path, backup);
-  await visit(async ({ store }) => {
+  await withStore(async ({ store }) => {
     const all = doneOf(await store.run(ALL, REQUEST_MS));
     assert.ok(all.header.revision > lost);
     assert.deepEqual(all.result, { type: 'range', kvs: before.kvs, more: false });
@@ -125,7 +125,7 @@ test('a damaged page is found before anything is served', async () => {
   await refuses(/is damaged \(.*\); restore it from a backup/);
 });
 
-test('a file that was cut off is refused', async () => {
+test('a truncated file is refused', async () => {
   await fill();
   await truncate(path, 3 * 4_096);
   await refuses(/is damaged/);
@@ -133,18 +133,18 @@ test('a file that was cut off is refused', async () => {
 
 test('a damaged store that was killed while it wrote is refused, its log left in place', async () => {
   await fill();
-  const writer = await startWriter(folder.path, 0);
+  const writer = await startWriter(directory.path, 0);
   await writer.lines.next();
   await writer.kill();
   const file = await openFile(path, 'r+');
   await file.write(Buffer.alloc(2_048, 0xab), 0, 2_048, 2 * 4_096);
   await file.close();
   await refuses(/is damaged/);
-  assert.deepEqual((await readdir(folder.path)).sort(), ['store.db', 'store.db-wal']);
+  assert.deepEqual((await readdir(directory.path)).sort(), ['store.db', 'store.db-wal']);
 });
 
-test('a file of an older version, with its earlier writes and deletions, opens with the keys that they lead to', async () => {
-  const first = await visit((client) => client.write(put('a', 'new'), put('b', 'x')));
+test('a file from an older release, with earlier writes and deletions, opens with the correct keys', async () => {
+  const first = await withStore((client) => client.write(put('a', 'new'), put('b', 'x')));
   const database = new DatabaseSync(path);
   const row = database.prepare('INSERT INTO writes VALUES (?, 0, ?, ?, 0, 0, 0)');
   row.run(2, Buffer.from('a'), Buffer.from('old'));
@@ -153,31 +153,31 @@ test('a file of an older version, with its earlier writes and deletions, opens w
   database.close();
   const valuesOf = ({ store }: Recorder): Promise<readonly string[]> =>
     store.run(ALL, REQUEST_MS).then((outcome) => resultOf(outcome, 'range').kvs.map(({ value }) => value));
-  await visit(async (client) => {
+  await withStore(async (client) => {
     assert.deepEqual(await valuesOf(client), ['new', 'x']);
     await client.write({ type: 'delete', key: 'a' });
   });
-  assert.deepEqual(await visit(valuesOf), ['x']);
+  assert.deepEqual(await withStore(valuesOf), ['x']);
 });
 
-test('a store in use by another process is refused, and left to it', async () => {
-  const writer = await startWriter(folder.path, 0);
+test('a store in use by another process is refused and left untouched', async () => {
+  const writer = await startWriter(directory.path, 0);
   assert.throws(open, /store\.db is in use by another process; stop it/);
   assert.notEqual((await writer.lines.next()).done, true, 'it writes on');
   await writer.kill();
-  await visit(async ({ store }) => resultOf(await store.run(ALL, REQUEST_MS), 'range'));
+  await withStore(async ({ store }) => resultOf(await store.run(ALL, REQUEST_MS), 'range'));
 });
 
 test('a store in use by this process is refused, and stays locked for others', async () => {
-  const store = openEmbeddedStore({ dataDir: folder.path });
+  const store = openEmbeddedStore({ dataDir: directory.path });
   assert.throws(open, /in use by this process already/);
-  await assert.rejects(startWriter(folder.path, 0), /in use by another process/);
+  await assert.rejects(startWriter(directory.path, 0), /in use by another process/);
   store.close();
 });
 
-test('a folder that cannot be one is named', async () => {
+test('an unusable data directory is named in the error', async () => {
   await writeFile(path, 'x');
   assert.throws(() => openEmbeddedStore({ dataDir: path }), /cannot be used .*; repair the data directory/);
-  await mkdir(join(folder.path, 'sub', 'store.db'), { recursive: true });
-  assert.throws(() => openEmbeddedStore({ dataDir: join(folder.path, 'sub') }), /cannot be used/);
+  await mkdir(join(directory.path, 'sub', 'store.db'), { recursive: true });
+  assert.throws(() => openEmbeddedStore({ dataDir: join(directory.path, 'sub') }), /cannot be used/);
 });

@@ -53,8 +53,8 @@ export interface OpenedStore {
 }
 
 /**
- * Opens and locks the store in `dataDir`, creating the directory and file if necessary. The lock is held until the store
- * is closed or the process exits. Throws a StoreFileError, without modifying the file, if it is unusable.
+ * Opens and locks the store in `dataDir`, creating the directory and file if necessary. The lock is held until the
+ * store is closed or the process exits. Throws a StoreFileError, without modifying the file, if it is unusable.
  */
 export function openStoreFile(dataDir: string): OpenedStore {
   let path = join(resolve(dataDir), STORE_FILE_NAME);

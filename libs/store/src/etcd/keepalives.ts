@@ -16,7 +16,9 @@ export interface KeepalivesOptions {
 /** Keepalive timeout. After a timeout, the next keepalive goes to the next endpoint. */
 const TIMEOUT_MS = 1_500;
 
-/** Sends lease keepalives on a dedicated connection. Failures are not retried, since the caller sends them regularly. */
+/**
+ * Sends lease keepalives on a dedicated connection. Failures are not retried, since the caller sends them regularly.
+ */
 export class LeaseKeepalives {
   readonly #options: KeepalivesOptions;
   readonly #ring: EndpointRing;

@@ -7,8 +7,8 @@ import type { StoreRequests } from './requests.ts';
 const TIMEOUT_MS = 3_000;
 
 /**
- * A write that never happens: its comparison fails, since no key has revision 1. etcd still checks it against alarms, quota and
- * permissions and commits it through Raft, but it adds no revision.
+ * A write that never happens: its comparison fails, since no key has revision 1. etcd still checks it against alarms,
+ * quota and permissions and commits it through Raft, but it adds no revision.
  */
 const PROBE: StoreOperation = {
   type: 'txn',

@@ -10,7 +10,8 @@ const MAX_DETAIL_LENGTH = 200;
 
 /**
  * Classifies an error as a definite failure or an unknown outcome. A failure is definite only if the request never left
- * this process, or etcd rejected it before proposing it to Raft. Anything else may have been, or may still be, executed.
+ * this process, or etcd rejected it before proposing it to Raft. Anything else may have been, or may still be,
+ * executed.
  */
 export function classifyEtcdError(error: unknown, endpoint: string): Failure {
   const text = messageOf(error);

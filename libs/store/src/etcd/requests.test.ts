@@ -17,7 +17,7 @@ function recorder(t: TestContext, endpoints: readonly string[]): Recorder {
 }
 
 test(
-  'nobody listening is a certain failure, a store that stands still an unknown outcome, both in time',
+  'a refused connection is a definite failure and a frozen store is an unknown outcome, both within the deadline',
   { timeout: 30_000 },
   async (t) => {
     const etcd = await startEtcd();
@@ -48,23 +48,27 @@ test(
   },
 );
 
-test('a host that answers nothing at all was never sent anything', { timeout: 30_000 }, async (t) => {
-  const sockets = new Set<Socket>();
-  const silent = createServer((socket) => void sockets.add(socket));
-  const { promise, resolve } = Promise.withResolvers<void>();
-  silent.listen(0, '127.0.0.1', resolve);
-  await promise;
-  t.after(() => {
-    silent.close();
-    for (const socket of sockets) socket.destroy();
-  });
-  const { port } = silent.address() as AddressInfo;
-  const { store } = recorder(t, [`http://127.0.0.1:${port}`]);
-  const outcome = await store.run({ type: 'leaseGrant', ttlMs: 5_000 }, 500);
-  assert.equal(outcome.status, 'failed', JSON.stringify(outcome));
-});
+test(
+  'a request to a host that never completes the connection is a definite failure',
+  { timeout: 30_000 },
+  async (t) => {
+    const sockets = new Set<Socket>();
+    const silent = createServer((socket) => void sockets.add(socket));
+    const { promise, resolve } = Promise.withResolvers<void>();
+    silent.listen(0, '127.0.0.1', resolve);
+    await promise;
+    t.after(() => {
+      silent.close();
+      for (const socket of sockets) socket.destroy();
+    });
+    const { port } = silent.address() as AddressInfo;
+    const { store } = recorder(t, [`http://127.0.0.1:${port}`]);
+    const outcome = await store.run({ type: 'leaseGrant', ttlMs: 5_000 }, 500);
+    assert.equal(outcome.status, 'failed', JSON.stringify(outcome));
+  },
+);
 
-test('goes on with the next member when one is killed or stands still', { timeout: 60_000 }, async (t) => {
+test('fails over to the next member when one is killed or frozen', { timeout: 60_000 }, async (t) => {
   const cluster = await startEtcdCluster(3);
   t.after(() => cluster.dispose());
   const [first, second] = cluster.members;
@@ -84,14 +88,14 @@ test('goes on with the next member when one is killed or stands still', { timeou
   t.diagnostic(`answered ${Math.round(await answered(8_000))} ms after a member was killed`);
 });
 
-test('what is no endpoint is named', () => {
+test('an invalid endpoint is named in the error', () => {
   assert.throws(() => parseEndpoints([]), /no etcd endpoint/);
   assert.throws(() => parseEndpoints(['etcd:2379']), /"etcd:2379": expected http:\/\/host:port or https:\/\/host:port/);
   assert.throws(() => parseEndpoints(['http://a:1', 'https://b:2']), /all http or all https/);
   assert.deepEqual(parseEndpoints(['https://[::1]:2379/']), [{ url: 'https://[::1]:2379/', target: '[::1]:2379' }]);
 });
 
-test('only what etcd certainly did not do counts as failed', () => {
+test('only operations that etcd definitely did not execute count as failed', () => {
   const kind = (message: string): string => {
     const failure = classifyEtcdError(new Error(message), 'e1');
     return failure.status === 'failed' ? failure.cause : failure.status;

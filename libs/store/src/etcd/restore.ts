@@ -23,8 +23,8 @@ const POLL_MS = 250;
 const BATCH = { records: 100, bytes: 512 * 1024 } as const;
 
 /**
- * Replaces Xylem's records in etcd. Registries refuse the store until the last write, and an interrupted restore can be repeated.
- * Rejects with a RestoreRefusedError for a deployment that is running, or not empty and not forced.
+ * Replaces Xylem's records in etcd. Registries refuse the store until the last write, and an interrupted restore can be
+ * repeated. Rejects with a RestoreRefusedError for a deployment that is running, or not empty and not forced.
  */
 export async function restoreEtcdStore(etcd: EtcdOptions, request: EtcdRestoreRequest): Promise<void> {
   const requests = new StoreRequests(parseEndpoints(etcd.endpoints), etcd.tls);

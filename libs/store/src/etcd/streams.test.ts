@@ -22,7 +22,7 @@ function grant(client: Recorder): Promise<LeaseId> {
     .then((outcome) => resultOf(outcome, 'leaseGrant').lease);
 }
 
-test('keepalives go on after a store that was killed is back', { timeout: 30_000 }, async (t) => {
+test('keepalives resume after a killed store restarts', { timeout: 30_000 }, async (t) => {
   const { etcd, client } = await connected(t);
   const lease = await grant(client);
   client.store.keepAlive(lease);
@@ -40,7 +40,7 @@ test('keepalives go on after a store that was killed is back', { timeout: 30_000
   t.diagnostic(`acknowledged ${Math.round(performance.now() - killedAt)} ms after the kill, start of etcd included`);
 });
 
-test('an answer that etcd splits arrives whole', { timeout: 30_000 }, async (t) => {
+test('a fragmented watch response is reassembled', { timeout: 30_000 }, async (t) => {
   const { client } = await connected(t);
   const value = 'x'.repeat(500_000);
   const first = await client.write(put('/xylem/v1/k0', value));
@@ -56,7 +56,7 @@ test('an answer that etcd splits arrives whole', { timeout: 30_000 }, async (t) 
 });
 
 test(
-  'a watch on a store that is killed or stands still ends, and none of what a closed one would tell is told',
+  'a watch ends when the store is killed or frozen, and a closed watch delivers nothing',
   { timeout: 30_000 },
   async (t) => {
     const { etcd, client } = await connected(t);
@@ -103,7 +103,7 @@ test('an idle watch stays open', { timeout: 30_000 }, async (t) => {
   );
 });
 
-test('watching goes on over changes of the leader, two in a row, without a gap', { timeout: 90_000 }, async (t) => {
+test('a watch continues without gaps across two consecutive leader changes', { timeout: 90_000 }, async (t) => {
   const cluster = await startEtcdCluster(3);
   const client = Recorder.ofEtcd(cluster.endpoints);
   t.after(async () => {
@@ -155,7 +155,7 @@ test('watching goes on over changes of the leader, two in a row, without a gap',
   t.diagnostic(`${follower.watches} watches for ${written} keys`);
 });
 
-/** The rule of going on: from the last event's revision + 1, however often the watch is lost. */
+/** Resumes the watch from the last event's revision + 1 each time it is lost. */
 function follow(client: Recorder): { readonly keys: Set<string>; watches: number; read(): void } {
   const state = { keys: new Set<string>(), watches: 1, read };
   let next = 1n;

@@ -38,7 +38,7 @@ function changesOf(store: MvccStore, from: bigint): MvccHistoryResult {
   return store.changesSince(from, store.revision, { start: '', end: END });
 }
 
-test('after a jump the keys are the same, and history begins anew', () => {
+test('a revision jump preserves the keys and discards the history', () => {
   const told: string[] = [];
   const store = storeWith({ onChange: (change) => told.push(change.type === 'committed' ? `${change.revision}` : '') });
   txn(store, 0, put('a'), put('b'));
@@ -51,7 +51,7 @@ test('after a jump the keys are the same, and history begins anew', () => {
   assert.deepEqual(told, ['2', '1000', '1001']);
 });
 
-test('a restored snapshot knows nothing of what came after, nor of its other copies', () => {
+test('a restored snapshot is independent of later writes and of other copies', () => {
   const store = storeWith();
   txn(store, 0, put('a'));
   const lease = grant(store, 10);
@@ -70,7 +70,7 @@ test('a restored snapshot knows nothing of what came after, nor of its other cop
   assert.deepEqual([restored.leases(), twice.leases()], [[lease], [lease]]);
 });
 
-test('leases end on time, in the order of their ends, each in a revision of its own', () => {
+test('leases expire on time and in order, each in its own revision', () => {
   const store = storeWith();
   txn(store, 0, put('later', 'v', grant(store, 3)));
   txn(store, 0, put('sooner', 'v', grant(store, 2)));
@@ -86,7 +86,7 @@ test('leases end on time, in the order of their ends, each in a revision of its 
   assert.equal(store.nextTimeout(), undefined);
 });
 
-test('a keepalive gives the whole time again, but not after the end', () => {
+test('a keepalive restores the full TTL unless the lease has expired', () => {
   const store = storeWith();
   const lease = grant(store, 2);
   assert.equal(store.keepAlive(lease, 1_900), 2_000);
@@ -95,7 +95,7 @@ test('a keepalive gives the whole time again, but not after the end', () => {
   assert.equal(causeOf(txn(store, 5_899, put('a', 'v', lease))), 'lease-not-found');
 });
 
-test('leases have their whole time again after a restart', () => {
+test('leases get their full TTL again after a restart', () => {
   const store = storeWith();
   txn(store, 0, put('a', 'v', grant(store, 10)));
   const again = new MvccStore({}, seeded(), 9_000, store.snapshot());
@@ -105,7 +105,7 @@ test('leases have their whole time again after a restart', () => {
   assert.equal(again.list('', END).length, 0);
 });
 
-test('history is kept to its bounds, a little more at a time', () => {
+test('history is trimmed to its limits in batches', () => {
   const counted = storeWith({ keepRevisions: 80 });
   for (let index = 0; index < 200; index += 1) txn(counted, 0, put('k'));
   assert.equal(changesOf(counted, counted.revision - 92n).type, 'compacted');

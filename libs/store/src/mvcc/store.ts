@@ -158,8 +158,8 @@ export class MvccStore {
   }
 
   /**
-   * Advances to a later revision and discards all history, like an etcd restore with `--bump-revision --mark-compacted`.
-   * Clients that saw the previous store therefore never see the revision decrease.
+   * Advances to a later revision and discards all history, like an etcd restore with `--bump-revision
+   * --mark-compacted`. Clients that saw the previous store therefore never see the revision decrease.
    */
   jump(revision: bigint): void {
     this.#revision = revision;

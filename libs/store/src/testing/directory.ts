@@ -2,8 +2,8 @@ import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 
-/** A new empty folder. */
-export async function temporaryFolder(): Promise<{ readonly path: string; remove(): Promise<void> }> {
+/** Creates an empty temporary directory. */
+export async function temporaryDirectory(): Promise<{ readonly path: string; remove(): Promise<void> }> {
   const path = await mkdtemp(join(tmpdir(), 'xylem-store-'));
   return { path, remove: () => rm(path, { recursive: true, force: true }) };
 }

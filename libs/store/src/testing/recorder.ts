@@ -28,7 +28,7 @@ export class Recorder {
     return new Recorder(openEtcdStore({ endpoints }));
   }
 
-  /** The first event, past or future, that `find` takes. */
+  /** Resolves with the first past or future event that `find` matches. */
   async until<T>(what: string, find: (event: StoreNews) => T | undefined): Promise<T> {
     const deadline = performance.now() + DEADLINE_MS;
     for (;;) {
@@ -54,14 +54,14 @@ export class Recorder {
     );
   }
 
-  /** Everything watch `watch` told so far. */
+  /** Returns all events delivered for `watch` so far. */
   told(watch: number): readonly StoreEvent[] {
     return this.events.flatMap((event) =>
       event.type === 'watchAdvanced' && event.watch === watch ? event.events : [],
     );
   }
 
-  /** Runs steps as one transaction; fails the test when the store does not do it. */
+  /** Runs the steps as one transaction, and fails the test if the store does not execute it. */
   async write(...success: readonly TxnStep[]): Promise<bigint> {
     const outcome = await this.store.run({ type: 'txn', compares: [], success, failure: [] }, REQUEST_MS);
     return doneOf(outcome).header.revision;

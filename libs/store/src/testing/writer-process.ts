@@ -5,15 +5,15 @@ import { fileURLToPath } from 'node:url';
 
 const SCRIPT = fileURLToPath(new URL('./writer.ts', import.meta.url));
 
-/** The embedded store in a process of its own, see writer.ts. */
+/** A child process that runs the embedded store. See writer.ts. */
 export interface WriterProcess {
-  /** What the store has acknowledged, as it comes; ends with the process. */
+  /** Yields acknowledged writes until the process exits. */
   readonly lines: AsyncIterableIterator<string>;
-  /** SIGKILL; resolves when it is gone. */
+  /** Sends SIGKILL and resolves when the process has exited. */
   kill(): Promise<void>;
 }
 
-/** Starts it and waits until it has opened the store; rejects with its complaint when it cannot. */
+/** Starts the process and waits until it has opened the store. Rejects with its error message on failure. */
 export async function startWriter(dataDir: string, round: number): Promise<WriterProcess> {
   const child = spawn(process.execPath, [SCRIPT, dataDir, String(round)], { stdio: ['ignore', 'pipe', 'pipe'] });
   process.once('exit', () => child.kill('SIGKILL'));

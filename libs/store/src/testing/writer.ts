@@ -2,8 +2,8 @@ import type { TxnStep } from '../types.ts';
 import { openEmbeddedStore } from '../embedded/store.ts';
 
 /**
- * A process of its own, to be killed: opens the store in the given folder and prints `open`. Then writes pairs of keys, each pair in
- * one transaction, and prints `pair value revision` for each that the store acknowledged.
+ * A child process for tests to kill. It opens the store in the given directory and prints `open`, then writes key
+ * pairs, each in one transaction, and prints `pair value revision` for each acknowledged write.
  */
 const WRITERS = 8;
 const [dataDir = '', round = ''] = process.argv.slice(2);
