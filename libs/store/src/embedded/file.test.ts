@@ -92,7 +92,7 @@ test('keys and leases survive a restart, and revisions continue above all earlie
 
 test('a file that is not a store is refused', async () => {
   await writeFile(path, 'notes about something else\n'.repeat(100));
-  await refuses(/is not a Xylem store; move it away/);
+  await refuses(/is not a Xylem store; move it, or use/);
 });
 
 test('an empty file is refused', async () => {
