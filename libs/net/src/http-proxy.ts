@@ -56,8 +56,8 @@ export class HttpProxy {
     }
     const given =
       this.#authorization === undefined
-        ? 'the HTTP proxy requires a user name and password'
-        : 'the HTTP proxy rejected the user name or password';
+        ? 'the HTTP proxy demands a user and a password'
+        : 'the HTTP proxy refuses this user or password';
     return `${given}; set HTTPS_PROXY=http://user:password@${this.host}:${this.port}`;
   }
 }
