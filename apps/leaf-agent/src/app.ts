@@ -1,3 +1,9 @@
+/**
+ * The leaf agent runs inside a leaf cluster, behind its firewall. It dials out to every root proxy, keeps a tunnel to
+ * each, authorizes the dials that arrive, and forwards connections to the nodes in its configuration.
+ *
+ * This file wires the agent together and owns its startup and shutdown.
+ */
 import { randomUUID } from 'node:crypto';
 import { messageOf, isAgentId, isLeafId } from '@xylem/base';
 import { openAudit } from '@xylem/trust/audit';
@@ -32,23 +38,23 @@ import { DialAdmission } from './trust/dial-admission.ts';
 import { KnownPolicy } from './trust/leaf-policy.ts';
 import { Lanes } from './tunnel/lanes.ts';
 
-/** What tests replace. */
+/** Dependencies and settings that tests can override. */
 export interface AgentOverrides {
   readonly logDestination?: NonNullable<TelemetryOptions['logDestination']>;
-  /** Times of discovery. */
+  /** Discovery timeouts and limits. */
   readonly discovery?: Partial<Omit<LeafConfig, 'leaf' | 'agent'>>;
   readonly resolve?: Resolver;
 }
 
 export interface RunningAgent extends RunningService {
-  /** Where /metrics is served. */
+  /** Port that serves /metrics. */
   readonly opsPort: number;
   status(): LeafStatus;
-  /** Offers what a changed configuration lists. One that cannot be read changes nothing. */
+  /** Applies the node list of a reloaded configuration. An invalid configuration is logged and ignored. */
   reconfigure(outcome: ConfigOutcome<AgentConfig>): void;
 }
 
-/** Starts an agent. Rejects with one clear line when it cannot run at all; a balancer that is away is no such reason. */
+/** Starts an agent. Rejects with a one-line error if it cannot run. An unreachable load balancer is retried instead. */
 export async function start(config: AgentConfig, overrides: AgentOverrides = {}): Promise<RunningAgent> {
   const telemetry = await startTelemetry({
     service: 'leaf-agent',
@@ -111,7 +117,7 @@ async function openOwnAudit(config: AgentConfig, telemetry: Telemetry): Promise<
   });
 }
 
-/** The agent alone, without a log, a port or credentials of its own. */
+/** Creates the discovery agent and the components that serve dials. */
 function makeAgent(
   config: AgentConfig,
   overrides: AgentOverrides,
@@ -169,7 +175,7 @@ function notReady(status: LeafStatus): string[] {
   return connected ? [] : ['no root proxy is claimed, and none kept as standby'];
 }
 
-/** Opens the configured credentials, joins first where that is due, and keeps them current. */
+/** Loads the configured credentials, enrolling first if necessary, and keeps them up to date. */
 async function openOwnCredentials(
   config: AgentConfig,
   proxy: HttpProxy | undefined,
@@ -203,7 +209,7 @@ function enrolmentAddress(text: string): EnrolmentAddress {
   return parsed;
 }
 
-/** The HTTP proxy between this agent and the load balancer. Rejects with a CredentialError or KeyFileError when it cannot be read. */
+/** Returns the HTTP proxy to connect through, if any. Rejects with CredentialError or KeyFileError if it is invalid. */
 async function openHttpProxy({ proxyFile, root }: AgentConfig): Promise<HttpProxy | undefined> {
   const url = proxyFile === undefined ? undefined : await readSecret(proxyFile, 'URL of an HTTP proxy');
   try {

@@ -61,7 +61,7 @@ const checked = schema.superRefine((config, context) => {
 
 const OWN_MACHINE = /^(?:127\.|localhost\.?$|0\.0\.0\.0$|::1?$)/i;
 
-/** What listens on the machine's own or unspecified address is reached by each name of the machine. */
+/** Reports whether `host` reaches a listener on `listens`. Loopback and unspecified addresses count as equivalent. */
 function isOwnHost(host: string, listens: string): boolean {
   return host === listens || (OWN_MACHINE.test(host) && OWN_MACHINE.test(listens));
 }
@@ -78,12 +78,12 @@ export const AGENT_CONFIG = {
   legacyDefaults: tlsFileDefaults,
 };
 
-/** Reads file, environment and flags; every problem is listed with its key. */
+/** Loads the configuration from the file, environment and flags. Every problem is reported with its key. */
 export function loadAgentConfig(input: ConfigInput): ConfigOutcome<AgentConfig> {
   return loadConfig(AGENT_CONFIG, input);
 }
 
-/** Problems of a `nodes` list that is not in a file yet; empty if an agent would accept it. */
+/** Validates a `nodes` list and returns its error messages. The result is empty if an agent would accept the list. */
 export function checkNodes(nodes: unknown): readonly string[] {
   return nodesSchema.safeParse(nodes).error?.issues.map(({ message }) => message) ?? [];
 }

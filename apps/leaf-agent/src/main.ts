@@ -8,13 +8,13 @@ import type { RunningAgent } from './app.ts';
 import { loadAgentConfig } from './config.ts';
 import type { AgentConfig } from './config.ts';
 
-/** Beyond the drain deadline: GOODBYE, and sending what telemetry is left. */
+/** Time allowed after the drain deadline for sending GOODBYE and flushing telemetry. */
 const STOP_MARGIN_MS = 10_000;
 const LOOK_MS = 1_000;
 
 const load = (): ConfigOutcome<AgentConfig> => loadAgentConfig({ argv: process.argv.slice(2), env: process.env });
 
-/** Other keys count after a restart, which would end open connections. */
+/** Reloads `nodes` whenever the configuration file changes. All other keys require a restart. */
 function followNodes(agent: RunningAgent): void {
   const outcome = load();
   if (outcome.kind !== 'loaded' || outcome.file === undefined) return;

@@ -1,3 +1,14 @@
+/**
+ * Control plane logic for discovery, claims and membership.
+ *
+ * - `agent/` decides which root proxies a leaf agent dials.
+ * - `proxy/` grants claims, sends gossip and maintains a root proxy's registry session.
+ * - `registry/` maintains membership and claims in the store.
+ * - `shared/` holds gossip ordering, liveness checks and routing by TLS server name.
+ *
+ * Each core is a state machine that performs no I/O and reads no clock. A runner feeds it events and passes its effects
+ * to a host, which is either a real service or the simulator.
+ */
 export { DialFence } from './agent/dial-fence.ts';
 export type { FenceMark } from './agent/dial-fence.ts';
 export { LeafDiscovery } from './agent/leaf-discovery.ts';

@@ -26,26 +26,26 @@ import { PoolReporter, poolReport } from './pool-report.ts';
 
 export interface AgentPorts {
   readonly root: string;
-  /** The way there. */
+  /** HTTP proxy through which to reach the load balancer, if any. */
   readonly proxy: HttpProxy | undefined;
   readonly domain: string;
   readonly tls: TlsSource;
   readonly telemetry: Telemetry;
   readonly audit: Pick<AuditLog, 'record'>;
-  /** A root proxy says that what is trusted has changed. */
+  /** Called when the trusted CAs may have changed, so that the agent can renew its certificate. */
   readonly trustChanged: (generation: number) => void;
   readonly carrying: CarryingPorts;
   readonly statements: Pick<StatementVerifier, 'membership'>;
   readonly policy: KnownPolicy;
-  /** Nonce of this process. */
+  /** Random ID of this process, used to detect two agents that run under the same name. */
   readonly instance: string;
 }
 
 type DialEffect = Extract<LeafEffect, { type: 'dial' }>;
 
-/** A tunnel says GOODBYE after its drain deadline; leaving waits this much longer for it. */
+/** Extra time that shutdown waits after the drain deadline, so that tunnels can send GOODBYE. */
 const LEAVE_MARGIN_MS = 2_000;
-/** A root proxy gives its registry 6 s. */
+/** Timeout for a renewal call. It exceeds the 6 s that a root proxy waits for its registry. */
 const RENEWAL_MS = 7_000;
 
 /** Opens and closes the tunnels that AgentRunner asks for, and reports their messages to it. */
@@ -82,14 +82,14 @@ export class DiscoveryAgent implements AgentHost {
     return this.runner.discovery.status();
   }
 
-  /** Lists these nodes from now on. Open connections go on. */
+  /** Replaces the node list and advertises it to every root proxy. Open connections are not affected. */
   offer(nodes: readonly ListedNode[]): void {
     const list = this.#ports.carrying.nodes;
     list.replace(nodes);
     for (const tunnel of this.#tunnels.values()) tunnel.offer(list.offered);
   }
 
-  /** Leaves every proxy in order; resolves when all are left, a little after the deadline at the latest. */
+  /** Drains and closes all tunnels. Resolves when they are closed, or shortly after the deadline at the latest. */
   async leave(deadlineMs: number): Promise<void> {
     const span = this.#ports.telemetry.tracing.startSpan(SPAN.drain, {
       attributes: { [ATTRIBUTE.agent]: this.#config.agent, [ATTRIBUTE.leaf]: this.#config.leaf },
@@ -108,7 +108,7 @@ export class DiscoveryAgent implements AgentHost {
     this.#ports.telemetry.log.info(EVENT.drainFinished);
   }
 
-  /** Hands a renewal (JSON) to a registry through a root proxy. Rejects where no tunnel brings an answer. */
+  /** Sends a JSON renewal request to a registry, trying each tunnel in turn. Rejects if all of them fail. */
   async renew(body: string): Promise<enrolment.RenewResponse> {
     let failure: unknown = new Error('there is no tunnel');
     for (const { attached } of [...this.#tunnels.values()]) {
@@ -192,7 +192,7 @@ export class DiscoveryAgent implements AgentHost {
     const { offered } = this.#ports.carrying.nodes;
     if (offered !== told) tunnel.offer(offered);
     this.runner.feed(event);
-    // It may have been revoked since the handshake.
+    // The root proxy's certificate may have been revoked since the handshake.
     this.#dropIfRevoked(tunnel);
   }
 
@@ -212,12 +212,12 @@ export class DiscoveryAgent implements AgentHost {
     };
   }
 
-  /** The root proxy says that the trusted roots have changed. Only a renewal tells for certain. */
+  /** Handles a root proxy's hint that the trusted CAs have changed. The agent confirms it by renewing. */
   renewalDue(trustGeneration: number): void {
     this.#ports.trustChanged(trustGeneration);
   }
 
-  /** A message breaks the protocol; the tunnel goes on. */
+  /** Logs a message that violates the protocol. The tunnel stays open. */
   rejected(tunnel: AgentTunnel, detail: string): void {
     this.#ports.telemetry.log.warn(EVENT.requestRejected, { proxy: tunnel.attached.proxy, detail });
   }
@@ -236,7 +236,7 @@ export class DiscoveryAgent implements AgentHost {
     const suspicion = tunnel.suspicions.gossip;
     if (suspicion.ignores(performance.now())) return this.#journal.metrics.gossipRefused.add('ignored');
     const reading = await admitGossip(statements, request);
-    // The tunnel may have ended meanwhile.
+    // The tunnel may have closed during verification.
     if (!this.#tunnels.has(id)) return;
     if (reading.kind === 'malformed') return this.#refuseGossip(tunnel, reading.detail);
     const event: LeafEvent = { type: 'gossipReceived', tunnel: id, snapshot: reading.snapshot };
@@ -245,13 +245,13 @@ export class DiscoveryAgent implements AgentHost {
     this.runner.feed(event);
   }
 
-  /** The root proxy lies, or what it has is too old: it is not listened to for a while. */
+  /** Records forged or outdated gossip, and ignores the tunnel's gossip for a backoff period. */
   #refuseGossip(tunnel: AgentTunnel, detail: string): void {
     tunnel.suspicions.gossip.refused(performance.now());
     this.#journal.gossipRefused(tunnel.id, detail);
   }
 
-  /** Any root proxy may pass this on, and none needs to be believed. */
+  /** Handles a leaf policy. It is signed by a registry, so the root proxy that forwards it need not be trusted. */
   async policyTold(tunnel: AgentTunnel, statement: string): Promise<void> {
     const doubt = tunnel.suspicions.policy;
     if (doubt.ignores(performance.now())) return;
@@ -272,7 +272,7 @@ export class DiscoveryAgent implements AgentHost {
     tunnel.disown(detail);
   }
 
-  /** The event that a message stands for, or what is wrong with the message. */
+  /** Converts a control message to a discovery event. Returns an error message if it is invalid. */
   #eventOf(tunnel: AgentTunnel, message: Exclude<DiscoveryMessage, { $case: 'discoveryRequest' }>): LeafEvent | string {
     const { id } = tunnel;
     switch (message.$case) {
@@ -309,7 +309,7 @@ export class DiscoveryAgent implements AgentHost {
     });
   }
 
-  /** A tunnel's last call. */
+  /** Handles a closed tunnel. This is the last callback that a tunnel makes. */
   ended(tunnel: AgentTunnel, end: TunnelEnd): void {
     this.#tunnels.delete(tunnel.id);
     const event: LeafEvent = { type: 'tunnelClosed', tunnel: tunnel.id, ...end };

@@ -1,7 +1,7 @@
 import type { LeafStatus } from '@xylem/control';
 import type { tunnel } from '@xylem/wire';
 
-/** The agent's pool as the matrix shows it. */
+/** Builds the report of the agent's root proxy pool that the status matrix displays. */
 export function poolReport(status: LeafStatus): tunnel.PoolReport {
   return {
     entries: status.entries.map(({ proxy, state, why, via }) => ({ proxy, state, why, via: via ?? '' })),
@@ -10,10 +10,10 @@ export function poolReport(status: LeafStatus): tunnel.PoolReport {
   };
 }
 
-/** Between two reports over one tunnel (tunnel.proto). */
+/** Minimum interval between reports on a tunnel, as specified in tunnel.proto. */
 const INTERVAL_MS = 1_000;
 
-/** Sends a report when it changed, at most once in INTERVAL_MS, the last change always. */
+/** Sends the pool report when it changes, at most once per INTERVAL_MS. The latest change is always sent. */
 export class PoolReporter {
   readonly #read: () => tunnel.PoolReport;
   readonly #send: (report: tunnel.PoolReport) => void;
@@ -26,7 +26,7 @@ export class PoolReporter {
     this.#send = send;
   }
 
-  /** Something may have changed. */
+  /** Schedules a report, which is sent only if the pool has changed. */
   touch(): void {
     if (this.#timer !== undefined) return;
     const waitMs = this.#sentAt + INTERVAL_MS - performance.now();

@@ -10,7 +10,7 @@ import type { Resolver } from './resolve.ts';
 export interface NodeRefusal {
   readonly kind: 'failed';
   readonly outcome: Exclude<DialOutcome, 'connected'>;
-  /** One line for the user: it never holds an address of the leaf cluster. */
+  /** One-line message for the user. It never contains an internal address of the leaf cluster. */
   readonly detail: string;
 }
 
@@ -18,17 +18,17 @@ export type NodeConnection = { readonly kind: 'connected'; readonly socket: Sock
 
 export interface ConnectOptions {
   readonly address: ServiceAddress;
-  /** For resolving and connecting together. */
+  /** Timeout for DNS resolution and connecting combined. */
   readonly timeoutMs: number;
-  /** Gives the attempt up; the answer is then `timed-out` and nobody reads it. */
+  /** Aborts the attempt, which then resolves with `timed-out`. */
   readonly signal: AbortSignal;
-  /** Default: hosts file and name servers of the system. */
+  /** DNS resolver. Defaults to the system's hosts file and name servers. */
   readonly resolve?: Resolver;
 }
 
 /**
- * Connects to a listed address: at most one look-up, every answer checked, then one connect() to a checked address, so
- * that a second look-up cannot lead elsewhere. Never rejects. The socket keeps half-close.
+ * Opens a stream connection to a node. To prevent DNS rebinding, it resolves the name at most once, checks every
+ * returned address, and makes one connect() call to a checked address. Never rejects. The socket allows half-close.
  */
 export function connectNode(options: ConnectOptions): Promise<NodeConnection> {
   const { address } = options;
@@ -40,7 +40,7 @@ export function connectNode(options: ConnectOptions): Promise<NodeConnection> {
       });
 }
 
-/** A flow of datagrams to a listed address; whether a program listens there, only its answers tell. Looks the address up as `connectNode`. */
+/** Opens a UDP flow to a node, resolving its address like `connectNode`. Success does not imply a listener. */
 export function openFlow(
   options: ConnectOptions,
 ): Promise<{ readonly kind: 'connected'; readonly side: DatagramSide } | NodeRefusal> {
@@ -57,7 +57,7 @@ export function openFlow(
     socket.on('message', (datagram) => side.receive(datagram));
     socket.on('error', (error) => side.fail(failureOf(codeOf(error)).detail));
     socket.connect(address.port, host);
-    // Until then `send` throws.
+    // `send` throws until the socket is connected.
     return once(socket, 'connect').then(
       () => ({ kind: 'connected', side }) as const,
       (error: unknown) => failureOf(codeOf(error)),
@@ -65,7 +65,7 @@ export function openFlow(
   });
 }
 
-/** Gives `attempt` a signal that ends it in time. */
+/** Runs `attempt` with a signal that aborts on timeout or when the caller's signal aborts. */
 async function within<Result>(
   { timeoutMs, signal }: ConnectOptions,
   attempt: (signal: AbortSignal) => Promise<Result>,
@@ -85,7 +85,7 @@ async function within<Result>(
 
 async function resolveChecked(host: string, resolve: Resolver, deadline: AbortSignal): Promise<string | NodeRefusal> {
   if (isIP(host) !== 0) return host;
-  // The operator means this machine, whatever a resolver says.
+  // `localhost` always means this machine, regardless of what DNS returns.
   if (host === 'localhost') return '127.0.0.1';
   let addresses: readonly string[];
   try {
@@ -158,7 +158,7 @@ function failureOf(code: string): NodeRefusal {
   }
 }
 
-/** @param detail One line for the user. */
+/** Builds a failed dial result. `detail` is a one-line message for the user. */
 export function refused(outcome: NodeRefusal['outcome'], detail: string): NodeRefusal {
   return { kind: 'failed', outcome, detail };
 }
@@ -176,9 +176,10 @@ function codeOf(error: unknown): string {
 }
 
 /**
- * Addresses that no name may lead to: the agent's own host, link-local, multicast, unspecified, the forms of IPv6 that embed an
- * IPv4 address (RFC 6890, 6052, 3056, 4380, 4291 2.5.5), and what clouds serve secrets from outside of those. An operator who
- * means one lists it as a literal. Private and shared address space is not among them: nodes live there.
+ * Networks to which a host name must not resolve, as a defence against SSRF: loopback, link-local, multicast,
+ * unspecified, IPv6 forms that embed an IPv4 address (RFC 6890, 6052, 3056, 4380, 4291 2.5.5), and cloud metadata
+ * endpoints. An operator can still list such an address as an IP literal. Private and shared address ranges are
+ * allowed, because that is where nodes usually are.
  */
 const SPECIAL: readonly (readonly [network: string, prefix: number])[] = [
   ['0.0.0.0', 8],
@@ -212,7 +213,7 @@ for (const [network, prefix] of SPECIAL) {
   else v4.addSubnet(network, prefix, 'ipv4');
 }
 
-/** Whether a name must not lead to this address. Text that is no address counts as special, too. */
+/** Reports whether host names are forbidden to resolve to this address. Also returns true for an invalid address. */
 export function isSpecialAddress(address: string): boolean {
   const [plain = ''] = address.split('%');
   if (isIPv4(plain)) return v4.check(plain, 'ipv4');

@@ -9,39 +9,39 @@ import { connectNode, refused } from './connect.ts';
 import type { NodeRefusal } from './connect.ts';
 import type { Resolver } from './resolve.ts';
 
-/** What an agent knows of a node's host key. */
+/** Result of looking up a node's SSH host key. */
 export type HostKey = { readonly kind: 'known'; readonly key: Buffer } | NodeRefusal;
 
 export interface HostKeysOptions {
-  /** Holds one file for each node. */
+  /** Directory that stores one pinned host key file per node. */
   readonly folder: string;
   readonly resolve: Resolver | undefined;
 }
 
-/** OpenSSH 9.8 locks out addresses that often leave before they log in: a second of penalty each, from 15 s on. */
+/** Cache lifetime. OpenSSH 9.8 adds 1 s of penalty per disconnect before login, and blocks the address from 15 s. */
 const FRESH_MS = 10_000;
 const READ_MS = 5_000;
 const SSH_PORT = 22;
-/** Of keys of the type ssh-rsa. */
+/** Signature algorithms for ssh-rsa keys. */
 const RSA_SIGNATURES: readonly ServerHostKeyAlgorithm[] = ['rsa-sha2-512', 'rsa-sha2-256'];
 
 /**
- * Host keys of SSH servers, read inside the leaf cluster. The first one that is seen is remembered, and another one is refused until an
- * administrator removes the first.
+ * Fetches the host keys of SSH servers from inside the leaf cluster, with trust on first use. The first key is pinned,
+ * and a different key is rejected until an administrator deletes the pinned one.
  */
 export class HostKeys {
   readonly #options: HostKeysOptions;
-  /** By name and port of the node. */
+  /** Recent lookups, keyed by node name and port. */
   readonly #reads = new Map<string, { readonly atMs: number; readonly key: Promise<HostKey> }>();
 
-  /** Lines that could not be written to their files, by file. An operator must still get in when the disk is full. */
+  /** Pinned keys that could not be written, keyed by path. They keep SSH access working when the disk is full. */
   readonly #unsaved = new Map<string, string>();
 
   constructor(options: HostKeysOptions) {
     this.#options = options;
   }
 
-  /** Never rejects. @param node As users name it. */
+  /** Returns the host key of the node that users dial as `node`. Never rejects. */
   of(node: string, port: number, address: ServiceAddress): Promise<HostKey> {
     const name = port === SSH_PORT ? node : `${node}:${port}`;
     const last = this.#reads.get(name);
@@ -52,7 +52,7 @@ export class HostKeys {
       return refused('denied', `the SSH host key of ${node} cannot be read: ${detail}`);
     });
     this.#reads.set(name, { atMs: nowMs, key });
-    // What was wrong may be mended by now.
+    // Do not cache failures, so that a fix takes effect on the next dial.
     void key.then(({ kind }) => kind === 'failed' && this.#reads.delete(name));
     return key;
   }
@@ -84,11 +84,11 @@ export class HostKeys {
 }
 
 /**
- * The host key that an SSH server shows, of the known type where the server has one. Whether the server has the private key is
- * for the user's own SSH client to see. Ends the socket.
+ * Reads an SSH server's host key, preferring the `known` key type, and destroys the socket. It does not verify that the
+ * server has the private key; the user's SSH client does that.
  */
 async function readHostKey(sock: Socket, known: string | undefined): Promise<Buffer> {
-  // Most agents are never asked.
+  // Loaded lazily, because most agents never need it.
   const { default: ssh2 } = await import('ssh2');
   const { promise, resolve, reject } = Promise.withResolvers<Buffer>();
   const client = new ssh2.Client();
@@ -107,7 +107,7 @@ async function readHostKey(sock: Socket, known: string | undefined): Promise<Buf
   return promise.finally(() => sock.destroy());
 }
 
-/** Short, because root proxies pass on no more than 256 characters. */
+/** Formats the error for a changed host key. It is short because root proxies truncate details to 256 characters. */
 function changed(file: string): string {
   return `its SSH host key has changed; if the server was set up anew, run on the agent's machine: rm ${file}`;
 }

@@ -3,7 +3,7 @@ import { parseServiceAddress } from '@xylem/service';
 import type { ServiceAddress } from '@xylem/service';
 import type { tunnel } from '@xylem/wire';
 
-/** A node as the configuration lists it. */
+/** A node in the agent's configuration. */
 export interface ListedNode {
   readonly name: string;
   readonly ports: readonly { readonly port: number; readonly address: string }[];
@@ -20,23 +20,23 @@ function isOnThisMachine(address: ServiceAddress): boolean {
   return 'path' in address || LOOPBACK.test(address.host);
 }
 
-/** The nodes that may be dialled: default deny. Addresses never leave this process. */
+/** Allowlist of the nodes that may be dialled. Their addresses are never sent outside this process. */
 export class NodeList {
   readonly #machine: string;
   #nodes: ReadonlyMap<string, ReadonlyMap<number, ServiceAddress>> = new Map();
-  /** What root proxies are told, in order. Another array after each change. */
+  /** Sorted node list that is advertised to root proxies. Each change replaces the array. */
   offered: tunnel.Node[] = [];
 
   /**
-   * @param machine Fingerprint of this machine, told for nodes that are this machine.
-   * @throws Error on an address that the configuration should have refused.
+   * @param machine Fingerprint of this machine, advertised for nodes with a loopback or Unix socket address.
+   * @throws Error if an address is invalid, which configuration validation should have caught.
    */
   constructor(nodes: readonly ListedNode[], machine: string) {
     this.#machine = machine;
     this.replace(nodes);
   }
 
-  /** @throws Error as the constructor does. */
+  /** Replaces all nodes. Throws if an address is invalid. */
   replace(nodes: readonly ListedNode[]): void {
     this.#nodes = new Map(nodes.map(({ name, ports }) => [name, addressesOf(name, ports)]));
     this.offered = [...this.#nodes]
@@ -48,7 +48,7 @@ export class NodeList {
       .sort((a, b) => (a.name < b.name ? -1 : 1));
   }
 
-  /** @param port 0 for the node's only TCP port. */
+  /** Looks up the address of a node's port. Port 0 selects the node's only TCP port. */
   find(name: string, port: number): NodeLookup {
     const ports = this.#nodes.get(name);
     if (ports === undefined) return { kind: 'no-such-node', detail: 'this agent lists no such node' };

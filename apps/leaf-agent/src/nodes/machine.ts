@@ -2,7 +2,7 @@ import { createHash } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import { hostname } from 'node:os';
 
-/** The same for all agents on one machine, and another one elsewhere. Says nothing else: machine-id(5) asks to keep the id itself private. */
+/** Returns an ID shared by all agents on this machine. It is a hash, because machine-id(5) must be kept private. */
 export function machineFingerprint(read = readMachineId, name = hostname()): string {
   return createHash('sha256').update(`xylem ${read()} ${name}`).digest('base64url').slice(0, 16);
 }

@@ -2,34 +2,35 @@ import { readFileSync } from 'node:fs';
 import { Resolver as CaresResolver } from 'node:dns/promises';
 import { isIP, isIPv4 } from 'node:net';
 
-/** Resolves a host name to every address it has, IPv4 first. Rejects with an Error that has a `code`, as those of node:dns. */
+/** Resolves a host name to all its addresses, IPv4 first. Rejects with an Error that has a node:dns style `code`. */
 export type Resolver = (host: string, signal: AbortSignal) => Promise<readonly string[]>;
 
 export interface ResolverFiles {
-  /** Default /etc/hosts. */
+  /** Path of the hosts file. Defaults to /etc/hosts. */
   readonly hosts?: string;
-  /** Default /etc/resolv.conf, of which the search list is read here. */
+  /** Path of the file that provides the search list. Defaults to /etc/resolv.conf. */
   readonly resolvConf?: string;
   /** `address:port` of name servers, instead of the system's. */
   readonly servers?: readonly string[];
 }
 
-/** As in resolv.conf(5): more are not looked at. */
+/** Maximum number of search domains, as in resolv.conf(5). */
 const MAX_SEARCH = 6;
-/** Of one query to one server; the dial's own deadline covers all of them together. */
+/** Limits for one query to one server. The dial's deadline bounds the total. */
 const QUERY = { timeout: 2_000, tries: 3 } as const;
 
 /**
- * A resolver that asks name servers over the event loop (c-ares). getaddrinfo, which node:dns `lookup` uses, blocks one of the four
- * threads of the process for as long as a name server is silent: a few dials to a slow name would then stop files, keys and
- * every other look-up. What getaddrinfo adds, the hosts file and the search list, is done here; other sources of
- * nsswitch.conf are not asked.
+ * Creates a resolver that queries name servers on the event loop, using c-ares.
+ *
+ * It avoids getaddrinfo (node:dns `lookup`), which blocks one of the four thread pool threads while a name server is
+ * unresponsive, so a few slow dials would stall file I/O, crypto and all other lookups. The hosts file and the search
+ * list are implemented here. Other nsswitch.conf sources are not supported.
  */
 export function makeResolver(files: ResolverFiles = {}): Resolver {
   return async (host, signal) => {
     const listed = hostsEntries(readText(files.hosts ?? '/etc/hosts'), host);
     if (listed.length > 0) return listed;
-    // RFC 6761, 6.3: never asked of a name server.
+    // RFC 6761 section 6.3: localhost names are never sent to a name server.
     if (/(?:^|\.)localhost\.?$/i.test(host)) return ['127.0.0.1', '::1'];
     const resolver = new CaresResolver(QUERY);
     if (files.servers !== undefined) resolver.setServers([...files.servers]);
@@ -43,10 +44,10 @@ export function makeResolver(files: ResolverFiles = {}): Resolver {
   };
 }
 
-/** Hosts file and name servers of this machine. */
+/** Resolver that uses this machine's hosts file and name servers. */
 export const systemResolver: Resolver = makeResolver();
 
-/** The first name that exists, with all its addresses. */
+/** Tries each name in order and returns the addresses of the first one that exists. */
 async function searchIn(
   resolver: CaresResolver,
   names: readonly string[],
@@ -60,7 +61,7 @@ async function searchIn(
     if (addresses.length > 0) return addresses;
     const reason: unknown = v4.status === 'rejected' ? v4.reason : undefined;
     const error = reason instanceof Error ? reason : new Error('no address');
-    // A server that does not answer says nothing about the name: the next one might lead elsewhere.
+    // Stop on a server failure. The name may exist, and the next search domain could resolve to a different host.
     if (!isMissing(error)) throw error;
     missing ??= error;
   }
@@ -71,7 +72,7 @@ function isMissing(error: Error): boolean {
   return 'code' in error && (error.code === 'ENOTFOUND' || error.code === 'ENODATA');
 }
 
-/** Addresses of a name in a hosts file, IPv4 first. */
+/** Returns the addresses of `host` in the text of a hosts file, IPv4 first. */
 export function hostsEntries(text: string, host: string): readonly string[] {
   const wanted = host.toLowerCase().replace(/\.$/, '');
   const found = text.split('\n').flatMap((line) => {
@@ -81,7 +82,7 @@ export function hostsEntries(text: string, host: string): readonly string[] {
   return [...found.filter((address) => isIPv4(address)), ...found.filter((address) => !isIPv4(address))];
 }
 
-/** Full names to ask for, in order: resolv.conf(5), `search` and `ndots`. */
+/** Returns the fully qualified names to query, in order, following `search` and `ndots` in resolv.conf(5). */
 export function searchNames(resolvConf: string, host: string): readonly string[] {
   if (host.endsWith('.')) return [host.slice(0, -1)];
   let search: string[] = [];
@@ -106,7 +107,7 @@ function readText(path: string): string {
   try {
     return readFileSync(path, 'utf8');
   } catch {
-    // Absent or unreadable: as the system's own resolver, go on without it.
+    // Treat a missing or unreadable file as empty, as the system resolver does.
     return '';
   }
 }

@@ -24,7 +24,7 @@ const MAX_NODE_LIST_BYTES = 128 * 1_024 - 512;
 
 type ListedPort = ListedNode['ports'][number];
 
-/** The name of a node, agent or leaf cluster. Upper case is folded. */
+/** Returns a schema for the name of a node, agent or leaf cluster. It converts the name to lower case. */
 export function label(what: string) {
   return z
     .string()

@@ -8,11 +8,11 @@ import type { carry } from '@xylem/wire';
 import { DIAL_REFUSALS } from '../trust/dial-admission.ts';
 import type { DialRefusal, DialVerdict } from '../trust/dial-admission.ts';
 
-/** One dial as telemetry sees it: its span ends with the outcome, its log line and counters follow the connection. */
+/** Records telemetry for one dial. The span ends with the outcome; logs and counters also cover the connection. */
 export interface DialRecord {
-  /** The user of the dial. Called before the outcome, and only for a dial with a proven user. */
+  /** Records the authorization result. Called before `outcome`, and only if the dial reached authorization. */
   judged(verdict: DialVerdict): void;
-  /** `cancelled`: nobody waited any more. */
+  /** Records the outcome. `cancelled` means that the dial was aborted before it completed. */
   outcome(outcome: DialOutcome | 'cancelled', detail: string): void;
   opened(carried: Connection): void;
   closed(carried: Connection, end: ConnectionEnd): void;
@@ -20,7 +20,7 @@ export interface DialRecord {
 
 type AuditFacts = Readonly<Record<string, string>>;
 
-/** Spans, metrics and log lines of the dials and connections of this agent. */
+/** Records spans, metrics, logs and audit events for the agent's dials and connections. */
 export class DialTelemetry {
   readonly #telemetry: Telemetry;
   readonly #audit: Pick<AuditLog, 'record'>;
@@ -61,7 +61,7 @@ export class DialTelemetry {
       port: portName(target?.port ?? 0),
       ...traceFields(span.traceparent),
     });
-    // Only a user who is proven to have asked is written down for a dial.
+    // Attribute the dial to the root proxy until the user has been authenticated.
     let actor = `proxy/${proxy}`;
     let by = 'nobody';
     return {
@@ -147,7 +147,7 @@ export class DialTelemetry {
     });
   }
 
-  /** Up is from the user to the node. */
+  /** Returns the total bytes forwarded in each direction. `up` is from the user to the node. */
   #bytes(): { readonly labels: { readonly direction: string }; readonly value: number }[] {
     let up = this.#endedUpBytes;
     let down = this.#endedDownBytes;
@@ -182,7 +182,7 @@ function connectionOf({ claim }: carry.Open): string {
 
 const TRACEPARENT = /^[0-9a-f]{2}-([0-9a-f]{32})-([0-9a-f]{16})-[0-9a-f]{2}$/;
 
-/** The ids of a W3C trace context as log fields, for lines that are written outside of their span; none when there is none. */
+/** Converts a W3C traceparent to log fields, for lines logged outside the span. Returns no fields if it is invalid. */
 export function traceFields(traceparent: string): LogFields {
   const [, traceId, spanId] = TRACEPARENT.exec(traceparent) ?? [];
   return traceId === undefined ? {} : { trace_id: traceId, span_id: spanId };

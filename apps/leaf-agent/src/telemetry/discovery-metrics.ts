@@ -14,7 +14,7 @@ interface TunnelFacts {
   readonly standby: boolean;
 }
 
-/** Metrics of an agent's discovery and tunnels. */
+/** Metrics for the agent's discovery and tunnels. */
 export class DiscoveryMetrics {
   readonly tunnelsClosed: CounterBy<'goodbye' | 'lost'>;
   readonly gossipRefused: CounterBy<'refused' | 'ignored'>;

@@ -1,17 +1,17 @@
 /**
- * What an agent's discovery does, as log lines and metrics. Observers may rely on these lines: `event` and the fields
- * named here are stable. `proxy` is always the id of a root proxy, times are milliseconds.
+ * Records discovery activity as logs and metrics. The event names and fields below are a stable interface. `proxy` is
+ * always a root proxy ID, and durations are in milliseconds.
  *
  *   event                          level  fields
- *   root.unreachable               error  root, attempts, detail, remedy? (no tunnel, and a dial failed: the 1st, 10th, 100th...)
- *   root.reached                   info   root, attempts? (failed before; the first tunnel since the start or root.unreachable; at every log level)
+ *   root.unreachable               error  root, attempts, detail, remedy? (1st, 10th, 100th... failed dial with no tunnel)
+ *   root.reached                   info   root, attempts? (first tunnel after startup or an outage; at every log level)
  *   discovery.dial_started         info   dial, target? (absent: unsteered), replaces? (debug after root.unreachable)
  *   discovery.dial_succeeded       info   dial, tunnel, proxy, target?, incarnation, via?, tookMs
  *   discovery.dial_failed          info   dial, target?, reason, detail, retryAfterMs, tookMs (debug after root.unreachable)
  *   discovery.proxy_found          info   proxy
  *   discovery.proxy_state_changed  info   proxy, from, to, why
- *   discovery.proxy_gone           info   proxy (its record is forgotten)
- *   discovery.mesh_completed       info   claimed, standbys, dials, tookMs (nothing is wanted any more)
+ *   discovery.proxy_gone           info   proxy (removed from the pool)
+ *   discovery.mesh_completed       info   claimed, standbys, dials, tookMs (no root proxy is left to dial)
  *   tunnel.closed                  info   tunnel, proxy, graceful, reason
  *   claim.granted                  info   tunnel, proxy (provisional until claim.recorded)
  *   claim.recorded                 info   tunnel, proxy, token, incarnation
@@ -23,7 +23,7 @@
  *   gossip.rejected                warn   proxy (the sender), detail
  *   proxy.revoked                  warn   tunnel, proxy, detail (the tunnel is closed next)
  *   drain.started                  info   by ("proxy" or "agent"), proxy?, deadlineMs
- *   drain.finished                 info   (the agent has left every proxy)
+ *   drain.finished                 info   (the agent has closed all tunnels)
  *   peer.silent                    warn   tunnel, proxy, silentMs
  */
 import type { LeafEffect, LeafEvent, LeafStatus, PoolEntryStatus, DialFailure } from '@xylem/control';
@@ -36,7 +36,7 @@ import { DiscoveryMetrics } from './discovery-metrics.ts';
 
 type EventOf<Type extends LeafEvent['type']> = Extract<LeafEvent, { type: Type }>;
 
-/** A dial that has ended. */
+/** Details of a completed discovery dial. */
 export interface DialFacts {
   readonly target: ProxyId | undefined;
   readonly tookMs: number;
@@ -50,7 +50,7 @@ interface KnownTunnel {
   standby: boolean;
 }
 
-/** Writes what discovery was told and did, and what changed by it. */
+/** Records discovery events, effects and pool changes as logs, metrics and audit events. */
 export class Journal {
   readonly metrics: DiscoveryMetrics;
   readonly #telemetry: Telemetry;
@@ -60,7 +60,7 @@ export class Journal {
   #wantingSince: number | undefined;
   readonly #outage: Outage;
 
-  /** @param root Where the agent dials, host:port. */
+  /** @param root The load balancer's host:port. */
   constructor(telemetry: Telemetry, audit: Pick<AuditLog, 'record'>, status: LeafStatus, root: string) {
     this.#telemetry = telemetry;
     this.#outage = new Outage(telemetry.log, root);
@@ -74,7 +74,7 @@ export class Journal {
     );
   }
 
-  /** What discovery asked for. */
+  /** Records an effect that discovery emitted. */
   effect(effect: LeafEffect): void {
     if (effect.type === 'dial')
       this.#dial(EVENT.dialStarted, { dial: effect.dial, target: effect.target, replaces: effect.replaces });
@@ -99,7 +99,7 @@ export class Journal {
     this.#telemetry.log.info(EVENT.dialSucceeded, { dial, tunnel, proxy, incarnation, via, ...shown(facts) });
   }
 
-  /** What else discovery was told. */
+  /** Records a discovery event that has no dedicated method. */
   event(event: LeafEvent): void {
     switch (event.type) {
       case 'claimGranted':
@@ -127,7 +127,7 @@ export class Journal {
     }
   }
 
-  /** Gossip, before discovery has it. */
+  /** Records accepted gossip. Call it before discovery handles the event, so that a new revision can be detected. */
   gossip({ tunnel, snapshot: { revision } }: EventOf<'gossipReceived'>): void {
     const changed = this.#status.revision === undefined || revision > this.#status.revision;
     const fields = { proxy: this.#tunnels.get(tunnel)?.proxy, kind: 'snapshot', revision: Number(revision), changed };
@@ -136,7 +136,7 @@ export class Journal {
     else this.#telemetry.log.debug(EVENT.gossipReceived, fields);
   }
 
-  /** Gossip that is not believed. */
+  /** Records gossip that failed verification. */
   gossipRefused(tunnel: TunnelId, detail: string): void {
     const { proxy } = this.#named(tunnel);
     this.metrics.gossipRefused.add('refused');
@@ -150,7 +150,7 @@ export class Journal {
     });
   }
 
-  /** A tunnel is given up because its root proxy was revoked. @param actor This agent, as in certificates. */
+  /** Records that a tunnel is closing because its root proxy was revoked. `actor` is this agent's identity. */
   revoked(tunnel: TunnelId, actor: string, detail: string): void {
     const { proxy } = this.#named(tunnel);
     this.#telemetry.log.warn(EVENT.proxyRevoked, { tunnel, proxy, detail });
@@ -163,7 +163,7 @@ export class Journal {
     });
   }
 
-  /** What changed in the pool since the last call. */
+  /** Logs the changes in the pool since the previous call. */
   changed(status: LeafStatus): void {
     const before = new Map(this.#status.entries.map((entry) => [entry.proxy, entry]));
     for (const entry of status.entries) {
@@ -238,17 +238,17 @@ function shown({ target, tookMs, traceparent }: DialFacts): LogFields {
   return { target, tookMs, ...traceFields(traceparent) };
 }
 
-/** Said again with the 10th failure, the 100th, ... */
+/** An outage is logged on the 1st, 10th, 100th... consecutive failure. */
 const AGAIN = 10;
 
-/** What to do where no root proxy is reached, for each way to fail. */
+/** Suggested fix for each kind of dial failure, logged when no root proxy is reachable. */
 const REMEDY: Partial<Readonly<Record<DialFailure, string>>> = {
   unreachable: 'see that the address (root) is right, and its port open in the firewall',
   timeout: 'see that the port is open in the firewall: something on the way drops packets',
   handshake: 'see that this is the public port of a root proxy (7200), and ca.pem that of its root cluster',
 };
 
-/** The time without any tunnel: said as an error once, then counted. Its end is said, and so is the first tunnel. */
+/** Logs periods without any tunnel at a decreasing rate, and logs the first connection and each recovery. */
 export class Outage {
   readonly #log: Log;
   readonly #root: string;
@@ -256,13 +256,13 @@ export class Outage {
   #sayAt = 1;
   #hasReached = false;
 
-  /** @param root Where the agent dials, host:port. */
+  /** @param root The load balancer's host:port. */
   constructor(log: Log, root: string) {
     this.#log = log;
     this.#root = root;
   }
 
-  /** It was said already: single dials are no news. */
+  /** Whether an outage has been logged. While it lasts, individual dials are logged at debug level. */
   get isKnown(): boolean {
     return this.#failures > 0;
   }
@@ -272,7 +272,7 @@ export class Outage {
     if (this.#failures < this.#sayAt) return;
     this.#sayAt *= AGAIN;
     const attempts = this.#failures;
-    // A detail that asks has named the cause.
+    // A detail that contains a question already suggests the cause, so it needs no generic remedy.
     const remedy = detail.includes('?') ? undefined : REMEDY[reason];
     this.#log.error(EVENT.rootUnreachable, { root: this.#root, attempts, detail, remedy });
   }

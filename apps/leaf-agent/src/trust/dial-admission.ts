@@ -17,16 +17,16 @@ import type { KnownPolicy } from './leaf-policy.ts';
 export interface AdmissionOptions {
   readonly domain: string;
   readonly leaf: string;
-  /** PEM of every root that is trusted now. */
+  /** Returns the currently trusted CA certificates as PEM. */
   readonly trust: () => string;
   readonly verifier: Pick<StatementVerifier, 'session'>;
   readonly policy: KnownPolicy;
 }
 
 export type DialVerdict =
-  /** `by`: `certificate`, or the login whose session it was. `owner`: only the same one may go on with the connection. */
+  /** `by` is `certificate` or the login behind the session. Only the same `owner` may resume the connection. */
   | { readonly kind: 'granted'; readonly user: string; readonly by: string; readonly owner: string }
-  /** `user`: the user that signed the dial; undefined without proof, and then the audit log names the root proxy. */
+  /** `user` is undefined if no user was authenticated, in which case the audit log names the root proxy. */
   | {
       readonly kind: 'refused';
       readonly cause: DialRefusal;
@@ -35,41 +35,46 @@ export type DialVerdict =
     };
 
 /**
- * `unasked`: no user's request came with the dial. `invalid`: it does not verify, or is for another dial. `no-policy`: no registry's word that is still
- * good has reached this agent. `stale`: authentic, but too old or too new by this agent's clock; a paused agent or clock
- * skew causes that behind an honest root proxy.
+ * Reason for rejecting a dial. The less obvious values are:
+ *
+ * - `unasked`: the dial has no user credential or no signature.
+ * - `invalid`: the credential or signature fails verification, or is for a different dial.
+ * - `full`: the replay cache is full.
+ * - `no-policy`: the agent has no unexpired policy signed by a registry.
+ * - `stale`: the credential is authentic but too old or too new by the agent's clock. A paused agent or clock skew can
+ *   cause this even with an honest root proxy.
  */
 export type DialRefusal = (typeof DIAL_REFUSALS)[number] | 'stale';
 export const DIAL_REFUSALS = ['unasked', 'invalid', 'revoked', 'replay', 'full', 'no-policy', 'policy'] as const;
 
-/** A dial as it would be made. */
+/** A dial to be authorized. */
 export interface RequestedDial {
   readonly userRequest: carry.UserRequest | undefined;
   /** The root proxy at the other end of the lane. */
   readonly proxy: string;
   readonly node: string;
-  /** Never 0. */
+  /** Resolved target port, never 0. */
   readonly port: number;
-  /** The root proxy records the shell that the dial is for. */
+  /** Whether the root proxy records the SSH session. */
   readonly recorded?: boolean | undefined;
-  /** The connection is there already. */
+  /** Set if the dial resumes an existing connection. */
   readonly resumes?: WantedDial['resumes'];
 }
 
-/** The user of a dial, and the login that it depends on. */
+/** The authenticated user behind a dial, and the credential that was presented. */
 interface Asker {
   readonly kind: 'asker';
   readonly user: string;
   readonly by: string;
-  /** The user, and the root proxy that acts for the user where there is no certificate. */
+  /** Connection owner: the user and, for a session, the root proxy that acts for the user. */
   readonly owner: string;
-  /** Signs this user's dials. */
+  /** Public key that verifies the user's dial signatures. */
   readonly key: KeyObject;
-  /** The root proxy that has the user's session, and needs no signature on a lane of its own. */
+  /** Root proxy that holds the user's session. Dials on its own lanes need no signature. */
   readonly proxy?: string;
-  /** Identities and when they got what was shown: none may be revoked since. */
+  /** Identities behind the credential, with their issue times. None of them may have been revoked since. */
   readonly issued: readonly (readonly [identity: string, atMs: number])[];
-  /** The one dial that the user has published; undefined: all that the policy allows. */
+  /** If set, the credential is restricted to this published target. */
   readonly only?: string | undefined;
 }
 
@@ -77,19 +82,20 @@ type Refused = Extract<DialVerdict, { kind: 'refused' }>;
 
 interface KnownSession {
   readonly asker: Asker;
-  /** Monotonic. */
+  /** Cache expiry on the monotonic clock. */
   readonly until: number;
 }
 
-/** Users whose certificates and sessions are remembered, each. */
+/** Size limit of the certificate cache and of the session cache. */
 const MAX_USERS = 1_024;
-/** Sessions are verified anew this often: so the end of a registry's certificate, or of a root, is noticed. */
+/** Interval at which cached sessions are verified again, to detect an expired registry certificate or a removed CA. */
 const RECHECK_MS = 60_000;
 const PATIENCE_MS = 1_000;
 
 /**
- * Decides about each dial: a user who is connected to a root proxy asks for it, and the policy that a registry signed allows it. Needs no
- * registry, and believes no root proxy: only one to which the user has come can sign for the user.
+ * Authorizes each dial: an authenticated user must have requested it, and the registry-signed policy must allow it.
+ * The check works without contacting a registry and does not trust root proxies. A root proxy can sign only for users
+ * who have a session with it.
  */
 export class DialAdmission {
   readonly #options: AdmissionOptions;
@@ -103,7 +109,7 @@ export class DialAdmission {
     this.#certificates = new VerifiedCertificates({ domain: options.domain, eku: 'client' }, MAX_USERS);
   }
 
-  /** Never rejects. */
+  /** Authenticates the dial's user and evaluates the policy. Never rejects. */
   async check({ userRequest, proxy, node, port, recorded = false, resumes }: RequestedDial): Promise<DialVerdict> {
     const { leaf, policy } = this.#options;
     const asker = await this.#askerOf(userRequest);
@@ -118,7 +124,7 @@ export class DialAdmission {
     if (revoked !== undefined) return refused('revoked', `${revoked[0]} was revoked`, user);
     const verdict = this.#decide(wanted, asker, recorded);
     if (verdict.kind === 'granted') return verdict;
-    // The root proxy has asked the same policy, so it may have heard of a new one a moment earlier.
+    // The root proxy allowed this dial, so it may have a newer policy. Wait briefly for an update and check again.
     await policy.newer(PATIENCE_MS);
     return this.#decide(wanted, asker, recorded);
   }
@@ -229,9 +235,9 @@ function refused(cause: DialRefusal, detail: string, user?: string): Refused {
 type Freshness = 'new' | 'replay' | 'stale' | 'full';
 
 interface Clocks {
-  /** Monotonic milliseconds. */
+  /** Returns monotonic time in milliseconds. */
   readonly now: () => number;
-  /** Milliseconds since 1970. */
+  /** Returns Unix time in milliseconds. */
   readonly wallNow: () => number;
 }
 
@@ -240,27 +246,27 @@ interface Seen {
   readonly signedAtMs: number;
 }
 
-/** A signature by a clock that is a minute ahead counts until a minute after its end. */
+/** How long a nonce is stored: the signature's lifetime plus the clock tolerance in both directions. */
 const KEEP_MS = SIGNED_DIAL_MS + 2 * CLOCK_TOLERANCE_MS;
-/** Over 400 dials a second for as long as each is kept; some 100 bytes each. */
+/** Cache size, enough for a sustained 400 dials per second. Each entry takes about 100 bytes. */
 const MAX_SEEN = 65_536;
 
-/** Makes sure that a signed dial is made once, and soon after it was signed. */
+/** Prevents replay by accepting each signed dial only once, and only shortly after it was signed. */
 export class SeenDials {
   readonly #clocks: Clocks;
   readonly #limit: number;
-  /** By nonce, in the order of time. */
+  /** Accepted dials, keyed by nonce, oldest first. */
   readonly #seen = new Map<string, Seen>();
-  /** Users' clocks have passed this moment. Setting the agent's clock back revives no older dial. */
+  /** Latest signing time of any evicted nonce. Older dials are rejected even if the agent's clock is set back. */
   #floorMs = 0;
 
-  /** @param limit Default 65,536. */
+  /** @param limit Maximum number of nonces to store. */
   constructor(clocks: Clocks, limit = MAX_SEEN) {
     this.#clocks = clocks;
     this.#limit = limit;
   }
 
-  /** Takes a nonce down, whose signature was verified. Only `new` may be dialled. */
+  /** Records the nonce of a verified signature. The dial may proceed only if the result is `new`. */
   take(nonce: string, signedAtMs: number): Freshness {
     const at = this.#clocks.now();
     this.#forget(at);

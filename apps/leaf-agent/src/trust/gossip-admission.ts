@@ -5,7 +5,7 @@ import type { StatementVerifier } from '@xylem/trust/tokens';
 import { tunnel } from '@xylem/wire';
 import { isIncarnation, isProxyId } from '@xylem/base';
 
-/** Takes gossip only when a registry signed this very list as of this revision. Form and bounds first, then the statement. */
+/** Parses gossip, then verifies that a registry signed exactly this member list at this revision. */
 export async function admitGossip(
   verifier: Pick<StatementVerifier, 'membership'>,
   request: tunnel.DiscoveryRequest,
@@ -30,17 +30,17 @@ const { ProxyState } = tunnel;
 
 type GossipReading =
   | { readonly kind: 'gossip'; readonly snapshot: Snapshot }
-  /** The sender broke the protocol; the message says nothing. */
+  /** The sender violated the protocol, and the message must be ignored. */
   | { readonly kind: 'malformed'; readonly detail: string };
 
-/** Reads a discovery request. One bad record makes the whole message worthless: a snapshot has to be exact. */
+/** Parses a discovery request. One invalid record invalidates the whole message, because a snapshot must be exact. */
 export function readGossip({ revision, proxies }: tunnel.DiscoveryRequest): GossipReading {
   const records = readRecords(proxies);
   if (typeof records === 'string') return { kind: 'malformed', detail: records };
   return { kind: 'gossip', snapshot: { revision, proxies: records } };
 }
 
-/** The records, or one line on the first malformed one. */
+/** Parses the root proxy records. Returns an error message for the first malformed one. */
 function readRecords(proxies: readonly tunnel.ProxyInfo[]): ProxyRecord[] | string {
   const records: ProxyRecord[] = [];
   for (const { id, incarnation, state } of proxies) {
@@ -57,14 +57,14 @@ const FIRST_PAUSE_MS = 1_000;
 const MAX_PAUSE_MS = 60_000;
 
 /**
- * How one tunnel's gossip is treated after some of it was refused: not looked at for a while, twice as long each time, so that checking
- * signatures for a root proxy that lies costs next to nothing. The tunnel itself stays: its users are not to blame.
+ * Exponential backoff for a tunnel that sent an invalid statement. Its statements are ignored during the backoff, so a
+ * malicious root proxy cannot waste CPU time on signature checks. The tunnel stays open for its users' connections.
  */
 export class Suspicion {
   #refusals = 0;
   #until = 0;
 
-  /** @param now Monotonic milliseconds. */
+  /** Reports whether statements should be ignored at `now`, in monotonic milliseconds. */
   ignores(now: number): boolean {
     return now < this.#until;
   }

@@ -4,7 +4,7 @@ import type { LeafPolicy, StatementVerifier, VerifiedStatement } from '@xylem/tr
 import type { StreamPeer } from '@xylem/connection';
 
 export type PolicyNews =
-  /** `revoked`: root proxies whose certificates count less than before. */
+  /** `revoked` lists the root proxies that this update newly revokes. */
   | { readonly kind: 'believed'; readonly revoked: readonly string[] }
   | { readonly kind: 'refused'; readonly detail: string };
 
@@ -12,24 +12,24 @@ export interface KnownPolicyOptions {
   readonly domain: string;
   readonly leaf: string;
   readonly verifier: Pick<StatementVerifier, 'leafPolicy'>;
-  /** Monotonic milliseconds. Default performance.now. */
+  /** Returns monotonic time in milliseconds. Defaults to `performance.now`. */
   readonly now?: () => number;
-  /** Milliseconds since 1970. Default Date.now. */
+  /** Returns Unix time in milliseconds. Defaults to `Date.now`. */
   readonly wallNow?: () => number;
 }
 
 interface Known {
   readonly text: string;
   readonly signed: VerifiedStatement<LeafPolicy>;
-  /** Monotonic: setting the clock back revives no expired dial. */
+  /** Expiry on the monotonic clock, so that setting the wall clock back cannot revive an expired policy. */
   readonly endsAt: number;
 }
 
 const PROXY = 'proxy/';
 
 /**
- * What this agent decides by: the newest policy that a registry signed for its leaf cluster, whichever root proxy passed it on. One that is
- * repeated or kept back takes nothing back. What is revoked stays so when the policy has ended.
+ * Caches the newest policy that a registry signed for this leaf cluster, whichever root proxy delivered it. A replayed
+ * or delayed policy cannot roll it back. Revocations still apply after the policy expires.
  */
 export class KnownPolicy {
   readonly #options: KnownPolicyOptions;
@@ -40,7 +40,7 @@ export class KnownPolicy {
     this.#options = options;
   }
 
-  /** Never rejects. */
+  /** Verifies a signed policy and stores it unless it is older than the cached one. Never rejects. */
   async told(text: string): Promise<PolicyNews> {
     const unchanged: PolicyNews = { kind: 'believed', revoked: [] };
     if (text === this.#known?.text) return unchanged;
@@ -60,12 +60,12 @@ export class KnownPolicy {
     return { kind: 'believed', revoked: worse.map(([identity]) => identity) };
   }
 
-  /** undefined: none has come yet, or the last one has ended. */
+  /** Returns the active policy, or undefined if none has been received or the last one has expired. */
   current(): LeafPolicy | undefined {
     return this.#known !== undefined && this.#now() < this.#known.endsAt ? this.#known.signed.content : undefined;
   }
 
-  /** Resolves when a newer one has come, after `waitMs` at the latest. */
+  /** Resolves when a newer policy arrives, or after `waitMs`. */
   async newer(waitMs: number): Promise<void> {
     const { promise, resolve } = Promise.withResolvers<void>();
     const late = setTimeout(resolve, waitMs);
@@ -75,17 +75,17 @@ export class KnownPolicy {
     this.#waiting.delete(resolve);
   }
 
-  /** Whether what this identity (`user/alice`) got at that moment counts no longer. */
+  /** Reports whether a credential issued to `identity` (such as `user/alice`) at the given time has been revoked. */
   isRevoked(identity: string, issuedAtMs: number): boolean {
     const revoked = this.#known?.signed.content.revoked;
     return issuedAtMs < (revoked?.get(identity) ?? 0) || revoked?.has(loginOf(identity, issuedAtMs)) === true;
   }
 
-  /** Why this root proxy is not to be used, by the certificate that it showed last; undefined when it may be. */
+  /** Returns an error message if the root proxy's certificate has been revoked, and undefined otherwise. */
   refusal(peer: Pick<StreamPeer, 'uris' | 'notBeforeMs'> | undefined): string | undefined {
     const identity = parseIdentity(peer?.uris ?? [], this.#options.domain);
     if (identity.kind !== 'proxy' || peer?.notBeforeMs === undefined) return undefined;
-    // Certificates begin a fixed time before they are issued.
+    // Certificates are backdated, so the issue time is `notBefore` plus a fixed offset.
     const isRevoked = this.isRevoked(`${PROXY}${identity.proxy}`, peer.notBeforeMs + BACKDATE_MS);
     return isRevoked ? `the certificate of root proxy ${identity.proxy} was revoked` : undefined;
   }
@@ -99,7 +99,7 @@ export class KnownPolicy {
   }
 }
 
-/** By the store's revision; of one revision, by when it was signed. */
+/** Orders policies by store revision, then by signing time. */
 function isOlder(a: VerifiedStatement<LeafPolicy>, b: VerifiedStatement<LeafPolicy>): boolean {
   const [mine, other] = [a.content.revision, b.content.revision];
   return mine === other ? a.issuedAtMs < b.issuedAtMs : mine < other;

@@ -8,14 +8,14 @@ import type { Entry, Tunnel } from './pool.ts';
 import type { LeafEvent } from './types.ts';
 import { CLAIM_TIMEOUT_MS, EXPIRY_MS } from './types.ts';
 
-/** A root proxy that has enough standby tunnels of this leaf cluster is tried again after this, at the earliest. */
+/** Minimum delay before redialling a root proxy that already has enough standby tunnels from this leaf cluster. */
 const UNWANTED_MS = 15_000;
-/** How long a replaced tunnel may finish its connections. */
+/** How long a replaced tunnel stays open for its connections to finish. */
 const LINGER_MS = 3_600_000;
 
 type EventOf<Type extends LeafEvent['type']> = Extract<LeafEvent, { type: Type }>;
 
-/** How tunnels come and go: which one carries a pool entry, and what becomes of the entry when it ends. */
+/** Assigns new tunnels to pool entries, and updates an entry when its tunnel closes. */
 export class Attachments {
   readonly #parts: LeafParts;
   readonly #planner: DialPlanner;
@@ -27,7 +27,7 @@ export class Attachments {
     this.#claims = claims;
   }
 
-  /** Takes the tunnel into the books, as one that serves nobody yet, and gives the dial's permit back. */
+  /** Adds the tunnel to the pool without assigning it to an entry, and releases the dial's permit. */
   register(event: EventOf<'tunnelEstablished'>): { tunnel: Tunnel; dial: Dial | undefined } {
     const { pool } = this.#parts;
     const { tunnel: id, proxy, incarnation, via } = event;
@@ -51,7 +51,7 @@ export class Attachments {
     if (useful && !wasConnected) this.#planner.connectivityReturned();
   }
 
-  /** Gives a new tunnel its role. False when it is of no use. */
+  /** Makes a new tunnel the entry's current one. Closes it and returns false if it is redundant or stale. */
   #place(entry: Entry, tunnel: Tunnel, dial: Dial | undefined, now: Instant): boolean {
     const { pool } = this.#parts;
     const old = pool.currentOf(entry);
@@ -74,7 +74,7 @@ export class Attachments {
     return true;
   }
 
-  /** A second live instance uses our id, as a proxy told us. */
+  /** Handles a root proxy's report that another running agent has the same ID. */
   reportDuplicate(now: Instant): void {
     const { leaf, agent } = this.#parts.config;
     this.#parts.account.problem = `another live instance uses the id ${agent} of leaf ${leaf}: give each agent its own id`;

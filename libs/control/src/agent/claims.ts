@@ -4,8 +4,8 @@ import type { LeafParts } from './parts.ts';
 import type { Entry, Tunnel } from './pool.ts';
 
 /**
- * What proxies answer to claims, and the fence between incarnations: a grant by an incarnation older than one we know
- * is not believed until its record proves it.
+ * Handles root proxies' responses to claims. A grant from an incarnation older than the newest known one is not
+ * accepted until a claim record shows that the root proxy is current.
  */
 export class Claims {
   readonly #parts: LeafParts;
@@ -35,7 +35,7 @@ export class Claims {
     else if (entry.upgrade === undefined) this.#planner.relayed.postponeUpgrade(entry, now);
   }
 
-  /** Believes a grant that looked stale, once a record has proved it. */
+  /** Accepts a pending grant once the tunnel's incarnation is known not to be stale. */
   prove(entry: Entry, tunnel: Tunnel, now: Instant): void {
     const { phase } = entry;
     if (phase.kind !== 'claiming' || !phase.granted || this.isStale(entry, tunnel.incarnation)) return;
@@ -54,7 +54,7 @@ export class Claims {
     this.named(tunnel, incarnation, now);
   }
 
-  /** The proxy at the other end has told which incarnation it is. */
+  /** Records the incarnation that the tunnel's root proxy reported. */
   named(tunnel: Tunnel, incarnation: Incarnation, now: Instant): void {
     tunnel.incarnation = incarnation;
     this.raiseFence(this.#parts.pool.of(tunnel), incarnation);
@@ -71,7 +71,7 @@ export class Claims {
 
   // ---- fence -------------------------------------------------------------------------------------------------------
 
-  /** Whether a greater incarnation is known. A never registered proxy (0) cannot be judged. */
+  /** Reports whether a newer incarnation is known. An unregistered root proxy (incarnation 0) is never stale. */
   isStale(entry: Entry, incarnation: Incarnation): boolean {
     if (incarnation === 0n) return false;
     return entry.fence > incarnation || entry.incarnation > incarnation;

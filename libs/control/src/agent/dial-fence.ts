@@ -1,42 +1,43 @@
-/** What a dial request says of the root proxy that sent it. */
+/** The incarnation and fencing token that a root proxy sends with a dial. */
 export interface FenceMark {
-  /** 0n: the proxy's process has not been registered. */
+  /** Zero if the root proxy process has not registered. */
   readonly incarnation: bigint;
-  /** 0n: the claim is provisional. */
+  /** Zero if the claim is provisional. */
   readonly token: bigint;
 }
 
-/** When a tunnel came up, among everything that the fence was told. */
+/** Sequence number that orders a tunnel's handshake relative to incarnation changes. */
 export type Admission = number;
 
 interface Known {
   readonly mark: FenceMark;
-  /** When the incarnation was first named. */
+  /** Sequence number at which the incarnation was first seen. */
   readonly since: Admission;
 }
 
 /**
- * Refuses what an older life of a root proxy, or an older claim of it, still sends (promise S3). Holds the greatest mark
- * that each proxy named of itself, ordered by incarnation, then token.
+ * Rejects dials from an old incarnation of a root proxy or under an old claim (guarantee S3). It stores the highest
+ * mark that each root proxy has reported, ordered by incarnation and then by token.
  *
- * A token of zero is a provisional claim and never held against a sender: dials go on while no registry can be reached. An
- * incarnation of zero is a process that is not registered, which may be younger or older than any incarnation. What is
- * known of it is when it shook hands: its dials pass until another process with its name names a greater incarnation than
- * all that were known then. So a proxy that restarts while every registry is down serves (L5), and one that was stopped
- * before it could register, and was replaced meanwhile, does not.
+ * Token zero is a provisional claim and is never rejected, so dials keep working while no registry is reachable.
+ *
+ * Incarnation zero is an unregistered process, which can be ordered only by the time of its handshake. Its dials pass
+ * until a process with the same name reports an incarnation higher than any known at that time. A root proxy that
+ * restarts during a registry outage can therefore serve dials (guarantee L5), but one that was paused before it
+ * registered and has since been replaced cannot.
  */
 export class DialFence {
   readonly #greatest = new Map<string, Known>();
   #order: Admission = 0;
 
-  /** A tunnel came up, and its welcome names `incarnation`. What it returns goes with each dial over that tunnel. */
+  /** Registers a new tunnel. Pass the result to `check` for each dial on that tunnel. */
   admit(proxy: string, incarnation: bigint): Admission {
     this.raise(proxy, { incarnation, token: 0n });
     this.#order += 1;
     return this.#order;
   }
 
-  /** Raises the fence to what a proxy said of itself. */
+  /** Raises the fence to a mark that the root proxy reported. */
   raise(proxy: string, mark: FenceMark): void {
     const known = this.#greatest.get(proxy);
     if (known === undefined || mark.incarnation > known.mark.incarnation) {
@@ -47,7 +48,7 @@ export class DialFence {
     }
   }
 
-  /** Checks one dial over a tunnel, and raises the fence to it. Returns what is wrong, or undefined. */
+  /** Returns an error message if the dial is stale. Otherwise raises the fence to its mark and returns undefined. */
   check(proxy: string, mark: FenceMark, admission: Admission): string | undefined {
     const known = this.#greatest.get(proxy);
     const stale = known === undefined ? undefined : whyStale(mark, known, admission);
@@ -56,7 +57,7 @@ export class DialFence {
     return undefined;
   }
 
-  /** Forgets every proxy that the pool has forgotten; bounds memory under endless rotation. */
+  /** Removes all root proxies except the given ones, which bounds memory as root proxies are replaced. */
   keepOnly(proxies: ReadonlySet<string>): void {
     for (const proxy of this.#greatest.keys()) if (!proxies.has(proxy)) this.#greatest.delete(proxy);
   }

@@ -7,11 +7,11 @@ import type { Entry } from './pool.ts';
 import { Relayed } from './relayed.ts';
 import type { DialFailure } from './types.ts';
 
-/** A second instance with our id answers: soon again is useless, a person has to act. */
+/** Retry delay after a duplicate agent ID is reported. It is long because only an operator can fix the problem. */
 const DUPLICATE_ID_WAIT_MS = 10_000;
-/** Longest wait that the other side may ask for. */
+/** Upper limit on a retry delay that a root proxy requests. */
 const MAX_ASKED_WAIT_MS = 60_000;
-/** Ceilings of the wait after a tunnel was lost, and after the last one was. A root proxy spreads a herd itself: it says that it is busy. */
+/** Maximum redial jitter after losing one tunnel, and after losing the last. Busy root proxies shed excess dials. */
 const LOSS_JITTER_MS = 500;
 const FIRST_WAY_JITTER_MS = 100;
 
@@ -25,11 +25,11 @@ const FAILURE_TEXT: Readonly<Record<DialFailure, string>> = {
 };
 
 /**
- * Decides when to dial and at whom (DESIGN: Dialling, Steering).
+ * Decides when to dial and which root proxy to target.
  *
- * Connected: every wanted entry has a dial in flight, or one due by its own backoff; when nothing is wanted nothing is
- * dialled, but for at most one optional dial per probe interval. Not connected at all: one dial at a time, the probe, in
- * flight or due; it prefers chance and, when that fails, takes turns with steering at known entries.
+ * While the agent is connected, every wanted entry has a dial in flight or in backoff. If nothing is wanted, the agent
+ * makes at most one optional dial per probe interval. While it has no tunnel, it makes one probe dial at a time. The
+ * first probe lets the load balancer choose; after a failure, probes alternate between that and a known root proxy.
  */
 export class DialPlanner {
   readonly dials: Dials;
@@ -64,7 +64,7 @@ export class DialPlanner {
     }
   }
 
-  /** Some tunnel is up, be it to a proxy that drains: the balancer works, so wanted entries are worth a dial each. */
+  /** Whether any tunnel is open, even a draining one, which shows that the load balancer is reachable. */
   get #reachable(): boolean {
     return this.#parts.pool.count((phase) => tunnelOf(phase) !== undefined) > 0;
   }
@@ -82,7 +82,7 @@ export class DialPlanner {
     this.#probeDial = this.#start('probe', undefined, target?.proxy, target?.lost, now).id;
   }
 
-  /** Chance failed: take turns among the entries that are wanted. */
+  /** Picks the target of a steered probe, round-robin among the wanted entries. */
   #probeTarget(): Entry | undefined {
     const wanted = this.#parts.pool.sorted().filter((entry) => isWanted(entry.phase));
     return wanted[((this.#probe.attempts - 1) >> 1) % Math.max(1, wanted.length)];
@@ -99,7 +99,7 @@ export class DialPlanner {
     }
   }
 
-  /** Tunnels whose relay is about to stop: another way first, then the old one finishes. */
+  /** Dials replacements for tunnels whose relay is draining. The old tunnel stays open in the meantime. */
   #pumpReroutes(now: Instant): void {
     const { pool, deadlines } = this.#parts;
     let next: Instant | undefined;
@@ -107,7 +107,7 @@ export class DialPlanner {
       const { reroute } = entry;
       if (reroute === undefined) continue;
       if (reroute.at <= now) {
-        // The end of any dial wakes the planner again.
+        // The planner runs again whenever a dial finishes.
         if (!this.dials.permitFree || this.#upgrades(entry)) continue;
         this.#start('upgrade', entry.proxy, entry.proxy, pool.currentOf(entry)?.id, now);
         this.relayed.postponeReroute(entry, now);
@@ -121,7 +121,7 @@ export class DialPlanner {
     return this.dials.inOrder().some((dial) => dial.purpose === 'upgrade' && dial.entry === entry.proxy);
   }
 
-  /** With nothing wanted: a probe when all gossip has fallen silent, or a direct try for a relayed tunnel. */
+  /** While nothing is wanted, probes if gossip has stopped, or tries to replace a relayed tunnel with a direct one. */
   #pumpOptional(now: Instant): void {
     const { pool, deadlines } = this.#parts;
     if (pool.wanted > 0 || this.dials.inFlight > 0) return;
@@ -160,7 +160,7 @@ export class DialPlanner {
     return dial;
   }
 
-  /** Ends a dial and gives its permit back; undefined when nobody waits for it any more. */
+  /** Releases a dial's permit and returns the dial, or undefined if it was cancelled or has already timed out. */
   finish(id: Dial['id']): Dial | undefined {
     const dial = this.dials.finish(id);
     this.#parts.deadlines.set(`dial:${id}`, undefined);
@@ -168,14 +168,14 @@ export class DialPlanner {
     return dial;
   }
 
-  /** Gives up the dial that is in flight for `entry`; its phase is the caller's to move. Returns whether there was one. */
+  /** Cancels the entry's dial and returns whether there was one. The caller must update the entry's phase. */
   abandon(entry: Entry): boolean {
     if (entry.phase.kind !== 'dialling' || !this.dials.cancel(entry.phase.dial)) return false;
     this.#parts.emit({ type: 'cancelDial', dial: entry.phase.dial });
     return true;
   }
 
-  /** This agent leaves: every dial in flight is given up. */
+  /** Cancels all dials and dial timers on shutdown. */
   abandonAll(): void {
     for (const dial of this.dials.inOrder()) {
       if (this.dials.cancel(dial.id)) this.#parts.emit({ type: 'cancelDial', dial: dial.id });
@@ -185,12 +185,12 @@ export class DialPlanner {
     this.#parts.deadlines.set('relays', undefined);
   }
 
-  /** A dial ended without a tunnel. */
+  /** Schedules the retry after a failed dial. */
   failed(dial: Dial, reason: DialFailure, retryAfterMs: number, now: Instant): void {
     const { pool, config } = this.#parts;
     if (dial.purpose === 'probe') {
       this.#probe.attempts += 1;
-      // One proxy asks for patience; the next probe may reach another, so it waits no longer than our own backoff would.
+      // Cap the requested delay, because the next probe may reach a different root proxy.
       const asked = Math.min(retryAfterMs, config.backoffMaxMs / 2);
       this.#probe.dueAt = this.#retryAt(reason, asked, this.#probe.attempts, 'probe', now).until;
       return;
@@ -200,7 +200,7 @@ export class DialPlanner {
     this.backOff(entry, reason, retryAfterMs, now);
   }
 
-  /** The entry is wanted and its next dial waits, longer with every attempt, or as long as the other side asked. */
+  /** Puts the entry into exponential backoff, or applies the root proxy's requested delay if that is longer. */
   backOff(entry: Entry, reason: DialFailure, retryAfterMs: number, now: Instant, detail?: string): void {
     entry.attempts += 1;
     const { until, asked } = this.#retryAt(reason, retryAfterMs, entry.attempts, entry.proxy, now);
@@ -232,7 +232,7 @@ export class DialPlanner {
     );
   }
 
-  /** A tunnel that worked was lost. While another one is up there is time; without any, the first way back is sought at once. */
+  /** Schedules a redial after a working tunnel was lost. The delay is shorter if it was the last tunnel. */
   tunnelLost(entry: Entry, now: Instant): void {
     const { pool, random } = this.#parts;
     const until = now + spreadMs(0, LOSS_JITTER_MS, random, `lost:${entry.proxy}`);
@@ -241,7 +241,7 @@ export class DialPlanner {
       this.#probe = { attempts: 0, dueAt: now + spreadMs(0, FIRST_WAY_JITTER_MS, random, 'lost') };
   }
 
-  /** A tunnel came up while there was none: what waited for connectivity is sought at once, and the probe is done. */
+  /** Handles the first tunnel after an outage: cancels the probe and ends the backoff of waiting entries. */
   connectivityReturned(): void {
     const { pool, emit } = this.#parts;
     if (this.#probeDial !== undefined && this.dials.cancel(this.#probeDial)) {
@@ -255,17 +255,17 @@ export class DialPlanner {
     }
   }
 
-  /** A probe reached a proxy. Until its claim is answered this counts as an attempt, lest a hollow proxy makes us spin. */
+  /** Counts a probe as failed until its claim is answered, so that an unresponsive root proxy cannot cause a hot loop. */
   probeLanded(): void {
     this.#probe.attempts += 1;
   }
 
-  /** A claim was answered: the way through the balancer works. */
+  /** Resets the probe backoff after a claim is answered. */
   answered(): void {
     this.#probe.attempts = 0;
   }
 
-  /** Another instance has our id: trying again soon is useless on every way. */
+  /** Delays the next probe after a root proxy reports a duplicate agent ID. */
   duplicateReported(now: Instant): void {
     const wait = spreadMs(DUPLICATE_ID_WAIT_MS, 2 * DUPLICATE_ID_WAIT_MS, this.#parts.random, 'duplicate');
     this.#probe.dueAt = now + wait;

@@ -2,33 +2,33 @@ import { assert } from '@xylem/base';
 import type { DialId, ProxyId, Instant } from '@xylem/base';
 
 export type DialPurpose =
-  /** For a wanted entry. */
+  /** Connects to a specific wanted root proxy. */
   | 'seek'
-  /** For whoever answers. */
+  /** Connects to any root proxy. */
   | 'probe'
-  /** To replace a relayed tunnel by a direct one. */
+  /** Replaces a relayed tunnel with a direct one. */
   | 'upgrade';
 
 export interface Dial {
   readonly id: DialId;
   readonly purpose: DialPurpose;
-  /** The entry it is for; a probe has none. */
+  /** Pool entry that the dial is for. Undefined for a probe. */
   readonly entry: ProxyId | undefined;
   readonly target: ProxyId | undefined;
   readonly deadline: Instant;
 }
 
-/** The host should have answered by the deadline; after this much longer its permit is taken back. */
+/** Grace period after a dial's deadline. If the host has still not reported a result, the permit is reclaimed. */
 const OVERDUE_GRACE_MS = 2_000;
 
 /**
- * Permits: every dial in flight holds one and every path gives it back, the path of a shell that forgets to answer
- * included (a permit lost once means an agent that never dials again: teleport#10368).
+ * Limits concurrent dials. Each dial holds a permit that is released on every path, even if the host never reports a
+ * result, because leaked permits would stop the agent from ever dialling again (see teleport#10368).
  */
 export class Dials {
   readonly #maxPermits: number;
   readonly #inFlight = new Map<DialId, Dial>();
-  /** Given up while in flight: they hold their permit until answered, but serve nobody. */
+  /** Cancelled dials. They hold their permits until they finish, but their results are ignored. */
   readonly #cancelled = new Set<DialId>();
   #issued = 0;
 
@@ -60,14 +60,14 @@ export class Dials {
     return this.#inFlight.get(id);
   }
 
-  /** From now on the dial serves nobody. Returns false when it was given up before. */
+  /** Marks a dial as cancelled. Returns false if it has already finished or been cancelled. */
   cancel(id: DialId): boolean {
     if (!this.#inFlight.has(id) || this.#cancelled.has(id)) return false;
     this.#cancelled.add(id);
     return true;
   }
 
-  /** Ends a dial: gives its permit back. Undefined when nobody waits for it any more: given up, or overdue and forgotten. */
+  /** Releases a dial's permit and returns the dial, or undefined if it was cancelled or has already timed out. */
   finish(id: DialId): Dial | undefined {
     assert(id >= 1 && id <= this.#issued, `dial ${id} was never started`);
     const dial = this.#inFlight.get(id);
@@ -76,7 +76,7 @@ export class Dials {
     return cancelled ? undefined : dial;
   }
 
-  /** When `id` counts as forgotten by the host. */
+  /** Returns the time at which the dial's permit is reclaimed if the host has not reported a result. */
   static overdueAt(dial: Dial): Instant {
     return dial.deadline + OVERDUE_GRACE_MS;
   }

@@ -3,21 +3,21 @@ import type { ProxyRecord, Snapshot } from '../shared/gossip.ts';
 import { checkSnapshot, compareSnapshots, MAX_PROXIES, normalise } from '../shared/gossip-view.ts';
 import type { Incarnation, ProxyId, Instant } from '@xylem/base';
 
-/** What is known of one root proxy at an instant. */
+/** Membership status of one root proxy at a point in time. */
 export interface Verdict {
   readonly kind:
-    /** Vouched for: worth a dial. */
+    /** It is a member and should be dialled. */
     | 'ready'
-    /** Vouched for, but about to stop. */
+    /** It is a member but is shutting down. */
     | 'draining'
-    /** There is evidence that it is no member any more. */
+    /** A current snapshot omits it. */
     | 'gone'
-    /** Nobody can vouch for it any more. */
+    /** There is no recent information about it. */
     | 'expired';
   readonly incarnation: Incarnation;
 }
 
-/** What a handshake told of a root proxy, and when. */
+/** The incarnation learned from a handshake, and when the root proxy was last seen. */
 interface Heard {
   readonly incarnation: Incarnation;
   readonly at: Instant;
@@ -26,33 +26,33 @@ interface Heard {
 const UNKNOWN: Verdict = { kind: 'expired', incarnation: 0n as Incarnation };
 
 /**
- * What an agent believes about membership: the greedy rule with order. Gossip only adds or refreshes; only a greater revision
- * that omits a proxy is evidence against it. What was not repeated for `expiryMs` is believed no longer.
+ * The agent's view of root proxy membership, built from gossip and handshakes. A root proxy counts as gone only when a
+ * snapshot with a high enough revision omits it. Information that is not refreshed within `expiryMs` expires.
  */
 export class Knowledge {
   readonly #expiryMs: number;
-  /** Greatest snapshot so far. */
+  /** Newest snapshot received. */
   #head: Snapshot | undefined;
   #members: ReadonlyMap<ProxyId, ProxyRecord> = new Map();
-  /** What handshakes told that the head does not speak of, the oldest first. */
+  /** Root proxies known from handshakes that the newest snapshot does not cover, oldest first. */
   readonly #heard = new Map<ProxyId, Heard>();
-  /** When somebody last vouched for the head. */
+  /** When the newest snapshot was last received. */
   #confirmedAt: Instant | undefined;
 
   constructor(expiryMs: number) {
     this.#expiryMs = expiryMs;
   }
 
-  /** Greatest revision heard. */
+  /** Revision of the newest snapshot. */
   get revision(): bigint | undefined {
     return this.#head?.revision;
   }
 
-  /** Whether the snapshot vouches for every proxy of the head now. One that is `invalid` or `older` changes nothing. */
+  /** Applies a snapshot and returns how it compares with the newest one. `invalid` and `older` change nothing. */
   receive(message: Snapshot, now: Instant): 'advanced' | 'confirmed' | 'older' | 'invalid' {
     if (checkSnapshot(message) !== undefined) return 'invalid';
     const snapshot = { ...message, proxies: normalise(message.proxies) };
-    // A head that no root proxy confirmed for so long bars nothing any more: a root cluster that was set up anew is believed again.
+    // An expired snapshot does not block lower revisions, so the agent can follow a root cluster that was rebuilt.
     const order = this.#head === undefined || !this.#headIsFresh(now) ? 1 : compareSnapshots(snapshot, this.#head);
     if (order < 0) return 'older';
     this.#confirmedAt = now;
@@ -63,7 +63,7 @@ export class Knowledge {
     return 'advanced';
   }
 
-  /** A root proxy answered a dial, or a tunnel to it was alive until now. */
+  /** Records direct evidence that a root proxy is alive: a handshake, or a tunnel that was open until now. */
   shookHands(proxy: ProxyId, incarnation: Incarnation, now: Instant): void {
     if ((this.#heard.get(proxy)?.incarnation ?? 0n) > incarnation) return;
     this.#heard.delete(proxy);
@@ -84,14 +84,14 @@ export class Knowledge {
     return this.#headIsFresh(now) ? { ...UNKNOWN, kind: 'gone' } : UNKNOWN;
   }
 
-  /** Every root proxy that is vouched for, in order of id. */
+  /** Returns the sorted IDs of all root proxies with unexpired membership information. */
   records(now: Instant): readonly ProxyId[] {
     const ids = new Set<ProxyId>(this.#headIsFresh(now) ? this.#members.keys() : []);
     for (const [proxy, heard] of this.#heard) if (this.#counts(heard, now)) ids.add(proxy);
     return [...ids].sort();
   }
 
-  /** When something expires next, after `now`; undefined when nothing can. */
+  /** Returns the next expiry time after `now`, or undefined if there is none. */
   nextExpiry(now: Instant): Instant | undefined {
     let next: Instant | undefined;
     for (const at of [this.#confirmedAt, ...[...this.#heard.values()].map((heard) => heard.at)]) {
@@ -109,9 +109,9 @@ export class Knowledge {
   }
 
   /**
-   * Whether the head speaks about this handshake too. A registration at revision p is in every exact membership of
-   * revision >= p, so a head of at least p that omits the proxy is evidence that this incarnation is over. A proxy that
-   * was never registered (incarnation 0) is outside what snapshots can say.
+   * Reports whether the newest snapshot supersedes a handshake. A registration at revision p appears in every snapshot
+   * with revision >= p while it lasts, so such a snapshot that omits the root proxy proves that this incarnation is
+   * gone. Snapshots never cover an unregistered root proxy (incarnation 0).
    */
   #headCovers({ incarnation }: Heard): boolean {
     return incarnation !== 0n && incarnation <= (this.#head?.revision ?? 0n);

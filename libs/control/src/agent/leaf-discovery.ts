@@ -12,19 +12,19 @@ import { Pool, type Entry, type LeafDeadline, type Tunnel } from './pool.ts';
 import { Reconciler } from './reconciler.ts';
 import type { LeafCloseReason, LeafConfig, LeafEffect, LeafEvent, LeafStatus } from './types.ts';
 
-/** Bounds what a drain announcement may ask for. */
+/** Upper limit on the deadline in a drain announcement. */
 const MAX_DRAIN_MS = 600_000;
-/** An agent leaves a draining proxy at least this long before the deadline, a fifth of it where that is shorter. */
+/** How long before a drain deadline the agent closes its tunnel, capped at a fifth of the drain period. */
 const DRAIN_MARGIN_MS = 2_000;
 
 type EventOf<Type extends LeafEvent['type']> = Extract<LeafEvent, { type: Type }>;
 
 /**
- * Decides which root proxies one leaf agent dials, claims and gives up. Performs no I/O and reads no clock.
+ * Decides which root proxies a leaf agent dials, claims and disconnects from. It performs no I/O and reads no clock.
  *
- * After every `handle()` poll effects until undefined and perform them in that order; at `nextTimeout()` hand in
- * `{ type: 'timeout' }` (early or late ones are harmless). Events that only a peer can cause are tolerated in any order;
- * events that break the host's side of the contract throw.
+ * After each `handle()`, call `pollEffect()` until it returns undefined and perform the effects in order. Send
+ * `{ type: 'timeout' }` at `nextTimeout()`; early or late timeouts are harmless. Events caused by a peer are accepted in
+ * any order. Events that violate the host's contract throw.
  */
 export class LeafDiscovery {
   readonly #parts: LeafParts;
@@ -121,7 +121,7 @@ export class LeafDiscovery {
     return tunnel;
   }
 
-  /** For what a proxy says: once we told a tunnel to go, it speaks for nobody. */
+  /** Runs `act` unless the tunnel is closing, in which case its messages are ignored. */
   #whileOpen(id: TunnelId, act: (tunnel: Tunnel) => void): void {
     const tunnel = this.#tunnel(id);
     if (tunnel.role !== 'closing') act(tunnel);
@@ -166,8 +166,8 @@ export class LeafDiscovery {
   }
 
   /**
-   * A root proxy that was not registered when it welcomed us names its incarnation in its own list as soon as it is; one that we
-   * stand by at says it nowhere else. Without it no membership could ever speak of that process.
+   * Learns the incarnation of a root proxy that was unregistered at the handshake from its own entry in its gossip. On a
+   * standby tunnel this is the only source, and without it no snapshot could ever supersede that handshake.
    */
   #hearSender(tunnel: Tunnel, { proxies }: Snapshot, now: Instant): void {
     if (tunnel.incarnation !== 0n || tunnel.role === 'closing') return;
@@ -194,7 +194,7 @@ export class LeafDiscovery {
     });
   }
 
-  /** Leaves draining proxies whose time has come: everything else is claimed, or the deadline is near. */
+  /** Closes tunnels to draining root proxies once all others have answered their claims, or the deadline is near. */
   #leaveDraining(now: Instant): void {
     for (const entry of this.#parts.pool.sorted()) {
       const { phase } = entry;
@@ -203,13 +203,13 @@ export class LeafDiscovery {
     }
   }
 
-  /** Every proxy that is wanted has answered the claim, and there is one at least. */
+  /** Reports whether at least one root proxy is connected and every wanted one has answered its claim. */
   #settled(): boolean {
     const { pool } = this.#parts;
     return pool.count((phase) => isWanted(phase) || phase.kind === 'claiming') === 0 && pool.connected > 0;
   }
 
-  /** Closes the entry's tunnel; the entry is retired until knowledge says otherwise. */
+  /** Closes the entry's tunnel and retires the entry until membership changes. */
   #closeEntry(entry: Entry, reason: LeafCloseReason, deadline: Instant): void {
     const { pool } = this.#parts;
     const tunnel = pool.currentOf(entry);
@@ -237,7 +237,7 @@ export class LeafDiscovery {
     for (let key = deadlines.takeDue(now); key !== undefined; key = deadlines.takeDue(now)) this.#expired(key, now);
   }
 
-  /** `probe`, `optional` and `relays` only wake the planner, which pumps after every event. */
+  /** Handles an expired deadline. `probe`, `optional` and `relays` only wake the planner, which runs after any event. */
   #expired(key: LeafDeadline, now: Instant): void {
     if (key === 'knowledge') return this.#reconciler.reconcile(now);
     if (key === 'probe' || key === 'optional' || key === 'relays') return;

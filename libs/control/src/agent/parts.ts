@@ -3,7 +3,7 @@ import type { Knowledge } from './knowledge.ts';
 import type { LeafDeadline, Pool, Tunnel } from './pool.ts';
 import type { LeafCloseReason, LeafConfig, LeafEffect } from './types.ts';
 
-/** What the parts of LeafDiscovery share. */
+/** State shared by the components of LeafDiscovery. */
 export interface LeafParts {
   readonly config: LeafConfig;
   readonly random: Random;
@@ -11,11 +11,11 @@ export interface LeafParts {
   readonly pool: Pool;
   readonly deadlines: Deadlines<LeafDeadline>;
   readonly emit: (effect: LeafEffect) => void;
-  /** What an operator is shown besides the pool. */
+  /** Diagnostics that are reported in the agent's status. */
   readonly account: { problem: string | undefined; wastedDials: number };
 }
 
-/** Tells a tunnel to go. From now on it serves nobody; only its end is awaited. */
+/** Marks a tunnel as closing and emits the effect that closes it. */
 export function closeTunnel(parts: LeafParts, tunnel: Tunnel, reason: LeafCloseReason, deadline?: Instant): void {
   tunnel.role = 'closing';
   parts.emit({ type: 'closeTunnel', tunnel: tunnel.id, reason, deadline });

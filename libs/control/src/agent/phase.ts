@@ -1,15 +1,15 @@
 /**
- * The life of a pool entry, as a union of phases and one table of moves.
+ * The phases of a pool entry and the allowed transitions between them.
  *
- *   seeking   wanted, a dial starts as soon as a permit is free
- *   dialling  a dial for it is in flight
- *   backoff   wanted, the next dial is due at `until`
- *   claiming  a tunnel is up, the proxy has not answered the claim
- *   claimed   this agent serves the proxy
- *   standby   another agent of the leaf cluster holds it; our tunnel waits for promotion
- *   retiring  the proxy announced its drain, our tunnel is still open
- *   retired   it drains; we have nothing open or only a tunnel that is closing
- *   gone      evidence says that it is no member any more; forgotten at `until`
+ *   seeking   A dial starts as soon as a permit is free.
+ *   dialling  A dial is in flight.
+ *   backoff   The next dial is due at `until`.
+ *   claiming  The tunnel is open, but the root proxy has not answered the claim.
+ *   claimed   This agent holds the claim.
+ *   standby   Another agent of the leaf cluster holds the claim, and this tunnel is waiting for promotion.
+ *   retiring  The root proxy is draining, and the tunnel is still open.
+ *   retired   The root proxy is draining, and any tunnel to it is closing or closed.
+ *   gone      The root proxy has left the cluster. The entry is removed at `until`.
  */
 import { assert } from '@xylem/base';
 import type { AgentId, DialId, ProxyId, TunnelId, Instant } from '@xylem/base';
@@ -21,7 +21,7 @@ export type Phase =
   | {
       readonly kind: 'backoff';
       readonly until: Instant;
-      /** The other side asked for this wait: it is not ours to shorten, and the entry is not wanted meanwhile. */
+      /** Whether the root proxy requested the delay. If so, it is never shortened and the entry is not wanted. */
       readonly asked: boolean;
       readonly why: string;
     }
@@ -29,7 +29,7 @@ export type Phase =
       readonly kind: 'claiming';
       readonly tunnel: TunnelId;
       readonly until: Instant;
-      /** Granted, but by an incarnation that is older than one we know: believed only when proved. */
+      /** Whether an apparently stale incarnation granted the claim. The grant is pending until it proves current. */
       readonly granted: boolean;
     }
   | { readonly kind: 'claimed'; readonly tunnel: TunnelId }
@@ -37,9 +37,9 @@ export type Phase =
   | {
       readonly kind: 'retiring';
       readonly tunnel: TunnelId;
-      /** End of this agent's random part of the spread; undefined when it has passed. */
+      /** End of this agent's random delay within the drain's spread period. Undefined once it has passed. */
       readonly actAt: Instant | undefined;
-      /** Latest instant to leave by our own will. */
+      /** Latest time at which the agent starts closing the tunnel. */
       readonly closeBy: Instant;
       readonly deadline: Instant;
     }
@@ -50,7 +50,7 @@ export type PhaseKind = Phase['kind'];
 
 const UNCONNECTED_ENDS = ['claiming', 'retired', 'gone'] as const;
 
-/** Every move that can happen. Anything else is our bug. */
+/** Allowed phase transitions. Any other transition is a bug. */
 const MOVES: Readonly<Record<PhaseKind, readonly PhaseKind[]>> = {
   seeking: ['dialling', 'backoff', ...UNCONNECTED_ENDS],
   dialling: ['seeking', 'backoff', ...UNCONNECTED_ENDS],
@@ -67,23 +67,23 @@ export function assertMove(proxy: ProxyId, from: PhaseKind, to: PhaseKind): void
   assert(MOVES[from].includes(to), `pool entry ${proxy} cannot go from ${from} to ${to}`);
 }
 
-/** Whether a dial would be for an entry in this phase. */
+/** Reports whether an entry in this phase needs a dial. */
 export function isWanted(phase: Phase): boolean {
   if (phase.kind === 'backoff') return !phase.asked;
   return phase.kind === 'seeking' || phase.kind === 'dialling';
 }
 
-/** The tunnel that carries the phase, if it has one. */
+/** Returns the ID of the phase's tunnel, if it has one. */
 export function tunnelOf(phase: Phase): TunnelId | undefined {
   return 'tunnel' in phase ? phase.tunnel : undefined;
 }
 
-/** Whether the entry's tunnel is one to live on: gossip flows and nobody has announced its end. */
+/** Reports whether the phase has a usable tunnel, meaning one whose root proxy is neither stale nor draining. */
 export function isConnected(phase: Phase): boolean {
   return phase.kind === 'claimed' || phase.kind === 'standby' || (phase.kind === 'claiming' && !phase.granted);
 }
 
-/** The deadline of the phase itself. */
+/** Returns the time at which the phase times out, if it does. */
 export function phaseDeadline(phase: Phase): Instant | undefined {
   switch (phase.kind) {
     case 'backoff':
@@ -101,7 +101,7 @@ export function phaseDeadline(phase: Phase): Instant | undefined {
   }
 }
 
-/** How a phase is shown: the names of PoolEntryStatus, and why it is not claimed. */
+/** Maps a phase to its reported state and the reason why the root proxy is not claimed. */
 export function describePhase(phase: Phase): Pick<PoolEntryStatus, 'state' | 'why'> {
   switch (phase.kind) {
     case 'seeking':

@@ -3,7 +3,7 @@ import type { FencingToken, Incarnation, ProxyId, TunnelId, Deadlines, Instant }
 import { assertMove, describePhase, isConnected, isWanted, phaseDeadline, tunnelOf, type Phase } from './phase.ts';
 import type { PoolEntryStatus } from './types.ts';
 
-/** Names of the agent's deadlines: the phase of an entry, a dial, and four more. */
+/** Keys of the agent's timers: one per pool entry, one per dial, and four global ones. */
 export type LeafDeadline = `entry:${string}` | `dial:${number}` | 'knowledge' | 'optional' | 'relays' | 'probe';
 
 export interface Tunnel {
@@ -11,7 +11,7 @@ export interface Tunnel {
   readonly proxy: ProxyId;
   incarnation: Incarnation;
   readonly via: ProxyId | undefined;
-  /** `current` carries its entry's phase; `closing` was told to go and serves nobody. */
+  /** A `current` tunnel belongs to a pool entry. A `closing` tunnel is only waiting to close. */
   role: 'current' | 'closing';
   token: FencingToken;
 }
@@ -19,26 +19,26 @@ export interface Tunnel {
 export interface Entry {
   readonly proxy: ProxyId;
   phase: Phase;
-  /** Greatest incarnation vouched for. */
+  /** Latest incarnation in the membership view. */
   incarnation: Incarnation;
-  /** Failed or wasted dials since the last new evidence. */
+  /** Number of failed or wasted dials since the last success or new incarnation. */
   attempts: number;
-  /** Greatest incarnation that shook hands; 0n for none. */
+  /** Highest incarnation seen on a tunnel, or zero if there was none. */
   fence: Incarnation;
-  /** The incarnation that announced its drain to us. */
+  /** Incarnation that announced a drain, if any. */
   drained: Incarnation | undefined;
-  /** The last tunnel, lost without GOODBYE: the proxy may still believe in it. */
+  /** Previous tunnel, if it was lost without GOODBYE. The root proxy may still consider it open. */
   lost: TunnelId | undefined;
-  /** While relayed: when a direct tunnel is tried next, and how often it was. */
+  /** Schedule for replacing a relayed tunnel with a direct one. */
   upgrade: { readonly at: Instant; readonly attempts: number } | undefined;
-  /** While its tunnel is relayed by a proxy that is about to stop: when another way is tried next, and how often it was. */
+  /** Schedule for replacing a tunnel whose relay is draining. */
   reroute: { readonly at: Instant; readonly attempts: number } | undefined;
 }
 
-/** The proxies an agent knows, and its tunnels. Keeps phases, tunnels and deadlines in step; decides nothing. */
+/** Stores the agent's known root proxies and tunnels, and keeps their phases and deadlines consistent. */
 export class Pool {
   readonly #entries = new Map<ProxyId, Entry>();
-  /** All entries in order, until one comes or goes; never changed in place, so that loops over it may do both. */
+  /** Cached sorted entries. The array is never mutated, so callers may add or remove entries while iterating. */
   #sorted: readonly Entry[] | undefined;
   readonly #deadlines: Deadlines<LeafDeadline>;
   readonly tunnels = new Map<TunnelId, Tunnel>();
@@ -51,7 +51,7 @@ export class Pool {
     return this.#entries.get(proxy);
   }
 
-  /** The entry that a current tunnel belongs to. */
+  /** Returns the entry that a current tunnel belongs to. */
   of(tunnel: Tunnel): Entry {
     const entry = this.#entries.get(tunnel.proxy);
     assert(entry !== undefined, `tunnel ${tunnel.id} has no pool entry ${tunnel.proxy}`);
@@ -77,7 +77,7 @@ export class Pool {
     return entry;
   }
 
-  /** The only way a phase changes. */
+  /** Changes an entry's phase. All phase changes must go through this method. */
   move(entry: Entry, phase: Phase): void {
     assertMove(entry.proxy, entry.phase.kind, phase.kind);
     entry.phase = phase;
@@ -94,7 +94,7 @@ export class Pool {
     this.#deadlines.set(`entry:${entry.proxy}`, undefined);
   }
 
-  /** The tunnel that carries the entry's phase. */
+  /** Returns the entry's current tunnel, if any. */
   currentOf(entry: Entry): Tunnel | undefined {
     const id = tunnelOf(entry.phase);
     if (id === undefined) return undefined;
@@ -103,7 +103,7 @@ export class Pool {
     return tunnel;
   }
 
-  /** Entries in order of id: every loop whose effects leave the machine uses it. */
+  /** Returns the entries sorted by ID. Loops that emit effects use this order to stay deterministic. */
   sorted(): readonly Entry[] {
     this.#sorted ??= [...this.#entries.values()].sort((a, b) => (a.proxy < b.proxy ? -1 : 1));
     return this.#sorted;
@@ -123,7 +123,7 @@ export class Pool {
     return this.count(isWanted);
   }
 
-  /** Proxies that this agent has a tunnel to live on. */
+  /** Number of root proxies to which the agent has a usable tunnel. */
   get connected(): number {
     return this.count(isConnected);
   }

@@ -7,12 +7,12 @@ import type { Entry } from './pool.ts';
 import type { RelayOutlook } from './relayed.ts';
 import { EXPIRY_MS } from './types.ts';
 
-/** Gone entries are kept up to this many in all, oldest forgotten first. */
+/** Pool size above which `gone` entries are evicted, oldest first. */
 const MAX_ENTRIES = 2 * MAX_PROXIES;
 
 /**
- * Brings the pool in line with what is known: the greedy rule. Knowledge adds and refreshes entries and stops the search
- * for what is gone; it never touches a tunnel that is up.
+ * Reconciles the pool with the membership view. It adds and refreshes entries and stops dialling root proxies that are
+ * gone, but never closes an open tunnel.
  */
 export class Reconciler {
   readonly #parts: LeafParts;
@@ -53,7 +53,7 @@ export class Reconciler {
     this.#giveUp(entry, verdict.kind, now);
   }
 
-  /** Whether a root proxy that relays is about to stop, as gossip or the proxy itself told; one that lapsed may well go on. */
+  /** Reports whether a relaying root proxy is draining. One that lost its membership may still work, so is `unknown`. */
   #relay(proxy: ProxyId, now: Instant): RelayOutlook {
     const { kind, incarnation } = this.#parts.knowledge.verdict(proxy, now);
     if (kind === 'gone' || kind === 'expired') return 'unknown';

@@ -3,16 +3,16 @@ import type { Instant } from '@xylem/base';
 import type { LeafParts } from './parts.ts';
 import type { Entry } from './pool.ts';
 
-/** What is to be expected of the proxy that relays a tunnel. */
+/** Whether the root proxy that relays a tunnel is expected to keep running. */
 export type RelayOutlook = 'stays' | 'leaves' | 'unknown';
 
-/** Agents leave a relay that is about to stop within this, not all at once; its drain lasts longer. */
+/** Period over which agents spread their moves off a draining relay. It is shorter than the drain. */
 const REROUTE_SPREAD_MS = 1_000;
-/** A direct tunnel is tried ever more rarely: first after this, at last after 2^7 times as long. */
+/** Initial delay before trying for a direct tunnel. It doubles after each attempt, up to MAX_DOUBLINGS times. */
 const DIRECT_RETRY_MS = 30_000;
 const MAX_DOUBLINGS = 7;
 
-/** When tunnels that another root proxy relays are tried another way: to be direct, or because that proxy is about to stop. */
+/** Schedules the replacement of relayed tunnels, either to get a direct tunnel or because the relay is draining. */
 export class Relayed {
   readonly #parts: LeafParts;
 
@@ -20,7 +20,7 @@ export class Relayed {
     this.#parts = parts;
   }
 
-  /** Sets or postpones the direct try of a relayed tunnel. */
+  /** Schedules the next attempt to replace a relayed tunnel with a direct one. */
   postponeUpgrade(entry: Entry, now: Instant): void {
     const { random } = this.#parts;
     const attempts = entry.upgrade === undefined ? 0 : Math.min(entry.upgrade.attempts + 1, MAX_DOUBLINGS);
@@ -28,7 +28,7 @@ export class Relayed {
     entry.upgrade = { at: now + spreadMs(wait, 2 * wait, random, `direct:${entry.proxy}`), attempts };
   }
 
-  /** The relayed tunnel whose direct try comes next, and when; undefined when none is relayed. */
+  /** Returns the earliest scheduled upgrade, or undefined if there is none. */
   nextUpgrade(): { readonly entry: Entry; readonly at: Instant } | undefined {
     let next: { entry: Entry; at: Instant } | undefined;
     for (const entry of this.#parts.pool.sorted()) {
@@ -38,7 +38,7 @@ export class Relayed {
     return next;
   }
 
-  /** Starts or ends the search for another way to an entry that is held through a relay; one begun goes on while nothing is known. */
+  /** Schedules or cancels a reroute based on the relay's state. An `unknown` state leaves the schedule unchanged. */
   judge(entry: Entry, relay: RelayOutlook, now: Instant): void {
     const { random } = this.#parts;
     const placed = entry.phase.kind === 'claimed' || entry.phase.kind === 'standby';
@@ -49,7 +49,7 @@ export class Relayed {
     }
   }
 
-  /** Another way is being tried: the next try, should this one fail. */
+  /** Schedules another reroute attempt in case the current one fails. */
   postponeReroute(entry: Entry, now: Instant): void {
     const { config, random } = this.#parts;
     const attempts = (entry.reroute?.attempts ?? 0) + 1;

@@ -4,14 +4,14 @@ import type { Admission, DialFence, FenceMark } from './dial-fence.ts';
 import type { LeafDiscovery } from './leaf-discovery.ts';
 import type { LeafEffect, LeafEvent, LeafStatus } from './types.ts';
 
-/** The connections of a leaf agent: real in apps/leaf-agent, simulated in libs/simulator. */
+/** Performs the I/O for a leaf agent's discovery. Implemented by apps/leaf-agent and libs/simulator. */
 export interface AgentHost {
   perform(effect: LeafEffect): void;
-  /** Every event so far was handled. */
+  /** Called after all pending events have been handled. */
   settled?(status: LeafStatus): void;
 }
 
-/** Runs a leaf agent's discovery, and keeps the fence against stale dials in step with it. */
+/** Runs a leaf agent's discovery state machine and keeps the dial fence up to date. */
 export class AgentRunner {
   readonly discovery: LeafDiscovery;
   readonly #fence: DialFence;
@@ -46,7 +46,7 @@ export class AgentRunner {
     this.#driver.feed(event);
   }
 
-  /** Why a user's dial over this tunnel must not be served; undefined when it may be. */
+  /** Returns the reason to reject a user's dial on this tunnel as stale, or undefined if it may proceed. */
   whyStale(id: TunnelId, mark: FenceMark): string | undefined {
     const tunnel = this.#tunnels.get(id);
     return tunnel === undefined ? 'the tunnel has ended' : this.#fence.check(tunnel.proxy, mark, tunnel.admission);

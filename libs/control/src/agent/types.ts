@@ -2,9 +2,9 @@ import type { Snapshot } from '../shared/gossip.ts';
 import type { RootCloseReason } from '../proxy/types.ts';
 import type { AgentId, DialId, FencingToken, Incarnation, LeafId, ProxyId, TunnelId, Instant } from '@xylem/base';
 
-/** Everything a leaf agent's discovery can be told. The host maps each transport fact to exactly one event. */
+/** Input to a leaf agent's discovery. The host reports each transport occurrence as exactly one event. */
 export type LeafEvent =
-  /** The TLS and gRPC handshakes of a dial are done and the proxy has said who it is (its welcome). Ends the dial. */
+  /** A dial succeeded: the TLS and gRPC handshakes completed and the root proxy sent its welcome. */
   | {
       readonly type: 'tunnelEstablished';
       readonly dial: DialId;
@@ -14,18 +14,18 @@ export type LeafEvent =
       /** The proxy that relays the bytes; undefined for a direct tunnel. */
       readonly via: ProxyId | undefined;
     }
-  /** A dial ended without a welcome: refused, reset, deadline, certificate, `Refused` message. Ends the dial. */
+  /** A dial failed before the welcome was received. */
   | {
       readonly type: 'dialFailed';
       readonly dial: DialId;
       readonly reason: DialFailure;
-      /** The peer asked not to be tried sooner; 0 when it did not say. */
+      /** Minimum retry delay that the peer requested, or 0 if it requested none. */
       readonly retryAfterMs: number;
     }
   | { readonly type: 'gossipReceived'; readonly tunnel: TunnelId; readonly snapshot: Snapshot }
-  /** First answer to a claim, or a promotion from standby. */
+  /** The claim was granted, either initially or by promotion from standby. */
   | { readonly type: 'claimGranted'; readonly tunnel: TunnelId }
-  /** The claim is in etcd now and has its fencing token. */
+  /** The claim was written to the store and has a fencing token. */
   | {
       readonly type: 'claimRecorded';
       readonly tunnel: TunnelId;
@@ -41,62 +41,62 @@ export type LeafEvent =
       readonly deadlineMs: number;
     }
   /**
-   * The control stream ended, for whatever reason; the last event of a tunnel. `graceful` after a GOODBYE; `reason` then
-   * starts with the RootCloseReason that the proxy gave, where it gave one.
+   * The control stream closed. This is a tunnel's last event. `graceful` is true after a GOODBYE, and `reason` then
+   * starts with the root proxy's RootCloseReason, if it sent one.
    */
   | {
       readonly type: 'tunnelClosed';
       readonly tunnel: TunnelId;
       readonly graceful: boolean;
-      /** One line for a person. */
+      /** Human-readable reason, on one line. */
       readonly reason: string;
-      /** Of the root proxy's GOODBYE. */
+      /** Reason code in the root proxy's GOODBYE, if it sent one. */
       readonly said?: RootCloseReason | undefined;
     }
-  /** This process is about to stop: dial no more, leave every proxy in order. */
+  /** The agent is shutting down, so it must stop dialling and drain every tunnel. */
   | { readonly type: 'leaveRequested'; readonly deadlineMs: number }
   | { readonly type: 'timeout' };
 
 export type DialFailure =
-  /** No TCP connection to the balancer. */
+  /** The TCP connection to the load balancer failed. */
   | 'unreachable'
   /** A stage of the dial passed its deadline. */
   | 'timeout'
   /** TLS failed, or the certificate is not that of the target. */
   | 'handshake'
-  /** The proxy (or the relaying one) refused: version, identity, limits. */
+  /** The root proxy or its relay rejected the agent because of its version, its identity or a limit. */
   | 'refused'
-  /** A live second instance uses this agent's id. */
+  /** Another running agent has the same ID. */
   | 'duplicate-id'
   /** The connection broke before the welcome. */
   | 'lost';
 
-/** What the host must do. Effects are data; the host performs them in the order polled. */
+/** An action for the host to perform. The host must perform effects in the order in which it polls them. */
 export type LeafEffect =
   /**
-   * Open one connection to the balancer (exactly one TCP connection) and attach. Answered by exactly one
-   * `tunnelEstablished` or `dialFailed`, by `deadline` at the latest.
+   * Open exactly one TCP connection to the load balancer and attach. The host must report exactly one
+   * `tunnelEstablished` or `dialFailed` event by `deadline`.
    */
   | {
       readonly type: 'dial';
       readonly dial: DialId;
-      /** Steer to this proxy by server name; undefined for an unsteered attempt. */
+      /** Root proxy to request in the TLS server name. Undefined lets the load balancer choose. */
       readonly target: ProxyId | undefined;
       /**
-       * The tunnel of this agent to the same proxy that the new one is meant to replace, if any: a relayed one, or one
-       * that is lost here and may still look alive at the proxy.
+       * This agent's earlier tunnel to the same root proxy that the new one replaces, if any. It is either a relayed
+       * tunnel or a lost one that the root proxy may still consider open.
        */
       readonly replaces: TunnelId | undefined;
       readonly deadline: Instant;
     }
-  /** Give up a dial in flight; still answered by `dialFailed`. */
+  /** Abort a dial in flight. The host must still report `dialFailed`. */
   | { readonly type: 'cancelDial'; readonly dial: DialId }
-  /** Send GOODBYE with the reason and close, open connections permitting (the host drains them by `deadline`). */
+  /** Drain the tunnel's connections until `deadline`, then send GOODBYE with the reason and close it. */
   | {
       readonly type: 'closeTunnel';
       readonly tunnel: TunnelId;
       readonly reason: LeafCloseReason;
-      /** Carried connections may finish until then; undefined closes at once. */
+      /** Time by which open connections must finish. Undefined closes the tunnel immediately. */
       readonly deadline: Instant | undefined;
     };
 
@@ -111,35 +111,35 @@ export type LeafCloseReason =
   | 'stale-incarnation'
   /** The proxy did not answer the claim in time. */
   | 'claim-timeout'
-  /** This agent leaves. */
+  /** The agent is shutting down. */
   | 'leaving';
 
-/** How an agent finds and keeps its proxies: see defaultLeafConfig. All times in milliseconds. */
+/** Discovery settings of a leaf agent. See `defaultLeafConfig` for the defaults. */
 export interface LeafConfig {
   readonly leaf: LeafId;
   readonly agent: AgentId;
-  /** Dials in flight at once, at most. */
+  /** Maximum number of concurrent dials. */
   readonly maxPermits: number;
-  /** Backoff with full jitter while attempts fail or land on proxies already held: first and greatest ceiling. */
+  /** Initial and maximum ceilings of the full-jitter backoff after failed or redundant dials. */
   readonly backoffMinMs: number;
   readonly backoffMaxMs: number;
   /** Total deadline of one dial. */
   readonly dialTimeoutMs: number;
-  /** With nothing wanted: at most one jittered probe in this time. */
+  /** Minimum interval between probes while no root proxy needs dialling. */
   readonly probeIntervalMs: number;
 }
 
-/** Entries that nobody vouches for and that are not connected are forgotten after this. */
+/** Time after which an unconnected entry is removed unless gossip refreshes it. */
 export const EXPIRY_MS = 180_000;
-/** How long a claim's answer may take after the welcome before the tunnel is given up. */
+/** Time allowed between the welcome and the claim response before the tunnel is closed. */
 export const CLAIM_TIMEOUT_MS = 5_000;
 
-/** One line of the agent's view, for logs, metrics, the matrix and checkers. */
+/** Status of one root proxy in the agent's pool, used by logs, metrics, the status matrix and the simulator. */
 export interface PoolEntryStatus {
   readonly proxy: ProxyId;
   readonly incarnation: Incarnation;
   readonly state: 'seeking' | 'claimed' | 'backoff' | 'standby' | 'draining' | 'gone';
-  /** Why it is not claimed, for a person; empty when it is. */
+  /** Human-readable reason why the root proxy is not claimed. Empty if it is claimed. */
   readonly why: string;
   readonly via: ProxyId | undefined;
   readonly tunnel: TunnelId | undefined;
@@ -149,7 +149,7 @@ export interface PoolEntryStatus {
 export interface LeafStatus {
   readonly entries: readonly PoolEntryStatus[];
   readonly revision: bigint | undefined;
-  /** Entries that a dial would be for. */
+  /** Number of entries that need a dial. */
   readonly wanted: number;
   readonly claimed: number;
   readonly dialsInFlight: number;
@@ -157,7 +157,7 @@ export interface LeafStatus {
   /** Dials that reached an already connected root proxy, or were for one that had left. */
   readonly wastedDialsTotal: number;
   readonly nextDialAt: Instant | undefined;
-  /** What a person has to mend before this agent can work, e.g. a second instance with its id; undefined when nothing. */
+  /** A problem that an operator must fix before the agent can work, such as a duplicate agent ID. */
   readonly problem: string | undefined;
 }
 

@@ -1,29 +1,30 @@
 import type { Instant } from '@xylem/base';
 
 export interface AdmissionConfig {
-  /** Handshakes begun within any one second, at most. A fifth of them may come at once, the rest evenly. */
+  /** Maximum handshakes started in any one second. A fifth of them may be a burst; the rest are spaced evenly. */
   readonly handshakesPerSecond: number;
-  /** Longest wait in line. Less than an agent's patience with a dial (10 s), and than ours with an unfinished attach (15 s). */
+  /** Maximum queueing delay. It must be below the agent's dial timeout (10 s) and the attach timeout (15 s). */
   readonly maxWaitMs: number;
 }
 
-/** Of the handshakes of one second, those that may come at once. */
+/** Fraction of the per-second limit that may be used as a burst. */
 const BURST_PART = 0.2;
 
 /**
- * Decides when the TLS handshake of a new tunnel begins, so that a thousand agents which were cut at once do not come back at once:
- * a handshake costs its server a hundred times what reading a ClientHello costs. Each arrival is given its place in
- * line at once, as a wait; when the line is too long it is shed: closed before anything was answered, which an agent takes
- * for a failed dial and backs off from. Nobody is ever owed more than the wait told. Reads no clock.
+ * Rate-limits TLS handshakes for new tunnels, so that a thousand agents reconnecting together do not overload the root
+ * proxy. A handshake costs about a hundred times as much as reading a ClientHello.
+ *
+ * Each connection is immediately assigned a delay, which is never extended. If the delay would be too long, the
+ * connection is shed, and the agent backs off as after any failed dial. This class reads no clock.
  */
 export class HandshakeAdmission {
   readonly #config: AdmissionConfig;
   readonly #intervalMs: number;
   readonly #burst: number;
-  /** When the next handshake would begin if all of them came evenly; in the past: a burst is saved up. */
+  /** Start time of the next handshake at an even rate. A time in the past means that burst capacity is available. */
   #next: Instant;
 
-  /** Throws RangeError on a bad config. */
+  /** Throws RangeError if the configuration is invalid. */
   constructor(config: AdmissionConfig, now: Instant) {
     const { handshakesPerSecond, maxWaitMs } = config;
     if (!Number.isFinite(handshakesPerSecond) || handshakesPerSecond < 1)
@@ -32,12 +33,12 @@ export class HandshakeAdmission {
       throw new RangeError('discovery: maxWaitMs must be a number of at least 0');
     this.#config = config;
     this.#burst = Math.max(1, Math.floor(handshakesPerSecond * BURST_PART));
-    // Of b at once and one each interval, at most b + 1000 / interval fall into one second.
+    // With a burst of b and one handshake per interval, at most b + 1000 / interval start in one second.
     this.#intervalMs = 1_000 / Math.max(1 - BURST_PART, handshakesPerSecond - this.#burst);
     this.#next = now;
   }
 
-  /** Milliseconds until the handshake of a connection that is here now may begin; undefined: shed it. */
+  /** Returns the delay in milliseconds before a new connection's handshake may start, or undefined to shed it. */
   arrive(now: Instant): number | undefined {
     const waitMs = Math.max(0, this.#next - now);
     if (waitMs > this.#config.maxWaitMs) return undefined;
@@ -45,12 +46,12 @@ export class HandshakeAdmission {
     return waitMs;
   }
 
-  /** One that waits begins before its time: whoever comes next waits so much less. */
+  /** Returns the slot of a queued handshake that started early, which shortens the delay for the next connection. */
   hurried(): void {
     this.#next -= this.#intervalMs;
   }
 
-  /** How far the line may be behind the clock: what a full burst is worth. */
+  /** Returns how far the schedule may fall behind the clock, which corresponds to one full burst. */
   #saved(): number {
     return (this.#burst - 1) * this.#intervalMs;
   }

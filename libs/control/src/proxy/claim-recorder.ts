@@ -1,11 +1,10 @@
 /**
- * Brings etcd's claim records in line with the claims in memory, one reconciler per leaf cluster.
+ * Reconciles the claim records in the store with the claims in memory, separately for each leaf cluster.
  *
- * Operations on one record are serialised: the next starts when the outcome of the last is known, or after a wait when
- * it is not. A write of unknown outcome is asked for again with its own nonce until it is known, even when nobody wants
- * it any more: only then is there a token to release it by. A write that was applied after all of that shows in the
- * registry's view, and is released by what the view says of it. Results of requests that were forgotten (registry lost, new
- * incarnation) are ignored.
+ * Operations on one record run one at a time. A write with an unknown outcome is retried with the same nonce until the
+ * outcome is known, even if the claim has since been given up, because releasing a record requires its token. A write
+ * that is applied later still appears in the registry's view and is released from there. Results of abandoned requests
+ * (after a lost session or a new incarnation) are ignored.
  */
 import { assert, spreadMs } from '@xylem/base';
 import type { Deadlines, AgentId, FencingToken, Incarnation, LeafId, TunnelId, Instant, Random } from '@xylem/base';
@@ -13,11 +12,11 @@ import type { ClaimKey, MemberClaim } from './registry-types.ts';
 import type { RecordedClaim, RootEffect } from './types.ts';
 import type { RootDeadline } from './tunnels.ts';
 
-/** Writes under way at once: enough to keep a registry busy, few enough that a thousand claims do not time out together. */
+/** Limit on concurrent writes. It keeps a registry busy without letting a thousand claims time out together. */
 const MAX_IN_FLIGHT = 64;
-/** The host answers every request; a request it forgot counts as unknown after this. */
+/** Time after which an unanswered request is treated as having an unknown outcome. */
 const ANSWER_TIMEOUT_MS = 10_000;
-/** A claim or release of unknown outcome is asked for again after this, doubling up to 16 times it. */
+/** Initial retry delay after an unknown outcome. It doubles up to MAX_DOUBLINGS times. */
 const RETRY_MS = 250;
 const MAX_DOUBLINGS = 4;
 
@@ -28,7 +27,7 @@ export interface Grant {
   readonly nonce: string;
 }
 
-/** A grant as it is or may be in etcd. */
+/** A grant that has been, or may have been, written to the store. */
 interface Written {
   readonly agent: AgentId;
   readonly nonce: string;
@@ -48,10 +47,10 @@ interface Entry {
   attempts: number;
 }
 
-/** What a result means for the claims. */
+/** Effect of a store result on a claim in memory. */
 export type RecordOutcome =
   | { readonly kind: 'confirmed'; readonly tunnel: TunnelId; readonly token: FencingToken }
-  /** A later incarnation has recorded the claim, or the registry did not tell whose. */
+  /** The claim is recorded for a later incarnation or for an unknown holder. */
   | { readonly kind: 'lost'; readonly tunnel: TunnelId; readonly holder: RecordedClaim | undefined };
 
 export interface RecorderParts {
@@ -64,9 +63,9 @@ export class ClaimRecorder {
   readonly #parts: RecorderParts;
   readonly #entries = new Map<LeafId, Entry>();
   readonly #requests = new Map<number, Entry>();
-  /** Those with something to do, in the order in which they got it. */
+  /** Entries with pending work, in FIFO order. */
   readonly #ready = new Set<Entry>();
-  /** Marks the nonces of this process. */
+  /** Random prefix that makes this process's nonces unique. */
   readonly #tag: string;
   #connected = false;
   #incarnation = 0n as Incarnation;
@@ -90,13 +89,13 @@ export class ClaimRecorder {
     return this.#incarnation;
   }
 
-  /** A nonce that no other grant has, in this process or another. */
+  /** Returns a grant nonce that is unique across all processes. */
   nextNonce(): string {
     this.#lastNonce += 1;
     return `${this.#tag}.${this.#lastNonce}`;
   }
 
-  /** Says who holds the claim from now on; undefined for nobody. */
+  /** Sets the grant that should be recorded for a leaf cluster. Undefined releases the claim. */
   desire(leaf: LeafId, grant: Grant | undefined): void {
     const entry = this.#entries.get(leaf) ?? (grant === undefined ? undefined : this.#add(leaf));
     if (entry === undefined) return;
@@ -119,14 +118,14 @@ export class ClaimRecorder {
     return entry;
   }
 
-  /** The token by which `tunnel` holds the claim; 0n while provisional. */
+  /** Returns the fencing token of the tunnel's claim, or zero if the claim is provisional or absent. */
   tokenOf(leaf: LeafId, tunnel: TunnelId): FencingToken {
     const entry = this.#entries.get(leaf);
     const confirmed = entry?.desired?.tunnel === tunnel && entry.recorded?.nonce === entry.desired.nonce;
     return confirmed && entry.recorded !== undefined ? entry.recorded.token : (0n as FencingToken);
   }
 
-  /** Records that still differ from the claims. */
+  /** Number of records that do not yet match the claims in memory. */
   get unrecorded(): number {
     let count = 0;
     for (const entry of this.#entries.values()) if (!isSettled(entry)) count += 1;
@@ -153,7 +152,7 @@ export class ClaimRecorder {
     for (const entry of this.#sorted()) this.#outcomeUnknown(entry);
   }
 
-  /** Starts what can start. Call at the end of every event. */
+  /** Starts pending operations, up to the concurrency limit. Call it after every event. */
   pump(now: Instant): void {
     if (!this.#connected) return;
     for (const entry of this.#ready) {
@@ -181,7 +180,7 @@ export class ClaimRecorder {
     this.#parts.emit({ type: 'recordClaim', request, leaf: entry.leaf, agent, nonce });
   }
 
-  /** Begins to record `written`, or to release when it is undefined. */
+  /** Starts an operation that records `written`, or releases the claim if it is undefined. Returns the request ID. */
   #begin(entry: Entry, written: Written | undefined, now: Instant): number {
     this.#lastRequest += 1;
     const request = this.#lastRequest;
@@ -191,7 +190,7 @@ export class ClaimRecorder {
     return request;
   }
 
-  /** The entry whose operation `request` names; undefined for a late result that nobody waits for. */
+  /** Returns the entry that is waiting for `request`, or undefined if the request was abandoned. */
   #entryOf(request: number, kind: Operation['kind']): Entry | undefined {
     const entry = this.#requests.get(request);
     return entry?.inFlight?.kind === kind ? entry : undefined;
@@ -237,8 +236,8 @@ export class ClaimRecorder {
       this.#retryLater(entry, now);
       return undefined;
     }
-    // Only this process writes for its incarnation: an earlier grant of ours, or a hand in the store. The claim in memory decides, and
-    // what it does not want is released by its token. Giving way instead would cost the agent its tunnel again and again.
+    // A record with this incarnation comes from an earlier grant by this process or from a manual edit. Adopt it, so
+    // that it is released if it does not match the claim in memory. Yielding would close the agent's tunnel repeatedly.
     if (holder?.incarnation === this.#incarnation) return this.#learn(entry, holder.nonce, holder.token);
     this.#wake(entry);
     if (entry.desired === undefined || entry.desired.nonce !== nonce) return undefined;
@@ -270,8 +269,8 @@ export class ClaimRecorder {
   }
 
   /**
-   * What etcd has of our claims, exact up to the token `newest`. Those with an operation under way are left alone: its outcome
-   * decides. `missing`: keys that are gone, or that every key not among `claims` is.
+   * Reconciles with the store's records of this root proxy's claims as of revision `newest`. Entries with an operation in
+   * flight are skipped. `missing` lists deleted keys, or is `others-missing` if `claims` is the complete set.
    */
   observed(
     claims: readonly MemberClaim[],
@@ -298,11 +297,11 @@ export class ClaimRecorder {
     if (entry.inFlight !== undefined) return undefined;
     const known = entry.recorded?.token ?? 0n;
     if (known === token || known > newest) return undefined;
-    // An older record in the place of ours came back with a backup: no grant goes by it, so it is released and ours written anew.
+    // A lower token means that a backup restored an older record. Clear its nonce so that it is released and rewritten.
     return this.#learn(entry, token < known ? '' : nonce, token);
   }
 
-  /** The deadline `record:<leaf>` passed: a wait is over, or an answer is overdue. */
+  /** Handles the `record:<leaf>` deadline, which ends a retry delay or times out a request. */
   expired(leaf: LeafId, now: Instant): void {
     const entry = this.#entries.get(leaf);
     if (entry === undefined) return;
@@ -319,7 +318,7 @@ export class ClaimRecorder {
 
   #wake(entry: Entry): void {
     if (entry.inFlight !== undefined) return;
-    // A wait after an unknown or stale outcome is sat out; its deadline wakes the entry.
+    // Do not cut a retry delay short. Its deadline wakes the entry.
     if (entry.attempts > 0 && this.#parts.deadlines.get(`record:${entry.leaf}`) !== undefined) return;
     this.#parts.deadlines.set(`record:${entry.leaf}`, undefined);
     this.#ready.add(entry);

@@ -9,8 +9,8 @@ interface LeafClaim {
 }
 
 /**
- * Who holds the claim of each leaf cluster on this proxy, and who waits for it. Decided in memory, in the turn of the event, so
- * that exclusivity depends on no clock and no store. S1: at most one tunnel per leaf cluster, asserted here.
+ * Tracks each leaf cluster's claim holder and standby queue on this root proxy. Claims are decided synchronously in
+ * memory, so exclusivity depends on neither a clock nor the store. Asserts guarantee S1: one holder per leaf cluster.
  */
 export class Claims {
   readonly #leaves = new Map<LeafId, LeafClaim>();
@@ -30,7 +30,7 @@ export class Claims {
     moveTunnel(tunnel, { kind: 'claimed' });
   }
 
-  /** Gives up whatever the tunnel holds or waits for. Returns whether the claim became free. */
+  /** Removes the tunnel as holder or standby. Returns whether the claim became free. */
   vacate(tunnel: RootTunnel): boolean {
     const claim = this.#leaves.get(tunnel.leaf);
     if (claim === undefined) return false;
@@ -52,12 +52,12 @@ export class Claims {
     moveTunnel(tunnel, { kind: 'standby' });
   }
 
-  /** The longest-waiting standby. */
+  /** Returns the standby that has waited longest. */
   nextStandby(leaf: LeafId): RootTunnel | undefined {
     return this.#leaves.get(leaf)?.standbys[0];
   }
 
-  /** Throws when claims and tunnels disagree. For tests and the simulator: it looks at everything. */
+  /** Throws if claims and tunnel phases are inconsistent. It scans everything, so is for tests and simulation only. */
   check(tunnels: readonly RootTunnel[]): void {
     for (const tunnel of tunnels) {
       const claim = this.#leaves.get(tunnel.leaf);

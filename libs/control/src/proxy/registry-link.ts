@@ -12,12 +12,12 @@ import type {
 } from './registry-types.ts';
 import { RegistryView } from './registry-view.ts';
 
-/** A person has to act before the next attempt can succeed. */
+/** Retry delay after a refusal that only an operator can fix. */
 const PROBLEM_WAIT_MS = 5_000;
 const DRAIN_RETRY_MS = 1_000;
-/** The ceiling doubles with each round through the registries. */
+/** Reconnect backoff. The ceiling doubles after each full round of the registries. */
 const BACKOFF = { minMs: 100, maxMs: 5_000 };
-/** From opening a session to its welcome. */
+/** Time allowed between opening a session and receiving its welcome. */
 const WELCOME_TIMEOUT_MS = 5_000;
 
 const PROBLEMS: ReadonlySet<RegistryRefusal> = new Set(['duplicate-id', 'version', 'invalid', 'denied']);
@@ -25,11 +25,13 @@ const PROBLEMS: ReadonlySet<RegistryRefusal> = new Set(['duplicate-id', 'version
 type EventOf<Type extends LinkEvent['type']> = Extract<LinkEvent, { type: Type }>;
 
 /**
- *   waiting    no session; the next is opened at the `connect` deadline
- *   opening    hello sent, no answer yet
- *   connected  welcomed: heartbeats, views, claims
- *   leaving    asked to be removed
- *   left       over
+ * State of the registry session.
+ *
+ *   waiting    There is no session. The next one opens at the `connect` deadline.
+ *   opening    The hello was sent and is not yet answered.
+ *   connected  The session exchanges heartbeats, views and claims.
+ *   leaving    The root proxy has requested its removal.
+ *   left       The link has shut down.
  */
 type State =
   | { readonly kind: 'waiting' }
@@ -53,8 +55,10 @@ const MOVES: Readonly<Record<State['kind'], readonly State['kind'][]>> = {
 };
 
 /**
- * A root proxy's side of its registry session: which replica, when to register, to resume and to retry. Losing it never closes a tunnel: claims are decided in memory, and recorded when it is back.
- * Performs no I/O and reads no clock; used like LeafDiscovery.
+ * Maintains a root proxy's registry session: chooses a replica, registers, resumes and retries. Losing the session never
+ * closes a tunnel, because claims are decided in memory and recorded after reconnecting.
+ *
+ * It performs no I/O and reads no clock, and is driven in the same way as LeafDiscovery.
  */
 export class RegistryLink {
   /** Addresses of registry replicas, tried in turn. */
@@ -68,17 +72,17 @@ export class RegistryLink {
   #replica: number;
   #attempts = 0;
   #lastSequence = 0n;
-  /** What this session told, possibly behind `#view` when the replica lags. */
+  /** View received on the current session. It can be older than `#view` if the replica lags. */
   #chain: RegistryView | undefined;
   #view: RegistryView | undefined;
   #reportedMembers: string | undefined;
   #claimsBehind = false;
-  /** The last that this process was given. */
+  /** This process's most recent incarnation. */
   #incarnation = 0n as Incarnation;
   #drain: 'no' | 'wanted' | 'recorded' = 'no';
   #problem: string | undefined;
 
-  /** Throws RangeError when there is no registry to talk to. */
+  /** Throws RangeError if `registries` is empty. */
   constructor(registries: readonly string[], random: Random, now: Instant) {
     if (registries.length === 0) throw new RangeError('discovery: registries must name at least one address');
     this.#registries = registries;
@@ -104,7 +108,7 @@ export class RegistryLink {
     return this.#deadlines.next();
   }
 
-  /** Newest membership and claims; undefined before the first. It changes in place: do not keep it across events. */
+  /** Returns the newest membership and claims, if any. The view is mutated in place, so do not hold it across events. */
   view(): RegistryView | undefined {
     return this.#view;
   }
@@ -199,7 +203,7 @@ export class RegistryLink {
     this.#retry(problem ? PROBLEM_WAIT_MS : 0, now);
   }
 
-  /** The session is over without our doing: the next replica, soon. */
+  /** Handles a session that the registry or the network closed, by retrying with the next replica. */
   #sessionOver(now: Instant): void {
     if (this.#state.kind === 'leaving') return this.#leftNow(false);
     this.#retry(0, now);
@@ -210,7 +214,7 @@ export class RegistryLink {
     this.#abandon(`evicted: ${event.detail}`, now);
   }
 
-  /** Ends the session ourselves and goes on with the next replica. */
+  /** Closes the session and retries with the next replica. */
   #abandon(detail: string, now: Instant): void {
     if ('session' in this.#state) this.#effects.push({ type: 'closeSession', session: this.#state.session, detail });
     this.#retry(0, now);
@@ -240,7 +244,7 @@ export class RegistryLink {
     this.#deadlines.set('heartbeat', now + spreadMs(0.9 * interval, 1.1 * interval, this.#random, 'heartbeat'));
   }
 
-  /** A replica that is silent for half the lease is left while the other half remains to resume elsewhere. */
+  /** Returns the heartbeat timeout. Half the lease TTL leaves the other half for resuming at another replica. */
   #ackTimeoutMs(): number {
     if (this.#state.kind !== 'connected') return 0;
     return Math.max(2 * this.#state.heartbeatIntervalMs, this.#state.leaseTtlMs / 2);
@@ -276,7 +280,7 @@ export class RegistryLink {
       this.#reportClaims(delta.claims, delta.removedClaims, false);
   }
 
-  /** A replica that lags says nothing of claims that is still true. When it has caught up, all of them are new. */
+  /** Reports claim changes. Those from a lagging replica are suppressed, and the full set is sent once it catches up. */
   #reportClaims(claims: readonly MemberClaim[], removed: readonly ClaimKey[], complete: boolean): void {
     const chain = this.#chain;
     if (chain === undefined || chain !== this.#view) {
@@ -295,7 +299,7 @@ export class RegistryLink {
     this.#abandon(error.message, now);
   }
 
-  /** A replica that lags behind what another one told is followed, but not shown until it has caught up. */
+  /** Publishes the session's view, unless it is still older than the view received from a previous replica. */
   #showChain(): void {
     const chain = this.#chain;
     if (chain === undefined) return;

@@ -1,8 +1,8 @@
-/** Events and effects of RegistryLink: one for one the messages of proto/xylem/registry/v1, as core types. */
+/** Events and effects of RegistryLink. They mirror the messages in proto/xylem/registry/v1. */
 import type { ProxyRecord, Snapshot, Statement } from '../shared/gossip.ts';
 import type { AgentId, FencingToken, Incarnation, InstanceNonce, LeafId, ProxyId } from '@xylem/base';
 
-/** A root proxy as the registry knows it. */
+/** A registered root proxy. */
 export interface Member {
   readonly record: ProxyRecord;
   /** host:port of its peer service. */
@@ -20,7 +20,7 @@ export interface ClaimKey {
 
 export interface MemberClaim extends ClaimKey {
   readonly agent: AgentId;
-  /** Of the grant that it records. */
+  /** Nonce of the grant that this record is for. */
   readonly nonce: string;
   readonly incarnation: Incarnation;
   readonly token: FencingToken;
@@ -31,7 +31,7 @@ export interface View {
   readonly revision: bigint;
   readonly members: readonly Member[];
   readonly claims: readonly MemberClaim[];
-  /** Of the members as of `revision`; absent where the registry signs nothing. */
+  /** The registry's signature over the members at `revision`, if any. */
   readonly statement?: Statement;
 }
 
@@ -42,13 +42,13 @@ export interface ViewDelta {
   readonly removedMembers: readonly ProxyId[];
   readonly claims: readonly MemberClaim[];
   readonly removedClaims: readonly ClaimKey[];
-  /** Of the members as of `to`; absent when they are as before and what was signed about them stays good. */
+  /** The registry's signature over the members at `to`. Absent if the previous statement still applies. */
   readonly statement?: Statement;
 }
 
 export type RegistryRefusal = 'version' | 'duplicate-id' | 'invalid' | 'denied' | 'store-unavailable' | 'shutdown';
 
-/** What a registry says on a session, but for answers about claims: those are events of RootDiscovery. */
+/** A message from the registry on a session. Claim responses are separate, because RootDiscovery handles them. */
 export type RegistryReply =
   | {
       readonly type: 'welcomed';
@@ -65,14 +65,14 @@ export type RegistryReply =
   | { readonly type: 'drainAnswered'; readonly recorded: boolean }
   | { readonly type: 'left' };
 
-/** Events of a session carry its number; those of a session that is over are ignored. */
+/** Input to RegistryLink. Session events carry the session number, and those of a closed session are ignored. */
 export type LinkEvent =
   | ({ readonly session: number } & RegistryReply)
-  /** The stream is over, or never came up. */
+  /** The stream closed or failed to open. */
   | { readonly type: 'sessionEnded'; readonly session: number; readonly detail: string }
-  /** This proxy drains (RootDiscovery's `deregister`): its member record has to say so. */
+  /** This root proxy is draining (RootDiscovery emitted `deregister`), so its member record must be updated. */
   | { readonly type: 'drainRequested' }
-  /** This proxy is about to end: remove its records. Answered by `reportLeft` within `deadlineMs`. */
+  /** This root proxy is exiting, so its records must be removed. `reportLeft` follows within `deadlineMs`. */
   | { readonly type: 'leaveRequested'; readonly deadlineMs: number }
   | { readonly type: 'timeout' };
 
@@ -85,22 +85,22 @@ export type LinkEffect =
       readonly type: 'openSession';
       readonly session: number;
       readonly registry: string;
-      /** The last that this instance was given; 0n for none. */
+      /** This process's most recent incarnation, or zero if it has never registered. */
       readonly incarnation: Incarnation;
     }
   | { readonly type: 'closeSession'; readonly session: number; readonly detail: string }
   | { readonly type: 'sendHeartbeat'; readonly session: number; readonly sequence: bigint }
   | { readonly type: 'sendDrain'; readonly session: number }
   | { readonly type: 'sendLeave'; readonly session: number }
-  /** Claims can be recorded on this session now: tell RootDiscovery `registryConnected`. */
+  /** Claims can now be recorded on this session. Forward to RootDiscovery as `registryConnected`. */
   | { readonly type: 'reportConnected'; readonly session: number; readonly incarnation: Incarnation }
-  /** Tell RootDiscovery `registryLost`. */
+  /** The session was lost. Forward to RootDiscovery as `registryLost`. */
   | { readonly type: 'reportLost' }
-  /** The members changed: tell RootDiscovery `membershipChanged`. */
+  /** The membership changed. Forward to RootDiscovery as `membershipChanged`. */
   | { readonly type: 'reportMembership'; readonly snapshot: Snapshot }
   /**
-   * Claims in the registry's records changed, anybody's: tell RootDiscovery `claimsObserved`, which keeps to its own.
-   * `complete`: these are all there are; otherwise only what changed.
+   * The recorded claims of any root proxy changed. Forward to RootDiscovery as `claimsObserved`. If `complete` is true,
+   * `claims` is the full set; otherwise it holds only the changes.
    */
   | {
       readonly type: 'reportClaims';
@@ -109,19 +109,19 @@ export type LinkEffect =
       readonly removed: readonly ClaimKey[];
       readonly complete: boolean;
     }
-  /** Our records are gone, or the deadline for that passed. The last effect. */
+  /** This root proxy's records were removed (`clean`), or the attempt failed. No further effects follow. */
   | { readonly type: 'reportLeft'; readonly clean: boolean };
 
 export interface RegistryLinkStatus {
   /**
-   * `connected`: a session is up. `reconnecting`: none; tunnels go on, though others may take this proxy for dead.
-   * `leaving`, `left`: on the way out.
+   * `connected` means that a session is open. While `reconnecting`, tunnels keep working, but other root proxies may
+   * consider this one dead. `leaving` and `left` occur during shutdown.
    */
   readonly state: 'connected' | 'reconnecting' | 'leaving' | 'left';
   readonly registry: string | undefined;
   readonly incarnation: Incarnation;
-  /** What a person has to mend, e.g. a second instance with this proxy's id; undefined when nothing. */
+  /** A problem that an operator must fix, such as a duplicate root proxy ID. */
   readonly problem: string | undefined;
-  /** Of the newest view. */
+  /** Revision of the newest view. */
   readonly revision: bigint | undefined;
 }

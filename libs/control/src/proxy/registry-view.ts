@@ -10,20 +10,20 @@ export interface Holder {
   readonly isReady: boolean;
 }
 
-/** Claims in one view: 4,096 proxies would have them for 128 leaf clusters each. About 200 bytes each. */
+/** Limit on claims in a view, enough for 4,096 root proxies with 128 leaf clusters. Each takes about 200 bytes. */
 const MAX_CLAIMS = 524_288;
 
-/** Membership and claims as one session told them, kept exact by deltas. */
+/** A root proxy's copy of the membership and claims, built from one session's full view and deltas. */
 export class RegistryView {
   readonly #members = new Map<ProxyId, Member>();
-  /** By leaf cluster, then by proxy: a dial looks one leaf cluster up. */
+  /** Claims keyed by leaf cluster and then by root proxy, because dials look them up by leaf cluster. */
   readonly #claims = new Map<LeafId, Map<ProxyId, MemberClaim>>();
   #claimCount = 0;
   #revision: bigint;
-  /** The newest statement about the members, and the revision it is of: gossip goes out as it was signed. */
+  /** Latest membership statement and its revision. Gossip must use the revision that was signed. */
   #signed: { readonly revision: bigint; readonly statement: Statement } | undefined;
 
-  /** Throws RangeError when the view is beyond its bounds. */
+  /** Throws RangeError if the view exceeds the size limits. */
   constructor(view: View) {
     this.#revision = view.revision;
     this.#sign(view.revision, view.statement);
@@ -36,7 +36,7 @@ export class RegistryView {
     return this.#revision;
   }
 
-  /** False when the delta does not start here: the view is then unchanged, and a new one is needed. */
+  /** Applies a delta. Returns false and changes nothing if it does not start at the current revision. */
   apply(delta: ViewDelta): boolean {
     if (delta.from !== this.#revision || delta.to < delta.from) return false;
     for (const proxy of delta.removedMembers) this.#members.delete(proxy);
@@ -54,12 +54,12 @@ export class RegistryView {
     return this.#members.get(proxy);
   }
 
-  /** Sorted by id. */
+  /** Returns the members, sorted by ID. */
   members(): readonly Member[] {
     return [...this.#members.values()].sort((a, b) => (a.record.id < b.record.id ? -1 : 1));
   }
 
-  /** Claims of one leaf cluster by members of this view, sorted by proxy. */
+  /** Returns a leaf cluster's claims at current members, sorted by root proxy. */
   claimsOf(leaf: LeafId): readonly MemberClaim[] {
     const claims = [...(this.#claims.get(leaf)?.values() ?? [])].filter((claim) => this.#members.has(claim.proxy));
     return claims.sort((a, b) => (a.proxy < b.proxy ? -1 : 1));
@@ -72,23 +72,23 @@ export class RegistryView {
     });
   }
 
-  /** Every claim, in no order. */
+  /** Returns all claims, in no particular order. */
   allClaims(): readonly MemberClaim[] {
     return [...this.#claims.values()].flatMap((claims) => [...claims.values()]);
   }
 
-  /** Leaf clusters with at least one claim, sorted. */
+  /** Returns the sorted leaf clusters that have at least one claim. */
   leaves(): readonly LeafId[] {
     return [...this.#claims.keys()].sort();
   }
 
-  /** The membership alone, as gossip. */
+  /** Returns the membership as a gossip snapshot. */
   snapshot(): Snapshot {
     const proxies = normalise([...this.#members.values()].map((member) => member.record));
     return { revision: this.#revision, proxies, ...this.#signed };
   }
 
-  /** Equal for equal membership and equal statements about it, whatever the claims. */
+  /** Serializes the membership and its statement, without the claims, for detecting changes. */
   membershipText(): string {
     return `${canonicalText(this.snapshot().proxies)}\n${this.#signed?.statement ?? ''}`;
   }

@@ -9,27 +9,29 @@ import type { RootCloseReason, RootConfig, RootEffect, RootEvent, RootStatus, Ro
 
 /** Gossip is repeated to every tunnel at this interval, jittered, even when nothing changed. */
 const GOSSIP_INTERVAL_MS = 45_000;
-/** Repetitions that are due within this go out in one turn. */
+/** Granularity to which gossip timers are rounded, so that sends are batched. */
 const GOSSIP_STEP_MS = 1_000;
 /** How long a challenged tunnel may take to answer. */
 const CHALLENGE_TIMEOUT_MS = 1_000;
 /** How long a replaced tunnel may finish its connections before it is closed. */
 const LINGER_MS = 3_600_000;
-/** Newcomers of one agent id that may wait for the outcome of one challenge. */
+/** Maximum number of new tunnels with one agent ID that may wait for a challenge to finish. */
 const MAX_CHALLENGERS = 4;
 
 type EventOf<Type extends RootEvent['type']> = Extract<RootEvent, { type: Type }>;
 
-/** Older tunnels of an agent id are asked for a sign of life while newcomers with that id wait. */
+/** A liveness check of an agent ID's existing tunnels, during which new tunnels with that ID wait. */
 interface Challenge {
   readonly silent: Set<RootTunnel>;
   readonly waiting: RootTunnel[];
 }
 
 /**
- * Decides who holds the claims on one root proxy, what gossip its agents get, and what has to be recorded in etcd.
- * Performs no I/O and reads no clock; used like LeafDiscovery. A claim is granted and passed on in the very `handle()`
- * that freed it; the record in etcd follows, so that claims go on while etcd or every registry is down.
+ * Decides which tunnels hold the claims on one root proxy, what gossip its agents receive, and what to record in the
+ * store. It performs no I/O and reads no clock, and is driven in the same way as LeafDiscovery.
+ *
+ * A freed claim is reassigned within the same `handle()` call and recorded afterwards, so claims keep working while the
+ * store or all registries are down.
  */
 export class RootDiscovery {
   readonly #config: RootConfig;
@@ -72,7 +74,7 @@ export class RootDiscovery {
     return this.#deadlines.next();
   }
 
-  /** Tunnels and records are looked at when they are read: there may be ten thousand, and every attach asks for the rest. */
+  /** Returns the status. `tunnels` and `unrecorded` are lazy, because this runs on every attach and they are O(n). */
   status(): RootStatus {
     const tunnels = (): RootTunnelStatus[] => this.#tunnels.sorted().flatMap((tunnel) => this.#describe(tunnel));
     const recorder = this.#recorder;
@@ -90,13 +92,13 @@ export class RootDiscovery {
     };
   }
 
-  /** Whether the tunnel only finishes what it carries. */
+  /** Reports whether the tunnel is only finishing its open connections. */
   isFinishing(tunnel: TunnelId): boolean {
     const { kind } = this.#tunnels.expect(tunnel).phase;
     return kind === 'leaving' || kind === 'replaced';
   }
 
-  /** Throws when the machine's parts disagree. Looks at everything: for tests and the simulator. */
+  /** Throws if the internal state is inconsistent. It scans everything, so is for tests and simulation only. */
   checkInvariants(): void {
     this.#claims.check(this.#tunnels.sorted());
   }
@@ -167,7 +169,7 @@ export class RootDiscovery {
     else this.#close(tunnel, 'overloaded', `too many tunnels of agent ${agentKey(tunnel)} at once`);
   }
 
-  /** Grants the claim where it is free; else tells who holds it, and keeps the tunnel as standby. */
+  /** Grants the claim if it is free. Otherwise reports its holder and queues the tunnel as a standby. */
   #offer(tunnel: RootTunnel): void {
     const holder = this.#claims.holder(tunnel.leaf);
     if (holder === undefined) return this.#grant(tunnel);
@@ -184,7 +186,7 @@ export class RootDiscovery {
     this.#effects.push({ type: 'grantClaim', tunnel: tunnel.id });
   }
 
-  /** The same instance comes by another way: its claim moves in one step, what the old tunnel carries may finish. */
+  /** Atomically moves the claim to the same agent process's new tunnel. The old tunnel's connections may finish. */
   #replace(old: RootTunnel, tunnel: RootTunnel, now: Instant): void {
     const held = this.#claims.vacate(old);
     moveTunnel(old, { kind: 'replaced' });
@@ -206,7 +208,7 @@ export class RootDiscovery {
     }
   }
 
-  /** Nobody answered: the old tunnels are dead ends, and their claim goes to the first who waits. */
+  /** Closes the unresponsive tunnels and passes their claim to the first waiting tunnel. */
   #challengeTimedOut(key: string, now: Instant): void {
     const challenge = this.#challenges.get(key);
     if (challenge === undefined) return;
@@ -244,14 +246,14 @@ export class RootDiscovery {
 
   // ---- claims ------------------------------------------------------------------------------------------------------
 
-  /** Takes claim or place in the queue from the tunnel. Returns whether the claim became free; promoting is the caller's to do. */
+  /** Releases the tunnel's claim or standby slot. Returns whether the claim became free; the caller must promote. */
   #release(tunnel: RootTunnel): boolean {
     const held = this.#claims.vacate(tunnel);
     if (held) this.#recorder.desire(tunnel.leaf, undefined);
     return held;
   }
 
-  /** Hands a free claim to the longest-waiting standby, in the turn that freed it. */
+  /** Grants a free claim to the standby that has waited longest. */
   #promote(leaf: LeafId): void {
     if (this.#draining !== 'no' || this.#claims.holder(leaf) !== undefined) return;
     const next = this.#claims.nextStandby(leaf);
@@ -333,7 +335,7 @@ export class RootDiscovery {
     for (const tunnel of this.#tunnels.sorted()) this.#sendSnapshot(tunnel, now);
   }
 
-  /** The same list, with a statement that verifies for longer: it goes out with the next repetition. */
+  /** Stores a refreshed statement for an unchanged member list. It is sent with the next periodic gossip. */
   #signedAnew(snapshot: Snapshot): void {
     const before = this.#membership;
     if (before === undefined || snapshot.statement === undefined) return;
@@ -410,7 +412,7 @@ function shownState(kind: Exclude<RootTunnel['phase']['kind'], 'closing'>, token
   }
 }
 
-/** Names both instances; a nonce is no secret, eight characters tell them apart. */
+/** Formats the duplicate ID error. Instance nonces are not secret, and eight characters distinguish them. */
 function duplicateDetail(old: RootTunnel, newcomer: InstanceNonce): string {
   const [live, refused] = [old.nonce, newcomer].map((nonce) => nonce.slice(0, 8));
   return `agent ${agentKey(old)} is attached by live instance ${live}; instance ${refused} is refused, give it an id of its own`;

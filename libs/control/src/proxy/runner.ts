@@ -7,26 +7,26 @@ import type { LinkEffect, LinkEvent } from './registry-types.ts';
 import type { RootDiscovery } from './root-discovery.ts';
 import type { ClaimAnswer, RootEffect, RootEvent } from './types.ts';
 
-/** Versions of the registry protocol that this build speaks. */
+/** Range of registry protocol versions that this build supports. */
 const VERSIONS = { minVersion: 1, maxVersion: 1 } as const;
 
 export type TunnelEffect = Extract<RootEffect, { readonly tunnel: TunnelId }>;
 
-/** The tunnels of a root proxy: real in apps/root-proxy, simulated in libs/simulator. */
+/** Performs a root proxy's tunnel I/O. Implemented by apps/root-proxy and libs/simulator. */
 export interface TunnelHost {
-  /** The tunnel may have ended during an earlier effect. */
+  /** Performs an effect on a tunnel. The tunnel may already have closed during an earlier effect. */
   tell(effect: TunnelEffect): void;
-  /** Every tunnel has gone, or the drain's deadline came. */
+  /** Called when all tunnels have closed or the drain deadline has passed. */
   drained(): void;
 }
 
-/** The way of a root proxy to registries, real or simulated in the same places. */
+/** Performs a root proxy's registry I/O. Implemented by apps/root-proxy and libs/simulator. */
 export interface SessionHost {
-  /** Connects and sends the hello. Later it calls the runner's `received` and `sessionEnded` with this number. */
+  /** Connects and sends the hello. The host then passes `session` to the runner's `received` and `sessionEnded`. */
   openSession(session: number, registry: string, hello: Hello): ProxySession;
   registered(incarnation: Incarnation): void;
   registryLost(): void;
-  /** @param isClean The registry has removed this root proxy's records. */
+  /** Called when leaving has finished. `isClean` is true if the registry removed this root proxy's records. */
   left(isClean: boolean): void;
 }
 
@@ -38,7 +38,7 @@ export interface ProxySession {
 /** Names and addresses under which a root proxy registers. */
 export type Introduction = Omit<Hello, keyof typeof VERSIONS | 'incarnation' | 'newestRevision'>;
 
-/** Runs a root proxy's two cores, and carries the effects of each to the other: claims go up, membership comes down. */
+/** Runs RootDiscovery and RegistryLink together, passing claims to the registry and membership back from it. */
 export class ProxyRunner {
   readonly claims: RootDiscovery;
   readonly link: RegistryLink;
@@ -46,7 +46,7 @@ export class ProxyRunner {
   #claimsDriver: Driver<RootEvent, RootEffect> | undefined;
   #linkDriver: Driver<LinkEvent, LinkEffect> | undefined;
   #session: { readonly number: number; readonly stream: ProxySession } | undefined;
-  /** Of tunnels whose claim was recorded. */
+  /** Fencing tokens of the tunnels whose claims are recorded. */
   readonly #tokens = new Map<TunnelId, bigint>();
   #incarnation = 0n;
 
@@ -56,12 +56,12 @@ export class ProxyRunner {
     this.#clock = clock;
   }
 
-  /** Begins to grant claims, which needs no registry. */
+  /** Starts granting claims. This does not require a registry. */
   serve(host: TunnelHost): void {
     this.#claimsDriver = new Driver(this.claims, this.#clock, (effect) => this.#performForClaims(effect, host));
   }
 
-  /** Begins to keep a session with a registry. */
+  /** Starts maintaining a registry session. */
   register(self: Introduction, host: SessionHost): void {
     this.#linkDriver = new Driver(this.link, this.#clock, (effect) => this.#performForLink(effect, self, host));
     this.#linkDriver.start();
@@ -73,7 +73,7 @@ export class ProxyRunner {
     if (event.type === 'tunnelClosed') this.#tokens.delete(event.tunnel);
   }
 
-  /** Goes with each dial over a tunnel, so that the agent can refuse a root proxy that was replaced. */
+  /** Returns the mark to send with each dial on a tunnel. It lets the agent reject a root proxy that was replaced. */
   markOf(tunnel: TunnelId): FenceMark {
     return { incarnation: this.#incarnation, token: this.#tokens.get(tunnel) ?? 0n };
   }
@@ -90,12 +90,12 @@ export class ProxyRunner {
     this.#linkDriver?.feed({ type: 'sessionEnded', session, detail });
   }
 
-  /** Removes this root proxy's records. The host hears `left` within the deadline. */
+  /** Removes this root proxy's records from the registry. The host's `left` is called within the deadline. */
   leave(deadlineMs: number): void {
     this.#linkDriver?.feed({ type: 'leaveRequested', deadlineMs });
   }
 
-  /** Ends at once, as a crash would. */
+  /** Stops immediately, without draining or deregistering. */
   stop(): void {
     this.#claimsDriver?.stop();
     this.#linkDriver?.stop();
@@ -106,7 +106,7 @@ export class ProxyRunner {
     switch (effect.type) {
       case 'recordClaim':
       case 'releaseClaim':
-        // Without a session the core hears `registryLost`, and asks again on the next one.
+        // Without a session the request is dropped. RootDiscovery gets `registryLost` and retries on the next session.
         return this.#session?.stream.send(effect);
       case 'deregister':
         return this.#linkDriver?.feed({ type: 'drainRequested' });
@@ -154,7 +154,7 @@ export class ProxyRunner {
     }
   }
 
-  /** Claims get new tokens. A tunnel that has given its claim up keeps the old one, by which the agent can refuse it. */
+  /** Clears the tokens of active claims. Former holders keep their old tokens, so that agents can reject them as stale. */
   #voidTokens(): void {
     for (const { tunnel, state } of this.claims.status().tunnels)
       if (state === 'claimed' || state === 'provisional') this.#tokens.delete(tunnel);

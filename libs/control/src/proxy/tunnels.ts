@@ -1,4 +1,4 @@
-/** The tunnels of one root proxy and the table of what may become of each. */
+/** The tunnels of one root proxy and their allowed phase transitions. */
 import { assert } from '@xylem/base';
 import type { AgentId, InstanceNonce, LeafId, TunnelId } from '@xylem/base';
 
@@ -10,12 +10,14 @@ export type RootDeadline =
   | 'drain';
 
 /**
- *   waiting    an older tunnel of the same agent id is being challenged
- *   standby    another agent holds the claim: waits for promotion, in order of coming
- *   claimed    holds the claim
- *   leaving    the agent drains: no claim, open connections finish
- *   replaced   a newer tunnel of the same instance took its claim: open connections finish
- *   closing    told to go; only its end is awaited
+ * Phase of a tunnel at the root proxy.
+ *
+ *   waiting    An older tunnel with the same agent ID is being challenged.
+ *   standby    Another agent holds the claim. Standbys are promoted in FIFO order.
+ *   claimed    The tunnel holds the claim.
+ *   leaving    The agent is draining. The tunnel has no claim, and its open connections may finish.
+ *   replaced   A newer tunnel from the same agent process took over. Open connections may finish.
+ *   closing    The tunnel is being closed.
  */
 export type TunnelPhase =
   | { readonly kind: 'waiting' }
@@ -48,7 +50,7 @@ export function moveTunnel(tunnel: RootTunnel, phase: TunnelPhase): void {
   tunnel.phase = phase;
 }
 
-/** Name of an agent across leaf clusters. Names hold no slash. */
+/** Returns a key that identifies an agent across leaf clusters. It is unambiguous because names contain no slash. */
 export function agentKey(tunnel: Pick<RootTunnel, 'leaf' | 'agent'>): string {
   return `${tunnel.leaf}/${tunnel.agent}`;
 }
@@ -58,7 +60,7 @@ export class TunnelTable {
   readonly #tunnels = new Map<TunnelId, RootTunnel>();
   readonly #byAgent = new Map<string, Set<RootTunnel>>();
 
-  /** For events that the host may only send for a tunnel it announced. */
+  /** Returns the tunnel with this ID, and throws if there is none. */
   expect(id: TunnelId): RootTunnel {
     const tunnel = this.#tunnels.get(id);
     assert(tunnel !== undefined, `tunnel ${id} was never attached or is closed already`);
@@ -85,17 +87,17 @@ export class TunnelTable {
     return this.#tunnels.size;
   }
 
-  /** Every tunnel, in order of id. */
+  /** Returns all tunnels, sorted by ID. */
   sorted(): readonly RootTunnel[] {
     return [...this.#tunnels.values()].sort((a, b) => (a.id < b.id ? -1 : 1));
   }
 
-  /** Every tunnel of the same agent id, oldest first. */
+  /** Returns all tunnels with the same agent ID as `tunnel`, oldest first. */
   ofAgent(tunnel: RootTunnel): readonly RootTunnel[] {
     return [...(this.#byAgent.get(agentKey(tunnel)) ?? [])];
   }
 
-  /** Other tunnels of the same agent id that hold the claim or stand by, oldest first. */
+  /** Returns the other claimed or standby tunnels with the same agent ID, oldest first. */
   rivals(tunnel: RootTunnel): readonly RootTunnel[] {
     return this.ofAgent(tunnel).filter(
       (other) => other !== tunnel && (other.phase.kind === 'claimed' || other.phase.kind === 'standby'),

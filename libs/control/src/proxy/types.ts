@@ -3,9 +3,9 @@ import type { ClaimRecord } from '../registry/records.ts';
 import type { AgentId, FencingToken, Incarnation, InstanceNonce, LeafId, ProxyId, TunnelId } from '@xylem/base';
 import type { ClaimKey, MemberClaim } from './registry-types.ts';
 
-/** Everything a root proxy's claims and gossip can be told. */
+/** Input to RootDiscovery. */
 export type RootEvent =
-  /** An agent's hello was accepted by version and identity; the tunnel now asks for its claim. */
+  /** An agent's hello passed the version and identity checks, and its tunnel is requesting the claim. */
   | {
       readonly type: 'attachRequested';
       readonly tunnel: TunnelId;
@@ -15,53 +15,53 @@ export type RootEvent =
       /** The tunnel of the same instance whose claim this one takes over. */
       readonly replaces: TunnelId | undefined;
     }
-  /** The agent answered the challenge that `challengeTunnel` asked for. */
+  /** The agent responded to a `challengeTunnel` PING. */
   | { readonly type: 'challengeAnswered'; readonly tunnel: TunnelId }
-  /** The agent leaves in order: no new dials to it; its claim passes on at once, its open connections finish. */
+  /** The agent is draining. Its claim is reassigned immediately, and its open connections may finish. */
   | { readonly type: 'agentDraining'; readonly tunnel: TunnelId }
-  /** The tunnel is over, for whatever reason; its last event. Frees its claim in the same turn. */
+  /** The tunnel closed, which immediately frees its claim. This is a tunnel's last event. */
   | { readonly type: 'tunnelClosed'; readonly tunnel: TunnelId }
-  /** A registry session is up: this is our incarnation now. A changed incarnation voids every token. */
+  /** A registry session was established with this incarnation. A new incarnation invalidates all fencing tokens. */
   | { readonly type: 'registryConnected'; readonly incarnation: Incarnation }
   | { readonly type: 'registryLost' }
   | { readonly type: 'claimRecorded'; readonly request: number; readonly token: FencingToken }
-  /** The record exists for somebody else, or our incarnation is stale. */
+  /** The claim is already recorded for another holder, or this root proxy's incarnation is stale. */
   | {
       readonly type: 'claimRefused';
       readonly request: number;
       readonly cause: 'held' | 'stale-incarnation';
-      /** With `held`: what the record says, where the registry told. */
+      /** The existing record, if the cause is `held` and the registry returned it. */
       readonly holder?: RecordedClaim | undefined;
     }
-  /** Nobody knows whether it was written: asked again. */
+  /** The outcome of the write is unknown, so it must be retried. */
   | { readonly type: 'claimUnknown'; readonly request: number }
   | { readonly type: 'claimReleased'; readonly request: number }
   | { readonly type: 'releaseUnknown'; readonly request: number }
   /**
-   * What the registry's view says of claims as of `revision`, in the order in which it came. A record of ours that nobody
-   * wants (a write that was applied long after it was given up) is released; one that is missing is written again.
+   * The registry's view of the claims at `revision`, delivered in order. Unwanted records of this root proxy, such as
+   * a write that was applied after being abandoned, are released. Missing records are written again.
    */
   | {
       readonly type: 'claimsObserved';
       readonly revision: bigint;
       readonly claims: readonly MemberClaim[];
       readonly removed: readonly ClaimKey[];
-      /** These are all claims there are; otherwise only what changed. */
+      /** Whether `claims` is the full set rather than only the changes. */
       readonly complete: boolean;
     }
   /** The registry's newest exact membership. */
   | { readonly type: 'membershipChanged'; readonly snapshot: Snapshot }
-  /** This proxy is about to stop: announce first, close later. */
+  /** This root proxy is shutting down. It announces the drain first and closes tunnels at the deadline. */
   | { readonly type: 'drainRequested'; readonly spreadMs: number; readonly deadlineMs: number }
   | { readonly type: 'timeout' };
 
-/** What a registry answers to `recordClaim` and `releaseClaim`. */
+/** A registry's response to `recordClaim` or `releaseClaim`. */
 export type ClaimAnswer = Extract<
   RootEvent,
   { readonly type: 'claimRecorded' | 'claimRefused' | 'claimUnknown' | 'claimReleased' | 'releaseUnknown' }
 >;
 
-/** A claim as the store has it, with the token that the store gave it. */
+/** A stored claim and its fencing token. */
 export interface RecordedClaim extends ClaimRecord {
   readonly incarnation: Incarnation;
   readonly token: FencingToken;
@@ -69,7 +69,7 @@ export interface RecordedClaim extends ClaimRecord {
 
 export type RootEffect =
   | { readonly type: 'grantClaim'; readonly tunnel: TunnelId }
-  /** The grant has its token; dials on this tunnel carry it from now on. */
+  /** The claim was recorded. Dials on this tunnel include its token from now on. */
   | {
       readonly type: 'confirmClaim';
       readonly tunnel: TunnelId;
@@ -78,14 +78,14 @@ export type RootEffect =
     }
   | { readonly type: 'reportHeld'; readonly tunnel: TunnelId; readonly holder: AgentId }
   | { readonly type: 'sendGossip'; readonly tunnel: TunnelId; readonly snapshot: Snapshot }
-  /** Ping this (older) tunnel now: is its instance still there? Answer with `challengeAnswered` or `tunnelClosed`. */
+  /** Ping this tunnel to check that its agent is alive. The host reports `challengeAnswered` or `tunnelClosed`. */
   | { readonly type: 'challengeTunnel'; readonly tunnel: TunnelId }
   /** Send Refused or GOODBYE with the reason, then close. */
   | {
       readonly type: 'closeTunnel';
       readonly tunnel: TunnelId;
       readonly reason: RootCloseReason;
-      /** One line for a person, naming both parties where there are two. */
+      /** Human-readable reason, on one line. For a conflict it names both parties. */
       readonly detail: string;
     }
   | {
@@ -110,7 +110,7 @@ export type RootEffect =
     }
   /** Mark the member record draining. Comes before the first `announceDrain`. */
   | { readonly type: 'deregister' }
-  /** Every tunnel has gone, or the deadline came: the process may leave the registry and end. */
+  /** All tunnels have closed or the deadline has passed, so the process may deregister and exit. */
   | { readonly type: 'drained' };
 
 export type RootCloseReason =
@@ -120,13 +120,13 @@ export type RootCloseReason =
   /** This proxy is about to stop and takes no new tunnels. */
   | 'draining'
   | 'standby-unwanted'
-  /** The record of a later incarnation, or of one that was not told, has this claim: the provisional claim lost its race. */
+  /** The provisional claim lost a race: the store has it recorded for a later incarnation or an unknown holder. */
   | 'claim-lost'
   | 'overloaded';
 
 export interface RootConfig {
   readonly proxy: ProxyId;
-  /** Standby tunnels kept per leaf cluster: one agent on each of so many servers. */
+  /** Maximum number of standby tunnels per leaf cluster. */
   readonly maxStandbysPerLeaf: number;
 }
 
@@ -144,7 +144,7 @@ export interface RootStatus {
   readonly draining: boolean;
   readonly revision: bigint | undefined;
   readonly tunnels: readonly RootTunnelStatus[];
-  /** Records in etcd that still differ from the claims in memory. */
+  /** Number of records in the store that do not yet match the claims in memory. */
   readonly unrecorded: number;
 }
 

@@ -10,15 +10,15 @@ export interface MemberEntry {
   readonly kv: KeyValue;
 }
 
-/** What one step of history changed. Claims by key. */
+/** Changes caused by one batch of store events. */
 export interface ViewChanges {
   readonly members: Set<ProxyId>;
-  /** Members of which root proxies see something else than before. */
+  /** Members whose change is visible to root proxies. */
   readonly seenMembers: Set<ProxyId>;
-  /** Members that are gone and had not announced it. */
+  /** Members that disappeared without draining first. */
   readonly lostMembers: Set<ProxyId>;
   readonly claims: Map<string, ClaimKey>;
-  /** Keys under our prefix whose value cannot be read; such a record counts as absent. */
+  /** Keys whose values cannot be decoded. These records are treated as absent. */
   readonly malformed: string[];
 }
 
@@ -33,16 +33,16 @@ export function readClaim(key: ClaimKey, kv: KeyValue): MemberClaim | undefined 
   return record && { ...key, ...record, incarnation: record.incarnation as Incarnation, token };
 }
 
-/** The replica's copy of everything under the prefix, exact as of `revision`. */
+/** This replica's copy of all member and claim records, exact as of `revision`. */
 export class ClusterView {
-  /** Every key, also those that cannot be read. */
+  /** All records, including malformed ones. */
   readonly #kvs = new Map<string, KeyValue>();
   readonly #members = new Map<ProxyId, MemberEntry>();
   readonly #claims = new Map<string, MemberClaim>();
   readonly #claimsPerLeaf = new Map<LeafId, number>();
   #revision = 0n;
 
-  /** 0n before the first list. */
+  /** Store revision of the view, or zero before the first list. */
   get revision(): bigint {
     return this.#revision;
   }
@@ -71,7 +71,7 @@ export class ClusterView {
     return this.advance(events, revision);
   }
 
-  /** Takes over what a watch told; whole revisions in order, up to `revision`. */
+  /** Applies watch events, which must be complete revisions in order, up to `revision`. */
   advance(events: readonly StoreEvent[], revision: bigint): ViewChanges {
     const changes: ViewChanges = {
       members: new Set(),
@@ -88,17 +88,17 @@ export class ClusterView {
     return changes;
   }
 
-  /** Sorted by name. */
+  /** Returns the members, sorted by name. */
   members(): readonly Member[] {
     return [...this.#members].sort(byKey).map(([proxy, entry]) => viewMember(proxy, entry));
   }
 
-  /** `revision`: the last revision at which members or claims changed; the view is the same at every revision since. */
+  /** Returns the full view, labelled with `revision`, the last revision at which members or claims changed. */
   full(revision: bigint): View {
     return { revision, members: this.members(), claims: [...this.#claims].sort(byKey).map(([, claim]) => claim) };
   }
 
-  /** What leads from `from` to now, given everything that changed in between. */
+  /** Builds the delta from revision `from` to the current one, given the members and claims that changed. */
   delta(from: bigint, members: ReadonlySet<ProxyId>, claims: ReadonlyMap<string, ClaimKey>): ViewDelta {
     const proxies = [...members].sort();
     const changed = [...claims].sort(byKey);
@@ -115,7 +115,7 @@ export class ClusterView {
     };
   }
 
-  /** `kv` undefined: the key is gone. */
+  /** Updates a key, or deletes it if `kv` is undefined. */
   #put(text: string, kv: KeyValue | undefined, changes: ViewChanges): void {
     const key = parseKey(text);
     if (key.kind === 'foreign') return;
@@ -152,7 +152,7 @@ export class ClusterView {
   }
 }
 
-/** To the last byte: a restored store may have something else at the same revision. */
+/** Compares values as well as revisions, because a restored store may have different data at the same revision. */
 function isSame(kv: KeyValue, known: KeyValue | undefined): boolean {
   return (
     known?.modRevision === kv.modRevision &&

@@ -3,7 +3,7 @@ import type { LeaseId } from '@xylem/store/types';
 import type { Reactor } from './reactor.ts';
 import type { Attached, Session, Sessions } from './session.ts';
 
-/** A root proxy's lease is kept alive only by its heartbeats. */
+/** Renews a root proxy's lease when, and only when, the root proxy sends a heartbeat. */
 export class Heartbeats {
   readonly #reactor: Reactor;
   readonly #sessions: Sessions;
@@ -18,7 +18,7 @@ export class Heartbeats {
     this.keepAlive(attached);
   }
 
-  /** Sends a keepalive unless one is on its way. */
+  /** Sends a keepalive unless one is already in flight. */
   keepAlive(attached: Attached): void {
     if (!attached.lease.shouldSend(this.#reactor.now)) return;
     attached.lease.sent(this.#reactor.now);
@@ -33,7 +33,7 @@ export class Heartbeats {
     attached.lease.acknowledged(sentAt, ttlMs);
   }
 
-  /** The store knows no such lease. Revoking it makes sure that nothing is left under it before the proxy comes back. */
+  /** Evicts a session whose lease expired. The lease is also revoked, so that no keys remain when the proxy returns. */
   #lapsed(session: Session, lease: LeaseId): void {
     this.#reactor.request({ type: 'leaseRevoke', lease }, () => undefined);
     this.#sessions.evict(session, 'the lease has lapsed');

@@ -5,12 +5,12 @@ import { isInstanceNonce } from './records.ts';
 import { isAddress } from './types.ts';
 import type { Hello, SessionIdentity } from './types.ts';
 
-/** Version of the session protocol spoken here. */
+/** Session protocol version that this registry supports. */
 const PROTOCOL_VERSION = 1;
 
 const SOFTWARE = /^[\x20-\x7e]{0,128}$/;
 
-/** A hello that was found well-formed and allowed. */
+/** A validated and authorized hello. */
 export interface CheckedHello extends Omit<Hello, 'proxy' | 'instanceNonce'> {
   readonly proxy: ProxyId;
   readonly instanceNonce: InstanceNonce;
@@ -18,11 +18,11 @@ export interface CheckedHello extends Omit<Hello, 'proxy' | 'instanceNonce'> {
 
 export interface HelloProblem {
   readonly code: RegistryRefusal;
-  /** Names the field. */
+  /** Error message that names the offending field. */
   readonly detail: string;
 }
 
-/** Version first (nothing else may be understood), then form, then authority. */
+/** Validates and authorizes a hello. The version is checked first, because the other fields depend on it. */
 export function checkHello(hello: Hello, identity: SessionIdentity): CheckedHello | HelloProblem {
   const { proxy, instanceNonce, peerAddress, tunnelAddress, software, minVersion, maxVersion } = hello;
   if (minVersion > PROTOCOL_VERSION || maxVersion < PROTOCOL_VERSION) {
@@ -45,7 +45,7 @@ function invalid(detail: string): HelloProblem {
   return { code: 'invalid', detail };
 }
 
-/** Short and on one line, whatever was sent. */
+/** Quotes untrusted text for an error message, truncated and on one line. */
 export function quote(text: string): string {
   return JSON.stringify(text.length > 80 ? `${text.slice(0, 80)}...` : text);
 }

@@ -1,27 +1,27 @@
 import type { Instant } from '@xylem/base';
 import type { LeaseId } from '@xylem/store/types';
 
-/** A lease of the store, and its keepalives. Whether it is still there only the store says. */
+/** Tracks the keepalives of a store lease. Only the store decides whether the lease has expired. */
 export class LeaseLife {
   readonly id: LeaseId;
-  /** An unanswered keepalive holds back the next for this long. */
+  /** How long an unanswered keepalive delays the next one. */
   readonly #heartbeatMs: number;
   #sentAt: Instant | undefined;
   #ttlMs: number;
 
-  /** @param ttlMs 0 while that is unknown. */
+  /** @param ttlMs The granted TTL, or 0 if it is unknown. */
   constructor(id: LeaseId, heartbeatMs: number, ttlMs: number) {
     this.id = id;
     this.#heartbeatMs = heartbeatMs;
     this.#ttlMs = ttlMs;
   }
 
-  /** As the store granted it; 0 while that is unknown. */
+  /** TTL that the store granted, or 0 if it is unknown. */
   get ttlMs(): number {
     return this.#ttlMs;
   }
 
-  /** Whether to send a keepalive now; never a second one while one is on its way. */
+  /** Reports whether to send a keepalive: none is in flight, or the last one is overdue. */
   shouldSend(now: Instant): boolean {
     return this.#sentAt === undefined || now - this.#sentAt >= this.#heartbeatMs;
   }

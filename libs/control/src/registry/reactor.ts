@@ -5,24 +5,24 @@ import type { RegistryConfig, RegistryEffect, RegistryReport } from './types.ts'
 
 /** Deadline of one store operation. */
 const OPERATION_TIMEOUT_MS = 2_000;
-/** First and greatest pause before a failed store operation is tried again; doubling. */
+/** Initial and maximum delays of the exponential backoff for failed store operations. */
 const RETRY_MIN_MS = 50;
 const RETRY_MAX_MS = 1_000;
 
 interface Asked {
   readonly request: StoreOperation;
   readonly done: (outcome: StoreOutcome) => void;
-  /** Greatest revision that the store was seen at when the request was sent. */
+  /** Highest store revision seen when the request was sent. */
   sentAt: bigint;
 }
 
 /**
- * Where the parts of the core meet their surroundings: effects go out here, deadlines and answers of the store come
- * back to whoever asked for them. Store operations beyond the bound wait in line.
+ * Provides the registry core's components with an effect queue, named timers and store requests with callbacks. Store
+ * operations above the concurrency limit are queued.
  */
 export class Reactor {
   readonly config: RegistryConfig;
-  /** Set once: told when an answer shows for the first time that the store went back in time. */
+  /** Called the first time that a response shows that the store was rolled back. Assigned once. */
   onWentBack: () => void = () => undefined;
   now: Instant;
   readonly #effects = new Queue<RegistryEffect>();
@@ -34,7 +34,7 @@ export class Reactor {
   #inFlight = 0;
   #failuresInRow = 0;
   #lastFailure = '';
-  /** Greatest revision that the store was seen at. */
+  /** Highest store revision seen. */
   #newest = 0n;
   #wentBack = '';
 
@@ -57,7 +57,7 @@ export class Reactor {
 
   // ---- time --------------------------------------------------------------------------------------------------------
 
-  /** Runs `run` after `delayMs` unless the deadline of that name is set anew. `lateMs` tells how late. */
+  /** Calls `run` after `delayMs`, replacing any timer with the same name. `lateMs` is how late the timer fired. */
   after(name: string, delayMs: number, run: (lateMs: number) => void): void {
     this.#deadlines.set(name, this.now + delayMs);
     this.#runs.set(name, run);
@@ -83,7 +83,7 @@ export class Reactor {
     }
   }
 
-  /** Pause before attempt `attempt` (from 1) of a failed store operation. */
+  /** Returns the delay before retry number `attempt` (starting at 1) of a store operation. */
   retryDelay(attempt: number): number {
     return Math.min(RETRY_MAX_MS, RETRY_MIN_MS * 2 ** Math.min(attempt - 1, 16));
   }
@@ -125,7 +125,7 @@ export class Reactor {
     this.#failuresInRow = 0;
   }
 
-  /** The store did not answer, or ended a watch. */
+  /** Records that the store did not respond or closed a watch. */
   failed(detail: string): void {
     this.#failuresInRow += 1;
     this.#lastFailure = detail;
@@ -139,17 +139,17 @@ export class Reactor {
     return this.#lastFailure;
   }
 
-  /** The store was certainly at this revision. */
+  /** Records a revision that the store is known to have reached. */
   saw(revision: bigint): void {
     if (revision > this.#newest) this.#newest = revision;
   }
 
-  /** Why nothing that the store says counts any more: it was put back to an older backup. Empty while it was not. */
+  /** Error message if the store was restored from an older backup and cannot be trusted. Empty otherwise. */
   get wentBack(): string {
     return this.#wentBack;
   }
 
-  /** A linearizable answer is never of an older revision than one that was seen before it was asked for. */
+  /** Detects a rollback. A linearizable response cannot be older than a revision seen before the request was sent. */
   #checkHistory(outcome: StoreOutcome, { request, sentAt }: Asked): StoreOutcome {
     // etcd answers lease requests from the member's own state, whose revision may lag.
     if (outcome.status !== 'done' || outcome.result.type.startsWith('lease')) return outcome;
@@ -164,7 +164,7 @@ export class Reactor {
   }
 }
 
-/** For people: what happened, and what to do about it. */
+/** Formats the error message, with its remedy, for a store that was restored from an older backup. */
 export function restoredDetail(storeName: string, seen: bigint, present: bigint): string {
   return (
     `the store at ${storeName} was restored from an older backup: it was at revision ${seen} and is at ${present}; ` +
@@ -172,7 +172,7 @@ export function restoredDetail(storeName: string, seen: bigint, present: bigint)
   );
 }
 
-/** Keys are changed only as `compares` allows; else `failure`, a list of keys, is read in the same revision. */
+/** Builds a transaction that runs `success` if `compares` hold, and otherwise reads the keys in `failure`. */
 export function txn(
   compares: TxnOperation['compares'],
   success: TxnStep,
@@ -181,22 +181,22 @@ export function txn(
   return { type: 'txn', compares, success: [success], failure: failure.map((key) => ({ type: 'get', key })) };
 }
 
-/** Whether a transaction did what it was for; undefined when it is not known, or failed. */
+/** Returns whether a transaction's comparisons held, or undefined if it failed or its outcome is unknown. */
 export function succeeded(outcome: StoreOutcome): boolean | undefined {
   return outcome.status === 'done' && outcome.result.type === 'txn' ? outcome.result.succeeded : undefined;
 }
 
-/** What a `get` step found; steps are numbered from 0 in the branch that ran. */
+/** Returns the result of a `get` step. Steps are numbered from 0 within the branch that ran. */
 export function found(outcome: StoreOutcome, step: number): KeyValue | undefined {
   return outcome.status === 'done' && outcome.result.type === 'txn' ? outcome.result.steps[step] : undefined;
 }
 
-/** Whether the operation failed because the lease it names is over. */
+/** Reports whether the operation failed because its lease has expired. */
 export function hasLapsed(outcome: StoreOutcome): boolean {
   return outcome.status === 'failed' && outcome.cause === 'lease-not-found';
 }
 
-/** Whether the operation certainly made a revision. */
+/** Reports whether the operation is certain to have created a new revision. */
 function wrote(request: StoreOperation, result: StoreResult): boolean {
   if (request.type !== 'txn' || result.type !== 'txn') return false;
   return (result.succeeded ? request.success : request.failure).some((step) => step.type === 'put');

@@ -8,10 +8,10 @@ export interface ReadinessParts {
   readonly cursor: WatchCursor;
 }
 
-/** Store operations and watches in a row without an answer from which the store counts as down. */
+/** Number of consecutive failed operations or watches after which the store is considered down. */
 const FAILURES_MEAN_DOWN = 3;
 
-/** Whether the replica can do its work, and the news of that for people: once per outage, however much fails in it. */
+/** Tracks whether the replica is ready, and reports each store outage once. */
 export class Readiness {
   readonly #parts: ReadinessParts;
   #wasReady = false;
@@ -24,7 +24,7 @@ export class Readiness {
     this.#parts = parts;
   }
 
-  /** Empty when ready. */
+  /** Returns the reason why the replica is not ready, or an empty string if it is. */
   whyNot(): string {
     const { reactor, view, cursor } = this.#parts;
     const { storeName } = reactor.config;
@@ -34,7 +34,7 @@ export class Readiness {
     return cursor.isWatching ? '' : `the watch on the store at ${storeName} is being opened`;
   }
 
-  /** True when the replica has just become ready. */
+  /** Updates readiness after an event. Returns true if the replica has just become ready. */
   turnEnded(): boolean {
     if (this.#stopped) return false;
     this.#noteOutage();
@@ -52,7 +52,7 @@ export class Readiness {
     this.#stopped = true;
   }
 
-  /** Before the store ever answered, the first failure is news: an endpoint may be wrong. */
+  /** Reports an outage. At startup a single failure is enough, because the endpoint may be misconfigured. */
   #noteOutage(): void {
     const { reactor } = this.#parts;
     if (this.#outage || reactor.failuresInRow < (this.#everReady ? FAILURES_MEAN_DOWN : 1)) return;

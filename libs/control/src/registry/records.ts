@@ -2,20 +2,20 @@ import { isName, isProxyName } from '@xylem/base';
 import type { AgentId, InstanceNonce, LeafId, ProxyId } from '@xylem/base';
 import type { ClaimKey } from '../proxy/registry-types.ts';
 
-/** Who attends a root proxy: one session of one replica. */
+/** Identifies the registry replica and session that currently serve a root proxy. */
 export interface Attendance {
   readonly registry: string;
-  /** Random, made when the replica's process started. */
+  /** Random ID generated when the replica's process started. */
   readonly boot: string;
-  /** The replica's name of the session. */
+  /** Session ID within the replica. */
   readonly session: string;
-  /** The root proxy's address as the replica's socket saw it. */
+  /** Remote address of the root proxy's connection. */
   readonly address: string;
-  /** When the session began, for people. */
+  /** Start time of the session, for display. */
   readonly since: string;
 }
 
-/** Value of a member key: what a root proxy says of itself, and who attends it. */
+/** Value of a member key: a root proxy's self-reported details and its current session. */
 export interface MemberRecord {
   readonly nonce: InstanceNonce;
   readonly peerAddress: string;
@@ -29,18 +29,18 @@ export interface MemberRecord {
 /** Value of a claim key. */
 export interface ClaimRecord {
   readonly agent: AgentId;
-  /** Unique to one grant: decides whose a claim is after an unknown outcome. */
+  /** Unique ID of the grant. It identifies the writer after a write with an unknown outcome. */
   readonly nonce: string;
   /** Incarnation of the root proxy that granted it. */
   readonly incarnation: bigint;
 }
 
-/** Records are JSON so that `etcdctl get --prefix /xylem` reads well. 64-bit numbers are text, as in protobuf's JSON. */
+/** Encodes a record as JSON, so that it is readable in etcdctl. 64-bit integers are strings, as in protobuf JSON. */
 export function encodeRecord(record: MemberRecord | ClaimRecord): string {
   return JSON.stringify(record, (_key, value: unknown) => (typeof value === 'bigint' ? value.toString() : value));
 }
 
-/** undefined for anything that is not a member record; unknown fields are passed over, for newer replicas. */
+/** Decodes a member record, or returns undefined if it is invalid. Unknown fields from newer replicas are ignored. */
 export function decodeMember(text: string): MemberRecord | undefined {
   const fields = decodeObject(text);
   const texts = textsOf(fields, ['nonce', 'peerAddress', 'tunnelAddress', 'software']);
@@ -72,13 +72,13 @@ function isFields(value: unknown): value is Fields {
   return typeof value === 'object' && value !== null;
 }
 
-/** These fields of an object; undefined unless each is there and text. */
+/** Returns the named fields of an object, or undefined unless all of them are strings. */
 function textsOf<Name extends string>(value: unknown, names: readonly Name[]): Record<Name, string> | undefined {
   if (!isFields(value) || names.some((name) => typeof value[name] !== 'string')) return undefined;
   return Object.fromEntries(names.map((name) => [name, value[name]])) as Record<Name, string>;
 }
 
-/** Everything the registry keeps of root proxies and claims lives under this prefix; one watch covers it, so all of it has one order. */
+/** Key prefix of all member and claim records. A single watch covers it, so all changes are totally ordered. */
 export const PREFIX = '/xylem/v1/';
 /** First key after the prefix. */
 export const PREFIX_END = '/xylem/v10';
@@ -94,7 +94,7 @@ export function claimKey({ leaf, proxy }: ClaimKey): string {
 export type ParsedKey =
   | { readonly kind: 'member'; readonly proxy: ProxyId }
   | { readonly kind: 'claim'; readonly claim: ClaimKey }
-  /** Somebody else's key under our prefix. */
+  /** An unrecognized key. */
   | { readonly kind: 'foreign' };
 
 export function parseKey(key: string): ParsedKey {

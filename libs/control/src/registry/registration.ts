@@ -9,26 +9,27 @@ import { found, hasLapsed, restoredDetail, succeeded, txn } from './reactor.ts';
 import type { Reactor } from './reactor.ts';
 import type { Registering, Session, Sessions } from './session.ts';
 
-/** Attempts that follow each other at once, before pauses begin: contention is over in fewer. */
+/** Number of immediate retries before backoff starts. Contention normally resolves in fewer. */
 const EAGER_ATTEMPTS = 4;
-/** From hello to welcome. */
+/** Time allowed between the hello and the welcome. */
 const REGISTER_TIMEOUT_MS = 5_000;
-/** How long another live instance with the same id may take to go before the newcomer is refused. */
+/** How long to wait for another instance with the same ID to disappear before the new one is rejected. */
 const DUPLICATE_GRACE_MS = 1_000;
 
 /**
- * From hello to membership. The member record says which session attends the root proxy, so that at each moment one instance of a name
- * can be a member. What the record is decides the next step, and every outcome, known or not, leads back to reading it:
- * - there is none: it is put, under a fresh lease;
- * - it is of this instance: the instance resumes it;
- * - it is of another that nobody attends: it goes by revoking its lease, which takes all its claims in the same revision;
- * - it is of another that is attended: that one gets a moment to go (a restarted root proxy may be faster than the news of its
- *   predecessor's end); if it stays, the newcomer is a duplicate.
+ * Registers root proxies. The member record names the session that serves a root proxy, so only one instance per name
+ * can be a member at a time. The record determines the next step, and any failed or unknown outcome rereads it:
+ *
+ * - If there is no record, it is created under a new lease.
+ * - If it belongs to this instance, the instance resumes it.
+ * - If it belongs to another instance without a session, its lease is revoked, which atomically deletes its claims.
+ * - If it belongs to another instance with a session, the new instance waits briefly, because a restarted root proxy
+ *   can arrive before its old session is seen to close. If the record remains, the new instance is a duplicate.
  */
 export class Registration {
   readonly #reactor: Reactor;
   readonly #sessions: Sessions;
-  /** The session has become a member: greet it. */
+  /** Called when a session's registration completes. */
   readonly #onAttached: (session: Session, resumed: boolean, tookMs: number) => void;
 
   constructor(
@@ -62,14 +63,14 @@ export class Registration {
     this.#read(session, state);
   }
 
-  /** The record of a root proxy has changed: a rival may be gone. */
+  /** Retries registrations that are waiting on a duplicate, after the root proxy's member record has changed. */
   changed(proxy: ProxyId): void {
     for (const session of this.#sessions.of(proxy)) {
       if (session.state.kind === 'registering' && session.state.rival !== undefined) this.#read(session, session.state);
     }
   }
 
-  /** Writes down that nobody attends the root proxy, unless the record has changed meanwhile. */
+  /** Removes the session from a member record, unless the record has changed in the meantime. */
   vacate(proxy: ProxyId, value: string, lease: bigint, attempt = 1): void {
     const key = memberKey(proxy);
     const record = readMember({ key, value, lease, createRevision: 0n, modRevision: 0n })?.record;
@@ -88,10 +89,10 @@ export class Registration {
     const get = { type: 'get', key: memberKey(hello.proxy) } as const;
     this.#request(session, state, txn([], get), (outcome) => {
       if (outcome.status !== 'done') return this.#again(session, state, outcome.detail);
-      // An incarnation is a revision, too.
+      // An incarnation is also a store revision.
       const seen = [hello.incarnation, hello.newestRevision].reduce((a, b) => (a > b ? a : b));
       const present = outcome.header.revision;
-      // Its word counts for itself only: it may lie.
+      // The root proxy's revision is untrusted, so it rejects only this session and does not stop the registry.
       if (seen > present) {
         const detail = restoredDetail(this.#reactor.config.storeName, seen, present);
         return this.#sessions.refuse(session, 'store-unavailable', detail);
@@ -106,7 +107,7 @@ export class Registration {
     const { hello } = state;
     const record = readMember(kv)?.record;
     const isOwn = record?.nonce === hello.instanceNonce;
-    // A store that was restored from a backup may have an older record than the instance was told of.
+    // A store restored from a backup may hold a record older than the instance's incarnation.
     if (isOwn && kv.lease !== 0n && kv.createRevision >= hello.incarnation)
       return this.#resume(session, state, kv, record);
     const rival = record?.attendance;
@@ -150,7 +151,7 @@ export class Registration {
     const put = { type: 'put', key, value, lease } as const;
     this.#request(session, state, txn([{ key, target: 'mod', equals: modRevision }], put), (outcome) => {
       if (outcome.status !== 'done' || succeeded(outcome) !== true) return this.#unwritten(session, state, outcome);
-      // A put of unknown outcome was ours; any other lease is of unknown rest.
+      // A matching lease means that an earlier put with an unknown outcome succeeded. Any other lease has an unknown TTL.
       const isNew = state.lease?.id === lease;
       const life = isNew ? state.lease : new LeaseLife(lease, this.#reactor.config.heartbeatIntervalMs, 0);
       const record = { value, modRevision: outcome.header.revision };
@@ -158,7 +159,7 @@ export class Registration {
     });
   }
 
-  /** Revoking the lease takes the member record and its claims together; a record without a lease that lives is deleted. */
+  /** Removes a member and its claims by revoking its lease. A record without a live lease is deleted directly. */
   #displace(session: Session, state: Registering, { key, lease, modRevision }: KeyValue): void {
     const read = (outcome: StoreOutcome): void => {
       if (outcome.status === 'done') this.#read(session, state);
@@ -186,7 +187,7 @@ export class Registration {
     this.#onAttached(session, resumed, this.#reactor.now - since);
   }
 
-  /** Asks the store for a registration that is still under way when it answers. */
+  /** Sends a store request, and calls `done` only if the registration is still in progress. */
   #request(
     session: Session,
     state: Registering,

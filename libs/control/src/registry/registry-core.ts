@@ -15,9 +15,9 @@ import { ViewFeed } from './view-feed.ts';
 import { WatchCursor } from './watch-cursor.ts';
 
 /**
- * Decides everything one registry replica does: who is a member, who attends whom, which claims are recorded, what
- * every root proxy is told. Performs no I/O and reads no clock. Any number of replicas run on one store; what they
- * may not do at the same time, the store's transactions forbid.
+ * State machine of one registry replica. It manages membership, sessions and claim records, and streams the view to
+ * root proxies. It performs no I/O and reads no clock. Any number of replicas can share a store, because transactions
+ * prevent conflicting writes.
  */
 export class RegistryCore {
   readonly #reactor: Reactor;
@@ -56,7 +56,7 @@ export class RegistryCore {
     this.#cursor.start();
   }
 
-  /** The only mutator; `now` never goes backwards. */
+  /** Handles one event. This is the only method that changes state, and `now` must never decrease. */
   handle(event: RegistryEvent, now: Instant): void {
     if (now < this.#reactor.now) throw new Error('bug in membership: time went backwards');
     this.#reactor.now = now;
@@ -64,28 +64,28 @@ export class RegistryCore {
     this.#turnEnded();
   }
 
-  /** Drain to undefined after every `handle`, and once after the constructor. */
+  /** Returns the next effect. Call it until it returns undefined, after construction and after each `handle`. */
   pollEffect(): RegistryEffect | undefined {
     return this.#reactor.pollEffect();
   }
 
-  /** When `timeout` is due. */
+  /** Returns the time at which the next `timeout` event is due. */
   nextTimeout(): Instant | undefined {
     return this.#reactor.nextTimeout();
   }
 
-  /** Whether views can be given and claims recorded; `why` not, in a few words. */
+  /** Reports whether the replica can serve views and record claims, with a short reason if it cannot. */
   readiness(): { readonly ready: boolean; readonly why: string } {
     const why = this.#stopping ? 'shutting down' : this.#readiness.whyNot();
     return { ready: why === '', why };
   }
 
-  /** Every member as of now, sorted by name: what a view or delta that was just sent leads to. */
+  /** Returns the members sorted by name. They match the view or delta that was most recently sent. */
   members(): readonly Member[] {
     return this.#view.members();
   }
 
-  /** At how many root proxies agents of a leaf cluster have claims. */
+  /** Returns the number of root proxies at which the leaf cluster holds a claim. */
   claimsOf(leaf: string): number {
     return this.#view.claimsOf(leaf as LeafId);
   }
@@ -157,7 +157,7 @@ export class RegistryCore {
     this.#sessions.heard(session);
     if (message.type === 'hello') return this.#hello(session, message);
     const { attached } = session;
-    // A heartbeat before the welcome, or anything after `leave`, is no fault.
+    // A heartbeat before the welcome, or any message after `leave`, is ignored and is not a protocol error.
     if (attached?.leaving === true || (attached === undefined && message.type === 'heartbeat')) return;
     if (attached === undefined) return this.#sessions.refuse(session, 'invalid', `${message.type} before the welcome`);
     switch (message.type) {
@@ -210,7 +210,7 @@ export class RegistryCore {
     if (session !== undefined) this.#sessions.end(session, 'closed', 'the stream ended');
   }
 
-  /** Who goes on with a newer session, or has left, is not to be written down as gone. */
+  /** Removes a closing session from its member record, unless the root proxy is leaving or this replica is stopping. */
   #ending({ attached }: Session): void {
     if (attached === undefined || attached.leaving || this.#stopping) return;
     this.#registration.vacate(attached.hello.proxy, attached.record.value, attached.lease.id);
@@ -226,14 +226,14 @@ export class RegistryCore {
   #memberChanged(proxy: ProxyId): void {
     const entry = this.#view.member(proxy);
     const attendance = entry?.record.attendance;
-    // Written for a session of ours by a request that came late.
+    // A delayed write may have recorded a session of this replica that has since closed.
     if (entry !== undefined && attendance !== undefined && this.#sessions.isOver(attendance))
       this.#registration.vacate(proxy, entry.kv.value, entry.kv.lease);
     for (const session of this.#sessions.of(proxy)) this.#inspect(session);
     this.#registration.changed(proxy);
   }
 
-  /** Ends a session whose member record is gone or another's. A view from before what the session wrote says nothing. */
+  /** Closes a session whose member record was deleted or taken over. Views older than its own write are ignored. */
   #inspect(session: Session): void {
     const { attached } = session;
     if (attached === undefined || attached.leaving || this.#view.revision < attached.record.modRevision) return;
@@ -245,7 +245,7 @@ export class RegistryCore {
       this.#sessions.end(session, 'superseded', `attended by registry ${attendance?.registry ?? 'none'} now`);
   }
 
-  /** What the store says now may give out again what was given before: nothing more is done with it. */
+  /** Stops serving after a store rollback, because the store could reissue incarnations and fencing tokens. */
   #storeWentBack(): void {
     const { wentBack } = this.#reactor;
     this.#reactor.report({ type: 'storeWentBack', detail: wentBack });

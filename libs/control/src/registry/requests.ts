@@ -12,10 +12,10 @@ import type { Attached, Session, Sessions } from './session.ts';
 import type { RecordRequest, ReleaseRequest, SessionReply } from './types.ts';
 
 const MAX_NONCE_LENGTH = 128;
-/** Claim records in all: a full view of them stays below 16 MiB. */
+/** Limit on the total number of claim records. It keeps a full view below 16 MiB. */
 const MAX_CLAIMS = 100_000;
 
-/** What members ask for: claims recorded and released, and to go in order. Each is tried once; whoever hears that its outcome is unknown asks again. */
+/** Handles members' claim, release, drain and leave requests. Each is tried once; retrying is up to the root proxy. */
 export class Requests {
   readonly #reactor: Reactor;
   readonly #view: ClusterView;
@@ -28,10 +28,12 @@ export class Requests {
   }
 
   /**
+   * Records a claim with this transaction:
+   *
    *     If create(claim)==0 && create(member)==p   Then Put(claim, lease of P)   Else Get(claim), Get(member)
    *
-   * A record with the nonce of the request is ours, whichever attempt wrote it. One that was still on its way when the claim had been
-   * released already shows in the view, and the root proxy releases it again.
+   * An existing record with the request's nonce counts as success, whichever attempt wrote it. If a delayed write is
+   * applied after the claim was released, it appears in the view and the root proxy releases it again.
    */
   record(session: Session, attached: Attached, asked: RecordRequest): void {
     const { request, nonce, agent } = asked;
@@ -75,7 +77,7 @@ export class Requests {
     });
   }
 
-  /** Only while the record has the token of the release: a late or repeated one can never hurt a successor. */
+  /** Deletes a claim only if it still has the given token, so a late or repeated release cannot affect a newer claim. */
   release(session: Session, attached: Attached, asked: ReleaseRequest): void {
     const { request, token } = asked;
     const claim = this.#claimOf(session, attached, asked);
@@ -91,7 +93,7 @@ export class Requests {
     });
   }
 
-  /** Marks the root proxy: agents look for others. */
+  /** Marks the root proxy as draining, so that agents move to other root proxies. */
   drain(session: Session, attached: Attached): void {
     const { hello, incarnation, lease } = attached;
     const key = memberKey(hello.proxy);
@@ -111,7 +113,7 @@ export class Requests {
     });
   }
 
-  /** The answer is `left`. The session hears no more of the view: its own records go next. */
+  /** Stops the session's view updates, removes its records by revoking the lease, and replies with `left`. */
   leave(session: Session, attached: Attached): void {
     const { hello, incarnation, lease } = attached;
     attached.leaving = true;

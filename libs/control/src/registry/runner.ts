@@ -17,35 +17,35 @@ import type {
 /** The registry's end of a session. */
 export interface SessionPort {
   /**
-   * `statement`: what is signed about the members that a view or delta leads to; empty for other messages.
-   * False: the other end does not keep up; call `flowing` when it does again.
+   * Sends a message. `statement` signs the member list that results from a view or delta, and is otherwise empty.
+   * Returns false on backpressure, in which case the host must call the runner's `flowing` when it clears.
    */
   send(message: SessionReply, statement: string): boolean;
-  /** Ends the stream after what was sent. */
+  /** Closes the stream after flushing the messages already sent. */
   close(reason: CloseReason, detail: string): void;
 }
 
-/** The surroundings of a registry: real in apps/registry, simulated in libs/simulator. */
+/** Performs a registry's I/O. Implemented by apps/registry and libs/simulator. */
 export interface RegistryHost {
-  /** Answers later, through the runner's `feed`. */
+  /** Lease and watch operations. Their results are delivered later through the runner's `feed`. */
   readonly store: {
     keepAlive(lease: LeaseId): void;
     openWatch(watch: number, fromRevision: bigint): void;
     closeWatch(watch: number): void;
     close(): void;
   };
-  /** Runs an operation of the store once, and replies within the time. */
+  /** Runs a store operation without retrying, and calls `reply` within `timeoutMs`. */
   request(operation: StoreOperation, timeoutMs: number, reply: (outcome: StoreOutcome) => void): void;
   /** Signs the member list as of a revision. */
   attest(revision: bigint, members: readonly Member[]): string;
   report(report: RegistryReport): void;
-  /** The registry can serve sessions for the first time. */
+  /** Called when the registry first becomes ready to serve sessions. */
   ready(): void;
 }
 
 type SessionPeer = Omit<Extract<RegistryEvent, { type: 'sessionOpened' }>, 'type' | 'session'>;
 
-/** Runs a registry's core between the sessions of root proxies and the store. */
+/** Runs RegistryCore and connects it to root proxy sessions and the store. */
 export class RegistryRunner {
   readonly #core: RegistryCore;
   readonly #clock: Clock;
@@ -71,7 +71,7 @@ export class RegistryRunner {
     this.#driver.start();
   }
 
-  /** Opens a session; its messages go to `received`, its end to `closed`. */
+  /** Opens a session. The host then calls `received` for each message and `closed` when the stream closes. */
   open(peer: SessionPeer, port: SessionPort): SessionId {
     this.#sessions += 1;
     const session = `${this.#sessions}`;
@@ -92,7 +92,7 @@ export class RegistryRunner {
     if (this.#ports.delete(session)) this.feed({ type: 'sessionClosed', session });
   }
 
-  /** Own certificate is another: what was signed with the one before is signed again. */
+  /** Signs the member list again. Call it after the registry's certificate has changed. */
   attestAgain(): void {
     this.feed({ type: 'attestationDue' });
   }
@@ -101,18 +101,18 @@ export class RegistryRunner {
     return this.#core.status();
   }
 
-  /** At how many root proxies agents of a leaf cluster have claims. */
+  /** Returns the number of root proxies at which the leaf cluster holds a claim. */
   claimsOf(leaf: string): number {
     return this.#core.claimsOf(leaf);
   }
 
-  /** Sends every session elsewhere; root proxies' leases live on. */
+  /** Redirects all sessions to other replicas and stops. The root proxies' leases remain valid. */
   shutDown(): void {
     this.feed({ type: 'shutdownRequested' });
     this.stop();
   }
 
-  /** Ends at once, as a crash would. Idempotent. */
+  /** Stops immediately, without notifying sessions. Idempotent. */
   stop(): void {
     this.#driver.stop();
     this.#host.store.close();
@@ -122,7 +122,7 @@ export class RegistryRunner {
     try {
       this.#driver.feed(event);
     } catch (error) {
-      // A broken invariant: whatever the caller makes of it, the process must not go on with this state.
+      // An invariant was violated. Rethrow from a timer, so that the caller cannot catch it and continue with bad state.
       this.stop();
       this.#clock.at(this.#clock.now(), () => {
         throw error;
@@ -154,7 +154,7 @@ export class RegistryRunner {
     }
   }
 
-  /** Effects are performed before the next event, so the core's members are those that a delta leads to. */
+  /** Signs the member list for a message. Effects run before the next event, so the core's members match the delta. */
   #statementFor(message: SessionReply): string {
     if (message.type === 'viewReceived') return this.#host.attest(message.view.revision, message.view.members);
     if (message.type !== 'viewDeltaReceived') return '';

@@ -7,22 +7,22 @@ import type { LeaseLife } from './lease-life.ts';
 import type { Reactor } from './reactor.ts';
 import type { Attendance } from './records.ts';
 
-/** Lateness from which our own event loop, not the peer, is taken for the cause of a missed deadline. */
+/** A timer that fires later than this indicates local event loop lag rather than an unresponsive peer. */
 const OWN_LAG_MS = 500;
 
-/** From hello to welcome. */
+/** State of a session between its hello and its welcome. */
 export interface Registering {
   readonly kind: 'registering';
   readonly hello: CheckedHello;
   readonly since: Instant;
-  /** Tries that changed nothing. */
+  /** Number of unsuccessful attempts. */
   attempts: number;
   lease: LeaseLife | undefined;
-  /** Another live instance is registered; looked at again when its record changes. */
+  /** Session of another live instance with the same ID. It is checked again when the member record changes. */
   rival: Attendance | undefined;
-  /** When the rival is taken for one that stays. */
+  /** Time at which this session is rejected if the other instance is still registered. */
   graceEndsAt: Instant | undefined;
-  /** Why the store could not do what was asked last; empty while it could. */
+  /** Error from the last store operation, or empty if there was none. */
   problem: string;
 }
 
@@ -31,23 +31,23 @@ export interface Attached {
   readonly hello: CheckedHello;
   readonly incarnation: Incarnation;
   readonly lease: LeaseLife;
-  /** The member record as this session wrote it, and when. */
+  /** The member record that this session last wrote, and its revision. */
   record: { readonly value: string; readonly modRevision: bigint };
-  /** It has asked to be removed: nothing else counts any more. */
+  /** Whether the root proxy has requested removal. Its later messages are ignored. */
   leaving: boolean;
 }
 
 export type SessionState = { readonly kind: 'opened' | 'closed' } | Registering | Attached;
 
-/** One stream of one root proxy. */
+/** A root proxy's session stream. */
 export class Session {
   readonly id: SessionId;
   readonly identity: SessionIdentity;
   readonly attendance: Attendance;
   state: SessionState = { kind: 'opened' };
-  /** The other end reads what is sent. */
+  /** False while the stream is under backpressure. */
   flowing = true;
-  /** What the other end has of the view: a delta may follow a current one only. */
+  /** State of the root proxy's copy of the view. Deltas are sent only while it is `current`. */
   feed: 'none' | 'stale' | 'current' = 'none';
   /** Requests that the store has not answered yet. */
   pending = 0;
@@ -67,11 +67,11 @@ export class Session {
   }
 }
 
-/** All sessions of this replica, and the only place where one ends. */
+/** Tracks this replica's sessions. Every session is closed through this class. */
 export class Sessions {
   readonly #reactor: Reactor;
   readonly #sessions = new Map<SessionId, Session>();
-  /** Set once: told of each end, before the session's state is lost. */
+  /** Called when a session is closing, before its state is cleared. Assigned once. */
   onEnding: (session: Session) => void = () => undefined;
 
   constructor(reactor: Reactor) {
@@ -86,7 +86,7 @@ export class Sessions {
     return this.#sessions.get(id);
   }
 
-  /** In order of opening. */
+  /** Returns all sessions, oldest first. */
   all(): readonly Session[] {
     return [...this.#sessions.values()];
   }
@@ -95,7 +95,7 @@ export class Sessions {
     return this.all().filter(({ hello }) => hello?.proxy === proxy);
   }
 
-  /** Whether the session that a record names has ended: it was one of this process, or of an earlier process of this registry. */
+  /** Reports whether a recorded session belonged to this registry, in this or an earlier process, and has closed. */
   isOver({ registry, boot, session }: Attendance): boolean {
     const { config } = this.#reactor;
     return registry === config.registry && (boot !== config.boot || !this.#sessions.has(session));
@@ -109,7 +109,7 @@ export class Sessions {
     return session;
   }
 
-  /** A message came: the other end is alive. A deadline that our own loop made late is given once more. */
+  /** Resets the session's idle timeout. If local event loop lag delays the timer, the timeout is extended. */
   heard(session: Session): void {
     const { sessionTimeoutMs, heartbeatIntervalMs } = this.#reactor.config;
     const name = `silence:${session.id}`;
@@ -120,7 +120,7 @@ export class Sessions {
     this.#reactor.after(name, sessionTimeoutMs, expired);
   }
 
-  /** Asks the store for a member, which asks again itself when the outcome is unknown. Nobody hears it once the session is over. */
+  /** Sends a store request for a session, without retrying. `done` is not called if the session has closed. */
   request(session: Session, operation: StoreOperation, done: (outcome: StoreOutcome) => void): void {
     session.pending += 1;
     this.#reactor.request(operation, (outcome) => {
@@ -137,7 +137,7 @@ export class Sessions {
     this.end(session, 'answered', `${code}: ${detail}`);
   }
 
-  /** The member record this session stands for is gone or belongs to another incarnation. */
+  /** Closes a session whose member record was deleted or belongs to another incarnation. */
   evict(session: Session, detail: string): void {
     const { attached } = session;
     if (attached === undefined) return;

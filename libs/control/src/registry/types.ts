@@ -3,13 +3,13 @@ import type { LeaseId, StoreNews, StoreOperation, StoreOutcome } from '@xylem/st
 import type { ClaimAnswer } from '../proxy/types.ts';
 import type { RegistryRefusal, RegistryReply } from '../proxy/registry-types.ts';
 
-/** Who the other end of a session is, from its verified certificate. */
+/** Identity of a session's peer, from its verified certificate. */
 export type SessionIdentity =
   | { readonly kind: 'proxy'; readonly proxy: string }
-  /** The detail says what the certificate is for instead. */
+  /** The certificate is not a root proxy's. `detail` describes the identity that it has instead. */
   | { readonly kind: 'denied'; readonly detail: string };
 
-/** What a root proxy says on its session, as in xylem.registry.v1. Nothing here is checked yet. */
+/** An unvalidated message from a root proxy, as defined in xylem.registry.v1. */
 export type SessionRequest =
   | ({ readonly type: 'hello' } & Hello)
   | { readonly type: 'heartbeat'; readonly sequence: bigint }
@@ -26,13 +26,13 @@ export interface Hello {
   readonly peerAddress: string;
   readonly tunnelAddress: string;
   readonly software: string;
-  /** The last that the instance was given; 0n for none. */
+  /** The instance's most recent incarnation, or zero if it has never registered. */
   readonly incarnation: bigint;
-  /** The newest that the instance has seen; 0n for none. */
+  /** Highest store revision that the instance has seen, or zero if it has seen none. */
   readonly newestRevision: bigint;
 }
 
-/** RootDiscovery's effect of this name. */
+/** Request to record a claim. It matches RootDiscovery's `recordClaim` effect. */
 export interface RecordRequest {
   readonly type: 'recordClaim';
   readonly request: number;
@@ -41,7 +41,7 @@ export interface RecordRequest {
   readonly nonce: string;
 }
 
-/** RootDiscovery's effect of this name. */
+/** Request to release a claim. It matches RootDiscovery's `releaseClaim` effect. */
 export interface ReleaseRequest {
   readonly type: 'releaseClaim';
   readonly request: number;
@@ -49,39 +49,39 @@ export interface ReleaseRequest {
   readonly token: bigint;
 }
 
-/** What a root proxy hears, in the words of its cores. `refused`, `evicted` and `left` are the last message of a session. */
+/** A message to a root proxy. `refused`, `evicted` and `left` each end the session. */
 export type SessionReply = RegistryReply | ClaimAnswer;
 
-/** Everything a registry replica can be told. The host maps each fact to exactly one event. */
+/** Input to RegistryCore. The host reports each occurrence as exactly one event. */
 export type RegistryEvent =
   | {
       readonly type: 'sessionOpened';
       readonly session: SessionId;
       readonly identity: SessionIdentity;
-      /** host:port of the other end. */
+      /** Remote address, as host:port. */
       readonly address: string;
-      /** Now on the wall clock, for people. */
+      /** Current wall clock time, for display. */
       readonly since: string;
     }
   | { readonly type: 'messageReceived'; readonly session: SessionId; readonly message: SessionRequest }
-  /** What was sent is not being read: nothing more than answers until `sessionFlowing`. */
+  /** The stream is under backpressure. View updates are paused until `sessionFlowing`. */
   | { readonly type: 'sessionStalled'; readonly session: SessionId }
   | { readonly type: 'sessionFlowing'; readonly session: SessionId }
-  /** The stream is over, whoever ended it; the last event of a session. */
+  /** Either side closed the stream. This is a session's last event. */
   | { readonly type: 'sessionClosed'; readonly session: SessionId }
-  /** The outcome of a `request`; exactly one each. */
+  /** The outcome of a `request` effect. Each request gets exactly one. */
   | { readonly type: 'storeReplied'; readonly operation: number; readonly outcome: StoreOutcome }
   | StoreNews
-  /** What was signed about the members has to be signed again: every session that is up to date gets a delta without changes. */
+  /** The member list must be signed again. Every up-to-date session receives an empty delta with the new statement. */
   | { readonly type: 'attestationDue' }
-  /** The process is about to end: sessions move elsewhere. Nothing else is left to do. */
+  /** The process is shutting down, so sessions must move to other replicas. */
   | { readonly type: 'shutdownRequested' }
   | { readonly type: 'timeout' };
 
-/** What the host must do, in the order polled. */
+/** An action for the host to perform. The host must perform effects in the order in which it polls them. */
 export type RegistryEffect =
   | { readonly type: 'send'; readonly session: SessionId; readonly message: SessionReply }
-  /** End the stream after what was sent. Answered by `sessionClosed`. */
+  /** Close the stream after flushing it. The host then reports `sessionClosed`. */
   | {
       readonly type: 'closeSession';
       readonly session: SessionId;
@@ -95,27 +95,27 @@ export type RegistryEffect =
       readonly request: StoreOperation;
       readonly timeoutMs: number;
     }
-  /** Send one keepalive. Not every one is answered; the next one is sent when the core finds it due. */
+  /** Send one keepalive. It may go unanswered; the core decides when to send the next. */
   | { readonly type: 'keepAlive'; readonly lease: LeaseId }
   /** Watch every key of the registry from this revision on. At most one watch is open. */
   | { readonly type: 'openWatch'; readonly watch: number; readonly fromRevision: bigint }
-  /** No events of this watch any more. */
+  /** Cancel the watch and deliver no more of its events. */
   | { readonly type: 'closeWatch'; readonly watch: number }
   | { readonly type: 'report'; readonly report: RegistryReport };
 
 export type CloseReason =
-  /** A refusal, an eviction or `left` was sent; that says why. */
+  /** A refusal, an eviction or `left` was sent, and that message contains the reason. */
   | 'answered'
   /** The same instance has a newer session, here or at another replica. */
   | 'superseded'
-  /** No message for longer than the deadline. */
+  /** No message arrived within the session timeout. */
   | 'silent'
-  /** The store did not do what the session waited for. */
+  /** A store operation that the session depended on failed. */
   | 'store-unavailable'
-  /** The other end closed first. */
+  /** The root proxy closed the stream. */
   | 'closed';
 
-/** Facts for logs and the audit trail. */
+/** Events to write to the log and the audit log. */
 export type RegistryReport =
   | {
       readonly type: 'registered';
@@ -135,7 +135,7 @@ export type RegistryReport =
   | { readonly type: 'evicted'; readonly proxy: ProxyId; readonly incarnation: bigint; readonly detail: string }
   | { readonly type: 'left'; readonly proxy: ProxyId; readonly incarnation: bigint }
   | { readonly type: 'drained'; readonly proxy: ProxyId; readonly incarnation: bigint }
-  /** The record of a root proxy lapsed, and it had not announced its end. Every replica reports it. */
+  /** A root proxy's record expired without a prior drain. Every replica reports this. */
   | { readonly type: 'lost'; readonly proxy: ProxyId }
   | {
       readonly type: 'claimed';
@@ -152,34 +152,34 @@ export type RegistryReport =
     }
   | { readonly type: 'storeAnswers'; readonly revision: bigint }
   | { readonly type: 'storeFailing'; readonly detail: string }
-  /** The store was put back to an older backup: this replica does nothing more. */
+  /** The store was restored from an older backup, and this replica has stopped serving. */
   | { readonly type: 'storeWentBack'; readonly detail: string }
   | { readonly type: 'relisted'; readonly why: string }
   | { readonly type: 'malformedRecord'; readonly key: string };
 
-/** All times in milliseconds. */
+/** Settings of a registry replica. See DEFAULT_REGISTRY_CONFIG for the defaults. */
 export interface RegistryConfig {
   /** Name of this replica. */
   readonly registry: string;
-  /** Random, made at process start. */
+  /** Random ID generated at process start. */
   readonly boot: string;
-  /** What a person calls the store, e.g. its endpoints; appears in refusals. */
+  /** Name of the store in error messages, such as its endpoints. */
   readonly storeName: string;
-  /** TTL of every lease. Default 10_000: a lost host's claims lapse within it (S4). The store may raise it. */
+  /** Lease TTL, within which a dead root proxy's claims expire (guarantee S4). The store may raise it. */
   readonly leaseTtlMs: number;
-  /** Stated in the welcome. Default 2_500. */
+  /** Heartbeat interval that the welcome tells root proxies to use. */
   readonly heartbeatIntervalMs: number;
-  /** A session without any message for this long is closed. Default 7_500: three heartbeats. */
+  /** Time without a message after which a session is closed. The default is three heartbeat intervals. */
   readonly sessionTimeoutMs: number;
-  /** Sessions in all. Default 1_000. */
+  /** Maximum number of sessions. */
   readonly maxSessions: number;
-  /** Acquires and releases of one session that wait for the store. Default 2_048. */
+  /** Maximum number of claim and release requests per session that may be waiting for the store. */
   readonly maxPendingPerSession: number;
-  /** Store operations in flight. Default 256; more wait in line. */
+  /** Maximum number of concurrent store operations. Further operations are queued. */
   readonly maxOperations: number;
-  /** Claim records of one leaf cluster over all proxies. Default 4_096. */
+  /** Maximum number of claim records per leaf cluster, across all root proxies. */
   readonly maxClaimsPerLeaf: number;
-  /** Keys per page of a list. Default 1_000. */
+  /** Number of keys per page when listing the store. */
   readonly listPageSize: number;
 }
 
@@ -195,23 +195,23 @@ export const DEFAULT_REGISTRY_CONFIG: Omit<RegistryConfig, 'registry' | 'boot' |
 };
 
 export interface RegistryStatus {
-  /** Views can be given and claims recorded. */
+  /** Whether the replica can serve views and record claims. */
   readonly ready: boolean;
-  /** Why not; empty when ready. */
+  /** Reason why the replica is not ready. Empty if it is ready. */
   readonly why: string;
   readonly revision: bigint | undefined;
   readonly members: number;
   readonly sessions: readonly { readonly address: string; readonly isMember: boolean }[];
-  /** How often everything was read from the store. */
+  /** Number of full lists of the store. */
   readonly lists: number;
 }
 
-/** The host's name of one session stream, unique within the replica's process. */
+/** ID that the host assigns to a session stream, unique within the replica's process. */
 export type SessionId = string;
 
 const ADDRESS = /^(?:[A-Za-z0-9.-]{1,253}|\[[0-9A-Fa-f:.]{2,45}\]):([0-9]{1,5})$/;
 
-/** `host:port`, `[v6]:port`; port 1 to 65535. */
+/** Reports whether `text` is `host:port` or `[v6]:port`, with a port from 1 to 65535. */
 export function isAddress(text: string): boolean {
   const port = Number(ADDRESS.exec(text)?.[1] ?? 0);
   return port >= 1 && port <= 65_535;

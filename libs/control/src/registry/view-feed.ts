@@ -5,8 +5,8 @@ import type { Reactor } from './reactor.ts';
 import type { Attached, Sessions } from './session.ts';
 
 /**
- * Streams the view to every attached session: a full view first, then one delta per turn in which members or claims
- * changed. A session that did not read what was sent gets a full view instead.
+ * Streams the view to every registered session: a full view first, then one delta per event that changes members or
+ * claims. A session that misses deltas because of backpressure receives a new full view.
  */
 export class ViewFeed {
   readonly #reactor: Reactor;
@@ -14,7 +14,7 @@ export class ViewFeed {
   readonly #sessions: Sessions;
   readonly #members = new Set<ProxyId>();
   readonly #claims = new Map<string, ClaimKey>();
-  /** The last revision at which anything visible changed: every receiver's revision. */
+  /** Last revision with a visible change, which is the revision of every up-to-date session. */
   #revision: bigint | undefined;
   #repeating = false;
 
@@ -33,12 +33,12 @@ export class ViewFeed {
     for (const [key, claim] of changes.claims) this.#claims.set(key, claim);
   }
 
-  /** Ends the turn with a delta, even one that changes nothing. */
+  /** Makes the next `flush` send a delta even if nothing has changed. */
   repeat(): void {
     this.#repeating = true;
   }
 
-  /** Ends a turn. */
+  /** Sends pending deltas and full views. Call it after every event. */
   flush(): void {
     if (this.#revision === undefined) this.#begin();
     else if (this.#repeating || this.#members.size > 0 || this.#claims.size > 0) this.#sendDelta(this.#revision);
@@ -81,7 +81,7 @@ export class ViewFeed {
     }
   }
 
-  /** A root proxy's first view shows itself. */
+  /** Reports whether the view includes this registration. A root proxy's first view must contain its own record. */
   #knows(attached: Attached | undefined): boolean {
     if (attached === undefined) return false;
     return this.#view.member(attached.hello.proxy)?.incarnation === attached.incarnation;

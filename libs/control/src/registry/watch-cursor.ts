@@ -3,9 +3,9 @@ import { PREFIX, PREFIX_END } from './records.ts';
 import type { Reactor } from './reactor.ts';
 
 export interface WatchConsumer {
-  /** A complete list, exact as of `revision`. */
+  /** Receives a complete list of keys, exact as of `revision`. */
   listed(kvs: readonly KeyValue[], revision: bigint): void;
-  /** Everything that happened since, in order, up to `revision`. */
+  /** Receives all events since the previous call, in order, up to `revision`. */
   advanced(events: readonly StoreEvent[], revision: bigint): void;
 }
 
@@ -16,14 +16,14 @@ type State =
   | { readonly kind: 'stopped' };
 
 /**
- * Follows the store's history without a gap: list, then watch from the list's revision + 1; after a break watch again
- * from the last event's revision + 1, however often it breaks; after a compaction list again.
+ * Follows the store's history without gaps, using list and watch. It lists all keys and watches from the next revision,
+ * reopens a broken watch after the last event received, and lists again after a compaction.
  */
 export class WatchCursor {
   readonly #reactor: Reactor;
   readonly #consumer: WatchConsumer;
   #state: State = { kind: 'pausing' };
-  /** First revision not yet told; 0n before the first list. */
+  /** First revision not yet delivered to the consumer, or zero before the first list. */
   #next = 0n;
   #watch = 0;
   #failures = 0;
@@ -39,7 +39,7 @@ export class WatchCursor {
     return this.#state.kind === 'watching' && this.#state.opened;
   }
 
-  /** How often everything was read. */
+  /** Number of full lists started. */
   get lists(): number {
     return this.#lists;
   }
@@ -83,7 +83,7 @@ export class WatchCursor {
     this.#pause(() => (this.#next === 0n ? this.#list() : this.#open()));
   }
 
-  /** Waits a moment; the first time after things went well, not at all. */
+  /** Calls `then` after a backoff delay. The first retry after a success is immediate. */
   #pause(then: () => void): void {
     this.#state = { kind: 'pausing' };
     this.#step += 1;

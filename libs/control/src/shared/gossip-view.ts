@@ -1,12 +1,12 @@
 /**
- * Which of two messages of gossip counts: the greatest snapshot by (revision, canonical text). A maximum in a total order is
- * commutative, associative and idempotent for any input, hostile input included.
+ * Orders gossip snapshots by revision and then by canonical text. Because this is a total order, keeping the greatest
+ * snapshot is commutative, associative and idempotent for any input, including malicious input.
  */
 import type { ProxyRecord, Snapshot } from './gossip.ts';
 import { isProxyName } from '@xylem/base';
 import type { ProxyId } from '@xylem/base';
 
-/** Greatest number of root proxies in one message; beyond it the message is refused whole. */
+/** Maximum number of root proxies in a gossip message. A larger message is rejected entirely. */
 export const MAX_PROXIES = 4096;
 const MAX_UINT64 = 2n ** 64n - 1n;
 
@@ -18,12 +18,12 @@ function recordText(record: ProxyRecord): string {
   return `${record.id}@${record.incarnation.toString(16).padStart(16, '0')}:${record.state}`;
 }
 
-/** The exact text of a member list, equal for equal lists: the digest that breaks ties between equal stamps. */
+/** Serializes a normalised member list deterministically. The text breaks ties between equal revisions. */
 export function canonicalText(proxies: readonly ProxyRecord[]): string {
   return proxies.map(recordText).join(' ');
 }
 
-/** Sorted by id, each id once: of several records for one id the one with the greatest canonical text stays. */
+/** Sorts records by ID and removes duplicates, keeping the record with the greatest canonical text for each ID. */
 export function normalise(records: readonly ProxyRecord[]): readonly ProxyRecord[] {
   const byId = new Map<ProxyId, ProxyRecord>();
   for (const record of records) {
@@ -38,7 +38,7 @@ export function compareSnapshots(a: Snapshot, b: Snapshot): number {
   return compareText(canonicalText(a.proxies), canonicalText(b.proxies));
 }
 
-/** Why a snapshot must not be believed, for a person; undefined when it may. Bounds and forms only. */
+/** Validates a snapshot's format and limits, but not its signature. Returns an error message if it is invalid. */
 export function checkSnapshot({ revision, proxies }: Snapshot): string | undefined {
   if (proxies.length > MAX_PROXIES) return `more than ${MAX_PROXIES} root proxies in one message`;
   if (!isUint64(revision)) return 'revision is not an unsigned 64-bit number';

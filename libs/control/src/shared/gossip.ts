@@ -2,7 +2,7 @@ import type { Incarnation, ProxyId } from '@xylem/base';
 
 export type ProxyState = 'ready' | 'draining';
 
-/** What gossip says of one root proxy. */
+/** One root proxy in a membership snapshot. */
 export interface ProxyRecord {
   readonly id: ProxyId;
   readonly incarnation: Incarnation;
@@ -10,17 +10,17 @@ export interface ProxyRecord {
 }
 
 /**
- * What a registry signed about the member list as of a revision. Opaque to the cores, which only pass it on; agents'
- * shells say what it is worth. Absent where nobody signs.
+ * A registry's signature over the member list at a revision. The state machines forward it as an opaque value, and the
+ * leaf agent verifies it.
  */
 export type Statement = string;
 
 /**
- * The exact membership as of `revision`: what a root proxy tells agents of the others (gossip). It may be lost, repeated, delayed,
- * reordered on its way.
+ * The exact root proxy membership at `revision`, which root proxies gossip to agents. Snapshots may be lost, duplicated,
+ * delayed or reordered in transit.
  */
 export interface Snapshot {
-  /** Of the store. It orders snapshots. */
+  /** Store revision, which orders snapshots. */
   readonly revision: bigint;
   readonly proxies: readonly ProxyRecord[];
   readonly statement?: Statement;

@@ -1,43 +1,43 @@
 /**
- * Whether the other end of a tunnel is alive: PING and PONG with nonces over the control stream.
+ * Detects a dead tunnel peer by exchanging PING and PONG messages with nonces on the control stream.
  *
- *   watching    the last PING is answered; the next is due
- *   waiting     a PING is out; whoever has not answered anything for `deadAfterMs` is dead
- *   dead        declared once; the machine is over
+ *   watching    The last PING was answered, and the next one is scheduled.
+ *   waiting     A PING is outstanding. The peer is declared dead after `deadAfterMs` without any message.
+ *   dead        The peer was declared dead. This state is final.
  *
- * A tunnel that carries nothing is asked a quarter as often: idle agents are many, and whoever dials over their tunnels has them asked at once.
+ * Idle tunnels are pinged a quarter as often, because there are many of them. A dial restores the normal interval.
  *
- * A process whose own timers fire late has no right to blame its peers: it asks once more.
+ * If the local timer fires late, the delay may be local, so one more PING is sent before the peer is declared dead.
  */
 import { assert, unreachable, Queue, roundDown } from '@xylem/base';
 import type { Instant, Random } from '@xylem/base';
 
-/** An own timer later than this counts as lag. */
+/** A timer that fires later than this indicates local event loop lag. */
 const LAG_MS = 500;
-/** An unused tunnel's interval, in intervals of one that is used. */
+/** Factor by which an idle tunnel's ping interval is longer. */
 const QUIET = 4;
-/** Instants within an unused tunnel's interval at which PINGs are due. */
+/** Number of time slots per interval into which the PINGs of idle tunnels are batched. */
 const STEPS = 20;
 
 export interface LivenessConfig {
-  /** Between an answer and the next PING while the tunnel is used. Default 5_000; the root proxy's welcome states it for both ends. */
+  /** Delay between a response and the next PING on a tunnel in use. Set by the welcome; 5,000 by default. */
   readonly intervalMs: number;
-  /** Silence after which the peer of a used tunnel counts as dead. Default 10_000. */
+  /** Time without a message after which the peer of a tunnel in use is declared dead. 10,000 by default. */
   readonly deadAfterMs: number;
 }
 
-/** Silence after which the peer of an unused tunnel counts as dead. */
+/** Returns the time without a message after which the peer of an idle tunnel is declared dead. */
 export function quietDeadAfterMs({ intervalMs, deadAfterMs }: LivenessConfig): number {
   return (QUIET - 1) * intervalMs + deadAfterMs;
 }
 
 export type LivenessEvent =
   | { readonly type: 'pongReceived'; readonly nonce: bigint }
-  /** Any other message came: no PING is needed for another interval. So two idle ends ask by turns. */
+  /** Another message arrived, which postpones the next PING. As a result, two idle peers take turns to ping. */
   | { readonly type: 'messageReceived' }
-  /** Whether a dial or a connection needs the tunnel. Initially none does. */
+  /** The tunnel started or stopped being used by dials or connections. It is initially idle. */
   | { readonly type: 'useChanged'; readonly isUsed: boolean }
-  /** Is the peer there right now? Sends a PING at once; answered by `reportAlive`, or `declareDead` in the end. */
+  /** Requests an immediate PING. It results in either `reportAlive` or `declareDead`. */
   | { readonly type: 'challengeRequested' }
   | { readonly type: 'timeout' };
 
@@ -53,13 +53,13 @@ type State =
   | { readonly kind: 'waiting'; readonly deadAt: Instant }
   | { readonly kind: 'dead' };
 
-/** A PING that is not answered yet. */
+/** An unanswered PING. */
 interface Ping {
   readonly nonce: bigint;
   readonly sentAt: Instant;
 }
 
-/** PINGs that may be out at once; only challenges send more than one. */
+/** Maximum number of outstanding PINGs to track. */
 const MAX_PINGS = 8;
 
 export class Liveness {
@@ -69,11 +69,11 @@ export class Liveness {
   #state: State;
   #now: Instant;
   #isUsed = false;
-  /** The last sign of life; at a PING, two intervals of a used tunnel before it at the earliest. */
+  /** Time of the last message. Sending a scheduled PING moves it forward to at most two intervals ago. */
   #silentSince: Instant;
   #lastNonce = 0n;
   #pings: Ping[] = [];
-  /** Since when somebody wants a sign of life; a PONG to an older PING is none. */
+  /** Start of the pending challenge. A PONG for an earlier PING does not satisfy it. */
   #challengedAt: Instant | undefined;
 
   constructor(config: LivenessConfig, random: Random, now: Instant) {
@@ -84,7 +84,7 @@ export class Liveness {
     this.#random = random;
     this.#now = now;
     this.#silentSince = now;
-    // The first PING comes at a random part of the interval: tunnels that came up together do not ping in step.
+    // Randomize the first PING so that tunnels that opened together do not ping in lockstep.
     this.#state = { kind: 'watching', pingAt: now + Math.floor(random.next('liveness') * this.#pauseMs) };
   }
 
@@ -140,7 +140,7 @@ export class Liveness {
     if (this.#state.kind === 'watching') this.#watch(now);
   }
 
-  /** Unused tunnels whose PINGs are due within the same second are asked in one turn. */
+  /** Schedules the next PING. Times are rounded for idle tunnels, so that their PINGs are sent in batches. */
   #watch(now: Instant): void {
     const at = now + this.#pauseMs;
     this.#state = { kind: 'watching', pingAt: this.#isUsed ? at : roundDown(at, this.#pauseMs / STEPS) };
@@ -161,7 +161,7 @@ export class Liveness {
     const dueAt = this.nextTimeout();
     if (dueAt === undefined || now < dueAt) return;
     const lag = now - dueAt;
-    // Late ourselves: the PONG may wait unread behind this very timeout. Ask once more before blaming the peer.
+    // If this timer fired late, the PONG may be waiting unread, so ping again before declaring the peer dead.
     if (this.#state.kind === 'watching' || lag > LAG_MS) return this.#ping(now, true);
     const deadAt = this.#silentSince + this.#config.deadAfterMs;
     if (deadAt > now) {
@@ -173,17 +173,17 @@ export class Liveness {
   }
 
   /**
-   * Sends a PING; `patient` gives the peer time from now on, which a challenge never does: newcomers must not be able to
-   * keep a dead tunnel alive. The nonce cannot be foreseen by counting, so that a PONG proves that our PING was read.
+   * Sends a PING. `extendDeadline` gives the peer more time to respond. Challenges never do, so that new connections
+   * cannot keep a dead tunnel alive. The nonce is unpredictable, so a PONG proves that the peer read the PING.
    */
-  #ping(now: Instant, patient: boolean): void {
+  #ping(now: Instant, extendDeadline: boolean): void {
     const step = 1n + BigInt(Math.floor(this.#random.next('ping-nonce') * 2 ** 32));
     this.#lastNonce = BigInt.asUintN(64, this.#lastNonce + step);
     this.#pings.push({ nonce: this.#lastNonce, sentAt: now });
     if (this.#pings.length > MAX_PINGS) this.#pings.shift();
     const { intervalMs, deadAfterMs } = this.#config;
     if (this.#state.kind === 'watching') this.#silentSince = Math.max(this.#silentSince, now - 2 * intervalMs);
-    if (patient || this.#state.kind !== 'waiting') {
+    if (extendDeadline || this.#state.kind !== 'waiting') {
       const deadAt = Math.max(this.#silentSince + deadAfterMs, now + deadAfterMs / 2);
       this.#state = { kind: 'waiting', deadAt };
     }

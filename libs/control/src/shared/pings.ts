@@ -2,12 +2,12 @@ import { Driver } from '@xylem/base';
 import type { Clock } from '@xylem/base';
 import type { Liveness, LivenessEffect, LivenessEvent } from './liveness.ts';
 
-/** One end of a tunnel: in a leaf agent, a root proxy or the simulator. */
+/** The tunnel endpoint that sends PINGs, in a leaf agent, a root proxy or the simulator. */
 export interface PingHost {
   sendPing(type: 'ping' | 'pong', nonce: bigint): void;
-  /** The other end answered a PING that was sent after `challenge()`. */
+  /** Called when the peer answers a PING that was sent after `challenge()`. */
   challengeAnswered?(): void;
-  /** The last call. */
+  /** Called when the peer is declared dead. No further calls follow. */
   fellSilent(silentMs: number): void;
 }
 
@@ -29,19 +29,19 @@ export class Pings {
     this.#host.sendPing('pong', nonce);
   }
 
-  /** Every message is a sign of life. */
+  /** Records a message other than PING or PONG, which also shows that the peer is alive. */
   receivedOther(): void {
     this.#driver.feed({ type: 'messageReceived' });
   }
 
-  /** Silence is noticed sooner while dials or connections use the tunnel. */
+  /** Sets whether dials or connections are using the tunnel. A dead peer is detected sooner while they are. */
   setUsed(isUsed: boolean): void {
     if (isUsed === this.#isUsed) return;
     this.#isUsed = isUsed;
     this.#driver.feed({ type: 'useChanged', isUsed });
   }
 
-  /** Asks for a sign of life now. */
+  /** Sends a PING immediately to check that the peer is alive. */
   challenge(): void {
     this.#driver.feed({ type: 'challengeRequested' });
   }

@@ -1,22 +1,22 @@
 import { isProxyName, type ProxyId } from '@xylem/base';
 
-/** The TLS server name that steers an attempt to `proxy`: `<proxy>.<domain>`. */
+/** Returns the TLS server name that routes a connection to `proxy`: `<proxy>.<domain>`. */
 export function serverNameFor(proxy: ProxyId, domain: string): string {
   return `${proxy}.${domain}`;
 }
 
-/** Who serves a connection to the public port. */
+/** Where a connection to the public port is routed. */
 export type Destination =
   /** This root proxy, with its own certificate. */
   | { readonly kind: 'here' }
-  /** Another root proxy: it gets the bytes as they are, so that TLS is between the agent and it. */
+  /** Another root proxy. The bytes are relayed unchanged, so TLS terminates there. */
   | { readonly kind: 'proxy'; readonly proxy: ProxyId }
-  /** A registry, for machines that have no certificate yet, or one to renew. */
+  /** A registry, for machines that are enrolling or renewing a certificate. */
   | { readonly kind: 'enrolment' };
 
 /**
- * Where the server name of a TLS hello leads. A name that no member bears leads here: the agent's handshake fails at once, and that
- * tells it that its wish is not honoured, where a closed socket would only look like a lost connection.
+ * Routes a connection by its TLS server name. An unknown name is served locally, so the agent gets an immediate
+ * certificate mismatch. Closing the socket instead would look like a lost connection.
  */
 export function destinationOf(
   name: string | undefined,
@@ -31,15 +31,15 @@ export function destinationOf(
 }
 
 /**
- * The root proxy that a server name asks for; undefined for the bare domain and for every name outside it. Server names
- * are compared without case and without a trailing dot (RFC 6066 section 3, RFC 4343).
+ * Returns the root proxy ID in a server name, or undefined for the bare domain and for names outside it. Case and a
+ * trailing dot are ignored (RFC 6066 section 3, RFC 4343).
  */
 export function proxyOfServerName(name: string, domain: string): ProxyId | undefined {
   const label = labelBelow(name, domain);
   return label !== undefined && isProxyName(label) ? (label as ProxyId) : undefined;
 }
 
-/** Whether a server name asks for a registry's enrolment: `enrol.<domain>`. */
+/** Reports whether a server name is the enrolment name, `enrol.<domain>`. */
 function isEnrolmentServerName(name: string, domain: string): boolean {
   return labelBelow(name, domain) === 'enrol';
 }
