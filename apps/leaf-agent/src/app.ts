@@ -30,13 +30,13 @@ import { VERSION } from '@xylem/service/version';
 import type { AgentConfig } from './config.ts';
 import { DiscoveryAgent } from './discovery/agent.ts';
 import type { Resolver } from './nodes/resolve.ts';
-import { HostKeys } from './nodes/host-keys.ts';
+import { HostKeyStore } from './nodes/host-keys.ts';
 import { NodeList } from './nodes/list.ts';
 import { machineFingerprint } from './nodes/machine.ts';
 import { DialTelemetry } from './telemetry/dial-telemetry.ts';
-import { DialAdmission } from './trust/dial-admission.ts';
-import { KnownPolicy } from './trust/leaf-policy.ts';
-import { Lanes } from './tunnel/lanes.ts';
+import { AgentDialAuthorizer } from './trust/dial-admission.ts';
+import { LeafPolicyCache } from './trust/leaf-policy.ts';
+import { AgentLanePool } from './tunnel/lanes.ts';
 
 /** Dependencies and settings that tests can override. */
 export interface AgentOverrides {
@@ -65,14 +65,14 @@ export async function start(config: AgentConfig, overrides: AgentOverrides = {})
     otlpEndpoint: config.telemetry.otlpEndpoint,
     ...(overrides.logDestination === undefined ? {} : { logDestination: overrides.logDestination }),
   });
-  const audit = await openOwnAudit(config, telemetry);
+  const audit = await openAgentAudit(config, telemetry);
   const proxy = await openHttpProxy(config);
-  const tls = await openOwnCredentials(config, proxy, telemetry);
-  const agent = makeAgent(config, overrides, { telemetry, audit, proxy }, tls);
+  const tls = await openAgentCredentials(config, proxy, telemetry);
+  const agent = createAgent(config, overrides, { telemetry, audit, proxy }, tls);
   tls.renewThrough((body) => agent.renew(body));
   const ops = await serveOps({
     listen: config.ops.listen,
-    ready: () => notReady(agent.status()),
+    ready: () => readinessProblems(agent.status()),
     metrics: () => telemetry.metrics.render(),
   }).catch((error: unknown) => {
     tls.close();
@@ -109,7 +109,7 @@ export async function start(config: AgentConfig, overrides: AgentOverrides = {})
   };
 }
 
-async function openOwnAudit(config: AgentConfig, telemetry: Telemetry): Promise<AuditLog> {
+async function openAgentAudit(config: AgentConfig, telemetry: Telemetry): Promise<AuditLog> {
   const { audit, leaf, agent } = config;
   const settings = { file: audit.file, service: 'leaf-agent', instance: `${leaf}/${agent}`, ...auditHooks(telemetry) };
   return openAudit(settings).catch((error: unknown) => {
@@ -118,7 +118,7 @@ async function openOwnAudit(config: AgentConfig, telemetry: Telemetry): Promise<
 }
 
 /** Creates the discovery agent and the components that serve dials. */
-function makeAgent(
+function createAgent(
   config: AgentConfig,
   overrides: AgentOverrides,
   {
@@ -133,12 +133,12 @@ function makeAgent(
   tls: ServiceCredentials,
 ): DiscoveryAgent {
   const { leaf, agent } = config;
-  if (!isLeafId(leaf) || !isAgentId(agent)) throw new Error('assertion failed: the configuration was not checked');
+  if (!isLeafId(leaf) || !isAgentId(agent)) throw new Error('assertion failed: configuration was not validated');
   const instance = randomUUID();
   const { domain, root } = config;
   const trust = (): string => tls.current().ca;
   const verifier = new StatementVerifier({ domain, trust, hasExternalCa: config.tls !== undefined });
-  const policy: KnownPolicy = new KnownPolicy({ domain, leaf, verifier });
+  const policy: LeafPolicyCache = new LeafPolicyCache({ domain, leaf, verifier });
   return new DiscoveryAgent(
     { ...defaultLeafConfig(leaf, agent), ...overrides.discovery },
     {
@@ -152,15 +152,15 @@ function makeAgent(
       statements: verifier,
       policy,
       trustChanged: (generation) => tls.trustChanged(generation),
-      carrying: {
+      dialDeps: {
         leaf,
         agent,
         nodes: new NodeList(config.nodes, machineFingerprint()),
-        admission: new DialAdmission({ domain, leaf, trust, verifier, policy }),
+        admission: new AgentDialAuthorizer({ domain, leaf, trust, verifier, policy }),
         telemetry: new DialTelemetry(telemetry, audit),
-        lanes: new Lanes({ root, proxy, domain, tls, refusal: (peer) => policy.refusal(peer) }),
+        lanes: new AgentLanePool({ root, proxy, domain, tls, refusal: (peer) => policy.refusal(peer) }),
         lasting: new LastingConnections(),
-        hostKeys: new HostKeys({ folder: config.identity.dir, resolve: overrides.resolve }),
+        hostKeys: new HostKeyStore({ folder: config.identity.dir, resolve: overrides.resolve }),
         own: () => tls.current(),
         maxConnectionsPerTunnel: config.maxConnectionsPerTunnel,
         ...(overrides.resolve === undefined ? {} : { resolve: overrides.resolve }),
@@ -169,14 +169,14 @@ function makeAgent(
   );
 }
 
-function notReady(status: LeafStatus): string[] {
+function readinessProblems(status: LeafStatus): string[] {
   if (status.problem !== undefined) return [status.problem];
   const connected = status.entries.some(({ state }) => state === 'claimed' || state === 'standby');
-  return connected ? [] : ['no root proxy is claimed, and none kept as standby'];
+  return connected ? [] : ['no claimed or standby tunnel to any root proxy'];
 }
 
 /** Loads the configured credentials, enrolling first if necessary, and keeps them up to date. */
-async function openOwnCredentials(
+async function openAgentCredentials(
   config: AgentConfig,
   proxy: HttpProxy | undefined,
   telemetry: Telemetry,
@@ -205,7 +205,7 @@ async function openOwnCredentials(
 
 function enrolmentAddress(text: string): EnrolmentAddress {
   const parsed = parseHostPort(text);
-  if (parsed === undefined) throw new Error('assertion failed: the configuration was not checked');
+  if (parsed === undefined) throw new Error('assertion failed: configuration was not validated');
   return parsed;
 }
 

@@ -100,15 +100,15 @@ describe('an agent attaching', { timeout: 30_000 }, () => {
       }),
       'the refusal',
     );
-    assert.match(agent.status().problem ?? '', /another live instance uses the id a1 of leaf berlin/);
+    assert.match(agent.status().problem ?? '', /another running agent in leaf cluster berlin has the ID a1/);
     const answer = await fetch(`http://127.0.0.1:${agent.opsPort}/readyz`);
     assert.equal(answer.status, 503);
-    assert.match(await answer.text(), /another live instance/);
+    assert.match(await answer.text(), /another running agent/);
   });
 
   for (const [what, changes, detail] of [
-    ['a version it does not speak', { version: 9 }, /protocol version 9, this agent speaks 1 to 2/],
-    ['another name than the certificate has', { proxy: 'p9' }, /welcome says root proxy p9, the certificate says p1/],
+    ['a version it does not speak', { version: 9 }, /protocol version 9, but this agent supports 1 to 2/],
+    ['another name than the certificate has', { proxy: 'p9' }, /welcome is from root proxy p9, but the certificate is for p1/],
     ['an impossible ping interval', { pingIntervalMs: 0 }, /ping every 0 ms/],
   ] as const) {
     test(`refuses a welcome with ${what}`, async () => {

@@ -58,7 +58,7 @@ test('a node or port that is listed twice is named', () => {
     configProblems([], twice).map(({ key, detail }) => [key, detail]),
     [
       ['nodes[1].ports[1].port', 'port 81 of node web is listed twice'],
-      ['nodes[1].name', 'node web is listed twice; join its ports in one entry'],
+      ['nodes[1].name', 'node web is listed twice; merge its ports into one entry'],
     ],
   );
 });

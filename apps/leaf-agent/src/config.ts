@@ -13,26 +13,28 @@ import type { ConfigInput, ConfigOutcome } from '@xylem/service';
 import { VERSION } from '@xylem/service/version';
 import * as z from 'zod';
 import { LEGACY_KEYS } from './legacy-keys.ts';
-import { label, nodesSchema } from './nodes/schema.ts';
+import { dnsLabelSchema, nodesSchema } from './nodes/schema.ts';
 
 const schema = z.strictObject({
   ...commonKeys({ opsListen: '127.0.0.1:9102' }),
   identity: identityKeys(),
   tls: tlsFileKeys(),
-  leaf: label('leaf cluster name').describe('name of the leaf cluster, as in the certificate'),
-  agent: label('agent name').describe('name of this agent, as in the certificate'),
-  root: address({ example: 'root.example.com:7200' }).describe('the load balancer in front of the root proxies'),
+  leaf: dnsLabelSchema('leaf cluster name').describe('name of the leaf cluster, as in the certificate'),
+  agent: dnsLabelSchema('agent name').describe('name of this agent, as in the certificate'),
+  root: address({ example: 'root.example.com:7200' }).describe(
+    'address of the load balancer in front of the root proxies',
+  ),
   proxyFile: readableFile()
     .optional()
     .describe(
-      'file, mode 0600, with the URL of the HTTP proxy on the way to root; default: what HTTPS_PROXY and NO_PROXY say',
+      'file (mode 0600) containing the URL of an HTTP proxy for connecting to root; defaults to HTTPS_PROXY and NO_PROXY',
     ),
-  nodes: nodesSchema.describe('what users may dial; nothing else can be dialled'),
+  nodes: nodesSchema.describe('nodes and ports that users may connect to; all other targets are denied'),
   drain: z
     .strictObject({
       deadlineMs: durationMs({ min: 0, max: 3_600_000 })
         .default(30_000)
-        .describe('how long open connections may finish when this agent stops'),
+        .describe('how long to wait for open connections to finish on shutdown'),
     })
     .prefault({}),
   maxConnectionsPerTunnel: z
@@ -40,7 +42,7 @@ const schema = z.strictObject({
     .min(1)
     .max(20_000)
     .default(10_000)
-    .describe('carried connections per root proxy; each takes two descriptors'),
+    .describe('maximum concurrent connections per root proxy; each uses two file descriptors'),
 });
 
 const checked = schema.superRefine((config, context) => {
@@ -53,7 +55,7 @@ const checked = schema.superRefine((config, context) => {
       context.addIssue({
         code: 'custom',
         path: ['nodes', index, 'ports'],
-        message: `${text} is where this agent serves its own metrics (ops.listen); users must not reach that`,
+        message: `${text} is this agent's metrics address (ops.listen) and cannot be exposed as a node`,
       });
     }
   }
@@ -72,7 +74,7 @@ export type AgentConfig = z.output<typeof schema>;
 export const AGENT_CONFIG = {
   service: 'xylem leaf-agent',
   version: VERSION,
-  summary: 'Dials out to every root proxy, claims each, and carries connections to the nodes of its leaf cluster.',
+  summary: 'Opens a tunnel to every root proxy and forwards connections to the nodes of its leaf cluster.',
   schema: checked,
   legacy: LEGACY_KEYS,
   legacyDefaults: tlsFileDefaults,

@@ -89,7 +89,7 @@ describe('an agent asked to dial', { timeout: 60_000 }, () => {
     await connect({ node: 'echo', port: 0 });
     const several = await failure({ node: 'named', port: 0 });
     assert.equal(several.code, OutcomeCode.OUTCOME_CODE_INVALID);
-    assert.match(several.detail, /name a port of node .*, one of: 80, 81/);
+    assert.match(several.detail, /specify a port for node .*, one of: 80, 81/);
   });
 
   for (const [what, target, code] of [
@@ -143,7 +143,7 @@ describe('an agent asked to dial', { timeout: 60_000 }, () => {
     await connect({ node: 'echo', port: 7 });
     const third = await failure({ node: 'echo', port: 7 });
     assert.equal(third.code, OutcomeCode.OUTCOME_CODE_OVERLOADED);
-    assert.match(third.detail, /carries 2 connections/);
+    assert.match(third.detail, /limit of 2 connections/);
   });
 
   test('gives up a dial when its lane closes, and closes what it has connected', async () => {

@@ -10,15 +10,15 @@ import type { AgentConfig } from './config.ts';
 
 /** Time allowed after the drain deadline for sending GOODBYE and flushing telemetry. */
 const STOP_MARGIN_MS = 10_000;
-const LOOK_MS = 1_000;
+const POLL_INTERVAL_MS = 1_000;
 
 const load = (): ConfigOutcome<AgentConfig> => loadAgentConfig({ argv: process.argv.slice(2), env: process.env });
 
 /** Reloads `nodes` whenever the configuration file changes. All other keys require a restart. */
-function followNodes(agent: RunningAgent): void {
+function watchNodes(agent: RunningAgent): void {
   const outcome = load();
   if (outcome.kind !== 'loaded' || outcome.file === undefined) return;
-  watchFile(outcome.file, { persistent: false, interval: LOOK_MS }, () => agent.reconfigure(load()));
+  watchFile(outcome.file, { persistent: false, interval: POLL_INTERVAL_MS }, () => agent.reconfigure(load()));
 }
 
 void runService({
@@ -26,7 +26,7 @@ void runService({
   load,
   start: async (config) => {
     const agent = await start(config);
-    followNodes(agent);
+    watchNodes(agent);
     return agent;
   },
   isConfiguration: isCredentialProblem,

@@ -192,7 +192,7 @@ describe('an agent with a malicious root proxy', { timeout: 60_000 }, () => {
     assert.equal((await outcomeFor(request, asked)).code, DENIED);
     await soon(agent.log.has({ event: 'dial.unproven', cause: 'replay' }), 'the first replay');
     await soon(agent.log.has({ event: 'grant.refused', cause: 'replay' }), 'the format 1 event');
-    assert.deepEqual((await outcomeFor(wanted(), asked)).detail, 'this dial was made before');
+    assert.deepEqual((await outcomeFor(wanted(), asked)).detail, 'replayed dial: its nonce was already used');
     lane?.fail('cancelled', 'by its user');
     await soon(agent.log.has({ event: 'connection.closed' }), 'the end of the connection');
     assert.equal((await outcomeFor(request, asked)).code, DENIED);
@@ -302,7 +302,7 @@ describe('an agent with a malicious root proxy', { timeout: 60_000 }, () => {
     silent.send({ $case: 'claimGranted', value: {} });
     const { code, detail } = await silent.dial(wanted());
     assert.equal(code, OutcomeCode.OUTCOME_CODE_OVERLOADED);
-    assert.match(detail, /no policy that a registry signed/);
+    assert.match(detail, /no policy signed by a registry/);
     await second.agent.stop();
     await other.close();
   });

@@ -12,31 +12,35 @@ import type {
 } from '@xylem/control';
 import type { Host } from './host.ts';
 import type { ProxyMessage } from './messages.ts';
-import type { End } from './network.ts';
-import type { CoreMakers } from './cores.ts';
+import type { SimulatedSocket } from './network.ts';
+import type { CoreFactories } from './cores.ts';
 
 /** The parts of the simulated deployment that this process uses. */
 interface AgentEnvironment {
-  readonly cores: CoreMakers;
-  dial(agent: AgentProcess, target: ProxyId | undefined, answer: (reached: End | DialFailure) => void): void;
+  readonly cores: CoreFactories;
+  dial(
+    agent: AgentProcess,
+    target: ProxyId | undefined,
+    answer: (reached: SimulatedSocket | DialFailure) => void,
+  ): void;
 }
 
-/** What an agent takes a busy root proxy to ask for, as in apps/leaf-agent. */
+/** Retry delay after a busy root proxy sheds a dial. It matches apps/leaf-agent. */
 const BUSY_RETRY_MS = 6_000;
-/** Why an agent may give up a claim that it holds. `drained` only once the drain was announced. */
+/** Valid reasons for an agent to give up a claim. `drained` is valid only after a drain was announced. */
 const GIVE_UP_REASONS: ReadonlySet<string> = new Set(['replaced', 'drained', 'stale-incarnation', 'leaving']);
 
-/** One tunnel as its agent has it. */
+/** The agent's state for one tunnel. */
 interface Tunnel {
   readonly id: TunnelId;
   readonly proxy: ProxyId;
-  readonly end: End;
+  readonly end: SimulatedSocket;
   readonly pings: Pings;
   granted: boolean;
   drainAnnounced: boolean;
 }
 
-/** One leaf agent: the product's runner, with simulated connections. */
+/** A simulated leaf agent: the production AgentRunner on simulated connections. */
 export class AgentProcess implements AgentHost {
   readonly host: Host;
   readonly leaf: LeafId;
@@ -44,10 +48,10 @@ export class AgentProcess implements AgentHost {
   readonly #world: AgentEnvironment;
   readonly #config: LeafConfig;
   readonly #tunnels = new Map<TunnelId, Tunnel>();
-  readonly #dials = new Map<DialId, End | undefined>();
-  /** Root proxies that were unregistered at a welcome, and whose own news of a registration has not arrived. For checkers. */
+  readonly #dials = new Map<DialId, SimulatedSocket | undefined>();
+  /** Root proxies that were unregistered at the welcome and have not reported registering since. Used by checkers. */
   readonly metUnregistered = new Set<ProxyId>();
-  /** The greatest marks that root proxies named of themselves: the truth that the fence is judged by. */
+  /** Highest mark that each root proxy has reported. It is the reference against which the fence is checked. */
   readonly #seen = new Map<ProxyId, FenceMark>();
   #runner: AgentRunner | undefined;
   #nextTunnel = 0;
@@ -61,7 +65,7 @@ export class AgentProcess implements AgentHost {
     this.#config = config;
   }
 
-  get brain(): LeafDiscovery | undefined {
+  get discovery(): LeafDiscovery | undefined {
     return this.#runner?.discovery;
   }
 
@@ -70,7 +74,7 @@ export class AgentProcess implements AgentHost {
     return this.#dialsMade;
   }
 
-  /** Tunnels as this end sees them: for checkers, and for the adversary among the balancers. */
+  /** Returns the agent's open tunnels, for the checkers and the adversarial load balancer. */
   tunnelEnds(): readonly Pick<Tunnel, 'proxy' | 'end'>[] {
     return [...this.#tunnels.values()];
   }
@@ -108,7 +112,7 @@ export class AgentProcess implements AgentHost {
         const { dial } = effect;
         this.#dials.get(dial)?.reset();
         this.#dials.delete(dial);
-        // Answered later, as every dial is.
+        // Dial results are always delivered asynchronously.
         return this.host.after(0, () => this.#handle({ type: 'dialFailed', dial, reason: 'timeout', retryAfterMs: 0 }));
       }
       case 'closeTunnel':
@@ -122,7 +126,7 @@ export class AgentProcess implements AgentHost {
     const { proxy, end, granted, drainAnnounced } = tunnel;
     this.host.note(`closes ${proxy}: ${reason}`);
     if (granted && (!GIVE_UP_REASONS.has(reason) || (reason === 'drained' && !drainAnnounced)))
-      this.host.fail('L6', `gave up its claim on ${proxy}, unasked: ${reason}`);
+      this.host.fail('L6', `gave up its claim on ${proxy}, for an invalid reason: ${reason}`);
     end.send({ type: 'goodbye', reason });
     end.close();
     this.host.after(0, () => this.#closed(id, true, reason));
@@ -144,7 +148,7 @@ export class AgentProcess implements AgentHost {
     );
   }
 
-  #greet(dial: DialId, end: End, replaces: TunnelId | undefined): void {
+  #greet(dial: DialId, end: SimulatedSocket, replaces: TunnelId | undefined): void {
     const tunnel = `${this.host.life}.${String(this.#nextTunnel)}` as TunnelId;
     this.#nextTunnel += 1;
     end.listen({
@@ -173,7 +177,7 @@ export class AgentProcess implements AgentHost {
     this.#handle({ type: 'tunnelClosed', tunnel: id, graceful, reason, said });
   }
 
-  #received(dial: DialId, id: TunnelId, end: End, message: ProxyMessage): void {
+  #received(dial: DialId, id: TunnelId, end: SimulatedSocket, message: ProxyMessage): void {
     if (message.type === 'welcome') return this.#welcomed(dial, id, end, message);
     const tunnel = this.#tunnels.get(id);
     if (tunnel === undefined) return;
@@ -207,7 +211,12 @@ export class AgentProcess implements AgentHost {
     }
   }
 
-  #welcomed(dial: DialId, id: TunnelId, end: End, welcome: Extract<ProxyMessage, { type: 'welcome' }>): void {
+  #welcomed(
+    dial: DialId,
+    id: TunnelId,
+    end: SimulatedSocket,
+    welcome: Extract<ProxyMessage, { type: 'welcome' }>,
+  ): void {
     if (!this.#dials.delete(dial)) return end.reset();
     const { proxy, incarnation, via } = welcome;
     if (incarnation === 0n) this.metUnregistered.add(proxy);
@@ -230,7 +239,7 @@ export class AgentProcess implements AgentHost {
       this.#seen.set(proxy, { incarnation, token });
   }
 
-  /** A user's connection. S3: what is over is refused. L4: nothing else is. */
+  /** Serves a user's dial, and checks that stale dials are rejected (S3) and all others are served (L4). */
   #serve({ id, proxy, end }: Tunnel, mark: Extract<ProxyMessage, { type: 'dial' }>): void {
     const refusal = this.#runner?.whyStale(id, mark);
     const seen = this.#seen.get(proxy);
@@ -246,7 +255,7 @@ export class AgentProcess implements AgentHost {
   }
 }
 
-/** A token of zero is a provisional claim, and older than none. */
+/** Reports whether `mark` is stale. Token zero is a provisional claim and is not compared. */
 function isOlder(mark: FenceMark, seen: FenceMark | undefined): boolean {
   if (seen === undefined || mark.incarnation > seen.incarnation) return false;
   return mark.incarnation < seen.incarnation || (mark.token !== 0n && mark.token < seen.token);

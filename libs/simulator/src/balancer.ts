@@ -1,6 +1,6 @@
 import { draw, hashText, KeyedRandom } from './random.ts';
 
-/** Every way of spreading connections that a real deployment has shown, the unfair ones included. */
+/** Load balancing policies seen in real deployments, including unfair ones. */
 export const BALANCER_POLICIES = [
   'round-robin',
   'round-robin-2',
@@ -18,20 +18,20 @@ export type BalancerPolicy = (typeof BALANCER_POLICIES)[number];
 
 export interface Backend {
   readonly name: string;
-  /** The root proxy it is, where that is not its name. */
+  /** Root proxy ID, if it differs from `name`. */
   readonly identity?: string;
-  /** What the balancer's health check last saw. */
+  /** Result of the last health check. */
   readonly healthy: boolean;
   readonly draining: boolean;
   readonly connections: number;
 }
 
 export interface Attempt {
-  /** Who connects; a source-hash balancer sees nothing else. */
+  /** Source host, which is the only input of the `source-hash` policy. */
   readonly source: string;
-  /** Server name of the ClientHello, where the balancer reads it. */
+  /** Server name in the ClientHello, used by the `sni` policy. */
   readonly serverName: string | undefined;
-  /** Backends this source is connected to already: what an adversary uses. */
+  /** Backends to which the source is already connected, used by the `adversary` policy. */
   readonly held: ReadonlySet<string>;
 }
 
@@ -48,7 +48,7 @@ export class Balancer {
     this.#random = new KeyedRandom(seed, 'balancer');
   }
 
-  /** The backend for one attempt; undefined when there is none to choose. `backends` in a stable order. */
+  /** Returns the backend for an attempt, or undefined if none is usable. `backends` must be in a stable order. */
   choose(attempt: Attempt, backends: readonly Backend[]): string | undefined {
     const usable = this.policy === 'stale-health' ? backends : backends.filter((backend) => backend.healthy);
     if (usable.length === 0) return undefined;
@@ -81,7 +81,7 @@ export class Balancer {
     }
   }
 
-  /** `stride` connections of one attempt: health probe and dial, say, so that some backends are never met. */
+  /** Round-robin that advances by `stride`, as when health probes share the rotation. It may never pick some backends. */
   #rotate(usable: readonly Backend[], stride: number): Backend | undefined {
     const chosen = usable[this.#turn % usable.length];
     this.#turn += stride;

@@ -7,24 +7,24 @@ import type { RegistryProcess } from './registry-process.ts';
 import type { World } from './world.ts';
 
 const BACKUP_INTERVAL_MS = 7_000;
-/** More proxies than this are not added: a simulation has to end. */
+/** Limit on the number of root proxies, which bounds the simulation's run time. */
 const MAX_PROXIES = 12;
 
-/** After the last fault: leases lapse (10 s), requests of unknown outcome land (6 s), pauses between attempts end (5 s). */
+/** Recovery time after a fault. It covers lease expiry (10 s), delayed store requests (6 s) and backoff (5 s). */
 const SETTLE_MS = 22_000;
 
-/** How long a root proxy that was replaced goes on before somebody notices. */
+/** How long a replaced root proxy keeps running before it is killed. */
 const ZOMBIE_MS = 10_000;
 
 type Process = ProxyProcess | AgentProcess | RegistryProcess;
 
-/** Carries out a plan of faults on a world, and heals it again. */
+/** Injects a planned list of faults into a simulated deployment, and later heals them. */
 export class Chaos {
   readonly #world: World;
-  /** What an operator would have as backups: one state every few seconds. */
+  /** Periodic store backups that restore faults choose from. */
   readonly #backups: MvccState[] = [];
   readonly #ended = new Set<ProxyProcess>();
-  /** Root proxies that were replaced while they were stopped. */
+  /** Root proxies that were replaced while they were paused. */
   readonly #zombies = new Set<ProxyProcess>();
   readonly #toRestart = new Set<Process>();
   #healed = false;
@@ -36,14 +36,14 @@ export class Chaos {
     this.#backup();
   }
 
-  /** Ends every fault: all runs again that was not taken away for good. Violations of liveness count from here. */
+  /** Ends all faults and restarts every process that was not permanently removed. Liveness is measured from here. */
   heal(): void {
     const world = this.#world;
     this.#healed = true;
     if (!this.calm) this.#calmFrom = world.now + SETTLE_MS;
     world.quiet = true;
     this.#note('everything heals');
-    Object.assign(world.store.lies, { down: false, unknownOutcome: 0, lyingKeepalive: 0, watchLagMs: 0 });
+    Object.assign(world.store.faults, { down: false, unknownOutcome: 0, lyingKeepalive: 0, watchLagMs: 0 });
     world.gossip.quiet();
     world.network.healAll();
     for (const agent of [...world.agents.values()]) {
@@ -57,7 +57,7 @@ export class Chaos {
     if (world.liveProxies().length === 0) world.addProxy();
   }
 
-  /** Nothing is broken, and what was has had its time: promises that hold while all is well hold now. */
+  /** Whether no fault is active and the recovery time has passed, so that the fault-free guarantees apply. */
   get calm(): boolean {
     return this.#world.now >= this.#calmFrom;
   }
@@ -124,23 +124,23 @@ export class Chaos {
 
   #strikeStore(fault: Fault): void {
     const { store } = this.#world;
-    const lie = <K extends keyof typeof store.lies>(
+    const inject = <K extends keyof typeof store.faults>(
       name: K,
-      value: (typeof store.lies)[K],
-      after: (typeof store.lies)[K],
+      value: (typeof store.faults)[K],
+      after: (typeof store.faults)[K],
     ): void => {
-      store.lies[name] = value;
-      this.#later(fault.forMs, () => void (store.lies[name] = after));
+      store.faults[name] = value;
+      this.#later(fault.forMs, () => void (store.faults[name] = after));
     };
     switch (fault.kind) {
       case 'store-down':
-        return lie('down', true, false);
+        return inject('down', true, false);
       case 'store-unknown':
-        return lie('unknownOutcome', 0.1 + fault.victim * 0.6, 0);
+        return inject('unknownOutcome', 0.1 + fault.victim * 0.6, 0);
       case 'store-lying-keepalive':
-        return lie('lyingKeepalive', 1, 0);
+        return inject('lyingKeepalive', 1, 0);
       case 'store-watch-lag':
-        return lie('watchLagMs', 5_000 * fault.victim, 0);
+        return inject('watchLagMs', 5_000 * fault.victim, 0);
       case 'store-compaction':
         return store.compact();
       case 'store-leader-change':
@@ -154,13 +154,13 @@ export class Chaos {
       case 'all-rebuilt':
         for (const proxy of this.#runningProxies()) this.#crash(proxy, fault.forMs / 10, false);
         for (const registry of this.#world.registries.values()) this.#crash(registry, fault.forMs / 10, false);
-        // The first one is of an empty store: that is none.
+        // Skip the first backup, which is of an empty store.
         return this.#restore(fault, this.#backups.slice(1));
       case 'store-rebuilt':
         for (const registry of this.#world.registries.values()) this.#crash(registry, fault.forMs / 10, false);
         return this.#restore(fault);
       default:
-        throw new Error(`no such fault of the store: ${fault.kind}`);
+        throw new Error(`unknown store fault: ${fault.kind}`);
     }
   }
 
@@ -203,7 +203,7 @@ export class Chaos {
     });
   }
 
-  /** A root proxy is stopped, taken for dead and started elsewhere; then it goes on for a while. */
+  /** Pauses a root proxy, starts a replacement on another host, and then lets the old one run again for a while. */
   #zombie(old: ProxyProcess | undefined, forMs: number): void {
     if (old === undefined || old.host.paused || this.#zombies.has(old)) return;
     this.#zombies.add(old);
@@ -217,7 +217,7 @@ export class Chaos {
     if (this.#world.proxies.delete(zombie.host.name)) this.#world.crash(zombie);
   }
 
-  /** A second instance with the first one's name: a copied configuration. */
+  /** Starts a second agent with the same name, as a copied configuration would. */
   #clone(original: AgentProcess | undefined, forMs: number): void {
     if (original === undefined) return;
     const name = `${original.agent}-clone`;

@@ -1,29 +1,29 @@
 import { quietDeadAfterMs } from '@xylem/control';
 import type { AgentProcess } from './agent-process.ts';
 import { LIVENESS } from './messages.ts';
-import { PromptChecks } from './prompt-checks.ts';
+import { DeadlineChecks } from './deadline-checks.ts';
 import type { ProxyProcess } from './proxy-process.ts';
 import { StoreChecks } from './store-checks.ts';
 import type { World } from './world.ts';
 
-/** L6: something wanted means that a dial is due within this. The ceiling of the backoff, and one turn of the clock. */
+/** Guarantee L6: a wanted root proxy is dialled within this time, which is the maximum backoff plus one tick. */
 const DIAL_DUE_MS = 8_001;
-/** S4: a holder whose host is lost loses its claim after that much silence; clocks drift. */
+/** Guarantee S4: a holder on a dead host loses its claim within this time, allowing for clock drift. */
 const LOST_HOLDER_MS = quietDeadAfterMs(LIVENESS) * 1.001;
-/** Whoever was stopped itself asks once more before it blames. */
+/** The same limit for a root proxy that was paused, which sends one more PING first. */
 const LOST_HOLDER_AFTER_PAUSE_MS = LIVENESS.deadAfterMs + quietDeadAfterMs(LIVENESS);
 
-/** Checks the safety promises after each step, on what changed since the last look. */
+/** Checks the safety guarantees after each step, for the processes that ran since the previous check. */
 export class Checkers {
   readonly #world: World;
   readonly #store: StoreChecks;
-  readonly #prompt: PromptChecks;
+  readonly #prompt: DeadlineChecks;
   readonly #turns = new Map<ProxyProcess | AgentProcess, number>();
 
   constructor(world: World) {
     this.#world = world;
     this.#store = new StoreChecks(world);
-    this.#prompt = new PromptChecks(world, this.#store);
+    this.#prompt = new DeadlineChecks(world, this.#store);
   }
 
   afterStep(): void {
@@ -37,7 +37,7 @@ export class Checkers {
     }
   }
 
-  /** Promises with a time; to be called every quarter of a second or so. */
+  /** Checks the time-bounded guarantees. Call it about every 250 ms. */
   look(calm: boolean): void {
     if (this.#world.trace.violation === undefined) this.#prompt.look(calm);
   }
@@ -57,17 +57,17 @@ export class Checkers {
     this.#checkHolders(proxy);
   }
 
-  /** S1: nobody was told to hold a claim that is another's. That no claim has two holders the core asserts itself. */
+  /** Checks S1: no standby or waiting tunnel was sent a grant. The core itself asserts that holders are unique. */
   #checkClaims(proxy: ProxyProcess): void {
     const states = new Map(proxy.root?.status().tunnels.map(({ tunnel, state }) => [tunnel, state]));
     for (const { id, granted } of proxy.tunnelEnds()) {
       const state = states.get(id);
       if (granted && (state === 'standby' || state === 'waiting'))
-        proxy.host.fail('S1', `told ${id} that the claim is its own, which is only ${state}`);
+        proxy.host.fail('S1', `granted the claim to ${id}, whose state is ${state}`);
     }
   }
 
-  /** S4: a tunnel that ended holds nothing, and a holder whose process is gone is found out in time. */
+  /** Checks S4: a closed tunnel holds no claim, and a dead holder is detected in time. */
   #checkHolders(proxy: ProxyProcess): void {
     const ends = new Map(proxy.tunnelEnds().map((tunnel) => [tunnel.id, tunnel.end]));
     for (const { tunnel, state } of proxy.root?.status().tunnels ?? []) {
@@ -82,10 +82,10 @@ export class Checkers {
   }
 
   #checkAgent(agent: AgentProcess): void {
-    const { brain } = agent;
-    if (brain === undefined || agent.host.paused) return;
-    const { wanted, dialsInFlight, nextDialAt, problem } = brain.status();
-    // L6: no stuck state.
+    const { discovery } = agent;
+    if (discovery === undefined || agent.host.paused) return;
+    const { wanted, dialsInFlight, nextDialAt, problem } = discovery.status();
+    // Guarantee L6: the agent never gets stuck.
     if (
       wanted > 0 &&
       dialsInFlight === 0 &&
@@ -100,23 +100,23 @@ export class Checkers {
     this.#checkKnowledge(agent);
   }
 
-  /** L6: whoever knows a revision knows every proxy that was registered by then and still is: nothing is forgotten for gossip's order. */
+  /** Checks L6: despite reordered gossip, an agent at a revision knows every current member registered by then. */
   #checkKnowledge(agent: AgentProcess): void {
-    const status = agent.brain?.status();
+    const status = agent.discovery?.status();
     if (status?.revision === undefined) return;
     const { revision } = status;
     if (revision > this.#world.store.store.revision) {
-      return agent.host.fail('L6', `believes in revision ${String(revision)}, which the store never had`);
+      return agent.host.fail('L6', `is at revision ${String(revision)}, which the store never had`);
     }
     const known = new Map(status.entries.map((entry) => [entry.proxy as string, entry.state]));
     for (const [proxy, { createRevision }] of this.#store.members) {
-      // What a backup brought back is there since the restore.
+      // A restored record counts as registered only from the restore.
       if (createRevision > revision || this.#world.store.restoredAt > revision) continue;
       const state = known.get(proxy);
       if (state === undefined || state === 'gone') {
         agent.host.fail(
           'L6',
-          `at revision ${String(revision)} takes ${proxy} for ${state ?? 'unknown'}, registered since ${String(createRevision)}`,
+          `at revision ${String(revision)} considers ${proxy} ${state ?? 'unknown'}, registered since ${String(createRevision)}`,
         );
       }
     }

@@ -6,8 +6,8 @@ import type { World } from './world.ts';
 
 const SETTLED: ReadonlySet<string> = new Set(['claimed', 'standby']);
 
-/** What still keeps a healed world from its goal; undefined once every promise of liveness is met. */
-export function notConverged(world: World): string | undefined {
+/** Returns the reason why a healed deployment has not converged, or undefined if all liveness guarantees hold. */
+export function checkConvergence(world: World): string | undefined {
   const live = world.liveProxies();
   const names = live.map((proxy) => proxy.id as string).sort();
   return (
@@ -26,7 +26,7 @@ function first<T>(items: Iterable<T>, check: (item: T) => string | undefined): s
   return undefined;
 }
 
-/** A drain ends, within its deadline. */
+/** Checks that a draining root proxy has exited. */
 function leaving(proxy: ProxyProcess): string | undefined {
   const isLeaving = proxy.host.alive && proxy.root?.status().draining === true;
   return isLeaving ? `${proxy.id} has not left yet` : undefined;
@@ -36,53 +36,55 @@ function proxyNotConverged(world: World, proxy: ProxyProcess, names: readonly st
   const status = proxy.root?.status();
   if (status === undefined || !status.registryConnected) return `${proxy.id} has no registry`;
   const known = (proxy.link?.view()?.snapshot().proxies ?? []).map(({ id }) => id as string).sort();
-  if (known.join() !== names.join()) return `${proxy.id} knows (${known.join()}), and (${names.join()}) are there`;
+  if (known.join() !== names.join()) return `${proxy.id} has members (${known.join()}), expected (${names.join()})`;
   if (status.unrecorded > 0) return `${proxy.id} has ${String(status.unrecorded)} claims that are not recorded`;
   const dead = proxy.tunnelEnds().find(({ end }) => end.peerDiedAt !== undefined);
-  if (dead !== undefined) return `${proxy.id} takes its tunnel of ${dead.agent} for alive, whose process is gone`;
-  const running = [...world.agents.values()].filter((agent) => agent.brain !== undefined);
+  if (dead !== undefined) return `${proxy.id} still has a tunnel from dead agent ${dead.agent}`;
+  const running = [...world.agents.values()].filter((agent) => agent.discovery !== undefined);
   return first(new Set(running.map((agent) => agent.leaf)), (leaf) => notHeld(world, proxy, leaf));
 }
 
-/** L1: somebody of the leaf cluster holds the proxy, and both agree who. */
+/** Checks L1: an agent of the leaf cluster holds the claim, and the agent and the root proxy agree on that. */
 function notHeld(world: World, proxy: ProxyProcess, leaf: string): string | undefined {
   const claim = proxy.root?.status().tunnels.find((tunnel) => tunnel.leaf === leaf && tunnel.state === 'claimed');
   if (claim === undefined) return `${proxy.id} is not claimed by ${leaf}`;
   const agent = [...world.agents.values()].find((candidate) => candidate.agent === claim.agent);
-  const entry = agent?.brain?.status().entries.find((candidate) => candidate.proxy === proxy.id);
+  const entry = agent?.discovery?.status().entries.find((candidate) => candidate.proxy === proxy.id);
   if (entry?.state === 'claimed' && entry.tunnel === claim.tunnel) return undefined;
-  return `${proxy.id} takes ${claim.agent} for its holder, which says ${entry?.state ?? 'nothing'}`;
+  return `${proxy.id} has holder ${claim.agent}, but that agent reports ${entry?.state ?? 'nothing'}`;
 }
 
-/** An agent knows exactly the live proxies, and serves each or waits behind the one that does. */
+/** Checks that the agent knows exactly the live root proxies and is the holder or a standby at each. */
 function agentNotConverged(agent: AgentProcess, live: readonly string[]): string | undefined {
-  const status = agent.brain?.status();
+  const status = agent.discovery?.status();
   if (status === undefined) return undefined;
   const { name } = agent.host;
   const dead = agent.tunnelEnds().find(({ end }) => end.peerDiedAt !== undefined);
-  if (dead !== undefined) return `${name} takes its tunnel to ${dead.proxy} for alive, whose process is gone`;
+  if (dead !== undefined) return `${name} still has a tunnel to dead root proxy ${dead.proxy}`;
   const known = status.entries.filter(({ state }) => state !== 'gone');
   const missing = live.find((proxy) => !known.some((entry) => entry.proxy === proxy && SETTLED.has(entry.state)));
-  if (missing !== undefined) return `${name} has no place at ${missing}`;
+  if (missing !== undefined) return `${name} is neither holder nor standby at ${missing}`;
   const departed = known.find(({ proxy }) => !live.includes(proxy));
-  return departed === undefined ? undefined : `${name} takes ${departed.proxy} for ${departed.state}, which is no more`;
+  return departed === undefined
+    ? undefined
+    : `${name} still lists departed root proxy ${departed.proxy} as ${departed.state}`;
 }
 
 /**
- * Why agents may take longer; undefined when nothing allows it. What nobody vouches for any more expires after three minutes only, for
- * an omission is no evidence:
- * - a root proxy that is gone, and that they know only as unregistered: no membership can speak of it;
- * - a balancer whose health checks lag for minutes, for who has lost every tunnel and knows no living name: chance decides;
- * - a list of root proxies that was lost on its way to an agent, which is repeated within a minute.
+ * Returns the reason why convergence may legitimately take longer, or undefined if there is none:
+ *
+ * - An agent knows a dead root proxy only as unregistered. No snapshot covers it, so it expires after three minutes.
+ * - The load balancer's health checks lag, so an agent without tunnels reaches a live root proxy only by chance.
+ * - A gossip message was lost. It is repeated within a minute.
  */
-export function patience(world: World): string | undefined {
+export function findConvergenceDelay(world: World): string | undefined {
   const [stale] = world.balancer.policy === 'stale-health' ? world.staleBackends() : [];
-  if (stale !== undefined) return `the balancer takes ${stale} for alive`;
+  if (stale !== undefined) return `the load balancer considers dead host ${stale} healthy`;
   const newest = Math.max(...world.liveProxies().map(({ root }) => Number(root?.status().revision ?? 0n)));
   return first(world.agents.values(), (agent) => {
-    if (agent.brain !== undefined && Number(agent.brain.status().revision ?? 0n) < newest)
-      return `${agent.host.name} has missed a list`;
-    const known = agent.brain?.status().entries.filter(({ state }) => state !== 'gone') ?? [];
+    if (agent.discovery !== undefined && Number(agent.discovery.status().revision ?? 0n) < newest)
+      return `${agent.host.name} has missed a gossip message`;
+    const known = agent.discovery?.status().entries.filter(({ state }) => state !== 'gone') ?? [];
     const unheard = known.find(({ proxy }) => {
       const isGone = !world.instances(proxy).some(({ host }) => host.alive);
       return isGone && agent.metUnregistered.has(proxy);
@@ -91,15 +93,15 @@ export function patience(world: World): string | undefined {
   });
 }
 
-/** Whether an agent believes in a state of the store that is no more. */
+/** Checks that the agent's revision is not ahead of the store's. */
 function remembersMore(world: World, agent: AgentProcess): string | undefined {
-  const revision = agent.brain?.status().revision;
+  const revision = agent.discovery?.status().revision;
   if (revision === undefined) return undefined;
   if (revision <= world.store.store.revision) return undefined;
-  return `${agent.host.name} believes in revision ${String(revision)}`;
+  return `${agent.host.name} is at revision ${String(revision)}`;
 }
 
-/** Row 11 and S4: what the store has is exactly what there is: members, sessions, claims with their holders and tokens. */
+/** Checks S4: the store's members, sessions, claims and tokens exactly match the running processes. */
 function storeDiffers(world: World, live: readonly ProxyProcess[]): string | undefined {
   const left = new Map(world.store.list(PREFIX, PREFIX_END).map((kv) => [kv.key, kv]));
   for (const proxy of live) {
@@ -107,17 +109,17 @@ function storeDiffers(world: World, live: readonly ProxyProcess[]): string | und
     if (reason !== undefined) return reason;
   }
   const [rest] = left.keys();
-  return rest === undefined ? undefined : `${rest} is in the store, and nobody stands for it`;
+  return rest === undefined ? undefined : `${rest} is in the store but belongs to no live process`;
 }
 
-/** Takes what belongs to the proxy out of `left`; returns what is missing or wrong. */
+/** Removes the root proxy's records from `left`. Returns an error message if one is missing or wrong. */
 function takeOut(left: Map<string, KeyValue>, proxy: ProxyProcess): string | undefined {
   const status = proxy.root?.status();
   if (status === undefined) return undefined;
   const member = left.get(`${PREFIX}proxies/${proxy.id}`);
   const own = status.incarnation as bigint;
   if (member?.createRevision !== own) {
-    return `${proxy.id} is registered at ${String(member?.createRevision ?? 'nothing')}, and says ${String(own)}`;
+    return `${proxy.id} is registered at ${String(member?.createRevision ?? 'nothing')}, but reports ${String(own)}`;
   }
   left.delete(member.key);
   if (decodeMember(member.value)?.attendance === undefined) return `${proxy.id} has no session in the store`;
@@ -127,7 +129,7 @@ function takeOut(left: Map<string, KeyValue>, proxy: ProxyProcess): string | und
     const kv = left.get(key);
     const recorded: string | undefined = decodeClaim(kv?.value ?? '')?.agent;
     if (kv?.createRevision !== (token as bigint) || recorded !== agent)
-      return `${key} is held by ${agent} with token ${String(token)}, which the store does not say`;
+      return `${key} is held by ${agent} with token ${String(token)}, but the store does not match`;
     left.delete(key);
   }
   return undefined;

@@ -3,20 +3,20 @@ import type { LeafConfig, RootConfig, RegistryConfig } from '@xylem/control';
 import type { Host } from './host.ts';
 import { LIVENESS } from './messages.ts';
 
-/** Makes the cores of each process at each of its starts. */
-export interface CoreMakers {
+/** Factories for the state machines, called each time a process starts. */
+export interface CoreFactories {
   readonly leaf: (config: LeafConfig, host: Host) => LeafDiscovery;
   readonly root: (config: RootConfig, host: Host) => RootDiscovery;
   readonly link: (registries: readonly string[], host: Host) => RegistryLink;
   readonly registry: (config: RegistryConfig, host: Host) => RegistryCore;
-  /** What an agent holds against dials that come over its tunnels. */
+  /** Creates the fence with which an agent rejects stale dials. */
   readonly fence: () => DialFence;
   readonly agentLiveness: (host: Host) => Liveness;
   readonly proxyLiveness: (host: Host) => Liveness;
 }
 
-/** As production makes them. */
-export const PRODUCTION: CoreMakers = {
+/** Factories for the unmodified production state machines. */
+export const PRODUCTION_CORES: CoreFactories = {
   leaf: (config, host) => new LeafDiscovery(config, host.random, host.now()),
   root: (config, host) => new RootDiscovery(config, host.random, host.now()),
   link: (registries, host) => new RegistryLink(registries, host.random, host.now()),

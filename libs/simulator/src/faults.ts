@@ -1,6 +1,6 @@
 import { KeyedRandom } from './random.ts';
 
-/** Everything that may go wrong. One fault is one thing that can be left out. */
+/** All kinds of fault. Each planned fault is independent, so shrinking can remove any one of them. */
 const FAULT_KINDS = [
   'proxy-crash',
   'proxy-vanish',
@@ -36,17 +36,17 @@ export interface Fault {
   readonly kind: FaultKind;
   /** Virtual milliseconds from the start. */
   readonly at: number;
-  /** How long it lasts; what it means depends on the kind. */
+  /** Duration of the fault. Its exact meaning depends on the kind. */
   readonly forMs: number;
-  /** In [0, 1): picks the victims among whatever is there then. */
+  /** Number in [0, 1) that selects the target from the candidates at the time of the fault. */
   readonly victim: number;
   readonly other: number;
 }
 
-/** Too much at once to be one kind among others. */
+/** Probability of an `all-rebuilt` fault. It is drawn separately because it is so disruptive. */
 const REBUILT_CHANCE = 0.15;
 
-/** A seed's faults: a random subset of the kinds (swarm testing), so that rare combinations get their turn. */
+/** Plans a seed's faults from a random subset of the kinds (swarm testing), so that rare combinations occur. */
 export function planFaults(seed: number, untilMs: number): readonly Fault[] {
   const random = new KeyedRandom(seed, 'faults');
   const kinds = FAULT_KINDS.filter((kind) => kind !== 'all-rebuilt' && random.chance(`kind/${kind}`, 0.4));

@@ -4,40 +4,40 @@ import type { Scheduler } from './scheduler.ts';
 import type { Trace } from './trace.ts';
 
 /** How a host's monotonic clock differs from virtual time. */
-export interface ClockShape {
-  /** Reading at virtual time 0; a monotonic clock's zero means nothing. */
+export interface ClockSkew {
+  /** Clock reading at virtual time 0. A monotonic clock's origin is arbitrary. */
   readonly offsetMs: number;
   /** Rate: 1 + drift, for example 1.0002. */
   readonly rate: number;
 }
 
-/** What all hosts share. */
-export interface Surroundings {
+/** State shared by all hosts. */
+export interface HostEnvironment {
   readonly seed: number;
   readonly scheduler: Scheduler;
   readonly trace: Trace;
 }
 
 /**
- * One simulated process: its clock, its timers, its pauses and deaths. Work arrives through `run`; a paused process finds
- * it all, in order, when it resumes (SIGSTOP: the clock goes on, nothing is handled); a dead one loses it.
+ * A simulated process with its own clock and timers. All its work goes through `run`. While it is paused, as by SIGSTOP,
+ * its clock advances and work is queued in order. After a crash, work is dropped.
  */
 export class Host implements Clock {
   readonly name: string;
   readonly random: KeyedRandom;
   readonly #scheduler: Scheduler;
   readonly #trace: Trace;
-  readonly #clock: ClockShape;
+  readonly #clock: ClockSkew;
   #generation = 0;
   #alive = false;
   #paused = false;
   #everPaused = false;
   #resumedAt = -Infinity;
   #inbox: (() => void)[] = [];
-  /** Rises whenever the process does some work: checkers look again then. */
+  /** Incremented whenever the process runs, so that checkers can skip unchanged processes. */
   turns = 0;
 
-  constructor(name: string, { seed, scheduler, trace }: Surroundings, clock: ClockShape) {
+  constructor(name: string, { seed, scheduler, trace }: HostEnvironment, clock: ClockSkew) {
     this.name = name;
     this.random = new KeyedRandom(seed, name);
     this.#scheduler = scheduler;
@@ -53,22 +53,22 @@ export class Host implements Clock {
     return this.#paused;
   }
 
-  /** In this life. */
+  /** Whether the process has been paused since it last started. */
   get everPaused(): boolean {
     return this.#everPaused;
   }
 
-  /** Whether it was stopped at any moment of the last `ms`, in virtual time. */
+  /** Reports whether the process was paused at any time in the last `ms` of virtual time. */
   pausedWithin(ms: number): boolean {
     return this.#paused || this.#scheduler.now - this.#resumedAt <= ms;
   }
 
-  /** Rises with every start, so that what an earlier life left behind cannot reach a later one. */
+  /** Incremented on each start, so that callbacks from before a restart can be discarded. */
   get generation(): number {
     return this.#generation;
   }
 
-  /** This start of the process, among all processes. */
+  /** Unique ID of this run of the process. */
   get life(): string {
     return `${this.name}-${String(this.#generation)}`;
   }
@@ -106,7 +106,7 @@ export class Host implements Clock {
     for (const work of inbox) this.run(work);
   }
 
-  /** Handles `work` now, after the pause, or never. */
+  /** Runs `work` immediately. It is queued if the process is paused and dropped if the process is dead. */
   run(work: () => void): void {
     if (!this.#alive) return;
     if (this.#paused) return void this.#inbox.push(work);
@@ -114,7 +114,7 @@ export class Host implements Clock {
     work();
   }
 
-  /** Wraps work for later so that it only runs in this life of the process. */
+  /** Wraps a callback so that it is dropped if the process has restarted in the meantime. */
   bind<A extends readonly unknown[]>(work: (...args: A) => void): (...args: A) => void {
     const generation = this.#generation;
     return (...args) => {
@@ -132,7 +132,7 @@ export class Host implements Clock {
     const wake = this.bind(() => {
       if (!isCancelled) ring();
     });
-    // A nanosecond late, never early: a rounding error early finds nothing due, and would wake us again for ever.
+    // Fire a nanosecond late. If rounding made the timer early, nothing would be due and it would be rearmed forever.
     const timer = this.#scheduler.at((instant - this.#clock.offsetMs) / this.#clock.rate + 1e-6, wake);
     return () => {
       isCancelled = true;
@@ -140,12 +140,12 @@ export class Host implements Clock {
     };
   }
 
-  /** Writes down what the process does. */
+  /** Adds a line to the trace. */
   note(what: string): void {
     this.#trace.add(this.#scheduler.now, this.name, what);
   }
 
-  /** The process did what breaks a promise. */
+  /** Records that this process violated a guarantee. */
   fail(promise: string, detail: string): void {
     this.#trace.fail(this.#scheduler.now, promise, `${this.name} ${detail}`);
   }

@@ -1,3 +1,8 @@
+/**
+ * Deterministic fault simulation. It runs the production state machines of registries, root proxies and leaf agents in
+ * virtual time, on a simulated network, load balancer and store. It injects faults and checks the guarantees in
+ * docs/internals/guarantees.md. A seed fully determines a run.
+ */
 export { catchBug, PLANTED_BUGS } from './planted.ts';
 export { simulate } from './run.ts';
 export type { RunReport } from './run.ts';

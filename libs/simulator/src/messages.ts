@@ -1,12 +1,12 @@
 import type { AgentId, FencingToken, Incarnation, InstanceNonce, LeafId, ProxyId, TunnelId } from '@xylem/base';
 import type { Snapshot, RootCloseReason } from '@xylem/control';
 
-/** What travels both ways on the control stream of a tunnel. */
+/** Liveness messages, sent in both directions on a tunnel's control stream. */
 export type PingMessage =
   | { readonly type: 'ping'; readonly nonce: bigint }
   | { readonly type: 'pong'; readonly nonce: bigint };
 
-/** What travels from agent to root proxy; the fields that decide anything, as in tunnel.proto. */
+/** Messages from agent to root proxy, reduced to the fields of tunnel.proto that affect decisions. */
 export type AgentMessage =
   | {
       readonly type: 'hello';
@@ -20,7 +20,7 @@ export type AgentMessage =
   | { readonly type: 'goodbye'; readonly reason: string }
   | { readonly type: 'dialServed'; readonly dial: number };
 
-/** What travels from root proxy to agent. */
+/** Messages from root proxy to agent. */
 export type ProxyMessage =
   | {
       readonly type: 'welcome';
@@ -37,7 +37,7 @@ export type ProxyMessage =
   | { readonly type: 'goodbye'; readonly reason: string; readonly said: RootCloseReason }
   | { readonly type: 'dial'; readonly dial: number; readonly incarnation: Incarnation; readonly token: FencingToken };
 
-/** Intervals that the welcome states in production; one value for every simulated tunnel. */
+/** Production liveness settings, used for every simulated tunnel. */
 export const LIVENESS = { intervalMs: 5_000, deadAfterMs: 10_000 } as const;
 
 export const DOMAIN = 'xylem.internal';

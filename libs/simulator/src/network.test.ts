@@ -3,12 +3,12 @@ import { test } from 'node:test';
 import { BALANCER_POLICIES, Balancer } from './balancer.ts';
 import { Host } from './host.ts';
 import { Network } from './network.ts';
-import type { Connection, End } from './network.ts';
+import type { SimulatedConnection, SimulatedSocket } from './network.ts';
 import { KeyedRandom } from './random.ts';
 import { Scheduler } from './scheduler.ts';
 import { Trace } from './trace.ts';
 
-function rig(): { scheduler: Scheduler; network: Network; near: Host; far: Host; connection: Connection } {
+function rig(): { scheduler: Scheduler; network: Network; near: Host; far: Host; connection: SimulatedConnection } {
   const scheduler = new Scheduler(1);
   const network = new Network(1, scheduler);
   const host = (name: string): Host =>
@@ -19,7 +19,7 @@ function rig(): { scheduler: Scheduler; network: Network; near: Host; far: Host;
   return { scheduler, network, near, far, connection: network.connect(near, far) };
 }
 
-function record(end: End): string[] {
+function record(end: SimulatedSocket): string[] {
   const seen: string[] = [];
   end.listen({ onMessage: (message) => seen.push(String(message)), onEnd: (how) => seen.push(how) });
   return seen;

@@ -2,34 +2,34 @@ import type { Host } from './host.ts';
 import { KeyedRandom } from './random.ts';
 import type { Scheduler } from './scheduler.ts';
 
-/** What a process sees of one end of a connection. */
-export interface EndHandlers {
+/** Callbacks for one endpoint of a connection. */
+export interface SocketHandlers {
   onMessage(message: unknown): void;
-  /** The last event of the end: `closed` after an orderly close of the other side, `reset` for anything else. */
+  /** Called last, with `closed` if the peer closed gracefully and `reset` otherwise. */
   onEnd(how: 'closed' | 'reset'): void;
 }
 
-/** One end of a simulated TCP connection: in order, reliable until it breaks, silent when the other host vanishes. */
-export class End {
+/** Endpoint of a simulated TCP connection. Delivery is ordered and reliable; a vanished peer sends no notification. */
+export class SimulatedSocket {
   readonly host: Host;
   readonly #generation: number;
-  readonly #connection: Connection;
-  #handlers: EndHandlers | undefined;
+  readonly #connection: SimulatedConnection;
+  #handlers: SocketHandlers | undefined;
   #open = true;
   #diedAt: number | undefined;
-  /** Deliveries to this end that wait until its direction is free, oldest first. */
+  /** Deliveries to this endpoint that a partition is holding back, oldest first. */
   readonly #held: (() => void)[] = [];
-  /** Messages that arrived before anyone listened. */
+  /** Messages that arrived before `listen` was called. */
   readonly #early: (() => void)[] = [];
   #lastArrival = 0;
 
-  constructor(connection: Connection, host: Host) {
+  constructor(connection: SimulatedConnection, host: Host) {
     this.#connection = connection;
     this.host = host;
     this.#generation = host.generation;
   }
 
-  get #peer(): End {
+  get #peer(): SimulatedSocket {
     const [one, other] = this.#connection.ends;
     return one === this ? other : one;
   }
@@ -38,22 +38,22 @@ export class End {
     return this.#peer.host;
   }
 
-  /** Virtual time at which the process at the other end died; undefined while it lives. */
+  /** Virtual time at which the peer process died, or undefined if it is alive. */
   get peerDiedAt(): number | undefined {
     return this.#peer.#diedAt;
   }
 
-  /** Whether the process at the other end has closed it: what is held back may not have told us yet. */
+  /** Whether the peer has closed its endpoint, even if the close has not been delivered yet. */
   get peerClosed(): boolean {
     return !this.#peer.#open;
   }
 
-  /** Whether something between the two ends was blocked at any moment of the last `ms`. */
+  /** Reports whether the path between the endpoints was blocked at any time in the last `ms`. */
   blockedWithin(ms: number): boolean {
     return this.#connection.network.blockedWithin(this.host, this.peer, ms);
   }
 
-  /** Whether the other end may forget the connection: this one is over, or everything has arrived. */
+  /** Whether no deliveries to this endpoint are being held back. */
   get isDone(): boolean {
     return this.#held.length === 0;
   }
@@ -66,7 +66,7 @@ export class End {
     return this.host === host && this.#generation === host.generation;
   }
 
-  listen(handlers: EndHandlers): void {
+  listen(handlers: SocketHandlers): void {
     this.#handlers = handlers;
     for (const deliver of this.#early.splice(0)) deliver();
   }
@@ -81,7 +81,7 @@ export class End {
   }
 
   reset(): void {
-    // A kernel that resets sends nothing again: what is on its way is lost, the reset with it.
+    // The kernel does not retransmit after a reset, so a partition loses both the pending data and the reset.
     if (this.#open && this.#isBlocked) {
       this.#open = false;
       this.#peer.#held.length = 0;
@@ -96,7 +96,7 @@ export class End {
     this.#connection.forgetIfDone();
   }
 
-  /** The process at this end died: its kernel resets the connection, unless the whole host has vanished. */
+  /** Handles the death of this endpoint's process. The connection is reset unless the whole host vanished. */
   die(silently: boolean): void {
     if (!this.#open) return;
     this.#open = false;
@@ -104,7 +104,7 @@ export class End {
     if (!silently) this.break('reset');
   }
 
-  /** The other end hears that the connection is over. */
+  /** Notifies the peer that the connection has closed. */
   break(how: 'closed' | 'reset'): void {
     this.#transmit((peer) => {
       if (!peer.#open) return;
@@ -118,12 +118,12 @@ export class End {
     if (!this.#peer.#isBlocked) for (const arrive of this.#held.splice(0)) this.#schedule(arrive);
   }
 
-  /** Whether nothing that is sent here gets through. */
+  /** Whether a partition blocks sending from this endpoint. */
   get #isBlocked(): boolean {
     return this.#connection.network.blocked(this.host, this.peer);
   }
 
-  #transmit(deliver: (peer: End) => void): void {
+  #transmit(deliver: (peer: SimulatedSocket) => void): void {
     const peer = this.#peer;
     const arrive = (): void => peer.#arrive(() => deliver(peer));
     if (this.#isBlocked) peer.#held.push(arrive);
@@ -133,7 +133,7 @@ export class End {
   #schedule(arrive: () => void): void {
     const { network, random } = this.#connection;
     const arrival = network.scheduler.now + random.between('delay', network.minDelayMs, network.maxDelayMs);
-    // TCP keeps order: nothing overtakes what was sent before. Equal times would be permuted, hence the step.
+    // Preserve TCP ordering. Arrival times must strictly increase, because the scheduler shuffles simultaneous events.
     this.#lastArrival = Math.max(arrival, this.#lastArrival + 1e-6);
     network.scheduler.at(this.#lastArrival, arrive);
   }
@@ -147,21 +147,21 @@ export class End {
   }
 }
 
-export class Connection {
+export class SimulatedConnection {
   readonly network: Network;
   readonly random: KeyedRandom;
-  readonly ends: readonly [End, End];
-  /** The host that relays the bytes, if any: its death cuts the connection. */
+  readonly ends: readonly [SimulatedSocket, SimulatedSocket];
+  /** Host that relays the connection, if any. Its death breaks the connection. */
   readonly through: Host | undefined;
 
   constructor(network: Network, random: KeyedRandom, from: Host, to: Host, through: Host | undefined) {
     this.network = network;
     this.random = random;
     this.through = through;
-    this.ends = [new End(this, from), new End(this, to)];
+    this.ends = [new SimulatedSocket(this, from), new SimulatedSocket(this, to)];
   }
 
-  /** Cuts the connection in the middle: both ends see a reset. */
+  /** Breaks the connection, so that both endpoints see a reset. */
   cut(): void {
     for (const end of this.ends) end.break('reset');
     this.network.forget(this);
@@ -181,16 +181,16 @@ function pair(from: Host, to: Host): string {
   return `${from.name}>${to.name}`;
 }
 
-/** All connections between hosts, and what is broken between them. */
+/** The simulated network, which holds all connections and partitions. */
 export class Network {
   readonly scheduler: Scheduler;
   readonly minDelayMs = 0.2;
   readonly maxDelayMs = 5;
   readonly #seed: number;
-  readonly #connections = new Set<Connection>();
-  /** Directions in which nothing gets through and nothing is refused: packets vanish and are sent again after healing, as TCP does. */
+  readonly #connections = new Set<SimulatedConnection>();
+  /** Blocked directions. Packets are silently dropped and, as in TCP, retransmitted after the partition heals. */
   readonly #blocked = new Set<string>();
-  /** When each direction was last freed. */
+  /** When each direction was last unblocked. */
   readonly #freedAt = new Map<string, number>();
   #opened = 0;
 
@@ -200,15 +200,15 @@ export class Network {
   }
 
   /** Opens a connection; the caller decides beforehand whether `to` would accept. */
-  connect(from: Host, to: Host, through?: Host): Connection {
+  connect(from: Host, to: Host, through?: Host): SimulatedConnection {
     const random = new KeyedRandom(this.#seed, `connection/${from.name}/${to.name}/${String(this.#opened)}`);
     this.#opened += 1;
-    const connection = new Connection(this, random, from, to, through);
+    const connection = new SimulatedConnection(this, random, from, to, through);
     this.#connections.add(connection);
     return connection;
   }
 
-  /** Whether something between the two hosts, in either direction, was blocked at any moment of the last `ms`. */
+  /** Reports whether either direction between the hosts was blocked at any time in the last `ms`. */
   blockedWithin(one: Host, another: Host, ms: number): boolean {
     return [pair(one, another), pair(another, one)].some(
       (key) => this.#blocked.has(key) || this.scheduler.now - (this.#freedAt.get(key) ?? -Infinity) <= ms,
@@ -239,11 +239,11 @@ export class Network {
   }
 
   /** Open connections, oldest first. */
-  connections(): readonly Connection[] {
+  connections(): readonly SimulatedConnection[] {
     return [...this.#connections];
   }
 
-  /** Ends all of a dying process's connections. `silently`: the host vanished, so nobody is told. */
+  /** Closes all connections of a crashed process. With `silently`, the host vanished and peers get no reset. */
   crash(host: Host, silently: boolean): void {
     for (const connection of this.connections()) {
       const end = connection.ends.find((each) => each.isOf(host));
@@ -256,7 +256,7 @@ export class Network {
     }
   }
 
-  forget(connection: Connection): void {
+  forget(connection: SimulatedConnection): void {
     this.#connections.delete(connection);
   }
 }

@@ -8,7 +8,7 @@ const QUICK: Readonly<Record<string, string>> = {
   'dials while idle': 'L2',
   'a tunnel that closes does not free its claim': 'S4',
   'a claim is granted twice': 'S1',
-  'claims hang on no lease': 'S3',
+  'claims are written without a lease': 'S3',
   'a drain closes before it announces': 'drain',
 };
 

@@ -10,8 +10,8 @@ import type {
   RegistryEvent,
 } from '@xylem/control';
 import type { TxnOperation } from '@xylem/store/types';
-import { PRODUCTION } from './cores.ts';
-import type { CoreMakers } from './cores.ts';
+import { PRODUCTION_CORES } from './cores.ts';
+import type { CoreFactories } from './cores.ts';
 import { simulate } from './run.ts';
 import type { Violation } from './trace.ts';
 
@@ -20,12 +20,12 @@ interface Machine<Event, Effect> {
   pollEffect(): Effect | undefined;
 }
 
-/** Stands between a core and its shell. Each part left out lets everything through. */
+/** Intercepts a state machine's events and effects. An omitted hook passes everything through. */
 interface Tap<Event, Effect> {
-  /** What the core is told in place of an event. */
+  /** Returns the events to deliver instead of `event`. */
   event?(event: Event): readonly Event[];
-  /** What the shell is asked to do in place of an effect; `tell` hands the core an event at once. */
-  effect?(effect: Effect, tell: (event: Event) => void): readonly Effect[];
+  /** Returns the effects to emit instead of `effect`. `inject` delivers an event to the state machine immediately. */
+  effect?(effect: Effect, inject: (event: Event) => void): readonly Effect[];
 }
 
 function tapped<Event, Effect, Core extends Machine<Event, Effect>>(core: Core, tap: Tap<Event, Effect>): Core {
@@ -36,7 +36,7 @@ function tapped<Event, Effect, Core extends Machine<Event, Effect>>(core: Core, 
   return Object.assign(core, {
     handle: (event: Event, now: number) => {
       at = now;
-      for (const told of tap.event?.(event) ?? [event]) handle(told, now);
+      for (const mapped of tap.event?.(event) ?? [event]) handle(mapped, now);
     },
     pollEffect: () => {
       while (ready.length === 0) {
@@ -49,34 +49,34 @@ function tapped<Event, Effect, Core extends Machine<Event, Effect>>(core: Core, 
   });
 }
 
-type Mistake = Partial<CoreMakers>;
+type PlantedBug = Partial<CoreFactories>;
 
-function leaf(tap: () => Tap<LeafEvent, LeafEffect>): Mistake {
-  return { leaf: (config, host) => tapped(PRODUCTION.leaf(config, host), tap()) };
+function leaf(tap: () => Tap<LeafEvent, LeafEffect>): PlantedBug {
+  return { leaf: (config, host) => tapped(PRODUCTION_CORES.leaf(config, host), tap()) };
 }
 
-function root(tap: () => Tap<RootEvent, RootEffect>): Mistake {
-  return { root: (config, host) => tapped(PRODUCTION.root(config, host), tap()) };
+function root(tap: () => Tap<RootEvent, RootEffect>): PlantedBug {
+  return { root: (config, host) => tapped(PRODUCTION_CORES.root(config, host), tap()) };
 }
 
-function link(tap: () => Tap<LinkEvent, LinkEffect>): Mistake {
-  return { link: (registries, host) => tapped(PRODUCTION.link(registries, host), tap()) };
+function link(tap: () => Tap<LinkEvent, LinkEffect>): PlantedBug {
+  return { link: (registries, host) => tapped(PRODUCTION_CORES.link(registries, host), tap()) };
 }
 
-function registry(tap: () => Tap<RegistryEvent, RegistryEffect>): Mistake {
-  return { registry: (config, host) => tapped(PRODUCTION.registry(config, host), tap()) };
+function registry(tap: () => Tap<RegistryEvent, RegistryEffect>): PlantedBug {
+  return { registry: (config, host) => tapped(PRODUCTION_CORES.registry(config, host), tap()) };
 }
 
-/** Without the events or effects of one type. */
-function deafTo<Event extends { readonly type: string }>(type: Event['type']): Tap<Event, never> {
+/** Drops all events of one type. */
+function dropEvents<Event extends { readonly type: string }>(type: Event['type']): Tap<Event, never> {
   return { event: (event) => (event.type === type ? [] : [event]) };
 }
 
-function without<Effect extends { readonly type: string }>(type: Effect['type']): Tap<never, Effect> {
+function dropEffects<Effect extends { readonly type: string }>(type: Effect['type']): Tap<never, Effect> {
   return { effect: (effect) => (effect.type === type ? [] : [effect]) };
 }
 
-/** Deaf to all but the first event of a type. */
+/** Drops all but the first event of one type. */
 function onlyFirst<Event extends { readonly type: string }>(type: Event['type']): Tap<Event, never> {
   let known = false;
   return {
@@ -90,7 +90,11 @@ function onlyFirst<Event extends { readonly type: string }>(type: Event['type'])
 }
 
 /** Changes the transactions that write a key of `area`. */
-function rewrite(type: 'put' | 'delete', area: string, change: (txn: TxnOperation) => Partial<TxnOperation>): Mistake {
+function rewrite(
+  type: 'put' | 'delete',
+  area: string,
+  change: (txn: TxnOperation) => Partial<TxnOperation>,
+): PlantedBug {
   return registry(() => ({
     effect: (effect) => {
       if (effect.type !== 'request' || effect.request.type !== 'txn') return [effect];
@@ -101,24 +105,24 @@ function rewrite(type: 'put' | 'delete', area: string, change: (txn: TxnOperatio
   }));
 }
 
-/** Writes to `area` compare no key of `compared`. */
-function unguarded(type: 'put' | 'delete', area: string, compared: string): Mistake {
+/** Removes the comparisons on `compared` keys from transactions that write to `area`. */
+function unguarded(type: 'put' | 'delete', area: string, compared: string): PlantedBug {
   return rewrite(type, area, ({ compares }) => ({
     compares: compares.filter(({ key }) => !key.includes(`/${compared}/`)),
   }));
 }
 
-/** Mistakes put around a core, never into product code: the checkers have to find each. */
-export const PLANTED_BUGS: Readonly<Record<string, Mistake>> = {
-  // Of a leaf agent.
+/** Deliberate bugs that wrap the state machines without changing production code. The checkers must catch each. */
+export const PLANTED_BUGS: Readonly<Record<string, PlantedBug>> = {
+  // Leaf agent bugs.
   'backoff without a ceiling': {
-    leaf: (config, host) => PRODUCTION.leaf({ ...config, backoffMinMs: 60_000, backoffMaxMs: 600_000 }, host),
+    leaf: (config, host) => PRODUCTION_CORES.leaf({ ...config, backoffMinMs: 60_000, backoffMaxMs: 600_000 }, host),
   },
-  'dials while idle': { leaf: (config, host) => PRODUCTION.leaf({ ...config, probeIntervalMs: 5_000 }, host) },
+  'dials while idle': { leaf: (config, host) => PRODUCTION_CORES.leaf({ ...config, probeIntervalMs: 5_000 }, host) },
   'agent serves dials of any incarnation': {
     fence: () => Object.assign(new DialFence(), { check: () => undefined }),
   },
-  'stale gossip is taken for the newest': leaf(() => {
+  'stale gossip is treated as the newest': leaf(() => {
     let revision = 1_000_000n;
     return {
       event: (event) => {
@@ -128,7 +132,7 @@ export const PLANTED_BUGS: Readonly<Record<string, Mistake>> = {
       },
     };
   }),
-  'permits are never given back after a failure': leaf(() => {
+  'permits leak after a failed dial': leaf(() => {
     let failures = 0;
     return {
       event: (event) => {
@@ -138,36 +142,36 @@ export const PLANTED_BUGS: Readonly<Record<string, Mistake>> = {
       effect: (effect) => (effect.type === 'dial' && failures >= 8 ? [] : [effect]),
     };
   }),
-  'that a claim is held goes unheard': leaf(() => deafTo('claimHeld')),
-  'a claim that was granted goes unheard': leaf(() => deafTo('claimGranted')),
-  'a drain announcement goes unheard, and the agent leaves at once': leaf(() => ({
+  'the agent ignores claimHeld': leaf(() => dropEvents('claimHeld')),
+  'the agent ignores claimGranted': leaf(() => dropEvents('claimGranted')),
+  'the agent closes a tunnel as drained without a drain announcement': leaf(() => ({
     effect: (effect) =>
       effect.type === 'closeTunnel' && effect.reason === 'replaced' ? [{ ...effect, reason: 'drained' }] : [effect],
   })),
-  'the agent never takes a silent proxy for dead': {
-    agentLiveness: (host) => tapped(PRODUCTION.agentLiveness(host), without('declareDead')),
+  'the agent never detects a dead root proxy': {
+    agentLiveness: (host) => tapped(PRODUCTION_CORES.agentLiveness(host), dropEffects('declareDead')),
   },
 
-  // Of a root proxy with its claims and its gossip.
-  'the proxy never takes a silent agent for dead': {
-    proxyLiveness: (host) => tapped(PRODUCTION.proxyLiveness(host), without('declareDead')),
+  // Root proxy bugs in claims and gossip.
+  'the root proxy never detects a dead agent': {
+    proxyLiveness: (host) => tapped(PRODUCTION_CORES.proxyLiveness(host), dropEffects('declareDead')),
   },
-  'a tunnel that closes does not free its claim': root(() => deafTo('tunnelClosed')),
+  'a tunnel that closes does not free its claim': root(() => dropEvents('tunnelClosed')),
   'a claim is granted twice': root(() => ({
     effect: (effect) => (effect.type === 'reportHeld' ? [{ type: 'grantClaim', tunnel: effect.tunnel }] : [effect]),
   })),
-  'an unknown outcome is taken for failure': root(() => ({
+  'an unknown outcome is treated as a failure': root(() => ({
     event: (event) =>
       event.type === 'claimUnknown' ? [{ type: 'claimRefused', request: event.request, cause: 'held' }] : [event],
   })),
   'claims are released in memory only': root(() => ({
-    effect: (effect, tell) => {
+    effect: (effect, inject) => {
       if (effect.type !== 'releaseClaim') return [effect];
-      tell({ type: 'claimReleased', request: effect.request });
+      inject({ type: 'claimReleased', request: effect.request });
       return [];
     },
   })),
-  'the first membership is kept for ever': root(() => onlyFirst('membershipChanged')),
+  'membership updates are ignored': root(() => onlyFirst('membershipChanged')),
   'a new incarnation goes unnoticed': root(() => onlyFirst('registryConnected')),
   'a drain closes before it announces': root(() => ({
     effect: (effect) =>
@@ -175,30 +179,30 @@ export const PLANTED_BUGS: Readonly<Record<string, Mistake>> = {
         ? [{ type: 'closeTunnel', tunnel: effect.tunnel, reason: 'drain-deadline', detail: 'stops' }]
         : [effect],
   })),
-  'a challenge is decided without asking': root(() => without('challengeTunnel')),
+  'a challenge sends no PING': root(() => dropEffects('challengeTunnel')),
 
-  // Of a root proxy with its registries.
-  'a lost registry is not reported': link(() => without('reportLost')),
+  // Root proxy bugs in the registry link.
+  'a lost registry is not reported': link(() => dropEffects('reportLost')),
 
-  // Of a registry; most of them have been made around etcd elsewhere.
+  // Registry bugs. Most have occurred in other systems built on etcd.
   'a release is not guarded by its token': rewrite('delete', 'claims', () => ({ compares: [] })),
-  'claims hang on no lease': rewrite('put', 'claims', ({ success }) => ({
+  'claims are written without a lease': rewrite('put', 'claims', ({ success }) => ({
     success: success.map((step) => (step.type === 'put' ? { ...step, lease: 0n } : step)),
   })),
-  'a claim is recorded over the one that is there': unguarded('put', 'claims', 'claims'),
-  'an older instance goes without its claims': registry(() => ({
-    effect: (effect, tell) => {
+  'a claim overwrites an existing record': unguarded('put', 'claims', 'claims'),
+  'a replaced instance leaves its claims behind': registry(() => ({
+    effect: (effect, inject) => {
       if (effect.type !== 'request' || effect.request.type !== 'leaseRevoke') return [effect];
       const outcome = { status: 'failed', cause: 'lease-not-found', detail: 'planted' } as const;
-      tell({ type: 'storeReplied', operation: effect.operation, outcome });
+      inject({ type: 'storeReplied', operation: effect.operation, outcome });
       return [];
     },
   })),
-  'compaction of a watch goes unnoticed': registry(() => deafTo('watchCompacted')),
-  'leases are never kept alive': registry(() => without('keepAlive')),
+  'compaction of a watch goes unnoticed': registry(() => dropEvents('watchCompacted')),
+  'leases are never kept alive': registry(() => dropEffects('keepAlive')),
 };
 
-/** Runs seeds from 1 on until a promise breaks, which has to happen within `maxSeeds`. */
+/** Runs seeds from 1 to `maxSeeds` with a planted bug, and stops at the first violation. */
 export function catchBug(name: string, maxSeeds: number): { seed: number; violation: Violation | undefined } {
   for (let seed = 1; ; seed += 1) {
     const { violation } = simulate({ seed, cores: PLANTED_BUGS[name] ?? {} });

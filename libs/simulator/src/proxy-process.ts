@@ -14,45 +14,45 @@ import type {
 } from '@xylem/control';
 import type { Host } from './host.ts';
 import type { AgentMessage } from './messages.ts';
-import type { End } from './network.ts';
-import type { CoreMakers } from './cores.ts';
+import type { SimulatedSocket } from './network.ts';
+import type { CoreFactories } from './cores.ts';
 import type { KeyedRandom } from './random.ts';
 
 /** The parts of the simulated deployment that this process uses. */
 interface ProxyEnvironment {
-  readonly cores: CoreMakers;
+  readonly cores: CoreFactories;
   readonly registries: ReadonlyMap<string, unknown>;
   readonly gossip: { deliveries(random: KeyedRandom): readonly number[] };
-  openSession(proxy: ProxyProcess, name: string, answer: (end: End | undefined) => void): void;
+  openSession(proxy: ProxyProcess, name: string, answer: (end: SimulatedSocket | undefined) => void): void;
 }
 
-/** As in apps/root-proxy. */
+/** Handshake rate limit. It matches apps/root-proxy. */
 const ADMISSION = { handshakesPerSecond: 50, maxWaitMs: 5_000 } as const;
 const LEAVE_MS = 2_000;
-/** A challenge is answered within a second; whoever was held up within this may have had no chance to. */
+/** An agent that was paused or partitioned within this time may have been unable to answer a 1 s challenge. */
 const ANSWER_MS = 2_000;
 
-/** One tunnel as its root proxy has it. */
+/** The root proxy's state for one tunnel. */
 interface Tunnel {
   readonly id: TunnelId;
   readonly leaf: LeafId;
   readonly agent: AgentId;
-  readonly end: End;
+  readonly end: SimulatedSocket;
   readonly pings: Pings;
-  /** It was told that the claim is its own. */
+  /** Whether the agent was sent a grant. */
   granted: boolean;
   grantedOffline: boolean;
   standsBy: boolean;
   drainAnnounced: boolean;
 }
 
-/** One root proxy: the product's runner, with simulated tunnels and registry sessions. */
+/** A simulated root proxy: the production ProxyRunner on simulated tunnels and registry sessions. */
 export class ProxyProcess implements TunnelHost, SessionHost {
   readonly host: Host;
   readonly id: ProxyId;
   readonly world: ProxyEnvironment;
   readonly #tunnels = new Map<TunnelId, Tunnel>();
-  /** Users' connections of the last round that are not served yet. */
+  /** User dials of the latest round that have not been served yet. */
   readonly #unserved = new Map<number, TunnelId>();
   #runner: ProxyRunner | undefined;
   #admission: HandshakeAdmission | undefined;
@@ -82,12 +82,12 @@ export class ProxyProcess implements TunnelHost, SessionHost {
     return this.host.life as InstanceNonce;
   }
 
-  /** Tunnels as this end sees them: for checkers. */
+  /** Returns the root proxy's open tunnels, for the checkers. */
   tunnelEnds(): readonly Pick<Tunnel, 'id' | 'agent' | 'end' | 'granted'>[] {
     return [...this.#tunnels.values()];
   }
 
-  /** Users come: one connection over every claimed tunnel, with incarnation and token as in production. */
+  /** Sends one user dial on every claimed tunnel, with the incarnation and token that production would send. */
   dialNodes(): void {
     this.#unserved.clear();
     for (const { tunnel, state } of this.root?.status().tunnels ?? []) {
@@ -99,7 +99,7 @@ export class ProxyProcess implements TunnelHost, SessionHost {
     }
   }
 
-  /** Tunnels over which a user of the last round was not served. */
+  /** Tunnels whose dial in the latest round was not served. */
   get unserved(): readonly TunnelId[] {
     return [...this.#unserved.values()];
   }
@@ -127,20 +127,20 @@ export class ProxyProcess implements TunnelHost, SessionHost {
     this.host.crash();
   }
 
-  /** SIGTERM: drains, leaves the registry, then ends. */
+  /** Simulates SIGTERM: drains, deregisters and exits. */
   drain(spreadMs: number, deadlineMs: number, onEnded: () => void): void {
     this.host.note('drains');
     this.onEnded = onEnded;
     this.#runner?.feed({ type: 'drainRequested', spreadMs, deadlineMs });
   }
 
-  /** A ClientHello has come: milliseconds until its handshake may begin; undefined when too many wait. */
+  /** Returns the delay in milliseconds before a new handshake may start, or undefined if the queue is full. */
   admit(): number | undefined {
     return this.#admission?.arrive(this.host.now());
   }
 
-  /** A tunnel's connection has arrived, TLS done. */
-  accept(end: End, via: ProxyId | undefined): void {
+  /** Accepts a tunnel connection whose TLS handshake has completed. */
+  accept(end: SimulatedSocket, via: ProxyId | undefined): void {
     let id: TunnelId | undefined;
     end.listen({
       onMessage: (raw) => {
@@ -156,7 +156,7 @@ export class ProxyProcess implements TunnelHost, SessionHost {
     });
   }
 
-  #attach(end: End, hello: Extract<AgentMessage, { type: 'hello' }>, via: ProxyId | undefined): void {
+  #attach(end: SimulatedSocket, hello: Extract<AgentMessage, { type: 'hello' }>, via: ProxyId | undefined): void {
     const root = this.root;
     if (root === undefined) return;
     const { tunnel: id, leaf, agent } = hello;
@@ -171,8 +171,8 @@ export class ProxyProcess implements TunnelHost, SessionHost {
         this.#closed(id, 'silent');
       },
     });
-    const told = { granted: false, grantedOffline: false, standsBy: false, drainAnnounced: false };
-    this.#tunnels.set(id, { id, leaf, agent, end, pings, ...told });
+    const flags = { granted: false, grantedOffline: false, standsBy: false, drainAnnounced: false };
+    this.#tunnels.set(id, { id, leaf, agent, end, pings, ...flags });
     const { incarnation } = root.status();
     end.send({ type: 'welcome', proxy: this.id, incarnation, via });
     this.#runner?.feed({ ...hello, type: 'attachRequested' });
@@ -203,10 +203,10 @@ export class ProxyProcess implements TunnelHost, SessionHost {
   }
 
   openSession(session: number, registry: string, hello: Hello): ProxySession {
-    let stream: End | undefined;
+    let stream: SimulatedSocket | undefined;
     let isClosed = false;
     const onEnd = (detail: string): void => this.#runner?.sessionEnded(session, detail);
-    const reached = (end: End | undefined): void => {
+    const reached = (end: SimulatedSocket | undefined): void => {
       if (end === undefined) return onEnd('refused');
       if (isClosed) return end.close();
       stream = end;
@@ -269,7 +269,7 @@ export class ProxyProcess implements TunnelHost, SessionHost {
     }
   }
 
-  /** Gossip is the one thing that may be lost, doubled, late and out of order even while the connection is fine. */
+  /** Sends gossip. Unlike other messages, it may be dropped, duplicated or reordered even on a healthy connection. */
   #gossip(id: TunnelId, snapshot: Snapshot): void {
     for (const delayMs of this.world.gossip.deliveries(this.host.random)) {
       const say = (): void => this.#tunnels.get(id)?.end.send({ type: 'gossip', snapshot });
@@ -292,19 +292,19 @@ export class ProxyProcess implements TunnelHost, SessionHost {
     this.host.note(`closes ${id}: ${reason}: ${detail}`);
     if (reason === 'drain-deadline' && !tunnel.drainAnnounced)
       this.host.fail('drain', `closed ${id} for its drain without having announced it`);
-    if (reason === 'replaced' && detail.includes('did not answer') && isWell(end))
-      this.host.fail('S1', `gave the claim of ${id} away, whose process is well`);
-    if (reason === 'claim-lost') this.host.fail('S3', `closed ${id} as lost, and nobody else can have had it`);
+    if (reason === 'replaced' && detail.includes('stopped responding') && isWell(end))
+      this.host.fail('S1', `reassigned the claim of ${id}, whose agent is healthy`);
+    if (reason === 'claim-lost') this.host.fail('S3', `closed ${id} as claim-lost, but no other holder is possible`);
     tunnel.granted = false;
     end.send({ type: 'goodbye', reason: `${reason}: ${detail}`, said: reason });
     end.close();
-    // A closed stream is told after this turn, as a real one would.
+    // Report the close asynchronously, as a real stream would.
     this.host.after(0, () => this.#closed(id, reason));
   }
 }
 
-/** Whether the process at the other end runs, has not closed the connection, and could answer all the time. */
-function isWell(end: End): boolean {
+/** Reports whether the peer is alive, has not closed the connection, and was able to answer a recent challenge. */
+function isWell(end: SimulatedSocket): boolean {
   const { peerDiedAt, peerClosed, peer } = end;
   return peerDiedAt === undefined && !peerClosed && !peer.pausedWithin(ANSWER_MS) && !end.blockedWithin(ANSWER_MS);
 }

@@ -1,6 +1,6 @@
 /**
- * Keyed randomness. Every draw is a function of (seed, entity, site, counter), never of how many draws others made, so that
- * removing one fault or one process leaves all other draws as they were; shrinking depends on it.
+ * Keyed random number generator. Each draw depends only on (seed, entity, site, counter), so removing one fault or
+ * process leaves all other draws unchanged. Shrinking relies on this.
  */
 export class KeyedRandom {
   readonly #seed: number;
@@ -12,7 +12,7 @@ export class KeyedRandom {
     this.#entity = entity;
   }
 
-  /** A number in [0, 1). Same contract as the cores' `Random`. */
+  /** Returns a number in [0, 1). It implements the `Random` interface that the state machines use. */
   next(site: string): number {
     const counter = this.#counters.get(site) ?? 0;
     this.#counters.set(site, counter + 1);
@@ -33,15 +33,15 @@ export class KeyedRandom {
     return this.next(site) < probability;
   }
 
-  /** One of `items`, which must not be empty. */
+  /** Returns a random element of `items`, which must not be empty. */
   pick<T>(site: string, items: readonly T[]): T {
     const item = items[Math.floor(this.next(site) * items.length)];
-    if (item === undefined) throw new Error(`pick from nothing at ${this.#entity}/${site}`);
+    if (item === undefined) throw new Error(`cannot pick from an empty list at ${this.#entity}/${site}`);
     return item;
   }
 }
 
-/** One draw in [0, 1) for a key; pure. */
+/** Returns the number in [0, 1) for a key. It is a pure function. */
 export function draw(seed: number, entity: string, site: string, counter: number): number {
   const first = mix(hashText(entity, mix(seed >>> 0)) ^ Math.imul(counter + 1, 0x9e3779b1));
   const second = mix(hashText(site, first) ^ Math.imul(counter + 0x7f4a7c15, 0x85ebca6b));

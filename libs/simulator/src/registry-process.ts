@@ -1,17 +1,17 @@
 import { DEFAULT_REGISTRY_CONFIG, RegistryRunner } from '@xylem/control';
 import type { RegistryHost, SessionRequest } from '@xylem/control';
 import type { Host } from './host.ts';
-import type { End } from './network.ts';
-import type { CoreMakers } from './cores.ts';
+import type { SimulatedSocket } from './network.ts';
+import type { CoreFactories } from './cores.ts';
 import type { StoreModel } from './store-model.ts';
 
 /** The parts of the simulated deployment that this process uses. */
 interface RegistryEnvironment {
-  readonly cores: CoreMakers;
+  readonly cores: CoreFactories;
   readonly store: StoreModel;
 }
 
-/** One registry: the product's runner, with a simulated store and simulated streams. */
+/** A simulated registry: the production RegistryRunner on a simulated store and simulated streams. */
 export class RegistryProcess {
   readonly host: Host;
   readonly #world: RegistryEnvironment;
@@ -44,15 +44,15 @@ export class RegistryProcess {
     this.#runner.start();
   }
 
-  /** The process dies; the network ends its connections. */
+  /** Kills the process. The network closes its connections separately. */
   crash(): void {
     this.#runner?.stop();
     this.#runner = undefined;
     this.host.crash();
   }
 
-  /** A root proxy's session stream has arrived, with its certificate. */
-  accept(end: End, proxy: string): void {
+  /** Accepts a session stream from an authenticated root proxy. */
+  accept(end: SimulatedSocket, proxy: string): void {
     const runner = this.#runner;
     if (runner === undefined) return;
     const peer = { identity: { kind: 'proxy', proxy }, address: `${proxy}:1`, since: 'now' } as const;
@@ -64,7 +64,7 @@ export class RegistryProcess {
       close: (reason) => {
         this.host.note(`ends the session of ${proxy}: ${reason}`);
         end.close();
-        // A real stream tells its end after this turn, too.
+        // Report the close asynchronously, as a real stream would.
         this.host.after(0, () => runner.closed(session));
       },
     });
@@ -84,7 +84,7 @@ export class RegistryProcess {
         store.keepAlive(host, lease, (ttlMs) => this.#runner?.feed({ type: 'leaseKeptAlive', lease, sentAt, ttlMs }));
       },
       openWatch: (watch, fromRevision) => {
-        closeWatch = store.watch(host, watch, fromRevision, (news) => this.#runner?.feed(news));
+        closeWatch = store.watch(host, watch, fromRevision, (event) => this.#runner?.feed(event));
       },
       closeWatch: () => closeWatch?.(),
       close: () => closeWatch?.(),

@@ -5,7 +5,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { Checkers } from './checkers.ts';
-import { notConverged } from './convergence.ts';
+import { checkConvergence } from './convergence.ts';
 import type { ProxyProcess } from './proxy-process.ts';
 import { KeyedRandom } from './random.ts';
 import { World } from './world.ts';
@@ -45,8 +45,11 @@ class Scene {
   /** Milliseconds until everything is as promised; fails when that takes longer than `limitMs`. */
   untilWhole(limitMs: number): number {
     const from = this.world.now;
-    while (notConverged(this.world) !== undefined) {
-      assert.ok(this.world.now - from < limitMs, `after ${String(limitMs)} ms: ${String(notConverged(this.world))}`);
+    while (checkConvergence(this.world) !== undefined) {
+      assert.ok(
+        this.world.now - from < limitMs,
+        `after ${String(limitMs)} ms: ${String(checkConvergence(this.world))}`,
+      );
       this.runFor(50);
     }
     return this.world.now - from;
@@ -80,7 +83,7 @@ class Scene {
   pool(): number {
     return Math.max(
       ...[...this.world.agents.values()].map(
-        ({ brain }) => brain?.status().entries.filter(({ state }) => state !== 'gone').length ?? 0,
+        ({ discovery }) => discovery?.status().entries.filter(({ state }) => state !== 'gone').length ?? 0,
       ),
     );
   }
@@ -202,13 +205,13 @@ test('a proxy that the balancer leaves out is reached all the same, and directly
   const via = (): string | undefined =>
     scene.world.agents
       .get('berlin-1')
-      ?.brain?.status()
+      ?.discovery?.status()
       .entries.find(({ proxy }) => proxy === 'p2')?.via;
   assert.notEqual(via(), undefined, 'relayed by a proxy that the balancer does reach');
   scene.world.outOfRotation.delete('p2');
   scene.runFor(200_000);
   assert.equal(via(), undefined, 'replaced by a direct tunnel');
-  assert.equal(notConverged(scene.world), undefined);
+  assert.equal(checkConvergence(scene.world), undefined);
 });
 
 test('the only proxy is taken out of the balancer and put back: the agent waits, and does not give up', () => {

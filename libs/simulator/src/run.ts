@@ -2,8 +2,8 @@ import { BALANCER_POLICIES } from './balancer.ts';
 import type { BalancerPolicy } from './balancer.ts';
 import { Chaos } from './chaos.ts';
 import { Checkers } from './checkers.ts';
-import { notConverged, patience } from './convergence.ts';
-import type { CoreMakers } from './cores.ts';
+import { checkConvergence, findConvergenceDelay } from './convergence.ts';
+import type { CoreFactories } from './cores.ts';
 import { planFaults } from './faults.ts';
 import type { Fault } from './faults.ts';
 import { KeyedRandom } from './random.ts';
@@ -11,28 +11,28 @@ import type { TraceLine, Violation } from './trace.ts';
 import { World } from './world.ts';
 import type { WorldOptions } from './world.ts';
 
-/** Faults strike until here, virtual milliseconds. */
+/** Length of the fault injection phase, in virtual milliseconds. */
 const CHAOS_MS = 60_000;
-const LOOK_EVERY_MS = 250;
-/** After healing everything is as promised within this (L9 for restored stores). */
+const POLL_INTERVAL_MS = 250;
+/** Time allowed for convergence after healing (guarantee L9 for restored stores). */
 const CONVERGE_MS = 30_000;
-/** What agents believe that nobody vouches for any more expires. */
-const PATIENCE_MS = 180_000;
-/** L2 is watched for this long once all is claimed. */
+/** Extra time allowed for agents' unconfirmed membership information to expire. */
+const EXTRA_CONVERGE_MS = 180_000;
+/** How long guarantee L2 is observed after convergence. */
 const QUIET_MS = 60_000;
 const UNNOTICED_MS = 30_000;
-/** One jittered probe a minute. */
+/** Dials allowed per agent while idle: one jittered probe per minute. */
 const QUIET_DIALS = 1;
-/** A claim that moves to another tunnel is recorded anew within this. */
+/** Time allowed for recording a claim again after it moves to another tunnel. */
 const REPLACED_MS = 1_000;
 
 export interface RunOptions {
   readonly seed: number;
   readonly keepTrace?: boolean;
-  /** In place of the seed's own. */
+  /** Overrides the faults that the seed would generate. */
   readonly faults?: readonly Fault[];
-  /** In place of the product's: planted bugs. */
-  readonly cores?: Partial<CoreMakers>;
+  /** Overrides production state machines, to plant bugs. */
+  readonly cores?: Partial<CoreFactories>;
 }
 
 export interface RunReport {
@@ -40,15 +40,15 @@ export interface RunReport {
   readonly balancer: BalancerPolicy;
   readonly faults: readonly Fault[];
   readonly violation: Violation | undefined;
-  /** Virtual milliseconds from healing until all was as promised. */
+  /** Virtual milliseconds from healing to convergence. */
   readonly convergedMs: number | undefined;
   readonly steps: number;
   readonly hash: string;
   readonly trace: readonly TraceLine[];
 }
 
-/** The deployment that a seed stands for. */
-function worldOf({ seed, keepTrace = false, cores = {} }: RunOptions): WorldOptions {
+/** Generates the deployment for a seed. */
+function generateWorld({ seed, keepTrace = false, cores = {} }: RunOptions): WorldOptions {
   const random = new KeyedRandom(seed, 'options');
   const balancer = random.pick('balancer', BALANCER_POLICIES);
   const leaves = ['berlin', 'tokyo'].slice(0, random.integer('leaves', 1, 2));
@@ -64,10 +64,10 @@ function worldOf({ seed, keepTrace = false, cores = {} }: RunOptions): WorldOpti
   };
 }
 
-/** One seed from start to verdict. Pure: the same options give the same report. */
+/** Simulates one seed. The same options always produce the same report. */
 export function simulate(options: RunOptions): RunReport {
   const { seed } = options;
-  const shape = worldOf(options);
+  const shape = generateWorld(options);
   const world = new World(shape);
   const faults = options.faults ?? planFaults(seed, CHAOS_MS);
   const convergedMs = new Run(world, faults).verdict();
@@ -97,7 +97,7 @@ class Run {
     this.#checkers = new Checkers(world);
   }
 
-  /** Faults, healing, a quiet minute. Returns how long it took to be whole again, undefined when it took too long. */
+  /** Runs the fault, healing and idle phases. Returns the convergence time, or undefined if there was no convergence. */
   verdict(): number | undefined {
     try {
       this.#advance(CHAOS_MS);
@@ -116,10 +116,10 @@ class Run {
     return this.#world.trace.violation !== undefined;
   }
 
-  /** Runs on until then, or to the first broken promise. */
+  /** Runs until the given time or the first violation. */
   #advance(until: number): void {
     for (let at = this.#world.now; at < until && !this.#isBroken;) {
-      at = Math.min(at + LOOK_EVERY_MS, until);
+      at = Math.min(at + POLL_INTERVAL_MS, until);
       while (!this.#isBroken && this.#world.scheduler.step(at)) this.#checkers.afterStep();
       this.#checkers.look(this.#chaos.calm);
     }
@@ -130,20 +130,20 @@ class Run {
     const from = world.now;
     let due = from + CONVERGE_MS;
     for (;;) {
-      this.#advance(world.now + LOOK_EVERY_MS);
+      this.#advance(world.now + POLL_INTERVAL_MS);
       if (this.#isBroken) return undefined;
-      const reason = notConverged(world);
+      const reason = checkConvergence(world);
       if (reason === undefined) return world.now - from;
-      if (world.now >= due && patience(world) !== undefined)
-        due = Math.min(world.now + CONVERGE_MS, from + CONVERGE_MS + PATIENCE_MS);
+      if (world.now >= due && findConvergenceDelay(world) !== undefined)
+        due = Math.min(world.now + CONVERGE_MS, from + CONVERGE_MS + EXTRA_CONVERGE_MS);
       if (world.now > due) world.fail('L1', `${reason}, ${(world.now - from).toFixed(0)} ms after everything healed`);
     }
   }
 
-  /** L2: nothing to do means nothing is dialled. L4: users of every claimed tunnel are served. */
+  /** Checks that idle agents do not dial (L2) and that every claimed tunnel serves users (L4). */
   #watchQuiet(): void {
     const world = this.#world;
-    // An unused tunnel that was lost in silence is noticed only now.
+    // Allow time for detecting idle tunnels that were lost without a reset.
     this.#advance(world.now + UNNOTICED_MS);
     const before = new Map([...world.agents.values()].map((agent) => [agent, agent.dialsMade]));
     const lives = world.liveProxies().map((proxy) => ({ proxy, life: proxy.root?.status().incarnation }));
@@ -151,19 +151,19 @@ class Run {
     this.#advance(world.now + QUIET_MS);
     for (const { proxy, life } of lives)
       if (proxy.root?.status().incarnation !== life)
-        proxy.host.fail('S3', 'lost its registration while all is well, and registered anew');
+        proxy.host.fail('S3', 'registered again although no fault was active');
     for (const [{ host, dialsMade }, dials] of before) {
       if (dialsMade - dials > QUIET_DIALS)
         host.fail('L2', `dialled ${String(dialsMade - dials)} times in a quiet minute`);
     }
-    // A relayed tunnel that is just being replaced by a direct one is recorded anew.
+    // A relayed tunnel may just have been replaced by a direct one, so allow time for its claim to be recorded.
     const until = world.now + REPLACED_MS;
-    while (!this.#isBroken && notConverged(world) !== undefined && world.now < until)
-      this.#advance(world.now + LOOK_EVERY_MS);
-    const reason = notConverged(world);
+    while (!this.#isBroken && checkConvergence(world) !== undefined && world.now < until)
+      this.#advance(world.now + POLL_INTERVAL_MS);
+    const reason = checkConvergence(world);
     if (reason !== undefined) world.fail('L1', `lost again in a quiet minute: ${reason}`);
     for (const { host, unserved } of world.liveProxies())
       if (unserved.length > 0)
-        host.fail('L4', `has users who were not served while all is well: ${unserved.join(', ')}`);
+        host.fail('L4', `has unserved dials although no fault was active: ${unserved.join(', ')}`);
   }
 }

@@ -14,8 +14,8 @@ interface Entry {
 }
 
 /**
- * Virtual time. Events run in order of time; events of one instant run in an order drawn from the seed, because real
- * schedulers promise none. Milliseconds; fractions are allowed.
+ * Runs events in virtual time, measured in fractional milliseconds. Simultaneous events run in an order drawn from the
+ * seed, because real schedulers do not guarantee one.
  */
 export class Scheduler {
   readonly #seed: number;
@@ -54,7 +54,7 @@ export class Scheduler {
     return this.at(this.#now + delayMs, run);
   }
 
-  /** Runs the next event due at `until` or before. False when there is none; the clock then stands at `until`. */
+  /** Runs the next event that is due by `until`. If there is none, advances the clock to `until` and returns false. */
   step(until: number): boolean {
     for (;;) {
       const top = this.#heap.first;

@@ -3,23 +3,23 @@ import type { KeyValue } from '@xylem/store/types';
 import type { ProxyProcess } from './proxy-process.ts';
 import type { World } from './world.ts';
 
-/** A registered root proxy as the store has it. */
-export interface Registered {
+/** A root proxy's member record in the store. */
+export interface RegisteredProxy {
   readonly createRevision: bigint;
 }
 
-/** Looks at the store itself, without delay, and remembers what was ever in it. */
+/** Checks guarantees by reading the store directly and keeping a history of its tokens. */
 export class StoreChecks {
   readonly #world: World;
   readonly #lastToken = new Map<string, bigint>();
-  /** Tokens that were ever recorded, by key of the claim. */
+  /** All tokens ever recorded, by claim key. */
   readonly #written = new Map<string, Set<bigint>>();
-  /** The last token that each life of a proxy went by, by its nonce and the key of the claim. */
+  /** Last token that each root proxy process used, by instance nonce and claim key. */
   readonly #used = new Map<string, bigint>();
-  /** The greatest token that anybody ever went by, by key of the claim. */
+  /** Highest token that any process has used, by claim key. */
   readonly #greatest = new Map<string, bigint>();
   #claims = new Map<string, KeyValue>();
-  #members: ReadonlyMap<string, Registered> = new Map();
+  #members: ReadonlyMap<string, RegisteredProxy> = new Map();
   #revision = 0n;
   #restores = 0;
 
@@ -28,7 +28,7 @@ export class StoreChecks {
   }
 
   /** Registered root proxies as of now. */
-  get members(): ReadonlyMap<string, Registered> {
+  get members(): ReadonlyMap<string, RegisteredProxy> {
     return this.#members;
   }
 
@@ -37,12 +37,12 @@ export class StoreChecks {
     return [...this.#claims.values()];
   }
 
-  /** S2 and S3 in the store: one claim per leaf cluster and root proxy, tokens rise, no record of an incarnation that is over, none taken from its holder. */
+  /** Checks S2 and S3: tokens increase, claims belong to the current incarnation, and held claims are never deleted. */
   afterStep(): void {
     const { store, restores } = this.#world.store;
     if (store.revision === this.#revision && restores === this.#restores) return;
     const restored = restores !== this.#restores;
-    // What comes back with a backup is older than what was there.
+    // A restore legitimately brings back older tokens.
     if (restored) this.#lastToken.clear();
     this.#restores = restores;
     this.#revision = store.revision;
@@ -53,7 +53,7 @@ export class StoreChecks {
   }
 
   #read(): void {
-    const members = new Map<string, Registered>();
+    const members = new Map<string, RegisteredProxy>();
     const claims = new Map<string, KeyValue>();
     for (const kv of this.#world.store.list(PREFIX, PREFIX_END)) {
       const parsed = parseKey(kv.key);
@@ -90,14 +90,14 @@ export class StoreChecks {
     this.#written.set(key, tokens);
   }
 
-  /** S3: only whoever has the token takes a record away, and never while the claim is held by it. */
-  #checkVanished(members: ReadonlyMap<string, Registered>, claims: ReadonlyMap<string, KeyValue>): void {
+  /** Checks S3: a claim record is never deleted while a tunnel holds the claim with its token. */
+  #checkVanished(members: ReadonlyMap<string, RegisteredProxy>, claims: ReadonlyMap<string, KeyValue>): void {
     for (const [key, old] of claims) {
       if (this.#claims.get(key)?.createRevision === old.createRevision) continue;
       const parsed = parseKey(key);
       if (parsed.kind !== 'claim') continue;
       const { proxy: name, leaf } = parsed.claim;
-      // With the member gone its lease was revoked or lapsed, and the claims with it.
+      // If the member is gone, its lease was revoked or expired, which also deletes its claims.
       if (members.get(name)?.createRevision !== this.#members.get(name)?.createRevision) continue;
       const held = this.#world
         .instances(name)
@@ -115,19 +115,19 @@ export class StoreChecks {
     }
   }
 
-  /** S2: a token that a proxy goes by has been in the store, and is above all that it or an earlier life went by. */
+  /** Checks S2: each token that a root proxy uses was recorded, and is higher than all tokens used before it. */
   checkTokens(proxy: ProxyProcess): void {
     for (const { leaf, token } of proxy.root?.status().tunnels ?? []) {
       if (token === 0n) continue;
       const key = `${PREFIX}claims/${leaf}/${proxy.id}`;
       if (this.#written.get(key)?.has(token) !== true)
-        this.#world.fail('S2', `${proxy.id} goes by token ${String(token)} of ${key}, which was never recorded`);
+        this.#world.fail('S2', `${proxy.id} uses token ${String(token)} of ${key}, which was never recorded`);
       const own = `${proxy.nonce} ${key}`;
       if (this.#used.get(own) === token) continue;
       this.#used.set(own, token);
       const greatest = this.#greatest.get(key) ?? 0n;
       if (token <= greatest)
-        this.#world.fail('S2', `${proxy.id} goes by token ${String(token)} of ${key} after ${String(greatest)}`);
+        this.#world.fail('S2', `${proxy.id} uses token ${String(token)} of ${key} after ${String(greatest)}`);
       this.#greatest.set(key, token);
     }
   }

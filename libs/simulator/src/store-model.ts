@@ -5,21 +5,21 @@ import type { Host } from './host.ts';
 import { KeyedRandom } from './random.ts';
 import type { Scheduled, Scheduler } from './scheduler.ts';
 import { StoreWatches } from './store-watches.ts';
-import type { StoreLies, WatchNews } from './store-watches.ts';
+import type { StoreFaults, WatchUpdate } from './store-watches.ts';
 
 const MIN_DELAY_MS = 0.3;
 const MAX_DELAY_MS = 4;
-/** How long a request of unknown outcome may be on its way: well beyond its deadline. */
+/** Maximum delay of a request with an unknown outcome. It is well beyond the request's deadline. */
 const LATE_MS = 6_000;
 const CLUSTER = 7n;
 /** The documented `--bump-revision` value for an etcd restore, scaled down to keep traces readable. */
 const REVISION_BUMP = 1_000n;
-/** Of somebody else who uses the same store. */
+/** Key written by an unrelated client of the same store. */
 const FOREIGN_KEY = '/elsewhere';
 
-/** The store of a simulated deployment: the product's own MVCC core behind delays, failures and lies. */
+/** The simulated store: the production MVCC core with injected delays and faults. */
 export class StoreModel {
-  readonly lies: StoreLies = { down: false, unknownOutcome: 0, lyingKeepalive: 0, watchLagMs: 0 };
+  readonly faults: StoreFaults = { down: false, unknownOutcome: 0, lyingKeepalive: 0, watchLagMs: 0 };
   readonly #scheduler: Scheduler;
   readonly #random: KeyedRandom;
   readonly #watches: StoreWatches;
@@ -36,20 +36,20 @@ export class StoreModel {
     this.#scheduler = scheduler;
     this.#random = new KeyedRandom(seed, 'store');
     this.#store = new MvccStore({}, this.#random, 0);
-    this.#watches = new StoreWatches(seed, scheduler, this.lies);
+    this.#watches = new StoreWatches(seed, scheduler, this.faults);
   }
 
-  /** For checkers: the truth, without delay. */
+  /** The underlying store, which checkers read without delays or faults. */
   get store(): MvccStore {
     return this.#store;
   }
 
-  /** How often an older state was put in place of the present one. */
+  /** Number of restores from backup. */
   get restores(): number {
     return this.#restores;
   }
 
-  /** The first revision after the last restore; 0n before any. */
+  /** First revision after the last restore, or zero if there was none. */
   get restoredAt(): bigint {
     return this.#restoredAt;
   }
@@ -58,7 +58,7 @@ export class StoreModel {
     return this.#store.snapshot();
   }
 
-  /** Every key under a prefix as it is now. */
+  /** Returns the current keys in a range. */
   list(prefix: string, end: string): readonly KeyValue[] {
     return this.#store.list(prefix, end);
   }
@@ -67,16 +67,16 @@ export class StoreModel {
     const answer = host.bind(reply);
     const unknown = (detail: string): void =>
       void this.#scheduler.after(timeoutMs, () => answer({ status: 'unknown', detail }));
-    if (this.lies.down) return unknown('the store did not answer');
-    const lost = this.#random.chance('unknown', this.lies.unknownOutcome);
+    if (this.faults.down) return unknown('the store did not answer');
+    const lost = this.#random.chance('unknown', this.faults.unknownOutcome);
     if (lost && this.#random.chance('lost-before', 0.5)) {
-      // A request that nobody waits for any more may still be applied: it was only held up.
+      // A request that timed out may only have been delayed, and can still be applied.
       if (this.#random.chance('late', 0.5))
         this.#scheduler.after(this.#random.between('how-late', 0, LATE_MS), () => this.#applyLate(operation));
       return unknown('the request was lost');
     }
     this.#later(() => {
-      if (this.lies.down) return unknown('the store stopped answering');
+      if (this.faults.down) return unknown('the store stopped answering');
       const outcome = this.#execute(operation);
       if (lost) {
         this.#note('a request was applied, and its answer lost');
@@ -87,33 +87,33 @@ export class StoreModel {
   }
 
   #applyLate(operation: StoreOperation): void {
-    if (this.lies.down || operation.type === 'range') return;
+    if (this.faults.down || operation.type === 'range') return;
     this.#note('a request lands late');
     this.#execute(operation);
   }
 
   keepAlive(host: Host, lease: bigint, reply: (ttlMs: number) => void): void {
     const answer = host.bind(reply);
-    if (this.lies.down) return;
+    if (this.faults.down) return;
     this.#later(() => {
-      if (this.lies.down) return;
+      if (this.faults.down) return;
       const keptMs = this.#store.keepAlive(lease, this.#scheduler.now);
       this.#changed();
-      const lie = keptMs === 0 && this.#random.chance('keepalive', this.lies.lyingKeepalive);
+      const lie = keptMs === 0 && this.#random.chance('keepalive', this.faults.lyingKeepalive);
       const ttlMs = lie ? 10_000 : keptMs;
       this.#later(() => answer(ttlMs));
     });
   }
 
-  /** Watches all that registries watch; returns the way to close it. */
-  watch(host: Host, watch: number, fromRevision: bigint, reply: (news: WatchNews) => void): () => void {
-    const tell = host.bind(reply);
+  /** Watches the registry's key prefix. Returns a function that closes the watch. */
+  watch(host: Host, watch: number, fromRevision: bigint, reply: (event: WatchUpdate) => void): () => void {
+    const notify = host.bind(reply);
     let isClosed = false;
     let close = (): void => undefined;
     this.#later(() => {
       if (isClosed) return;
-      if (this.lies.down) tell({ type: 'watchLost', watch, detail: 'the store does not answer' });
-      else close = this.#watches.open(this.#store, watch, fromRevision, tell);
+      if (this.faults.down) notify({ type: 'watchLost', watch, detail: 'the store does not answer' });
+      else close = this.#watches.open(this.#store, watch, fromRevision, notify);
     });
     return () => {
       isClosed = true;
@@ -126,7 +126,7 @@ export class StoreModel {
     this.#watches.breakAll(detail);
   }
 
-  /** Forgets history while nobody watches: others wrote to the store meanwhile, so resumed watches come too late. */
+  /** Breaks all watches, then writes and compacts, so that resumed watches find their revision compacted. */
   compact(): void {
     this.breakWatches('compacted');
     for (const value of ['one', 'two']) {
@@ -156,7 +156,7 @@ export class StoreModel {
     this.#execute({ type: 'leaseRevoke', lease: this.#random.pick('revoke', leases) });
   }
 
-  /** Puts an older state in place of the present one, as an operator does with a backup and etcd's flags for that. */
+  /** Restores a backup and bumps the revision, as an operator would with etcd. */
   restore(state: MvccState): void {
     const { revision } = this.#store;
     this.breakWatches('store restored');
@@ -179,7 +179,7 @@ export class StoreModel {
     return { status: 'done', header: { cluster: CLUSTER, revision: this.#store.revision, term: this.#term }, result };
   }
 
-  /** After every change: deliver to watchers, and wake when the next lease ends. */
+  /** Notifies watchers and schedules the next lease expiry. Call it after every change. */
   #changed(): void {
     this.#watches.pump(this.#store);
     this.#expiry?.cancel();

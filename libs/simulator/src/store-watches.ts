@@ -4,53 +4,53 @@ import type { MvccStore } from '@xylem/store/mvcc';
 import { KeyedRandom } from './random.ts';
 import type { Scheduler } from './scheduler.ts';
 
-/** How the store misbehaves now. All of it has been seen of real etcd clusters. */
-export interface StoreLies {
-  /** No request is answered: quorum lost. */
+/** Currently active store faults. Each has been observed in real etcd clusters. */
+export interface StoreFaults {
+  /** Whether quorum is lost, so that no request is answered. */
   down: boolean;
-  /** Chance that a request is executed and its answer lost, or lost before it was executed: both look alike. */
+  /** Probability that a request or its response is lost. The client cannot notify which. */
   unknownOutcome: number;
-  /** Chance that a keepalive of a lease that is gone is acknowledged all the same. */
+  /** Probability that a keepalive for an expired lease is wrongly acknowledged. */
   lyingKeepalive: number;
-  /** Added to each watch delivery, at most. */
+  /** Maximum extra delay of each watch event. */
   watchLagMs: number;
 }
 
-/** What a store tells of a watch. */
-export type WatchNews = Extract<RegistryEvent, { readonly watch: number }>;
+/** An event delivered on a watch. */
+export type WatchUpdate = Extract<RegistryEvent, { readonly watch: number }>;
 
 interface Watcher {
   readonly watch: number;
-  /** The first revision that was not told yet. */
+  /** First revision not yet delivered. */
   next: bigint;
-  readonly tell: (news: WatchNews) => void;
+  readonly notify: (event: WatchUpdate) => void;
   lastDelivery: number;
-  /** What came while the store answers nobody, oldest first. */
-  readonly held: WatchNews[];
+  /** Events held back while the store is down, oldest first. */
+  readonly held: WatchUpdate[];
 }
 
 const MIN_DELAY_MS = 0.3;
 const MAX_DELAY_MS = 4;
-/** How often what is held back is tried again. */
+/** Retry interval for delivering held events. */
 const HELD_MS = 20;
 
-/** Everybody's watches on one state of the store. Each watcher hears in order, each at its own delay. */
+/** All open watches on the store. Each receives its events in order, with its own random delays. */
 export class StoreWatches {
   readonly #scheduler: Scheduler;
   readonly #random: KeyedRandom;
-  readonly #lies: StoreLies;
+  readonly #faults: StoreFaults;
   readonly #watchers = new Set<Watcher>();
 
-  constructor(seed: number, scheduler: Scheduler, lies: StoreLies) {
+  constructor(seed: number, scheduler: Scheduler, faults: StoreFaults) {
     this.#scheduler = scheduler;
     this.#random = new KeyedRandom(seed, 'watches');
-    this.#lies = lies;
+    this.#faults = faults;
   }
 
-  /** Returns the way to close it. `next` 0n: from now on. */
-  open(store: MvccStore, watch: number, next: bigint, tell: (news: WatchNews) => void): () => void {
+  /** Opens a watch from revision `next`, or from now if it is zero. Returns a function that closes the watch. */
+  open(store: MvccStore, watch: number, next: bigint, notify: (event: WatchUpdate) => void): () => void {
     const first = next === 0n ? store.revision + 1n : next;
-    const watcher: Watcher = { watch, next: first, tell, lastDelivery: this.#scheduler.now, held: [] };
+    const watcher: Watcher = { watch, next: first, notify, lastDelivery: this.#scheduler.now, held: [] };
     this.#watchers.add(watcher);
     this.#deliver(watcher, { type: 'watchOpened', watch });
     this.pump(store);
@@ -62,7 +62,7 @@ export class StoreWatches {
     for (const watcher of this.#watchers) this.#end(watcher, { type: 'watchLost', watch: watcher.watch, detail });
   }
 
-  /** Delivers what the store has ready. */
+  /** Delivers new store events to every watch. */
   pump(store: MvccStore): void {
     const { revision } = store;
     for (const watcher of this.#watchers) {
@@ -76,23 +76,23 @@ export class StoreWatches {
     }
   }
 
-  #end(watcher: Watcher, news: WatchNews): void {
+  #end(watcher: Watcher, event: WatchUpdate): void {
     this.#watchers.delete(watcher);
-    this.#deliver(watcher, news);
+    this.#deliver(watcher, event);
   }
 
-  #deliver(watcher: Watcher, news: WatchNews): void {
-    const lag = this.#random.between('lag', MIN_DELAY_MS, MAX_DELAY_MS + this.#lies.watchLagMs);
+  #deliver(watcher: Watcher, event: WatchUpdate): void {
+    const lag = this.#random.between('lag', MIN_DELAY_MS, MAX_DELAY_MS + this.#faults.watchLagMs);
     watcher.lastDelivery = Math.max(this.#scheduler.now + lag, watcher.lastDelivery + 1e-6);
     this.#scheduler.at(watcher.lastDelivery, () => {
-      watcher.held.push(news);
+      watcher.held.push(event);
       if (watcher.held.length === 1) this.#release(watcher);
     });
   }
 
-  /** What is held back is tried again and again, in its order. */
+  /** Delivers held events in order, retrying until the store is up. */
   #release(watcher: Watcher): void {
-    if (this.#lies.down) return void this.#scheduler.after(HELD_MS, () => this.#release(watcher));
-    for (const news of watcher.held.splice(0)) watcher.tell(news);
+    if (this.#faults.down) return void this.#scheduler.after(HELD_MS, () => this.#release(watcher));
+    for (const event of watcher.held.splice(0)) watcher.notify(event);
   }
 }

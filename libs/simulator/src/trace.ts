@@ -7,19 +7,19 @@ export interface TraceLine {
   readonly what: string;
 }
 
-/** A broken promise; `promise` names it as in docs/internals/guarantees.md. */
+/** A violation of one of the guarantees in docs/internals/guarantees.md. */
 export interface Violation {
   readonly promise: string;
   readonly at: number;
   readonly detail: string;
 }
 
-/** What happened, in order: a running hash always, the lines themselves when asked for; and the first promise that broke. */
+/** Records a run: a running hash of its events, optionally the events themselves, and the first violation. */
 export class Trace {
   readonly #lines: TraceLine[] | undefined;
   #hash = 0x811c9dc5;
   #violation: Violation | undefined;
-  /** Told each line, in order. */
+  /** Called for each line, in order. */
   onLine: ((line: TraceLine) => void) | undefined;
 
   constructor(keepLines: boolean) {
@@ -32,7 +32,7 @@ export class Trace {
     this.onLine?.({ at, who, what });
   }
 
-  /** Only the first broken promise is kept: later ones are likely its consequences. */
+  /** Records a violation. Only the first is stored, because later ones are probably its consequences. */
   fail(at: number, promise: string, detail: string): void {
     this.#violation ??= { promise, at, detail };
   }
@@ -41,7 +41,7 @@ export class Trace {
     return this.#violation;
   }
 
-  /** Equal for equal runs: determinism is checked by comparing it. */
+  /** Hash of all lines so far. Comparing it between runs verifies determinism. */
   get hash(): string {
     return this.#hash.toString(16).padStart(8, '0');
   }
@@ -51,7 +51,7 @@ export class Trace {
   }
 }
 
-/** One line a person can read: time, process, event. */
+/** Formats a trace line as time, process and event. */
 export function formatTraceLine(line: TraceLine): string {
   return `${(line.at / 1000).toFixed(3).padStart(10)}s  ${line.who.padEnd(14)}  ${line.what}`;
 }

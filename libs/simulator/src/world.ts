@@ -4,12 +4,12 @@ import type { DialFailure, Member } from '@xylem/control';
 import { AgentProcess } from './agent-process.ts';
 import { Balancer } from './balancer.ts';
 import type { Backend, BalancerPolicy } from './balancer.ts';
-import { PRODUCTION } from './cores.ts';
-import type { CoreMakers } from './cores.ts';
+import { PRODUCTION_CORES } from './cores.ts';
+import type { CoreFactories } from './cores.ts';
 import { Host } from './host.ts';
 import { DOMAIN } from './messages.ts';
 import { Network } from './network.ts';
-import type { End } from './network.ts';
+import type { SimulatedSocket } from './network.ts';
 import { ProxyProcess } from './proxy-process.ts';
 import { KeyedRandom } from './random.ts';
 import { RegistryProcess } from './registry-process.ts';
@@ -17,7 +17,7 @@ import { Scheduler } from './scheduler.ts';
 import { StoreModel } from './store-model.ts';
 import { Trace } from './trace.ts';
 
-/** How often the balancer's health check looks. */
+/** Interval of the load balancer's health checks. */
 const HEALTH_INTERVAL_MS = 1_000;
 /** How often users dial over every tunnel. */
 const TRAFFIC_INTERVAL_MS = 2_000;
@@ -26,20 +26,20 @@ export interface WorldOptions {
   readonly seed: number;
   readonly registries: number;
   readonly proxies: number;
-  /** Agents of each leaf cluster, by its name. */
+  /** Number of agents in each leaf cluster, keyed by its name. */
   readonly leaves: Readonly<Record<string, number>>;
   readonly balancer: BalancerPolicy;
-  /** In place of the product's cores: planted bugs. */
-  readonly cores?: Partial<CoreMakers>;
+  /** Overrides production state machines, to plant bugs. */
+  readonly cores?: Partial<CoreFactories>;
   readonly keepTrace?: boolean;
-  /** Clock rates differ by up to this part; 0 for exact clocks. */
+  /** Maximum relative clock drift. Zero gives exact clocks. */
   readonly drift?: number;
 }
 
-/** A whole simulated deployment: the product's cores, and everything between them under control of one seed. */
+/** A complete simulated deployment, in which one seed controls everything around the production state machines. */
 export class World {
   readonly seed: number;
-  readonly cores: CoreMakers;
+  readonly cores: CoreFactories;
   readonly scheduler: Scheduler;
   readonly network: Network;
   readonly store: StoreModel;
@@ -47,22 +47,22 @@ export class World {
   readonly gossip = new GossipFaults();
   readonly balancer: Balancer;
   readonly registries = new Map<string, RegistryProcess>();
-  /** By host. */
+  /** Root proxies, keyed by host name. */
   readonly proxies = new Map<string, ProxyProcess>();
   readonly agents = new Map<string, AgentProcess>();
   readonly #options: WorldOptions;
   readonly #random: KeyedRandom;
   readonly #healthy = new Set<string>();
-  /** Set to end the users' dials. */
+  /** Set to true to stop generating user dials. */
   quiet = false;
-  /** Root proxies that the balancer's operator has taken out: they live, and it sends them nobody. */
+  /** Running root proxies that have been removed from the load balancer's rotation. */
   readonly outOfRotation = new Set<string>();
   #nextProxy = 0;
 
   constructor(options: WorldOptions) {
     this.seed = options.seed;
     this.#options = options;
-    this.cores = { ...PRODUCTION, ...options.cores };
+    this.cores = { ...PRODUCTION_CORES, ...options.cores };
     this.scheduler = new Scheduler(options.seed);
     this.network = new Network(options.seed, this.scheduler);
     this.trace = new Trace(options.keepTrace ?? false);
@@ -97,12 +97,12 @@ export class World {
     return this.#startProxy(name as ProxyId, name);
   }
 
-  /** Starts a root proxy under the name of another, on a host of its own: what is done for one that seems to be dead. */
+  /** Starts a root proxy with the same name on a new host, as an operator would for one that appears dead. */
   replaceProxy(old: ProxyProcess): ProxyProcess {
     return this.#startProxy(old.id, `${old.host.name}b`);
   }
 
-  /** Every process that bears this name, oldest first. */
+  /** Returns all root proxy processes with this ID, oldest first. */
   instances(id: string): readonly ProxyProcess[] {
     return [...this.proxies.values()].filter((proxy) => proxy.id === id);
   }
@@ -114,7 +114,7 @@ export class World {
     return proxy;
   }
 
-  /** A process dies: kill -9, or with `silently` its whole host vanishes. */
+  /** Kills a process, as with kill -9. With `silently`, its whole host vanishes. */
   crash(process: ProxyProcess | AgentProcess | RegistryProcess, silently = false): void {
     this.network.crash(process.host, silently);
     process.crash();
@@ -125,14 +125,14 @@ export class World {
     while (this.scheduler.step(until));
   }
 
-  /** Root proxies that are up and not on their way out. */
+  /** Returns the root proxies that are running and not draining. */
   liveProxies(): readonly ProxyProcess[] {
     return [...this.proxies.values()].filter(
       ({ host, root, isDraining }) => host.alive && !host.paused && root !== undefined && !isDraining,
     );
   }
 
-  /** Starts an agent on host `host` under the name `name`: its own, or, by mistake, that of another. */
+  /** Starts an agent. Passing a different `host` allows a second agent with the same name. */
   addAgent(leaf: string, name: string, host = name): AgentProcess {
     const config = defaultLeafConfig(leaf as LeafId, name as AgentId);
     const agent = new AgentProcess(this, this.#host(host), config);
@@ -148,8 +148,8 @@ export class World {
     return new Host(name, this, { offsetMs: Math.floor(random.between('offset', 0, 1e6)), rate });
   }
 
-  /** Opens a root proxy's session with a registry; answers undefined when nothing accepts. */
-  openSession(proxy: ProxyProcess, name: string, answer: (end: End | undefined) => void): void {
+  /** Connects a root proxy to a registry. Calls `answer` with the endpoint, or undefined if the registry is down. */
+  openSession(proxy: ProxyProcess, name: string, answer: (end: SimulatedSocket | undefined) => void): void {
     this.#travel(() => {
       const registry = this.registries.get(name);
       if (registry === undefined || !registry.host.alive) return this.#travel(() => answer(undefined));
@@ -161,27 +161,31 @@ export class World {
 
   // ---- tunnels through the balancer --------------------------------------------------------------------------------
 
-  /** Connects an agent to the balancer's address; answers with its end, or with how that failed. */
-  dial(agent: AgentProcess, target: ProxyId | undefined, answer: (reached: End | DialFailure) => void): void {
+  /** Connects an agent through the load balancer. Calls `answer` with the endpoint or the failure. */
+  dial(
+    agent: AgentProcess,
+    target: ProxyId | undefined,
+    answer: (reached: SimulatedSocket | DialFailure) => void,
+  ): void {
     this.#travel(() => {
       const held = new Set<string>(agent.tunnelEnds().map(({ proxy }) => proxy));
       const attempt = { source: agent.host.name, serverName: target, held };
       const chosen = this.balancer.choose(attempt, this.#backends());
       const proxy = chosen === undefined ? undefined : this.proxies.get(chosen);
-      // One that drains has closed its listener.
+      // A draining root proxy has closed its listener.
       if (proxy === undefined || !proxy.host.alive || proxy.isDraining)
         return this.#travel(() => answer('unreachable'));
-      // The kernel accepts at once; what the process does with it waits until it runs.
+      // The kernel accepts immediately, but a paused process handles the connection only when it resumes.
       proxy.host.run(() => this.#arrive(agent, proxy, target, answer));
     });
   }
 
-  /** The proxy that received the connection has read the ClientHello. */
+  /** Routes a connection by its server name, at the root proxy that the load balancer chose. */
   #arrive(
     agent: AgentProcess,
     proxy: ProxyProcess,
     target: ProxyId | undefined,
-    answer: (reached: End | DialFailure) => void,
+    answer: (reached: SimulatedSocket | DialFailure) => void,
   ): void {
     const name = target === undefined ? undefined : serverNameFor(target, DOMAIN);
     const memberOf = (id: ProxyId): Member | undefined => proxy.link?.view()?.member(id);
@@ -198,12 +202,12 @@ export class World {
     });
   }
 
-  /** The handshake begins in its turn, or never: then the agent hears that the proxy is busy. */
+  /** Completes the handshake after the rate limiter's delay, or rejects the connection if the queue is full. */
   #serve(
     agent: AgentProcess,
     proxy: ProxyProcess,
     via: ProxyProcess | undefined,
-    answer: (reached: End | DialFailure) => void,
+    answer: (reached: SimulatedSocket | DialFailure) => void,
   ): void {
     const waitMs = proxy.admit();
     if (waitMs === undefined) return this.#travel(() => answer('refused'));
@@ -229,7 +233,7 @@ export class World {
       }));
   }
 
-  /** Hosts that the balancer sends agents to, though nothing runs there. */
+  /** Returns the dead hosts that the load balancer still considers healthy. */
   staleBackends(): readonly string[] {
     return [...this.#healthy].filter((host) => this.proxies.get(host)?.host.alive === false);
   }
@@ -243,7 +247,7 @@ export class World {
     this.scheduler.after(HEALTH_INTERVAL_MS, () => this.#checkHealth());
   }
 
-  /** Users keep coming, to proxies that are stopped, too: those find them when they go on. */
+  /** Generates user dials periodically. A paused root proxy handles its share when it resumes. */
   #traffic(): void {
     for (const proxy of this.proxies.values()) proxy.host.run(() => proxy.dialNodes());
     this.scheduler.after(TRAFFIC_INTERVAL_MS, () => {
@@ -256,14 +260,14 @@ export class World {
   }
 }
 
-/** What happens to discovery requests on their way, as the article describes them: unreliable and reordered. */
+/** Currently active gossip faults: loss, duplication and reordering. */
 class GossipFaults {
   dropChance = 0;
   duplicateChance = 0;
   /** Each message is held back by up to this much, so that a later one may overtake it. */
   maxDelayMs = 0;
 
-  /** The delays after which copies of one message arrive; none when it is lost. */
+  /** Returns the delay of each delivered copy of a message. The result is empty if the message is lost. */
   deliveries(random: KeyedRandom): readonly number[] {
     const copies = random.chance('gossip-drop', this.dropChance)
       ? 0

@@ -2,7 +2,7 @@
  * Builds the status matrix, which shows the tunnel state between every leaf agent and every root proxy, and renders it
  * for a terminal. The CLI and the web UI both use it.
  */
-export type { Absence, Conflict } from './absent.ts';
+export type { OfflineEntry, NodeConflict } from './problems.ts';
 export { duration, table } from './format.ts';
 export { buildMatrix } from './matrix.ts';
 export type { AgentRow, Cell, CellState, LeafRows, Matrix, ProxyColumn } from './matrix.ts';

@@ -67,7 +67,7 @@ describe('matrix', () => {
       'tokyo',
       '  a1    provisional         claimed',
       '',
-      'berlin does not hold p10: a1 refused, next dial in 2 s; a2 has not heard of it',
+      'berlin does not hold p10: a1 refused, next dial in 2 s; a2 has not discovered it',
     ]);
   });
 
@@ -86,7 +86,7 @@ describe('matrix', () => {
     const matrix = buildMatrix({ ...statusOf(present), absent });
     assert.deepEqual(renderMatrix(matrix, { color: false }).slice(-4), [
       'berlin/a3: OFFLINE for 3 h, last seen at p2',
-      'oslo: NEVER CONNECTED: agent a1 joined 3 h ago; it does not run, or cannot reach the root cluster',
+      'oslo: NEVER CONNECTED: agent a1 joined 3 h ago; it is not running or cannot reach the root cluster',
       'tokyo: OFFLINE for 3 h, last seen at p2: the connection broke',
       'web.berlin: a1 lists 80, a2 lists 80 443',
     ]);
@@ -100,7 +100,7 @@ describe('matrix', () => {
       buildMatrix(statusOf(proxy('p1', tunnels))).conflicts.map(({ text }) => text);
     assert.deepEqual(conflictsOf(own('a1', 'x'), own('a2', 'x'), own('a3', '')), []);
     assert.deepEqual(conflictsOf(own('a1', 'x'), own('a2', 'y'), own('a3', '')), [
-      'a1 and a2 each mean the machine they run on',
+      'a1 and a2 point this node at localhost on different machines',
     ]);
   });
 
@@ -127,7 +127,7 @@ describe('matrix', () => {
     const text = renderMatrix(matrix, { color: false }).join('\n');
     assert.match(
       text,
-      /p2: deadline\nno leaf cluster is there for you: no agent has joined, or the policy gives you no node$/,
+      /p2: deadline\nno sites available: no agent has joined, or the policy does not grant you access to any node$/,
     );
   });
 

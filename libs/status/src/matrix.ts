@@ -1,8 +1,8 @@
 import { ProxyState } from '@xylem/wire';
 import type { tunnel } from '@xylem/wire';
 import type { access } from '@xylem/wire/access';
-import { findAbsences, findConflicts } from './absent.ts';
-import type { Absence, Conflict } from './absent.ts';
+import { findOfflineEntries, findConflicts } from './problems.ts';
+import type { OfflineEntry, NodeConflict } from './problems.ts';
 
 /** State of the tunnel between one agent and one root proxy. */
 export type CellState =
@@ -62,8 +62,8 @@ export interface Matrix {
   readonly leaves: readonly LeafRows[];
   /** Whether every root proxy responded and every leaf cluster has claimed every live root proxy. */
   readonly complete: boolean;
-  readonly absences: readonly Absence[];
-  readonly conflicts: readonly Conflict[];
+  readonly absences: readonly OfflineEntry[];
+  readonly conflicts: readonly NodeConflict[];
 }
 
 const TUNNEL_STATES: readonly CellState[] = ['claimed', 'provisional', 'standby', 'draining'];
@@ -76,10 +76,10 @@ interface AgentView {
 
 /** Builds the matrix by merging the root proxies' tunnel lists with the agents' pool reports. */
 export function buildMatrix(response: access.GetStatusResponse): Matrix {
-  const columns = response.proxies.map(columnOf).toSorted((a, b) => compare(a.proxy, b.proxy));
+  const columns = response.proxies.map(buildColumn).toSorted((a, b) => compare(a.proxy, b.proxy));
   const leaves = [...groupAgents(response)]
     .toSorted(([a], [b]) => compare(a, b))
-    .map(([leaf, agents]) => rowsOf(leaf, agents, columns));
+    .map(([leaf, agents]) => buildRows(leaf, agents, columns));
   return {
     answeredBy: response.answeredBy,
     revision: response.revision,
@@ -90,12 +90,12 @@ export function buildMatrix(response: access.GetStatusResponse): Matrix {
       leaves.length > 0 &&
       leaves.every(({ unclaimed }) => unclaimed.length === 0) &&
       columns.every(({ silence }) => silence === ''),
-    absences: findAbsences(response.absent, new Set(leaves.map(({ leaf }) => leaf))),
+    absences: findOfflineEntries(response.absent, new Set(leaves.map(({ leaf }) => leaf))),
     conflicts: findConflicts(response.proxies.flatMap(({ tunnels }) => tunnels)),
   };
 }
 
-function columnOf(status: access.ProxyStatus): ProxyColumn {
+function buildColumn(status: access.ProxyStatus): ProxyColumn {
   return {
     proxy: status.proxy?.id ?? '',
     draining: status.proxy?.state === ProxyState.PROXY_STATE_DRAINING,
@@ -135,12 +135,12 @@ function newer(report: tunnel.PoolReport | undefined, known: tunnel.PoolReport |
   return known === undefined || report.dialsTotal >= known.dialsTotal;
 }
 
-function rowsOf(leaf: string, agents: ReadonlyMap<string, AgentView>, columns: readonly ProxyColumn[]): LeafRows {
+function buildRows(leaf: string, agents: ReadonlyMap<string, AgentView>, columns: readonly ProxyColumn[]): LeafRows {
   const rows = [...agents]
     .toSorted(([a], [b]) => compare(a, b))
     .map(([agent, view]) => ({
       agent,
-      cells: columns.map((column) => cellOf(agent, view, column.proxy)),
+      cells: columns.map((column) => buildCell(agent, view, column.proxy)),
     }));
   const held = new Set(rows.flatMap(({ cells }) => cells.filter(isHeld).map(({ proxy }) => proxy)));
   const unclaimed = columns.filter(({ proxy, draining }) => !draining && !held.has(proxy)).map(({ proxy }) => proxy);
@@ -151,7 +151,7 @@ function isHeld({ state }: Cell): boolean {
   return state === 'claimed' || state === 'provisional';
 }
 
-function cellOf(agent: string, view: AgentView, proxy: string): Cell {
+function buildCell(agent: string, view: AgentView, proxy: string): Cell {
   const entry = view.tunnels.get(proxy);
   const pooled = view.pool?.entries.find((candidate) => candidate.proxy === proxy);
   const said = knownState(entry?.state, TUNNEL_STATES);

@@ -8,7 +8,7 @@ export interface RenderOptions {
 }
 
 /** Shown when the site list is empty. Users see only the sites in which the policy grants them a node. */
-export const NO_LEAVES = 'no leaf cluster is there for you: no agent has joined, or the policy gives you no node';
+export const NO_LEAVES = 'no sites available: no agent has joined, or the policy does not grant you access to any node';
 
 const COLUMN_GAP = '  ';
 const INDENT = '  ';
@@ -88,7 +88,9 @@ function label(cell: Cell | undefined): string {
 /** Returns one line per problem, or a single success line if there are none. */
 function notes(matrix: Matrix): { readonly text: string; readonly good: boolean }[] {
   const problems = [
-    ...(matrix.registryConnected ? [] : [`${printable(matrix.answeredBy)} has no registry: membership may be old`]),
+    ...(matrix.registryConnected
+      ? []
+      : [`${printable(matrix.answeredBy)} cannot reach a registry: membership may be out of date`]),
     ...matrix.proxies
       .filter(({ silence }) => silence !== '')
       .map(({ proxy, silence }) => `${printable(proxy)}: ${printable(silence)}`),
@@ -109,7 +111,7 @@ function notes(matrix: Matrix): { readonly text: string; readonly good: boolean 
 export function explainUnclaimed({ agents }: LeafRows, proxy: string): string {
   const views = agents.flatMap(({ cells }) => cells.filter((cell) => cell.proxy === proxy));
   const reasons = views.map(({ agent, state, why }) => {
-    return `${printable(agent)} ${why === '' ? (state === 'unknown' ? 'has not heard of it' : `is ${state}`) : printable(why)}`;
+    return `${printable(agent)} ${why === '' ? (state === 'unknown' ? 'has not discovered it' : `is ${state}`) : printable(why)}`;
   });
   return `${printable(proxy)}: ${reasons.join('; ')}`;
 }

@@ -11,20 +11,20 @@ import type { Telemetry } from '@xylem/service';
 import { RenewalService } from '@xylem/wire';
 import type { enrolment, tunnel as wire } from '@xylem/wire';
 import { VERSION } from '@xylem/service/version';
-import { Journal } from '../telemetry/recorder.ts';
-import type { DialFacts } from '../telemetry/recorder.ts';
+import { DiscoveryRecorder } from '../telemetry/recorder.ts';
+import type { DiscoveryDialDetails } from '../telemetry/recorder.ts';
 import { AgentTunnel } from '../tunnel/agent-tunnel.ts';
-import type { DiscoveryMessage, TunnelEnd } from '../tunnel/agent-tunnel.ts';
+import type { DiscoveryMessage, TunnelCloseInfo } from '../tunnel/agent-tunnel.ts';
 import { attach } from '../tunnel/attach.ts';
 import type { AttachResult } from '../tunnel/attach.ts';
 import type { ListedNode } from '../nodes/list.ts';
-import type { CarryingPorts } from '../tunnel/dial-handler.ts';
-import { admitGossip } from '../trust/gossip-admission.ts';
-import type { KnownPolicy } from '../trust/leaf-policy.ts';
+import type { DialHandlerDeps } from '../tunnel/dial-handler.ts';
+import { verifyGossip } from '../trust/gossip-admission.ts';
+import type { LeafPolicyCache } from '../trust/leaf-policy.ts';
 import { PROTOCOL_VERSIONS } from '../version.ts';
-import { PoolReporter, poolReport } from './pool-report.ts';
+import { PoolReporter, buildPoolReport } from './pool-report.ts';
 
-export interface AgentPorts {
+export interface DiscoveryAgentDeps {
   readonly root: string;
   /** HTTP proxy through which to reach the load balancer, if any. */
   readonly proxy: HttpProxy | undefined;
@@ -34,9 +34,9 @@ export interface AgentPorts {
   readonly audit: Pick<AuditLog, 'record'>;
   /** Called when the trusted CAs may have changed, so that the agent can renew its certificate. */
   readonly trustChanged: (generation: number) => void;
-  readonly carrying: CarryingPorts;
+  readonly dialDeps: DialHandlerDeps;
   readonly statements: Pick<StatementVerifier, 'membership'>;
-  readonly policy: KnownPolicy;
+  readonly policy: LeafPolicyCache;
   /** Random ID of this process, used to detect two agents that run under the same name. */
   readonly instance: string;
 }
@@ -51,23 +51,23 @@ const RENEWAL_MS = 7_000;
 /** Opens and closes the tunnels that AgentRunner asks for, and reports their messages to it. */
 export class DiscoveryAgent implements AgentHost {
   readonly runner: AgentRunner;
-  readonly #ports: AgentPorts;
+  readonly #deps: DiscoveryAgentDeps;
   readonly #config: LeafConfig;
-  readonly #journal: Journal;
+  readonly #recorder: DiscoveryRecorder;
   readonly #reporter: PoolReporter;
   readonly #dials = new Map<DialId, AbortController>();
   readonly #tunnels = new Map<TunnelId, AgentTunnel>();
   #serial = 0;
   #left: (() => void) | undefined;
 
-  constructor(config: LeafConfig, ports: AgentPorts) {
+  constructor(config: LeafConfig, deps: DiscoveryAgentDeps) {
     this.#config = config;
-    this.#ports = ports;
+    this.#deps = deps;
     const discovery = new LeafDiscovery(config, SYSTEM_RANDOM, SYSTEM_CLOCK.now());
     this.runner = new AgentRunner(discovery, new DialFence(), SYSTEM_CLOCK, this);
-    this.#journal = new Journal(ports.telemetry, ports.audit, this.status(), ports.root);
+    this.#recorder = new DiscoveryRecorder(deps.telemetry, deps.audit, this.status(), deps.root);
     this.#reporter = new PoolReporter(
-      () => poolReport(this.status()),
+      () => buildPoolReport(this.status()),
       (report) => {
         for (const tunnel of this.#tunnels.values()) tunnel.report(report);
       },
@@ -84,33 +84,33 @@ export class DiscoveryAgent implements AgentHost {
 
   /** Replaces the node list and advertises it to every root proxy. Open connections are not affected. */
   offer(nodes: readonly ListedNode[]): void {
-    const list = this.#ports.carrying.nodes;
+    const list = this.#deps.dialDeps.nodes;
     list.replace(nodes);
     for (const tunnel of this.#tunnels.values()) tunnel.offer(list.offered);
   }
 
   /** Drains and closes all tunnels. Resolves when they are closed, or shortly after the deadline at the latest. */
   async leave(deadlineMs: number): Promise<void> {
-    const span = this.#ports.telemetry.tracing.startSpan(SPAN.drain, {
+    const span = this.#deps.telemetry.tracing.startSpan(SPAN.drain, {
       attributes: { [ATTRIBUTE.agent]: this.#config.agent, [ATTRIBUTE.leaf]: this.#config.leaf },
     });
     const left = Promise.withResolvers<void>();
     this.#left = left.resolve;
     this.runner.feed({ type: 'leaveRequested', deadlineMs });
     const timer = setTimeout(left.resolve, deadlineMs + LEAVE_MARGIN_MS);
-    this.#settleLeaving();
+    this.#resolveIfDrained();
     await left.promise;
     clearTimeout(timer);
-    this.#ports.carrying.lasting.close('the leaf agent has left');
+    this.#deps.dialDeps.lasting.close('the leaf agent has shut down');
     this.runner.stop();
     this.#reporter.stop();
     span.end();
-    this.#ports.telemetry.log.info(EVENT.drainFinished);
+    this.#deps.telemetry.log.info(EVENT.drainFinished);
   }
 
   /** Sends a JSON renewal request to a registry, trying each tunnel in turn. Rejects if all of them fail. */
   async renew(body: string): Promise<enrolment.RenewResponse> {
-    let failure: unknown = new Error('there is no tunnel');
+    let failure: unknown = new Error('no tunnel to any root proxy');
     for (const { attached } of [...this.#tunnels.values()]) {
       try {
         return await attached.channel.unary(RenewalService.renew, { body, address: '' }, RENEWAL_MS);
@@ -122,12 +122,12 @@ export class DiscoveryAgent implements AgentHost {
   }
 
   settled(status: LeafStatus): void {
-    this.#journal.changed(status);
+    this.#recorder.changed(status);
     this.#reporter.touch();
   }
 
   perform(effect: LeafEffect): void {
-    this.#journal.effect(effect);
+    this.#recorder.effect(effect);
     switch (effect.type) {
       case 'dial':
         return void this.#dial(effect);
@@ -143,9 +143,9 @@ export class DiscoveryAgent implements AgentHost {
     const started = performance.now();
     this.#serial += 1;
     const id = `t${this.#serial}`;
-    const giveUp = new AbortController();
-    this.#dials.set(dial, giveUp);
-    const span = this.#ports.telemetry.tracing.startSpan(SPAN.discoveryDial, {
+    const abort = new AbortController();
+    this.#dials.set(dial, abort);
+    const span = this.#deps.telemetry.tracing.startSpan(SPAN.discoveryDial, {
       kind: 'client',
       attributes: {
         [ATTRIBUTE.tunnel]: id,
@@ -155,15 +155,15 @@ export class DiscoveryAgent implements AgentHost {
     });
     const hello = this.#hello(id, target, replaces, span.traceparent);
     const result = await attach({
-      root: this.#ports.root,
-      proxy: this.#ports.proxy,
-      domain: this.#ports.domain,
-      tls: this.#ports.tls,
+      root: this.#deps.root,
+      proxy: this.#deps.proxy,
+      domain: this.#deps.domain,
+      tls: this.#deps.tls,
       hello,
-      refusal: (peer) => this.#ports.policy.refusal(peer),
-      denied: () => this.#ports.trustChanged(Number.POSITIVE_INFINITY),
+      refusal: (peer) => this.#deps.policy.refusal(peer),
+      denied: () => this.#deps.trustChanged(Number.POSITIVE_INFINITY),
       timeoutMs: Math.max(1, deadline - started),
-      signal: giveUp.signal,
+      signal: abort.signal,
     });
     this.#dials.delete(dial);
     if (result.kind === 'failed') span.fail(result.reason, result.detail);
@@ -172,25 +172,31 @@ export class DiscoveryAgent implements AgentHost {
     const tookMs = Math.round(performance.now() - started);
     const facts = { target, tookMs, traceparent: span.traceparent };
     this.#dialEnded(effect.dial, id, result, facts, hello.nodes);
-    this.#settleLeaving();
+    this.#resolveIfDrained();
   }
 
-  #dialEnded(dial: DialId, id: string, result: AttachResult, facts: DialFacts, told: readonly wire.Node[]): void {
+  #dialEnded(
+    dial: DialId,
+    id: string,
+    result: AttachResult,
+    facts: DiscoveryDialDetails,
+    advertised: readonly wire.Node[],
+  ): void {
     if (result.kind === 'failed') {
       const event: LeafEvent = { type: 'dialFailed', dial, reason: result.reason, retryAfterMs: result.retryAfterMs };
-      this.#journal.dialFailed(event, facts, result.detail);
+      this.#recorder.dialFailed(event, facts, result.detail);
       return this.runner.feed(event);
     }
     const { attached } = result;
     const { proxy, incarnation, via } = attached;
-    if (!isTunnelId(id)) throw new Error(`assertion failed: ${id} names no tunnel`);
-    const tunnel = new AgentTunnel(id, attached, this.#ports.carrying, this);
+    if (!isTunnelId(id)) throw new Error(`assertion failed: ${id} is not a valid tunnel ID`);
+    const tunnel = new AgentTunnel(id, attached, this.#deps.dialDeps, this);
     this.#tunnels.set(id, tunnel);
     const event: LeafEvent = { type: 'tunnelEstablished', dial, tunnel: id, proxy, incarnation, via };
-    this.#journal.established(event, facts);
-    tunnel.report(poolReport(this.status()));
-    const { offered } = this.#ports.carrying.nodes;
-    if (offered !== told) tunnel.offer(offered);
+    this.#recorder.established(event, facts);
+    tunnel.report(buildPoolReport(this.status()));
+    const { offered } = this.#deps.dialDeps.nodes;
+    if (offered !== advertised) tunnel.offer(offered);
     this.runner.feed(event);
     // The root proxy's certificate may have been revoked since the handshake.
     this.#dropIfRevoked(tunnel);
@@ -202,11 +208,11 @@ export class DiscoveryAgent implements AgentHost {
       maxVersion: PROTOCOL_VERSIONS.max,
       leaf: this.#config.leaf,
       agent: this.#config.agent,
-      instanceNonce: this.#ports.instance,
+      instanceNonce: this.#deps.instance,
       tunnelId,
       replacesTunnelId: replaces ?? '',
       wantedProxy: target ?? '',
-      nodes: this.#ports.carrying.nodes.offered,
+      nodes: this.#deps.dialDeps.nodes.offered,
       software: VERSION,
       traceparent,
     };
@@ -214,77 +220,78 @@ export class DiscoveryAgent implements AgentHost {
 
   /** Handles a root proxy's hint that the trusted CAs have changed. The agent confirms it by renewing. */
   renewalDue(trustGeneration: number): void {
-    this.#ports.trustChanged(trustGeneration);
+    this.#deps.trustChanged(trustGeneration);
   }
 
   /** Logs a message that violates the protocol. The tunnel stays open. */
   rejected(tunnel: AgentTunnel, detail: string): void {
-    this.#ports.telemetry.log.warn(EVENT.requestRejected, { proxy: tunnel.attached.proxy, detail });
+    this.#deps.telemetry.log.warn(EVENT.requestRejected, { proxy: tunnel.attached.proxy, detail });
   }
 
   received(tunnel: AgentTunnel, message: DiscoveryMessage): void | Promise<void> {
     if (message.$case === 'discoveryRequest') return this.#gossip(tunnel, message.value);
-    const event = this.#eventOf(tunnel, message);
+    const event = this.#toEvent(tunnel, message);
     if (typeof event === 'string') return this.rejected(tunnel, event);
-    this.#journal.event(event);
+    this.#recorder.event(event);
     this.runner.feed(event);
   }
 
   async #gossip(tunnel: AgentTunnel, request: wire.DiscoveryRequest): Promise<void> {
-    const { statements } = this.#ports;
+    const { statements } = this.#deps;
     const { id } = tunnel;
-    const suspicion = tunnel.suspicions.gossip;
-    if (suspicion.ignores(performance.now())) return this.#journal.metrics.gossipRefused.add('ignored');
-    const reading = await admitGossip(statements, request);
+    const backoff = tunnel.backoffs.gossip;
+    if (backoff.ignores(performance.now())) return this.#recorder.metrics.gossipRefused.add('ignored');
+    const reading = await verifyGossip(statements, request);
     // The tunnel may have closed during verification.
     if (!this.#tunnels.has(id)) return;
     if (reading.kind === 'malformed') return this.#refuseGossip(tunnel, reading.detail);
     const event: LeafEvent = { type: 'gossipReceived', tunnel: id, snapshot: reading.snapshot };
-    suspicion.believed();
-    this.#journal.gossip(event);
+    backoff.accepted();
+    this.#recorder.gossip(event);
     this.runner.feed(event);
   }
 
   /** Records forged or outdated gossip, and ignores the tunnel's gossip for a backoff period. */
   #refuseGossip(tunnel: AgentTunnel, detail: string): void {
-    tunnel.suspicions.gossip.refused(performance.now());
-    this.#journal.gossipRefused(tunnel.id, detail);
+    tunnel.backoffs.gossip.refused(performance.now());
+    this.#recorder.gossipRefused(tunnel.id, detail);
   }
 
   /** Handles a leaf policy. It is signed by a registry, so the root proxy that forwards it need not be trusted. */
-  async policyTold(tunnel: AgentTunnel, statement: string): Promise<void> {
-    const doubt = tunnel.suspicions.policy;
-    if (doubt.ignores(performance.now())) return;
-    const news = await this.#ports.policy.told(statement);
-    if (news.kind === 'refused') {
-      doubt.refused(performance.now());
-      return this.rejected(tunnel, news.detail);
+  async policyReceived(tunnel: AgentTunnel, statement: string): Promise<void> {
+    const backoff = tunnel.backoffs.policy;
+    if (backoff.ignores(performance.now())) return;
+    const update = await this.#deps.policy.update(statement);
+    if (update.kind === 'refused') {
+      backoff.refused(performance.now());
+      return this.rejected(tunnel, update.detail);
     }
-    doubt.believed();
-    if (news.revoked.length > 0) for (const open of [...this.#tunnels.values()]) this.#dropIfRevoked(open);
+    backoff.accepted();
+    if (update.revoked.length > 0) for (const open of [...this.#tunnels.values()]) this.#dropIfRevoked(open);
   }
 
   #dropIfRevoked(tunnel: AgentTunnel): void {
-    const detail = this.#ports.policy.refusal(tunnel.attached.channel.peer);
+    const detail = this.#deps.policy.refusal(tunnel.attached.channel.peer);
     if (detail === undefined) return;
     const { leaf, agent } = this.#config;
-    this.#journal.revoked(tunnel.id, `leaf/${leaf}/agent/${agent}`, detail);
-    tunnel.disown(detail);
+    this.#recorder.revoked(tunnel.id, `leaf/${leaf}/agent/${agent}`, detail);
+    tunnel.closeRevoked(detail);
   }
 
   /** Converts a control message to a discovery event. Returns an error message if it is invalid. */
-  #eventOf(tunnel: AgentTunnel, message: Exclude<DiscoveryMessage, { $case: 'discoveryRequest' }>): LeafEvent | string {
+  #toEvent(tunnel: AgentTunnel, message: Exclude<DiscoveryMessage, { $case: 'discoveryRequest' }>): LeafEvent | string {
     const { id } = tunnel;
     switch (message.$case) {
       case 'claimGranted':
         return { type: 'claimGranted', tunnel: id };
       case 'claimRecorded': {
         const { token, incarnation } = message.value;
-        if (!isFencingToken(token) || !isIncarnation(incarnation)) return 'a claim record without a valid token';
+        if (!isFencingToken(token) || !isIncarnation(incarnation))
+          return 'claim record has an invalid token or incarnation';
         return { type: 'claimRecorded', tunnel: id, token, incarnation };
       }
       case 'claimHeld':
-        if (!isAgentId(message.value.holder)) return 'a held claim without a valid holder';
+        if (!isAgentId(message.value.holder)) return 'claim response has an invalid holder';
         return { type: 'claimHeld', tunnel: id, holder: message.value.holder };
       case 'drain':
         return {
@@ -297,12 +304,12 @@ export class DiscoveryAgent implements AgentHost {
   }
 
   pinged(roundTripMs: number): void {
-    this.#journal.metrics.pinged(roundTripMs);
+    this.#recorder.metrics.pinged(roundTripMs);
   }
 
   silent(tunnel: AgentTunnel, silentMs: number): void {
-    this.#journal.metrics.livenessLosses.add();
-    this.#ports.telemetry.log.warn(EVENT.peerSilent, {
+    this.#recorder.metrics.livenessLosses.add();
+    this.#deps.telemetry.log.warn(EVENT.peerSilent, {
       tunnel: tunnel.id,
       proxy: tunnel.attached.proxy,
       silentMs: Math.round(silentMs),
@@ -310,15 +317,15 @@ export class DiscoveryAgent implements AgentHost {
   }
 
   /** Handles a closed tunnel. This is the last callback that a tunnel makes. */
-  ended(tunnel: AgentTunnel, end: TunnelEnd): void {
+  ended(tunnel: AgentTunnel, end: TunnelCloseInfo): void {
     this.#tunnels.delete(tunnel.id);
     const event: LeafEvent = { type: 'tunnelClosed', tunnel: tunnel.id, ...end };
-    this.#journal.event(event);
+    this.#recorder.event(event);
     this.runner.feed(event);
-    this.#settleLeaving();
+    this.#resolveIfDrained();
   }
 
-  #settleLeaving(): void {
+  #resolveIfDrained(): void {
     if (this.#left !== undefined && this.#tunnels.size === 0 && this.#dials.size === 0) this.#left();
   }
 }

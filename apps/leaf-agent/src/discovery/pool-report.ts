@@ -2,7 +2,7 @@ import type { LeafStatus } from '@xylem/control';
 import type { tunnel } from '@xylem/wire';
 
 /** Builds the report of the agent's root proxy pool that the status matrix displays. */
-export function poolReport(status: LeafStatus): tunnel.PoolReport {
+export function buildPoolReport(status: LeafStatus): tunnel.PoolReport {
   return {
     entries: status.entries.map(({ proxy, state, why, via }) => ({ proxy, state, why, via: via ?? '' })),
     dialsTotal: BigInt(status.dialsTotal),

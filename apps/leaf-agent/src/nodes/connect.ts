@@ -7,16 +7,16 @@ import type { Socket, SocketConnectOpts } from 'node:net';
 import { systemResolver } from './resolve.ts';
 import type { Resolver } from './resolve.ts';
 
-export interface NodeRefusal {
+export interface NodeDialFailure {
   readonly kind: 'failed';
   readonly outcome: Exclude<DialOutcome, 'connected'>;
   /** One-line message for the user. It never contains an internal address of the leaf cluster. */
   readonly detail: string;
 }
 
-export type NodeConnection = { readonly kind: 'connected'; readonly socket: Socket } | NodeRefusal;
+export type NodeConnectResult = { readonly kind: 'connected'; readonly socket: Socket } | NodeDialFailure;
 
-export interface ConnectOptions {
+export interface NodeConnectOptions {
   readonly address: ServiceAddress;
   /** Timeout for DNS resolution and connecting combined. */
   readonly timeoutMs: number;
@@ -30,23 +30,23 @@ export interface ConnectOptions {
  * Opens a stream connection to a node. To prevent DNS rebinding, it resolves the name at most once, checks every
  * returned address, and makes one connect() call to a checked address. Never rejects. The socket allows half-close.
  */
-export function connectNode(options: ConnectOptions): Promise<NodeConnection> {
+export function connectNode(options: NodeConnectOptions): Promise<NodeConnectResult> {
   const { address } = options;
   return 'path' in address
-    ? within(options, (signal) => connectOnce(address, signal))
-    : within(options, async (signal) => {
+    ? withTimeout(options, (signal) => connectOnce(address, signal))
+    : withTimeout(options, async (signal) => {
         const host = await resolveChecked(address.host, options.resolve ?? systemResolver, signal);
         return typeof host === 'string' ? connectOnce({ host, port: address.port }, signal) : host;
       });
 }
 
 /** Opens a UDP flow to a node, resolving its address like `connectNode`. Success does not imply a listener. */
-export function openFlow(
-  options: ConnectOptions,
-): Promise<{ readonly kind: 'connected'; readonly side: DatagramSide } | NodeRefusal> {
-  return within(options, async (signal) => {
+export function openUdpFlow(
+  options: NodeConnectOptions,
+): Promise<{ readonly kind: 'connected'; readonly side: DatagramSide } | NodeDialFailure> {
+  return withTimeout(options, async (signal) => {
     const { address } = options;
-    if ('path' in address) return refused('invalid', 'the agent lists a socket file for a UDP port');
+    if ('path' in address) return nodeDialFailure('invalid', 'a UDP port cannot be forwarded to a Unix socket');
     const host = await resolveChecked(address.host, options.resolve ?? systemResolver, signal);
     if (typeof host !== 'string') return host;
     const socket = udpSocket(host);
@@ -55,35 +55,39 @@ export function openFlow(
       closed: () => socket.close(),
     });
     socket.on('message', (datagram) => side.receive(datagram));
-    socket.on('error', (error) => side.fail(failureOf(codeOf(error)).detail));
+    socket.on('error', (error) => side.fail(classifySocketError(getErrorCode(error)).detail));
     socket.connect(address.port, host);
     // `send` throws until the socket is connected.
     return once(socket, 'connect').then(
       () => ({ kind: 'connected', side }) as const,
-      (error: unknown) => failureOf(codeOf(error)),
+      (error: unknown) => classifySocketError(getErrorCode(error)),
     );
   });
 }
 
 /** Runs `attempt` with a signal that aborts on timeout or when the caller's signal aborts. */
-async function within<Result>(
-  { timeoutMs, signal }: ConnectOptions,
+async function withTimeout<Result>(
+  { timeoutMs, signal }: NodeConnectOptions,
   attempt: (signal: AbortSignal) => Promise<Result>,
 ): Promise<Result> {
-  const giveUp = new AbortController();
-  const onAbort = (): void => giveUp.abort();
+  const abort = new AbortController();
+  const onAbort = (): void => abort.abort();
   const timer = setTimeout(onAbort, timeoutMs);
   signal.addEventListener('abort', onAbort);
   if (signal.aborted) onAbort();
   try {
-    return await attempt(giveUp.signal);
+    return await attempt(abort.signal);
   } finally {
     clearTimeout(timer);
     signal.removeEventListener('abort', onAbort);
   }
 }
 
-async function resolveChecked(host: string, resolve: Resolver, deadline: AbortSignal): Promise<string | NodeRefusal> {
+async function resolveChecked(
+  host: string,
+  resolve: Resolver,
+  deadline: AbortSignal,
+): Promise<string | NodeDialFailure> {
   if (isIP(host) !== 0) return host;
   // `localhost` always means this machine, regardless of what DNS returns.
   if (host === 'localhost') return '127.0.0.1';
@@ -91,23 +95,24 @@ async function resolveChecked(host: string, resolve: Resolver, deadline: AbortSi
   try {
     addresses = await Promise.race([resolve(host, deadline), aborted(deadline)]);
   } catch (error) {
-    if (deadline.aborted) return refused('timed-out', "the node's name was not resolved in time");
-    const code = codeOf(error);
-    return refused('unreachable', `the node's name cannot be resolved${code === '' ? '' : ` (${code})`}`);
+    if (deadline.aborted) return nodeDialFailure('timed-out', "DNS lookup of the node's address timed out");
+    const code = getErrorCode(error);
+    return nodeDialFailure('unreachable', `DNS lookup of the node's address failed${code === '' ? '' : ` (${code})`}`);
   }
   const [first] = addresses;
-  if (first === undefined) return refused('unreachable', "the node's name has no address");
+  if (first === undefined)
+    return nodeDialFailure('unreachable', "DNS lookup of the node's address returned no results");
   if (addresses.some(isSpecialAddress)) {
-    return refused(
+    return nodeDialFailure(
       'denied',
-      "the node's name leads to a loopback, link-local or otherwise special address; the agent must list such an address itself",
+      "the node's host name resolves to a loopback, link-local or other special address; to allow it, list the IP address in the agent's configuration",
     );
   }
   return first;
 }
 
-function connectOnce(to: SocketConnectOpts, deadline: AbortSignal): Promise<NodeConnection> {
-  if (deadline.aborted) return Promise.resolve(refused('timed-out', 'the node did not answer in time'));
+function connectOnce(to: SocketConnectOpts, deadline: AbortSignal): Promise<NodeConnectResult> {
+  if (deadline.aborted) return Promise.resolve(nodeDialFailure('timed-out', 'connection to the node timed out'));
   return new Promise((settle) => {
     const socket = connect({
       ...to,
@@ -117,7 +122,7 @@ function connectOnce(to: SocketConnectOpts, deadline: AbortSignal): Promise<Node
       keepAlive: true,
       keepAliveInitialDelay: 60_000,
     });
-    const finish = (result: NodeConnection): void => {
+    const finish = (result: NodeConnectResult): void => {
       deadline.removeEventListener('abort', onAbort);
       socket.removeListener('error', onError);
       socket.removeListener('connect', onConnect);
@@ -125,53 +130,53 @@ function connectOnce(to: SocketConnectOpts, deadline: AbortSignal): Promise<Node
       settle(result);
     };
     const onConnect = (): void => finish({ kind: 'connected', socket });
-    const onError = (error: Error): void => finish(failureOf(codeOf(error)));
-    const onAbort = (): void => finish(refused('timed-out', 'the node did not answer in time'));
+    const onError = (error: Error): void => finish(classifySocketError(getErrorCode(error)));
+    const onAbort = (): void => finish(nodeDialFailure('timed-out', 'connection to the node timed out'));
     socket.once('connect', onConnect);
     socket.once('error', onError);
     deadline.addEventListener('abort', onAbort);
   });
 }
 
-function failureOf(code: string): NodeRefusal {
+function classifySocketError(code: string): NodeDialFailure {
   switch (code) {
     case 'ENOENT':
-      return refused('refused', 'no program has opened the socket file of the node');
+      return nodeDialFailure('refused', "the node's Unix socket does not exist");
     case 'ECONNREFUSED':
     case 'ECONNRESET':
-      return refused('refused', 'no program listens on this port of the node');
+      return nodeDialFailure('refused', 'nothing is listening on this port of the node');
     case 'ETIMEDOUT':
-      return refused('timed-out', 'the node did not answer in time');
+      return nodeDialFailure('timed-out', 'connection to the node timed out');
     case 'EACCES':
     case 'EPERM':
-      return refused(
+      return nodeDialFailure(
         'denied',
-        "the agent's host does not permit this connection; a socket file is open to its owner and group alone",
+        "permission denied on the agent's host; for a Unix socket, the agent must run as its owner or be in its group",
       );
     case 'EMFILE':
     case 'ENFILE':
     case 'ENOBUFS':
     case 'EADDRNOTAVAIL':
-      return refused('overloaded', `the agent's host has no room for another connection (${code})`);
+      return nodeDialFailure('overloaded', `the agent's host is out of sockets or file descriptors (${code})`);
     default:
-      return refused('unreachable', `the agent cannot reach the node's host${code === '' ? '' : ` (${code})`}`);
+      return nodeDialFailure('unreachable', `the agent cannot reach the node's host${code === '' ? '' : ` (${code})`}`);
   }
 }
 
 /** Builds a failed dial result. `detail` is a one-line message for the user. */
-export function refused(outcome: NodeRefusal['outcome'], detail: string): NodeRefusal {
+export function nodeDialFailure(outcome: NodeDialFailure['outcome'], detail: string): NodeDialFailure {
   return { kind: 'failed', outcome, detail };
 }
 
 function aborted(signal: AbortSignal): Promise<never> {
   return new Promise((_, reject) => {
-    const fail = (): void => reject(new Error('given up'));
+    const fail = (): void => reject(new Error('aborted'));
     if (signal.aborted) fail();
     else signal.addEventListener('abort', fail, { once: true });
   });
 }
 
-function codeOf(error: unknown): string {
+function getErrorCode(error: unknown): string {
   return error instanceof Error && 'code' in error && typeof error.code === 'string' ? error.code : '';
 }
 

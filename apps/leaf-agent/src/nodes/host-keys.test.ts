@@ -6,13 +6,13 @@ import { join } from 'node:path';
 import { test } from 'node:test';
 import { parseHostPort } from '@xylem/net';
 import { freeAddress, startSshd } from '@xylem/testkit';
-import { HostKeys } from './host-keys.ts';
-import type { HostKey } from './host-keys.ts';
+import { HostKeyStore } from './host-keys.ts';
+import type { HostKeyResult } from './host-keys.ts';
 
-async function read(folder: string, at: string, node = 'web'): Promise<HostKey> {
+async function read(folder: string, at: string, node = 'web'): Promise<HostKeyResult> {
   const address = parseHostPort(at);
   assert.ok(address !== undefined);
-  return new HostKeys({ folder, resolve: undefined }).of(node, 22, address);
+  return new HostKeyStore({ folder, resolve: undefined }).of(node, 22, address);
 }
 
 test('the first host key of a node is remembered, and another one refused until the first is removed', async (t) => {
@@ -38,7 +38,7 @@ test('a server without SSH, or none at all, is named as such', { timeout: 10_000
   assert.deepEqual(closed, {
     kind: 'failed',
     outcome: 'refused',
-    detail: 'no program listens on this port of the node',
+    detail: 'nothing is listening on this port of the node',
   });
   const talker = createServer((socket) =>
     socket.on('error', () => undefined).end('220 mail.example ESMTP\r\n\0\0\0\x06\x01\x1f'),
@@ -50,14 +50,14 @@ test('a server without SSH, or none at all, is named as such', { timeout: 10_000
   assert.ok(bound !== null && typeof bound !== 'string');
   const other = await read('/nowhere', `127.0.0.1:${bound.port}`);
   assert.ok(other.kind === 'failed');
-  assert.match(other.detail, /^the SSH host key of web cannot be read: no SSH server/);
+  assert.match(other.detail, /^the SSH host key of web cannot be read: no compatible SSH server/);
 });
 
 test('a host key that cannot be saved is pinned in memory', async (t) => {
   const sshd = await startSshd();
   t.after(() => sshd.dispose());
   const address = parseHostPort(sshd.address) ?? assert.fail();
-  const keys = new HostKeys({ folder: join(sshd.folder, 'missing'), resolve: undefined });
+  const keys = new HostKeyStore({ folder: join(sshd.folder, 'missing'), resolve: undefined });
   assert.equal((await keys.of('web', 22, address)).kind, 'known');
   await sshd.setUpAnew();
   const now = performance.now.bind(performance);

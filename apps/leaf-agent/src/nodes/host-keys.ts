@@ -5,14 +5,14 @@ import { messageOf } from '@xylem/base';
 import { writeCertificateFile, sshKeyLine } from '@xylem/trust/pki';
 import type { ServiceAddress } from '@xylem/service';
 import type { ServerHostKeyAlgorithm } from 'ssh2';
-import { connectNode, refused } from './connect.ts';
-import type { NodeRefusal } from './connect.ts';
+import { connectNode, nodeDialFailure } from './connect.ts';
+import type { NodeDialFailure } from './connect.ts';
 import type { Resolver } from './resolve.ts';
 
 /** Result of looking up a node's SSH host key. */
-export type HostKey = { readonly kind: 'known'; readonly key: Buffer } | NodeRefusal;
+export type HostKeyResult = { readonly kind: 'known'; readonly key: Buffer } | NodeDialFailure;
 
-export interface HostKeysOptions {
+export interface HostKeyStoreOptions {
   /** Directory that stores one pinned host key file per node. */
   readonly folder: string;
   readonly resolve: Resolver | undefined;
@@ -29,27 +29,27 @@ const RSA_SIGNATURES: readonly ServerHostKeyAlgorithm[] = ['rsa-sha2-512', 'rsa-
  * Fetches the host keys of SSH servers from inside the leaf cluster, with trust on first use. The first key is pinned,
  * and a different key is rejected until an administrator deletes the pinned one.
  */
-export class HostKeys {
-  readonly #options: HostKeysOptions;
+export class HostKeyStore {
+  readonly #options: HostKeyStoreOptions;
   /** Recent lookups, keyed by node name and port. */
-  readonly #reads = new Map<string, { readonly atMs: number; readonly key: Promise<HostKey> }>();
+  readonly #reads = new Map<string, { readonly atMs: number; readonly key: Promise<HostKeyResult> }>();
 
   /** Pinned keys that could not be written, keyed by path. They keep SSH access working when the disk is full. */
   readonly #unsaved = new Map<string, string>();
 
-  constructor(options: HostKeysOptions) {
+  constructor(options: HostKeyStoreOptions) {
     this.#options = options;
   }
 
   /** Returns the host key of the node that users dial as `node`. Never rejects. */
-  of(node: string, port: number, address: ServiceAddress): Promise<HostKey> {
+  of(node: string, port: number, address: ServiceAddress): Promise<HostKeyResult> {
     const name = port === SSH_PORT ? node : `${node}:${port}`;
     const last = this.#reads.get(name);
     const nowMs = performance.now();
     if (last !== undefined && nowMs - last.atMs < FRESH_MS) return last.key;
-    const key = this.#read(name, address).catch((error: unknown): HostKey => {
+    const key = this.#read(name, address).catch((error: unknown): HostKeyResult => {
       const detail = messageOf(error);
-      return refused('denied', `the SSH host key of ${node} cannot be read: ${detail}`);
+      return nodeDialFailure('denied', `the SSH host key of ${node} cannot be read: ${detail}`);
     });
     this.#reads.set(name, { atMs: nowMs, key });
     // Do not cache failures, so that a fix takes effect on the next dial.
@@ -57,7 +57,7 @@ export class HostKeys {
     return key;
   }
 
-  async #read(name: string, address: ServiceAddress): Promise<HostKey> {
+  async #read(name: string, address: ServiceAddress): Promise<HostKeyResult> {
     const { folder, resolve } = this.#options;
     const signal = AbortSignal.timeout(READ_MS);
     const connected = await connectNode({ address, timeoutMs: READ_MS, signal, ...(resolve && { resolve }) });
@@ -67,7 +67,8 @@ export class HostKeys {
     const line = saved ?? this.#unsaved.get(file);
     const [type, known] = line?.split(' ') ?? [];
     const key = await readHostKey(connected.socket, type);
-    if (known !== undefined && known !== key.toString('base64')) return refused('denied', changed(file));
+    if (known !== undefined && known !== key.toString('base64'))
+      return nodeDialFailure('denied', formatKeyChanged(file));
     if (saved === undefined || known === undefined)
       this.#remember(file, `${sshKeyLine(key, `seen-${new Date().toISOString()}`)}\n`);
     return { kind: 'known', key };
@@ -92,7 +93,7 @@ async function readHostKey(sock: Socket, known: string | undefined): Promise<Buf
   const { default: ssh2 } = await import('ssh2');
   const { promise, resolve, reject } = Promise.withResolvers<Buffer>();
   const client = new ssh2.Client();
-  client.on('error', () => reject(new Error('no SSH server answers there, or none that is known here')));
+  client.on('error', () => reject(new Error('no compatible SSH server responded on this port')));
   const first = known === 'ssh-rsa' ? RSA_SIGNATURES : known === undefined ? [] : [known as ServerHostKeyAlgorithm];
   client.connect({
     sock,
@@ -108,6 +109,6 @@ async function readHostKey(sock: Socket, known: string | undefined): Promise<Buf
 }
 
 /** Formats the error for a changed host key. It is short because root proxies truncate details to 256 characters. */
-function changed(file: string): string {
-  return `its SSH host key has changed; if the server was set up anew, run on the agent's machine: rm ${file}`;
+function formatKeyChanged(file: string): string {
+  return `its SSH host key has changed; if the server was reinstalled, run on the agent's machine: rm ${file}`;
 }

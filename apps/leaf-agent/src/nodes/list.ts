@@ -38,7 +38,7 @@ export class NodeList {
 
   /** Replaces all nodes. Throws if an address is invalid. */
   replace(nodes: readonly ListedNode[]): void {
-    this.#nodes = new Map(nodes.map(({ name, ports }) => [name, addressesOf(name, ports)]));
+    this.#nodes = new Map(nodes.map(({ name, ports }) => [name, parseAddresses(name, ports)]));
     this.offered = [...this.#nodes]
       .map(([name, ports]) => ({
         name,
@@ -58,15 +58,15 @@ export class NodeList {
     if (wanted !== undefined && address !== undefined) return { kind: 'listed', port: wanted, address };
     if (port !== 0) return { kind: 'no-such-node', detail: `node ${name} has no port ${portName(port)}` };
     const names = [...ports.keys()].map(portName).join(', ');
-    return { kind: 'invalid', detail: `name a port of node ${name}, one of: ${names}` };
+    return { kind: 'invalid', detail: `specify a port for node ${name}, one of: ${names}` };
   }
 }
 
-function addressesOf(name: string, ports: ListedNode['ports']): ReadonlyMap<number, ServiceAddress> {
+function parseAddresses(name: string, ports: ListedNode['ports']): ReadonlyMap<number, ServiceAddress> {
   return new Map(
     ports.map(({ port, address }) => {
       const parsed = parseServiceAddress(address);
-      if (parsed === undefined) throw new Error(`node ${name}: ${JSON.stringify(address)} is no address`);
+      if (parsed === undefined) throw new Error(`node ${name}: invalid address ${JSON.stringify(address)}`);
       return [port, parsed];
     }),
   );

@@ -6,7 +6,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
 import { connectNode } from './connect.ts';
-import { hostsEntries, makeResolver, searchNames } from './resolve.ts';
+import { lookUpHostsFile, createResolver, expandSearchDomains } from './resolve.ts';
 
 /** Answers A queries for the names it knows, with silence for names that begin with `silent`, NXDOMAIN otherwise. */
 const KNOWN: Readonly<Record<string, readonly number[]>> = {
@@ -58,7 +58,7 @@ after(() => {
 });
 
 test('names that nobody answers for neither delay other names nor occupy the threads of the process', async () => {
-  const resolve = makeResolver({ hosts, resolvConf: join(folder, 'none'), servers });
+  const resolve = createResolver({ hosts, resolvConf: join(folder, 'none'), servers });
   const giveUp = new AbortController();
   const silent = Array.from({ length: 64 }, (_, n) =>
     connectNode({
@@ -77,14 +77,14 @@ test('names that nobody answers for neither delay other names nor occupy the thr
 });
 
 test('gives up at the deadline of the dial', async () => {
-  const resolve = makeResolver({ hosts, resolvConf: join(folder, 'none'), servers });
+  const resolve = createResolver({ hosts, resolvConf: join(folder, 'none'), servers });
   const address = { host: 'silent.example', port: 1 };
   const result = await connectNode({ address, timeoutMs: 100, signal: never, resolve });
   assert.equal(result.kind === 'failed' && result.outcome, 'timed-out');
 });
 
 test('a name that does not exist is unreachable, with its code', async () => {
-  const resolve = makeResolver({ hosts, resolvConf: join(folder, 'none'), servers });
+  const resolve = createResolver({ hosts, resolvConf: join(folder, 'none'), servers });
   const result = await connectNode({
     address: { host: 'no.example', port: 1 },
     timeoutMs: 5_000,
@@ -96,11 +96,11 @@ test('a name that does not exist is unreachable, with its code', async () => {
 });
 
 test('the hosts file comes first, and no name server is asked for what it lists', async () => {
-  const resolve = makeResolver({ hosts, resolvConf, servers });
+  const resolve = createResolver({ hosts, resolvConf, servers });
   asked.length = 0;
   assert.deepEqual(await resolve('Web.Internal', never), ['10.1.1.1']);
   assert.deepEqual(await resolve('six', never), ['10.9.9.9', '::1']);
-  assert.deepEqual(await makeResolver({ hosts: join(folder, 'none'), servers })('localhost', never), [
+  assert.deepEqual(await createResolver({ hosts: join(folder, 'none'), servers })('localhost', never), [
     '127.0.0.1',
     '::1',
   ]);
@@ -108,7 +108,7 @@ test('the hosts file comes first, and no name server is asked for what it lists'
 });
 
 test('the search list is followed, and each name is asked for once', async () => {
-  const resolve = makeResolver({ hosts, resolvConf, servers });
+  const resolve = createResolver({ hosts, resolvConf, servers });
   asked.length = 0;
   assert.deepEqual(await resolve('db', never), ['10.0.0.8']);
   assert.deepEqual(asked, ['db.lan.example']);
@@ -118,10 +118,10 @@ test('the search list is followed, and each name is asked for once', async () =>
 });
 
 test('reads hosts and resolv.conf as resolv.conf(5) and hosts(5) say', () => {
-  assert.deepEqual(hostsEntries('# x\n\n1.2.3.4\ta b\nnonsense a\n', 'B.'), ['1.2.3.4']);
-  assert.deepEqual(searchNames('', 'db'), ['db']);
-  assert.deepEqual(searchNames('search a.b. c\n', 'db'), ['db.a.b', 'db.c', 'db']);
-  assert.deepEqual(searchNames('search a\n', 'db.x'), ['db.x', 'db.x.a']);
-  assert.deepEqual(searchNames('search a\n', 'db.x.'), ['db.x']);
-  assert.deepEqual(searchNames('domain a\n', 'db'), ['db.a', 'db']);
+  assert.deepEqual(lookUpHostsFile('# x\n\n1.2.3.4\ta b\nnonsense a\n', 'B.'), ['1.2.3.4']);
+  assert.deepEqual(expandSearchDomains('', 'db'), ['db']);
+  assert.deepEqual(expandSearchDomains('search a.b. c\n', 'db'), ['db.a.b', 'db.c', 'db']);
+  assert.deepEqual(expandSearchDomains('search a\n', 'db.x'), ['db.x', 'db.x.a']);
+  assert.deepEqual(expandSearchDomains('search a\n', 'db.x.'), ['db.x']);
+  assert.deepEqual(expandSearchDomains('domain a\n', 'db'), ['db.a', 'db']);
 });

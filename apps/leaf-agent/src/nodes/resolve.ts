@@ -26,9 +26,9 @@ const QUERY = { timeout: 2_000, tries: 3 } as const;
  * unresponsive, so a few slow dials would stall file I/O, crypto and all other lookups. The hosts file and the search
  * list are implemented here. Other nsswitch.conf sources are not supported.
  */
-export function makeResolver(files: ResolverFiles = {}): Resolver {
+export function createResolver(files: ResolverFiles = {}): Resolver {
   return async (host, signal) => {
-    const listed = hostsEntries(readText(files.hosts ?? '/etc/hosts'), host);
+    const listed = lookUpHostsFile(readText(files.hosts ?? '/etc/hosts'), host);
     if (listed.length > 0) return listed;
     // RFC 6761 section 6.3: localhost names are never sent to a name server.
     if (/(?:^|\.)localhost\.?$/i.test(host)) return ['127.0.0.1', '::1'];
@@ -37,7 +37,11 @@ export function makeResolver(files: ResolverFiles = {}): Resolver {
     const cancel = (): void => resolver.cancel();
     signal.addEventListener('abort', cancel, { once: true });
     try {
-      return await searchIn(resolver, searchNames(readText(files.resolvConf ?? '/etc/resolv.conf'), host), signal);
+      return await searchIn(
+        resolver,
+        expandSearchDomains(readText(files.resolvConf ?? '/etc/resolv.conf'), host),
+        signal,
+      );
     } finally {
       signal.removeEventListener('abort', cancel);
     }
@@ -45,7 +49,7 @@ export function makeResolver(files: ResolverFiles = {}): Resolver {
 }
 
 /** Resolver that uses this machine's hosts file and name servers. */
-export const systemResolver: Resolver = makeResolver();
+export const systemResolver: Resolver = createResolver();
 
 /** Tries each name in order and returns the addresses of the first one that exists. */
 async function searchIn(
@@ -73,7 +77,7 @@ function isMissing(error: Error): boolean {
 }
 
 /** Returns the addresses of `host` in the text of a hosts file, IPv4 first. */
-export function hostsEntries(text: string, host: string): readonly string[] {
+export function lookUpHostsFile(text: string, host: string): readonly string[] {
   const wanted = host.toLowerCase().replace(/\.$/, '');
   const found = text.split('\n').flatMap((line) => {
     const [address = '', ...names] = line.replace(/#.*/, '').trim().split(/\s+/);
@@ -83,7 +87,7 @@ export function hostsEntries(text: string, host: string): readonly string[] {
 }
 
 /** Returns the fully qualified names to query, in order, following `search` and `ndots` in resolv.conf(5). */
-export function searchNames(resolvConf: string, host: string): readonly string[] {
+export function expandSearchDomains(resolvConf: string, host: string): readonly string[] {
   if (host.endsWith('.')) return [host.slice(0, -1)];
   let search: string[] = [];
   let ndots = 1;

@@ -25,7 +25,7 @@ const MAX_NODE_LIST_BYTES = 128 * 1_024 - 512;
 type ListedPort = ListedNode['ports'][number];
 
 /** Returns a schema for the name of a node, agent or leaf cluster. It converts the name to lower case. */
-export function label(what: string) {
+export function dnsLabelSchema(what: string) {
   return z
     .string()
     .overwrite(foldCase)
@@ -40,9 +40,7 @@ const portEntry = z
     port: z
       .union([z.int(), z.string()])
       .describe('the port that users dial, such as 80 or 53/udp, or a range such as 30000-30009'),
-    address: z
-      .string()
-      .describe('where this agent connects to: host:port, a host alone for the same port, or unix:/path'),
+    address: z.string().describe('address to forward to: host:port, a host (keeps the same port), or unix:/path'),
   })
   .transform(({ port, address }, context): readonly ListedPort[] => {
     const reject = (key: string, message: string): readonly ListedPort[] => {
@@ -52,7 +50,8 @@ const portEntry = z
     const range = parsePortRange(String(port));
     if (range === undefined)
       return reject('port', `${JSON.stringify(port)} is not a port; write 80, 80/tcp, 53/udp or 30000-30009`);
-    if (sizeOf(range) > MAX_PORTS_PER_NODE) return reject('port', tooManyPorts(formatPortRange(range), sizeOf(range)));
+    if (countPorts(range) > MAX_PORTS_PER_NODE)
+      return reject('port', tooManyPorts(formatPortRange(range), countPorts(range)));
     const ports = mapPorts(range, address);
     return typeof ports === 'string' ? reject('address', ports) : ports;
   });
@@ -64,8 +63,8 @@ function mapPorts(range: PortRange, text: string): readonly ListedPort[] | strin
   if (/^unix:[/~]/.test(text)) {
     const address = `unix:${expandHome(text.slice('unix:'.length))}`;
     if (parseServiceAddress(address) === undefined) return invalid;
-    if (isUdp(range.from)) return 'a socket file takes no UDP; write host:port, or the port without /udp';
-    return sizeOf(range) === 1 ? [{ port: range.from, address }] : mismatch;
+    if (isUdp(range.from)) return 'a Unix socket cannot receive UDP; use host:port, or remove /udp from the port';
+    return countPorts(range) === 1 ? [{ port: range.from, address }] : mismatch;
   }
   const [, start = '', last, protocol] = /^(.*?)(?:(?<=:\d+)-(\d+))?(?:(?<=:[\d-]+)\/(tcp|udp))?$/is.exec(text) ?? [];
   const first = parseAddress(start, numberOf(range.from));
@@ -74,15 +73,15 @@ function mapPorts(range: PortRange, text: string): readonly ListedPort[] | strin
   const isHostAlone = parseAddress(start) === undefined;
   const lastPort = isHostAlone ? numberOf(range.to) : Number(last ?? first.port);
   if (lastPort > 65_535) return invalid;
-  if (lastPort - first.port + 1 !== sizeOf(range)) return mismatch;
+  if (lastPort - first.port + 1 !== countPorts(range)) return mismatch;
   if (protocol !== undefined && (foldCase(protocol) === 'udp') !== isUdp(range.from)) return mismatch;
-  return Array.from({ length: sizeOf(range) }, (_, offset) => ({
+  return Array.from({ length: countPorts(range) }, (_, offset) => ({
     port: range.from + offset,
     address: formatHostPort({ host: first.host, port: first.port + offset }),
   }));
 }
 
-function sizeOf({ from, to }: PortRange): number {
+function countPorts({ from, to }: PortRange): number {
   return to - from + 1;
 }
 
@@ -92,7 +91,7 @@ function tooManyPorts(what: string, count: number): string {
 
 const node = z
   .strictObject({
-    name: label('node name').describe('the name that users dial'),
+    name: dnsLabelSchema('node name').describe('the name that users dial'),
     ports: z.array(portEntry).min(1),
   })
   .superRefine(({ name, ports: entries }, context) => {
@@ -115,20 +114,20 @@ export const nodesSchema = z
   .superRefine((list, context) => {
     const seen = new Set<string>();
     for (const [index, { name }] of list.entries()) {
-      const message = `node ${name} is listed twice; join its ports in one entry`;
+      const message = `node ${name} is listed twice; merge its ports into one entry`;
       if (seen.has(name)) context.addIssue({ code: 'custom', path: [index, 'name'], message });
       seen.add(name);
     }
   })
   .transform((list, context): readonly ListedNode[] => {
     const nodes = list.map(({ name, ports }) => ({ name, ports: ports.flat() }));
-    const excess = excessOf(nodes);
+    const excess = checkListLimits(nodes);
     if (excess !== undefined)
       context.addIssue({ code: 'custom', message: `${excess}; split the nodes over several agents` });
     return nodes;
   });
 
-function excessOf(nodes: readonly ListedNode[]): string | undefined {
+function checkListLimits(nodes: readonly ListedNode[]): string | undefined {
   if (nodes.length > MAX_NODES_PER_AGENT)
     return `lists ${nodes.length} nodes, but an agent may have at most ${MAX_NODES_PER_AGENT}`;
   const { offered } = new NodeList(nodes, machineFingerprint());

@@ -6,8 +6,8 @@ import { networkInterfaces } from 'node:os';
 import { after, before, beforeEach, describe, test } from 'node:test';
 import { configProblems } from '../testing/agent.ts';
 import { connectNode, isSpecialAddress } from './connect.ts';
-import type { NodeConnection } from './connect.ts';
-import { makeResolver } from './resolve.ts';
+import type { NodeConnectResult } from './connect.ts';
+import { createResolver } from './resolve.ts';
 
 /** Every way in which a name could lead an agent where it must not go (A17), with a name server that lies. */
 
@@ -97,9 +97,9 @@ beforeEach(() => {
   reached = [];
 });
 
-function dial(host: string): Promise<NodeConnection> {
+function dial(host: string): Promise<NodeConnectResult> {
   const files = { hosts: '/dev/null', resolvConf: '/dev/null', servers: [`127.0.0.1:${dns.address().port}`] };
-  return connectNode({ address: { host, port }, timeoutMs: 3_000, signal: never, resolve: makeResolver(files) });
+  return connectNode({ address: { host, port }, timeoutMs: 3_000, signal: never, resolve: createResolver(files) });
 }
 
 describe('a name', { timeout: 60_000 }, () => {
@@ -234,7 +234,7 @@ nodes:
 
   test("A17: a configuration refuses the agent's own metrics port, however it is spelled", () => {
     for (const address of ['127.0.0.1:9102', 'localhost:9102', '[::1]:9102', '0.0.0.0:9102', '127.9.9.9:9102']) {
-      assert.match(withAddress(address)[0] ?? '', /this agent serves its own metrics/, address);
+      assert.match(withAddress(address)[0] ?? '', /this agent's metrics address/, address);
     }
   });
 });

@@ -5,13 +5,13 @@ import { DIAL_OUTCOMES, RESET_REASONS, USERS_MISTAKES } from '@xylem/connection'
 import type { Connection, ConnectionEnd, DialOutcome } from '@xylem/connection';
 import { addressOf, numberOf, portName } from '@xylem/base';
 import type { carry } from '@xylem/wire';
-import { DIAL_REFUSALS } from '../trust/dial-admission.ts';
-import type { DialRefusal, DialVerdict } from '../trust/dial-admission.ts';
+import { DIAL_DENIAL_CAUSES } from '../trust/dial-admission.ts';
+import type { DialDenialCause, DialAuthorizationResult } from '../trust/dial-admission.ts';
 
 /** Records telemetry for one dial. The span ends with the outcome; logs and counters also cover the connection. */
-export interface DialRecord {
+export interface DialObserver {
   /** Records the authorization result. Called before `outcome`, and only if the dial reached authorization. */
-  judged(verdict: DialVerdict): void;
+  judged(verdict: DialAuthorizationResult): void;
   /** Records the outcome. `cancelled` means that the dial was aborted before it completed. */
   outcome(outcome: DialOutcome | 'cancelled', detail: string): void;
   opened(carried: Connection): void;
@@ -24,7 +24,7 @@ type AuditFacts = Readonly<Record<string, string>>;
 export class DialTelemetry {
   readonly #telemetry: Telemetry;
   readonly #audit: Pick<AuditLog, 'record'>;
-  readonly #unprovenDials: CounterBy<DialRefusal>;
+  readonly #unprovenDials: CounterBy<DialDenialCause>;
   readonly #counters: ReturnType<typeof createCounters>;
   readonly #open = new Set<Connection>();
   #endedUpBytes = 0;
@@ -33,16 +33,16 @@ export class DialTelemetry {
   constructor(telemetry: Telemetry, audit: Pick<AuditLog, 'record'>) {
     this.#telemetry = telemetry;
     this.#audit = audit;
-    this.#unprovenDials = telemetry.metrics.counterBy(METRIC.dialsUnproven, DIAL_REFUSALS);
+    this.#unprovenDials = telemetry.metrics.counterBy(METRIC.dialsUnproven, DIAL_DENIAL_CAUSES);
     this.#counters = createCounters(telemetry.metrics);
     telemetry.metrics.observe(METRIC.openConnections, () => this.#open.size);
     telemetry.metrics.observe(METRIC.carriedBytes, () => this.#bytes());
   }
 
-  start(request: carry.Open, proxy: string): DialRecord {
+  start(request: carry.Open, proxy: string): DialObserver {
     const startedAt = performance.now();
     const { target } = request;
-    const connection = connectionOf(request);
+    const connection = getConnectionId(request);
     const node = target?.node ?? '';
     const span: SpanHandle = this.#telemetry.tracing.startSpan(SPAN.nodeConnect, {
       traceparent: request.traceparent,
@@ -105,7 +105,11 @@ export class DialTelemetry {
     };
   }
 
-  #refused(connection: string, proxy: string, refusal: { readonly cause: DialRefusal; readonly detail: string }): void {
+  #refused(
+    connection: string,
+    proxy: string,
+    refusal: { readonly cause: DialDenialCause; readonly detail: string },
+  ): void {
     if (refusal.cause === 'stale') return;
     const cause = refusal.cause === 'unasked' ? 'missing' : refusal.cause;
     this.#counters.grantsRefused.add(cause);
@@ -125,7 +129,7 @@ export class DialTelemetry {
       actor,
       subject: targetText(request),
       outcome: denied ? 'denied' : outcome === 'connected' ? 'done' : 'failed',
-      details: { connection: connectionOf(request), source: `proxy/${proxy}`, ...facts },
+      details: { connection: getConnectionId(request), source: `proxy/${proxy}`, ...facts },
     });
   }
 
@@ -133,9 +137,9 @@ export class DialTelemetry {
   #unproven(
     request: carry.Open,
     proxy: string,
-    { cause, detail }: { readonly cause: DialRefusal; readonly detail: string },
+    { cause, detail }: { readonly cause: DialDenialCause; readonly detail: string },
   ): void {
-    const connection = connectionOf(request);
+    const connection = getConnectionId(request);
     this.#unprovenDials.add(cause);
     this.#telemetry.log.warn(EVENT.dialUnproven, { connection, proxy, cause, detail });
     this.#audit.record({
@@ -163,7 +167,7 @@ export class DialTelemetry {
 }
 
 function createCounters(metrics: Metrics) {
-  const causes = DIAL_REFUSALS.map((cause) => (cause === 'unasked' ? 'missing' : cause));
+  const causes = DIAL_DENIAL_CAUSES.map((cause) => (cause === 'unasked' ? 'missing' : cause));
   return {
     dials: metrics.counterBy(METRIC.dials, [...DIAL_OUTCOMES, 'cancelled']),
     dialSeconds: metrics.labelledHistogram(METRIC.dialSeconds),
@@ -176,7 +180,7 @@ function targetText({ target }: carry.Open): string {
   return addressOf(target ?? { node: '', leaf: '', port: 0 });
 }
 
-function connectionOf({ claim }: carry.Open): string {
+function getConnectionId({ claim }: carry.Open): string {
   return claim?.connection ?? '';
 }
 

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { startTelemetry } from '@xylem/service';
-import { Outage } from './recorder.ts';
+import { OutageLogger } from './recorder.ts';
 
 test('an agent that reaches no root proxy says so once with a remedy, then with each tenfold count; and when it does, at every log level', async () => {
   const lines: string[] = [];
@@ -13,7 +13,7 @@ test('an agent that reaches no root proxy says so once with a remedy, then with 
     logLevel: 'warn',
     logDestination,
   } as const;
-  const outage = new Outage((await startTelemetry(options)).log, 'root.example:7200');
+  const outage = new OutageLogger((await startTelemetry(options)).log, 'root.example:7200');
   outage.over();
   outage.over();
   for (let count = 0; count < 150; count += 1) outage.dialFailed('unreachable', 'connection refused');
@@ -30,7 +30,7 @@ test('an agent that reaches no root proxy says so once with a remedy, then with 
     ],
   );
   assert.equal(said[1].level, 'error');
-  assert.match(said[1].remedy, /port open in the firewall/);
+  assert.match(said[1].remedy, /firewall allows its port/);
   outage.dialFailed('handshake', "the certificate has expired; is this machine's clock right? (tls)");
   assert.equal(JSON.parse(lines.at(-1) ?? '').remedy, undefined, 'one remedy is enough');
 });

@@ -37,7 +37,7 @@ import { DiscoveryMetrics } from './discovery-metrics.ts';
 type EventOf<Type extends LeafEvent['type']> = Extract<LeafEvent, { type: Type }>;
 
 /** Details of a completed discovery dial. */
-export interface DialFacts {
+export interface DiscoveryDialDetails {
   readonly target: ProxyId | undefined;
   readonly tookMs: number;
   readonly traceparent: string;
@@ -51,19 +51,19 @@ interface KnownTunnel {
 }
 
 /** Records discovery events, effects and pool changes as logs, metrics and audit events. */
-export class Journal {
+export class DiscoveryRecorder {
   readonly metrics: DiscoveryMetrics;
   readonly #telemetry: Telemetry;
   readonly #audit: Pick<AuditLog, 'record'>;
   readonly #tunnels = new Map<TunnelId, KnownTunnel>();
   #status: LeafStatus;
   #wantingSince: number | undefined;
-  readonly #outage: Outage;
+  readonly #outage: OutageLogger;
 
   /** @param root The load balancer's host:port. */
   constructor(telemetry: Telemetry, audit: Pick<AuditLog, 'record'>, status: LeafStatus, root: string) {
     this.#telemetry = telemetry;
-    this.#outage = new Outage(telemetry.log, root);
+    this.#outage = new OutageLogger(telemetry.log, root);
     this.#audit = audit;
     this.#status = status;
     this.#wantingSince = performance.now();
@@ -80,10 +80,10 @@ export class Journal {
       this.#dial(EVENT.dialStarted, { dial: effect.dial, target: effect.target, replaces: effect.replaces });
   }
 
-  dialFailed({ dial, reason, retryAfterMs }: EventOf<'dialFailed'>, facts: DialFacts, detail: string): void {
+  dialFailed({ dial, reason, retryAfterMs }: EventOf<'dialFailed'>, facts: DiscoveryDialDetails, detail: string): void {
     this.metrics.dialFailed(reason);
     if (this.#tunnels.size === 0) this.#outage.dialFailed(reason, detail);
-    this.#dial(EVENT.dialFailed, { dial, ...shown(facts), reason, detail, retryAfterMs });
+    this.#dial(EVENT.dialFailed, { dial, ...toLogFields(facts), reason, detail, retryAfterMs });
   }
 
   #dial(event: typeof EVENT.dialStarted | typeof EVENT.dialFailed, fields: LogFields): void {
@@ -92,11 +92,14 @@ export class Journal {
     else log.info(event, fields);
   }
 
-  established({ dial, tunnel, proxy, incarnation, via }: EventOf<'tunnelEstablished'>, facts: DialFacts): void {
+  established(
+    { dial, tunnel, proxy, incarnation, via }: EventOf<'tunnelEstablished'>,
+    facts: DiscoveryDialDetails,
+  ): void {
     this.#outage.over();
     this.#tunnels.set(tunnel, { proxy, via, claimed: false, standby: false });
     this.metrics.tunnelOpened(via ?? proxy);
-    this.#telemetry.log.info(EVENT.dialSucceeded, { dial, tunnel, proxy, incarnation, via, ...shown(facts) });
+    this.#telemetry.log.info(EVENT.dialSucceeded, { dial, tunnel, proxy, incarnation, via, ...toLogFields(facts) });
   }
 
   /** Records a discovery event that has no dedicated method. */
@@ -234,26 +237,26 @@ export class Journal {
   }
 }
 
-function shown({ target, tookMs, traceparent }: DialFacts): LogFields {
+function toLogFields({ target, tookMs, traceparent }: DiscoveryDialDetails): LogFields {
   return { target, tookMs, ...traceFields(traceparent) };
 }
 
 /** An outage is logged on the 1st, 10th, 100th... consecutive failure. */
-const AGAIN = 10;
+const LOG_BACKOFF_FACTOR = 10;
 
 /** Suggested fix for each kind of dial failure, logged when no root proxy is reachable. */
 const REMEDY: Partial<Readonly<Record<DialFailure, string>>> = {
-  unreachable: 'see that the address (root) is right, and its port open in the firewall',
-  timeout: 'see that the port is open in the firewall: something on the way drops packets',
-  handshake: 'see that this is the public port of a root proxy (7200), and ca.pem that of its root cluster',
+  unreachable: 'check that the address (root) is correct and that the firewall allows its port',
+  timeout: 'check that the firewall allows the port; packets are being dropped',
+  handshake: "check that this is a root proxy's public port (7200) and that ca.pem is from the same root cluster",
 };
 
 /** Logs periods without any tunnel at a decreasing rate, and logs the first connection and each recovery. */
-export class Outage {
+export class OutageLogger {
   readonly #log: Log;
   readonly #root: string;
   #failures = 0;
-  #sayAt = 1;
+  #nextLogAt = 1;
   #hasReached = false;
 
   /** @param root The load balancer's host:port. */
@@ -269,8 +272,8 @@ export class Outage {
 
   dialFailed(reason: DialFailure, detail: string): void {
     this.#failures += 1;
-    if (this.#failures < this.#sayAt) return;
-    this.#sayAt *= AGAIN;
+    if (this.#failures < this.#nextLogAt) return;
+    this.#nextLogAt *= LOG_BACKOFF_FACTOR;
     const attempts = this.#failures;
     // A detail that contains a question already suggests the cause, so it needs no generic remedy.
     const remedy = detail.includes('?') ? undefined : REMEDY[reason];
@@ -282,6 +285,6 @@ export class Outage {
     if (!this.#hasReached || attempts !== undefined) this.#log.info(EVENT.rootReached, { root: this.#root, attempts });
     this.#hasReached = true;
     this.#failures = 0;
-    this.#sayAt = 1;
+    this.#nextLogAt = 1;
   }
 }

@@ -12,24 +12,24 @@ import type { StatementVerifier, WantedDial } from '@xylem/trust/tokens';
 import { describeIdentity } from '@xylem/trust/pki';
 import { decide, denialText, isOpenWay } from '@xylem/trust/policy';
 import type { carry } from '@xylem/wire';
-import type { KnownPolicy } from './leaf-policy.ts';
+import type { LeafPolicyCache } from './leaf-policy.ts';
 
-export interface AdmissionOptions {
+export interface DialAuthorizerOptions {
   readonly domain: string;
   readonly leaf: string;
   /** Returns the currently trusted CA certificates as PEM. */
   readonly trust: () => string;
   readonly verifier: Pick<StatementVerifier, 'session'>;
-  readonly policy: KnownPolicy;
+  readonly policy: LeafPolicyCache;
 }
 
-export type DialVerdict =
+export type DialAuthorizationResult =
   /** `by` is `certificate` or the login behind the session. Only the same `owner` may resume the connection. */
   | { readonly kind: 'granted'; readonly user: string; readonly by: string; readonly owner: string }
   /** `user` is undefined if no user was authenticated, in which case the audit log names the root proxy. */
   | {
       readonly kind: 'refused';
-      readonly cause: DialRefusal;
+      readonly cause: DialDenialCause;
       readonly detail: string;
       readonly user: string | undefined;
     };
@@ -44,8 +44,8 @@ export type DialVerdict =
  * - `stale`: the credential is authentic but too old or too new by the agent's clock. A paused agent or clock skew can
  *   cause this even with an honest root proxy.
  */
-export type DialRefusal = (typeof DIAL_REFUSALS)[number] | 'stale';
-export const DIAL_REFUSALS = ['unasked', 'invalid', 'revoked', 'replay', 'full', 'no-policy', 'policy'] as const;
+export type DialDenialCause = (typeof DIAL_DENIAL_CAUSES)[number] | 'stale';
+export const DIAL_DENIAL_CAUSES = ['unasked', 'invalid', 'revoked', 'replay', 'full', 'no-policy', 'policy'] as const;
 
 /** A dial to be authorized. */
 export interface RequestedDial {
@@ -62,8 +62,8 @@ export interface RequestedDial {
 }
 
 /** The authenticated user behind a dial, and the credential that was presented. */
-interface Asker {
-  readonly kind: 'asker';
+interface AuthenticatedUser {
+  readonly kind: 'requester';
   readonly user: string;
   readonly by: string;
   /** Connection owner: the user and, for a session, the root proxy that acts for the user. */
@@ -78,10 +78,10 @@ interface Asker {
   readonly only?: string | undefined;
 }
 
-type Refused = Extract<DialVerdict, { kind: 'refused' }>;
+type Refused = Extract<DialAuthorizationResult, { kind: 'refused' }>;
 
 interface KnownSession {
-  readonly asker: Asker;
+  readonly requester: AuthenticatedUser;
   /** Cache expiry on the monotonic clock. */
   readonly until: number;
 }
@@ -90,50 +90,58 @@ interface KnownSession {
 const MAX_USERS = 1_024;
 /** Interval at which cached sessions are verified again, to detect an expired registry certificate or a removed CA. */
 const RECHECK_MS = 60_000;
-const PATIENCE_MS = 1_000;
+const POLICY_WAIT_MS = 1_000;
 
 /**
  * Authorizes each dial: an authenticated user must have requested it, and the registry-signed policy must allow it.
  * The check works without contacting a registry and does not trust root proxies. A root proxy can sign only for users
  * who have a session with it.
  */
-export class DialAdmission {
-  readonly #options: AdmissionOptions;
-  readonly #seen: SeenDials;
+export class AgentDialAuthorizer {
+  readonly #options: DialAuthorizerOptions;
+  readonly #seen: DialReplayCache;
   readonly #certificates: VerifiedCertificates;
   readonly #sessions = new BoundedMap<string, KnownSession>(MAX_USERS);
 
-  constructor(options: AdmissionOptions) {
+  constructor(options: DialAuthorizerOptions) {
     this.#options = options;
-    this.#seen = new SeenDials({ now: () => performance.now(), wallNow: () => Date.now() });
+    this.#seen = new DialReplayCache({ now: () => performance.now(), wallNow: () => Date.now() });
     this.#certificates = new VerifiedCertificates({ domain: options.domain, eku: 'client' }, MAX_USERS);
   }
 
   /** Authenticates the dial's user and evaluates the policy. Never rejects. */
-  async check({ userRequest, proxy, node, port, recorded = false, resumes }: RequestedDial): Promise<DialVerdict> {
+  async check({
+    userRequest,
+    proxy,
+    node,
+    port,
+    recorded = false,
+    resumes,
+  }: RequestedDial): Promise<DialAuthorizationResult> {
     const { leaf, policy } = this.#options;
-    const asker = await this.#askerOf(userRequest);
-    if (asker.kind === 'refused') return asker;
-    const { user } = asker;
+    const requester = await this.#authenticate(userRequest);
+    if (requester.kind === 'refused') return requester;
+    const { user } = requester;
     const wanted = { user, leaf, node, port, resumes };
-    const flaw = this.#flawOf(userRequest?.signature, asker, proxy, wanted);
-    if (flaw !== undefined) return flaw;
-    if (asker.only !== undefined && asker.only !== addressOf(wanted))
-      return refused('invalid', `the user has published ${asker.only}, and not this`);
-    const revoked = asker.issued.find(([identity, atMs]) => policy.isRevoked(identity, atMs));
+    const failure = this.#checkSignature(userRequest?.signature, requester, proxy, wanted);
+    if (failure !== undefined) return failure;
+    if (requester.only !== undefined && requester.only !== addressOf(wanted))
+      return refused('invalid', `the session is restricted to the published target ${requester.only}`);
+    const revoked = requester.issued.find(([identity, atMs]) => policy.isRevoked(identity, atMs));
     if (revoked !== undefined) return refused('revoked', `${revoked[0]} was revoked`, user);
-    const verdict = this.#decide(wanted, asker, recorded);
+    const verdict = this.#decide(wanted, requester, recorded);
     if (verdict.kind === 'granted') return verdict;
     // The root proxy allowed this dial, so it may have a newer policy. Wait briefly for an update and check again.
-    await policy.newer(PATIENCE_MS);
-    return this.#decide(wanted, asker, recorded);
+    await policy.waitForUpdate(POLICY_WAIT_MS);
+    return this.#decide(wanted, requester, recorded);
   }
 
-  #decide(wanted: WantedDial, { by, owner }: Asker, isRecorded: boolean): DialVerdict {
+  #decide(wanted: WantedDial, { by, owner }: AuthenticatedUser, isRecorded: boolean): DialAuthorizationResult {
     const { user } = wanted;
     const current = this.#options.policy.current();
     if (current === undefined) {
-      const detail = 'the agent has no policy that a registry signed within 15 minutes; try again when one answers';
+      const detail =
+        'the agent has no policy signed by a registry in the last 15 minutes; try again when a registry is reachable';
       return refused('no-policy', detail, user);
     }
     const decision = decide(current.policy, { ...wanted, groups: [] });
@@ -141,41 +149,41 @@ export class DialAdmission {
     return refused('policy', denialText(decision, wanted), user);
   }
 
-  async #askerOf(request: carry.UserRequest | undefined): Promise<Asker | Refused> {
+  async #authenticate(request: carry.UserRequest | undefined): Promise<AuthenticatedUser | Refused> {
     switch (request?.who?.$case) {
       case 'certificate':
         return this.#certificate(request.who.value.certificates);
       case 'session':
         return this.#session(request.who.value);
       default:
-        return refused('unasked', 'the root proxy does not show that a user asks for this dial');
+        return refused('unasked', 'the root proxy sent no user credential with this dial');
     }
   }
 
-  #certificate([der]: readonly Uint8Array[]): Asker | Refused {
+  #certificate([der]: readonly Uint8Array[]): AuthenticatedUser | Refused {
     const verified = this.#certificates.verify(der, this.#options.trust(), Date.now());
     if (verified.kind === 'problem')
       return refused(verified.isUntimely ? 'stale' : 'invalid', `the user's certificate: ${verified.detail}`);
     const { identity, publicKey: key, issuedAtMs } = verified;
     if (identity.kind !== 'user') {
-      return refused('invalid', `the certificate is that of ${describeIdentity(identity)}; only users dial`);
+      return refused('invalid', `the certificate belongs to ${describeIdentity(identity)}; only users can dial`);
     }
     const { user } = identity;
     const own = `user/${user}`;
-    return { kind: 'asker', user, by: 'certificate', owner: own, key, issued: [[own, issuedAtMs]] };
+    return { kind: 'requester', user, by: 'certificate', owner: own, key, issued: [[own, issuedAtMs]] };
   }
 
-  async #session(text: string): Promise<Asker | Refused> {
+  async #session(text: string): Promise<AuthenticatedUser | Refused> {
     const known = this.#sessions.get(text);
-    if (known !== undefined && performance.now() < known.until) return known.asker;
+    if (known !== undefined && performance.now() < known.until) return known.requester;
     const verdict = await this.#options.verifier.session(text);
     if (verdict.kind === 'refused')
       return refused(verdict.isUntimely ? 'stale' : 'invalid', `the user's session: ${verdict.detail}`);
     const { user, proxy, login, loginAtMs, key, only } = verdict.content;
-    const publicKey = keyOf(key);
-    if (publicKey === undefined) return refused('invalid', "the user's session: its key is none");
-    const asker: Asker = {
-      kind: 'asker',
+    const publicKey = parsePublicKey(key);
+    if (publicKey === undefined) return refused('invalid', "the user's session: invalid public key");
+    const requester: AuthenticatedUser = {
+      kind: 'requester',
       user,
       by: `login ${login}`,
       owner: `user/${user} at proxy/${proxy}`,
@@ -188,20 +196,20 @@ export class DialAdmission {
       ],
     };
     const leftMs = verdict.expiresAtMs + CLOCK_TOLERANCE_MS - Date.now();
-    this.#sessions.set(text, { asker, until: performance.now() + Math.min(RECHECK_MS, leftMs) });
-    return asker;
+    this.#sessions.set(text, { requester, until: performance.now() + Math.min(RECHECK_MS, leftMs) });
+    return requester;
   }
 
-  #flawOf(
+  #checkSignature(
     signature: carry.DialSignature | undefined,
-    asker: Asker,
+    requester: AuthenticatedUser,
     proxy: string,
     wanted: WantedDial,
   ): Refused | undefined {
-    if (signature === undefined) return refused('unasked', 'the user has not signed for this dial');
-    if (isUnsigned(signature) && asker.proxy === proxy) return undefined;
-    if (!isSignedDial(signature, asker.key, wanted))
-      return refused('invalid', 'the user signed for another dial than this');
+    if (signature === undefined) return refused('unasked', 'the dial has no user signature');
+    if (isUnsigned(signature) && requester.proxy === proxy) return undefined;
+    if (!isSignedDial(signature, requester.key, wanted))
+      return refused('invalid', "the user's signature does not match this dial");
     switch (this.#seen.take(signature.nonce.toString('latin1'), Number(signature.signedAtMs))) {
       case 'new':
         return undefined;
@@ -209,17 +217,17 @@ export class DialAdmission {
         return refused(
           'stale',
           "the dial's signature is too old or too new for the agent's clock: the agent was paused, or clocks differ; run: xylem doctor",
-          asker.user,
+          requester.user,
         );
       case 'replay':
-        return refused('replay', 'this dial was made before');
+        return refused('replay', 'replayed dial: its nonce was already used');
       case 'full':
-        return refused('full', 'the agent makes more dials than it can remember; try again later');
+        return refused('full', "too many dials: the agent's replay cache is full; try again later");
     }
   }
 }
 
-function keyOf(der: Buffer): KeyObject | undefined {
+function parsePublicKey(der: Buffer): KeyObject | undefined {
   try {
     const key = createPublicKey({ key: der, format: 'der', type: 'spki' });
     return key.asymmetricKeyDetails?.namedCurve === 'prime256v1' ? key : undefined;
@@ -228,7 +236,7 @@ function keyOf(der: Buffer): KeyObject | undefined {
   }
 }
 
-function refused(cause: DialRefusal, detail: string, user?: string): Refused {
+function refused(cause: DialDenialCause, detail: string, user?: string): Refused {
   return { kind: 'refused', cause, detail, user };
 }
 
@@ -252,7 +260,7 @@ const KEEP_MS = SIGNED_DIAL_MS + 2 * CLOCK_TOLERANCE_MS;
 const MAX_SEEN = 65_536;
 
 /** Prevents replay by accepting each signed dial only once, and only shortly after it was signed. */
-export class SeenDials {
+export class DialReplayCache {
   readonly #clocks: Clocks;
   readonly #limit: number;
   /** Accepted dials, keyed by nonce, oldest first. */

@@ -6,7 +6,7 @@ import { tunnel } from '@xylem/wire';
 import { isIncarnation, isProxyId } from '@xylem/base';
 
 /** Parses gossip, then verifies that a registry signed exactly this member list at this revision. */
-export async function admitGossip(
+export async function verifyGossip(
   verifier: Pick<StatementVerifier, 'membership'>,
   request: tunnel.DiscoveryRequest,
 ): Promise<GossipReading> {
@@ -14,11 +14,11 @@ export async function admitGossip(
   if (reading.kind !== 'gossip') return reading;
   const { revision, proxies } = reading.snapshot;
   const verdict = await verifier.membership(request.statement);
-  if (verdict.kind === 'refused') return refused(`its statement was refused: ${verdict.detail}`);
+  if (verdict.kind === 'refused') return refused(`invalid membership statement: ${verdict.detail}`);
   const { revision: signed, sha256 } = verdict.content;
-  if (signed !== revision) return refused('its statement is of another revision');
+  if (signed !== revision) return refused('membership statement is for a different revision');
   if (membershipDigest(canonicalText(normalise(proxies))) !== sha256)
-    return refused('its statement is of another list');
+    return refused('membership statement is for a different member list');
   return reading;
 }
 
@@ -44,9 +44,9 @@ export function readGossip({ revision, proxies }: tunnel.DiscoveryRequest): Goss
 function readRecords(proxies: readonly tunnel.ProxyInfo[]): ProxyRecord[] | string {
   const records: ProxyRecord[] = [];
   for (const { id, incarnation, state } of proxies) {
-    if (!isProxyId(id) || !isIncarnation(incarnation)) return 'a root proxy without a valid name';
+    if (!isProxyId(id) || !isIncarnation(incarnation)) return 'invalid root proxy ID or incarnation';
     if (state !== ProxyState.PROXY_STATE_READY && state !== ProxyState.PROXY_STATE_DRAINING) {
-      return `root proxy ${id} in an unknown state`;
+      return `root proxy ${id} has an unknown state`;
     }
     records.push({ id, incarnation, state: state === ProxyState.PROXY_STATE_READY ? 'ready' : 'draining' });
   }
@@ -60,7 +60,7 @@ const MAX_PAUSE_MS = 60_000;
  * Exponential backoff for a tunnel that sent an invalid statement. Its statements are ignored during the backoff, so a
  * malicious root proxy cannot waste CPU time on signature checks. The tunnel stays open for its users' connections.
  */
-export class Suspicion {
+export class VerificationBackoff {
   #refusals = 0;
   #until = 0;
 
@@ -74,7 +74,7 @@ export class Suspicion {
     this.#refusals += 1;
   }
 
-  believed(): void {
+  accepted(): void {
     this.#refusals = 0;
   }
 }

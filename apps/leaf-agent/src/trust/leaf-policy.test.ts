@@ -4,7 +4,7 @@ import { BACKDATE_MS, CertificateIssuer, makeRoot } from '@xylem/trust/pki';
 import { StatementVerifier } from '@xylem/trust/tokens';
 import { SigningRegistry } from '../testing/registry.ts';
 import { DOMAIN } from '../testing/root.ts';
-import { KnownPolicy } from './leaf-policy.ts';
+import { LeafPolicyCache } from './leaf-policy.ts';
 
 const AT_MS = 1_000_000;
 const MINUTE_MS = 60_000;
@@ -19,8 +19,8 @@ describe('the policy that registries sign for a leaf cluster', () => {
   });
 
   const clocks = { now: 0, wallNow: Date.now() };
-  const known = (): KnownPolicy =>
-    new KnownPolicy({
+  const known = (): LeafPolicyCache =>
+    new LeafPolicyCache({
       domain: DOMAIN,
       leaf: 'berlin',
       verifier: new StatementVerifier({ domain: DOMAIN, trust: () => authority.ca }),
@@ -36,8 +36,8 @@ describe('the policy that registries sign for a leaf cluster', () => {
 
   it('revokes what was issued before, and nothing later', async () => {
     const policy = known();
-    const news = await policy.told(revoking(5n, { 'proxy/p1': AT_MS, 'user/alice': AT_MS }));
-    assert.deepEqual(news, { kind: 'believed', revoked: ['proxy/p1'] });
+    const news = await policy.update(revoking(5n, { 'proxy/p1': AT_MS, 'user/alice': AT_MS }));
+    assert.deepEqual(news, { kind: 'accepted', revoked: ['proxy/p1'] });
     assert.match(policy.refusal(issued('p1', AT_MS - 1)) ?? '', /p1 was revoked/);
     assert.equal(policy.refusal(issued('p1', AT_MS)), undefined, 'it joined again');
     assert.equal(policy.refusal(issued('p2', AT_MS - 1)), undefined);
@@ -55,19 +55,19 @@ describe('the policy that registries sign for a leaf cluster', () => {
     const policy = known();
     const old = revoking(4n, {});
     const now = revoking(5n, { 'proxy/p1': AT_MS });
-    await policy.told(now);
+    await policy.update(now);
     for (const replay of [old, now]) {
-      assert.deepEqual(await policy.told(replay), { kind: 'believed', revoked: [] });
+      assert.deepEqual(await policy.update(replay), { kind: 'accepted', revoked: [] });
       assert.notEqual(policy.refusal(issued('p1', 0)), undefined);
     }
-    await policy.told(revoking(6n, {}));
+    await policy.update(revoking(6n, {}));
     assert.equal(policy.refusal(issued('p1', 0)), undefined, 'the record has lapsed');
   });
 
   it('ends after its 15 minutes, also when the clock is set back; what it revoked stays so', async () => {
     const policy = known();
     assert.equal(policy.current(), undefined);
-    await policy.told(revoking(5n, { 'user/alice': AT_MS }));
+    await policy.update(revoking(5n, { 'user/alice': AT_MS }));
     clocks.now += 14 * MINUTE_MS;
     assert.equal(policy.current()?.revision, 5n);
     clocks.now += 3 * MINUTE_MS;
@@ -81,7 +81,7 @@ describe('the policy that registries sign for a leaf cluster', () => {
     const stranger = SigningRegistry.of(new CertificateIssuer({ domain: DOMAIN, root: await makeRoot(DOMAIN) }));
     const forged = stranger.leafPolicy({ revision: 9n, revoked: new Map([['proxy/p1', AT_MS]]) });
     for (const text of ['', 'a.b.c', forged, registry.leafPolicy({ leaf: 'tokyo' })]) {
-      assert.equal((await policy.told(text)).kind, 'refused');
+      assert.equal((await policy.update(text)).kind, 'refused');
     }
     assert.equal(policy.current(), undefined);
     assert.equal(policy.refusal(issued('p1', 0)), undefined);

@@ -3,12 +3,12 @@ import { CLOCK_TOLERANCE_MS } from '@xylem/trust/tokens';
 import type { LeafPolicy, StatementVerifier, VerifiedStatement } from '@xylem/trust/tokens';
 import type { StreamPeer } from '@xylem/connection';
 
-export type PolicyNews =
+export type PolicyUpdateResult =
   /** `revoked` lists the root proxies that this update newly revokes. */
-  | { readonly kind: 'believed'; readonly revoked: readonly string[] }
+  | { readonly kind: 'accepted'; readonly revoked: readonly string[] }
   | { readonly kind: 'refused'; readonly detail: string };
 
-export interface KnownPolicyOptions {
+export interface LeafPolicyCacheOptions {
   readonly domain: string;
   readonly leaf: string;
   readonly verifier: Pick<StatementVerifier, 'leafPolicy'>;
@@ -31,22 +31,22 @@ const PROXY = 'proxy/';
  * Caches the newest policy that a registry signed for this leaf cluster, whichever root proxy delivered it. A replayed
  * or delayed policy cannot roll it back. Revocations still apply after the policy expires.
  */
-export class KnownPolicy {
-  readonly #options: KnownPolicyOptions;
+export class LeafPolicyCache {
+  readonly #options: LeafPolicyCacheOptions;
   #known: Known | undefined;
   readonly #waiting = new Set<() => void>();
 
-  constructor(options: KnownPolicyOptions) {
+  constructor(options: LeafPolicyCacheOptions) {
     this.#options = options;
   }
 
   /** Verifies a signed policy and stores it unless it is older than the cached one. Never rejects. */
-  async told(text: string): Promise<PolicyNews> {
-    const unchanged: PolicyNews = { kind: 'believed', revoked: [] };
+  async update(text: string): Promise<PolicyUpdateResult> {
+    const unchanged: PolicyUpdateResult = { kind: 'accepted', revoked: [] };
     if (text === this.#known?.text) return unchanged;
     const { verifier, leaf } = this.#options;
     const signed = await verifier.leafPolicy(text);
-    if (signed.kind === 'refused') return { kind: 'refused', detail: `the leaf policy was refused: ${signed.detail}` };
+    if (signed.kind === 'refused') return { kind: 'refused', detail: `invalid leaf policy: ${signed.detail}` };
     if (signed.content.leaf !== leaf) return { kind: 'refused', detail: 'the leaf policy is for another leaf cluster' };
     const before = this.#known;
     if (before !== undefined && isOlder(signed, before.signed)) return unchanged;
@@ -57,7 +57,7 @@ export class KnownPolicy {
     const worse = [...signed.content.revoked].filter(
       ([identity, beforeMs]) => identity.startsWith(PROXY) && beforeMs > (revokedBefore?.get(identity) ?? -1),
     );
-    return { kind: 'believed', revoked: worse.map(([identity]) => identity) };
+    return { kind: 'accepted', revoked: worse.map(([identity]) => identity) };
   }
 
   /** Returns the active policy, or undefined if none has been received or the last one has expired. */
@@ -66,7 +66,7 @@ export class KnownPolicy {
   }
 
   /** Resolves when a newer policy arrives, or after `waitMs`. */
-  async newer(waitMs: number): Promise<void> {
+  async waitForUpdate(waitMs: number): Promise<void> {
     const { promise, resolve } = Promise.withResolvers<void>();
     const late = setTimeout(resolve, waitMs);
     this.#waiting.add(resolve);

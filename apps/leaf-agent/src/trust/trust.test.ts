@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { SeenDials } from './dial-admission.ts';
-import { Suspicion } from './gossip-admission.ts';
+import { DialReplayCache } from './dial-admission.ts';
+import { VerificationBackoff } from './gossip-admission.ts';
 
 const MINUTE_MS = 60_000;
 const SIGNED_MS = 1_700_000_000_000;
@@ -18,7 +18,7 @@ describe('signed dials', () => {
 
   it('are made once, and within 30 s, with a minute of grace for clocks', () => {
     const { at, clocks: own } = clocks();
-    const seen = new SeenDials(own);
+    const seen = new DialReplayCache(own);
     assert.equal(seen.take('a', SIGNED_MS), 'new');
     assert.equal(seen.take('a', SIGNED_MS), 'replay');
     assert.equal(seen.take('b', SIGNED_MS + MINUTE_MS + 1), 'stale');
@@ -31,7 +31,7 @@ describe('signed dials', () => {
 
   it('are bounded: what cannot be remembered is not made', () => {
     const { at, clocks: own } = clocks();
-    const seen = new SeenDials(own, 2);
+    const seen = new DialReplayCache(own, 2);
     assert.deepEqual(
       ['a', 'b', 'c', 'a'].map((nonce) => seen.take(nonce, SIGNED_MS)),
       ['new', 'new', 'full', 'replay'],
@@ -42,7 +42,7 @@ describe('signed dials', () => {
 
   it('A16: are not good again when the clock is set back', () => {
     const { at, clocks: own } = clocks();
-    const seen = new SeenDials(own);
+    const seen = new DialReplayCache(own);
     assert.equal(seen.take('a', SIGNED_MS), 'new');
     pass(at, 10 * MINUTE_MS);
     assert.equal(seen.take('b', at.wallNow), 'new');
@@ -53,7 +53,7 @@ describe('signed dials', () => {
 
 describe('suspicion', () => {
   it('lasts twice as long each time, up to a minute, and ends with something true', () => {
-    const suspicion = new Suspicion();
+    const suspicion = new VerificationBackoff();
     assert.equal(suspicion.ignores(0), false);
     let now = 0;
     for (const pauseMs of [1_000, 2_000, 4_000]) {
@@ -63,7 +63,7 @@ describe('suspicion', () => {
     }
     for (let times = 0; times < 20; times += 1) suspicion.refused(now);
     assert.deepEqual([suspicion.ignores(now + MINUTE_MS - 1), suspicion.ignores(now + MINUTE_MS)], [true, false]);
-    suspicion.believed();
+    suspicion.accepted();
     suspicion.refused(now);
     assert.equal(suspicion.ignores(now + 1_000), false);
   });

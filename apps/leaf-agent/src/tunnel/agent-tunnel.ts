@@ -6,11 +6,11 @@ import type { tunnel } from '@xylem/wire';
 import { randomBytes } from 'node:crypto';
 import { setTimeout as delay } from 'node:timers/promises';
 import { SYSTEM_CLOCK, SYSTEM_RANDOM } from '@xylem/service';
-import { Suspicion } from '../trust/gossip-admission.ts';
-import type { Attached } from './attach.ts';
-import { TunnelDials } from './dial-handler.ts';
-import type { CarryingPorts } from './dial-handler.ts';
-import type { Lanes } from './lanes.ts';
+import { VerificationBackoff } from '../trust/gossip-admission.ts';
+import type { AttachedTunnel } from './attach.ts';
+import { TunnelDialHandler } from './dial-handler.ts';
+import type { DialHandlerDeps } from './dial-handler.ts';
+import type { AgentLanePool } from './lanes.ts';
 
 export type ControlMessage = NonNullable<tunnel.AttachResponse['kind']>;
 /** Control messages that are passed on to discovery. The tunnel handles liveness and lane requests itself. */
@@ -19,7 +19,7 @@ export type DiscoveryMessage = Extract<
   { $case: 'claimGranted' | 'claimRecorded' | 'claimHeld' | 'discoveryRequest' | 'drain' }
 >;
 
-export interface TunnelEnd {
+export interface TunnelCloseInfo {
   /** Whether either side sent GOODBYE. */
   readonly graceful: boolean;
   /** Human-readable reason, on one line. */
@@ -34,10 +34,10 @@ export interface TunnelOwner {
   received(tunnel: AgentTunnel, message: DiscoveryMessage): void | Promise<void>;
   rejected(tunnel: AgentTunnel, detail: string): void;
   renewalDue(trustGeneration: number): void;
-  policyTold(tunnel: AgentTunnel, statement: string): Promise<void>;
+  policyReceived(tunnel: AgentTunnel, statement: string): Promise<void>;
   pinged(roundTripMs: number): void;
   silent(tunnel: AgentTunnel, silentMs: number): void;
-  ended(tunnel: AgentTunnel, end: TunnelEnd): void;
+  ended(tunnel: AgentTunnel, end: TunnelCloseInfo): void;
 }
 
 const { Reason } = carry;
@@ -62,14 +62,14 @@ const GOODBYE_REASON: Readonly<Record<LeafCloseReason, carry.Reason>> = {
  */
 export class AgentTunnel implements PingHost {
   readonly id: TunnelId;
-  readonly attached: Attached;
-  readonly connections: TunnelDials;
+  readonly attached: AttachedTunnel;
+  readonly connections: TunnelDialHandler;
   readonly pings: Pings;
   /** Backoff timers that limit the CPU time spent verifying invalid statements from this root proxy. */
-  readonly suspicions = { gossip: new Suspicion(), policy: new Suspicion() };
+  readonly backoffs = { gossip: new VerificationBackoff(), policy: new VerificationBackoff() };
   readonly #agent: TunnelOwner;
-  readonly #lanes: Lanes;
-  #goodbye: TunnelEnd | undefined;
+  readonly #lanes: AgentLanePool;
+  #goodbye: TunnelCloseInfo | undefined;
   /** Outstanding barrier PING. Its PONG confirms that the root proxy has read all earlier messages. */
   #barrier: { readonly nonce: bigint; readonly passed: () => void } | undefined;
   /** Resolves when the tunnel closes, which cuts short any wait in a drain. */
@@ -80,11 +80,11 @@ export class AgentTunnel implements PingHost {
   #closing = false;
   #ended = false;
 
-  constructor(id: TunnelId, attached: Attached, carrying: CarryingPorts, agent: TunnelOwner) {
+  constructor(id: TunnelId, attached: AttachedTunnel, dialDeps: DialHandlerDeps, agent: TunnelOwner) {
     this.id = id;
     this.attached = attached;
-    this.connections = new TunnelDials(carrying, this);
-    this.#lanes = carrying.lanes;
+    this.connections = new TunnelDialHandler(dialDeps, this);
+    this.#lanes = dialDeps.lanes;
     this.#lanes.tunnelOpened(attached.proxy, id, this.connections);
     this.#agent = agent;
     const { pingIntervalMs, deadAfterMs } = attached;
@@ -147,9 +147,9 @@ export class AgentTunnel implements PingHost {
   }
 
   /** Closes the tunnel without draining, because the root proxy's certificate was revoked. */
-  disown(detail: string): void {
+  closeRevoked(detail: string): void {
     if (this.#ended) return;
-    this.connections.abortAll('tunnel-lost', `the root proxy is trusted no more: ${detail}`);
+    this.connections.abortAll('tunnel-lost', `the root proxy is untrusted: ${detail}`);
     const end = (this.#goodbye ??= { graceful: true, reason: `revoked: ${detail}` });
     this.#send({ $case: 'goodbye', value: { reason: Reason.REASON_DENIED, detail: 'your certificate was revoked' } });
     this.attached.stream.end();
@@ -187,11 +187,11 @@ export class AgentTunnel implements PingHost {
         this.#goodbye ??= readGoodbye(kind.value, this.#claimed);
         return this.attached.stream.end();
       case 'welcome':
-        return this.#agent.rejected(this, 'a second welcome');
+        return this.#agent.rejected(this, 'unexpected second welcome message');
       case 'renewalDue':
         return this.#agent.renewalDue(Number(kind.value.trustGeneration));
       case 'leafPolicy':
-        return this.#agent.policyTold(this, kind.value.statement);
+        return this.#agent.policyReceived(this, kind.value.statement);
       default:
         this.#claimed ||= kind.$case === 'claimGranted';
         return this.#agent.received(this, kind);
@@ -219,7 +219,7 @@ export class AgentTunnel implements PingHost {
   }
 
   /** Tears the tunnel down and aborts its remaining dials and lanes. Every close path ends here. */
-  #end(end: TunnelEnd): void {
+  #end(end: TunnelCloseInfo): void {
     if (this.#ended) return;
     this.#ended = true;
     this.#over.resolve();
@@ -240,7 +240,10 @@ const CLOSE_OF_REASON: ReadonlyMap<carry.Reason, RootCloseReason> = new Map([
   [Reason.REASON_OVERLOADED, 'overloaded'],
 ]);
 
-function readGoodbye({ reason, detail }: Pick<tunnel.Goodbye, 'reason' | 'detail'>, hadClaim: boolean): TunnelEnd {
+function readGoodbye(
+  { reason, detail }: Pick<tunnel.Goodbye, 'reason' | 'detail'>,
+  hadClaim: boolean,
+): TunnelCloseInfo {
   const said = hadClaim && reason === Reason.REASON_CLAIM_HELD ? 'claim-lost' : CLOSE_OF_REASON.get(reason);
   const word = said ?? 'goodbye';
   return { graceful: true, said, reason: detail === '' ? word : `${word}: ${detail}` };

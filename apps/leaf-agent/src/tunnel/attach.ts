@@ -16,7 +16,7 @@ import { PROTOCOL_VERSIONS } from '../version.ts';
 export type ControlStream = MessageStream<tunnel.AttachRequest, tunnel.AttachResponse>;
 
 /** A tunnel connection whose hello/welcome handshake has completed. */
-export interface Attached {
+export interface AttachedTunnel {
   readonly channel: GrpcChannel;
   readonly stream: ControlStream;
   /** Control messages that follow the welcome. */
@@ -29,7 +29,7 @@ export interface Attached {
 }
 
 export type AttachResult =
-  | { readonly kind: 'attached'; readonly attached: Attached }
+  | { readonly kind: 'attached'; readonly attached: AttachedTunnel }
   | { readonly kind: 'failed'; readonly reason: DialFailure; readonly retryAfterMs: number; readonly detail: string };
 
 export interface AttachOptions {
@@ -75,8 +75,11 @@ export async function attach(options: AttachOptions): Promise<AttachResult> {
     timeoutMs: Math.ceil(options.timeoutMs * CONNECT_SHARE),
   });
   const overdue = Promise.withResolvers<AttachResult>();
-  const timer = setTimeout(() => overdue.resolve(failed('timeout', 'no welcome in time')), options.timeoutMs);
-  const onAbort = (): void => overdue.resolve(failed('timeout', 'the dial was given up'));
+  const timer = setTimeout(
+    () => overdue.resolve(failed('timeout', 'timed out waiting for the welcome message')),
+    options.timeoutMs,
+  );
+  const onAbort = (): void => overdue.resolve(failed('timeout', 'the dial was cancelled'));
   options.signal.addEventListener('abort', onAbort);
   const result = await Promise.race([handshake(channel, options), overdue.promise]);
   clearTimeout(timer);
@@ -108,35 +111,37 @@ async function handshake(
   const { kind } = first.value;
   if (kind?.$case === 'refused') return refusedBy(kind.value);
   if (kind?.$case !== 'welcome') return failed('refused', 'the first message was not a welcome');
-  const welcome = readWelcome(kind.value, identityOf(channel, domain));
+  const welcome = readWelcome(kind.value, describePeer(channel, domain));
   return typeof welcome === 'string'
     ? failed('handshake', welcome)
     : { kind: 'attached', attached: { channel, stream, messages, ...welcome } };
 }
 
-type Welcome = Omit<Attached, 'channel' | 'stream' | 'messages'>;
+type Welcome = Omit<AttachedTunnel, 'channel' | 'stream' | 'messages'>;
 
 /** Validates the welcome against the verified certificate. Returns an error message if it is invalid. */
 function readWelcome(welcome: tunnel.ProxyWelcome, identity: string): Welcome | string {
   const { version, proxy, incarnation, via, pingIntervalMs, deadAfterMs } = welcome;
   if (version < PROTOCOL_VERSIONS.min || version > PROTOCOL_VERSIONS.max) {
-    return `the root proxy chose protocol version ${version}, this agent speaks ${PROTOCOL_VERSIONS.min} to ${PROTOCOL_VERSIONS.max}`;
+    return `the root proxy chose protocol version ${version}, but this agent supports ${PROTOCOL_VERSIONS.min} to ${PROTOCOL_VERSIONS.max}`;
   }
-  if (!isProxyId(proxy) || !isIncarnation(incarnation)) return 'the welcome names no root proxy';
-  if (identity !== proxy) return `the welcome says root proxy ${proxy}, the certificate says ${identity}`;
-  if (via !== '' && !isProxyId(via)) return 'the welcome names no valid relaying proxy';
+  if (!isProxyId(proxy) || !isIncarnation(incarnation))
+    return 'the welcome has an invalid root proxy ID or incarnation';
+  if (identity !== proxy)
+    return `identity mismatch: the welcome is from root proxy ${proxy}, but the certificate is for ${identity}`;
+  if (via !== '' && !isProxyId(via)) return 'the welcome has an invalid relay ID';
   const { min, max } = PING_LIMITS_MS;
   if (pingIntervalMs < min || deadAfterMs <= pingIntervalMs || deadAfterMs > max) {
-    return `the welcome asks for a ping every ${pingIntervalMs} ms and patience of ${deadAfterMs} ms`;
+    return `the welcome has invalid liveness settings: ping interval ${pingIntervalMs} ms, timeout ${deadAfterMs} ms`;
   }
   return { proxy, incarnation, via: via === '' ? undefined : via, pingIntervalMs, deadAfterMs };
 }
 
 /** Returns the root proxy ID in the peer certificate, or a description of the identity if it is not a root proxy. */
-function identityOf(channel: GrpcChannel, domain: string): string {
+function describePeer(channel: GrpcChannel, domain: string): string {
   const identity = parseIdentity(channel.peer?.uris ?? [], domain);
   if (identity.kind === 'proxy') return identity.proxy;
-  return identity.kind === 'problem' ? `nothing usable (${identity.detail})` : `a ${identity.kind}`;
+  return identity.kind === 'problem' ? `an invalid identity (${identity.detail})` : `a ${identity.kind}`;
 }
 
 function refusedBy({ reason, detail, retryAfterMs }: tunnel.Refused): AttachResult {
@@ -152,7 +157,7 @@ function connectFailure(error: unknown): AttachResult {
       return failed('unreachable', error.message);
     case 'tls':
       return isBusy(error.cause)
-        ? failed('refused', 'too many agents at once; the root proxy asks to come later', BUSY_RETRY_MS)
+        ? failed('refused', 'the root proxy is overloaded with agent handshakes; retrying later', BUSY_RETRY_MS)
         : failed('handshake', error.message);
     case 'http2':
       return failed('handshake', error.message);

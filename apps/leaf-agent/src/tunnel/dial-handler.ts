@@ -5,27 +5,27 @@ import { signHostKey } from '@xylem/trust/pki';
 import type { TlsMaterial } from '@xylem/trust/pki';
 import { isPort, isUdp } from '@xylem/base';
 import type { carry } from '@xylem/wire';
-import { connectNode, openFlow, refused } from '../nodes/connect.ts';
-import type { ConnectOptions, NodeRefusal } from '../nodes/connect.ts';
-import type { HostKeys } from '../nodes/host-keys.ts';
+import { connectNode, openUdpFlow, nodeDialFailure } from '../nodes/connect.ts';
+import type { NodeConnectOptions, NodeDialFailure } from '../nodes/connect.ts';
+import type { HostKeyStore } from '../nodes/host-keys.ts';
 import type { NodeList, NodeLookup } from '../nodes/list.ts';
 import type { Resolver } from '../nodes/resolve.ts';
-import type { DialRecord, DialTelemetry } from '../telemetry/dial-telemetry.ts';
-import type { DialAdmission } from '../trust/dial-admission.ts';
-import type { Lanes } from './lanes.ts';
+import type { DialObserver, DialTelemetry } from '../telemetry/dial-telemetry.ts';
+import type { AgentDialAuthorizer } from '../trust/dial-admission.ts';
+import type { AgentLanePool } from './lanes.ts';
 
 /** Dependencies for serving dials, shared by all tunnels of an agent. */
-export interface CarryingPorts {
+export interface DialHandlerDeps {
   readonly leaf: string;
   /** The agent's own name, for the outcome's `via`. */
   readonly agent: string;
   readonly nodes: NodeList;
-  readonly admission: DialAdmission;
+  readonly admission: AgentDialAuthorizer;
   readonly telemetry: DialTelemetry;
-  readonly lanes: Lanes;
+  readonly lanes: AgentLanePool;
   /** Resumable connections, which outlive any one tunnel. */
   readonly lasting: LastingConnections;
-  readonly hostKeys: HostKeys;
+  readonly hostKeys: HostKeyStore;
   /** Returns the agent's current certificate and key. */
   readonly own: () => TlsMaterial;
   readonly maxConnectionsPerTunnel: number;
@@ -41,7 +41,7 @@ interface ParentTunnel {
 }
 
 /** A successful dial: either a new connection to the node or a resumed one. */
-type Reached =
+type DialSuccess =
   | { readonly kind: 'connected'; readonly side: Side; readonly owner: string; readonly id: string }
   | { readonly kind: 'resumed'; readonly side: LastingSide; readonly receivedBytes: number };
 
@@ -52,8 +52,8 @@ const MAX_TIMEOUT_MS = 60_000;
 const CONNECTION_ID = /^[\x21-\x7e]{1,128}$/;
 
 /** Serves the dials of one tunnel and tracks the resulting connections. */
-export class TunnelDials {
-  readonly #ports: CarryingPorts;
+export class TunnelDialHandler {
+  readonly #deps: DialHandlerDeps;
   readonly #proxy: string;
   readonly #tunnel: ParentTunnel;
   /** Dials in progress. */
@@ -63,8 +63,8 @@ export class TunnelDials {
   #idle: (() => void)[] = [];
   #aborted = false;
 
-  constructor(ports: CarryingPorts, tunnel: ParentTunnel) {
-    this.#ports = ports;
+  constructor(deps: DialHandlerDeps, tunnel: ParentTunnel) {
+    this.#deps = deps;
     this.#proxy = tunnel.attached.proxy;
     this.#tunnel = tunnel;
   }
@@ -76,16 +76,16 @@ export class TunnelDials {
   /** Serves a dial request received on a lane. Returns false if the dial was rejected, failed or was cancelled. */
   async dial(lane: Lane, open: carry.Open): Promise<boolean> {
     if (!CONNECTION_ID.test(open.claim?.connection ?? '')) {
-      return this.#refuse(lane, refused('invalid', 'the dial has no name for logs'));
+      return this.#refuse(lane, nodeDialFailure('invalid', 'the dial has a missing or invalid connection ID'));
     }
-    const record = this.#ports.telemetry.start(open, this.#proxy);
-    const giveUp = new AbortController();
-    this.#dialling.add(giveUp);
+    const record = this.#deps.telemetry.start(open, this.#proxy);
+    const abort = new AbortController();
+    this.#dialling.add(abort);
     this.#tunnel.pings.setUsed(true);
-    lane.onClosed = () => giveUp.abort();
-    const result = this.#check(open) ?? (await this.#connect(open, record, giveUp.signal));
+    lane.onClosed = () => abort.abort();
+    const result = this.#check(open) ?? (await this.#connect(open, record, abort.signal));
     lane.onClosed = undefined;
-    this.#dialling.delete(giveUp);
+    this.#dialling.delete(abort);
     if (result.kind === 'resumed') {
       record.outcome('connected', 'resumed');
       this.#answer(lane, 'connected', '', result.receivedBytes);
@@ -93,18 +93,18 @@ export class TunnelDials {
       result.side.goOn(lane, Number(open.resume?.receivedBytes));
       return true;
     }
-    if (giveUp.signal.aborted) {
+    if (abort.signal.aborted) {
       if (result.kind === 'connected') result.side.reset('cancelled', '');
-      record.outcome('cancelled', 'the dial was given up before its outcome');
+      record.outcome('cancelled', 'the dial was cancelled before it completed');
       lane.close();
     } else if (result.kind === 'failed') {
       record.outcome(result.outcome, result.detail);
       this.#refuse(lane, result);
-    } else if (this.#ports.lasting.has(result.id)) {
-      const detail = 'this dial was made before';
+    } else if (this.#deps.lasting.has(result.id)) {
+      const detail = 'replayed dial: its nonce was already used';
       result.side.reset('cancelled', '');
       record.outcome('denied', detail);
-      this.#refuse(lane, refused('denied', detail));
+      this.#refuse(lane, nodeDialFailure('denied', detail));
     } else {
       this.#carry(lane, result, record);
       return true;
@@ -129,26 +129,29 @@ export class TunnelDials {
     return new Promise((resolve) => this.#idle.push(resolve));
   }
 
-  #check({ target, claim }: carry.Open): NodeRefusal | undefined {
-    if (this.#aborted) return refused('tunnel-lost', 'the leaf agent has closed this tunnel');
+  #check({ target, claim }: carry.Open): NodeDialFailure | undefined {
+    if (this.#aborted) return nodeDialFailure('tunnel-lost', 'the leaf agent has closed this tunnel');
     const { incarnation = 0n, token = 0n } = claim ?? {};
     const stale = this.#tunnel.whyStale({ incarnation, token });
-    if (stale !== undefined) return refused('tunnel-lost', stale);
+    if (stale !== undefined) return nodeDialFailure('tunnel-lost', stale);
     if (target === undefined || (target.port !== 0 && !isPort(target.port)))
-      return refused('invalid', 'the dial names no valid target');
-    const { leaf, maxConnectionsPerTunnel: limit } = this.#ports;
-    if (target.leaf !== leaf) return refused('denied', `this agent belongs to leaf cluster ${leaf}`);
+      return nodeDialFailure('invalid', 'the dial has a missing or invalid target');
+    const { leaf, maxConnectionsPerTunnel: limit } = this.#deps;
+    if (target.leaf !== leaf) return nodeDialFailure('denied', `this agent belongs to site ${leaf}`);
     if (this.size <= limit) return undefined;
-    return refused('overloaded', `the agent carries ${limit} connections for this root proxy already`);
+    return nodeDialFailure(
+      'overloaded',
+      `the agent has reached its limit of ${limit} connections for this root proxy (maxConnectionsPerTunnel)`,
+    );
   }
 
   /** Authorizes the dial and connects. The node list is checked first, so no policy can grant an unlisted target. */
-  async #connect(open: carry.Open, record: DialRecord, signal: AbortSignal): Promise<Reached | NodeRefusal> {
+  async #connect(open: carry.Open, record: DialObserver, signal: AbortSignal): Promise<DialSuccess | NodeDialFailure> {
     const { target, timeoutMs, userRequest, recorded, resume } = open;
-    const { nodes, admission, resolve } = this.#ports;
+    const { nodes, admission, resolve } = this.#deps;
     const node = target?.node ?? '';
     const found = nodes.find(node, target?.port ?? 0);
-    if (found.kind !== 'listed') return refused(found.kind, found.detail);
+    if (found.kind !== 'listed') return nodeDialFailure(found.kind, found.detail);
     const verdict = await admission.check({
       userRequest,
       proxy: this.#proxy,
@@ -159,11 +162,11 @@ export class TunnelDials {
     });
     record.judged(verdict);
     if (verdict.kind === 'refused') {
-      const isPassing = verdict.cause === 'full' || verdict.cause === 'no-policy';
-      return refused(isPassing ? 'overloaded' : 'denied', verdict.detail);
+      const isTransient = verdict.cause === 'full' || verdict.cause === 'no-policy';
+      return nodeDialFailure(isTransient ? 'overloaded' : 'denied', verdict.detail);
     }
     // The tunnel may have closed during authorization, for example because the root proxy was revoked.
-    if (signal.aborted) return refused('tunnel-lost', 'the dial was given up');
+    if (signal.aborted) return nodeDialFailure('tunnel-lost', 'the dial was cancelled');
     const { owner } = verdict;
     const begunBy = resume?.connection ?? userRequest?.signature?.nonce;
     // The id names the node, so that the right to one node cannot resume a connection to another.
@@ -171,14 +174,14 @@ export class TunnelDials {
     if (resume !== undefined) return this.#resume(id, owner, resume.attempt);
     const head = await this.#hostKeyFor(open, found);
     if (head.kind === 'failed') return head;
-    const options: ConnectOptions = {
+    const options: NodeConnectOptions = {
       address: found.address,
       timeoutMs: timeoutMs === 0 ? DEFAULT_TIMEOUT_MS : Math.min(timeoutMs, MAX_TIMEOUT_MS),
       signal,
       ...(resolve === undefined ? {} : { resolve }),
     };
     if (isUdp(found.port)) {
-      const flow = await openFlow(options);
+      const flow = await openUdpFlow(options);
       return flow.kind === 'failed' ? flow : { ...flow, owner, id };
     }
     const result = await connectNode(options);
@@ -187,10 +190,11 @@ export class TunnelDials {
     return { kind: 'connected', side: new SocketSide(result.socket), owner, id };
   }
 
-  #resume(id: string, owner: string, attempt: number): Reached | NodeRefusal {
-    const taken = this.#ports.lasting.takeOver(id, owner, attempt);
-    if (taken === 'old') return refused('tunnel-lost', 'a later attempt has come before');
-    if (taken === 'unknown') return refused('refused', 'the leaf agent has this connection no longer');
+  #resume(id: string, owner: string, attempt: number): DialSuccess | NodeDialFailure {
+    const taken = this.#deps.lasting.takeOver(id, owner, attempt);
+    if (taken === 'old') return nodeDialFailure('tunnel-lost', 'superseded by a later resume attempt');
+    if (taken === 'unknown')
+      return nodeDialFailure('refused', 'cannot resume: the leaf agent has already closed this connection');
     return { kind: 'resumed', ...taken };
   }
 
@@ -198,10 +202,10 @@ export class TunnelDials {
   async #hostKeyFor(
     { target, userRequest }: carry.Open,
     { port, address }: Extract<NodeLookup, { kind: 'listed' }>,
-  ): Promise<NodeRefusal | { readonly kind: 'head'; readonly bytes: Buffer | undefined }> {
+  ): Promise<NodeDialFailure | { readonly kind: 'head'; readonly bytes: Buffer | undefined }> {
     const { signature, wantsHostKey } = userRequest ?? {};
     if (wantsHostKey !== true || signature === undefined) return { kind: 'head', bytes: undefined };
-    const { leaf, hostKeys, own } = this.#ports;
+    const { leaf, hostKeys, own } = this.#deps;
     const node = target?.node ?? '';
     const found = await hostKeys.of(node, port, address);
     if (found.kind === 'failed') return found;
@@ -209,11 +213,15 @@ export class TunnelDials {
     return { kind: 'head', bytes: signHostKey(own(), found.key, dial) };
   }
 
-  #carry(lane: Lane, { side: node, owner, id }: Extract<Reached, { kind: 'connected' }>, record: DialRecord): void {
+  #carry(
+    lane: Lane,
+    { side: node, owner, id }: Extract<DialSuccess, { kind: 'connected' }>,
+    record: DialObserver,
+  ): void {
     // Send the outcome before any bookkeeping, because the user is waiting for it.
     this.#answer(lane, 'connected', '');
     record.outcome('connected', '');
-    const { lasting } = this.#ports;
+    const { lasting } = this.#deps;
     const side = lasting.begin(id, owner, lane);
     this.#occupy(lane);
     const carried = new Connection(side, node);
@@ -235,14 +243,14 @@ export class TunnelDials {
   }
 
   #answer(lane: Lane, outcome: DialOutcome, detail: string, receivedBytes?: number): void {
-    const value = { code: outcomeToWire(outcome), detail, via: [this.#ports.agent] };
+    const value = { code: outcomeToWire(outcome), detail, via: [this.#deps.agent] };
     lane.send({
       $case: 'outcome',
       value: receivedBytes === undefined ? value : { ...value, receivedBytes: BigInt(receivedBytes) },
     });
   }
 
-  #refuse(lane: Lane, { outcome, detail }: NodeRefusal): false {
+  #refuse(lane: Lane, { outcome, detail }: NodeDialFailure): false {
     this.#answer(lane, outcome, detail);
     return false;
   }

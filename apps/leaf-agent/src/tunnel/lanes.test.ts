@@ -9,12 +9,12 @@ import type { Lane } from '@xylem/connection';
 import { CertificateIssuer, makeRoot, memoryTlsSource } from '@xylem/trust/pki';
 import type { Identity } from '@xylem/trust/pki';
 import { DOMAIN, Mailbox, soon } from '../testing/root.ts';
-import { Lanes } from './lanes.ts';
-import type { LanesOptions } from './lanes.ts';
+import { AgentLanePool } from './lanes.ts';
+import type { AgentLanePoolOptions } from './lanes.ts';
 
 const authority = new CertificateIssuer({ domain: DOMAIN, root: await makeRoot(DOMAIN) });
 
-async function tlsOf(identity: Identity, by: CertificateIssuer = authority): Promise<LanesOptions['tls']> {
+async function tlsOf(identity: Identity, by: CertificateIssuer = authority): Promise<AgentLanePoolOptions['tls']> {
   const { ca, cert, key } = await by.issue(identity, 3_600_000);
   return memoryTlsSource({ ca, cert, key: key.reveal() });
 }
@@ -69,9 +69,9 @@ async function startBalancer(t: TestContext): Promise<Balancer> {
   };
 }
 
-async function lanesTo({ address }: Balancer, changes: Partial<LanesOptions> = {}): Promise<Lanes> {
+async function lanesTo({ address }: Balancer, changes: Partial<AgentLanePoolOptions> = {}): Promise<AgentLanePool> {
   const tls = await tlsOf({ kind: 'agent', leaf: 'berlin', agent: 'a1' });
-  return new Lanes({
+  return new AgentLanePool({
     root: address,
     proxy: undefined,
     domain: DOMAIN,

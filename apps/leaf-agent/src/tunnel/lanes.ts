@@ -1,5 +1,5 @@
 import { EventEmitter, once } from 'node:events';
-import { setImmediate as turnOver, setTimeout as pause } from 'node:timers/promises';
+import { setImmediate as yieldToEventLoop, setTimeout as pause } from 'node:timers/promises';
 import { outcomeToWire, openLane } from '@xylem/connection';
 import type { Lane, StreamPeer } from '@xylem/connection';
 import type { HttpProxy } from '@xylem/net';
@@ -14,7 +14,7 @@ interface Dials {
   dial(lane: Lane, open: carry.Open): Promise<boolean>;
 }
 
-export interface LanesOptions {
+export interface AgentLanePoolOptions {
   /** The load balancer's host:port. */
   readonly root: string;
   /** HTTP proxy through which to reach the load balancer, if any. */
@@ -26,7 +26,7 @@ export interface LanesOptions {
 }
 
 /** Lane state for one root proxy to which this agent has a tunnel. */
-interface Reached {
+interface ProxyLanes {
   /** Dial handlers, keyed by the tunnel ID that the agent assigned. */
   readonly tunnels: Map<string, Dials>;
   /** Idle lanes. */
@@ -44,17 +44,17 @@ const MAX_ATTEMPTS = 32;
 const MAX_FREE = 256;
 const WELCOME_MS = 2_000;
 /** Idle timeout for a lane. The root proxy normally closes unused lanes much sooner. */
-const QUIET_MS = 180_000;
+const IDLE_TIMEOUT_MS = 180_000;
 
 /** Opens lanes when root proxies request them, and serves the dials on each lane one at a time. */
-export class Lanes {
-  readonly #options: LanesOptions;
-  readonly #reached = new Map<string, Reached>();
+export class AgentLanePool {
+  readonly #options: AgentLanePoolOptions;
+  readonly #reached = new Map<string, ProxyLanes>();
   /** Emits the ID of each new tunnel as an event name. */
   readonly #opened = new EventEmitter().setMaxListeners(MAX_FREE);
   #looksForDirect = false;
 
-  constructor(options: LanesOptions) {
+  constructor(options: AgentLanePoolOptions) {
     this.#options = options;
   }
 
@@ -87,7 +87,7 @@ export class Lanes {
     await Promise.all([...(this.#reached.get(proxy)?.opening ?? [])]);
   }
 
-  #openWanted(proxy: string, reached: Reached): void {
+  #openWanted(proxy: string, reached: ProxyLanes): void {
     const { free, opening } = reached;
     while (reached.wanted > 0 && free.size + opening.size < MAX_FREE) {
       reached.wanted -= 1;
@@ -150,10 +150,10 @@ export class Lanes {
     const reached = this.#reached.get(proxy);
     if (reached === undefined || reached.free.size >= MAX_FREE) return lane.close();
     reached.free.add(lane);
-    const message = await lane.next(QUIET_MS);
+    const message = await lane.next(IDLE_TIMEOUT_MS);
     reached.free.delete(lane);
     if (message === undefined) return lane.close();
-    if (message.$case !== 'open') return lane.fail('protocol-error', 'a dial begins by open');
+    if (message.$case !== 'open') return lane.fail('protocol-error', 'expected an open message');
     this.#openWanted(proxy, reached);
     const { tunnelId = '' } = message.value.claim ?? {};
     // A dial can arrive before its tunnel's welcome, because the two use different connections.
@@ -169,6 +169,6 @@ export class Lanes {
       return done;
     }
     // Yield to the event loop after each rejected dial, because a single read can contain thousands of them.
-    await turnOver();
+    await yieldToEventLoop();
   }
 }

@@ -1,12 +1,12 @@
 import { assert } from '@xylem/base';
 import type { FencingToken, Instant } from '@xylem/base';
-import type { Claims } from './claims.ts';
+import type { ClaimResponseHandler } from './claim-responses.ts';
 import type { DialPlanner } from './dial-planner.ts';
-import type { Dial } from './dials.ts';
-import { closeTunnel, type LeafParts } from './parts.ts';
-import type { Entry, Tunnel } from './pool.ts';
+import type { DiscoveryDial } from './dial-permits.ts';
+import { closeTunnel, type LeafDiscoveryContext } from './context.ts';
+import type { ProxyPoolEntry, PoolTunnel } from './pool.ts';
 import type { LeafEvent } from './types.ts';
-import { CLAIM_TIMEOUT_MS, EXPIRY_MS } from './types.ts';
+import { CLAIM_TIMEOUT_MS, MEMBERSHIP_EXPIRY_MS } from './types.ts';
 
 /** Minimum delay before redialling a root proxy that already has enough standby tunnels from this leaf cluster. */
 const UNWANTED_MS = 15_000;
@@ -16,54 +16,54 @@ const LINGER_MS = 3_600_000;
 type EventOf<Type extends LeafEvent['type']> = Extract<LeafEvent, { type: Type }>;
 
 /** Assigns new tunnels to pool entries, and updates an entry when its tunnel closes. */
-export class Attachments {
-  readonly #parts: LeafParts;
+export class TunnelAssigner {
+  readonly #context: LeafDiscoveryContext;
   readonly #planner: DialPlanner;
-  readonly #claims: Claims;
+  readonly #claims: ClaimResponseHandler;
 
-  constructor(parts: LeafParts, planner: DialPlanner, claims: Claims) {
-    this.#parts = parts;
+  constructor(context: LeafDiscoveryContext, planner: DialPlanner, claims: ClaimResponseHandler) {
+    this.#context = context;
     this.#planner = planner;
     this.#claims = claims;
   }
 
   /** Adds the tunnel to the pool without assigning it to an entry, and releases the dial's permit. */
-  register(event: EventOf<'tunnelEstablished'>): { tunnel: Tunnel; dial: Dial | undefined } {
-    const { pool } = this.#parts;
+  register(event: EventOf<'tunnelEstablished'>): { tunnel: PoolTunnel; dial: DiscoveryDial | undefined } {
+    const { pool } = this.#context;
     const { tunnel: id, proxy, incarnation, via } = event;
     assert(!pool.tunnels.has(id), `tunnel ${id} exists already`);
     const dial = this.#planner.finish(event.dial);
     assert(dial?.target === undefined || dial.target === proxy, `dial to ${dial?.target} reached ${proxy}`);
     const token = 0n as FencingToken;
-    const tunnel: Tunnel = { id, proxy, incarnation, via, role: 'closing', token };
+    const tunnel: PoolTunnel = { id, proxy, incarnation, via, role: 'closing', token };
     pool.tunnels.set(id, tunnel);
     return { tunnel, dial };
   }
 
-  attach(tunnel: Tunnel, dial: Dial | undefined, now: Instant): void {
-    const { pool, knowledge } = this.#parts;
+  attach(tunnel: PoolTunnel, dial: DiscoveryDial | undefined, now: Instant): void {
+    const { pool, membership } = this.#context;
     const wasConnected = pool.connected > 0;
-    knowledge.shookHands(tunnel.proxy, tunnel.incarnation, now);
+    membership.recordHandshake(tunnel.proxy, tunnel.incarnation, now);
     const entry = pool.get(tunnel.proxy) ?? pool.add(tunnel.proxy, { kind: 'seeking' });
     const useful = this.#place(entry, tunnel, dial, now);
-    if (!useful) this.#parts.account.wastedDials += 1;
+    if (!useful) this.#context.account.wastedDials += 1;
     if (dial?.purpose === 'probe') this.#planner.probeLanded();
     if (useful && !wasConnected) this.#planner.connectivityReturned();
   }
 
   /** Makes a new tunnel the entry's current one. Closes it and returns false if it is redundant or stale. */
-  #place(entry: Entry, tunnel: Tunnel, dial: Dial | undefined, now: Instant): boolean {
-    const { pool } = this.#parts;
-    const old = pool.currentOf(entry);
+  #place(entry: ProxyPoolEntry, tunnel: PoolTunnel, dial: DiscoveryDial | undefined, now: Instant): boolean {
+    const { pool } = this.#context;
+    const old = pool.currentTunnel(entry);
     const stale = this.#claims.isStale(entry, tunnel.incarnation);
     if (old !== undefined) {
       const isUpgrade = dial?.purpose === 'upgrade' && dial.entry === entry.proxy;
       const isOver = tunnel.incarnation > old.incarnation;
       if (stale || !(isUpgrade || isOver)) {
-        closeTunnel(this.#parts, tunnel, stale ? 'stale-incarnation' : 'duplicate');
+        closeTunnel(this.#context, tunnel, stale ? 'stale-incarnation' : 'duplicate');
         return false;
       }
-      closeTunnel(this.#parts, old, isOver ? 'stale-incarnation' : 'replaced', isOver ? undefined : now + LINGER_MS);
+      closeTunnel(this.#context, old, isOver ? 'stale-incarnation' : 'replaced', isOver ? undefined : now + LINGER_MS);
     }
     this.#planner.abandon(entry);
     tunnel.role = 'current';
@@ -76,27 +76,27 @@ export class Attachments {
 
   /** Handles a root proxy's report that another running agent has the same ID. */
   reportDuplicate(now: Instant): void {
-    const { leaf, agent } = this.#parts.config;
-    this.#parts.account.problem = `another live instance uses the id ${agent} of leaf ${leaf}: give each agent its own id`;
+    const { leaf, agent } = this.#context.config;
+    this.#context.account.problem = `another running agent in leaf cluster ${leaf} has the ID ${agent}; give each agent a unique ID`;
     this.#planner.duplicateReported(now);
   }
 
-  closed(tunnel: Tunnel, event: EventOf<'tunnelClosed'>, now: Instant): void {
-    const { pool } = this.#parts;
+  closed(tunnel: PoolTunnel, event: EventOf<'tunnelClosed'>, now: Instant): void {
+    const { pool } = this.#context;
     pool.tunnels.delete(tunnel.id);
     if (tunnel.role === 'closing') return;
-    this.#afterLoss(pool.of(tunnel), tunnel, event, now);
+    this.#afterLoss(pool.entryFor(tunnel), tunnel, event, now);
   }
 
-  #afterLoss(entry: Entry, tunnel: Tunnel, event: EventOf<'tunnelClosed'>, now: Instant): void {
-    const { pool, knowledge } = this.#parts;
+  #afterLoss(entry: ProxyPoolEntry, tunnel: PoolTunnel, event: EventOf<'tunnelClosed'>, now: Instant): void {
+    const { pool, membership } = this.#context;
     const { phase } = entry;
-    knowledge.shookHands(entry.proxy, tunnel.incarnation, now);
+    membership.recordHandshake(entry.proxy, tunnel.incarnation, now);
     if (event.said === 'draining' || event.said === 'drain-deadline') entry.drained = tunnel.incarnation;
-    const verdict = knowledge.verdict(entry.proxy, now);
+    const verdict = membership.verdict(entry.proxy, now);
     const retired = verdict.kind === 'draining' || (entry.drained === tunnel.incarnation && verdict.kind === 'ready');
     if (verdict.kind === 'gone' || verdict.kind === 'expired') {
-      pool.move(entry, { kind: 'gone', until: now + EXPIRY_MS });
+      pool.move(entry, { kind: 'gone', until: now + MEMBERSHIP_EXPIRY_MS });
     } else if (retired || phase.kind === 'retiring') {
       pool.move(entry, { kind: 'retired' });
     } else if (event.said === 'duplicate-id') {
@@ -108,10 +108,16 @@ export class Attachments {
         'refused',
         UNWANTED_MS,
         now,
-        `held by agent ${phase.holder}, and enough others stand by`,
+        `held by agent ${phase.holder}, and the standby limit is reached`,
       );
     } else if (event.graceful || phase.kind === 'claiming') {
-      this.#planner.backOff(entry, 'lost', 0, now, event.graceful ? `the proxy closed: ${event.reason}` : undefined);
+      this.#planner.backOff(
+        entry,
+        'lost',
+        0,
+        now,
+        event.graceful ? `the root proxy closed the tunnel: ${event.reason}` : undefined,
+      );
     } else {
       entry.attempts = 0;
       entry.lost = tunnel.id;

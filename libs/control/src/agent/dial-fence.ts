@@ -7,12 +7,12 @@ export interface FenceMark {
 }
 
 /** Sequence number that orders a tunnel's handshake relative to incarnation changes. */
-export type Admission = number;
+export type FenceSequence = number;
 
 interface Known {
   readonly mark: FenceMark;
   /** Sequence number at which the incarnation was first seen. */
-  readonly since: Admission;
+  readonly since: FenceSequence;
 }
 
 /**
@@ -28,10 +28,10 @@ interface Known {
  */
 export class DialFence {
   readonly #greatest = new Map<string, Known>();
-  #order: Admission = 0;
+  #order: FenceSequence = 0;
 
   /** Registers a new tunnel. Pass the result to `check` for each dial on that tunnel. */
-  admit(proxy: string, incarnation: bigint): Admission {
+  admit(proxy: string, incarnation: bigint): FenceSequence {
     this.raise(proxy, { incarnation, token: 0n });
     this.#order += 1;
     return this.#order;
@@ -49,7 +49,7 @@ export class DialFence {
   }
 
   /** Returns an error message if the dial is stale. Otherwise raises the fence to its mark and returns undefined. */
-  check(proxy: string, mark: FenceMark, admission: Admission): string | undefined {
+  check(proxy: string, mark: FenceMark, admission: FenceSequence): string | undefined {
     const known = this.#greatest.get(proxy);
     const stale = known === undefined ? undefined : whyStale(mark, known, admission);
     if (stale !== undefined) return `${stale} of root proxy ${proxy} is stale, ${seen(mark, known)} has been seen`;
@@ -63,10 +63,10 @@ export class DialFence {
   }
 }
 
-function whyStale(mark: FenceMark, known: Known, admission: Admission): string | undefined {
+function whyStale(mark: FenceMark, known: Known, admission: FenceSequence): string | undefined {
   const { incarnation, token } = known.mark;
   if (mark.incarnation === 0n) {
-    return incarnation > 0n && known.since > admission ? 'an unregistered life' : undefined;
+    return incarnation > 0n && known.since > admission ? 'an unregistered instance' : undefined;
   }
   if (mark.incarnation < incarnation) return `incarnation ${mark.incarnation}`;
   if (mark.incarnation > incarnation || mark.token === 0n || mark.token >= token) return undefined;

@@ -1,10 +1,10 @@
 import { earliest, fullJitterMs, spreadMs } from '@xylem/base';
 import type { DialId, ProxyId, TunnelId, Instant } from '@xylem/base';
-import { Dials, type Dial, type DialPurpose } from './dials.ts';
-import type { LeafParts } from './parts.ts';
-import { isWanted, tunnelOf } from './phase.ts';
-import type { Entry } from './pool.ts';
-import { Relayed } from './relayed.ts';
+import { DialPermits, type DiscoveryDial, type DialPurpose } from './dial-permits.ts';
+import type { LeafDiscoveryContext } from './context.ts';
+import { isWanted, getPhaseTunnel } from './phase.ts';
+import type { ProxyPoolEntry } from './pool.ts';
+import { RelayScheduler } from './relay-scheduler.ts';
 import type { DialFailure } from './types.ts';
 
 /** Retry delay after a duplicate agent ID is reported. It is long because only an operator can fix the problem. */
@@ -13,14 +13,14 @@ const DUPLICATE_ID_WAIT_MS = 10_000;
 const MAX_ASKED_WAIT_MS = 60_000;
 /** Maximum redial jitter after losing one tunnel, and after losing the last. Busy root proxies shed excess dials. */
 const LOSS_JITTER_MS = 500;
-const FIRST_WAY_JITTER_MS = 100;
+const LAST_TUNNEL_JITTER_MS = 100;
 
 const FAILURE_TEXT: Readonly<Record<DialFailure, string>> = {
-  unreachable: 'the balancer cannot be reached',
-  timeout: 'the dial passed its deadline',
-  handshake: 'TLS failed or another proxy answered',
-  refused: 'the proxy refused',
-  'duplicate-id': 'a second live instance uses this agent id',
+  unreachable: 'the load balancer is unreachable',
+  timeout: 'the dial timed out',
+  handshake: 'the TLS handshake failed or reached a different root proxy',
+  refused: 'the root proxy rejected the tunnel',
+  'duplicate-id': 'another running agent has the same ID',
   lost: 'the connection broke before the welcome',
 };
 
@@ -32,25 +32,25 @@ const FAILURE_TEXT: Readonly<Record<DialFailure, string>> = {
  * first probe lets the load balancer choose; after a failure, probes alternate between that and a known root proxy.
  */
 export class DialPlanner {
-  readonly dials: Dials;
-  readonly relayed: Relayed;
-  readonly #parts: LeafParts;
+  readonly dials: DialPermits;
+  readonly relayed: RelayScheduler;
+  readonly #context: LeafDiscoveryContext;
   #probe: { attempts: number; dueAt: Instant | undefined } = { attempts: 0, dueAt: undefined };
   #probeDial: DialId | undefined;
   #optionalNotBefore: Instant;
   #silence: { heard: boolean; endsAt: Instant };
 
-  constructor(parts: LeafParts, now: Instant) {
-    this.#parts = parts;
-    this.dials = new Dials(parts.config.maxPermits);
-    this.relayed = new Relayed(parts);
+  constructor(context: LeafDiscoveryContext, now: Instant) {
+    this.#context = context;
+    this.dials = new DialPermits(context.config.maxPermits);
+    this.relayed = new RelayScheduler(context);
     this.#optionalNotBefore = now;
     this.#silence = { heard: false, endsAt: this.#nextSilence(now) };
   }
 
   /** Starts every dial that is due and sets the deadlines of the ones that are not. */
   pump(now: Instant): void {
-    const { pool, deadlines } = this.#parts;
+    const { pool, deadlines } = this.#context;
     deadlines.set('optional', undefined);
     deadlines.set('probe', undefined);
     this.#pumpReroutes(now);
@@ -66,14 +66,14 @@ export class DialPlanner {
 
   /** Whether any tunnel is open, even a draining one, which shows that the load balancer is reachable. */
   get #reachable(): boolean {
-    return this.#parts.pool.count((phase) => tunnelOf(phase) !== undefined) > 0;
+    return this.#context.pool.count((phase) => getPhaseTunnel(phase) !== undefined) > 0;
   }
 
   #pumpProbe(now: Instant): void {
     if (this.#probeDial !== undefined) return;
     this.#probe.dueAt ??= this.#probe.attempts === 0 ? now : now + this.#jitter(this.#probe.attempts, 'probe');
     if (this.#probe.dueAt > now) {
-      this.#parts.deadlines.set('probe', this.#probe.dueAt);
+      this.#context.deadlines.set('probe', this.#probe.dueAt);
       return;
     }
     if (!this.dials.permitFree) return;
@@ -83,13 +83,13 @@ export class DialPlanner {
   }
 
   /** Picks the target of a steered probe, round-robin among the wanted entries. */
-  #probeTarget(): Entry | undefined {
-    const wanted = this.#parts.pool.sorted().filter((entry) => isWanted(entry.phase));
+  #probeTarget(): ProxyPoolEntry | undefined {
+    const wanted = this.#context.pool.sorted().filter((entry) => isWanted(entry.phase));
     return wanted[((this.#probe.attempts - 1) >> 1) % Math.max(1, wanted.length)];
   }
 
   #pumpWanted(now: Instant): void {
-    const { pool } = this.#parts;
+    const { pool } = this.#context;
     if (!this.dials.permitFree) return;
     const seeking = pool.sorted().filter((entry) => entry.phase.kind === 'seeking');
     for (const entry of seeking) {
@@ -101,7 +101,7 @@ export class DialPlanner {
 
   /** Dials replacements for tunnels whose relay is draining. The old tunnel stays open in the meantime. */
   #pumpReroutes(now: Instant): void {
-    const { pool, deadlines } = this.#parts;
+    const { pool, deadlines } = this.#context;
     let next: Instant | undefined;
     for (const entry of pool.sorted()) {
       const { reroute } = entry;
@@ -109,7 +109,7 @@ export class DialPlanner {
       if (reroute.at <= now) {
         // The planner runs again whenever a dial finishes.
         if (!this.dials.permitFree || this.#upgrades(entry)) continue;
-        this.#start('upgrade', entry.proxy, entry.proxy, pool.currentOf(entry)?.id, now);
+        this.#start('upgrade', entry.proxy, entry.proxy, pool.currentTunnel(entry)?.id, now);
         this.relayed.postponeReroute(entry, now);
       }
       next = earliest(next, entry.reroute?.at);
@@ -117,13 +117,13 @@ export class DialPlanner {
     deadlines.set('relays', next);
   }
 
-  #upgrades(entry: Entry): boolean {
+  #upgrades(entry: ProxyPoolEntry): boolean {
     return this.dials.inOrder().some((dial) => dial.purpose === 'upgrade' && dial.entry === entry.proxy);
   }
 
   /** While nothing is wanted, probes if gossip has stopped, or tries to replace a relayed tunnel with a direct one. */
   #pumpOptional(now: Instant): void {
-    const { pool, deadlines } = this.#parts;
+    const { pool, deadlines } = this.#context;
     if (pool.wanted > 0 || this.dials.inFlight > 0) return;
     if (this.#silence.endsAt <= now && this.#silence.heard) {
       this.#silence = { heard: false, endsAt: this.#nextSilence(now) };
@@ -138,7 +138,7 @@ export class DialPlanner {
     this.#optionalNotBefore = this.#nextSilence(now);
     if (upgrade !== undefined && upgrade.at <= now) {
       const { entry } = upgrade;
-      this.#start('upgrade', entry.proxy, entry.proxy, pool.currentOf(entry)?.id, now);
+      this.#start('upgrade', entry.proxy, entry.proxy, pool.currentTunnel(entry)?.id, now);
       this.relayed.postponeUpgrade(entry, now);
     } else {
       this.#silence = { heard: false, endsAt: this.#nextSilence(now) };
@@ -152,42 +152,42 @@ export class DialPlanner {
     target: ProxyId | undefined,
     replaces: TunnelId | undefined,
     now: Instant,
-  ): Dial {
-    const { config, deadlines, emit } = this.#parts;
+  ): DiscoveryDial {
+    const { config, deadlines, emit } = this.#context;
     const dial = this.dials.start({ purpose, entry, target, deadline: now + config.dialTimeoutMs });
-    deadlines.set(`dial:${dial.id}`, Dials.overdueAt(dial));
+    deadlines.set(`dial:${dial.id}`, DialPermits.overdueAt(dial));
     emit({ type: 'dial', dial: dial.id, target, replaces, deadline: dial.deadline });
     return dial;
   }
 
   /** Releases a dial's permit and returns the dial, or undefined if it was cancelled or has already timed out. */
-  finish(id: Dial['id']): Dial | undefined {
+  finish(id: DiscoveryDial['id']): DiscoveryDial | undefined {
     const dial = this.dials.finish(id);
-    this.#parts.deadlines.set(`dial:${id}`, undefined);
+    this.#context.deadlines.set(`dial:${id}`, undefined);
     if (id === this.#probeDial) this.#probeDial = undefined;
     return dial;
   }
 
   /** Cancels the entry's dial and returns whether there was one. The caller must update the entry's phase. */
-  abandon(entry: Entry): boolean {
+  abandon(entry: ProxyPoolEntry): boolean {
     if (entry.phase.kind !== 'dialling' || !this.dials.cancel(entry.phase.dial)) return false;
-    this.#parts.emit({ type: 'cancelDial', dial: entry.phase.dial });
+    this.#context.emit({ type: 'cancelDial', dial: entry.phase.dial });
     return true;
   }
 
   /** Cancels all dials and dial timers on shutdown. */
   abandonAll(): void {
     for (const dial of this.dials.inOrder()) {
-      if (this.dials.cancel(dial.id)) this.#parts.emit({ type: 'cancelDial', dial: dial.id });
+      if (this.dials.cancel(dial.id)) this.#context.emit({ type: 'cancelDial', dial: dial.id });
     }
-    this.#parts.deadlines.set('probe', undefined);
-    this.#parts.deadlines.set('optional', undefined);
-    this.#parts.deadlines.set('relays', undefined);
+    this.#context.deadlines.set('probe', undefined);
+    this.#context.deadlines.set('optional', undefined);
+    this.#context.deadlines.set('relays', undefined);
   }
 
   /** Schedules the retry after a failed dial. */
-  failed(dial: Dial, reason: DialFailure, retryAfterMs: number, now: Instant): void {
-    const { pool, config } = this.#parts;
+  failed(dial: DiscoveryDial, reason: DialFailure, retryAfterMs: number, now: Instant): void {
+    const { pool, config } = this.#context;
     if (dial.purpose === 'probe') {
       this.#probe.attempts += 1;
       // Cap the requested delay, because the next probe may reach a different root proxy.
@@ -201,10 +201,10 @@ export class DialPlanner {
   }
 
   /** Puts the entry into exponential backoff, or applies the root proxy's requested delay if that is longer. */
-  backOff(entry: Entry, reason: DialFailure, retryAfterMs: number, now: Instant, detail?: string): void {
+  backOff(entry: ProxyPoolEntry, reason: DialFailure, retryAfterMs: number, now: Instant, detail?: string): void {
     entry.attempts += 1;
     const { until, asked } = this.#retryAt(reason, retryAfterMs, entry.attempts, entry.proxy, now);
-    this.#parts.pool.move(entry, { kind: 'backoff', until, asked, why: detail ?? FAILURE_TEXT[reason] });
+    this.#context.pool.move(entry, { kind: 'backoff', until, asked, why: detail ?? FAILURE_TEXT[reason] });
   }
 
   #retryAt(
@@ -214,7 +214,7 @@ export class DialPlanner {
     site: string,
     now: Instant,
   ): { until: Instant; asked: boolean } {
-    const { config, random } = this.#parts;
+    const { config, random } = this.#context;
     const asked = reason === 'duplicate-id' ? DUPLICATE_ID_WAIT_MS : Math.min(retryAfterMs, MAX_ASKED_WAIT_MS);
     const own = this.#jitter(attempts - 1, site);
     if (!(asked > own)) return { until: now + own, asked: false };
@@ -223,7 +223,7 @@ export class DialPlanner {
   }
 
   #jitter(attempts: number, site: string): number {
-    const { config, random } = this.#parts;
+    const { config, random } = this.#context;
     return fullJitterMs(
       attempts,
       { minMs: config.backoffMinMs, maxMs: config.backoffMaxMs },
@@ -233,17 +233,17 @@ export class DialPlanner {
   }
 
   /** Schedules a redial after a working tunnel was lost. The delay is shorter if it was the last tunnel. */
-  tunnelLost(entry: Entry, now: Instant): void {
-    const { pool, random } = this.#parts;
+  tunnelLost(entry: ProxyPoolEntry, now: Instant): void {
+    const { pool, random } = this.#context;
     const until = now + spreadMs(0, LOSS_JITTER_MS, random, `lost:${entry.proxy}`);
     pool.move(entry, { kind: 'backoff', until, asked: false, why: 'the tunnel was lost' });
     if (pool.connected === 0)
-      this.#probe = { attempts: 0, dueAt: now + spreadMs(0, FIRST_WAY_JITTER_MS, random, 'lost') };
+      this.#probe = { attempts: 0, dueAt: now + spreadMs(0, LAST_TUNNEL_JITTER_MS, random, 'lost') };
   }
 
   /** Handles the first tunnel after an outage: cancels the probe and ends the backoff of waiting entries. */
   connectivityReturned(): void {
-    const { pool, emit } = this.#parts;
+    const { pool, emit } = this.#context;
     if (this.#probeDial !== undefined && this.dials.cancel(this.#probeDial)) {
       emit({ type: 'cancelDial', dial: this.#probeDial });
     }
@@ -267,16 +267,16 @@ export class DialPlanner {
 
   /** Delays the next probe after a root proxy reports a duplicate agent ID. */
   duplicateReported(now: Instant): void {
-    const wait = spreadMs(DUPLICATE_ID_WAIT_MS, 2 * DUPLICATE_ID_WAIT_MS, this.#parts.random, 'duplicate');
+    const wait = spreadMs(DUPLICATE_ID_WAIT_MS, 2 * DUPLICATE_ID_WAIT_MS, this.#context.random, 'duplicate');
     this.#probe.dueAt = now + wait;
   }
 
-  gossipHeard(): void {
+  gossipReceived(): void {
     this.#silence.heard = true;
   }
 
   nextDialAt(): Instant | undefined {
-    const { pool, deadlines } = this.#parts;
+    const { pool, deadlines } = this.#context;
     let next = deadlines.get('probe') ?? deadlines.get('optional') ?? Infinity;
     if (this.#reachable) {
       for (const { phase } of pool.sorted()) {
@@ -287,7 +287,7 @@ export class DialPlanner {
   }
 
   #nextSilence(now: Instant): Instant {
-    const { config, random } = this.#parts;
+    const { config, random } = this.#context;
     return now + spreadMs(config.probeIntervalMs, 2 * config.probeIntervalMs, random, 'silence');
   }
 }

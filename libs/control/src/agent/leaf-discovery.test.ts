@@ -5,7 +5,7 @@ import type { AgentId, DialId, Incarnation, LeafId, ProxyId, TunnelId } from '@x
 import { fixedRandom } from '../testing/random.ts';
 import { defaultLeafConfig } from './types.ts';
 import { LeafDiscovery } from './leaf-discovery.ts';
-import { assertMove } from './phase.ts';
+import { assertPhaseTransition } from './phase.ts';
 import type { LeafConfig, LeafEffect, LeafEvent } from './types.ts';
 
 const A = 'a' as ProxyId;
@@ -282,7 +282,7 @@ test('what breaks the contract of the shell throws, and says what', () => {
 });
 
 test('moves that cannot happen throw, and say which', () => {
-  assert.throws(() => assertMove(A, 'gone', 'claimed'), /pool entry a cannot go from gone to claimed/);
-  assert.throws(() => assertMove(A, 'seeking', 'claimed'), /cannot go/);
-  assert.doesNotThrow(() => assertMove(A, 'standby', 'claimed'));
+  assert.throws(() => assertPhaseTransition(A, 'gone', 'claimed'), /pool entry a cannot go from gone to claimed/);
+  assert.throws(() => assertPhaseTransition(A, 'seeking', 'claimed'), /cannot go/);
+  assert.doesNotThrow(() => assertPhaseTransition(A, 'standby', 'claimed'));
 });

@@ -1,15 +1,15 @@
 import { assert, unreachable, spreadMs, Deadlines, Queue } from '@xylem/base';
 import type { Snapshot } from '../shared/gossip.ts';
 import type { DialId, ProxyId, TunnelId, Instant, Random } from '@xylem/base';
-import { Attachments } from './attachments.ts';
-import { Claims } from './claims.ts';
-import { EXPIRY_MS } from './types.ts';
+import { TunnelAssigner } from './attachments.ts';
+import { ClaimResponseHandler } from './claim-responses.ts';
+import { MEMBERSHIP_EXPIRY_MS } from './types.ts';
 import { DialPlanner } from './dial-planner.ts';
-import { Knowledge } from './knowledge.ts';
-import { closeTunnel, type LeafParts } from './parts.ts';
-import { isWanted, tunnelOf } from './phase.ts';
-import { Pool, type Entry, type LeafDeadline, type Tunnel } from './pool.ts';
-import { Reconciler } from './reconciler.ts';
+import { MembershipView } from './membership-view.ts';
+import { closeTunnel, type LeafDiscoveryContext } from './context.ts';
+import { isWanted, getPhaseTunnel } from './phase.ts';
+import { ProxyPool, type ProxyPoolEntry, type LeafDeadline, type PoolTunnel } from './pool.ts';
+import { PoolReconciler } from './reconciler.ts';
 import type { LeafCloseReason, LeafConfig, LeafEffect, LeafEvent, LeafStatus } from './types.ts';
 
 /** Upper limit on the deadline in a drain announcement. */
@@ -27,31 +27,31 @@ type EventOf<Type extends LeafEvent['type']> = Extract<LeafEvent, { type: Type }
  * any order. Events that violate the host's contract throw.
  */
 export class LeafDiscovery {
-  readonly #parts: LeafParts;
+  readonly #context: LeafDiscoveryContext;
   readonly #planner: DialPlanner;
-  readonly #claims: Claims;
-  readonly #attachments: Attachments;
-  readonly #reconciler: Reconciler;
+  readonly #claims: ClaimResponseHandler;
+  readonly #attachments: TunnelAssigner;
+  readonly #reconciler: PoolReconciler;
   readonly #effects = new Queue<LeafEffect>();
   #now: Instant;
   #leaving = false;
 
   constructor(config: LeafConfig, random: Random, now: Instant) {
     const deadlines = new Deadlines<LeafDeadline>();
-    this.#parts = {
+    this.#context = {
       config,
       random,
-      knowledge: new Knowledge(EXPIRY_MS),
-      pool: new Pool(deadlines),
+      membership: new MembershipView(MEMBERSHIP_EXPIRY_MS),
+      pool: new ProxyPool(deadlines),
       deadlines,
       emit: (effect) => this.#effects.push(effect),
       account: { problem: undefined, wastedDials: 0 },
     };
     this.#now = now;
-    this.#planner = new DialPlanner(this.#parts, now);
-    this.#claims = new Claims(this.#parts, this.#planner);
-    this.#attachments = new Attachments(this.#parts, this.#planner, this.#claims);
-    this.#reconciler = new Reconciler(this.#parts, this.#planner, this.#claims);
+    this.#planner = new DialPlanner(this.#context, now);
+    this.#claims = new ClaimResponseHandler(this.#context, this.#planner);
+    this.#attachments = new TunnelAssigner(this.#context, this.#planner, this.#claims);
+    this.#reconciler = new PoolReconciler(this.#context, this.#planner, this.#claims);
     this.#planner.pump(now);
   }
 
@@ -69,15 +69,15 @@ export class LeafDiscovery {
   }
 
   nextTimeout(): Instant | undefined {
-    return this.#parts.deadlines.next();
+    return this.#context.deadlines.next();
   }
 
   status(): LeafStatus {
-    const { pool, knowledge, account } = this.#parts;
+    const { pool, membership, account } = this.#context;
     const entries = pool.sorted().map((entry) => pool.describe(entry));
     return {
       entries,
-      revision: knowledge.revision,
+      revision: membership.revision,
       wanted: pool.wanted,
       claimed: entries.filter((entry) => entry.state === 'claimed').length,
       dialsInFlight: this.#planner.dials.inFlight,
@@ -115,21 +115,21 @@ export class LeafDiscovery {
     }
   }
 
-  #tunnel(id: TunnelId): Tunnel {
-    const tunnel = this.#parts.pool.tunnels.get(id);
+  #tunnel(id: TunnelId): PoolTunnel {
+    const tunnel = this.#context.pool.tunnels.get(id);
     assert(tunnel !== undefined, `tunnel ${id} was never established or is closed already`);
     return tunnel;
   }
 
   /** Runs `act` unless the tunnel is closing, in which case its messages are ignored. */
-  #whileOpen(id: TunnelId, act: (tunnel: Tunnel) => void): void {
+  #whileOpen(id: TunnelId, act: (tunnel: PoolTunnel) => void): void {
     const tunnel = this.#tunnel(id);
     if (tunnel.role !== 'closing') act(tunnel);
   }
 
   #established(event: EventOf<'tunnelEstablished'>, now: Instant): void {
     const { tunnel, dial } = this.#attachments.register(event);
-    if (this.#leaving) return closeTunnel(this.#parts, tunnel, 'leaving');
+    if (this.#leaving) return closeTunnel(this.#context, tunnel, 'leaving');
     this.#attachments.attach(tunnel, dial, now);
     this.#reconciler.reconcile(now);
   }
@@ -158,10 +158,10 @@ export class LeafDiscovery {
 
   #gossip(from: TunnelId, snapshot: Snapshot, now: Instant): void {
     const tunnel = this.#tunnel(from);
-    const outcome = this.#parts.knowledge.receive(snapshot, now);
+    const outcome = this.#context.membership.receive(snapshot, now);
     if (outcome === 'invalid') return;
     this.#hearSender(tunnel, snapshot, now);
-    this.#planner.gossipHeard();
+    this.#planner.gossipReceived();
     if (outcome !== 'older' && !this.#leaving) this.#reconciler.reconcile(now);
   }
 
@@ -169,7 +169,7 @@ export class LeafDiscovery {
    * Learns the incarnation of a root proxy that was unregistered at the handshake from its own entry in its gossip. On a
    * standby tunnel this is the only source, and without it no snapshot could ever supersede that handshake.
    */
-  #hearSender(tunnel: Tunnel, { proxies }: Snapshot, now: Instant): void {
+  #hearSender(tunnel: PoolTunnel, { proxies }: Snapshot, now: Instant): void {
     if (tunnel.incarnation !== 0n || tunnel.role === 'closing') return;
     const sender = proxies.find(({ id }) => id === tunnel.proxy);
     if (sender !== undefined) this.#claims.named(tunnel, sender.incarnation, now);
@@ -177,9 +177,9 @@ export class LeafDiscovery {
 
   // ---- drain and leave ---------------------------------------------------------------------------------------------
 
-  #drainAnnounced(tunnel: Tunnel, event: EventOf<'drainAnnounced'>, now: Instant): void {
-    const { pool, random } = this.#parts;
-    const entry = pool.of(tunnel);
+  #drainAnnounced(tunnel: PoolTunnel, event: EventOf<'drainAnnounced'>, now: Instant): void {
+    const { pool, random } = this.#context;
+    const entry = pool.entryFor(tunnel);
     entry.drained = tunnel.incarnation;
     if (entry.phase.kind === 'retiring') return;
     const deadlineMs = Math.min(Math.max(0, event.deadlineMs), MAX_DRAIN_MS);
@@ -196,7 +196,7 @@ export class LeafDiscovery {
 
   /** Closes tunnels to draining root proxies once all others have answered their claims, or the deadline is near. */
   #leaveDraining(now: Instant): void {
-    for (const entry of this.#parts.pool.sorted()) {
+    for (const entry of this.#context.pool.sorted()) {
       const { phase } = entry;
       if (phase.kind !== 'retiring' || phase.actAt !== undefined) continue;
       if (this.#settled() || now >= phase.closeBy) this.#closeEntry(entry, 'drained', phase.deadline);
@@ -205,16 +205,16 @@ export class LeafDiscovery {
 
   /** Reports whether at least one root proxy is connected and every wanted one has answered its claim. */
   #settled(): boolean {
-    const { pool } = this.#parts;
+    const { pool } = this.#context;
     return pool.count((phase) => isWanted(phase) || phase.kind === 'claiming') === 0 && pool.connected > 0;
   }
 
   /** Closes the entry's tunnel and retires the entry until membership changes. */
-  #closeEntry(entry: Entry, reason: LeafCloseReason, deadline: Instant): void {
-    const { pool } = this.#parts;
-    const tunnel = pool.currentOf(entry);
+  #closeEntry(entry: ProxyPoolEntry, reason: LeafCloseReason, deadline: Instant): void {
+    const { pool } = this.#context;
+    const tunnel = pool.currentTunnel(entry);
     if (tunnel === undefined) return;
-    closeTunnel(this.#parts, tunnel, reason, deadline);
+    closeTunnel(this.#context, tunnel, reason, deadline);
     pool.move(entry, { kind: 'retired' });
   }
 
@@ -222,9 +222,9 @@ export class LeafDiscovery {
     if (this.#leaving) return;
     this.#leaving = true;
     this.#planner.abandonAll();
-    const { pool, deadlines } = this.#parts;
+    const { pool, deadlines } = this.#context;
     for (const entry of pool.sorted()) {
-      if (tunnelOf(entry.phase) === undefined) pool.remove(entry);
+      if (getPhaseTunnel(entry.phase) === undefined) pool.remove(entry);
       else this.#closeEntry(entry, 'leaving', now + Math.max(0, deadlineMs));
     }
     deadlines.set('knowledge', undefined);
@@ -233,7 +233,7 @@ export class LeafDiscovery {
   // ---- timeouts ----------------------------------------------------------------------------------------------------
 
   #timeouts(now: Instant): void {
-    const { deadlines } = this.#parts;
+    const { deadlines } = this.#context;
     for (let key = deadlines.takeDue(now); key !== undefined; key = deadlines.takeDue(now)) this.#expired(key, now);
   }
 
@@ -243,20 +243,20 @@ export class LeafDiscovery {
     if (key === 'probe' || key === 'optional' || key === 'relays') return;
     const name = key.slice(key.indexOf(':') + 1);
     if (key.startsWith('dial:')) return this.#dialOverdue(Number(name) as DialId, now);
-    const { pool } = this.#parts;
+    const { pool } = this.#context;
     const entry = pool.get(name as ProxyId);
     assert(entry !== undefined, `deadline ${key} of an entry that is gone`);
     this.#phaseExpired(entry, now);
   }
 
   #dialOverdue(id: DialId, now: Instant): void {
-    this.#parts.emit({ type: 'cancelDial', dial: id });
+    this.#context.emit({ type: 'cancelDial', dial: id });
     const dial = this.#planner.finish(id);
     if (dial !== undefined && !this.#leaving) this.#planner.failed(dial, 'timeout', 0, now);
   }
 
-  #phaseExpired(entry: Entry, now: Instant): void {
-    const { pool } = this.#parts;
+  #phaseExpired(entry: ProxyPoolEntry, now: Instant): void {
+    const { pool } = this.#context;
     const { phase } = entry;
     switch (phase.kind) {
       case 'backoff':
@@ -273,9 +273,9 @@ export class LeafDiscovery {
     }
   }
 
-  #claimExpired(entry: Entry, reason: LeafCloseReason, now: Instant): void {
-    const tunnel = this.#parts.pool.currentOf(entry);
-    if (tunnel !== undefined) closeTunnel(this.#parts, tunnel, reason);
-    this.#planner.backOff(entry, 'timeout', 0, now, 'the proxy did not answer the claim in time');
+  #claimExpired(entry: ProxyPoolEntry, reason: LeafCloseReason, now: Instant): void {
+    const tunnel = this.#context.pool.currentTunnel(entry);
+    if (tunnel !== undefined) closeTunnel(this.#context, tunnel, reason);
+    this.#planner.backOff(entry, 'timeout', 0, now, 'the claim request timed out');
   }
 }

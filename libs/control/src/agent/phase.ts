@@ -15,7 +15,7 @@ import { assert } from '@xylem/base';
 import type { AgentId, DialId, ProxyId, TunnelId, Instant } from '@xylem/base';
 import type { PoolEntryStatus } from './types.ts';
 
-export type Phase =
+export type PoolPhase =
   | { readonly kind: 'seeking' }
   | { readonly kind: 'dialling'; readonly dial: DialId }
   | {
@@ -46,7 +46,7 @@ export type Phase =
   | { readonly kind: 'retired' }
   | { readonly kind: 'gone'; readonly until: Instant };
 
-export type PhaseKind = Phase['kind'];
+export type PhaseKind = PoolPhase['kind'];
 
 const UNCONNECTED_ENDS = ['claiming', 'retired', 'gone'] as const;
 
@@ -63,28 +63,28 @@ const MOVES: Readonly<Record<PhaseKind, readonly PhaseKind[]>> = {
   gone: ['seeking', 'claiming', 'retired', 'gone'],
 };
 
-export function assertMove(proxy: ProxyId, from: PhaseKind, to: PhaseKind): void {
+export function assertPhaseTransition(proxy: ProxyId, from: PhaseKind, to: PhaseKind): void {
   assert(MOVES[from].includes(to), `pool entry ${proxy} cannot go from ${from} to ${to}`);
 }
 
 /** Reports whether an entry in this phase needs a dial. */
-export function isWanted(phase: Phase): boolean {
+export function isWanted(phase: PoolPhase): boolean {
   if (phase.kind === 'backoff') return !phase.asked;
   return phase.kind === 'seeking' || phase.kind === 'dialling';
 }
 
 /** Returns the ID of the phase's tunnel, if it has one. */
-export function tunnelOf(phase: Phase): TunnelId | undefined {
+export function getPhaseTunnel(phase: PoolPhase): TunnelId | undefined {
   return 'tunnel' in phase ? phase.tunnel : undefined;
 }
 
 /** Reports whether the phase has a usable tunnel, meaning one whose root proxy is neither stale nor draining. */
-export function isConnected(phase: Phase): boolean {
+export function isConnected(phase: PoolPhase): boolean {
   return phase.kind === 'claimed' || phase.kind === 'standby' || (phase.kind === 'claiming' && !phase.granted);
 }
 
 /** Returns the time at which the phase times out, if it does. */
-export function phaseDeadline(phase: Phase): Instant | undefined {
+export function phaseDeadline(phase: PoolPhase): Instant | undefined {
   switch (phase.kind) {
     case 'backoff':
     case 'claiming':
@@ -102,26 +102,26 @@ export function phaseDeadline(phase: Phase): Instant | undefined {
 }
 
 /** Maps a phase to its reported state and the reason why the root proxy is not claimed. */
-export function describePhase(phase: Phase): Pick<PoolEntryStatus, 'state' | 'why'> {
+export function describePhase(phase: PoolPhase): Pick<PoolEntryStatus, 'state' | 'why'> {
   switch (phase.kind) {
     case 'seeking':
-      return { state: 'seeking', why: 'waits for a permit or a connection' };
+      return { state: 'seeking', why: 'waiting to dial' };
     case 'dialling':
       return { state: 'seeking', why: 'a dial is in flight' };
     case 'claiming':
       return !phase.granted
-        ? { state: 'seeking', why: 'connected, the claim is not answered yet' }
-        : { state: 'seeking', why: 'the proxy answered with an old incarnation' };
+        ? { state: 'seeking', why: 'connected, waiting for the claim response' }
+        : { state: 'seeking', why: 'the root proxy reported a stale incarnation' };
     case 'backoff':
       return { state: 'backoff', why: phase.why };
     case 'claimed':
       return { state: 'claimed', why: '' };
     case 'standby':
-      return { state: 'standby', why: `held by agent ${phase.holder}, this one stands by` };
+      return { state: 'standby', why: `held by agent ${phase.holder}; this agent is on standby` };
     case 'retiring':
-      return { state: 'draining', why: 'the proxy drains; still attached' };
+      return { state: 'draining', why: 'the root proxy is draining; still connected' };
     case 'retired':
-      return { state: 'draining', why: 'the proxy drains' };
+      return { state: 'draining', why: 'the root proxy is draining' };
     case 'gone':
       return { state: 'gone', why: 'no longer a member' };
   }

@@ -1,12 +1,20 @@
 import { assert } from '@xylem/base';
 import type { FencingToken, Incarnation, ProxyId, TunnelId, Deadlines, Instant } from '@xylem/base';
-import { assertMove, describePhase, isConnected, isWanted, phaseDeadline, tunnelOf, type Phase } from './phase.ts';
+import {
+  assertPhaseTransition,
+  describePhase,
+  isConnected,
+  isWanted,
+  phaseDeadline,
+  getPhaseTunnel,
+  type PoolPhase,
+} from './phase.ts';
 import type { PoolEntryStatus } from './types.ts';
 
 /** Keys of the agent's timers: one per pool entry, one per dial, and four global ones. */
 export type LeafDeadline = `entry:${string}` | `dial:${number}` | 'knowledge' | 'optional' | 'relays' | 'probe';
 
-export interface Tunnel {
+export interface PoolTunnel {
   readonly id: TunnelId;
   readonly proxy: ProxyId;
   incarnation: Incarnation;
@@ -16,9 +24,9 @@ export interface Tunnel {
   token: FencingToken;
 }
 
-export interface Entry {
+export interface ProxyPoolEntry {
   readonly proxy: ProxyId;
-  phase: Phase;
+  phase: PoolPhase;
   /** Latest incarnation in the membership view. */
   incarnation: Incarnation;
   /** Number of failed or wasted dials since the last success or new incarnation. */
@@ -36,31 +44,31 @@ export interface Entry {
 }
 
 /** Stores the agent's known root proxies and tunnels, and keeps their phases and deadlines consistent. */
-export class Pool {
-  readonly #entries = new Map<ProxyId, Entry>();
+export class ProxyPool {
+  readonly #entries = new Map<ProxyId, ProxyPoolEntry>();
   /** Cached sorted entries. The array is never mutated, so callers may add or remove entries while iterating. */
-  #sorted: readonly Entry[] | undefined;
+  #sorted: readonly ProxyPoolEntry[] | undefined;
   readonly #deadlines: Deadlines<LeafDeadline>;
-  readonly tunnels = new Map<TunnelId, Tunnel>();
+  readonly tunnels = new Map<TunnelId, PoolTunnel>();
 
   constructor(deadlines: Deadlines<LeafDeadline>) {
     this.#deadlines = deadlines;
   }
 
-  get(proxy: ProxyId): Entry | undefined {
+  get(proxy: ProxyId): ProxyPoolEntry | undefined {
     return this.#entries.get(proxy);
   }
 
   /** Returns the entry that a current tunnel belongs to. */
-  of(tunnel: Tunnel): Entry {
+  entryFor(tunnel: PoolTunnel): ProxyPoolEntry {
     const entry = this.#entries.get(tunnel.proxy);
     assert(entry !== undefined, `tunnel ${tunnel.id} has no pool entry ${tunnel.proxy}`);
     return entry;
   }
 
-  add(proxy: ProxyId, phase: Phase): Entry {
+  add(proxy: ProxyId, phase: PoolPhase): ProxyPoolEntry {
     assert(!this.#entries.has(proxy), `pool entry ${proxy} exists`);
-    const entry: Entry = {
+    const entry: ProxyPoolEntry = {
       proxy,
       phase,
       incarnation: 0n as Incarnation,
@@ -78,8 +86,8 @@ export class Pool {
   }
 
   /** Changes an entry's phase. All phase changes must go through this method. */
-  move(entry: Entry, phase: Phase): void {
-    assertMove(entry.proxy, entry.phase.kind, phase.kind);
+  move(entry: ProxyPoolEntry, phase: PoolPhase): void {
+    assertPhaseTransition(entry.proxy, entry.phase.kind, phase.kind);
     entry.phase = phase;
     this.#deadlines.set(`entry:${entry.proxy}`, phaseDeadline(phase));
     if (phase.kind === 'claimed') return;
@@ -87,16 +95,16 @@ export class Pool {
     if (phase.kind !== 'standby') entry.reroute = undefined;
   }
 
-  remove(entry: Entry): void {
-    assert(tunnelOf(entry.phase) === undefined, `pool entry ${entry.proxy} has a tunnel`);
+  remove(entry: ProxyPoolEntry): void {
+    assert(getPhaseTunnel(entry.phase) === undefined, `pool entry ${entry.proxy} has a tunnel`);
     this.#entries.delete(entry.proxy);
     this.#sorted = undefined;
     this.#deadlines.set(`entry:${entry.proxy}`, undefined);
   }
 
   /** Returns the entry's current tunnel, if any. */
-  currentOf(entry: Entry): Tunnel | undefined {
-    const id = tunnelOf(entry.phase);
+  currentTunnel(entry: ProxyPoolEntry): PoolTunnel | undefined {
+    const id = getPhaseTunnel(entry.phase);
     if (id === undefined) return undefined;
     const tunnel = this.tunnels.get(id);
     assert(tunnel?.role === 'current', `current tunnel ${id} of ${entry.proxy} is unknown`);
@@ -104,7 +112,7 @@ export class Pool {
   }
 
   /** Returns the entries sorted by ID. Loops that emit effects use this order to stay deterministic. */
-  sorted(): readonly Entry[] {
+  sorted(): readonly ProxyPoolEntry[] {
     this.#sorted ??= [...this.#entries.values()].sort((a, b) => (a.proxy < b.proxy ? -1 : 1));
     return this.#sorted;
   }
@@ -113,7 +121,7 @@ export class Pool {
     return this.#entries.size;
   }
 
-  count(predicate: (phase: Phase) => boolean): number {
+  count(predicate: (phase: PoolPhase) => boolean): number {
     let count = 0;
     for (const entry of this.#entries.values()) if (predicate(entry.phase)) count += 1;
     return count;
@@ -128,8 +136,8 @@ export class Pool {
     return this.count(isConnected);
   }
 
-  describe(entry: Entry): PoolEntryStatus {
-    const tunnel = this.currentOf(entry);
+  describe(entry: ProxyPoolEntry): PoolEntryStatus {
+    const tunnel = this.currentTunnel(entry);
     return {
       proxy: entry.proxy,
       incarnation: tunnel?.incarnation ?? entry.incarnation,

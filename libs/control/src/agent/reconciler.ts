@@ -1,11 +1,11 @@
 import { MAX_PROXIES } from '../shared/gossip-view.ts';
 import type { ProxyId, Instant } from '@xylem/base';
-import type { Claims } from './claims.ts';
+import type { ClaimResponseHandler } from './claim-responses.ts';
 import type { DialPlanner } from './dial-planner.ts';
-import type { LeafParts } from './parts.ts';
-import type { Entry } from './pool.ts';
-import type { RelayOutlook } from './relayed.ts';
-import { EXPIRY_MS } from './types.ts';
+import type { LeafDiscoveryContext } from './context.ts';
+import type { ProxyPoolEntry } from './pool.ts';
+import type { RelayState } from './relay-scheduler.ts';
+import { MEMBERSHIP_EXPIRY_MS } from './types.ts';
 
 /** Pool size above which `gone` entries are evicted, oldest first. */
 const MAX_ENTRIES = 2 * MAX_PROXIES;
@@ -14,35 +14,35 @@ const MAX_ENTRIES = 2 * MAX_PROXIES;
  * Reconciles the pool with the membership view. It adds and refreshes entries and stops dialling root proxies that are
  * gone, but never closes an open tunnel.
  */
-export class Reconciler {
-  readonly #parts: LeafParts;
+export class PoolReconciler {
+  readonly #context: LeafDiscoveryContext;
   readonly #planner: DialPlanner;
-  readonly #claims: Claims;
+  readonly #claims: ClaimResponseHandler;
 
-  constructor(parts: LeafParts, planner: DialPlanner, claims: Claims) {
-    this.#parts = parts;
+  constructor(context: LeafDiscoveryContext, planner: DialPlanner, claims: ClaimResponseHandler) {
+    this.#context = context;
     this.#planner = planner;
     this.#claims = claims;
   }
 
   reconcile(now: Instant): void {
-    const { knowledge, pool, deadlines } = this.#parts;
-    deadlines.set('knowledge', knowledge.nextExpiry(now));
-    for (const proxy of knowledge.records(now)) {
+    const { membership, pool, deadlines } = this.#context;
+    deadlines.set('knowledge', membership.nextExpiry(now));
+    for (const proxy of membership.records(now)) {
       if (pool.get(proxy) === undefined) pool.add(proxy, { kind: 'seeking' });
     }
     for (const entry of pool.sorted()) this.#settle(entry, now);
     this.#trimGone();
   }
 
-  #settle(entry: Entry, now: Instant): void {
-    const { knowledge, pool } = this.#parts;
-    const verdict = knowledge.verdict(entry.proxy, now);
+  #settle(entry: ProxyPoolEntry, now: Instant): void {
+    const { membership, pool } = this.#context;
+    const verdict = membership.verdict(entry.proxy, now);
     const known = verdict.kind === 'ready' || verdict.kind === 'draining';
     const renewed = known && verdict.incarnation !== entry.incarnation;
     if (known) entry.incarnation = verdict.incarnation;
     if (renewed) entry.attempts = 0;
-    const tunnel = pool.currentOf(entry);
+    const tunnel = pool.currentTunnel(entry);
     if (tunnel !== undefined) {
       this.#claims.prove(entry, tunnel, now);
       return this.#planner.relayed.judge(entry, tunnel.via === undefined ? 'stays' : this.#relay(tunnel.via, now), now);
@@ -54,15 +54,15 @@ export class Reconciler {
   }
 
   /** Reports whether a relaying root proxy is draining. One that lost its membership may still work, so is `unknown`. */
-  #relay(proxy: ProxyId, now: Instant): RelayOutlook {
-    const { kind, incarnation } = this.#parts.knowledge.verdict(proxy, now);
+  #relay(proxy: ProxyId, now: Instant): RelayState {
+    const { kind, incarnation } = this.#context.membership.verdict(proxy, now);
     if (kind === 'gone' || kind === 'expired') return 'unknown';
-    const drains = kind === 'draining' || this.#parts.pool.get(proxy)?.drained === incarnation;
+    const drains = kind === 'draining' || this.#context.pool.get(proxy)?.drained === incarnation;
     return drains ? 'leaves' : 'stays';
   }
 
-  #seek(entry: Entry, renewed: boolean): void {
-    const { pool } = this.#parts;
+  #seek(entry: ProxyPoolEntry, renewed: boolean): void {
+    const { pool } = this.#context;
     switch (entry.phase.kind) {
       case 'gone':
       case 'retired':
@@ -75,21 +75,21 @@ export class Reconciler {
     }
   }
 
-  #retire(entry: Entry): void {
+  #retire(entry: ProxyPoolEntry): void {
     if (entry.phase.kind === 'retired') return;
     this.#planner.abandon(entry);
-    this.#parts.pool.move(entry, { kind: 'retired' });
+    this.#context.pool.move(entry, { kind: 'retired' });
   }
 
-  #giveUp(entry: Entry, kind: 'gone' | 'expired', now: Instant): void {
-    const { pool } = this.#parts;
-    if (this.#planner.abandon(entry)) this.#parts.account.wastedDials += 1;
+  #giveUp(entry: ProxyPoolEntry, kind: 'gone' | 'expired', now: Instant): void {
+    const { pool } = this.#context;
+    if (this.#planner.abandon(entry)) this.#context.account.wastedDials += 1;
     if (kind === 'expired') return pool.remove(entry);
-    if (entry.phase.kind !== 'gone') pool.move(entry, { kind: 'gone', until: now + EXPIRY_MS });
+    if (entry.phase.kind !== 'gone') pool.move(entry, { kind: 'gone', until: now + MEMBERSHIP_EXPIRY_MS });
   }
 
   #trimGone(): void {
-    const { pool } = this.#parts;
+    const { pool } = this.#context;
     if (pool.size <= MAX_ENTRIES) return;
     const gone = pool
       .sorted()

@@ -1,6 +1,6 @@
 import { Driver } from '@xylem/base';
 import type { Clock, ProxyId, TunnelId } from '@xylem/base';
-import type { Admission, DialFence, FenceMark } from './dial-fence.ts';
+import type { FenceSequence, DialFence, FenceMark } from './dial-fence.ts';
 import type { LeafDiscovery } from './leaf-discovery.ts';
 import type { LeafEffect, LeafEvent, LeafStatus } from './types.ts';
 
@@ -16,7 +16,7 @@ export class AgentRunner {
   readonly discovery: LeafDiscovery;
   readonly #fence: DialFence;
   readonly #driver: Driver<LeafEvent, LeafEffect>;
-  readonly #tunnels = new Map<TunnelId, { readonly proxy: ProxyId; readonly admission: Admission }>();
+  readonly #tunnels = new Map<TunnelId, { readonly proxy: ProxyId; readonly admission: FenceSequence }>();
 
   constructor(discovery: LeafDiscovery, fence: DialFence, clock: Clock, host: AgentHost) {
     this.discovery = discovery;

@@ -60,7 +60,7 @@ export type LeafEvent =
 export type DialFailure =
   /** The TCP connection to the load balancer failed. */
   | 'unreachable'
-  /** A stage of the dial passed its deadline. */
+  /** A stage of the dial timed out. */
   | 'timeout'
   /** TLS failed, or the certificate is not that of the target. */
   | 'handshake'
@@ -130,7 +130,7 @@ export interface LeafConfig {
 }
 
 /** Time after which an unconnected entry is removed unless gossip refreshes it. */
-export const EXPIRY_MS = 180_000;
+export const MEMBERSHIP_EXPIRY_MS = 180_000;
 /** Time allowed between the welcome and the claim response before the tunnel is closed. */
 export const CLAIM_TIMEOUT_MS = 5_000;
 

@@ -1,6 +1,6 @@
 import type { Instant } from '@xylem/base';
 
-export interface AdmissionConfig {
+export interface HandshakeRateLimitConfig {
   /** Maximum handshakes started in any one second. A fifth of them may be a burst; the rest are spaced evenly. */
   readonly handshakesPerSecond: number;
   /** Maximum queueing delay. It must be below the agent's dial timeout (10 s) and the attach timeout (15 s). */
@@ -18,14 +18,14 @@ const BURST_PART = 0.2;
  * connection is shed, and the agent backs off as after any failed dial. This class reads no clock.
  */
 export class HandshakeAdmission {
-  readonly #config: AdmissionConfig;
+  readonly #config: HandshakeRateLimitConfig;
   readonly #intervalMs: number;
   readonly #burst: number;
   /** Start time of the next handshake at an even rate. A time in the past means that burst capacity is available. */
   #next: Instant;
 
   /** Throws RangeError if the configuration is invalid. */
-  constructor(config: AdmissionConfig, now: Instant) {
+  constructor(config: HandshakeRateLimitConfig, now: Instant) {
     const { handshakesPerSecond, maxWaitMs } = config;
     if (!Number.isFinite(handshakesPerSecond) || handshakesPerSecond < 1)
       throw new RangeError('discovery: handshakesPerSecond must be a number of at least 1');

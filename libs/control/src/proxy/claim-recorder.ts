@@ -21,7 +21,7 @@ const RETRY_MS = 250;
 const MAX_DOUBLINGS = 4;
 
 /** One grant of a claim to one tunnel. */
-export interface Grant {
+export interface ClaimGrant {
   readonly tunnel: TunnelId;
   readonly agent: AgentId;
   readonly nonce: string;
@@ -39,7 +39,7 @@ type Operation =
 
 interface Entry {
   readonly leaf: LeafId;
-  desired: Grant | undefined;
+  desired: ClaimGrant | undefined;
   recorded: { readonly nonce: string; readonly token: FencingToken } | undefined;
   /** A write that may or may not be in etcd. */
   uncertain: Written | undefined;
@@ -53,14 +53,14 @@ export type RecordOutcome =
   /** The claim is recorded for a later incarnation or for an unknown holder. */
   | { readonly kind: 'lost'; readonly tunnel: TunnelId; readonly holder: RecordedClaim | undefined };
 
-export interface RecorderParts {
+export interface ClaimRecorderDeps {
   readonly random: Random;
   readonly deadlines: Deadlines<RootDeadline>;
   readonly emit: (effect: RootEffect) => void;
 }
 
 export class ClaimRecorder {
-  readonly #parts: RecorderParts;
+  readonly #deps: ClaimRecorderDeps;
   readonly #entries = new Map<LeafId, Entry>();
   readonly #requests = new Map<number, Entry>();
   /** Entries with pending work, in FIFO order. */
@@ -72,10 +72,10 @@ export class ClaimRecorder {
   #lastRequest = 0;
   #lastNonce = 0;
 
-  constructor(parts: RecorderParts) {
-    this.#parts = parts;
+  constructor(deps: ClaimRecorderDeps) {
+    this.#deps = deps;
     const draw = (): string =>
-      Math.floor(parts.random.next('grant-tag') * 2 ** 32)
+      Math.floor(deps.random.next('grant-tag') * 2 ** 32)
         .toString(16)
         .padStart(8, '0');
     this.#tag = draw() + draw();
@@ -96,7 +96,7 @@ export class ClaimRecorder {
   }
 
   /** Sets the grant that should be recorded for a leaf cluster. Undefined releases the claim. */
-  desire(leaf: LeafId, grant: Grant | undefined): void {
+  desire(leaf: LeafId, grant: ClaimGrant | undefined): void {
     const entry = this.#entries.get(leaf) ?? (grant === undefined ? undefined : this.#add(leaf));
     if (entry === undefined) return;
     entry.desired = grant;
@@ -119,7 +119,7 @@ export class ClaimRecorder {
   }
 
   /** Returns the fencing token of the tunnel's claim, or zero if the claim is provisional or absent. */
-  tokenOf(leaf: LeafId, tunnel: TunnelId): FencingToken {
+  getToken(leaf: LeafId, tunnel: TunnelId): FencingToken {
     const entry = this.#entries.get(leaf);
     const confirmed = entry?.desired?.tunnel === tunnel && entry.recorded?.nonce === entry.desired.nonce;
     return confirmed && entry.recorded !== undefined ? entry.recorded.token : (0n as FencingToken);
@@ -167,7 +167,7 @@ export class ClaimRecorder {
     const { desired, recorded, uncertain } = entry;
     if (recorded !== undefined && recorded.nonce !== desired?.nonce) {
       const request = this.#begin(entry, undefined, now);
-      this.#parts.emit({ type: 'releaseClaim', request, leaf: entry.leaf, token: recorded.token });
+      this.#deps.emit({ type: 'releaseClaim', request, leaf: entry.leaf, token: recorded.token });
       return;
     }
     const wanted = uncertain ?? (recorded === undefined ? desired : undefined);
@@ -177,7 +177,7 @@ export class ClaimRecorder {
     }
     const { agent, nonce } = wanted;
     const request = this.#begin(entry, { agent, nonce }, now);
-    this.#parts.emit({ type: 'recordClaim', request, leaf: entry.leaf, agent, nonce });
+    this.#deps.emit({ type: 'recordClaim', request, leaf: entry.leaf, agent, nonce });
   }
 
   /** Starts an operation that records `written`, or releases the claim if it is undefined. Returns the request ID. */
@@ -186,7 +186,7 @@ export class ClaimRecorder {
     const request = this.#lastRequest;
     entry.inFlight = written === undefined ? { kind: 'release', request } : { kind: 'record', request, written };
     this.#requests.set(request, entry);
-    this.#parts.deadlines.set(`record:${entry.leaf}`, now + ANSWER_TIMEOUT_MS);
+    this.#deps.deadlines.set(`record:${entry.leaf}`, now + ANSWER_TIMEOUT_MS);
     return request;
   }
 
@@ -199,7 +199,7 @@ export class ClaimRecorder {
   #forgetOperation(entry: Entry): void {
     if (entry.inFlight !== undefined) this.#requests.delete(entry.inFlight.request);
     entry.inFlight = undefined;
-    this.#parts.deadlines.set(`record:${entry.leaf}`, undefined);
+    this.#deps.deadlines.set(`record:${entry.leaf}`, undefined);
   }
 
   recorded(request: number, token: FencingToken): RecordOutcome | undefined {
@@ -312,15 +312,15 @@ export class ClaimRecorder {
   #retryLater(entry: Entry, now: Instant): void {
     this.#ready.delete(entry);
     const wait = RETRY_MS * 2 ** Math.min(entry.attempts - 1, MAX_DOUBLINGS);
-    const at = now + spreadMs(wait / 2, wait, this.#parts.random, `record:${entry.leaf}`);
-    this.#parts.deadlines.set(`record:${entry.leaf}`, at);
+    const at = now + spreadMs(wait / 2, wait, this.#deps.random, `record:${entry.leaf}`);
+    this.#deps.deadlines.set(`record:${entry.leaf}`, at);
   }
 
   #wake(entry: Entry): void {
     if (entry.inFlight !== undefined) return;
     // Do not cut a retry delay short. Its deadline wakes the entry.
-    if (entry.attempts > 0 && this.#parts.deadlines.get(`record:${entry.leaf}`) !== undefined) return;
-    this.#parts.deadlines.set(`record:${entry.leaf}`, undefined);
+    if (entry.attempts > 0 && this.#deps.deadlines.get(`record:${entry.leaf}`) !== undefined) return;
+    this.#deps.deadlines.set(`record:${entry.leaf}`, undefined);
     this.#ready.add(entry);
   }
 
@@ -328,7 +328,7 @@ export class ClaimRecorder {
     assert(entry.inFlight === undefined, `the claim of ${entry.leaf} is dropped with an operation under way`);
     this.#ready.delete(entry);
     this.#entries.delete(entry.leaf);
-    this.#parts.deadlines.set(`record:${entry.leaf}`, undefined);
+    this.#deps.deadlines.set(`record:${entry.leaf}`, undefined);
   }
 
   #sorted(): readonly Entry[] {

@@ -355,20 +355,24 @@ export class RegistryLink {
           this.#open(now);
           break;
         case 'welcome':
-          this.#abandon('no welcome in time', now);
+          this.#abandon('timed out waiting for the welcome message', now);
           break;
         case 'heartbeat':
           this.#heartbeat(now);
           break;
         case 'ack':
-          this.#abandon('heartbeats are not answered', now);
+          this.#abandon('heartbeat timed out', now);
           break;
         case 'drain':
           this.#sendDrain(now);
           break;
         case 'leave':
           if ('session' in this.#state) {
-            this.#effects.push({ type: 'closeSession', session: this.#state.session, detail: 'no answer to leave' });
+            this.#effects.push({
+              type: 'closeSession',
+              session: this.#state.session,
+              detail: 'leave request timed out',
+            });
           }
           this.#leftNow(false);
       }

@@ -114,7 +114,7 @@ export class RegistryView {
   }
 
   #checkBounds(): void {
-    if (this.#members.size > MAX_PROXIES) throw new RangeError(`a view of more than ${MAX_PROXIES} root proxies`);
-    if (this.#claimCount > MAX_CLAIMS) throw new RangeError(`a view of more than ${MAX_CLAIMS} claims`);
+    if (this.#members.size > MAX_PROXIES) throw new RangeError(`view has more than ${MAX_PROXIES} root proxies`);
+    if (this.#claimCount > MAX_CLAIMS) throw new RangeError(`view has more than ${MAX_CLAIMS} claims`);
   }
 }

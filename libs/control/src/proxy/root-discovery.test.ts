@@ -4,7 +4,7 @@ import type { AgentId, FencingToken, Incarnation, InstanceNonce, LeafId, ProxyId
 import { seededRandom } from '../testing/random.ts';
 import { defaultRootConfig } from './types.ts';
 import { RootDiscovery } from './root-discovery.ts';
-import { moveTunnel, type RootTunnel } from './tunnels.ts';
+import { setTunnelPhase, type RootTunnel } from './tunnels.ts';
 import type { RootConfig, RootEffect, RootEvent } from './types.ts';
 
 class Bench {
@@ -323,5 +323,5 @@ test('moves that cannot happen throw, and say which', () => {
     ...names,
     phase: { kind: 'closing' },
   };
-  assert.throws(() => moveTunnel(tunnel, { kind: 'claimed' }), /tunnel t1 cannot go from closing to claimed/);
+  assert.throws(() => setTunnelPhase(tunnel, { kind: 'claimed' }), /tunnel t1 cannot go from closing to claimed/);
 });

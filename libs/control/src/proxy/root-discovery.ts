@@ -3,8 +3,8 @@ import type { Snapshot } from '../shared/gossip.ts';
 import { canonicalText, normalise } from '../shared/gossip-view.ts';
 import type { InstanceNonce, LeafId, TunnelId, Instant, Random } from '@xylem/base';
 import { ClaimRecorder, type RecordOutcome } from './claim-recorder.ts';
-import { Claims } from './claims.ts';
-import { agentKey, moveTunnel, TunnelTable, type RootDeadline, type RootTunnel } from './tunnels.ts';
+import { ClaimTable } from './claim-table.ts';
+import { agentKey, setTunnelPhase, TunnelTable, type RootDeadline, type RootTunnel } from './tunnels.ts';
 import type { RootCloseReason, RootConfig, RootEffect, RootEvent, RootStatus, RootTunnelStatus } from './types.ts';
 
 /** Gossip is repeated to every tunnel at this interval, jittered, even when nothing changed. */
@@ -39,7 +39,7 @@ export class RootDiscovery {
   readonly #deadlines = new Deadlines<RootDeadline>();
   readonly #effects = new Queue<RootEffect>();
   readonly #tunnels = new TunnelTable();
-  readonly #claims = new Claims();
+  readonly #claims = new ClaimTable();
   readonly #recorder: ClaimRecorder;
   readonly #challenges = new Map<string, Challenge>();
   #membership: Snapshot | undefined;
@@ -152,7 +152,7 @@ export class RootDiscovery {
   }
 
   #admit(tunnel: RootTunnel, replaces: TunnelId | undefined, now: Instant): void {
-    const rivals = this.#tunnels.rivals(tunnel);
+    const rivals = this.#tunnels.duplicates(tunnel);
     const replaced = rivals.find((rival) => rival.id === replaces && rival.nonce === tunnel.nonce);
     if (replaced !== undefined) return this.#replace(replaced, tunnel, now);
     const key = agentKey(tunnel);
@@ -166,7 +166,7 @@ export class RootDiscovery {
 
   #joinChallenge(challenge: Challenge, tunnel: RootTunnel): void {
     if (challenge.waiting.length < MAX_CHALLENGERS) challenge.waiting.push(tunnel);
-    else this.#close(tunnel, 'overloaded', `too many tunnels of agent ${agentKey(tunnel)} at once`);
+    else this.#close(tunnel, 'overloaded', `too many concurrent tunnels from agent ${agentKey(tunnel)}`);
   }
 
   /** Grants the claim if it is free. Otherwise reports its holder and queues the tunnel as a standby. */
@@ -176,7 +176,11 @@ export class RootDiscovery {
     this.#effects.push({ type: 'reportHeld', tunnel: tunnel.id, holder: holder.agent });
     const { maxStandbysPerLeaf } = this.#config;
     if (this.#claims.standbyCount(tunnel.leaf) < maxStandbysPerLeaf) return this.#claims.enqueue(tunnel);
-    this.#close(tunnel, 'standby-unwanted', `leaf ${tunnel.leaf} has ${maxStandbysPerLeaf} standbys here`);
+    this.#close(
+      tunnel,
+      'standby-unwanted',
+      `leaf cluster ${tunnel.leaf} has reached the limit of ${maxStandbysPerLeaf} standbys on this root proxy`,
+    );
   }
 
   #grant(tunnel: RootTunnel): void {
@@ -189,7 +193,7 @@ export class RootDiscovery {
   /** Atomically moves the claim to the same agent process's new tunnel. The old tunnel's connections may finish. */
   #replace(old: RootTunnel, tunnel: RootTunnel, now: Instant): void {
     const held = this.#claims.vacate(old);
-    moveTunnel(old, { kind: 'replaced' });
+    setTunnelPhase(old, { kind: 'replaced' });
     this.#deadlines.set(`linger:${old.id}`, now + LINGER_MS);
     this.#leaveChallenge(old);
     if (held) this.#grant(tunnel);
@@ -217,7 +221,7 @@ export class RootDiscovery {
     let freed = false;
     for (const old of challenge.silent) {
       freed = this.#release(old) || freed;
-      this.#close(old, 'replaced', `agent ${key} did not answer here and has come back by another tunnel`);
+      this.#close(old, 'replaced', `agent ${key} stopped responding on this tunnel and reconnected on another`);
     }
     if (first !== undefined && freed) this.#grant(first);
     else if (first !== undefined) this.#offer(first);
@@ -265,7 +269,7 @@ export class RootDiscovery {
     if (kind === 'closing' || kind === 'replaced' || kind === 'leaving') return;
     this.#release(tunnel);
     this.#leaveChallenge(tunnel);
-    moveTunnel(tunnel, { kind: 'leaving' });
+    setTunnelPhase(tunnel, { kind: 'leaving' });
     this.#resolveIfSilent(agentKey(tunnel), now);
     this.#promote(tunnel.leaf);
   }
@@ -284,7 +288,7 @@ export class RootDiscovery {
     if (tunnel.phase.kind === 'closing') return;
     this.#release(tunnel);
     this.#leaveChallenge(tunnel);
-    moveTunnel(tunnel, { kind: 'closing' });
+    setTunnelPhase(tunnel, { kind: 'closing' });
     this.#deadlines.set(`gossip:${tunnel.id}`, undefined);
     this.#deadlines.set(`linger:${tunnel.id}`, undefined);
     this.#effects.push({ type: 'closeTunnel', tunnel: tunnel.id, reason, detail });
@@ -300,11 +304,11 @@ export class RootDiscovery {
       this.#effects.push({ type: 'confirmClaim', tunnel: tunnel.id, token, incarnation });
       return;
     }
-    const holder = outcome.holder === undefined ? 'somebody else' : `agent ${outcome.holder.agent}`;
+    const holder = outcome.holder === undefined ? 'another holder' : `agent ${outcome.holder.agent}`;
     this.#close(
       tunnel,
       'claim-lost',
-      `etcd has the claim of leaf ${tunnel.leaf} on ${this.#config.proxy} for ${holder}`,
+      `the claim of leaf cluster ${tunnel.leaf} on ${this.#config.proxy} is recorded for ${holder}`,
     );
     this.#promote(tunnel.leaf);
   }
@@ -358,12 +362,12 @@ export class RootDiscovery {
   }
 
   #refuseDraining(tunnel: RootTunnel): void {
-    this.#close(tunnel, 'draining', `root proxy ${this.#config.proxy} is about to stop`);
+    this.#close(tunnel, 'draining', `root proxy ${this.#config.proxy} is shutting down`);
   }
 
   #drainDeadline(): void {
     for (const tunnel of this.#tunnels.sorted()) {
-      this.#close(tunnel, 'drain-deadline', `root proxy ${this.#config.proxy} stops now`);
+      this.#close(tunnel, 'drain-deadline', `root proxy ${this.#config.proxy} reached its drain deadline`);
     }
     this.#drained();
   }
@@ -394,12 +398,15 @@ export class RootDiscovery {
   #describe(tunnel: RootTunnel): RootTunnelStatus[] {
     const { id, leaf, agent, phase } = tunnel;
     if (phase.kind === 'closing') return [];
-    const token = this.#recorder.tokenOf(leaf, id);
-    return [{ tunnel: id, leaf, agent, state: shownState(phase.kind, token), token }];
+    const token = this.#recorder.getToken(leaf, id);
+    return [{ tunnel: id, leaf, agent, state: toStatusState(phase.kind, token), token }];
   }
 }
 
-function shownState(kind: Exclude<RootTunnel['phase']['kind'], 'closing'>, token: bigint): RootTunnelStatus['state'] {
+function toStatusState(
+  kind: Exclude<RootTunnel['phase']['kind'], 'closing'>,
+  token: bigint,
+): RootTunnelStatus['state'] {
   switch (kind) {
     case 'claimed':
       return token === 0n ? 'provisional' : 'claimed';
@@ -415,5 +422,5 @@ function shownState(kind: Exclude<RootTunnel['phase']['kind'], 'closing'>, token
 /** Formats the duplicate ID error. Instance nonces are not secret, and eight characters distinguish them. */
 function duplicateDetail(old: RootTunnel, newcomer: InstanceNonce): string {
   const [live, refused] = [old.nonce, newcomer].map((nonce) => nonce.slice(0, 8));
-  return `agent ${agentKey(old)} is attached by live instance ${live}; instance ${refused} is refused, give it an id of its own`;
+  return `agent ${agentKey(old)} is already connected as instance ${live}; instance ${refused} was rejected, give it a unique ID`;
 }

@@ -68,7 +68,7 @@ export class ProxyRunner {
   }
 
   feed(event: RootEvent): void {
-    assert(this.#claimsDriver !== undefined, `${event.type} before the root proxy serves`);
+    assert(this.#claimsDriver !== undefined, `${event.type} received before serve() was called`);
     this.#claimsDriver.feed(event);
     if (event.type === 'tunnelClosed') this.#tokens.delete(event.tunnel);
   }

@@ -44,7 +44,7 @@ export interface RootTunnel {
   phase: TunnelPhase;
 }
 
-export function moveTunnel(tunnel: RootTunnel, phase: TunnelPhase): void {
+export function setTunnelPhase(tunnel: RootTunnel, phase: TunnelPhase): void {
   const { kind } = tunnel.phase;
   assert(MOVES[kind].includes(phase.kind), `tunnel ${tunnel.id} cannot go from ${kind} to ${phase.kind}`);
   tunnel.phase = phase;
@@ -98,7 +98,7 @@ export class TunnelTable {
   }
 
   /** Returns the other claimed or standby tunnels with the same agent ID, oldest first. */
-  rivals(tunnel: RootTunnel): readonly RootTunnel[] {
+  duplicates(tunnel: RootTunnel): readonly RootTunnel[] {
     return this.ofAgent(tunnel).filter(
       (other) => other !== tunnel && (other.phase.kind === 'claimed' || other.phase.kind === 'standby'),
     );

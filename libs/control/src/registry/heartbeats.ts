@@ -1,25 +1,25 @@
 import type { Instant } from '@xylem/base';
 import type { LeaseId } from '@xylem/store/types';
 import type { Reactor } from './reactor.ts';
-import type { Attached, Session, Sessions } from './session.ts';
+import type { RegisteredState, MemberSession, MemberSessionTable } from './session.ts';
 
 /** Renews a root proxy's lease when, and only when, the root proxy sends a heartbeat. */
 export class Heartbeats {
   readonly #reactor: Reactor;
-  readonly #sessions: Sessions;
+  readonly #sessions: MemberSessionTable;
 
-  constructor(reactor: Reactor, sessions: Sessions) {
+  constructor(reactor: Reactor, sessions: MemberSessionTable) {
     this.#reactor = reactor;
     this.#sessions = sessions;
   }
 
-  received(session: Session, attached: Attached, sequence: bigint): void {
+  received(session: MemberSession, attached: RegisteredState, sequence: bigint): void {
     this.#reactor.emit({ type: 'send', session: session.id, message: { type: 'heartbeatAcked', sequence } });
     this.keepAlive(attached);
   }
 
   /** Sends a keepalive unless one is already in flight. */
-  keepAlive(attached: Attached): void {
+  keepAlive(attached: RegisteredState): void {
     if (!attached.lease.shouldSend(this.#reactor.now)) return;
     attached.lease.sent(this.#reactor.now);
     this.#reactor.emit({ type: 'keepAlive', lease: attached.lease.id });
@@ -34,8 +34,8 @@ export class Heartbeats {
   }
 
   /** Evicts a session whose lease expired. The lease is also revoked, so that no keys remain when the proxy returns. */
-  #lapsed(session: Session, lease: LeaseId): void {
+  #lapsed(session: MemberSession, lease: LeaseId): void {
     this.#reactor.request({ type: 'leaseRevoke', lease }, () => undefined);
-    this.#sessions.evict(session, 'the lease has lapsed');
+    this.#sessions.evict(session, 'the lease has expired');
   }
 }

@@ -26,18 +26,20 @@ export interface HelloProblem {
 export function checkHello(hello: Hello, identity: SessionIdentity): CheckedHello | HelloProblem {
   const { proxy, instanceNonce, peerAddress, tunnelAddress, software, minVersion, maxVersion } = hello;
   if (minVersion > PROTOCOL_VERSION || maxVersion < PROTOCOL_VERSION) {
-    const detail = `this registry speaks version ${PROTOCOL_VERSION}, the proxy ${minVersion} to ${maxVersion}`;
+    const detail = `this registry supports protocol version ${PROTOCOL_VERSION}, but the root proxy supports ${minVersion} to ${maxVersion}`;
     return { code: 'version', detail };
   }
   if (!isProxyName(proxy))
-    return invalid(`proxy ${quote(proxy)}: a name is 1 to 63 of a-z, 0-9 and -, and neither starts nor ends with -`);
+    return invalid(
+      `proxy ${quoteUntrusted(proxy)}: a name is 1 to 63 of a-z, 0-9 and -, and neither starts nor ends with -`,
+    );
   if (identity.kind === 'denied') return { code: 'denied', detail: `proxy ${proxy}: ${identity.detail}` };
   if (identity.proxy !== proxy)
     return { code: 'denied', detail: `proxy ${proxy}: the certificate is for proxy ${identity.proxy}` };
-  if (!isInstanceNonce(instanceNonce)) return invalid('instance_nonce: 1 to 64 of letters, digits and ._:-');
-  if (!isAddress(peerAddress)) return invalid(`peer_address ${quote(peerAddress)}: host:port wanted`);
-  if (!isAddress(tunnelAddress)) return invalid(`tunnel_address ${quote(tunnelAddress)}: host:port wanted`);
-  if (!SOFTWARE.test(software)) return invalid('software: at most 128 printable ASCII characters');
+  if (!isInstanceNonce(instanceNonce)) return invalid('instance_nonce: expected 1 to 64 letters, digits or ._:-');
+  if (!isAddress(peerAddress)) return invalid(`peer_address ${quoteUntrusted(peerAddress)}: expected host:port`);
+  if (!isAddress(tunnelAddress)) return invalid(`tunnel_address ${quoteUntrusted(tunnelAddress)}: expected host:port`);
+  if (!SOFTWARE.test(software)) return invalid('software: expected at most 128 printable ASCII characters');
   return { ...hello, proxy: proxy as ProxyId, instanceNonce: instanceNonce as InstanceNonce };
 }
 
@@ -46,6 +48,6 @@ function invalid(detail: string): HelloProblem {
 }
 
 /** Quotes untrusted text for an error message, truncated and on one line. */
-export function quote(text: string): string {
+export function quoteUntrusted(text: string): string {
   return JSON.stringify(text.length > 80 ? `${text.slice(0, 80)}...` : text);
 }

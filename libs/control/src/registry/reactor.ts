@@ -9,7 +9,7 @@ const OPERATION_TIMEOUT_MS = 2_000;
 const RETRY_MIN_MS = 50;
 const RETRY_MAX_MS = 1_000;
 
-interface Asked {
+interface PendingOperation {
   readonly request: StoreOperation;
   readonly done: (outcome: StoreOutcome) => void;
   /** Highest store revision seen when the request was sent. */
@@ -23,13 +23,13 @@ interface Asked {
 export class Reactor {
   readonly config: RegistryConfig;
   /** Called the first time that a response shows that the store was rolled back. Assigned once. */
-  onWentBack: () => void = () => undefined;
+  onRollback: () => void = () => undefined;
   now: Instant;
   readonly #effects = new Queue<RegistryEffect>();
   readonly #deadlines = new Deadlines<string>();
   readonly #runs = new Map<string, (lateMs: number) => void>();
-  readonly #asked = new Map<number, Asked>();
-  readonly #line = new Queue<number>();
+  readonly #pending = new Map<number, PendingOperation>();
+  readonly #queue = new Queue<number>();
   #operation = 0;
   #inFlight = 0;
   #failuresInRow = 0;
@@ -92,28 +92,28 @@ export class Reactor {
 
   request(request: StoreOperation, done: (outcome: StoreOutcome) => void): void {
     this.#operation += 1;
-    this.#asked.set(this.#operation, { request, done, sentAt: 0n });
-    this.#line.push(this.#operation);
+    this.#pending.set(this.#operation, { request, done, sentAt: 0n });
+    this.#queue.push(this.#operation);
     this.#sendWaiting();
   }
 
   replied(operation: number, outcome: StoreOutcome): void {
-    const asked = this.#asked.get(operation);
+    const asked = this.#pending.get(operation);
     if (asked === undefined)
-      throw new Error(`bug in membership: operation ${operation} was answered without being asked`);
-    this.#asked.delete(operation);
+      throw new Error(`bug in membership: operation ${operation} has a response but was never requested`);
+    this.#pending.delete(operation);
     this.#inFlight -= 1;
     if (outcome.status === 'unknown' || (outcome.status === 'failed' && outcome.cause === 'unavailable'))
       this.failed(outcome.detail);
-    else this.heardFromStore();
+    else this.storeResponded();
     asked.done(this.#checkHistory(outcome, asked));
     this.#sendWaiting();
   }
 
   #sendWaiting(): void {
     while (this.#inFlight < this.config.maxOperations) {
-      const operation = this.#line.shift();
-      const asked = operation === undefined ? undefined : this.#asked.get(operation);
+      const operation = this.#queue.shift();
+      const asked = operation === undefined ? undefined : this.#pending.get(operation);
       if (operation === undefined || asked === undefined) return;
       asked.sentAt = this.#newest;
       this.#inFlight += 1;
@@ -121,7 +121,7 @@ export class Reactor {
     }
   }
 
-  heardFromStore(): void {
+  storeResponded(): void {
     this.#failuresInRow = 0;
   }
 
@@ -145,27 +145,27 @@ export class Reactor {
   }
 
   /** Error message if the store was restored from an older backup and cannot be trusted. Empty otherwise. */
-  get wentBack(): string {
+  get rollbackError(): string {
     return this.#wentBack;
   }
 
   /** Detects a rollback. A linearizable response cannot be older than a revision seen before the request was sent. */
-  #checkHistory(outcome: StoreOutcome, { request, sentAt }: Asked): StoreOutcome {
+  #checkHistory(outcome: StoreOutcome, { request, sentAt }: PendingOperation): StoreOutcome {
     // etcd answers lease requests from the member's own state, whose revision may lag.
     if (outcome.status !== 'done' || outcome.result.type.startsWith('lease')) return outcome;
     const { revision } = outcome.header;
     const isFirst = this.#wentBack === '';
     if (isFirst && revision < (wrote(request, outcome.result) ? sentAt + 1n : sentAt))
-      this.#wentBack = restoredDetail(this.config.storeName, sentAt, revision);
+      this.#wentBack = formatRollbackError(this.config.storeName, sentAt, revision);
     this.saw(revision);
     if (this.#wentBack === '') return outcome;
-    if (isFirst) this.onWentBack();
+    if (isFirst) this.onRollback();
     return { status: 'unknown', detail: this.#wentBack };
   }
 }
 
 /** Formats the error message, with its remedy, for a store that was restored from an older backup. */
-export function restoredDetail(storeName: string, seen: bigint, present: bigint): string {
+export function formatRollbackError(storeName: string, seen: bigint, present: bigint): string {
   return (
     `the store at ${storeName} was restored from an older backup: it was at revision ${seen} and is at ${present}; ` +
     'restore it again with --bump-revision 1000000000 --mark-compacted, then restart the registries'
@@ -173,7 +173,7 @@ export function restoredDetail(storeName: string, seen: bigint, present: bigint)
 }
 
 /** Builds a transaction that runs `success` if `compares` hold, and otherwise reads the keys in `failure`. */
-export function txn(
+export function buildTxn(
   compares: TxnOperation['compares'],
   success: TxnStep,
   failure: readonly string[] = [],
@@ -182,17 +182,17 @@ export function txn(
 }
 
 /** Returns whether a transaction's comparisons held, or undefined if it failed or its outcome is unknown. */
-export function succeeded(outcome: StoreOutcome): boolean | undefined {
+export function txnSucceeded(outcome: StoreOutcome): boolean | undefined {
   return outcome.status === 'done' && outcome.result.type === 'txn' ? outcome.result.succeeded : undefined;
 }
 
 /** Returns the result of a `get` step. Steps are numbered from 0 within the branch that ran. */
-export function found(outcome: StoreOutcome, step: number): KeyValue | undefined {
+export function getTxnResult(outcome: StoreOutcome, step: number): KeyValue | undefined {
   return outcome.status === 'done' && outcome.result.type === 'txn' ? outcome.result.steps[step] : undefined;
 }
 
 /** Reports whether the operation failed because its lease has expired. */
-export function hasLapsed(outcome: StoreOutcome): boolean {
+export function isLeaseExpired(outcome: StoreOutcome): boolean {
   return outcome.status === 'failed' && outcome.cause === 'lease-not-found';
 }
 

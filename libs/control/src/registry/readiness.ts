@@ -2,7 +2,7 @@ import type { ClusterView } from './cluster-view.ts';
 import type { Reactor } from './reactor.ts';
 import type { WatchCursor } from './watch-cursor.ts';
 
-export interface ReadinessParts {
+export interface RegistryReadinessDeps {
   readonly reactor: Reactor;
   readonly view: ClusterView;
   readonly cursor: WatchCursor;
@@ -12,25 +12,25 @@ export interface ReadinessParts {
 const FAILURES_MEAN_DOWN = 3;
 
 /** Tracks whether the replica is ready, and reports each store outage once. */
-export class Readiness {
-  readonly #parts: ReadinessParts;
+export class RegistryReadiness {
+  readonly #deps: RegistryReadinessDeps;
   #wasReady = false;
   #everReady = false;
   /** The store was reported as failing and has not been ready since. */
   #outage = false;
   #stopped = false;
 
-  constructor(parts: ReadinessParts) {
-    this.#parts = parts;
+  constructor(deps: RegistryReadinessDeps) {
+    this.#deps = deps;
   }
 
   /** Returns the reason why the replica is not ready, or an empty string if it is. */
   whyNot(): string {
-    const { reactor, view, cursor } = this.#parts;
+    const { reactor, view, cursor } = this.#deps;
     const { storeName } = reactor.config;
-    if (reactor.wentBack !== '') return reactor.wentBack;
+    if (reactor.rollbackError !== '') return reactor.rollbackError;
     if (reactor.failuresInRow >= FAILURES_MEAN_DOWN) return `the store at ${storeName} does not answer`;
-    if (view.revision === 0n) return `membership was not read yet from the store at ${storeName}`;
+    if (view.revision === 0n) return `membership has not been loaded yet from the store at ${storeName}`;
     return cursor.isWatching ? '' : `the watch on the store at ${storeName} is being opened`;
   }
 
@@ -54,7 +54,7 @@ export class Readiness {
 
   /** Reports an outage. At startup a single failure is enough, because the endpoint may be misconfigured. */
   #noteOutage(): void {
-    const { reactor } = this.#parts;
+    const { reactor } = this.#deps;
     if (this.#outage || reactor.failuresInRow < (this.#everReady ? FAILURES_MEAN_DOWN : 1)) return;
     this.#outage = true;
     reactor.report({ type: 'storeFailing', detail: reactor.lastFailure });

@@ -3,7 +3,7 @@ import type { AgentId, InstanceNonce, LeafId, ProxyId } from '@xylem/base';
 import type { ClaimKey } from '../proxy/registry-types.ts';
 
 /** Identifies the registry replica and session that currently serve a root proxy. */
-export interface Attendance {
+export interface SessionRecord {
   readonly registry: string;
   /** Random ID generated when the replica's process started. */
   readonly boot: string;
@@ -23,7 +23,7 @@ export interface MemberRecord {
   readonly software: string;
   readonly draining: boolean;
   /** Absent while there is no session. */
-  readonly attendance?: Attendance | undefined;
+  readonly attendance?: SessionRecord | undefined;
 }
 
 /** Value of a claim key. */
@@ -43,16 +43,16 @@ export function encodeRecord(record: MemberRecord | ClaimRecord): string {
 /** Decodes a member record, or returns undefined if it is invalid. Unknown fields from newer replicas are ignored. */
 export function decodeMember(text: string): MemberRecord | undefined {
   const fields = decodeObject(text);
-  const texts = textsOf(fields, ['nonce', 'peerAddress', 'tunnelAddress', 'software']);
+  const texts = pickStrings(fields, ['nonce', 'peerAddress', 'tunnelAddress', 'software']);
   const { draining } = fields;
   if (texts === undefined || typeof draining !== 'boolean') return undefined;
   if (!isInstanceNonce(texts.nonce)) return undefined;
-  const attendance = textsOf(fields['attendance'], ['registry', 'boot', 'session', 'address', 'since']);
+  const attendance = pickStrings(fields['attendance'], ['registry', 'boot', 'session', 'address', 'since']);
   return { ...texts, nonce: texts.nonce as InstanceNonce, draining, attendance };
 }
 
 export function decodeClaim(text: string): ClaimRecord | undefined {
-  const texts = textsOf(decodeObject(text), ['agent', 'nonce', 'incarnation']);
+  const texts = pickStrings(decodeObject(text), ['agent', 'nonce', 'incarnation']);
   if (texts === undefined || !isName(texts.agent) || !/^[0-9]{1,20}$/.test(texts.incarnation)) return undefined;
   return { agent: texts.agent as AgentId, nonce: texts.nonce, incarnation: BigInt(texts.incarnation) };
 }
@@ -73,7 +73,7 @@ function isFields(value: unknown): value is Fields {
 }
 
 /** Returns the named fields of an object, or undefined unless all of them are strings. */
-function textsOf<Name extends string>(value: unknown, names: readonly Name[]): Record<Name, string> | undefined {
+function pickStrings<Name extends string>(value: unknown, names: readonly Name[]): Record<Name, string> | undefined {
   if (!isFields(value) || names.some((name) => typeof value[name] !== 'string')) return undefined;
   return Object.fromEntries(names.map((name) => [name, value[name]])) as Record<Name, string>;
 }

@@ -3,11 +3,11 @@ import type { KeyValue, StoreOutcome } from '@xylem/store/types';
 import { readMember } from './cluster-view.ts';
 import type { CheckedHello } from './hello-check.ts';
 import { memberKey, encodeRecord } from './records.ts';
-import type { Attendance, MemberRecord } from './records.ts';
-import { LeaseLife } from './lease-life.ts';
-import { found, hasLapsed, restoredDetail, succeeded, txn } from './reactor.ts';
+import type { SessionRecord, MemberRecord } from './records.ts';
+import { LeaseTracker } from './lease-tracker.ts';
+import { getTxnResult, isLeaseExpired, formatRollbackError, txnSucceeded, buildTxn } from './reactor.ts';
 import type { Reactor } from './reactor.ts';
-import type { Registering, Session, Sessions } from './session.ts';
+import type { RegisteringState, MemberSession, MemberSessionTable } from './session.ts';
 
 /** Number of immediate retries before backoff starts. Contention normally resolves in fewer. */
 const EAGER_ATTEMPTS = 4;
@@ -26,29 +26,29 @@ const DUPLICATE_GRACE_MS = 1_000;
  * - If it belongs to another instance with a session, the new instance waits briefly, because a restarted root proxy
  *   can arrive before its old session is seen to close. If the record remains, the new instance is a duplicate.
  */
-export class Registration {
+export class ProxyRegistrar {
   readonly #reactor: Reactor;
-  readonly #sessions: Sessions;
+  readonly #sessions: MemberSessionTable;
   /** Called when a session's registration completes. */
-  readonly #onAttached: (session: Session, resumed: boolean, tookMs: number) => void;
+  readonly #onAttached: (session: MemberSession, resumed: boolean, tookMs: number) => void;
 
   constructor(
     reactor: Reactor,
-    sessions: Sessions,
-    onAttached: (session: Session, resumed: boolean, tookMs: number) => void,
+    sessions: MemberSessionTable,
+    onAttached: (session: MemberSession, resumed: boolean, tookMs: number) => void,
   ) {
     this.#reactor = reactor;
     this.#sessions = sessions;
     this.#onAttached = onAttached;
   }
 
-  begin(session: Session, hello: CheckedHello): void {
+  begin(session: MemberSession, hello: CheckedHello): void {
     for (const older of this.#sessions.of(hello.proxy)) {
       if (older.hello?.instanceNonce === hello.instanceNonce)
         this.#sessions.end(older, 'superseded', 'the same instance has a newer session');
     }
     const none = { lease: undefined, rival: undefined, graceEndsAt: undefined };
-    const state: Registering = {
+    const state: RegisteringState = {
       kind: 'registering',
       hello,
       since: this.#reactor.now,
@@ -76,34 +76,34 @@ export class Registration {
     const record = readMember({ key, value, lease, createRevision: 0n, modRevision: 0n })?.record;
     if (record === undefined) return;
     const put = { type: 'put', key, value: encodeRecord({ ...record, attendance: undefined }), lease } as const;
-    this.#reactor.request(txn([{ key, target: 'value', equals: value }], put), (outcome) => {
-      if (succeeded(outcome) !== undefined || hasLapsed(outcome)) return;
+    this.#reactor.request(buildTxn([{ key, target: 'value', equals: value }], put), (outcome) => {
+      if (txnSucceeded(outcome) !== undefined || isLeaseExpired(outcome)) return;
       const again = (): void => this.vacate(proxy, value, lease, attempt + 1);
       this.#reactor.after(`vacate:${proxy}`, this.#reactor.retryDelay(attempt), again);
     });
   }
 
-  #read(session: Session, state: Registering): void {
+  #read(session: MemberSession, state: RegisteringState): void {
     const { hello } = state;
     state.rival = undefined;
     const get = { type: 'get', key: memberKey(hello.proxy) } as const;
-    this.#request(session, state, txn([], get), (outcome) => {
+    this.#request(session, state, buildTxn([], get), (outcome) => {
       if (outcome.status !== 'done') return this.#again(session, state, outcome.detail);
       // An incarnation is also a store revision.
       const seen = [hello.incarnation, hello.newestRevision].reduce((a, b) => (a > b ? a : b));
       const present = outcome.header.revision;
       // The root proxy's revision is untrusted, so it rejects only this session and does not stop the registry.
       if (seen > present) {
-        const detail = restoredDetail(this.#reactor.config.storeName, seen, present);
+        const detail = formatRollbackError(this.#reactor.config.storeName, seen, present);
         return this.#sessions.refuse(session, 'store-unavailable', detail);
       }
-      const kv = found(outcome, 0);
+      const kv = getTxnResult(outcome, 0);
       if (kv === undefined) return this.#enter(session, state);
       return this.#meet(session, state, kv);
     });
   }
 
-  #meet(session: Session, state: Registering, kv: KeyValue): void {
+  #meet(session: MemberSession, state: RegisteringState, kv: KeyValue): void {
     const { hello } = state;
     const record = readMember(kv)?.record;
     const isOwn = record?.nonce === hello.instanceNonce;
@@ -119,64 +119,68 @@ export class Registration {
     });
   }
 
-  #enter(session: Session, state: Registering): void {
+  #enter(session: MemberSession, state: RegisteringState): void {
     const { lease } = state;
     if (lease === undefined) return this.#grantLease(session, state);
     const key = memberKey(state.hello.proxy);
     const value = encodeRecord(memberRecord(session, state.hello, false));
     const put = { type: 'put', key, value, lease: lease.id } as const;
-    this.#request(session, state, txn([{ key, target: 'create', equals: 0n }], put), (outcome) => {
-      if (outcome.status !== 'done' || succeeded(outcome) !== true) return this.#unwritten(session, state, outcome);
+    this.#request(session, state, buildTxn([{ key, target: 'create', equals: 0n }], put), (outcome) => {
+      if (outcome.status !== 'done' || txnSucceeded(outcome) !== true) return this.#unwritten(session, state, outcome);
       const { revision } = outcome.header;
       return this.#attach(session, state, lease, revision, { value, modRevision: revision }, false);
     });
   }
 
-  #grantLease(session: Session, state: Registering): void {
+  #grantLease(session: MemberSession, state: RegisteringState): void {
     this.#request(session, state, { type: 'leaseGrant', ttlMs: this.#reactor.config.leaseTtlMs }, (outcome) => {
       if (outcome.status !== 'done' || outcome.result.type !== 'leaseGrant')
         return this.#unwritten(session, state, outcome);
-      state.lease = new LeaseLife(outcome.result.lease, this.#reactor.config.heartbeatIntervalMs, outcome.result.ttlMs);
+      state.lease = new LeaseTracker(
+        outcome.result.lease,
+        this.#reactor.config.heartbeatIntervalMs,
+        outcome.result.ttlMs,
+      );
       return this.#enter(session, state);
     });
   }
 
   #resume(
-    session: Session,
-    state: Registering,
+    session: MemberSession,
+    state: RegisteringState,
     { key, lease, createRevision, modRevision }: KeyValue,
     old: MemberRecord,
   ): void {
     const value = encodeRecord(memberRecord(session, state.hello, old.draining));
     const put = { type: 'put', key, value, lease } as const;
-    this.#request(session, state, txn([{ key, target: 'mod', equals: modRevision }], put), (outcome) => {
-      if (outcome.status !== 'done' || succeeded(outcome) !== true) return this.#unwritten(session, state, outcome);
+    this.#request(session, state, buildTxn([{ key, target: 'mod', equals: modRevision }], put), (outcome) => {
+      if (outcome.status !== 'done' || txnSucceeded(outcome) !== true) return this.#unwritten(session, state, outcome);
       // A matching lease means that an earlier put with an unknown outcome succeeded. Any other lease has an unknown TTL.
       const isNew = state.lease?.id === lease;
-      const life = isNew ? state.lease : new LeaseLife(lease, this.#reactor.config.heartbeatIntervalMs, 0);
+      const life = isNew ? state.lease : new LeaseTracker(lease, this.#reactor.config.heartbeatIntervalMs, 0);
       const record = { value, modRevision: outcome.header.revision };
       return life && this.#attach(session, state, life, createRevision, record, !isNew);
     });
   }
 
   /** Removes a member and its claims by revoking its lease. A record without a live lease is deleted directly. */
-  #displace(session: Session, state: Registering, { key, lease, modRevision }: KeyValue): void {
+  #displace(session: MemberSession, state: RegisteringState, { key, lease, modRevision }: KeyValue): void {
     const read = (outcome: StoreOutcome): void => {
       if (outcome.status === 'done') this.#read(session, state);
       else this.#unwritten(session, state, outcome);
     };
-    const remove = txn([{ key, target: 'mod', equals: modRevision }], { type: 'delete', key });
+    const remove = buildTxn([{ key, target: 'mod', equals: modRevision }], { type: 'delete', key });
     if (lease === 0n) return this.#request(session, state, remove, read);
     this.#request(session, state, { type: 'leaseRevoke', lease }, (outcome) => {
-      if (hasLapsed(outcome)) this.#request(session, state, remove, read);
+      if (isLeaseExpired(outcome)) this.#request(session, state, remove, read);
       else read(outcome);
     });
   }
 
   #attach(
-    session: Session,
-    state: Registering,
-    lease: LeaseLife,
+    session: MemberSession,
+    state: RegisteringState,
+    lease: LeaseTracker,
     createRevision: bigint,
     record: { readonly value: string; readonly modRevision: bigint },
     resumed: boolean,
@@ -189,8 +193,8 @@ export class Registration {
 
   /** Sends a store request, and calls `done` only if the registration is still in progress. */
   #request(
-    session: Session,
-    state: Registering,
+    session: MemberSession,
+    state: RegisteringState,
     operation: Parameters<Reactor['request']>[0],
     done: (outcome: StoreOutcome) => void,
   ): void {
@@ -199,12 +203,12 @@ export class Registration {
     });
   }
 
-  #unwritten(session: Session, state: Registering, outcome: StoreOutcome): void {
-    if (hasLapsed(outcome)) state.lease = undefined;
+  #unwritten(session: MemberSession, state: RegisteringState, outcome: StoreOutcome): void {
+    if (isLeaseExpired(outcome)) state.lease = undefined;
     this.#again(session, state, outcome.status === 'done' ? '' : outcome.detail);
   }
 
-  #again(session: Session, state: Registering, problem: string): void {
+  #again(session: MemberSession, state: RegisteringState, problem: string): void {
     state.attempts += 1;
     state.problem = problem;
     if (state.attempts <= EAGER_ATTEMPTS && problem === '') return this.#read(session, state);
@@ -213,21 +217,25 @@ export class Registration {
     });
   }
 
-  #expired(session: Session, { problem }: Registering): void {
+  #expired(session: MemberSession, { problem }: RegisteringState): void {
     const why = problem === '' ? '' : `: ${problem}`;
     const detail = `the store at ${this.#reactor.config.storeName} does not answer${why}; try another registry, or later`;
     this.#sessions.refuse(session, 'store-unavailable', detail);
   }
 
-  #refuseDuplicate(session: Session, rival: MemberRecord | undefined, { registry, address, since }: Attendance): void {
+  #refuseDuplicate(
+    session: MemberSession,
+    rival: MemberRecord | undefined,
+    { registry, address, since }: SessionRecord,
+  ): void {
     const detail =
       `proxy ${session.hello?.proxy ?? ''} is already registered by a live instance at ${address} (nonce ${rival?.nonce ?? ''}), ` +
-      `attended by registry ${registry} since ${since}; give this instance another id or stop that one`;
+      `connected to registry ${registry} since ${since}; give this instance another id or stop that one`;
     this.#sessions.refuse(session, 'duplicate-id', detail);
   }
 }
 
-export function memberRecord({ attendance }: Session, hello: CheckedHello, draining: boolean): MemberRecord {
+export function memberRecord({ attendance }: MemberSession, hello: CheckedHello, draining: boolean): MemberRecord {
   const { instanceNonce: nonce, peerAddress, tunnelAddress, software } = hello;
   return { nonce, peerAddress, tunnelAddress, software, draining, attendance };
 }

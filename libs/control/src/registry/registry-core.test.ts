@@ -116,7 +116,7 @@ test('an instance whose rival stays is refused by its name after the grace', () 
   assert.equal(code, 'duplicate-id');
   assert.match(
     detail,
-    /proxy p1 is already registered by a live instance at a:1 \(nonce old\), attended by registry r1 since now; give/,
+    /proxy p1 is already registered by a live instance at a:1 \(nonce old\), connected to registry r1 since now; give/,
   );
   assert.equal(young.closed, 'answered');
   assert.equal(old.closed, undefined);
@@ -127,7 +127,7 @@ test('sessions, requests and claims of one leaf cluster are bounded', () => {
   const first = bench.attach('p1');
   bench.attach('p2').acquire(1, 'berlin');
   const third = bench.open('p3');
-  assert.match(third.only('refused').detail, /attends 2 proxies already/);
+  assert.match(third.only('refused').detail, /limit of 2 sessions/);
   bench.store.write(claimOf('berlin'));
   bench.pumpWatch();
   first.acquire(1, 'berlin');
@@ -223,7 +223,7 @@ test('a root proxy whose lease the store does not know is evicted', () => {
   const session = bench.attach('p1');
   const lease = leaseOf(bench);
   bench.handle({ type: 'leaseKeptAlive', lease, sentAt: bench.now, ttlMs: 0 });
-  assert.equal(session.only('evicted').detail, 'the lease has lapsed');
+  assert.equal(session.only('evicted').detail, 'the lease has expired');
   assert.equal(bench.store.kvs.has(memberKey('p1')), false, 'nothing is left under it when the proxy comes back');
   const again = bench.attach('p1');
   assert.ok(again.only('welcomed').incarnation > session.only('welcomed').incarnation);

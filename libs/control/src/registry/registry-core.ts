@@ -5,11 +5,11 @@ import type { ViewChanges } from './cluster-view.ts';
 import { Heartbeats } from './heartbeats.ts';
 import { checkHello } from './hello-check.ts';
 import { Reactor } from './reactor.ts';
-import { Readiness } from './readiness.ts';
-import { Registration } from './registration.ts';
-import { Requests } from './requests.ts';
-import { Sessions } from './session.ts';
-import type { Session } from './session.ts';
+import { RegistryReadiness } from './readiness.ts';
+import { ProxyRegistrar } from './registration.ts';
+import { MemberRequestHandler } from './requests.ts';
+import { MemberSessionTable } from './session.ts';
+import type { MemberSession } from './session.ts';
 import type { Hello, RegistryConfig, RegistryEffect, RegistryEvent, RegistryStatus, SessionRequest } from './types.ts';
 import { ViewFeed } from './view-feed.ts';
 import { WatchCursor } from './watch-cursor.ts';
@@ -22,19 +22,19 @@ import { WatchCursor } from './watch-cursor.ts';
 export class RegistryCore {
   readonly #reactor: Reactor;
   readonly #view = new ClusterView();
-  readonly #sessions: Sessions;
+  readonly #sessions: MemberSessionTable;
   readonly #cursor: WatchCursor;
   readonly #feed: ViewFeed;
   readonly #heartbeats: Heartbeats;
-  readonly #registration: Registration;
-  readonly #requests: Requests;
-  readonly #readiness: Readiness;
+  readonly #registration: ProxyRegistrar;
+  readonly #requests: MemberRequestHandler;
+  readonly #readiness: RegistryReadiness;
   #stopping = false;
 
   constructor(config: RegistryConfig, now: Instant) {
     const reactor = new Reactor(config, now);
     const view = this.#view;
-    const sessions = new Sessions(reactor);
+    const sessions = new MemberSessionTable(reactor);
     this.#reactor = reactor;
     this.#sessions = sessions;
     this.#cursor = new WatchCursor(reactor, {
@@ -46,13 +46,13 @@ export class RegistryCore {
     });
     this.#feed = new ViewFeed(reactor, view, sessions);
     this.#heartbeats = new Heartbeats(reactor, sessions);
-    this.#registration = new Registration(reactor, sessions, (session, resumed, tookMs) =>
+    this.#registration = new ProxyRegistrar(reactor, sessions, (session, resumed, tookMs) =>
       this.#attached(session, resumed, tookMs),
     );
-    this.#requests = new Requests(reactor, view, sessions);
-    this.#readiness = new Readiness({ reactor, view, cursor: this.#cursor });
+    this.#requests = new MemberRequestHandler(reactor, view, sessions);
+    this.#readiness = new RegistryReadiness({ reactor, view, cursor: this.#cursor });
     sessions.onEnding = (session) => this.#ending(session);
-    reactor.onWentBack = () => this.#storeWentBack();
+    reactor.onRollback = () => this.#storeWentBack();
     this.#cursor.start();
   }
 
@@ -118,7 +118,7 @@ export class RegistryCore {
       case 'storeReplied':
         return this.#reactor.replied(event.operation, event.outcome);
       case 'leaseKeptAlive':
-        this.#reactor.heardFromStore();
+        this.#reactor.storeResponded();
         return this.#heartbeats.acknowledged(event.lease, event.sentAt, event.ttlMs);
       case 'watchOpened':
         return this.#cursor.opened(event.watch);
@@ -140,21 +140,21 @@ export class RegistryCore {
   #opened(event: Extract<RegistryEvent, { readonly type: 'sessionOpened' }>): void {
     const session = this.#sessions.open(event.session, event.identity, event.address, event.since);
     if (this.#stopping) return this.#sessions.refuse(session, 'shutdown', this.#shutdownDetail());
-    const { wentBack } = this.#reactor;
+    const { rollbackError: wentBack } = this.#reactor;
     if (wentBack !== '') return this.#sessions.refuse(session, 'store-unavailable', wentBack);
     const { maxSessions } = this.#reactor.config;
     if (this.#sessions.size > maxSessions) {
       this.#sessions.refuse(
         session,
         'store-unavailable',
-        `this registry attends ${maxSessions} proxies already; try another`,
+        `this registry has reached its limit of ${maxSessions} sessions; try another registry`,
       );
     }
   }
 
-  #received(session: Session | undefined, message: SessionRequest): void {
+  #received(session: MemberSession | undefined, message: SessionRequest): void {
     if (session === undefined) return;
-    this.#sessions.heard(session);
+    this.#sessions.resetIdleTimeout(session);
     if (message.type === 'hello') return this.#hello(session, message);
     const { attached } = session;
     // A heartbeat before the welcome, or any message after `leave`, is ignored and is not a protocol error.
@@ -174,14 +174,14 @@ export class RegistryCore {
     }
   }
 
-  #hello(session: Session, hello: Hello): void {
-    if (session.state.kind !== 'opened') return this.#sessions.refuse(session, 'invalid', 'a second hello');
+  #hello(session: MemberSession, hello: Hello): void {
+    if (session.state.kind !== 'opened') return this.#sessions.refuse(session, 'invalid', 'unexpected second hello');
     const checked = checkHello(hello, session.identity);
     if ('code' in checked) return this.#sessions.refuse(session, checked.code, checked.detail);
     this.#registration.begin(session, checked);
   }
 
-  #attached(session: Session, resumed: boolean, tookMs: number): void {
+  #attached(session: MemberSession, resumed: boolean, tookMs: number): void {
     const { attached } = session;
     if (attached === undefined) return;
     const { registry, leaseTtlMs, heartbeatIntervalMs } = this.#reactor.config;
@@ -202,16 +202,16 @@ export class RegistryCore {
     this.#heartbeats.keepAlive(attached);
   }
 
-  #flow(session: Session | undefined, flowing: boolean): void {
+  #flow(session: MemberSession | undefined, flowing: boolean): void {
     if (session !== undefined) session.flowing = flowing;
   }
 
-  #closed(session: Session | undefined): void {
+  #closed(session: MemberSession | undefined): void {
     if (session !== undefined) this.#sessions.end(session, 'closed', 'the stream ended');
   }
 
   /** Removes a closing session from its member record, unless the root proxy is leaving or this replica is stopping. */
-  #ending({ attached }: Session): void {
+  #ending({ attached }: MemberSession): void {
     if (attached === undefined || attached.leaving || this.#stopping) return;
     this.#registration.vacate(attached.hello.proxy, attached.record.value, attached.lease.id);
   }
@@ -234,7 +234,7 @@ export class RegistryCore {
   }
 
   /** Closes a session whose member record was deleted or taken over. Views older than its own write are ignored. */
-  #inspect(session: Session): void {
+  #inspect(session: MemberSession): void {
     const { attached } = session;
     if (attached === undefined || attached.leaving || this.#view.revision < attached.record.modRevision) return;
     const entry = this.#view.member(attached.hello.proxy);
@@ -242,12 +242,12 @@ export class RegistryCore {
     const { attendance } = entry.record;
     const isOurs = attendance?.session === session.id && attendance.boot === session.attendance.boot;
     if (!isOurs)
-      this.#sessions.end(session, 'superseded', `attended by registry ${attendance?.registry ?? 'none'} now`);
+      this.#sessions.end(session, 'superseded', `the session moved to registry ${attendance?.registry ?? 'none'}`);
   }
 
   /** Stops serving after a store rollback, because the store could reissue incarnations and fencing tokens. */
   #storeWentBack(): void {
-    const { wentBack } = this.#reactor;
+    const { rollbackError: wentBack } = this.#reactor;
     this.#reactor.report({ type: 'storeWentBack', detail: wentBack });
     this.#cursor.stop();
     for (const session of this.#sessions.all()) this.#sessions.refuse(session, 'store-unavailable', wentBack);
@@ -262,7 +262,7 @@ export class RegistryCore {
   }
 
   #shutdownDetail(): string {
-    return `registry ${this.#reactor.config.registry} is shutting down; go to another`;
+    return `registry ${this.#reactor.config.registry} is shutting down; try another registry`;
   }
 
   #turnEnded(): void {

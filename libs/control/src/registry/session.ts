@@ -3,47 +3,47 @@ import type { StoreOperation, StoreOutcome } from '@xylem/store/types';
 import type { RegistryRefusal } from '../proxy/registry-types.ts';
 import type { CheckedHello } from './hello-check.ts';
 import type { SessionId, CloseReason, SessionIdentity } from './types.ts';
-import type { LeaseLife } from './lease-life.ts';
+import type { LeaseTracker } from './lease-tracker.ts';
 import type { Reactor } from './reactor.ts';
-import type { Attendance } from './records.ts';
+import type { SessionRecord } from './records.ts';
 
 /** A timer that fires later than this indicates local event loop lag rather than an unresponsive peer. */
 const OWN_LAG_MS = 500;
 
 /** State of a session between its hello and its welcome. */
-export interface Registering {
+export interface RegisteringState {
   readonly kind: 'registering';
   readonly hello: CheckedHello;
   readonly since: Instant;
   /** Number of unsuccessful attempts. */
   attempts: number;
-  lease: LeaseLife | undefined;
+  lease: LeaseTracker | undefined;
   /** Session of another live instance with the same ID. It is checked again when the member record changes. */
-  rival: Attendance | undefined;
+  rival: SessionRecord | undefined;
   /** Time at which this session is rejected if the other instance is still registered. */
   graceEndsAt: Instant | undefined;
   /** Error from the last store operation, or empty if there was none. */
   problem: string;
 }
 
-export interface Attached {
+export interface RegisteredState {
   readonly kind: 'attached';
   readonly hello: CheckedHello;
   readonly incarnation: Incarnation;
-  readonly lease: LeaseLife;
+  readonly lease: LeaseTracker;
   /** The member record that this session last wrote, and its revision. */
   record: { readonly value: string; readonly modRevision: bigint };
   /** Whether the root proxy has requested removal. Its later messages are ignored. */
   leaving: boolean;
 }
 
-export type SessionState = { readonly kind: 'opened' | 'closed' } | Registering | Attached;
+export type SessionState = { readonly kind: 'opened' | 'closed' } | RegisteringState | RegisteredState;
 
 /** A root proxy's session stream. */
-export class Session {
+export class MemberSession {
   readonly id: SessionId;
   readonly identity: SessionIdentity;
-  readonly attendance: Attendance;
+  readonly attendance: SessionRecord;
   state: SessionState = { kind: 'opened' };
   /** False while the stream is under backpressure. */
   flowing = true;
@@ -52,7 +52,7 @@ export class Session {
   /** Requests that the store has not answered yet. */
   pending = 0;
 
-  constructor(id: SessionId, identity: SessionIdentity, attendance: Attendance) {
+  constructor(id: SessionId, identity: SessionIdentity, attendance: SessionRecord) {
     this.id = id;
     this.identity = identity;
     this.attendance = attendance;
@@ -62,17 +62,17 @@ export class Session {
     return 'hello' in this.state ? this.state.hello : undefined;
   }
 
-  get attached(): Attached | undefined {
+  get attached(): RegisteredState | undefined {
     return this.state.kind === 'attached' ? this.state : undefined;
   }
 }
 
 /** Tracks this replica's sessions. Every session is closed through this class. */
-export class Sessions {
+export class MemberSessionTable {
   readonly #reactor: Reactor;
-  readonly #sessions = new Map<SessionId, Session>();
+  readonly #sessions = new Map<SessionId, MemberSession>();
   /** Called when a session is closing, before its state is cleared. Assigned once. */
-  onEnding: (session: Session) => void = () => undefined;
+  onEnding: (session: MemberSession) => void = () => undefined;
 
   constructor(reactor: Reactor) {
     this.#reactor = reactor;
@@ -82,35 +82,35 @@ export class Sessions {
     return this.#sessions.size;
   }
 
-  get(id: SessionId): Session | undefined {
+  get(id: SessionId): MemberSession | undefined {
     return this.#sessions.get(id);
   }
 
   /** Returns all sessions, oldest first. */
-  all(): readonly Session[] {
+  all(): readonly MemberSession[] {
     return [...this.#sessions.values()];
   }
 
-  of(proxy: ProxyId): readonly Session[] {
+  of(proxy: ProxyId): readonly MemberSession[] {
     return this.all().filter(({ hello }) => hello?.proxy === proxy);
   }
 
   /** Reports whether a recorded session belonged to this registry, in this or an earlier process, and has closed. */
-  isOver({ registry, boot, session }: Attendance): boolean {
+  isOver({ registry, boot, session }: SessionRecord): boolean {
     const { config } = this.#reactor;
     return registry === config.registry && (boot !== config.boot || !this.#sessions.has(session));
   }
 
-  open(id: SessionId, identity: SessionIdentity, address: string, since: string): Session {
+  open(id: SessionId, identity: SessionIdentity, address: string, since: string): MemberSession {
     const { registry, boot } = this.#reactor.config;
-    const session = new Session(id, identity, { registry, boot, session: id, address, since });
+    const session = new MemberSession(id, identity, { registry, boot, session: id, address, since });
     this.#sessions.set(id, session);
-    this.heard(session);
+    this.resetIdleTimeout(session);
     return session;
   }
 
   /** Resets the session's idle timeout. If local event loop lag delays the timer, the timeout is extended. */
-  heard(session: Session): void {
+  resetIdleTimeout(session: MemberSession): void {
     const { sessionTimeoutMs, heartbeatIntervalMs } = this.#reactor.config;
     const name = `silence:${session.id}`;
     const expired = (lateMs: number): void => {
@@ -121,7 +121,7 @@ export class Sessions {
   }
 
   /** Sends a store request for a session, without retrying. `done` is not called if the session has closed. */
-  request(session: Session, operation: StoreOperation, done: (outcome: StoreOutcome) => void): void {
+  request(session: MemberSession, operation: StoreOperation, done: (outcome: StoreOutcome) => void): void {
     session.pending += 1;
     this.#reactor.request(operation, (outcome) => {
       session.pending -= 1;
@@ -129,7 +129,7 @@ export class Sessions {
     });
   }
 
-  refuse(session: Session, code: RegistryRefusal, detail: string): void {
+  refuse(session: MemberSession, code: RegistryRefusal, detail: string): void {
     const { proxy = '' } = session.hello ?? {};
     const { address } = session.attendance;
     this.#reactor.report({ type: 'refused', proxy, address, code, detail });
@@ -138,7 +138,7 @@ export class Sessions {
   }
 
   /** Closes a session whose member record was deleted or belongs to another incarnation. */
-  evict(session: Session, detail: string): void {
+  evict(session: MemberSession, detail: string): void {
     const { attached } = session;
     if (attached === undefined) return;
     this.#reactor.report({ type: 'evicted', proxy: attached.hello.proxy, incarnation: attached.incarnation, detail });
@@ -146,7 +146,7 @@ export class Sessions {
     this.end(session, 'answered', detail);
   }
 
-  end(session: Session, reason: CloseReason, detail: string): void {
+  end(session: MemberSession, reason: CloseReason, detail: string): void {
     if (!this.#sessions.delete(session.id)) return;
     this.#reactor.cancel(`silence:${session.id}`);
     this.onEnding(session);

@@ -2,7 +2,7 @@ import type { ClaimKey, RegistryReply } from '../proxy/registry-types.ts';
 import type { ProxyId } from '@xylem/base';
 import type { ClusterView, ViewChanges } from './cluster-view.ts';
 import type { Reactor } from './reactor.ts';
-import type { Attached, Sessions } from './session.ts';
+import type { RegisteredState, MemberSessionTable } from './session.ts';
 
 /**
  * Streams the view to every registered session: a full view first, then one delta per event that changes members or
@@ -11,14 +11,14 @@ import type { Attached, Sessions } from './session.ts';
 export class ViewFeed {
   readonly #reactor: Reactor;
   readonly #view: ClusterView;
-  readonly #sessions: Sessions;
+  readonly #sessions: MemberSessionTable;
   readonly #members = new Set<ProxyId>();
   readonly #claims = new Map<string, ClaimKey>();
   /** Last revision with a visible change, which is the revision of every up-to-date session. */
   #revision: bigint | undefined;
   #repeating = false;
 
-  constructor(reactor: Reactor, view: ClusterView, sessions: Sessions) {
+  constructor(reactor: Reactor, view: ClusterView, sessions: MemberSessionTable) {
     this.#reactor = reactor;
     this.#view = view;
     this.#sessions = sessions;
@@ -82,7 +82,7 @@ export class ViewFeed {
   }
 
   /** Reports whether the view includes this registration. A root proxy's first view must contain its own record. */
-  #knows(attached: Attached | undefined): boolean {
+  #knows(attached: RegisteredState | undefined): boolean {
     if (attached === undefined) return false;
     return this.#view.member(attached.hello.proxy)?.incarnation === attached.incarnation;
   }

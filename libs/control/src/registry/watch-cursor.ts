@@ -58,7 +58,7 @@ export class WatchCursor {
     if (this.#state.opened) return;
     this.#state.opened = true;
     this.#failures = 0;
-    this.#reactor.heardFromStore();
+    this.#reactor.storeResponded();
   }
 
   advanced(watch: number, events: readonly StoreEvent[], revision: bigint): void {

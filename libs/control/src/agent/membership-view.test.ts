@@ -4,7 +4,7 @@ import fc from 'fast-check';
 import type { Snapshot } from '../shared/gossip.ts';
 import { compareSnapshots, MAX_PROXIES, normalise } from '../shared/gossip-view.ts';
 import type { Incarnation, ProxyId } from '@xylem/base';
-import { Knowledge } from './knowledge.ts';
+import { MembershipView } from './membership-view.ts';
 
 const EXPIRY = 180_000;
 const A = 'a' as ProxyId;
@@ -20,7 +20,7 @@ function snapshot(revision: bigint, ids: readonly string[]): Snapshot {
 }
 
 test('a greater revision that omits a proxy is evidence, an older one is not', () => {
-  const knowledge = new Knowledge(EXPIRY);
+  const knowledge = new MembershipView(EXPIRY);
   knowledge.receive(snapshot(10n, ['a', 'b']), 0);
   assert.equal(knowledge.receive(snapshot(9n, ['b']), 1), 'older');
   assert.equal(knowledge.verdict(A, 1).kind, 'ready');
@@ -30,7 +30,7 @@ test('a greater revision that omits a proxy is evidence, an older one is not', (
 });
 
 test('what nobody repeats expires, and the next message vouches for it again', () => {
-  const knowledge = new Knowledge(EXPIRY);
+  const knowledge = new MembershipView(EXPIRY);
   knowledge.receive(snapshot(10n, ['a']), 0);
   assert.equal(knowledge.nextExpiry(0), EXPIRY + 1);
   assert.equal(knowledge.verdict(A, EXPIRY).kind, 'ready');
@@ -41,9 +41,9 @@ test('what nobody repeats expires, and the next message vouches for it again', (
 });
 
 test('a handshake newer than the head is believed until a head covers it', () => {
-  const knowledge = new Knowledge(EXPIRY);
+  const knowledge = new MembershipView(EXPIRY);
   knowledge.receive(snapshot(10n, ['a']), 0);
-  knowledge.shookHands(B, 15n as Incarnation, 1);
+  knowledge.recordHandshake(B, 15n as Incarnation, 1);
   assert.equal(knowledge.verdict(B, 1).kind, 'ready');
   knowledge.receive(snapshot(14n, ['a']), 2);
   assert.equal(knowledge.verdict(B, 2).kind, 'ready');
@@ -52,16 +52,17 @@ test('a handshake newer than the head is believed until a head covers it', () =>
 });
 
 test('no head speaks of a root proxy that was never registered', () => {
-  const knowledge = new Knowledge(EXPIRY);
-  knowledge.shookHands(B, 0n as Incarnation, 1);
+  const knowledge = new MembershipView(EXPIRY);
+  knowledge.recordHandshake(B, 0n as Incarnation, 1);
   knowledge.receive(snapshot(50n, ['a']), 2);
   assert.equal(knowledge.verdict(B, 2).kind, 'ready');
   assert.equal(knowledge.verdict(B, EXPIRY + 2).kind, 'gone');
 });
 
 test('what handshakes told is bounded, the oldest forgotten first', () => {
-  const knowledge = new Knowledge(EXPIRY);
-  for (let at = 0; at < MAX_PROXIES + 10; at += 1) knowledge.shookHands(`p${at}` as ProxyId, 0n as Incarnation, at);
+  const knowledge = new MembershipView(EXPIRY);
+  for (let at = 0; at < MAX_PROXIES + 10; at += 1)
+    knowledge.recordHandshake(`p${at}` as ProxyId, 0n as Incarnation, at);
   const known = knowledge.records(MAX_PROXIES + 10);
   assert.deepEqual(
     [known.length, known.includes('p9' as ProxyId), known.includes('p10' as ProxyId)],
@@ -88,7 +89,7 @@ test('every order, repetition and subset that holds the greatest message leads t
     .array(snapshots, { minLength: 1, maxLength: 8 })
     .chain((messages) => fc.tuple(fc.constant(messages), fc.shuffledSubarray([...messages, ...messages]), fc.nat()));
   const known = (messages: readonly Snapshot[]): unknown => {
-    const knowledge = new Knowledge(EXPIRY);
+    const knowledge = new MembershipView(EXPIRY);
     for (const message of messages) knowledge.receive(message, 0);
     return [knowledge.revision, knowledge.records(0).map((id) => knowledge.verdict(id, 0))];
   };
@@ -103,10 +104,10 @@ test('every order, repetition and subset that holds the greatest message leads t
 });
 
 test('a hundred thousand rotations leave no more than the last membership behind', () => {
-  const knowledge = new Knowledge(EXPIRY);
+  const knowledge = new MembershipView(EXPIRY);
   for (let round = 1; round <= 100_000; round += 1) {
     const revision = BigInt(round);
-    knowledge.shookHands(`p${round}` as ProxyId, revision as Incarnation, round * 10);
+    knowledge.recordHandshake(`p${round}` as ProxyId, revision as Incarnation, round * 10);
     knowledge.receive(snapshot(revision, [`p${round}`, `p${round + 1}`]), round * 10);
   }
   assert.equal(knowledge.records(1_000_000).length, 2);

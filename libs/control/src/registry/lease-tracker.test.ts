@@ -1,11 +1,11 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { LeaseLife } from './lease-life.ts';
+import { LeaseTracker } from './lease-tracker.ts';
 
 const HEARTBEAT_MS = 2_500;
 
 test('one keepalive is on its way at a time, until patience ends', () => {
-  const life = new LeaseLife(1n, HEARTBEAT_MS, 10_000);
+  const life = new LeaseTracker(1n, HEARTBEAT_MS, 10_000);
   assert.ok(life.shouldSend(0));
   life.sent(0);
   assert.equal(life.shouldSend(2_499), false);

@@ -3,9 +3,9 @@ import type { ProxyProcess } from './proxy-process.ts';
 import type { StoreChecks } from './store-checks.ts';
 import type { World } from './world.ts';
 
-/** What a promise allows to be wrong for so long while nothing is broken, virtual milliseconds. */
+/** How long each condition may last while no fault is active, in virtual milliseconds. */
 const BOUNDS = {
-  /** L5: a root proxy without a session, with a registry that answers. The ceiling of its backoff. */
+  /** L5: a root proxy has no session although a registry is reachable. This covers its maximum backoff. */
   session: 6_000,
   /** L4: a claim that is not recorded. */
   record: 5_000,
@@ -13,11 +13,11 @@ const BOUNDS = {
   orphan: 1_000,
 } as const;
 
-/** Watches what may be wrong for a while only. It has to be asked often: what is wrong at two looks was so in between. */
-export class PromptChecks {
+/** Checks time-bounded guarantees by polling. A condition seen in two consecutive polls is assumed to have lasted. */
+export class DeadlineChecks {
   readonly #world: World;
   readonly #store: StoreChecks;
-  /** Since when each thing is wrong, by its description. */
+  /** Start time of each current condition, keyed by its description. */
   #since = new Map<string, number>();
 
   constructor(world: World, store: StoreChecks) {
@@ -25,7 +25,7 @@ export class PromptChecks {
     this.#store = store;
   }
 
-  /** `calm`: nothing is broken, and what was has had its time. Only what recovers by itself is promised otherwise. */
+  /** Polls the conditions. Unless `calm` is set, meaning that all faults are over, only claim recording is checked. */
   look(calm: boolean): void {
     const before = this.#since;
     this.#since = new Map();
@@ -44,17 +44,17 @@ export class PromptChecks {
     if (calm) for (const what of this.#orphans()) note('S4', what, BOUNDS.orphan);
   }
 
-  /** Nothing is in the way from the proxy to the store and back. */
+  /** Reports whether the whole path between the root proxy and the store is healthy. */
   #mayRecord(proxy: ProxyProcess): boolean {
     const { store, network, registries } = this.#world;
-    const { down, unknownOutcome, watchLagMs, lyingKeepalive } = store.lies;
+    const { down, unknownOutcome, watchLagMs, lyingKeepalive } = store.faults;
     if (down || unknownOutcome > 0 || watchLagMs > 0 || lyingKeepalive > 0) return false;
     return [...registries.values()].every(
       ({ host }) => host.alive && !host.paused && !network.blockedWithin(proxy.host, host, 0),
     );
   }
 
-  /** Records of live root proxies that no tunnel of theirs stands for. */
+  /** Returns descriptions of live root proxies' claim records that have no matching tunnel. */
   #orphans(): readonly string[] {
     return this.#store.claims.flatMap(({ key, createRevision }) => {
       const parsed = parseKey(key);
@@ -66,7 +66,7 @@ export class PromptChecks {
         ?.status()
         .tunnels.find(({ leaf: of, state }) => of === leaf && (state === 'claimed' || state === 'provisional'));
       if (held !== undefined && (held.token === 0n || (held.token as bigint) === createRevision)) return [];
-      return [`${key} at ${String(createRevision)} stands for no tunnel`];
+      return [`${key} at ${String(createRevision)} has no matching tunnel`];
     });
   }
 }

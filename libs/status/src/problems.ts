@@ -4,7 +4,7 @@ import type { access } from '@xylem/wire/access';
 import { duration } from './format.ts';
 
 /** An offline site, or one offline agent of a site that still has connected agents. */
-export interface Absence {
+export interface OfflineEntry {
   readonly leaf: string;
   /** Name of the offline agent. Empty if the whole site is offline. */
   readonly agent: string;
@@ -16,7 +16,7 @@ export interface Absence {
 }
 
 /** A node that agents of one leaf cluster list differently. */
-export interface Conflict {
+export interface NodeConflict {
   readonly node: string;
   readonly leaf: string;
   /** Description for display, such as `a1 lists 80, a2 lists 80 443`. */
@@ -24,30 +24,35 @@ export interface Conflict {
 }
 
 /** Returns the offline sites and agents, sorted by name. `present` holds the sites with a connected agent. */
-export function findAbsences(absent: readonly access.KnownAgent[], present: ReadonlySet<string>): readonly Absence[] {
+export function findOfflineEntries(
+  absent: readonly access.KnownAgent[],
+  present: ReadonlySet<string>,
+): readonly OfflineEntry[] {
   const leaves = Map.groupBy(absent, ({ leaf }) => leaf);
   return [...leaves].toSorted(byName).flatMap(([leaf, agents]) => {
-    if (!present.has(leaf)) return [absenceOf(leaf, '', agents)];
-    return agents.toSorted((a, b) => (a.agent < b.agent ? -1 : 1)).map((each) => absenceOf(leaf, each.agent, [each]));
+    if (!present.has(leaf)) return [buildOfflineEntry(leaf, '', agents)];
+    return agents
+      .toSorted((a, b) => (a.agent < b.agent ? -1 : 1))
+      .map((each) => buildOfflineEntry(leaf, each.agent, [each]));
   });
 }
 
-function absenceOf(leaf: string, agent: string, agents: readonly access.KnownAgent[]): Absence {
+function buildOfflineEntry(leaf: string, agent: string, agents: readonly access.KnownAgent[]): OfflineEntry {
   const [last] = agents.toSorted((a, b) => Number(a.absentMs - b.absentMs));
   const absentMs = Number(last?.absentMs ?? 0n);
   const identities = agents.map((each) => `leaf/${each.leaf}/agent/${each.agent}`);
-  return { leaf, agent, absentMs, text: last === undefined ? '' : story(last, absentMs), identities };
+  return { leaf, agent, absentMs, text: last === undefined ? '' : describeOffline(last, absentMs), identities };
 }
 
-function story({ agent, lastProxy, detail }: access.KnownAgent, absentMs: number): string {
+function describeOffline({ agent, lastProxy, detail }: access.KnownAgent, absentMs: number): string {
   if (lastProxy === '') {
-    return `NEVER CONNECTED: agent ${agent} joined ${duration(absentMs)} ago; it does not run, or cannot reach the root cluster`;
+    return `NEVER CONNECTED: agent ${agent} joined ${duration(absentMs)} ago; it is not running or cannot reach the root cluster`;
   }
   return `OFFLINE for ${duration(absentMs)}, last seen at ${lastProxy}${detail === '' ? '' : `: ${detail}`}`;
 }
 
 /** Returns the nodes for which agents list different ports, or that refer to localhost on different machines. */
-export function findConflicts(tunnels: readonly access.TunnelStatus[]): readonly Conflict[] {
+export function findConflicts(tunnels: readonly access.TunnelStatus[]): readonly NodeConflict[] {
   const lists = new Map<string, Map<string, tunnel.Node>>();
   for (const { leaf, agent, nodes } of tunnels) {
     for (const node of nodes) {
@@ -56,13 +61,13 @@ export function findConflicts(tunnels: readonly access.TunnelStatus[]): readonly
     }
   }
   return [...lists].toSorted(byName).flatMap(([address, agents]) => {
-    const text = differenceOf([...agents].toSorted(byName));
+    const text = describeConflict([...agents].toSorted(byName));
     const [node = '', leaf = ''] = address.split('.');
     return text === undefined ? [] : [{ node, leaf, text }];
   });
 }
 
-function differenceOf(lists: readonly (readonly [agent: string, node: tunnel.Node])[]): string | undefined {
+function describeConflict(lists: readonly (readonly [agent: string, node: tunnel.Node])[]): string | undefined {
   const portsOf = ({ ports }: tunnel.Node): string =>
     ports
       .toSorted((a, b) => a - b)
@@ -73,7 +78,7 @@ function differenceOf(lists: readonly (readonly [agent: string, node: tunnel.Nod
   }
   const own = lists.filter(([, { machine }]) => machine !== '');
   if (new Set(own.map(([, { machine }]) => machine)).size < 2) return undefined;
-  return `${own.map(([agent]) => agent).join(' and ')} each mean the machine they run on`;
+  return `${own.map(([agent]) => agent).join(' and ')} point this node at localhost on different machines`;
 }
 
 function byName([a]: readonly [string, unknown], [b]: readonly [string, unknown]): number {

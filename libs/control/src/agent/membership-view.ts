@@ -4,7 +4,7 @@ import { checkSnapshot, compareSnapshots, MAX_PROXIES, normalise } from '../shar
 import type { Incarnation, ProxyId, Instant } from '@xylem/base';
 
 /** Membership status of one root proxy at a point in time. */
-export interface Verdict {
+export interface MembershipStatus {
   readonly kind:
     /** It is a member and should be dialled. */
     | 'ready'
@@ -18,24 +18,24 @@ export interface Verdict {
 }
 
 /** The incarnation learned from a handshake, and when the root proxy was last seen. */
-interface Heard {
+interface HandshakeRecord {
   readonly incarnation: Incarnation;
   readonly at: Instant;
 }
 
-const UNKNOWN: Verdict = { kind: 'expired', incarnation: 0n as Incarnation };
+const UNKNOWN: MembershipStatus = { kind: 'expired', incarnation: 0n as Incarnation };
 
 /**
  * The agent's view of root proxy membership, built from gossip and handshakes. A root proxy counts as gone only when a
  * snapshot with a high enough revision omits it. Information that is not refreshed within `expiryMs` expires.
  */
-export class Knowledge {
+export class MembershipView {
   readonly #expiryMs: number;
   /** Newest snapshot received. */
   #head: Snapshot | undefined;
   #members: ReadonlyMap<ProxyId, ProxyRecord> = new Map();
   /** Root proxies known from handshakes that the newest snapshot does not cover, oldest first. */
-  readonly #heard = new Map<ProxyId, Heard>();
+  readonly #heard = new Map<ProxyId, HandshakeRecord>();
   /** When the newest snapshot was last received. */
   #confirmedAt: Instant | undefined;
 
@@ -64,14 +64,14 @@ export class Knowledge {
   }
 
   /** Records direct evidence that a root proxy is alive: a handshake, or a tunnel that was open until now. */
-  shookHands(proxy: ProxyId, incarnation: Incarnation, now: Instant): void {
+  recordHandshake(proxy: ProxyId, incarnation: Incarnation, now: Instant): void {
     if ((this.#heard.get(proxy)?.incarnation ?? 0n) > incarnation) return;
     this.#heard.delete(proxy);
     this.#heard.set(proxy, { incarnation, at: now });
     this.#forgetHeard(now);
   }
 
-  verdict(proxy: ProxyId, now: Instant): Verdict {
+  verdict(proxy: ProxyId, now: Instant): MembershipStatus {
     const heard = this.#heard.get(proxy);
     const member = this.#headIsFresh(now) ? this.#members.get(proxy) : undefined;
     if (heard !== undefined && this.#counts(heard, now)) {
@@ -104,7 +104,7 @@ export class Knowledge {
     return this.#confirmedAt !== undefined && now - this.#confirmedAt <= this.#expiryMs;
   }
 
-  #counts(heard: Heard, now: Instant): boolean {
+  #counts(heard: HandshakeRecord, now: Instant): boolean {
     return now - heard.at <= this.#expiryMs && !this.#headCovers(heard);
   }
 
@@ -113,7 +113,7 @@ export class Knowledge {
    * with revision >= p while it lasts, so such a snapshot that omits the root proxy proves that this incarnation is
    * gone. Snapshots never cover an unregistered root proxy (incarnation 0).
    */
-  #headCovers({ incarnation }: Heard): boolean {
+  #headCovers({ incarnation }: HandshakeRecord): boolean {
     return incarnation !== 0n && incarnation <= (this.#head?.revision ?? 0n);
   }
 

@@ -9,7 +9,7 @@ export type DialPurpose =
   /** Replaces a relayed tunnel with a direct one. */
   | 'upgrade';
 
-export interface Dial {
+export interface DiscoveryDial {
   readonly id: DialId;
   readonly purpose: DialPurpose;
   /** Pool entry that the dial is for. Undefined for a probe. */
@@ -25,9 +25,9 @@ const OVERDUE_GRACE_MS = 2_000;
  * Limits concurrent dials. Each dial holds a permit that is released on every path, even if the host never reports a
  * result, because leaked permits would stop the agent from ever dialling again (see teleport#10368).
  */
-export class Dials {
+export class DialPermits {
   readonly #maxPermits: number;
-  readonly #inFlight = new Map<DialId, Dial>();
+  readonly #inFlight = new Map<DialId, DiscoveryDial>();
   /** Cancelled dials. They hold their permits until they finish, but their results are ignored. */
   readonly #cancelled = new Set<DialId>();
   #issued = 0;
@@ -48,15 +48,15 @@ export class Dials {
     return this.#inFlight.size < this.#maxPermits;
   }
 
-  start(dial: Omit<Dial, 'id'>): Dial {
+  start(dial: Omit<DiscoveryDial, 'id'>): DiscoveryDial {
     assert(this.permitFree, 'a dial needs a permit');
     this.#issued += 1;
-    const started: Dial = { ...dial, id: this.#issued as DialId };
+    const started: DiscoveryDial = { ...dial, id: this.#issued as DialId };
     this.#inFlight.set(started.id, started);
     return started;
   }
 
-  get(id: DialId): Dial | undefined {
+  get(id: DialId): DiscoveryDial | undefined {
     return this.#inFlight.get(id);
   }
 
@@ -68,7 +68,7 @@ export class Dials {
   }
 
   /** Releases a dial's permit and returns the dial, or undefined if it was cancelled or has already timed out. */
-  finish(id: DialId): Dial | undefined {
+  finish(id: DialId): DiscoveryDial | undefined {
     assert(id >= 1 && id <= this.#issued, `dial ${id} was never started`);
     const dial = this.#inFlight.get(id);
     const cancelled = this.#cancelled.delete(id);
@@ -77,11 +77,11 @@ export class Dials {
   }
 
   /** Returns the time at which the dial's permit is reclaimed if the host has not reported a result. */
-  static overdueAt(dial: Dial): Instant {
+  static overdueAt(dial: DiscoveryDial): Instant {
     return dial.deadline + OVERDUE_GRACE_MS;
   }
 
-  inOrder(): readonly Dial[] {
+  inOrder(): readonly DiscoveryDial[] {
     return [...this.#inFlight.values()];
   }
 }

@@ -2,7 +2,7 @@ import type { Instant } from '@xylem/base';
 import type { LeaseId } from '@xylem/store/types';
 
 /** Tracks the keepalives of a store lease. Only the store decides whether the lease has expired. */
-export class LeaseLife {
+export class LeaseTracker {
   readonly id: LeaseId;
   /** How long an unanswered keepalive delays the next one. */
   readonly #heartbeatMs: number;

@@ -1,10 +1,10 @@
 import { fullJitterMs, spreadMs } from '@xylem/base';
 import type { Instant } from '@xylem/base';
-import type { LeafParts } from './parts.ts';
-import type { Entry } from './pool.ts';
+import type { LeafDiscoveryContext } from './context.ts';
+import type { ProxyPoolEntry } from './pool.ts';
 
 /** Whether the root proxy that relays a tunnel is expected to keep running. */
-export type RelayOutlook = 'stays' | 'leaves' | 'unknown';
+export type RelayState = 'stays' | 'leaves' | 'unknown';
 
 /** Period over which agents spread their moves off a draining relay. It is shorter than the drain. */
 const REROUTE_SPREAD_MS = 1_000;
@@ -13,25 +13,25 @@ const DIRECT_RETRY_MS = 30_000;
 const MAX_DOUBLINGS = 7;
 
 /** Schedules the replacement of relayed tunnels, either to get a direct tunnel or because the relay is draining. */
-export class Relayed {
-  readonly #parts: LeafParts;
+export class RelayScheduler {
+  readonly #context: LeafDiscoveryContext;
 
-  constructor(parts: LeafParts) {
-    this.#parts = parts;
+  constructor(context: LeafDiscoveryContext) {
+    this.#context = context;
   }
 
   /** Schedules the next attempt to replace a relayed tunnel with a direct one. */
-  postponeUpgrade(entry: Entry, now: Instant): void {
-    const { random } = this.#parts;
+  postponeUpgrade(entry: ProxyPoolEntry, now: Instant): void {
+    const { random } = this.#context;
     const attempts = entry.upgrade === undefined ? 0 : Math.min(entry.upgrade.attempts + 1, MAX_DOUBLINGS);
     const wait = DIRECT_RETRY_MS * 2 ** attempts;
     entry.upgrade = { at: now + spreadMs(wait, 2 * wait, random, `direct:${entry.proxy}`), attempts };
   }
 
   /** Returns the earliest scheduled upgrade, or undefined if there is none. */
-  nextUpgrade(): { readonly entry: Entry; readonly at: Instant } | undefined {
-    let next: { entry: Entry; at: Instant } | undefined;
-    for (const entry of this.#parts.pool.sorted()) {
+  nextUpgrade(): { readonly entry: ProxyPoolEntry; readonly at: Instant } | undefined {
+    let next: { entry: ProxyPoolEntry; at: Instant } | undefined;
+    for (const entry of this.#context.pool.sorted()) {
       if (entry.upgrade === undefined || entry.upgrade.at >= (next?.at ?? Infinity)) continue;
       next = { entry, at: entry.upgrade.at };
     }
@@ -39,8 +39,8 @@ export class Relayed {
   }
 
   /** Schedules or cancels a reroute based on the relay's state. An `unknown` state leaves the schedule unchanged. */
-  judge(entry: Entry, relay: RelayOutlook, now: Instant): void {
-    const { random } = this.#parts;
+  judge(entry: ProxyPoolEntry, relay: RelayState, now: Instant): void {
+    const { random } = this.#context;
     const placed = entry.phase.kind === 'claimed' || entry.phase.kind === 'standby';
     if (relay === 'stays' || !placed) {
       entry.reroute = undefined;
@@ -50,8 +50,8 @@ export class Relayed {
   }
 
   /** Schedules another reroute attempt in case the current one fails. */
-  postponeReroute(entry: Entry, now: Instant): void {
-    const { config, random } = this.#parts;
+  postponeReroute(entry: ProxyPoolEntry, now: Instant): void {
+    const { config, random } = this.#context;
     const attempts = (entry.reroute?.attempts ?? 0) + 1;
     const limits = { minMs: config.backoffMinMs, maxMs: config.backoffMaxMs };
     const jitter = fullJitterMs(attempts, limits, random, `backoff:reroute:${entry.proxy}`);

@@ -1,14 +1,14 @@
 import type { Deadlines, Instant, Random } from '@xylem/base';
-import type { Knowledge } from './knowledge.ts';
-import type { LeafDeadline, Pool, Tunnel } from './pool.ts';
+import type { MembershipView } from './membership-view.ts';
+import type { LeafDeadline, ProxyPool, PoolTunnel } from './pool.ts';
 import type { LeafCloseReason, LeafConfig, LeafEffect } from './types.ts';
 
 /** State shared by the components of LeafDiscovery. */
-export interface LeafParts {
+export interface LeafDiscoveryContext {
   readonly config: LeafConfig;
   readonly random: Random;
-  readonly knowledge: Knowledge;
-  readonly pool: Pool;
+  readonly membership: MembershipView;
+  readonly pool: ProxyPool;
   readonly deadlines: Deadlines<LeafDeadline>;
   readonly emit: (effect: LeafEffect) => void;
   /** Diagnostics that are reported in the agent's status. */
@@ -16,7 +16,12 @@ export interface LeafParts {
 }
 
 /** Marks a tunnel as closing and emits the effect that closes it. */
-export function closeTunnel(parts: LeafParts, tunnel: Tunnel, reason: LeafCloseReason, deadline?: Instant): void {
+export function closeTunnel(
+  context: LeafDiscoveryContext,
+  tunnel: PoolTunnel,
+  reason: LeafCloseReason,
+  deadline?: Instant,
+): void {
   tunnel.role = 'closing';
-  parts.emit({ type: 'closeTunnel', tunnel: tunnel.id, reason, deadline });
+  context.emit({ type: 'closeTunnel', tunnel: tunnel.id, reason, deadline });
 }

@@ -1,6 +1,6 @@
 import { assert } from '@xylem/base';
 import type { LeafId } from '@xylem/base';
-import { moveTunnel, type RootTunnel } from './tunnels.ts';
+import { setTunnelPhase, type RootTunnel } from './tunnels.ts';
 
 interface LeafClaim {
   holder: RootTunnel | undefined;
@@ -12,7 +12,7 @@ interface LeafClaim {
  * Tracks each leaf cluster's claim holder and standby queue on this root proxy. Claims are decided synchronously in
  * memory, so exclusivity depends on neither a clock nor the store. Asserts guarantee S1: one holder per leaf cluster.
  */
-export class Claims {
+export class ClaimTable {
   readonly #leaves = new Map<LeafId, LeafClaim>();
 
   holder(leaf: LeafId): RootTunnel | undefined {
@@ -27,7 +27,7 @@ export class Claims {
     );
     unqueue(claim, tunnel);
     claim.holder = tunnel;
-    moveTunnel(tunnel, { kind: 'claimed' });
+    setTunnelPhase(tunnel, { kind: 'claimed' });
   }
 
   /** Removes the tunnel as holder or standby. Returns whether the claim became free. */
@@ -47,9 +47,9 @@ export class Claims {
 
   enqueue(tunnel: RootTunnel): void {
     const claim = this.#leaf(tunnel.leaf);
-    assert(!claim.standbys.includes(tunnel), `tunnel ${tunnel.id} stands by already`);
+    assert(!claim.standbys.includes(tunnel), `tunnel ${tunnel.id} is already a standby`);
     claim.standbys.push(tunnel);
-    moveTunnel(tunnel, { kind: 'standby' });
+    setTunnelPhase(tunnel, { kind: 'standby' });
   }
 
   /** Returns the standby that has waited longest. */
