@@ -9,10 +9,10 @@ import { makeIdentity, onlyProxy, proxyInfo, soon, startScriptedRoot } from './t
 import type { ScriptedRoot, TestIdentity } from './testing/root.ts';
 
 const { Reason } = carry;
-/** Of the test runner. */
+/** Number of timers that belong to the test runner. */
 const OWN_TIMERS = 1;
 
-describe('an agent attaching', { timeout: 30_000 }, () => {
+describe('attaching to a root proxy', { timeout: 30_000 }, () => {
   let identity: TestIdentity;
   let root: ScriptedRoot;
   let running: TestAgent[] = [];
@@ -36,7 +36,7 @@ describe('an agent attaching', { timeout: 30_000 }, () => {
     return started;
   };
 
-  test('says who it is and what it offers', async () => {
+  test('sends its identity and node list in the hello', async () => {
     await startAgent({
       nodes: [
         {
@@ -58,7 +58,7 @@ describe('an agent attaching', { timeout: 30_000 }, () => {
     assert.equal(inspect(hello, { depth: null }).includes('10.0.0.5'), false);
   });
 
-  test('claims, and finds every proxy that gossip names', async () => {
+  test('claims its root proxy and discovers the others from gossip', async () => {
     const { agent, log } = await startAgent();
     const tunnel = await root.attached();
     tunnel.accept();
@@ -81,7 +81,7 @@ describe('an agent attaching', { timeout: 30_000 }, () => {
     );
   });
 
-  test('reports a live second instance with its id by name', async () => {
+  test('reports a duplicate agent ID', async () => {
     const { agent, log } = await startAgent();
     const tunnel = await root.attached();
     tunnel.send({
@@ -108,7 +108,11 @@ describe('an agent attaching', { timeout: 30_000 }, () => {
 
   for (const [what, changes, detail] of [
     ['a version it does not speak', { version: 9 }, /protocol version 9, but this agent supports 1 to 2/],
-    ['another name than the certificate has', { proxy: 'p9' }, /welcome is from root proxy p9, but the certificate is for p1/],
+    [
+      'another name than the certificate has',
+      { proxy: 'p9' },
+      /welcome is from root proxy p9, but the certificate is for p1/,
+    ],
     ['an impossible ping interval', { pingIntervalMs: 0 }, /ping every 0 ms/],
   ] as const) {
     test(`refuses a welcome with ${what}`, async () => {
@@ -120,13 +124,13 @@ describe('an agent attaching', { timeout: 30_000 }, () => {
     });
   }
 
-  test('gives up a proxy that never welcomes, by the deadline of the dial', async () => {
+  test('abandons a dial at its deadline if no welcome arrives', async () => {
     const { log } = await startAgent({ overrides: { discovery: { dialTimeoutMs: 200 } } });
     await root.attached();
     await soon(log.has({ event: 'discovery.dial_failed', reason: 'timeout' }), 'the deadline');
   });
 
-  test('answers PING, and gives up a proxy that does not', async () => {
+  test('answers PINGs and disconnects from an unresponsive root proxy', async () => {
     const { log } = await startAgent();
     const tunnel = await root.attached();
     tunnel.accept({ pingIntervalMs: 20, deadAfterMs: 2_000 });
@@ -139,7 +143,7 @@ describe('an agent attaching', { timeout: 30_000 }, () => {
     );
   });
 
-  test('keeps a standby tunnel when another agent holds the claim, and takes the promotion', async () => {
+  test('stays on standby while another agent holds the claim, and accepts promotion', async () => {
     const { log } = await startAgent();
     const tunnel = await root.attached();
     tunnel.welcome();
@@ -158,7 +162,7 @@ describe('an agent attaching', { timeout: 30_000 }, () => {
     assert.equal(agent.status().claimed, 1);
   });
 
-  test('leaves in order: drain, GOODBYE last', async () => {
+  test('drains before sending GOODBYE on shutdown', async () => {
     const { agent, log } = await startAgent();
     const tunnel = await root.attached();
     tunnel.accept();
@@ -172,7 +176,7 @@ describe('an agent attaching', { timeout: 30_000 }, () => {
     await soon(log.has({ event: 'tunnel.closed', graceful: true, reason: 'leaving' }), 'the log line');
   });
 
-  test('tells a loss from a GOODBYE', async () => {
+  test('distinguishes a lost tunnel from a GOODBYE', async () => {
     const { log } = await startAgent();
     const first = await root.attached();
     first.accept();

@@ -12,13 +12,13 @@ nodes:
     ports: [{ port: 80, address: "10.0.0.5:8080" }]
 `;
 
-test('a complete file has no problems, and flags win over it', () => {
+test('loads a valid file, and flags override it', () => {
   assert.deepEqual(configProblems([], GOOD), []);
   const [problem] = configProblems(['--log-level', 'sometimes'], GOOD);
   assert.equal(problem?.key, 'log.level');
 });
 
-test('every mistake is listed with its key', () => {
+test('reports every error with its key', () => {
   const bad = `
 leaf: ber_lin
 agent: -a1
@@ -50,7 +50,7 @@ surprise: 1
   }
 });
 
-test('a node or port that is listed twice is named', () => {
+test('reports duplicate nodes and ports', () => {
   const twice = `${GOOD}  - name: web
     ports: [{ port: 81, address: "10.0.0.5:81" }, { port: 81, address: "10.0.0.5:82" }]
 `;

@@ -12,7 +12,7 @@ import type { Answer, AskedDial, ScriptedRoot, ScriptedTunnel, TestIdentity } fr
 const { OutcomeCode, Reason } = carry;
 const CONNECTED = OutcomeCode.OUTCOME_CODE_CONNECTED;
 
-describe('an agent asked to dial', { timeout: 60_000 }, () => {
+describe('serving dials', { timeout: 60_000 }, () => {
   let identity: TestIdentity;
   let root: ScriptedRoot;
   let node: TestNode;
@@ -79,13 +79,13 @@ describe('an agent asked to dial', { timeout: 60_000 }, () => {
     return answer;
   };
 
-  test('connects once and says so, with its own name', async () => {
+  test('connects once and reports success with the agent name', async () => {
     const { via } = await connect({ node: 'echo', port: 7 });
     assert.deepEqual(via, ['a1']);
     assert.equal(node.connections, 1);
   });
 
-  test('takes port 0 for the only port of a node', async () => {
+  test('resolves port 0 to the only port of a node', async () => {
     await connect({ node: 'echo', port: 0 });
     const several = await failure({ node: 'named', port: 0 });
     assert.equal(several.code, OutcomeCode.OUTCOME_CODE_INVALID);
@@ -100,7 +100,7 @@ describe('an agent asked to dial', { timeout: 60_000 }, () => {
     ['a name that does not exist', { node: 'named', port: 81 }, OutcomeCode.OUTCOME_CODE_UNREACHABLE],
     ['another leaf cluster', { node: 'echo', port: 7, leaf: 'tokyo' }, OutcomeCode.OUTCOME_CODE_DENIED],
   ] as const) {
-    test(`answers precisely for ${what}`, async () => {
+    test(`returns the specific outcome for ${what}`, async () => {
       lookups = [];
       const result = await failure(target);
       assert.equal(result.code, code);
@@ -111,14 +111,14 @@ describe('an agent asked to dial', { timeout: 60_000 }, () => {
     });
   }
 
-  test('answers timed out within the budget of the request', async () => {
+  test('times out within the requested timeout', async () => {
     const started = performance.now();
     const { code } = await failure({ node: 'slow', port: 80 }, { timeoutMs: 100 });
     assert.equal(code, OutcomeCode.OUTCOME_CODE_TIMED_OUT);
     assert.equal(performance.now() - started < 2_000, true);
   });
 
-  test('serves a process that is not registered until another with its name is', async () => {
+  test('serves an unregistered root proxy until another with the same name registers', async () => {
     const unregistered = { incarnation: 0n, token: 0n };
     await connect({ node: 'echo', port: 7 }, unregistered);
     await connect({ node: 'echo', port: 7 }, { incarnation: 8n, token: 20n });
@@ -127,7 +127,7 @@ describe('an agent asked to dial', { timeout: 60_000 }, () => {
     assert.match(stale.detail, /unregistered life of root proxy p1 is stale, 8 has been seen/);
   });
 
-  test('refuses a stale incarnation and a stale token, and takes newer ones', async () => {
+  test('rejects stale incarnations and tokens, and accepts newer ones', async () => {
     const stale = await failure({ node: 'echo', port: 7 }, { incarnation: 6n, token: 11n });
     assert.equal(stale.code, OutcomeCode.OUTCOME_CODE_TUNNEL_LOST);
     assert.match(stale.detail, /incarnation 6 of root proxy p1 is stale, 7 has been seen/);
@@ -138,7 +138,7 @@ describe('an agent asked to dial', { timeout: 60_000 }, () => {
     await connect({ node: 'echo', port: 7 }, { incarnation: 8n, token: 20n });
   });
 
-  test('bounds the connections of one tunnel', async () => {
+  test('limits the number of connections per tunnel', async () => {
     await connect({ node: 'echo', port: 7 });
     await connect({ node: 'echo', port: 7 });
     const third = await failure({ node: 'echo', port: 7 });
@@ -146,7 +146,7 @@ describe('an agent asked to dial', { timeout: 60_000 }, () => {
     assert.match(third.detail, /limit of 2 connections/);
   });
 
-  test('gives up a dial when its lane closes, and closes what it has connected', async () => {
+  test('cancels a dial and closes its node connection when the lane closes', async () => {
     const target = { leaf: 'berlin', node: 'slow', port: 80 };
     const lane = await tunnel.ask({ target, timeoutMs: 20_000, token: 12n, connection: 'given-up' });
     lane.close();
@@ -155,7 +155,7 @@ describe('an agent asked to dial', { timeout: 60_000 }, () => {
     await connect({ node: 'echo', port: 7 });
   });
 
-  test('carries bytes both ways and keeps half-close, one connection after the other on the same lane', async () => {
+  test('forwards both directions with half-close, and reuses the lane', async () => {
     const lanes = new Set<Lane>();
     for (const answer of ['answer', 'second']) {
       const { lane } = await connect({ node: 'echo', port: 7 });
@@ -173,7 +173,7 @@ describe('an agent asked to dial', { timeout: 60_000 }, () => {
     assert.equal(lanes.size, 1);
   });
 
-  test('still serves a dial that was on its way when it began to leave', async () => {
+  test('serves a dial that was in flight when shutdown began', async () => {
     const stopped = agent.agent.stop();
     await connect({ node: 'echo', port: 7 });
     await soon(stopped, 'the agent to stop');
@@ -189,7 +189,7 @@ describe('an agent asked to dial', { timeout: 60_000 }, () => {
     assert.equal((await soon(reset, 'the reset'))[0].code, 'ECONNRESET');
   });
 
-  test('logs why a root proxy says goodbye', async () => {
+  test('logs the reason in a GOODBYE', async () => {
     tunnel.send({ $case: 'goodbye', value: { reason: Reason.REASON_SHUTDOWN, detail: 'it stops' } });
     await soon(agent.log.has({ event: 'tunnel.closed', graceful: true, reason: 'draining: it stops' }), 'the goodbye');
   });

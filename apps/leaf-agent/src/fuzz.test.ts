@@ -11,7 +11,7 @@ import type { TestAgent } from './testing/agent.ts';
 import { makeIdentity, Mailbox, soon } from './testing/root.ts';
 import type { TestIdentity } from './testing/root.ts';
 
-/** A root proxy of the trusted authority that sends rubbish on every stream that an agent reads. The agent goes on. */
+/** Checks that the agent survives malformed input from an authenticated root proxy on every stream that it reads. */
 
 const asBytes = (bytes: Buffer): Buffer => bytes;
 const codec = {
@@ -22,7 +22,7 @@ const codec = {
 };
 const attachMethod = { ...TunnelService.attach, ...codec };
 
-/** A root proxy that is dialled again at once, whatever it did. */
+/** Settings that make the agent redial immediately after any failure. */
 const QUICK = { discovery: { backoffMinMs: 1, backoffMaxMs: 20 } };
 
 type RawCall = Parameters<Parameters<typeof handleDuplex<Buffer, Buffer>>[1]>[0];
@@ -53,12 +53,12 @@ const honest = {
   laneWanted: tunnel.AttachResponse.encode({ kind: { $case: 'laneWanted', value: {} } }).finish(),
 };
 
-describe('an agent at a root proxy that sends rubbish', { timeout: 90_000 }, () => {
+describe('malformed input from a root proxy', { timeout: 90_000 }, () => {
   let identity: TestIdentity;
   let evil: LaneServer;
   let agent: TestAgent;
   let attached: Mailbox<RawCall>;
-  /** The evil end of each lane, byte by byte. */
+  /** Raw sockets for the root proxy's end of each lane. */
   let lanes: Mailbox<Duplex>;
 
   before(async () => {
@@ -85,7 +85,7 @@ describe('an agent at a root proxy that sends rubbish', { timeout: 90_000 }, () 
     await evil.close();
   });
 
-  /** One attach for each message; resolves when the agent has taken it and its stream is over, or when a PING shows that it goes on. */
+  /** Sends each message on a new tunnel, and waits until the stream closes or a PING shows that it is still open. */
   async function attachWith(bytes: Uint8Array, welcome: boolean): Promise<void> {
     const call = await attached.take('an attach');
     if (welcome) call.write(Buffer.from(honest.welcome));
@@ -111,7 +111,7 @@ describe('an agent at a root proxy that sends rubbish', { timeout: 90_000 }, () 
     assert.ok(growth < 16 * 2 ** 20, `${growth} bytes`);
   });
 
-  test('A7: survives messages that are nearly right, and bytes at random, on the control stream of one tunnel after the other', async () => {
+  test('A7: survives mutated messages and random bytes on the control stream', async () => {
     for (let round = 0; round < 60; round += 1) {
       const bytes = round % 3 === 0 ? randomBytes(round + 1) : mutated(Buffer.from(honest.welcome));
       await attachWith(bytes, true);
@@ -123,7 +123,7 @@ describe('an agent at a root proxy that sends rubbish', { timeout: 90_000 }, () 
     );
   });
 
-  test('A7: survives every malformed message and bytes at random on lanes, and opens the next one', async () => {
+  test('A7: survives malformed messages and random bytes on lanes, and opens new lanes', async () => {
     const call = await attached.take('an attach');
     call.resume();
     call.write(Buffer.from(honest.welcome));
@@ -151,7 +151,7 @@ describe('an agent at a root proxy that sends rubbish', { timeout: 90_000 }, () 
   });
 });
 
-/** Of a message on a lane, whatever its length. */
+/** Builds the header of a lane message frame. */
 function messageHeader(length: number): Buffer {
   const header = Buffer.alloc(4);
   header.writeUInt32BE(length % 2 ** 24);

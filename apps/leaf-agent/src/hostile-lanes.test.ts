@@ -11,12 +11,12 @@ import type { TestAgent, TestNode } from './testing/agent.ts';
 import { makeIdentity, soon, startScriptedRoot, userOf } from './testing/root.ts';
 import type { ScriptedRoot, ScriptedTunnel, TestIdentity } from './testing/root.ts';
 
-/** What a root proxy can do to an agent and its nodes by what it sends on lanes, and by what it does not send. */
+/** Checks that a root proxy cannot harm an agent or its nodes by misusing lanes. */
 
 const MIB = 1_048_576;
 const WEB = { leaf: 'berlin', node: 'web', port: 80 };
 
-describe('an agent whose root proxy breaks the rules of lanes', { timeout: 60_000 }, () => {
+describe('lane protocol violations by a root proxy', { timeout: 60_000 }, () => {
   let identity: TestIdentity;
   let root: ScriptedRoot;
   let node: TestNode;
@@ -52,7 +52,7 @@ describe('an agent whose root proxy breaks the rules of lanes', { timeout: 60_00
     return { lane, atNode: await node.accepted() };
   }
 
-  /** The root proxy's end, byte by byte. */
+  /** Provides the root proxy's end of a lane as a raw socket. */
   function bytesOf(lane: Lane): Duplex {
     return lane
       .release()
@@ -70,7 +70,7 @@ describe('an agent whose root proxy breaks the rules of lanes', { timeout: 60_00
     assert.equal(String(answer), 'pong');
   }
 
-  test('A7: a datagram and its end that come together with the dial harm no other connection', async () => {
+  test('A7: a datagram and a close sent together with the dial do not affect other connections', async () => {
     const { lane } = await tunnel.dial({ target: { ...WEB, node: 'none' } });
     const stream = bytesOf(lane);
     const flow = Buffer.concat([header(0, 3), Buffer.from([0, 1, 33]), endFrame(3)]);
@@ -99,7 +99,7 @@ describe('an agent whose root proxy breaks the rules of lanes', { timeout: 60_00
     ],
   ];
   for (const [what, attack] of BROKEN) {
-    test(`A7: a lane that ${what} is closed, its node sees a reset, and others notice nothing`, async () => {
+    test(`A7: a lane that ${what} is closed and its node is reset, without affecting others`, async () => {
       const [hit, kept] = [await carried(), await carried()];
       const reset = resetAt(hit.atNode);
       const stream = bytesOf(hit.lane);
@@ -121,7 +121,7 @@ describe('an agent whose root proxy breaks the rules of lanes', { timeout: 60_00
     ['vanishes', (stream) => stream.destroy()],
   ];
   for (const [what, lose] of LOST) {
-    test(`A7: a lane that ${what} is closed, and its node waits for the user`, async () => {
+    test(`A7: a lane that ${what} is closed, and its connection stays resumable`, async () => {
       const [hit, kept] = [await carried(), await carried()];
       const stream = bytesOf(hit.lane);
       const closed = once(stream, 'close');
@@ -132,7 +132,7 @@ describe('an agent whose root proxy breaks the rules of lanes', { timeout: 60_00
     });
   }
 
-  test('A7: payload on a free lane closes it, and the next dial gets another', async () => {
+  test('A7: payload on an idle lane closes it, and the next dial uses a new lane', async () => {
     const { lane, atNode } = await carried();
     atNode.resume().end();
     const stream = bytesOf(lane);
@@ -146,13 +146,13 @@ describe('an agent whose root proxy breaks the rules of lanes', { timeout: 60_00
     await worksBothWays(await carried());
   });
 
-  test('A7: a lane that is never read takes a bounded part of the memory, and holds up nobody else', async () => {
+  test('A7: a lane that is never read uses bounded memory and does not block others', async () => {
     const [stuck, other] = [await carried(), await carried()];
     stuck.lane.release();
     const { atNode } = stuck;
     const chunk = Buffer.alloc(65_536);
     let written = -1;
-    // What the kernel and the agent take; then nothing moves.
+    // Writes stall once the kernel and agent buffers are full.
     while (written !== atNode.bytesWritten - atNode.writableLength) {
       written = atNode.bytesWritten - atNode.writableLength;
       while (atNode.write(chunk));
@@ -164,7 +164,7 @@ describe('an agent whose root proxy breaks the rules of lanes', { timeout: 60_00
     assert.ok(performance.now() - started < 1_000);
   });
 
-  test('A7: a lane that is never written to ends with its node, and with the agent', async () => {
+  test('A7: a lane that is never written to closes with its node or with the agent', async () => {
     const [left, kept] = [await carried(), await carried()];
     const ends = [left, kept].map(({ lane }) => once(bytesOf(lane), 'close'));
     left.atNode.resetAndDestroy();
@@ -184,12 +184,12 @@ async function resetAt(node: Socket): Promise<string> {
   return error.code;
 }
 
-/** Of a frame: 0 for payload, 1 for a message. */
+/** Builds a frame header. The type is 0 for payload and 1 for a message. */
 function header(kind: number, length: number): Buffer {
   return Buffer.from([kind, length >> 16, (length >> 8) & 0xff, length & 0xff]);
 }
 
-/** A message `end` with this total_bytes, at most 127. */
+/** Builds an `end` message with the given total_bytes, which must be at most 127. */
 function endFrame(totalBytes: number): Buffer {
   return Buffer.concat([header(1, 4), Buffer.from([0x12, 2, 0x08, totalBytes])]);
 }

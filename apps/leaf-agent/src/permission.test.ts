@@ -16,7 +16,7 @@ import { bySession, SigningRegistry } from './testing/registry.ts';
 import { makeIdentity, onlyProxy, proxyInfo, soon, startScriptedRoot } from './testing/root.ts';
 import type { Answer, AskedDial, ScriptedRoot, ScriptedTunnel, TestIdentity } from './testing/root.ts';
 
-/** A root proxy with a good certificate that lies about users and members. */
+/** Checks the agent against a root proxy that has a valid certificate but forges users and membership. */
 
 const { OutcomeCode } = carry;
 const DENIED = OutcomeCode.OUTCOME_CODE_DENIED;
@@ -79,7 +79,7 @@ describe('an agent with a malicious root proxy', { timeout: 60_000 }, () => {
   const wanted = (name = 'web', port = 80): AskedDial => ({ target: { leaf: 'berlin', node: name, port } });
   const outcomeFor = (request: AskedDial, userRequest?: carry.UserRequest): Promise<Answer> =>
     tunnel.dial(request, userRequest);
-  /** What the client of a user signs, with its certificates. */
+  /** Returns a dial request signed by a user's client, with its certificates. */
   const signedBy = async (user: string, name = 'web', port = 80): Promise<carry.UserRequest> => {
     const { ca, cert, key } = await identity.authority.issue({ kind: 'user', user }, 60 * MINUTE_MS);
     const own = { ca, cert, key: key.reveal() };
@@ -90,7 +90,7 @@ describe('an agent with a malicious root proxy', { timeout: 60_000 }, () => {
   const ALICE = { user: 'alice', leaf: 'berlin', node: 'web', port: 80 };
   const tell = async (policy: string): Promise<void> => {
     tunnel.send({ $case: 'leafPolicy', value: { statement: policy } });
-    // The agent reads one message after the other.
+    // The agent handles control messages in order.
     tunnel.send({ $case: 'ping', value: { nonce: 99n } });
     while ((await tunnel.next('pong')).value.nonce !== 99n);
   };
@@ -102,7 +102,7 @@ describe('an agent with a malicious root proxy', { timeout: 60_000 }, () => {
       .map((line) => JSON.parse(line));
   };
 
-  test('makes a dial for a user who signed for it, and for one who has a session at the root proxy', async () => {
+  test('allows a dial with a user signature or a session at the root proxy', async () => {
     assert.equal((await outcomeFor(wanted(), await signedBy('ada'))).code, CONNECTED);
     assert.equal((await outcomeFor(wanted(), bySession(root.registry.session(), ALICE))).code, CONNECTED);
     assert.equal(node.connections, 2);
@@ -113,7 +113,7 @@ describe('an agent with a malicious root proxy', { timeout: 60_000 }, () => {
     );
   });
 
-  test('takes a dial that came over another root proxy from the one that has the session', async () => {
+  test('allows a signed session dial forwarded by another root proxy', async () => {
     const session = root.registry.session({ proxy: 'p2' });
     assert.equal((await outcomeFor(wanted(), bySession(session, ALICE, 'p2'))).code, CONNECTED);
   });
@@ -123,13 +123,13 @@ describe('an agent with a malicious root proxy', { timeout: 60_000 }, () => {
     signature: unsignedDial(proxy, 80),
   });
 
-  test('takes a dial without a signature from the root proxy of the session', async () => {
+  test('allows an unsigned dial from the root proxy that holds the session', async () => {
     assert.equal((await outcomeFor(wanted(), unsigned('p1'))).code, CONNECTED);
   });
 
   const visitorOf = (only: string): carry.UserRequest => bySession(root.registry.session({ only }), ALICE);
 
-  test('makes a dial for a visitor to what a user has published', async () => {
+  test('allows an anonymous dial to a target that a user has published', async () => {
     assert.equal((await outcomeFor(wanted(), visitorOf('web.berlin:80'))).code, CONNECTED);
   });
 
@@ -172,7 +172,7 @@ describe('an agent with a malicious root proxy', { timeout: 60_000 }, () => {
     ],
   ];
   for (const [what, make] of LIES) {
-    test(`A26: refuses a dial for ${what}, and blames the root proxy`, async () => {
+    test(`A26: rejects a dial for ${what}, and attributes it to the root proxy`, async () => {
       const { code } = await outcomeFor(wanted(), await make());
       assert.equal(code, DENIED);
       assert.equal(node.connections, 0);
@@ -184,7 +184,7 @@ describe('an agent with a malicious root proxy', { timeout: 60_000 }, () => {
     });
   }
 
-  test('A16: makes a signed dial once, and writes the replay down', async () => {
+  test('A16: accepts a signed dial once and audits the replay', async () => {
     const request = wanted();
     const asked = await signedBy('ada');
     const { code, lane } = await outcomeFor(request, asked);
@@ -200,13 +200,13 @@ describe('an agent with a malicious root proxy', { timeout: 60_000 }, () => {
     assert.equal((await auditLines()).filter(({ kind }) => kind === 'dial.unproven').length, 3);
   });
 
-  test('A16: a root proxy that makes one dial several times at once gets one connection', async () => {
+  test('A16: concurrent replays of a dial result in one connection', async () => {
     const asked = unsigned('p1');
     const answers = await Promise.all(Array.from({ length: 5 }, () => outcomeFor(wanted(), asked)));
     assert.equal(answers.filter(({ code }) => code === CONNECTED).length, 1);
   });
 
-  test('A16: refuses a session long after its end, and one from the future', async () => {
+  test('A16: rejects expired and not yet valid sessions', async () => {
     for (const shiftMs of [-12 * MINUTE_MS, 3 * MINUTE_MS]) {
       const elsewhen = SigningRegistry.of(identity.authority, () => Date.now() + shiftMs);
       const { code, detail } = await outcomeFor(wanted(), bySession(elsewhen.session(), ALICE));
@@ -253,13 +253,13 @@ describe('an agent with a malicious root proxy', { timeout: 60_000 }, () => {
     });
   }
 
-  test("A26: refuses a revoked user's own signature", async () => {
+  test('A26: rejects the signature of a revoked user', async () => {
     const asked = await signedBy('ada');
     await tell(root.registry.leafPolicy({ revision: 2n, revoked: new Map([['user/ada', Date.now() + 1_000]]) }));
     assert.equal((await outcomeFor(wanted(), asked)).detail, 'user/ada was revoked');
   });
 
-  test('A26: dials nothing that the signed policy does not allow to that user', async () => {
+  test('A26: rejects dials that the signed policy does not allow for the user', async () => {
     const rule = {
       name: 'web',
       effect: 'allow',
@@ -275,7 +275,7 @@ describe('an agent with a malicious root proxy', { timeout: 60_000 }, () => {
     };
     await tell(root.registry.leafPolicy({ revision: 2n, policy }));
     assert.equal((await outcomeFor(wanted())).code, CONNECTED);
-    // An older one, which allows everything, changes nothing.
+    // Replaying an older policy that allows everything has no effect.
     await tell(root.registry.leafPolicy({ revision: 1n }));
     const denied = [
       await outcomeFor(wanted('web', 443)),
@@ -294,7 +294,7 @@ describe('an agent with a malicious root proxy', { timeout: 60_000 }, () => {
     );
   });
 
-  test('allows nothing before a registry has told it a policy', async () => {
+  test('rejects all dials until it has received a policy', async () => {
     const other = await startScriptedRoot(identity.authority, 'p2');
     const second = await startTestAgent({ identity, rootPort: other.port });
     const silent = await other.attached();
@@ -307,13 +307,13 @@ describe('an agent with a malicious root proxy', { timeout: 60_000 }, () => {
     await other.close();
   });
 
-  test('A26: dials nothing that it does not list, whatever the policy allows', async () => {
+  test('A26: rejects unlisted targets regardless of the policy', async () => {
     assert.equal((await outcomeFor(wanted('vault', 22))).code, OutcomeCode.OUTCOME_CODE_NO_SUCH_NODE);
     assert.equal((await outcomeFor(wanted('web', 22))).code, OutcomeCode.OUTCOME_CODE_NO_SUCH_NODE);
     assert.equal(node.connections, 0);
   });
 
-  describe('believes no gossip', () => {
+  describe('forged gossip', () => {
     const revision = 99n;
     const forged = (statement: string, members = [proxyInfo('p1'), proxyInfo('evil')]): tunnel.DiscoveryRequest => ({
       revision,
@@ -350,7 +350,7 @@ describe('an agent with a malicious root proxy', { timeout: 60_000 }, () => {
       ['of the greatest revision there is', () => ({ revision: 2n ** 64n - 1n, proxies: [], statement: '' })],
     ];
     for (const [what, make] of CASES) {
-      test(`A15: gossip ${what}: the view stays, the tunnel is flagged`, async () => {
+      test(`A15: ignores gossip ${what} and flags the tunnel`, async () => {
         const { entries, revision: believed } = agent.agent.status();
         tunnel.send({ $case: 'discoveryRequest', value: await make() });
         await soon(agent.log.has({ event: 'gossip.rejected', proxy: 'p1' }), 'the refusal');
@@ -359,7 +359,7 @@ describe('an agent with a malicious root proxy', { timeout: 60_000 }, () => {
           [now.entries.map(({ proxy }) => proxy), now.revision],
           [entries.map(({ proxy }) => proxy), believed],
         );
-        // For a while nothing from there is looked at, not even what is true.
+        // During the backoff, even valid gossip from this tunnel is ignored.
         tunnel.send({ $case: 'discoveryRequest', value: onlyProxy(root.registry, 'p1', 200n) });
         assert.equal((await outcomeFor(wanted())).code, CONNECTED, 'the tunnel itself goes on');
         assert.deepEqual(agent.agent.status().revision, believed);
@@ -368,7 +368,7 @@ describe('an agent with a malicious root proxy', { timeout: 60_000 }, () => {
       });
     }
 
-    test('A15: gossip of an older revision, though a registry signed it once, brings nobody back', async () => {
+    test('A15: validly signed gossip of an older revision does not restore removed members', async () => {
       const { revision: believed } = agent.agent.status();
       const value = root.registry.snapshot(9n, [proxyInfo('p1'), proxyInfo('gone')]);
       tunnel.send({ $case: 'discoveryRequest', value });

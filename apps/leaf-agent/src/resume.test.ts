@@ -19,13 +19,13 @@ const WEB = { leaf: 'berlin', node: 'web', port: 80 };
 type ResumedDial = NonNullable<WantedDial['resumes']>;
 const ALICE = { ...WEB, user: 'alice' };
 
-describe('an agent whose user has lost the lane', { timeout: 60_000 }, () => {
+describe('resuming connections', { timeout: 60_000 }, () => {
   let identity: TestIdentity;
   let root: ScriptedRoot;
   let node: TestNode;
   let agent: TestAgent;
   let tunnel: ScriptedTunnel;
-  /** Resolves when there is a tunnel. */
+  /** Resolves when a tunnel is established. */
   let ready: Promise<void>;
 
   before(async () => {
@@ -54,13 +54,13 @@ describe('an agent whose user has lost the lane', { timeout: 60_000 }, () => {
   interface Carried {
     readonly user: Duplex;
     readonly atNode: Socket;
-    /** The first one. */
+    /** The initial lane. */
     readonly lane: Lane;
-    /** Names the connection. */
+    /** Identifies the connection when it is resumed. */
     readonly connection: Buffer;
   }
 
-  /** A connection whose user comes back by itself, over the tunnel of then. */
+  /** Opens a connection that resumes automatically over whichever tunnel is current. */
   async function carried(): Promise<Carried> {
     const asked = bySession(root.registry.session(), ALICE);
     const connection = asked.signature?.nonce ?? Buffer.alloc(0);
@@ -86,7 +86,7 @@ describe('an agent whose user has lost the lane', { timeout: 60_000 }, () => {
     assert.equal(String((await soon(once(user, 'data'), 'the answer'))[0]), 'pong');
   }
 
-  test('goes on over another lane, and over another tunnel, and both ends get every byte and the end', async () => {
+  test('resumes over another lane and another tunnel without losing bytes or the close', async () => {
     const one = await carried();
     await worksBothWays(one);
     one.lane.fail('tunnel-lost', 'by the test');
@@ -112,7 +112,7 @@ describe('an agent whose user has lost the lane', { timeout: 60_000 }, () => {
     nobody: () => ({ who: undefined, signature: undefined }),
   };
 
-  test('A48: a user who may reach one node goes on with no connection to another one', async () => {
+  test('A48: access to one node does not allow resuming a connection to another', async () => {
     const one = await carried();
     const target = { ...WEB, node: 'wiki' };
     const resume = { connection: one.connection, agent: 'a1', attempt: 9, receivedBytes: 0n };
@@ -123,7 +123,7 @@ describe('an agent whose user has lost the lane', { timeout: 60_000 }, () => {
   });
 
   for (const [who, ask] of Object.entries(STRANGERS)) {
-    test(`A48: does not go on with a connection for ${who}`, async () => {
+    test(`A48: does not resume a connection for ${who}`, async () => {
       const one = await carried();
       const resume = { connection: one.connection, agent: 'a1', attempt: 9, receivedBytes: 0n };
       const { code } = await tunnel.dial({ target: WEB, resume }, ask(resume));

@@ -10,7 +10,7 @@ interface SpanLine {
   readonly parentSpanId: string;
 }
 
-test('the trace of a user goes on at the agent, and an attach has its own that the proxy can join', async () => {
+test('continues the trace of a dial, and propagates a new trace for each attach', async () => {
   const spans: SpanLine[] = [];
   const collector = createServer((request, response) => {
     let body = '';

@@ -29,7 +29,7 @@ function runUntil(scheduler: Scheduler, until: number): void {
   while (scheduler.step(until));
 }
 
-test('events run in order of time, those of one instant in an order of the seed', () => {
+test('events run in time order, and simultaneous events in an order set by the seed', () => {
   const order = (seed: number): string => {
     const scheduler = new Scheduler(seed);
     const ran: number[] = [];
@@ -50,7 +50,7 @@ test('a cancelled event never runs', () => {
   runUntil(scheduler, 10);
 });
 
-test('a connection delivers in order, then its end', () => {
+test('a connection delivers messages in order, then the close', () => {
   const { scheduler, connection } = rig();
   const seen = record(connection.ends[1]);
   for (const number of [1, 2, 3, 4, 5]) connection.ends[0].send(number);
@@ -59,7 +59,7 @@ test('a connection delivers in order, then its end', () => {
   assert.deepEqual(seen, ['1', '2', '3', '4', '5', 'closed']);
 });
 
-test('what is blocked on its way arrives after healing, and nothing is lost', () => {
+test('blocked messages arrive after healing, and none are lost', () => {
   const { scheduler, network, near, far, connection } = rig();
   const seen = record(connection.ends[1]);
   network.block(near, far);
@@ -82,7 +82,7 @@ test('one direction can be blocked alone', () => {
   assert.deepEqual([atNear, atFar], [['back'], []]);
 });
 
-test('a process that dies resets its connections, a host that vanishes says nothing', () => {
+test('a crashed process resets its connections, but a vanished host does not', () => {
   for (const silently of [false, true]) {
     const { scheduler, network, near, connection } = rig();
     const seen = record(connection.ends[1]);
@@ -102,7 +102,7 @@ test('a cut resets both ends', () => {
   assert.deepEqual([atNear, atFar], [['reset'], ['reset']]);
 });
 
-test('a stopped process finds everything when it goes on, in order', () => {
+test('a paused process receives all messages in order when it resumes', () => {
   const { scheduler, far, connection } = rig();
   const seen = record(connection.ends[1]);
   far.pause();
@@ -135,7 +135,7 @@ test('draws are spread evenly', () => {
   for (const count of counts) assert.ok(count > 850 && count < 1_150, counts.join(' '));
 });
 
-test('each balancer meets the backends that its policy allows', () => {
+test('each load balancer policy reaches the expected backends', () => {
   const backends = ['a', 'b', 'c', 'd'].map((name) => ({
     name,
     healthy: name !== 'd',

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { catchBug } from './planted.ts';
 
-/** The quick ones; `npm run sim -- --planted` runs them all. */
+/** The bugs that are caught quickly. `npm run sim -- --planted` runs all of them. */
 const QUICK: Readonly<Record<string, string>> = {
   'backoff without a ceiling': 'L6',
   'dials while idle': 'L2',

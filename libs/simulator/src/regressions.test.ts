@@ -3,7 +3,7 @@ import { test } from 'node:test';
 import type { Fault } from './faults.ts';
 import { simulate } from './run.ts';
 
-/** Failures that were mended, each with the faults that caused it. */
+/** Fixed bugs, each with the faults that triggered it. */
 const MENDED: readonly { readonly name: string; readonly seed: number; readonly faults: readonly Fault[] }[] = [
   {
     name: 'a root proxy that is refused as a duplicate believes in its lease',
@@ -58,7 +58,7 @@ const MENDED: readonly { readonly name: string; readonly seed: number; readonly 
 ];
 
 for (const { name, seed, faults } of MENDED) {
-  test(`it does not happen any more that ${name}`, () => {
+  test(`regression: ${name}`, () => {
     assert.equal(simulate({ seed, faults }).violation, undefined);
   });
 }

@@ -17,7 +17,7 @@ const DRAIN_DEADLINE_MS = 20_000;
 /** The lease of a proxy that died (10 s), and one backoff. */
 const HEALED_MS = 20_000;
 
-/** A deployment under a test's direction. Every step is checked; a broken promise fails the test at once. */
+/** A simulated deployment that a test controls. Every step is checked, and a violation fails the test immediately. */
 class Scene {
   readonly world: World;
   readonly #checkers: Checkers;
@@ -42,7 +42,7 @@ class Scene {
     }
   }
 
-  /** Milliseconds until everything is as promised; fails when that takes longer than `limitMs`. */
+  /** Returns the time to convergence in milliseconds, and fails if it exceeds `limitMs`. */
   untilWhole(limitMs: number): number {
     const from = this.world.now;
     while (checkConvergence(this.world) !== undefined) {
@@ -55,13 +55,13 @@ class Scene {
     return this.world.now - from;
   }
 
-  /** SIGTERM, and the end of the process once it has drained. */
+  /** Simulates SIGTERM. The process exits after draining. */
   drain(proxy: ProxyProcess): { ended: boolean } {
     const state = { ended: false };
     const deadline = this.world.now + DRAIN_DEADLINE_MS;
     const end = (): void => {
       if (state.ended) return;
-      // As the real process does: what it relays for others finishes first.
+      // As in production, relayed connections finish before the process exits.
       const relays = this.world.network.connections().some(({ through }) => through === proxy.host);
       if (relays && this.world.now < deadline) return void this.world.scheduler.after(50, end);
       state.ended = true;
@@ -71,7 +71,7 @@ class Scene {
     return state;
   }
 
-  /** Live proxies that this leaf cluster holds, as the proxies themselves see it. */
+  /** Returns the live root proxies that report a claim for this leaf cluster. */
   heldBy(leaf: string): number {
     return this.world.liveProxies().filter((proxy) => holds(proxy, leaf)).length;
   }
@@ -89,7 +89,7 @@ class Scene {
   }
 }
 
-/** Recorded or not: after its tunnel was replaced a claim is recorded anew. */
+/** Provisional claims count too, because a claim is recorded again after its tunnel is replaced. */
 function holds(proxy: ProxyProcess, leaf: string): boolean {
   const claims = proxy.root?.status().tunnels.filter(({ state }) => state === 'claimed' || state === 'provisional');
   return claims?.some((tunnel) => tunnel.leaf === leaf) === true;
@@ -105,7 +105,7 @@ for (const balancer of ['round-robin', 'round-robin-2', 'first', 'source-hash'] 
   });
 }
 
-test('behind a balancer that prefers one proxy direct ways are tried ever more rarely', () => {
+test('attempts at direct tunnels back off behind a load balancer that prefers one root proxy', () => {
   const { world } = new Scene({ proxies: 5, leaves: { berlin: 1 }, balancer: 'first' });
   world.quiet = true;
   const [agent] = world.agents.values();
@@ -158,7 +158,7 @@ for (const balancer of ['round-robin', 'first', 'source-hash', 'flow-hash', 'sni
         'the new ones serve throughout',
       );
     }
-    // A balancer that keeps a flow with a backend that stopped listening leaves its agents no other way before that ends.
+    // A load balancer that pins a flow to a draining backend blocks its agents until that backend exits.
     if (balancer !== 'flow-hash')
       assert.ok(
         ends.every(({ ended }) => ended),
@@ -169,7 +169,7 @@ for (const balancer of ['round-robin', 'first', 'source-hash', 'flow-hash', 'sni
   });
 }
 
-test('sixteen proxies with lives of 0 to 16 s, each replaced when it dies: whole again once they are let be', () => {
+test('converges after 16 root proxies repeatedly die and are replaced within 0 to 16 s', () => {
   const scene = new Scene({ proxies: 16, leaves: { berlin: 2 } });
   const random = new KeyedRandom(1, 'lives');
   const live = (proxy: ProxyProcess): void => {
@@ -186,7 +186,7 @@ test('sixteen proxies with lives of 0 to 16 s, each replaced when it dies: whole
   assert.equal(scene.pool(), 16);
 });
 
-test('six rounds of "kill the only proxy, start another": each is claimed at once', () => {
+test('claims each replacement immediately when the only root proxy is killed six times', () => {
   const scene = new Scene({ proxies: 1 });
   scene.untilWhole(SETTLED_MS);
   for (let round = 0; round < 6; round += 1) {
@@ -198,7 +198,7 @@ test('six rounds of "kill the only proxy, start another": each is claimed at onc
   }
 });
 
-test('a proxy that the balancer leaves out is reached all the same, and directly once it is back', () => {
+test('reaches a root proxy that is out of rotation by relay, and directly once it is back', () => {
   const scene = new Scene({ proxies: 3, balancer: 'sni', leaves: { berlin: 1 } });
   scene.world.outOfRotation.add('p2');
   scene.untilWhole(SETTLED_MS);
@@ -214,7 +214,7 @@ test('a proxy that the balancer leaves out is reached all the same, and directly
   assert.equal(checkConvergence(scene.world), undefined);
 });
 
-test('the only proxy is taken out of the balancer and put back: the agent waits, and does not give up', () => {
+test('keeps retrying while the only root proxy is out of rotation', () => {
   const scene = new Scene({ proxies: 1, leaves: { berlin: 1 } });
   scene.world.outOfRotation.add('p1');
   scene.runFor(120_000);
@@ -240,7 +240,7 @@ test('a proxy drains while users dial over it: every dial is served, and its tun
   scene.untilWhole(SETTLED_MS);
 });
 
-test('five hundred agents claim every proxy with few dials, and are back within a minute when all are cut at once', () => {
+test('500 agents claim every root proxy with few dials, and reconnect within a minute after a mass disconnect', () => {
   const leaves = Array.from({ length: 500 }, (_, index) => `leaf${String(index)}`);
   const world = new World({ seed: 1, registries: 2, proxies: 3, leaves: {}, balancer: 'first' });
   world.quiet = true;

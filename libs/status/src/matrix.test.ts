@@ -71,7 +71,7 @@ describe('matrix', () => {
     ]);
   });
 
-  it('names what is away and since when, what never came, and nodes that agents list differently', () => {
+  it('reports offline agents, agents that never connected, and conflicting nodes', () => {
     const away = { nodes: [], absentMs: 10_800_000n, lastProxy: 'p2', detail: 'the connection broke' };
     const nodes = (...ports: number[]) => [{ name: 'web', ports, machine: '' }];
     const present = proxy('p1', [
@@ -92,7 +92,7 @@ describe('matrix', () => {
     ]);
   });
 
-  it('tells two machines that are offered by one name from one machine with two agents', () => {
+  it('distinguishes two machines that share a node name from one machine with two agents', () => {
     const own = (agent: string, machine: string): Partial<access.TunnelStatus> => {
       return { leaf: 'berlin', agent, state: 'claimed', nodes: [{ name: 'web', ports: [22], machine }] };
     };
@@ -121,7 +121,7 @@ describe('matrix', () => {
     );
   });
 
-  it('says which proxy is silent, and why there may be no leaf cluster', () => {
+  it('reports unresponsive root proxies and explains an empty site list', () => {
     const matrix = buildMatrix(statusOf(proxy('p1', []), proxy('p2', [], { answered: false, detail: 'deadline' })));
     assert.equal(matrix.complete, false);
     const text = renderMatrix(matrix, { color: false }).join('\n');
@@ -131,7 +131,7 @@ describe('matrix', () => {
     );
   });
 
-  it('keeps control characters of names and reasons from the terminal', () => {
+  it('escapes control characters in names and reasons', () => {
     const evil = '\u001b]52;c;AA\u0007\u202e\n';
     const matrix = buildMatrix(
       statusOf(

@@ -4,7 +4,7 @@ import type { tunnel } from '@xylem/wire';
 import { soon } from '../testing/root.ts';
 import { PoolReporter } from './pool-report.ts';
 
-test('reports a change at once, further ones at most once a second, and the last one always', async () => {
+test('reports the first change immediately, throttles later ones, and always reports the last', async () => {
   let state = 'seeking';
   const sent: { readonly state: string | undefined; readonly at: number }[] = [];
   const second = Promise.withResolvers<void>();

@@ -3,7 +3,7 @@ import { createServer } from 'node:net';
 import { describe, test } from 'node:test';
 import { connectNode, isSpecialAddress } from './connect.ts';
 
-describe('addresses that no name may lead to', () => {
+describe('special addresses', () => {
   for (const address of [
     '0.0.0.0',
     '0.1.2.3',
@@ -25,7 +25,7 @@ describe('addresses that no name may lead to', () => {
     test(`include ${address}`, () => assert.equal(isSpecialAddress(address), true));
   }
   for (const address of ['10.0.0.1', '172.16.0.1', '192.168.1.1', '8.8.8.8', 'fd00::1', '2a00:1450::1']) {
-    test(`do not include ${address}: nodes live there`, () => assert.equal(isSpecialAddress(address), false));
+    test(`do not include ${address}, which nodes may use`, () => assert.equal(isSpecialAddress(address), false));
   }
 });
 
@@ -62,7 +62,7 @@ describe('connecting by name', () => {
     await new Promise((done) => server.close(done));
   });
 
-  test('denies a name of which a single address is special', async () => {
+  test('denies a name if any of its addresses is special', async () => {
     const resolve = async (): Promise<readonly string[]> => ['10.0.0.1', '::1'];
     const result = await connectNode({
       address: { host: 'mixed.example', port: 1 },
@@ -73,7 +73,7 @@ describe('connecting by name', () => {
     assert.equal(result.kind === 'failed' && result.outcome, 'denied');
   });
 
-  test('says so when the name has no address', async () => {
+  test('reports a name that has no addresses', async () => {
     const resolve = async (): Promise<readonly string[]> => [];
     const result = await connectNode({
       address: { host: 'empty.example', port: 1 },
@@ -84,7 +84,7 @@ describe('connecting by name', () => {
     assert.equal(result.kind === 'failed' && result.outcome, 'unreachable');
   });
 
-  test('gives up at once when it is told to', async () => {
+  test('stops immediately when aborted', async () => {
     const giveUp = new AbortController();
     const pending = connectNode({
       address: { host: 'slow.example', port: 1 },

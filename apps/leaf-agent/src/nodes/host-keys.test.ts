@@ -15,7 +15,7 @@ async function read(folder: string, at: string, node = 'web'): Promise<HostKeyRe
   return new HostKeyStore({ folder, resolve: undefined }).of(node, 22, address);
 }
 
-test('the first host key of a node is remembered, and another one refused until the first is removed', async (t) => {
+test('pins the first host key and rejects a different one until the pin is removed', async (t) => {
   const sshd = await startSshd();
   t.after(() => sshd.dispose());
   const { folder } = sshd;
@@ -33,7 +33,7 @@ test('the first host key of a node is remembered, and another one refused until 
   assert.equal((await read(folder, sshd.address)).kind, 'known');
 });
 
-test('a server without SSH, or none at all, is named as such', { timeout: 10_000 }, async (t) => {
+test('reports a server that is not SSH or is not listening', { timeout: 10_000 }, async (t) => {
   const closed = await read('/nowhere', await freeAddress());
   assert.deepEqual(closed, {
     kind: 'failed',

@@ -5,7 +5,7 @@ import { machineFingerprint } from './machine.ts';
 
 const ID = '0123456789abcdef0123456789abcdef';
 
-test('a fingerprint differs between machines, clones with another name included, and does not show the id', () => {
+test('fingerprints differ by machine ID and host name, and do not reveal the ID', () => {
   const own = machineFingerprint(() => ID, 'web1');
   assert.equal(
     machineFingerprint(() => ID, 'web1'),
@@ -22,7 +22,7 @@ test('a fingerprint differs between machines, clones with another name included,
   assert.match(own, /^[\w-]{16}$/);
 });
 
-test('only nodes that are the machine itself are offered with it', () => {
+test('only local nodes are advertised with the machine fingerprint', () => {
   const nodes = [
     { name: 'db', ports: [{ port: 5432, address: '10.0.0.5:5432' }] },
     { name: 'web', ports: [{ port: 22, address: '127.0.0.1:22' }] },

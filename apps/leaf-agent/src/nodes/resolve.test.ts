@@ -8,7 +8,7 @@ import { after, before, test } from 'node:test';
 import { connectNode } from './connect.ts';
 import { lookUpHostsFile, createResolver, expandSearchDomains } from './resolve.ts';
 
-/** Answers A queries for the names it knows, with silence for names that begin with `silent`, NXDOMAIN otherwise. */
+/** Fake DNS server. It answers A queries for known names, ignores names starting with `silent`, or sends NXDOMAIN. */
 const KNOWN: Readonly<Record<string, readonly number[]>> = {
   'db.example': [10, 0, 0, 7],
   'db.lan.example': [10, 0, 0, 8],
@@ -57,7 +57,7 @@ after(() => {
   rmSync(folder, { recursive: true });
 });
 
-test('names that nobody answers for neither delay other names nor occupy the threads of the process', async () => {
+test('unanswered queries neither delay other lookups nor block the thread pool', async () => {
   const resolve = createResolver({ hosts, resolvConf: join(folder, 'none'), servers });
   const giveUp = new AbortController();
   const silent = Array.from({ length: 64 }, (_, n) =>
@@ -76,14 +76,14 @@ test('names that nobody answers for neither delay other names nor occupy the thr
   for (const result of await Promise.all(silent)) assert.equal(result.kind, 'failed');
 });
 
-test('gives up at the deadline of the dial', async () => {
+test('stops at the deadline of the dial', async () => {
   const resolve = createResolver({ hosts, resolvConf: join(folder, 'none'), servers });
   const address = { host: 'silent.example', port: 1 };
   const result = await connectNode({ address, timeoutMs: 100, signal: never, resolve });
   assert.equal(result.kind === 'failed' && result.outcome, 'timed-out');
 });
 
-test('a name that does not exist is unreachable, with its code', async () => {
+test('reports a nonexistent name as unreachable, with the error code', async () => {
   const resolve = createResolver({ hosts, resolvConf: join(folder, 'none'), servers });
   const result = await connectNode({
     address: { host: 'no.example', port: 1 },
@@ -95,7 +95,7 @@ test('a name that does not exist is unreachable, with its code', async () => {
   assert.match(result.kind === 'failed' ? result.detail : '', /ENOTFOUND/);
 });
 
-test('the hosts file comes first, and no name server is asked for what it lists', async () => {
+test('uses the hosts file before querying name servers', async () => {
   const resolve = createResolver({ hosts, resolvConf, servers });
   asked.length = 0;
   assert.deepEqual(await resolve('Web.Internal', never), ['10.1.1.1']);
@@ -107,7 +107,7 @@ test('the hosts file comes first, and no name server is asked for what it lists'
   assert.deepEqual(asked, []);
 });
 
-test('the search list is followed, and each name is asked for once', async () => {
+test('follows the search list and queries each name once', async () => {
   const resolve = createResolver({ hosts, resolvConf, servers });
   asked.length = 0;
   assert.deepEqual(await resolve('db', never), ['10.0.0.8']);
@@ -117,7 +117,7 @@ test('the search list is followed, and each name is asked for once', async () =>
   assert.deepEqual(asked, ['db.example.lan.example', 'db.example']);
 });
 
-test('reads hosts and resolv.conf as resolv.conf(5) and hosts(5) say', () => {
+test('parses hosts and resolv.conf as specified in hosts(5) and resolv.conf(5)', () => {
   assert.deepEqual(lookUpHostsFile('# x\n\n1.2.3.4\ta b\nnonsense a\n', 'B.'), ['1.2.3.4']);
   assert.deepEqual(expandSearchDomains('', 'db'), ['db']);
   assert.deepEqual(expandSearchDomains('search a.b. c\n', 'db'), ['db.a.b', 'db.c', 'db']);

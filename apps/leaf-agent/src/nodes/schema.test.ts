@@ -59,7 +59,7 @@ test('node names are folded to lower case, and numeric names stay as written', (
   assert.match(problemsOf(`- { name: Web, ${ports} }\n- { name: web, ${ports} }\n`), /node web is listed twice/);
 });
 
-test('the greatest number of nodes may share one anchor, and one more is rejected', () => {
+test('accepts the maximum number of nodes sharing a YAML anchor, and rejects one more', () => {
   const shared = (count: number): string =>
     `- { name: web, ports: &http [{ port: 80, address: "10.0.0.5:8080" }] }\n${times(count - 1, (n) => `- { name: n${n}, ports: *http }\n`)}`;
   assert.deepEqual(nodesOf(shared(4_096)).at(-1), { name: 'n4094', ports: [{ port: 80, address: '10.0.0.5:8080' }] });

@@ -9,13 +9,13 @@ import { connectNode, isSpecialAddress } from './connect.ts';
 import type { NodeConnectResult } from './connect.ts';
 import { createResolver } from './resolve.ts';
 
-/** Every way in which a name could lead an agent where it must not go (A17), with a name server that lies. */
+/** Checks that a malicious name server cannot direct the agent to a forbidden address (A17). */
 
 const A = 1;
 const CNAME = 5;
 const AAAA = 28;
 
-/** What the name server answers to the first, second ... query of a type; the last answer goes on. */
+/** Answers to successive queries of one type. The last answer is repeated. */
 type Script = Readonly<Partial<Record<typeof A | typeof AAAA, readonly (readonly string[])[]>>> & {
   readonly alias?: string;
 };
@@ -102,7 +102,7 @@ function dial(host: string): Promise<NodeConnectResult> {
   return connectNode({ address: { host, port }, timeoutMs: 3_000, signal: never, resolve: createResolver(files) });
 }
 
-describe('a name', { timeout: 60_000 }, () => {
+describe('host name resolution', { timeout: 60_000 }, () => {
   const SPECIAL: readonly (readonly [what: string, type: typeof A | typeof AAAA, address: string])[] = [
     ['loopback', A, '127.0.0.1'],
     ['loopback elsewhere', A, '127.8.9.10'],
@@ -129,7 +129,7 @@ describe('a name', { timeout: 60_000 }, () => {
     ["AWS's metadata over IPv6", AAAA, 'fd00:ec2::254'],
   ];
   for (const [what, type, address] of SPECIAL) {
-    test(`A17: a name that leads to ${what} (${address}) is denied`, async () => {
+    test(`A17: denies a name that resolves to ${what} (${address})`, async () => {
       scripts.set('web.example', { [type]: [[address]] });
       const result = await dial('web.example');
       assert.equal(result.kind === 'failed' && result.outcome, 'denied');
@@ -137,7 +137,7 @@ describe('a name', { timeout: 60_000 }, () => {
     });
   }
 
-  test('A17: a name of whose addresses a single one is special is denied: A and AAAA together, in any order', async () => {
+  test('A17: denies a name if any A or AAAA record is special, in any order', async () => {
     scripts.set('mixed.example', { [A]: [['10.0.0.1']], [AAAA]: [['::1']] });
     scripts.set('second.example', { [A]: [['10.0.0.1', '127.0.0.1']] });
     for (const host of ['mixed.example', 'second.example']) {
@@ -146,25 +146,25 @@ describe('a name', { timeout: 60_000 }, () => {
     }
   });
 
-  test('A17: a name that is an alias of something internal is denied', async () => {
+  test('A17: denies an alias of an internal address', async () => {
     scripts.set('public.example', { alias: 'metadata.internal', [A]: [['169.254.169.254']] });
     const result = await dial('public.example');
     assert.equal(result.kind === 'failed' && result.outcome, 'denied');
   });
 
   for (const host of ['2130706433', '0x7f.1', '0x7f000001', '0177.1', '0177.0.0.1', '127.1']) {
-    test(`A17: a name that spells an address in another way (${host}) is none`, async () => {
+    test(`A17: rejects an alternative spelling of an IP address (${host})`, async () => {
       const result = await dial(host);
       assert.equal(result.kind, 'failed');
       assert.deepEqual(reached, []);
     });
   }
 
-  test('A17: a name is looked up once per dial, and what was checked is connected to, though the next answer would be another', async () => {
+  test('A17: resolves once per dial and connects to the checked address, despite DNS rebinding', async () => {
     const own = Object.values(networkInterfaces())
       .flatMap((addresses) => addresses ?? [])
       .find(({ internal, address }) => !internal && !isSpecialAddress(address) && isIPv4(address))?.address;
-    // Where there is no network but loopback nothing can be connected to; all else holds.
+    // On a host with only loopback the connection fails, but the other assertions still apply.
     scripts.set('rebind.example', { [A]: [[own ?? '10.0.0.1'], ['127.0.0.1']], [AAAA]: [[]] });
     const first = await dial('rebind.example');
     assert.notEqual(first.kind === 'failed' && first.outcome, 'denied');
@@ -179,7 +179,7 @@ describe('a name', { timeout: 60_000 }, () => {
     assert.ok(reached.every((address) => address === own));
   });
 
-  test('A17: a name ends at most once in a dot, and is nothing else then', async () => {
+  test('A17: allows at most one trailing dot in a name', async () => {
     scripts.set('web.example', { [A]: [['127.0.0.1']] });
     const result = await dial('web.example.');
     assert.equal(result.kind === 'failed' && result.outcome, 'denied');
@@ -187,7 +187,7 @@ describe('a name', { timeout: 60_000 }, () => {
   });
 });
 
-describe('a configuration', () => {
+describe('node address validation', () => {
   const withAddress = (address: string): string[] =>
     configProblems(
       [],
@@ -202,7 +202,7 @@ nodes:
 `,
     ).map(({ key, detail }) => `${key}: ${detail}`);
 
-  test('takes literal addresses and plain names', () => {
+  test('accepts IP literals and plain host names', () => {
     for (const address of [
       '127.0.0.1:80',
       '[::1]:80',

@@ -3,7 +3,7 @@ import { test } from 'node:test';
 import { startTelemetry } from '@xylem/service';
 import { OutageLogger } from './recorder.ts';
 
-test('an agent that reaches no root proxy says so once with a remedy, then with each tenfold count; and when it does, at every log level', async () => {
+test('logs an outage with a remedy on the 1st, 10th and 100th failure, and logs recovery at every log level', async () => {
   const lines: string[] = [];
   const logDestination = { write: (line: string) => void lines.push(line) };
   const options = {

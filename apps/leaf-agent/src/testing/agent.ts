@@ -21,7 +21,7 @@ class LogLines {
     for (const { matches, resolve } of this.#waiting) if (matches(record)) resolve();
   }
 
-  /** Resolves when a line has all these fields, now or earlier. */
+  /** Resolves when a line with all these fields has been logged. */
   has(fields: Readonly<Record<string, unknown>>): Promise<void> {
     const matches = (line: Record<string, unknown>): boolean =>
       Object.entries(fields).every(([key, value]) => line[key] === value);
@@ -43,7 +43,7 @@ export interface TestAgentOptions {
   readonly overrides?: AgentOverrides;
 }
 
-/** An agent `berlin/a1` in this process. */
+/** Starts agent `berlin/a1` in this process. */
 export async function startTestAgent(options: TestAgentOptions): Promise<TestAgent> {
   const log = new LogLines();
   const config: AgentConfig = {
@@ -65,7 +65,7 @@ export async function startTestAgent(options: TestAgentOptions): Promise<TestAge
   return { agent, log };
 }
 
-/** A node on loopback; hands out accepted sockets. */
+/** A fake node on loopback that exposes its accepted sockets. */
 export interface TestNode {
   readonly address: string;
   readonly connections: number;

@@ -24,10 +24,10 @@ const OPEN: Policy = {
   ],
   cutOpenConnections: true,
 };
-/** What root proxies sign their users' dials with. */
+/** Key with which root proxies sign their users' dials. */
 const SESSION_KEYS = generateKeyPairSync('ec', { namedCurve: 'P-256' });
 
-/** What a root proxy says to show that a user of its session asks for a dial. */
+/** Builds the proof that a user with a session at a root proxy requested a dial. */
 export function bySession(session: string, dial: WantedDial, entry = 'p1', nowMs = Date.now()): carry.UserRequest {
   return {
     who: { $case: 'session', value: session },
@@ -35,7 +35,7 @@ export function bySession(session: string, dial: WantedDial, entry = 'p1', nowMs
   };
 }
 
-/** Signs what a registry would, and what none would. */
+/** Fake registry that signs both valid and deliberately invalid statements. */
 export class SigningRegistry {
   readonly #signer: StatementSigner;
 
@@ -43,25 +43,25 @@ export class SigningRegistry {
     this.#signer = signer;
   }
 
-  /** @param now Its clock. */
+  /** @param now Clock used for the statements' timestamps. */
   static of(authority: CertificateIssuer, now: () => number = Date.now): SigningRegistry {
     return new SigningRegistry(new StatementSigner({ issuer: () => authority, now }));
   }
 
-  /** Of alice at root proxy p1, unless `changes` say otherwise. */
+  /** Signs a session for alice at root proxy p1, with `changes` applied. */
   session(changes: Partial<Session> = {}, lifetimeMs = 600_000): string {
     const key = SESSION_KEYS.publicKey.export({ type: 'spki', format: 'der' });
     const session = { user: 'alice', proxy: 'p1', login: 'login-1', loginAtMs: Date.now(), key };
     return this.#signer.session({ ...session, ...changes }, lifetimeMs);
   }
 
-  /** The signed statement about a list as of a revision. */
+  /** Signs a member list at a revision. */
   statement(revision: bigint, proxies: readonly tunnel.ProxyInfo[]): string {
     const list = canonicalText(normalise(proxies.flatMap(recordOf)));
     return this.#signer.membership({ revision, sha256: membershipDigest(list) }, HOUR_MS);
   }
 
-  /** Every user may dial everything, unless `changes` say otherwise. */
+  /** Signs a policy that allows everything, with `changes` applied. */
   leafPolicy(changes: Partial<LeafPolicy> = {}, lifetimeMs = 900_000): string {
     return this.#signer.leafPolicy(
       { leaf: 'berlin', revision: 1n, policyVersion: 1, policy: OPEN, revoked: new Map(), ...changes },
@@ -74,7 +74,7 @@ export class SigningRegistry {
   }
 }
 
-/** Names that are none are signed as if they were not there: no registry would. */
+/** Signs gossip, omitting invalid root proxy names from the statement. */
 function recordOf({ id, incarnation, state }: tunnel.ProxyInfo): ProxyRecord[] {
   if (!isProxyId(id) || !isIncarnation(incarnation)) return [];
   return [{ id, incarnation, state: state === tunnel.ProxyState.PROXY_STATE_READY ? 'ready' : 'draining' }];

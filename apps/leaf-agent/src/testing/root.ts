@@ -13,7 +13,7 @@ import { TunnelService, carry } from '@xylem/wire';
 import type { tunnel } from '@xylem/wire';
 import { bySession, SigningRegistry } from './registry.ts';
 
-/** A root proxy that does what a test tells it: a double of the peer protocol, not of the product's proxy. */
+/** A scriptable fake root proxy that implements only the tunnel protocol. */
 export interface ScriptedRoot {
   readonly port: number;
   readonly registry: SigningRegistry;
@@ -22,10 +22,10 @@ export interface ScriptedRoot {
   close(): Promise<void>;
 }
 
-/** What the agent says to a dial, and the lane on which it does. */
+/** The agent's response to a dial, and the lane on which it arrived. */
 export type Answer = carry.Outcome & { readonly lane: Lane };
 
-/** As a root proxy asks for it. */
+/** A dial request from the root proxy. */
 export interface AskedDial {
   readonly target: carry.Target;
   readonly connection?: string;
@@ -40,16 +40,16 @@ export interface ScriptedTunnel {
   readonly hello: tunnel.AgentHello;
   readonly stream: MessageStream<tunnel.AttachResponse, tunnel.AttachRequest>;
   send(kind: NonNullable<tunnel.AttachResponse['kind']>): void;
-  /** Asks for a dial, by default for a user with a session at this root proxy. */
+  /** Sends a dial, by default for a user with a session at this root proxy. */
   dial(request: AskedDial, userRequest?: carry.UserRequest): Promise<Answer>;
-  /** Asks on a lane, and leaves the answer to the test. */
+  /** Sends a dial on a lane without waiting for the outcome. */
   ask(request: AskedDial, userRequest?: carry.UserRequest): Promise<Lane>;
   welcome(changes?: Partial<tunnel.ProxyWelcome>): void;
   /** Welcomes, grants the claim, passes on a policy that allows everything, and gossips that this proxy is the only one. */
   accept(changes?: Partial<tunnel.ProxyWelcome>): void;
   /** The next message of this kind; others are skipped. */
   next<Case extends RequestCase>($case: Case): Promise<Extract<RequestKind, { $case: Case }>>;
-  /** Resolves when the stream is over. */
+  /** Resolves when the stream closes. */
   readonly over: Promise<void>;
 }
 
@@ -61,14 +61,14 @@ const { OutcomeCode: Code } = carry;
 export const DOMAIN = 'xylem.internal';
 const WAIT_MS = 5_000;
 
-/** Rejects when `promise` takes longer than tests should wait. */
+/** Rejects if `promise` does not settle within the test timeout. */
 export function soon<T>(promise: Promise<T>, what: string): Promise<T> {
   const late = Promise.withResolvers<never>();
   const timer = setTimeout(() => late.reject(new Error(`waited ${WAIT_MS} ms for ${what}`)), WAIT_MS);
   return Promise.race([promise, late.promise]).finally(() => clearTimeout(timer));
 }
 
-/** Hands things from where they happen to who awaits them, in order. */
+/** An asynchronous FIFO queue. */
 export class Mailbox<T> {
   readonly #items: T[] = [];
   readonly #waiting: ((item: T) => void)[] = [];
@@ -213,13 +213,13 @@ export function onlyProxy(registry: SigningRegistry, id: string, revision = 10n)
   return registry.snapshot(revision, [proxyInfo(id)]);
 }
 
-/** A user without a network, at the root proxy's end of a lane. */
+/** An in-memory user connection at the root proxy's end of a lane. */
 export function userOf(lane: Lane): { readonly user: Duplex; readonly carried: Connection } {
   const [user, socket] = duplexPair();
   return { user, carried: new Connection(new SocketSide(socket), new LastingSide(lane)) };
 }
 
-/** A certificate authority and one agent with its folder. */
+/** A test CA and one agent's identity directory. */
 export interface TestIdentity {
   readonly authority: CertificateIssuer;
   readonly directory: string;

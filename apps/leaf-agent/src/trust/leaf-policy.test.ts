@@ -9,7 +9,7 @@ import { LeafPolicyCache } from './leaf-policy.ts';
 const AT_MS = 1_000_000;
 const MINUTE_MS = 60_000;
 
-describe('the policy that registries sign for a leaf cluster', () => {
+describe('leaf policy cache', () => {
   let authority: CertificateIssuer;
   let registry: SigningRegistry;
 
@@ -34,7 +34,7 @@ describe('the policy that registries sign for a leaf cluster', () => {
     notBeforeMs: issuedAtMs - BACKDATE_MS,
   });
 
-  it('revokes what was issued before, and nothing later', async () => {
+  it('revokes only credentials issued before the revocation', async () => {
     const policy = known();
     const news = await policy.update(revoking(5n, { 'proxy/p1': AT_MS, 'user/alice': AT_MS }));
     assert.deepEqual(news, { kind: 'accepted', revoked: ['proxy/p1'] });
@@ -51,7 +51,7 @@ describe('the policy that registries sign for a leaf cluster', () => {
     );
   });
 
-  it('is replaced by a newer one only, whichever root proxy passes it on', async () => {
+  it('accepts only newer policies, from any root proxy', async () => {
     const policy = known();
     const old = revoking(4n, {});
     const now = revoking(5n, { 'proxy/p1': AT_MS });
@@ -64,7 +64,7 @@ describe('the policy that registries sign for a leaf cluster', () => {
     assert.equal(policy.refusal(issued('p1', 0)), undefined, 'the record has lapsed');
   });
 
-  it('ends after its 15 minutes, also when the clock is set back; what it revoked stays so', async () => {
+  it('expires after 15 minutes even if the clock is set back, and keeps its revocations', async () => {
     const policy = known();
     assert.equal(policy.current(), undefined);
     await policy.update(revoking(5n, { 'user/alice': AT_MS }));
@@ -76,7 +76,7 @@ describe('the policy that registries sign for a leaf cluster', () => {
     assert.equal(policy.isRevoked('user/alice', 0), true);
   });
 
-  it('A26: is not believed of anybody else, nor for another leaf cluster', async () => {
+  it('A26: rejects a policy from another signer or for another leaf cluster', async () => {
     const policy = known();
     const stranger = SigningRegistry.of(new CertificateIssuer({ domain: DOMAIN, root: await makeRoot(DOMAIN) }));
     const forged = stranger.leafPolicy({ revision: 9n, revoked: new Map([['proxy/p1', AT_MS]]) });

@@ -16,7 +16,7 @@ describe('signed dials', () => {
     at.wallNow += ms;
   };
 
-  it('are made once, and within 30 s, with a minute of grace for clocks', () => {
+  it('are accepted once within 30 s, with one minute of clock tolerance', () => {
     const { at, clocks: own } = clocks();
     const seen = new DialReplayCache(own);
     assert.equal(seen.take('a', SIGNED_MS), 'new');
@@ -29,7 +29,7 @@ describe('signed dials', () => {
     assert.equal(seen.take('c', SIGNED_MS), 'stale');
   });
 
-  it('are bounded: what cannot be remembered is not made', () => {
+  it('are rejected when the replay cache is full', () => {
     const { at, clocks: own } = clocks();
     const seen = new DialReplayCache(own, 2);
     assert.deepEqual(
@@ -40,7 +40,7 @@ describe('signed dials', () => {
     assert.equal(seen.take('c', at.wallNow), 'new');
   });
 
-  it('A16: are not good again when the clock is set back', () => {
+  it('A16: cannot be replayed after the clock is set back', () => {
     const { at, clocks: own } = clocks();
     const seen = new DialReplayCache(own);
     assert.equal(seen.take('a', SIGNED_MS), 'new');
@@ -51,8 +51,8 @@ describe('signed dials', () => {
   });
 });
 
-describe('suspicion', () => {
-  it('lasts twice as long each time, up to a minute, and ends with something true', () => {
+describe('verification backoff', () => {
+  it('doubles up to one minute and resets after a valid statement', () => {
     const suspicion = new VerificationBackoff();
     assert.equal(suspicion.ignores(0), false);
     let now = 0;

@@ -7,7 +7,7 @@ import { TunnelService, tunnel } from '@xylem/wire';
 import { DOMAIN } from '../testing/root.ts';
 import { attach } from './attach.ts';
 
-test('an agent whose certificate is refused is told, so that it asks for a newer one at once', async (t) => {
+test('reports a rejected certificate so that the agent renews it immediately', async (t) => {
   const authority = new CertificateIssuer({ domain: DOMAIN, root: await makeRoot(DOMAIN) });
   const tlsOf = async (identity: Identity): Promise<TlsSource> => {
     const { ca, cert, key } = await authority.issue(identity, 60_000);

@@ -5,7 +5,7 @@ import { readGossip } from '../trust/gossip-admission.ts';
 const revision = 2n ** 64n - 1n;
 const proxy = { id: 'p1', incarnation: 2n ** 64n - 1n, state: 1 as const };
 
-test('reads a snapshot, extremes included', () => {
+test('parses a snapshot, including boundary values', () => {
   assert.deepEqual(readGossip({ revision, proxies: [proxy, { ...proxy, id: 'p2', state: 2 }], statement: '' }), {
     kind: 'gossip',
     snapshot: {
@@ -22,7 +22,7 @@ for (const [what, bad] of [
   ['a proxy with a bad name', { ...proxy, id: 'P1\n' }],
   ['a proxy without a state', { ...proxy, state: 0 as const }],
 ] as const) {
-  test(`refuses ${what} as a whole`, () => {
+  test(`rejects a whole message that contains ${what}`, () => {
     assert.equal(readGossip({ revision, proxies: [proxy, bad], statement: '' }).kind, 'malformed');
   });
 }

@@ -21,14 +21,14 @@ async function tlsOf(identity: Identity, by: CertificateIssuer = authority): Pro
 
 interface Balancer {
   readonly address: string;
-  /** The lanes that came to each root proxy. */
+  /** Lanes that each root proxy accepted. */
   readonly arrived: ReadonlyMap<string, Mailbox<Lane>>;
-  /** The root proxies that the next connections reach; `silent` accepts and never answers, `none` hangs up. */
+  /** Backends for the next connections. `silent` accepts and never responds, and `none` closes the connection. */
   readonly next: string[];
   readonly connections: number;
 }
 
-/** Root proxies p1 and p2 behind a balancer that a test steers. */
+/** Starts root proxies p1 and p2 behind a load balancer that the test controls. */
 async function startBalancer(t: TestContext): Promise<Balancer> {
   const ports = new Map<string, number>();
   const arrived = new Map<string, Mailbox<Lane>>();
@@ -81,7 +81,7 @@ async function lanesTo({ address }: Balancer, changes: Partial<AgentLanePoolOpti
   });
 }
 
-/** A tunnel that makes no connection. */
+/** A dial handler that rejects every dial. */
 const NO_NODES = { dial: () => Promise.resolve(false) };
 
 async function arrives({ arrived }: Balancer, proxy: string): Promise<Lane> {
@@ -90,7 +90,7 @@ async function arrives({ arrived }: Balancer, proxy: string): Promise<Lane> {
   return lane;
 }
 
-test('a lane that reaches another root proxy than the one that wants it is kept for that one', async (t) => {
+test('a lane that reaches a different root proxy is pooled for that root proxy', async (t) => {
   const balancer = await startBalancer(t);
   const lanes = await lanesTo(balancer);
   for (const proxy of ['p1', 'p2']) lanes.tunnelOpened(proxy, 't1', NO_NODES);
@@ -111,7 +111,7 @@ test('a lane that reaches a root proxy without a tunnel is closed', async (t) =>
   await arrives(balancer, 'p1');
 });
 
-test('free lanes go with the last tunnel to their root proxy', async (t) => {
+test('idle lanes close with the last tunnel to their root proxy', async (t) => {
   const balancer = await startBalancer(t);
   const lanes = await lanesTo(balancer);
   for (const id of ['t1', 't2']) lanes.tunnelOpened('p1', id, NO_NODES);
@@ -123,7 +123,7 @@ test('free lanes go with the last tunnel to their root proxy', async (t) => {
   await soon(lane.closed, 'the end at the root proxy');
 });
 
-test('A26: a root proxy that wants lanes without end gets 256', async (t) => {
+test('A26: limits a root proxy to 256 idle lanes', async (t) => {
   const balancer = await startBalancer(t);
   const lanes = await lanesTo(balancer);
   lanes.tunnelOpened('p1', 't1', NO_NODES);
@@ -137,7 +137,7 @@ test('A26: a root proxy that wants lanes without end gets 256', async (t) => {
   last.destroy();
 });
 
-test('a root proxy that is frozen, where the balancer sends a lane, costs a second', async (t) => {
+test('an unresponsive root proxy delays a lane by one second', async (t) => {
   const balancer = await startBalancer(t);
   const lanes = await lanesTo(balancer);
   lanes.tunnelOpened('p1', 't1', NO_NODES);
@@ -149,7 +149,7 @@ test('a root proxy that is frozen, where the balancer sends a lane, costs a seco
   assert.equal(balancer.connections, 2);
 });
 
-test('a balancer that has no root proxy for a moment costs no lane', async (t) => {
+test('retries while the load balancer briefly has no backend', async (t) => {
   const balancer = await startBalancer(t);
   const lanes = await lanesTo(balancer);
   for (const proxy of ['p1', 'p2']) lanes.tunnelOpened(proxy, 't1', NO_NODES);

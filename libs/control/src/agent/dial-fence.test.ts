@@ -6,7 +6,7 @@ import { DialFence } from './dial-fence.ts';
 const mark = fc.record({ incarnation: fc.bigInt({ min: 0n, max: 5n }), token: fc.bigInt({ min: 0n, max: 5n }) });
 const NEVER = { incarnation: 0n, token: 0n };
 
-test('nothing passes after something greater has been seen', () => {
+test('rejects every mark lower than one already seen', () => {
   fc.assert(
     fc.property(fc.array(mark, { minLength: 1 }), (marks) => {
       const fence = new DialFence();
@@ -26,7 +26,7 @@ test('nothing passes after something greater has been seen', () => {
   );
 });
 
-test('a proxy that restarted while no registry answers is served, whatever its earlier lives named', () => {
+test('serves a root proxy that restarted during a registry outage, regardless of earlier incarnations', () => {
   const fence = new DialFence();
   const before = fence.admit('p1', 7n);
   fence.raise('p1', { incarnation: 7n, token: 9n });
@@ -47,7 +47,7 @@ test('an unregistered process is refused once another with its name is registere
   assert.equal(fence.check('p1', { incarnation: 8n, token: 0n }, replacement), undefined);
 });
 
-test('a claim that gets its token does not stop the tunnel whose process it is', () => {
+test('recording a claim does not block the tunnel of the same process', () => {
   const fence = new DialFence();
   const tunnel = fence.admit('p1', 0n);
   fence.raise('p1', { incarnation: 8n, token: 9n });
@@ -62,14 +62,14 @@ test('provisional claims pass at the incarnation that was seen', () => {
   assert.match(fence.check('p1', { incarnation: 7n, token: 8n }, tunnel) ?? '', /token 8 .* stale, 9 has been seen/);
 });
 
-test('proxies do not touch one another', () => {
+test('tracks root proxies independently', () => {
   const fence = new DialFence();
   fence.admit('p1', 7n);
   const other = fence.admit('p2', 1n);
   assert.equal(fence.check('p2', { incarnation: 1n, token: 1n }, other), undefined);
 });
 
-test('what the pool forgot is forgotten', () => {
+test('drops root proxies that left the pool', () => {
   const fence = new DialFence();
   const tunnel = fence.admit('p1', 7n);
   fence.keepOnly(new Set(['p2']));

@@ -76,7 +76,7 @@ class Bench {
     return this.core.status().entries.find((entry) => entry.proxy === proxy)?.state;
   }
 
-  /** A claimed, everything polled. */
+  /** Returns an agent that has claimed root proxy A and has no pending effects. */
   withA(): this {
     this.done();
     this.up(1, 't1', 'a');
@@ -96,7 +96,7 @@ test('the first probe starts in the constructor', () => {
   ]);
 });
 
-test('a dial that the shell forgets gives its permit back, and its late answer is welcome', () => {
+test('reclaims the permit of an unanswered dial and accepts its late result', () => {
   const bench = new Bench({ maxPermits: 1 }).withA();
   assert.deepEqual(dials(bench.gossip('t1', 21n, [{ id: A }, { id: B }])), ['b']);
   const effects = bench.wait(12_000);
@@ -110,7 +110,7 @@ test('a dial that the shell forgets gives its permit back, and its late answer i
   assert.equal(bench.state('b'), 'claimed');
 });
 
-test('without a connection the probe takes turns: chance, then each wanted entry by name', () => {
+test('while disconnected, probes alternate between unsteered and each wanted root proxy', () => {
   const bench = new Bench().withA();
   bench.gossip('t1', 21n, [{ id: A }, { id: B }]);
   bench.fail(2, 'lost');
@@ -124,7 +124,7 @@ test('without a connection the probe takes turns: chance, then each wanted entry
   assert.deepEqual(targets.slice(0, 6), [undefined, 'a', undefined, 'b', undefined, 'a']);
 });
 
-test('a proxy that asks not to be tried soon is not, and is not counted as wanted meanwhile', () => {
+test('honours a requested retry delay and does not count the root proxy as wanted meanwhile', () => {
   const bench = new Bench().withA();
   bench.gossip('t1', 21n, [{ id: A }, { id: B }]);
   bench.fail(2, 'refused', 20_000);
@@ -133,7 +133,7 @@ test('a proxy that asks not to be tried soon is not, and is not counted as wante
   assert.deepEqual(dials(bench.wait(1)), ['b']);
 });
 
-test('backoff resets when a new incarnation is heard of', () => {
+test('resets backoff when a new incarnation appears', () => {
   const bench = new Bench({}, 0.99).withA();
   bench.gossip('t1', 21n, [{ id: A }, { id: B }]);
   for (let dial = 2; dial < 10; dial += 1) {
@@ -144,7 +144,7 @@ test('backoff resets when a new incarnation is heard of', () => {
   assert.deepEqual(dials(bench.gossip('t1', 30n, [{ id: A }, { id: B, incarnation: 25n as Incarnation }])), ['b']);
 });
 
-test('gossip never closes a healthy tunnel, whatever it says', () => {
+test('gossip never closes a healthy tunnel', () => {
   const bench = new Bench().withA();
   for (const [revision, records] of [
     [30n, []],
@@ -158,7 +158,7 @@ test('gossip never closes a healthy tunnel, whatever it says', () => {
   }
 });
 
-test('a tunnel to a proxy that gossip no longer lists is not sought again once it is lost', () => {
+test('does not redial a lost root proxy that gossip has removed', () => {
   const bench = new Bench().withA();
   bench.gossip('t1', 30n, [{ id: B }]);
   bench.up(2, 't2', 'b');
@@ -188,7 +188,7 @@ for (const [end, unregister] of [
     },
   ],
 ] as const) {
-  test(`a proxy that registered while one stood by is gone from the agent's list once it ${end}`, () => {
+  test(`removes a root proxy that registered during standby once it ${end}`, () => {
     const bench = new Bench().withA();
     bench.gossip('t1', 21n, [{ id: A }, { id: B, incarnation: 5n as Incarnation }]);
     bench.up(2, 't2', 'b', 0n);
@@ -201,7 +201,7 @@ for (const [end, unregister] of [
   });
 }
 
-test('a standby that was lost at a proxy which never registered is sought again, though its older record lapsed', () => {
+test('redials a lost standby at an unregistered root proxy whose older record expired', () => {
   const bench = new Bench().withA();
   bench.gossip('t1', 21n, [{ id: A }, { id: B, incarnation: 5n as Incarnation }]);
   bench.up(2, 't2', 'b', 0n);
@@ -272,7 +272,7 @@ test('hostile gossip is bounded: 50 messages of 4,096 proxies each leave no more
   assert.ok(bench.core.status().entries.length <= 2 * 4_096 + 1);
 });
 
-test('what breaks the contract of the shell throws, and says what', () => {
+test('throws a descriptive error when the host violates its contract', () => {
   const bench = new Bench().withA();
   assert.throws(() => bench.up(7, 't9', 'a'), /dial 7 was never started/);
   assert.throws(() => bench.granted('t9'), /tunnel t9 was never established/);
@@ -281,7 +281,7 @@ test('what breaks the contract of the shell throws, and says what', () => {
   assert.throws(() => bench.tell({ type: 'timeout' }), /time went backwards/);
 });
 
-test('moves that cannot happen throw, and say which', () => {
+test('throws on an invalid phase transition', () => {
   assert.throws(() => assertPhaseTransition(A, 'gone', 'claimed'), /pool entry a cannot go from gone to claimed/);
   assert.throws(() => assertPhaseTransition(A, 'seeking', 'claimed'), /cannot go/);
   assert.doesNotThrow(() => assertPhaseTransition(A, 'standby', 'claimed'));

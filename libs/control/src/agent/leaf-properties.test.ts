@@ -8,7 +8,7 @@ import { defaultLeafConfig } from './types.ts';
 import { LeafDiscovery } from './leaf-discovery.ts';
 import type { DialFailure, LeafEffect, LeafEvent } from './types.ts';
 
-/** One step of a shell that keeps its contract, with peers and a balancer that keep none. */
+/** One step of a well-behaved host whose peers and load balancer behave arbitrarily. */
 interface Step {
   readonly kind: number;
   readonly pick: number;
@@ -77,7 +77,7 @@ class WildShell {
     assert.ok(entry !== undefined && entry.state !== 'gone', `dial to ${target}, which is ${entry?.state}`);
   }
 
-  /** Time passes; whatever becomes due happens at its instant, dials' deadlines included. */
+  /** Advances time, firing each timeout and dial deadline when it is due. */
   wait(ms: number): void {
     const until = this.now + ms;
     for (let rounds = 0; ; rounds += 1) {
@@ -169,7 +169,7 @@ function proxyName(value: number): ProxyId {
   return `p${value % 6}` as ProxyId;
 }
 
-/** Gossip in any order: the value decides revision and members. */
+/** Builds a snapshot from a generated value, so that gossip arrives in arbitrary order. */
 function gossip(value: number): Snapshot {
   const revision = BigInt(1 + (value % 37));
   const proxies: ProxyRecord[] = [];
@@ -185,7 +185,7 @@ function gossip(value: number): Snapshot {
   return { revision, proxies };
 }
 
-test('whatever peers do: permits never leak, wanted means a dial is due, tunnels close once', () => {
+test('for any peer behaviour, permits never leak, wanted entries are dialled, and tunnels close once', () => {
   fc.assert(
     fc.property(fc.nat(), steps, (seed, script) => {
       const shell = new WildShell(seed);
@@ -196,7 +196,7 @@ test('whatever peers do: permits never leak, wanted means a dial is due, tunnels
   );
 });
 
-test('leaving closes everything and starts nothing, whatever went before', () => {
+test('shutdown from any state closes all tunnels and starts no dials', () => {
   fc.assert(
     fc.property(fc.nat(), steps, steps, (seed, before, after) => {
       const shell = new WildShell(seed);

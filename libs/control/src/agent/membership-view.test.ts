@@ -19,7 +19,7 @@ function snapshot(revision: bigint, ids: readonly string[]): Snapshot {
   return { revision, proxies };
 }
 
-test('a greater revision that omits a proxy is evidence, an older one is not', () => {
+test('only a newer revision that omits a root proxy marks it as gone', () => {
   const knowledge = new MembershipView(EXPIRY);
   knowledge.receive(snapshot(10n, ['a', 'b']), 0);
   assert.equal(knowledge.receive(snapshot(9n, ['b']), 1), 'older');
@@ -29,7 +29,7 @@ test('a greater revision that omits a proxy is evidence, an older one is not', (
   assert.deepEqual(knowledge.records(2), [B]);
 });
 
-test('what nobody repeats expires, and the next message vouches for it again', () => {
+test('entries expire unless repeated, and the next snapshot restores them', () => {
   const knowledge = new MembershipView(EXPIRY);
   knowledge.receive(snapshot(10n, ['a']), 0);
   assert.equal(knowledge.nextExpiry(0), EXPIRY + 1);
@@ -40,7 +40,7 @@ test('what nobody repeats expires, and the next message vouches for it again', (
   assert.equal(knowledge.verdict(A, EXPIRY + 2).kind, 'ready');
 });
 
-test('a handshake newer than the head is believed until a head covers it', () => {
+test('a handshake newer than the snapshot counts until a snapshot supersedes it', () => {
   const knowledge = new MembershipView(EXPIRY);
   knowledge.receive(snapshot(10n, ['a']), 0);
   knowledge.recordHandshake(B, 15n as Incarnation, 1);
@@ -51,7 +51,7 @@ test('a handshake newer than the head is believed until a head covers it', () =>
   assert.equal(knowledge.verdict(B, 3).kind, 'gone');
 });
 
-test('no head speaks of a root proxy that was never registered', () => {
+test('snapshots never supersede an unregistered root proxy', () => {
   const knowledge = new MembershipView(EXPIRY);
   knowledge.recordHandshake(B, 0n as Incarnation, 1);
   knowledge.receive(snapshot(50n, ['a']), 2);
@@ -59,7 +59,7 @@ test('no head speaks of a root proxy that was never registered', () => {
   assert.equal(knowledge.verdict(B, EXPIRY + 2).kind, 'gone');
 });
 
-test('what handshakes told is bounded, the oldest forgotten first', () => {
+test('handshake records are bounded and evicted oldest first', () => {
   const knowledge = new MembershipView(EXPIRY);
   for (let at = 0; at < MAX_PROXIES + 10; at += 1)
     knowledge.recordHandshake(`p${at}` as ProxyId, 0n as Incarnation, at);
@@ -71,7 +71,7 @@ test('what handshakes told is bounded, the oldest forgotten first', () => {
 });
 
 const tricky = fc.constantFrom(0n, 1n, 2n, 3n, 2n ** 63n, 2n ** 64n - 1n);
-/** Few values, so that equal revisions and equal ids happen; the same id twice in one message, too. */
+/** Uses a small value range, so that equal revisions and duplicate IDs occur. */
 const snapshots: fc.Arbitrary<Snapshot> = fc.record({
   revision: tricky,
   proxies: fc.array(
@@ -84,7 +84,7 @@ const snapshots: fc.Arbitrary<Snapshot> = fc.record({
   ),
 });
 
-test('every order, repetition and subset that holds the greatest message leads to the same knowledge', () => {
+test('any order, repetition or subset that includes the newest snapshot gives the same view', () => {
   const input = fc
     .array(snapshots, { minLength: 1, maxLength: 8 })
     .chain((messages) => fc.tuple(fc.constant(messages), fc.shuffledSubarray([...messages, ...messages]), fc.nat()));
@@ -103,7 +103,7 @@ test('every order, repetition and subset that holds the greatest message leads t
   );
 });
 
-test('a hundred thousand rotations leave no more than the last membership behind', () => {
+test('retains only the last membership after 100,000 rotations', () => {
   const knowledge = new MembershipView(EXPIRY);
   for (let round = 1; round <= 100_000; round += 1) {
     const revision = BigInt(round);

@@ -3,7 +3,7 @@ import { suite, test } from 'node:test';
 import fc from 'fast-check';
 import { HandshakeAdmission } from './admission.ts';
 
-/** When the handshakes of these arrivals begin; undefined for those that are shed. */
+/** Returns the handshake start time for each arrival, or undefined for those that are shed. */
 function begins(arrivals: readonly number[], handshakesPerSecond: number, maxWaitMs: number): (number | undefined)[] {
   const admission = new HandshakeAdmission({ handshakesPerSecond, maxWaitMs }, 0);
   return arrivals.map((at) => {
@@ -18,7 +18,7 @@ const arrivals = fc
 const rate = fc.integer({ min: 1, max: 200 });
 
 suite('admission of handshakes', () => {
-  test('begins no more within any one second than it may, however they come', () => {
+  test('never exceeds the per-second limit for any arrival pattern', () => {
     fc.assert(
       fc.property(arrivals, rate, (times, perSecond) => {
         const begun = begins(times, perSecond, 5_000).filter((at) => at !== undefined);
@@ -30,7 +30,7 @@ suite('admission of handshakes', () => {
     );
   });
 
-  test('keeps nobody waiting longer than it may, and begins them in the order in which they came', () => {
+  test('starts handshakes in FIFO order within the maximum wait', () => {
     fc.assert(
       fc.property(arrivals, rate, (times, perSecond) => {
         let last = 0;
@@ -43,18 +43,18 @@ suite('admission of handshakes', () => {
     );
   });
 
-  test('lets a few come at once after a rest, and the next evenly', () => {
+  test('allows a burst after idle, then spaces handshakes evenly', () => {
     assert.deepEqual(begins([10_000, 10_000, 10_000, 10_000], 10, 5_000), [10_000, 10_000, 10_125, 10_250]);
   });
 
-  test('sheds when the line is full, and takes again when it has moved on', () => {
+  test('sheds connections while the queue is full and accepts them again later', () => {
     const admission = new HandshakeAdmission({ handshakesPerSecond: 10, maxWaitMs: 500 }, 0);
     const waits = Array.from({ length: 8 }, () => admission.arrive(0));
     assert.deepEqual(waits, [0, 125, 250, 375, 500, undefined, undefined, undefined]);
     assert.equal(admission.arrive(1_000), 0);
   });
 
-  test('has room again for as many as began before their time', () => {
+  test('frees a slot for each handshake that started early', () => {
     const admission = new HandshakeAdmission({ handshakesPerSecond: 10, maxWaitMs: 500 }, 0);
     for (let count = 0; count < 6; count += 1) admission.arrive(0);
     assert.equal(admission.arrive(0), undefined);
@@ -63,7 +63,7 @@ suite('admission of handshakes', () => {
     assert.deepEqual([admission.arrive(0), admission.arrive(0), admission.arrive(0)], [375, 500, undefined]);
   });
 
-  test('refuses a rate or a wait that means nothing, naming it', () => {
+  test('rejects an invalid rate or wait and names the option', () => {
     assert.throws(() => new HandshakeAdmission({ handshakesPerSecond: 0, maxWaitMs: 1 }, 0), /handshakesPerSecond/);
     assert.throws(() => new HandshakeAdmission({ handshakesPerSecond: 1, maxWaitMs: -1 }, 0), /maxWaitMs/);
   });

@@ -8,7 +8,7 @@ import type { Member, MemberClaim, LinkEffect, LinkEvent, RegistryRefusal } from
 const TTL_MS = 10_000;
 const A = 'a' as ProxyId;
 
-/** A link under test with everything it did since it was last asked. */
+/** Wraps a RegistryLink and collects its effects. */
 class Bench {
   readonly link: RegistryLink;
   now = 0;
@@ -28,7 +28,7 @@ class Bench {
     return all;
   }
 
-  /** Time passes and timeouts fire. */
+  /** Advances time and fires the timeouts that become due. */
   wait(ms: number): LinkEffect[] {
     const until = this.now + ms;
     const all: LinkEffect[] = [];
@@ -86,7 +86,7 @@ function claim(leaf: string, proxy: string, token: bigint): MemberClaim {
   };
 }
 
-test('registers at once, then says connected and sends heartbeats', () => {
+test('registers immediately, reports the connection and sends heartbeats', () => {
   const bench = new Bench();
   const [open] = bench.done();
   assert.deepEqual(open, { type: 'openSession', session: 1, registry: 'r1:7100', incarnation: 0n });
@@ -105,14 +105,14 @@ test('a lost session resumes at the next registry with its incarnation', () => {
   assert.deepEqual(types(bench.welcome(2)), ['reportConnected', 'sendHeartbeat']);
 });
 
-test('a registry that stops answering heartbeats is left while half the lease remains', () => {
+test('fails over from a registry that stops answering heartbeats while half the lease remains', () => {
   const bench = new Bench().connected();
   const done = bench.wait(TTL_MS / 2);
   assert.ok(types(done).includes('closeSession') && types(done).includes('reportLost'));
   assert.deepEqual(opened(done).incarnation, 7n, 'resumes');
 });
 
-test('a registry that takes the connection but never welcomes is left', () => {
+test('fails over from a registry that never sends a welcome', () => {
   const bench = new Bench();
   bench.done();
   const done = bench.wait(5_000);
@@ -120,7 +120,7 @@ test('a registry that takes the connection but never welcomes is left', () => {
   assert.equal(opened(done).registry, 'r2:7100');
 });
 
-test('events of a session that is over change nothing', () => {
+test('ignores events of a closed session', () => {
   const bench = new Bench().connected();
   bench.tell({ type: 'sessionEnded', session: 1, detail: 'reset' });
   bench.wait(0);
@@ -133,7 +133,7 @@ test('events of a session that is over change nothing', () => {
   assert.equal(bench.link.status().incarnation, 7n);
 });
 
-test('after an eviction it registers anew', () => {
+test('registers again after an eviction', () => {
   const bench = new Bench().connected();
   const done = [...bench.tell({ type: 'evicted', session: 1, detail: 'lease gone' }), ...bench.wait(0)];
   assert.deepEqual(types(done), ['closeSession', 'reportLost', 'openSession']);
@@ -169,7 +169,7 @@ test('backoff grows with each round through the list, up to its ceiling', () => 
   assert.ok(waits.every((wait) => wait <= 5_000) && (waits.at(-1) ?? 0) >= 4_900);
 });
 
-test('membership goes with its statement, stamped as it was signed, whatever the claims do', () => {
+test('reports membership with its statement and signed revision, regardless of claim changes', () => {
   const bench = new Bench().connected();
   const told = (effects: readonly LinkEffect[]) =>
     effects.flatMap((effect) =>
@@ -241,7 +241,7 @@ test('a gap between view and delta ends the session and resumes elsewhere', () =
   assert.equal(bench.link.view()?.members().length, 1);
 });
 
-test('a registry that lags behind what another one told is not shown until it has caught up', () => {
+test('ignores the view of a lagging registry until it catches up', () => {
   const bench = new Bench().connected();
   bench.tell({
     type: 'viewReceived',
@@ -270,7 +270,7 @@ test('a registry that lags behind what another one told is not shown until it ha
   assert.ok(claims?.type === 'reportClaims' && claims.complete, 'everything is new after the lag');
 });
 
-test('a view beyond its bounds is not taken, is shown as a problem, and the next registry is asked', () => {
+test('rejects an oversized view, reports the problem and tries the next registry', () => {
   const bench = new Bench().connected();
   const members = Array.from({ length: 4_097 }, (_, index) => member(`p${index}`));
   const done = bench.tell({ type: 'viewReceived', session: 1, view: { revision: 10n, members, claims: [] } });
@@ -311,7 +311,7 @@ test('drain is repeated until recorded, and again for a new incarnation', () => 
   assert.deepEqual(types(bench.welcome(2, 99n)), ['reportConnected', 'sendHeartbeat', 'sendDrain']);
 });
 
-test('leaving ends with one reportLeft, clean when the registry said so', () => {
+test('leaving emits one reportLeft, which is clean if the registry confirmed it', () => {
   const bench = new Bench().connected();
   assert.deepEqual(types(bench.tell({ type: 'leaveRequested', deadlineMs: 2_000 })), ['sendLeave']);
   assert.deepEqual(bench.tell({ type: 'left', session: 1 }), [{ type: 'reportLeft', clean: true }]);

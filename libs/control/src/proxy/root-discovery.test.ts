@@ -69,7 +69,7 @@ function closed(effects: readonly RootEffect[]): string[] {
   return effects.flatMap((effect) => (effect.type === 'closeTunnel' ? [`${effect.tunnel} ${effect.reason}`] : []));
 }
 
-test('a duplicate id is refused by a line that names agent and both instances', () => {
+test('rejects a duplicate ID with a message that names the agent and both instances', () => {
   const bench = new Bench();
   bench.attach('t1', 'a1', '0123456789abcdef');
   bench.attach('t2', 'a1', 'fedcba9876543210');
@@ -79,7 +79,7 @@ test('a duplicate id is refused by a line that names agent and both instances', 
   assert.doesNotMatch(refusal.detail, /0123456789/);
 });
 
-test('a tunnel whose instance comes back by another one is closed when it is silent, and its claim stays with the agent', () => {
+test('closes an unresponsive tunnel when its agent reconnects, and the agent keeps the claim', () => {
   const bench = new Bench();
   bench.attach('t1', 'a1');
   bench.attach('t2', 'a2');
@@ -89,7 +89,7 @@ test('a tunnel whose instance comes back by another one is closed when it is sil
   assert.equal(bench.states(), 't2=standby t3=provisional');
 });
 
-test('a challenged tunnel that closes by itself settles the challenge at once', () => {
+test('a challenge ends immediately if the challenged tunnel closes', () => {
   const bench = new Bench();
   bench.attach('t1', 'a1');
   bench.attach('t2', 'a1', 'a1-2');
@@ -103,7 +103,7 @@ test('another instance cannot replace a tunnel that is not its own', () => {
   assert.deepEqual(types(bench.attach('t3', 'a2', 'a2-1', { replaces: 't1' })), ['reportHeld']);
 });
 
-test('a replaced tunnel may finish, but not for ever', () => {
+test('a replaced tunnel is closed after the linger period', () => {
   const bench = new Bench();
   bench.attach('t1', 'a1');
   bench.attach('t2', 'a1', 'a1-1', { replaces: 't1' });
@@ -112,7 +112,7 @@ test('a replaced tunnel may finish, but not for ever', () => {
   assert.deepEqual(closed(bench.wait(1)), ['t1 replaced']);
 });
 
-test('at most four newcomers wait for one challenge', () => {
+test('at most four new tunnels wait for one challenge', () => {
   const bench = new Bench();
   bench.attach('t0', 'a1');
   for (let index = 1; index <= 4; index += 1)
@@ -120,14 +120,14 @@ test('at most four newcomers wait for one challenge', () => {
   assert.deepEqual(closed(bench.attach('t5', 'a1', 'n5')), ['t5 overloaded']);
 });
 
-test('standbys beyond the bound are unwanted', () => {
+test('rejects standbys above the limit', () => {
   const bench = new Bench({ maxStandbysPerLeaf: 1 });
   for (const name of ['a1', 'a2']) bench.attach(`t-${name}`, name);
   assert.deepEqual(closed(bench.attach('t-a3', 'a3')), ['t-a3 standby-unwanted']);
   assert.equal(bench.states(), 't-a1=provisional t-a2=standby');
 });
 
-test('what a registry answers too late, twice or to nobody changes nothing', () => {
+test('ignores late, duplicate and unsolicited registry responses', () => {
   const bench = new Bench();
   bench.tell({ type: 'registryConnected', incarnation: 7n as Incarnation });
   bench.attach('t1', 'a1');
@@ -146,7 +146,7 @@ test('what a registry answers too late, twice or to nobody changes nothing', () 
   assert.equal(bench.core.status().unrecorded, 0);
 });
 
-test('a record of an older incarnation is waited out, not taken for a rival', () => {
+test('waits for the record of an older incarnation to expire', () => {
   const bench = new Bench();
   bench.tell({ type: 'registryConnected', incarnation: 7n as Incarnation });
   bench.attach('t1', 'a1');
@@ -162,7 +162,7 @@ test('a record of an older incarnation is waited out, not taken for a rival', ()
   assert.ok(lost?.type === 'closeTunnel' && lost.reason === 'claim-lost' && lost.detail.includes('a9'));
 });
 
-test('a record of our incarnation that no grant of ours made is released by its token; the holder keeps the claim', () => {
+test('releases an unknown record of its own incarnation, and the holder keeps the claim', () => {
   const bench = new Bench();
   bench.tell({ type: 'registryConnected', incarnation: 7n as Incarnation });
   bench.attach('t1', 'a1');
@@ -176,7 +176,7 @@ test('a record of our incarnation that no grant of ours made is released by its 
   assert.equal(bench.states(), 't1=claimed');
 });
 
-test('a record that the view lacks is written again, one that nobody wants is released', () => {
+test('rewrites missing records and releases unwanted ones', () => {
   const bench = new Bench();
   bench.tell({ type: 'registryConnected', incarnation: 7n as Incarnation });
   bench.attach('t1', 'a1');
@@ -204,7 +204,7 @@ test('a record that the view lacks is written again, one that nobody wants is re
   assert.deepEqual(bench.tell({ ...observed, complete: false, revision: 53n, claims: [foreign] }), []);
 });
 
-test('an older record in the place of ours, which came back with a backup, is released by its token', () => {
+test('releases an older record that a backup restored', () => {
   const bench = new Bench();
   bench.tell({ type: 'registryConnected', incarnation: 7n as Incarnation });
   const record = bench.attach('t1', 'a1').find((effect) => effect.type === 'recordClaim');
@@ -223,7 +223,7 @@ test('an older record in the place of ours, which came back with a backup, is re
   assert.deepEqual(types(bench.tell(observed)), ['releaseClaim']);
 });
 
-test('a thousand claims are recorded through a bounded number of requests at once', () => {
+test('records 1,000 claims with bounded concurrency', () => {
   const bench = new Bench();
   for (let index = 0; index < 1_000; index += 1) {
     bench.tell({
@@ -266,7 +266,7 @@ test('no two grants ever share a nonce, in one process or two', () => {
   assert.equal(nonces.size, 150);
 });
 
-test('10,000 tunnels are told of a change, each once, without the machine slowing down', () => {
+test('sends a membership change to 10,000 tunnels once each, without slowing down', () => {
   const core = new RootDiscovery(defaultRootConfig('p' as ProxyId), seededRandom(1), 0);
   const record = { id: 'p' as ProxyId, incarnation: 7n as Incarnation, state: 'ready' as const };
   const started = performance.now();
@@ -290,7 +290,7 @@ test('10,000 tunnels are told of a change, each once, without the machine slowin
   assert.ok(performance.now() - started < 5_000);
 });
 
-test('gossip carries what was signed about it, the newest statement of the same list', () => {
+test('gossip includes the newest statement for the same member list', () => {
   const bench = new Bench();
   bench.attach('t1', 'a1');
   const record = { id: 'p' as ProxyId, incarnation: 7n as Incarnation, state: 'ready' } as const;
@@ -309,14 +309,14 @@ test('gossip carries what was signed about it, the newest statement of the same 
   assert.deepEqual(signed(told(8n, 'late')), []);
 });
 
-test('what breaks the contract of the shell throws, and says what', () => {
+test('throws a descriptive error when the host violates its contract', () => {
   const bench = new Bench();
   bench.attach('t1', 'a1');
   assert.throws(() => bench.attach('t1', 'a1'), /tunnel t1 is attached already/);
   assert.throws(() => bench.on('tunnelClosed', 't9'), /tunnel t9 was never attached/);
 });
 
-test('moves that cannot happen throw, and say which', () => {
+test('throws on an invalid phase transition', () => {
   const names = { leaf: 'l' as LeafId, agent: 'a' as AgentId, nonce: 'n' as InstanceNonce };
   const tunnel: RootTunnel = {
     id: 't1' as TunnelId,

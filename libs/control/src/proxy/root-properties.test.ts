@@ -26,7 +26,7 @@ const steps = fc.array(
 
 type Request = Extract<RootEffect, { type: 'recordClaim' | 'releaseClaim' }>;
 
-/** etcd and a registry that may lose answers, apply late and forget sessions. */
+/** Model of a store and registry that may lose responses, apply writes late and drop sessions. */
 class StoreModel {
   readonly claims = new Map<string, RecordedClaim>();
   revision = 100n;
@@ -69,9 +69,9 @@ class WildShell {
   readonly tunnels = new Map<TunnelId, Tunnel>();
   readonly told = new Set<TunnelId>();
   readonly pending: Request[] = [];
-  /** Answers under way when the session broke. */
+  /** Responses that were in flight when the session broke. */
   readonly late: RootEvent[] = [];
-  /** Our own view of S1: who was granted which claim and has not lost it. */
+  /** Independent record of the current claim holders, for checking S1. */
   readonly active = new Map<string, TunnelId>();
   connected = false;
   now = 0;
@@ -175,7 +175,7 @@ class WildShell {
     this.tell({ type: 'attachRequested', tunnel: id, ...names, replaces });
   }
 
-  /** A registry answers: truly, not at all, or not at all after having acted. */
+  /** Answers a request, drops it, or applies it and drops the response. */
   #answer(pick: number, value: number): void {
     if (!this.connected || this.pending.length === 0) return;
     const [request] = this.pending.splice(pick % this.pending.length, 1);
@@ -195,7 +195,7 @@ class WildShell {
     this.connect(value % 3 === 0);
   }
 
-  /** The session's view arrives: everything etcd has of our claims. */
+  /** Delivers the view of all this root proxy's recorded claims. */
   observe(): void {
     const claims = [...this.store.claims].map(([leaf, record]) => ({
       leaf: leaf as LeafId,
@@ -230,7 +230,7 @@ class WildShell {
     this.core.checkInvariants();
   }
 
-  /** Everything works again: what etcd has must come to equal the claims in memory. */
+  /** Heals all faults, after which the store must converge to the claims in memory. */
   heal(): void {
     if (!this.connected) this.connect(false);
     for (
@@ -252,7 +252,7 @@ class WildShell {
   }
 }
 
-test('whatever agents and registries do: S1 holds, releases hurt nobody, etcd converges', () => {
+test('for any agent and registry behaviour, S1 holds, releases are safe, and the store converges', () => {
   fc.assert(
     fc.property(fc.nat(), steps, (seed, script) => {
       const shell = new WildShell(seed);

@@ -20,7 +20,7 @@ const KEYS = ['p1', 'p2', 'p3'].flatMap((proxy) => [
   `/xylem/v1/claims/tokyo/${proxy}`,
 ]);
 
-/** Writes and deletes of known keys, one revision each; `present` stays what a list would give. */
+/** Applies writes and deletes, one revision each, and keeps `present` equal to what a list would return. */
 function history(steps: readonly (readonly [number, boolean])[]): {
   readonly events: readonly StoreEvent[];
   readonly lists: readonly (readonly KeyValue[])[];
@@ -51,7 +51,7 @@ function revisionOf(event: StoreEvent): bigint {
 
 const key = (claim: { readonly leaf: string; readonly proxy: string }): string => `${claim.leaf}/${claim.proxy}`;
 
-/** What a receiver of the delta has afterwards. */
+/** Returns the receiver's state after applying the delta. */
 function applied(view: View, delta: ViewDelta): View {
   assert.deepEqual(view.revision, delta.from);
   const members = new Map<string, View['members'][number]>(view.members.map((member) => [member.record.id, member]));
@@ -65,7 +65,7 @@ function applied(view: View, delta: ViewDelta): View {
   return { revision: delta.to, members: sorted(members), claims: sorted(claims) };
 }
 
-test('a view and the deltas after it are the view at the end; watching and listing agree at every revision', () => {
+test('a view plus its deltas equals the final view, and watch and list agree at every revision', () => {
   const steps = fc.array(fc.tuple(fc.nat(), fc.boolean()), { minLength: 1, maxLength: 40 });
   fc.assert(
     fc.property(steps, fc.array(fc.nat(), { maxLength: 6 }), (script, cuts) => {
@@ -105,7 +105,7 @@ test('a list after a gap changes exactly what differs', () => {
   assert.deepEqual([[...changes.members], [...changes.claims.keys()]], [['p1'], ['/xylem/v1/claims/berlin/p1']]);
 });
 
-test('records that cannot be read and keys of others count as absent, and are told once', () => {
+test('treats malformed records and foreign keys as absent, and reports them once', () => {
   const junk = ['/xylem/v1/proxies/p1', '/xylem/v1/notes/of/somebody'].map((name) => ({
     key: name,
     value: 'junk',
@@ -133,7 +133,7 @@ test('claims of each leaf cluster are counted', () => {
   assert.deepEqual([view.claimCount, view.claimsOf(berlin.leaf), view.members()], [2, 1, []]);
 });
 
-test('who attends a root proxy is nothing that root proxies see', () => {
+test('session changes are not visible to root proxies', () => {
   const view = new ClusterView();
   const own = { key: '/xylem/v1/proxies/p1', createRevision: 2n, lease: 1n };
   const put = (value: string, modRevision: bigint): StoreEvent => ({ type: 'put', kv: { ...own, value, modRevision } });
@@ -143,7 +143,7 @@ test('who attends a root proxy is nothing that root proxies see', () => {
   assert.deepEqual([attended.members.size, attended.seenMembers.size], [1, 0]);
 });
 
-test('a root proxy is lost when its record goes before it said that it drains', () => {
+test('reports a root proxy as lost if its record disappears without a drain', () => {
   const own = { key: '/xylem/v1/proxies/p1', createRevision: 2n, lease: 1n };
   const put = (draining: boolean, revision: bigint): StoreEvent => {
     const value = JSON.stringify({ ...JSON.parse(MEMBER), draining });

@@ -4,7 +4,7 @@ import { LeaseTracker } from './lease-tracker.ts';
 
 const HEARTBEAT_MS = 2_500;
 
-test('one keepalive is on its way at a time, until patience ends', () => {
+test('allows one keepalive in flight until it is overdue', () => {
   const life = new LeaseTracker(1n, HEARTBEAT_MS, 10_000);
   assert.ok(life.shouldSend(0));
   life.sent(0);

@@ -17,11 +17,11 @@ import {
 const name = fc.stringMatching(/^[a-z0-9](?:[a-z0-9-]{0,61}[a-z0-9])?$/);
 const proxy = name.filter(isProxyName).map((text) => text as ProxyId);
 const big = fc.bigInt({ min: 0n, max: 2n ** 63n - 1n });
-/** Plain objects, as decoding makes them. */
+/** Converts to plain objects, for comparison with decoded records. */
 const PLAIN = { noNullPrototype: true };
 const nonce = fc.stringMatching(/^[A-Za-z0-9._:-]{1,64}$/).map((text) => text as InstanceNonce);
 
-test('keys are read as they were made, under the prefix that is watched', () => {
+test('keys round-trip and are under the watched prefix', () => {
   fc.assert(
     fc.property(
       name.map((text) => text as LeafId),
@@ -59,7 +59,7 @@ test('any other key is foreign', () => {
   );
 });
 
-test('records are read as they were written', () => {
+test('records round-trip', () => {
   const text = fc.string({ unit: 'binary', maxLength: 40 });
   const attendance = fc.record({ registry: text, boot: text, session: text, address: text, since: text }, PLAIN);
   const member = fc.record(
@@ -78,7 +78,7 @@ test('records are read as they were written', () => {
   fc.assert(fc.property(claim, (record) => assert.deepEqual(decodeClaim(encodeRecord(record)), record)));
 });
 
-test('nothing that is not a record is taken for one, and nothing makes reading it fail', () => {
+test('decoding invalid input returns undefined and never throws', () => {
   const hostile = fc.oneof(
     fc.string({ unit: 'binary' }),
     fc.json(),

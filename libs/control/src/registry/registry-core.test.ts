@@ -3,7 +3,7 @@ import { test } from 'node:test';
 import { memberKey, decodeMember } from './records.ts';
 import { Bench } from '../testing/bench.ts';
 
-/** The session that attends p1, as the store says. */
+/** Returns the session in p1's member record. */
 function attending(bench: Bench): string | undefined {
   return decodeMember(bench.store.kvs.get(memberKey('p1'))?.value ?? '')?.attendance?.session;
 }
@@ -25,7 +25,7 @@ test('only heartbeats keep a lease alive', () => {
   assert.equal(sent(), before + 1);
 });
 
-test('a session without a message is closed, and the record says at once that nobody attends', () => {
+test('closes an idle session and immediately removes it from the member record', () => {
   const bench = new Bench();
   const session = bench.attach('p1');
   assert.equal(attending(bench), session.id);
@@ -37,7 +37,7 @@ test('a session without a message is closed, and the record says at once that no
   assert.equal(attending(bench), undefined);
 });
 
-test('a registry that was paused blames nobody, but waits no second time', () => {
+test('extends the session timeout once after the registry was paused', () => {
   const bench = new Bench();
   const session = bench.attach('p1');
   bench.pause(60_000);
@@ -48,7 +48,7 @@ test('a registry that was paused blames nobody, but waits no second time', () =>
   assert.equal(session.closed, 'silent');
 });
 
-test('who does not read gets no delta, and a full view once it reads again', () => {
+test('skips deltas under backpressure and sends a full view when it clears', () => {
   const bench = new Bench();
   const [slow, quick] = [bench.attach('p1'), bench.attach('p2')];
   const deltas = slow.all('viewDeltaReceived').length;
@@ -66,7 +66,7 @@ test('who does not read gets no delta, and a full view once it reads again', () 
   assert.equal(slow.all('viewDeltaReceived').length, deltas + 1);
 });
 
-test('what changed in one revision is told in one delta, and nothing is told when nothing visible changed', () => {
+test('sends one delta per revision, and none if nothing visible changed', () => {
   const bench = new Bench();
   const session = bench.attach('p1');
   const before = session.all('viewDeltaReceived').length;
@@ -94,7 +94,7 @@ function claimOf(leaf: string): {
   return { type: 'put', key: `/xylem/v1/claims/${leaf}/p9`, value, lease: 0n };
 }
 
-test('an instance whose rival goes within the grace is welcomed as if it had never been there', () => {
+test('welcomes an instance if its duplicate disappears within the grace period', () => {
   const bench = new Bench();
   const old = bench.attach('p1', 'old');
   const young = bench.open('p1').hello('p1', 'young');
@@ -107,7 +107,7 @@ test('an instance whose rival goes within the grace is welcomed as if it had nev
   assert.equal(young.closed, undefined);
 });
 
-test('an instance whose rival stays is refused by its name after the grace', () => {
+test('rejects an instance if its duplicate remains after the grace period', () => {
   const bench = new Bench();
   const old = bench.attach('p1', 'old');
   const young = bench.open('p1').hello('p1', 'young');
@@ -138,7 +138,7 @@ test('sessions, requests and claims of one leaf cluster are bounded', () => {
   assert.equal(first.closed, undefined);
 });
 
-test('a store that went back is refused for good, in words that name the remedy', () => {
+test('stops serving after a store rollback and reports the remedy', () => {
   const bench = new Bench();
   const session = bench.attach('p1');
   bench.store.revision = 1n;
@@ -156,7 +156,7 @@ test('a store that went back is refused for good, in words that name the remedy'
   assert.equal(bench.reports.filter(({ type }) => type === 'storeWentBack').length, 1);
 });
 
-test('a root proxy that has seen the store further on is refused alone: it may lie', () => {
+test('a root proxy that claims a future revision is rejected without affecting others', () => {
   const bench = new Bench();
   bench.open('p1').hello('p1', 'one', bench.store.revision).only('welcomed');
   const ahead = bench.store.revision + 1n;
@@ -177,7 +177,7 @@ test('a root proxy is not resumed by a record older than its own, which a restor
   assert.ok(again.only('welcomed').incarnation > first.incarnation + 500n);
 });
 
-test('operations beyond the bound wait in line', () => {
+test('queues operations above the concurrency limit', () => {
   const bench = new Bench({ maxOperations: 4 });
   const session = bench.attach('p1');
   bench.answering = false;
@@ -187,7 +187,7 @@ test('operations beyond the bound wait in line', () => {
   assert.equal(session.all('claimRecorded').length, 10);
 });
 
-test('an acquire that had happened although its outcome was unknown is recognised by its nonce', () => {
+test('recognizes a write with an unknown outcome by its nonce', () => {
   const bench = new Bench();
   const session = bench.attach('p1');
   bench.answering = false;
@@ -203,7 +203,7 @@ test('an acquire that had happened although its outcome was unknown is recognise
   assert.equal(session.only('claimRecorded').token, created);
 });
 
-test('while the store does not answer every request hears that its outcome is unknown, and leave ends the session', () => {
+test('while the store is down, requests have unknown outcomes and leave closes the session', () => {
   const bench = new Bench();
   const session = bench.attach('p1');
   bench.answering = false;
@@ -259,7 +259,7 @@ test('shutting down refuses every session, old and new, and leaves leases alone'
   assert.equal(bench.core.status().why, 'shutting down');
 });
 
-test('the same instance goes on at another replica, and the session here is over', () => {
+test('closes the session when its instance resumes at another replica', () => {
   const bench = new Bench();
   const session = bench.attach('p1');
   const other = new Bench({ registry: 'r2', boot: 'other' }, bench.store);
@@ -271,7 +271,7 @@ test('the same instance goes on at another replica, and the session here is over
   assert.equal(there.closed, undefined);
 });
 
-test('nothing is asked of the store by a session that said nothing, and it does not stay for ever', () => {
+test('a session without a hello makes no store requests and times out', () => {
   const bench = new Bench();
   const before = bench.store.revision;
   const session = bench.open();

@@ -6,7 +6,7 @@ import { DEFAULT_REGISTRY_CONFIG } from './types.ts';
 import type { RegistryEffect } from './types.ts';
 import { WatchCursor } from './watch-cursor.ts';
 
-/** A cursor whose store says what the test wants it to. */
+/** Wraps a WatchCursor with a scripted store. */
 class Bench {
   readonly reactor = new Reactor(
     { ...DEFAULT_REGISTRY_CONFIG, registry: 'r', boot: 'b', storeName: 's', listPageSize: 2 },
@@ -21,7 +21,7 @@ class Bench {
   header: StoreHeader = { cluster: 1n, revision: 10n, term: 1n };
   keys: readonly string[] = [];
 
-  /** Performs effects, answering operations; returns those left over, watches above all. */
+  /** Answers store operations and returns the remaining effects, which are mainly watches. */
   run(): readonly RegistryEffect[] {
     const left: RegistryEffect[] = [];
     for (let effect = this.reactor.pollEffect(); effect !== undefined; effect = this.reactor.pollEffect()) {
@@ -31,7 +31,7 @@ class Bench {
     return left;
   }
 
-  /** The cursor waits for the moment, or for longer after a failure. */
+  /** Advances time past the cursor's retry delay. */
   wait(ms: number): readonly RegistryEffect[] {
     this.reactor.now += ms;
     this.reactor.timeout();
@@ -86,7 +86,7 @@ test('lists page by page as of one revision, then watches from the next', () => 
   assert.deepEqual(bench.told, ['list@10: abcde']);
 });
 
-test('after a break, and another before anything was told, it goes on at the revision after the last event', () => {
+test('resumes after the last event when the watch breaks repeatedly', () => {
   const bench = started();
   bench.cursor.advanced(1, [put(11n), put(14n)], 14n);
   bench.header = { ...bench.header, revision: 20n };
@@ -107,7 +107,7 @@ test('after a compaction it lists again', () => {
   assert.deepEqual(bench.told, ['list@10: ', 'list@30: ']);
 });
 
-test('while the store fails it tries again and again, with pauses', () => {
+test('retries with backoff while the store is failing', () => {
   const bench = started();
   let asked = 0;
   for (let watch = 1, ms = 0; ms < 20_000; ms += 100) {

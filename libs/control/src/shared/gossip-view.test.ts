@@ -35,7 +35,7 @@ for (const [what, message] of [
   });
 }
 
-test('accepts a message of the greatest size and the greatest numbers', () => {
+test('accepts a message with the maximum size and values', () => {
   const full = Array.from({ length: MAX_PROXIES }, (_, index) => record(`p${index}`, UINT64_MAX));
   assert.equal(checkSnapshot(snapshotOf(full, UINT64_MAX)), undefined);
 });

@@ -6,7 +6,7 @@ import { Liveness, quietDeadAfterMs, type LivenessEffect } from './liveness.ts';
 
 const CONFIG = { intervalMs: 5_000, deadAfterMs: 10_000 };
 
-/** Of a tunnel that carries a connection. */
+/** Liveness of a tunnel that is in use. */
 function usedLiveness(random: ReturnType<typeof fixedRandom>): Liveness {
   const liveness = new Liveness(CONFIG, random, 0);
   liveness.handle({ type: 'useChanged', isUsed: true }, 0);
@@ -19,7 +19,7 @@ function effects(liveness: Liveness): LivenessEffect[] {
   return all;
 }
 
-/** Fires the next timeout, late by `lagMs`, and returns the instant and what came of it. */
+/** Fires the next timeout `lagMs` late, and returns its time and effects. */
 function fire(liveness: Liveness, lagMs = 0): { at: number; effects: LivenessEffect[] } {
   const at = (liveness.nextTimeout() ?? Number.NaN) + lagMs;
   liveness.handle({ type: 'timeout' }, at);
@@ -55,14 +55,14 @@ test('declares a silent peer dead once, within deadAfterMs of its last sign of l
   assert.deepEqual(effects(liveness), []);
 });
 
-test('a PONG with a wrong nonce is no sign of life', () => {
+test('ignores a PONG with the wrong nonce', () => {
   const liveness = usedLiveness(fixedRandom(0));
   const nonce = pingOf(fire(liveness).effects);
   for (const wrong of [nonce + 1n, 0n, 2n ** 64n - 1n]) liveness.handle({ type: 'pongReceived', nonce: wrong }, 100);
   assert.equal(fire(liveness).effects[0]?.type, 'declareDead');
 });
 
-test('when its own timer fires late it asks again before it blames', () => {
+test('pings again instead of declaring the peer dead when its own timer is late', () => {
   const liveness = usedLiveness(fixedRandom(0));
   fire(liveness);
   const late = fire(liveness, 30_000);
@@ -95,7 +95,7 @@ test('challenges cannot keep a dead tunnel alive', () => {
   assert.ok(dead !== undefined && dead <= CONFIG.deadAfterMs + 100, `dead at ${dead}`);
 });
 
-test('whatever comes in, a deadline is always set until the peer is dead, and dead is final', () => {
+test('always has a deadline until the peer is dead, which is final', () => {
   const step = fc.record({ kind: fc.nat(2), pick: fc.nat(20), waitMs: fc.nat(12_000) });
   fc.assert(
     fc.property(fc.nat(), fc.array(step, { maxLength: 80, size: 'max' }), (seed, script) => {
@@ -120,7 +120,7 @@ test('whatever comes in, a deadline is always set until the peer is dead, and de
   );
 });
 
-test('a message is a sign of life: no PING for another interval, and death is counted from it', () => {
+test('any message postpones the next PING and resets the timeout', () => {
   const liveness = usedLiveness(fixedRandom(0));
   for (let at = 4_000; at <= 40_000; at += 4_000) {
     liveness.handle({ type: 'messageReceived' }, at);
@@ -131,7 +131,7 @@ test('a message is a sign of life: no PING for another interval, and death is co
   assert.deepEqual([death.at, death.effects.at(-1)?.type], [50_000, 'declareDead']);
 });
 
-test('an unused tunnel is asked a quarter as often, and at once when it is used', () => {
+test('pings an idle tunnel a quarter as often, and immediately when it is used', () => {
   const liveness = new Liveness(CONFIG, fixedRandom(0), 0);
   liveness.handle({ type: 'pongReceived', nonce: pingOf(fire(liveness).effects) }, 0);
   assert.equal(liveness.nextTimeout(), 4 * CONFIG.intervalMs);
@@ -146,7 +146,7 @@ test('an unused tunnel is asked a quarter as often, and at once when it is used'
   assert.deepEqual([death.at, death.effects.at(-1)?.type], [23_000, 'declareDead']);
 });
 
-test('a silent peer of an unused tunnel is dead within quietDeadAfterMs', () => {
+test('detects a dead peer on an idle tunnel within the idle timeout', () => {
   const liveness = new Liveness(CONFIG, fixedRandom(0), 0);
   liveness.handle({ type: 'pongReceived', nonce: pingOf(fire(liveness).effects) }, 10);
   fire(liveness);
@@ -155,6 +155,6 @@ test('a silent peer of an unused tunnel is dead within quietDeadAfterMs', () => 
   assert.ok(death.at <= 10 + quietDeadAfterMs(CONFIG), `dead at ${death.at}`);
 });
 
-test('refuses an interval of nothing', () => {
+test('rejects a zero interval', () => {
   assert.throws(() => new Liveness({ intervalMs: 0, deadAfterMs: 1 }, fixedRandom(0), 0), RangeError);
 });

@@ -5,20 +5,20 @@ import { destinationOf } from './steering.ts';
 import type { Destination } from './steering.ts';
 
 const OWN = 'p1' as ProxyId;
-/** One calls itself by a name that is reserved. */
+/** One of the members uses a reserved name. */
 const MEMBERS: ReadonlySet<string> = new Set(['p1', 'p2', 'registry']);
 
 function of(name: string | undefined): Destination {
   return destinationOf(name, OWN, 'xylem.internal', (proxy) => MEMBERS.has(proxy));
 }
 
-test('leads to a live member that is named, and otherwise nowhere else', () => {
+test('routes to the named member, and otherwise locally', () => {
   assert.deepEqual(of('p2.xylem.internal'), { kind: 'proxy', proxy: 'p2' });
   const others = ['p1.xylem.internal', 'xylem.internal', 'p9.xylem.internal', 'p2.other', 'registry.xylem.internal'];
   for (const name of [...others, undefined]) assert.deepEqual(of(name), { kind: 'here' }, name);
 });
 
-test('leads to a registry by the name of enrolment, and by no other', () => {
+test('routes only the enrolment name to a registry', () => {
   for (const name of ['enrol.xylem.internal', 'ENROL.xylem.internal.']) {
     assert.deepEqual(of(name), { kind: 'enrolment' });
   }

@@ -50,12 +50,12 @@ export class TestSession {
     this.say({ type: 'recordClaim', request, leaf, agent: 'a', nonce });
   }
 
-  /** The messages of one type so far. */
+  /** Returns the messages of one type received so far. */
   all<T extends SessionReply['type']>(type: T): readonly Extract<SessionReply, { readonly type: T }>[] {
     return this.sent.filter((reply): reply is Extract<SessionReply, { readonly type: T }> => reply.type === type);
   }
 
-  /** The only message of its type so far. */
+  /** Returns the single message of this type received so far. */
   only<T extends SessionReply['type']>(type: T): Extract<SessionReply, { readonly type: T }> {
     const all = this.all(type);
     assert.equal(all.length, 1, `one ${type} among: ${this.sent.map((reply) => reply.type).join(', ')}`);
@@ -65,7 +65,7 @@ export class TestSession {
   }
 }
 
-/** A core with a store that answers at once, unless `answering` or `watching` says otherwise, and a clock that stands. */
+/** Test harness for RegistryCore with a manual clock. `answering` and `watching` control whether the store responds. */
 export class Bench {
   readonly store: TinyStore;
   readonly core: RegistryCore;
@@ -104,7 +104,7 @@ export class Bench {
     return session;
   }
 
-  /** A session past its welcome. */
+  /** Opens a session and completes its registration. */
   attach(proxy: string, nonce = `${proxy}-nonce`): TestSession {
     const session = this.open(proxy).hello(proxy, nonce);
     session.only('welcomed');
@@ -116,7 +116,7 @@ export class Bench {
     this.#settle();
   }
 
-  /** Lets time go by, waking the core whenever it asked for it. */
+  /** Advances time, firing each timeout when it is due. */
   pass(ms: number): void {
     const until = this.now + ms;
     for (let at = this.core.nextTimeout(); at !== undefined && at <= until; at = this.core.nextTimeout()) {
@@ -126,13 +126,13 @@ export class Bench {
     this.now = until;
   }
 
-  /** Time goes by while this process does not run. */
+  /** Advances time as if the process were paused. */
   pause(ms: number): void {
     this.now += ms;
     this.handle({ type: 'timeout' });
   }
 
-  /** Answers the operation that waits longest. */
+  /** Answers the oldest pending operation. */
   answer(outcome?: StoreOutcome): void {
     const waiting = this.waiting.shift();
     assert.ok(waiting !== undefined, 'an operation waits');
@@ -143,7 +143,7 @@ export class Bench {
     });
   }
 
-  /** Hands on what the watch has. */
+  /** Delivers pending watch events. */
   pumpWatch(): void {
     for (let next = this.store.events.shift(); next !== undefined; next = this.store.events.shift()) {
       if (this.#watch !== undefined && next.revision >= this.#next && next.events.length > 0) {

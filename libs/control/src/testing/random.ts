@@ -1,6 +1,6 @@
 import type { Random } from '@xylem/base';
 
-/** Reproducible chance: a small 32-bit generator (mulberry32). All sites share one sequence. */
+/** Returns a seeded 32-bit generator (mulberry32). All call sites share one sequence. */
 export function seededRandom(seed: number): Random {
   let state = seed >>> 0;
   return {
@@ -13,7 +13,7 @@ export function seededRandom(seed: number): Random {
   };
 }
 
-/** Always the same draw: 0 makes every jittered wait its shortest. */
+/** Returns a generator with a constant value. Zero makes every jittered delay its minimum. */
 export function fixedRandom(draw: number): Random {
   return { next: () => draw };
 }

@@ -76,7 +76,7 @@ function pair(word: string): [string, string] {
   return [key, value];
 }
 
-/** `a`, `a@5`, `a@5!` (draining). */
+/** Parses `a`, `a@5` or `a@5!` (draining). */
 function parseRecord(text: string): ProxyRecord {
   const [id = '', incarnation = '1'] = text.replace('!', '').split('@');
   const state = text.endsWith('!') ? 'draining' : 'ready';

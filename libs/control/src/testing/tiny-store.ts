@@ -11,11 +11,11 @@ import { PREFIX } from '../registry/records.ts';
 
 const ABSENT = { createRevision: 0n, modRevision: 0n, value: undefined };
 
-/** Just enough of an MVCC store to answer one core's operations: no history, leases without time. */
+/** Minimal MVCC store for testing one registry core. It has no history, and its leases never expire. */
 export class TinyStore {
   readonly kvs = new Map<string, KeyValue>();
   readonly leases = new Set<bigint>();
-  /** What happened under our prefix, by revision; taken out by the watch. */
+  /** Events under the registry's prefix that the watch has not yet consumed, by revision. */
   readonly events: { readonly revision: bigint; readonly events: StoreEvent[] }[] = [];
   revision = 1n;
   term = 1n;
@@ -27,7 +27,7 @@ export class TinyStore {
     return { status: 'done', header: { cluster: 1n, revision: this.revision, term: this.term }, result };
   }
 
-  /** One write that no core asked for. */
+  /** Performs a write from outside the registry core. */
   write(...steps: readonly TxnStep[]): bigint {
     this.#run(steps);
     return this.revision;
