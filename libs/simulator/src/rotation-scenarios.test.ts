@@ -1,6 +1,6 @@
 /**
- * What Teleport's own tests do to its root proxies and agents, done to ours: every safety promise is checked after each step,
- * and at the end everything must be whole again (docs/internals/simulation.md lists which scenario is where).
+ * Root proxy rotation scenarios modelled on Teleport's tests. Every safety guarantee is checked after each step, and the
+ * deployment must converge at the end. docs/internals/simulation.md lists the scenarios.
  */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';

@@ -9,17 +9,17 @@ import type { AgentId, DialId, FencingToken, Incarnation, InstanceNonce, LeafId,
 import { fixedRandom } from './random.ts';
 
 /**
- * Golden scenarios: one event a row, with what the machine shows and does after it.
+ * Runs golden scenario files. Each row holds one event, and the state and effects that result from it.
  *
  *   # comment
  *   leaf permits=8         (or: root proxy=a standbys=16)
  *   time | event | pool | effects
  *   0    | start |      | dial 1
  *
- * Times are in milliseconds. `time` and `event` are read; the other columns are compared, and rewritten with UPDATE=1.
- * Before each event all timeouts that are due by its time are fired, each shown as a row of its own with event `-`;
- * those rows are output as well; the event `wait` does no more than that. Lines with `#` stay as they are. Chance always
- * draws `draw` (default 0: every jittered wait is its shortest).
+ * Times are in milliseconds. `time` and `event` are inputs. The other columns are compared, or rewritten with UPDATE=1.
+ * Timeouts that are due before an event fire first, and each is output as its own row with event `-`. The `wait` event
+ * only fires timeouts. Comment lines are preserved. The random generator always returns `draw`, whose default of 0
+ * makes every jittered delay its minimum.
  */
 export function runScenario(text: string): string {
   const lines = text.split('\n');
