@@ -160,7 +160,7 @@ function createAgent(
         telemetry: new DialTelemetry(telemetry, audit),
         lanes: new AgentLanePool({ root, proxy, domain, tls, refusal: (peer) => policy.refusal(peer) }),
         lasting: new LastingConnections(),
-        hostKeys: new HostKeyStore({ folder: config.identity.dir, resolve: overrides.resolve }),
+        hostKeys: new HostKeyStore({ directory: config.identity.dir, resolve: overrides.resolve }),
         own: () => tls.current(),
         maxConnectionsPerTunnel: config.maxConnectionsPerTunnel,
         ...(overrides.resolve === undefined ? {} : { resolve: overrides.resolve }),

@@ -85,11 +85,11 @@ export function findConvergenceDelay(world: World): string | undefined {
     if (agent.discovery !== undefined && Number(agent.discovery.status().revision ?? 0n) < newest)
       return `${agent.host.name} has missed a gossip message`;
     const known = agent.discovery?.status().entries.filter(({ state }) => state !== 'gone') ?? [];
-    const unheard = known.find(({ proxy }) => {
+    const unregistered = known.find(({ proxy }) => {
       const isGone = !world.instances(proxy).some(({ host }) => host.alive);
       return isGone && agent.metUnregistered.has(proxy);
     });
-    return unheard && `${agent.host.name} knows ${unheard.proxy} only as unregistered`;
+    return unregistered && `${agent.host.name} knows ${unregistered.proxy} only as unregistered`;
   });
 }
 

@@ -9,28 +9,28 @@ import { freeAddress, startSshd } from '@xylem/testkit';
 import { HostKeyStore } from './host-keys.ts';
 import type { HostKeyResult } from './host-keys.ts';
 
-async function read(folder: string, at: string, node = 'web'): Promise<HostKeyResult> {
+async function read(directory: string, at: string, node = 'web'): Promise<HostKeyResult> {
   const address = parseHostPort(at);
   assert.ok(address !== undefined);
-  return new HostKeyStore({ folder, resolve: undefined }).of(node, 22, address);
+  return new HostKeyStore({ directory, resolve: undefined }).of(node, 22, address);
 }
 
 test('pins the first host key and rejects a different one until the pin is removed', async (t) => {
   const sshd = await startSshd();
   t.after(() => sshd.dispose());
-  const { folder } = sshd;
-  const first = await read(folder, sshd.address);
-  const [, blob = ''] = readFileSync(join(sshd.folder, 'host_key.pub'), 'utf8').split(' ');
+  const { directory } = sshd;
+  const first = await read(directory, sshd.address);
+  const [, blob = ''] = readFileSync(join(sshd.directory, 'host_key.pub'), 'utf8').split(' ');
   assert.ok(first.kind === 'known', JSON.stringify(first));
   assert.equal(first.key.toString('base64'), blob);
-  assert.deepEqual(await read(folder, sshd.address), first);
+  assert.deepEqual(await read(directory, sshd.address), first);
 
   await sshd.setUpAnew();
-  const changed = await read(folder, sshd.address);
+  const changed = await read(directory, sshd.address);
   assert.ok(changed.kind === 'failed');
   const [remedy = ''] = /rm \S+$/.exec(changed.detail) ?? [];
   execFileSync('sh', ['-c', remedy], { stdio: 'ignore' });
-  assert.equal((await read(folder, sshd.address)).kind, 'known');
+  assert.equal((await read(directory, sshd.address)).kind, 'known');
 });
 
 test('reports a server that is not SSH or is not listening', { timeout: 10_000 }, async (t) => {
@@ -57,7 +57,7 @@ test('a host key that cannot be saved is pinned in memory', async (t) => {
   const sshd = await startSshd();
   t.after(() => sshd.dispose());
   const address = parseHostPort(sshd.address) ?? assert.fail();
-  const keys = new HostKeyStore({ folder: join(sshd.folder, 'missing'), resolve: undefined });
+  const keys = new HostKeyStore({ directory: join(sshd.directory, 'missing'), resolve: undefined });
   assert.equal((await keys.of('web', 22, address)).kind, 'known');
   await sshd.setUpAnew();
   const now = performance.now.bind(performance);

@@ -14,7 +14,7 @@ export type HostKeyResult = { readonly kind: 'known'; readonly key: Buffer } | N
 
 export interface HostKeyStoreOptions {
   /** Directory that stores one pinned host key file per node. */
-  readonly folder: string;
+  readonly directory: string;
   readonly resolve: Resolver | undefined;
 }
 
@@ -58,11 +58,11 @@ export class HostKeyStore {
   }
 
   async #read(name: string, address: ServiceAddress): Promise<HostKeyResult> {
-    const { folder, resolve } = this.#options;
+    const { directory, resolve } = this.#options;
     const signal = AbortSignal.timeout(READ_MS);
     const connected = await connectNode({ address, timeoutMs: READ_MS, signal, ...(resolve && { resolve }) });
     if (connected.kind === 'failed') return connected;
-    const file = join(folder, `host-key-${name}.pub`);
+    const file = join(directory, `host-key-${name}.pub`);
     const saved = existsSync(file) ? readFileSync(file, 'utf8') : undefined;
     const line = saved ?? this.#unsaved.get(file);
     const [type, known] = line?.split(' ') ?? [];

@@ -43,7 +43,10 @@ test('an unregistered process is refused once another with its name is registere
   const stopped = fence.admit('p1', 0n);
   assert.equal(fence.check('p1', NEVER, stopped), undefined);
   const replacement = fence.admit('p1', 8n);
-  assert.match(fence.check('p1', NEVER, stopped) ?? '', /unregistered instance of root proxy p1 is stale, 8 has been seen/);
+  assert.match(
+    fence.check('p1', NEVER, stopped) ?? '',
+    /unregistered instance of root proxy p1 is stale, 8 has been seen/,
+  );
   assert.equal(fence.check('p1', { incarnation: 8n, token: 0n }, replacement), undefined);
 });
 

@@ -38,14 +38,14 @@ export class DialPlanner {
   #probe: { attempts: number; dueAt: Instant | undefined } = { attempts: 0, dueAt: undefined };
   #probeDial: DialId | undefined;
   #optionalNotBefore: Instant;
-  #silence: { heard: boolean; endsAt: Instant };
+  #silence: { sawGossip: boolean; endsAt: Instant };
 
   constructor(context: LeafDiscoveryContext, now: Instant) {
     this.#context = context;
     this.dials = new DialPermits(context.config.maxPermits);
     this.relayed = new RelayScheduler(context);
     this.#optionalNotBefore = now;
-    this.#silence = { heard: false, endsAt: this.#nextSilence(now) };
+    this.#silence = { sawGossip: false, endsAt: this.#nextSilence(now) };
   }
 
   /** Starts every dial that is due and sets the deadlines of the ones that are not. */
@@ -125,8 +125,8 @@ export class DialPlanner {
   #pumpOptional(now: Instant): void {
     const { pool, deadlines } = this.#context;
     if (pool.wanted > 0 || this.dials.inFlight > 0) return;
-    if (this.#silence.endsAt <= now && this.#silence.heard) {
-      this.#silence = { heard: false, endsAt: this.#nextSilence(now) };
+    if (this.#silence.endsAt <= now && this.#silence.sawGossip) {
+      this.#silence = { sawGossip: false, endsAt: this.#nextSilence(now) };
     }
     const upgrade = this.relayed.nextUpgrade();
     const wish = Math.min(this.#silence.endsAt, upgrade?.at ?? Infinity);
@@ -141,7 +141,7 @@ export class DialPlanner {
       this.#start('upgrade', entry.proxy, entry.proxy, pool.currentTunnel(entry)?.id, now);
       this.relayed.postponeUpgrade(entry, now);
     } else {
-      this.#silence = { heard: false, endsAt: this.#nextSilence(now) };
+      this.#silence = { sawGossip: false, endsAt: this.#nextSilence(now) };
       this.#probeDial = this.#start('probe', undefined, undefined, undefined, now).id;
     }
   }
@@ -272,7 +272,7 @@ export class DialPlanner {
   }
 
   gossipReceived(): void {
-    this.#silence.heard = true;
+    this.#silence.sawGossip = true;
   }
 
   nextDialAt(): Instant | undefined {

@@ -35,7 +35,7 @@ export class MembershipView {
   #head: Snapshot | undefined;
   #members: ReadonlyMap<ProxyId, ProxyRecord> = new Map();
   /** Root proxies known from handshakes that the newest snapshot does not cover, oldest first. */
-  readonly #heard = new Map<ProxyId, HandshakeRecord>();
+  readonly #handshakes = new Map<ProxyId, HandshakeRecord>();
   /** When the newest snapshot was last received. */
   #confirmedAt: Instant | undefined;
 
@@ -59,24 +59,24 @@ export class MembershipView {
     if (order === 0) return 'confirmed';
     this.#head = snapshot;
     this.#members = new Map(snapshot.proxies.map((record) => [record.id, record]));
-    this.#forgetHeard(now);
+    this.#pruneHandshakes(now);
     return 'advanced';
   }
 
   /** Records direct evidence that a root proxy is alive: a handshake, or a tunnel that was open until now. */
   recordHandshake(proxy: ProxyId, incarnation: Incarnation, now: Instant): void {
-    if ((this.#heard.get(proxy)?.incarnation ?? 0n) > incarnation) return;
-    this.#heard.delete(proxy);
-    this.#heard.set(proxy, { incarnation, at: now });
-    this.#forgetHeard(now);
+    if ((this.#handshakes.get(proxy)?.incarnation ?? 0n) > incarnation) return;
+    this.#handshakes.delete(proxy);
+    this.#handshakes.set(proxy, { incarnation, at: now });
+    this.#pruneHandshakes(now);
   }
 
   verdict(proxy: ProxyId, now: Instant): MembershipStatus {
-    const heard = this.#heard.get(proxy);
+    const handshake = this.#handshakes.get(proxy);
     const member = this.#headIsFresh(now) ? this.#members.get(proxy) : undefined;
-    if (heard !== undefined && this.#counts(heard, now)) {
-      const isNewer = member === undefined || heard.incarnation > member.incarnation;
-      if (isNewer) return { kind: 'ready', incarnation: heard.incarnation };
+    if (handshake !== undefined && this.#isRelevant(handshake, now)) {
+      const isNewer = member === undefined || handshake.incarnation > member.incarnation;
+      if (isNewer) return { kind: 'ready', incarnation: handshake.incarnation };
     }
     if (member !== undefined) {
       return { kind: member.state, incarnation: member.incarnation };
@@ -87,14 +87,14 @@ export class MembershipView {
   /** Returns the sorted IDs of all root proxies with unexpired membership information. */
   records(now: Instant): readonly ProxyId[] {
     const ids = new Set<ProxyId>(this.#headIsFresh(now) ? this.#members.keys() : []);
-    for (const [proxy, heard] of this.#heard) if (this.#counts(heard, now)) ids.add(proxy);
+    for (const [proxy, handshake] of this.#handshakes) if (this.#isRelevant(handshake, now)) ids.add(proxy);
     return [...ids].sort();
   }
 
   /** Returns the next expiry time after `now`, or undefined if there is none. */
   nextExpiry(now: Instant): Instant | undefined {
     let next: Instant | undefined;
-    for (const at of [this.#confirmedAt, ...[...this.#heard.values()].map((heard) => heard.at)]) {
+    for (const at of [this.#confirmedAt, ...[...this.#handshakes.values()].map((handshake) => handshake.at)]) {
       if (at !== undefined && at + this.#expiryMs >= now) next = earliest(next, at + this.#expiryMs + 1);
     }
     return next;
@@ -104,8 +104,8 @@ export class MembershipView {
     return this.#confirmedAt !== undefined && now - this.#confirmedAt <= this.#expiryMs;
   }
 
-  #counts(heard: HandshakeRecord, now: Instant): boolean {
-    return now - heard.at <= this.#expiryMs && !this.#headCovers(heard);
+  #isRelevant(handshake: HandshakeRecord, now: Instant): boolean {
+    return now - handshake.at <= this.#expiryMs && !this.#headCovers(handshake);
   }
 
   /**
@@ -117,8 +117,8 @@ export class MembershipView {
     return incarnation !== 0n && incarnation <= (this.#head?.revision ?? 0n);
   }
 
-  #forgetHeard(now: Instant): void {
-    for (const [proxy, heard] of this.#heard)
-      if (this.#heard.size > MAX_PROXIES || !this.#counts(heard, now)) this.#heard.delete(proxy);
+  #pruneHandshakes(now: Instant): void {
+    for (const [proxy, handshake] of this.#handshakes)
+      if (this.#handshakes.size > MAX_PROXIES || !this.#isRelevant(handshake, now)) this.#handshakes.delete(proxy);
   }
 }

@@ -96,7 +96,7 @@ export class Liveness {
       case 'pongReceived':
         return this.#pong(event.nonce, now);
       case 'messageReceived':
-        return this.#heard(now);
+        return this.#messageReceived(now);
       case 'useChanged':
         return this.#useChanged(event.isUsed, now);
       case 'challengeRequested':
@@ -135,7 +135,7 @@ export class Liveness {
     if (pingAt < this.#state.pingAt) this.#state = { kind: 'watching', pingAt };
   }
 
-  #heard(now: Instant): void {
+  #messageReceived(now: Instant): void {
     this.#silentSince = now;
     if (this.#state.kind === 'watching') this.#watch(now);
   }
