@@ -113,7 +113,7 @@ describe('attaching to a root proxy', { timeout: 30_000 }, () => {
       { proxy: 'p9' },
       /welcome is from root proxy p9, but the certificate is for p1/,
     ],
-    ['an impossible ping interval', { pingIntervalMs: 0 }, /ping every 0 ms/],
+    ['an impossible ping interval', { pingIntervalMs: 0 }, /ping interval 0 ms/],
   ] as const) {
     test(`refuses a welcome with ${what}`, async () => {
       const { log } = await startAgent();

@@ -124,7 +124,7 @@ describe('serving dials', { timeout: 60_000 }, () => {
     await connect({ node: 'echo', port: 7 }, { incarnation: 8n, token: 20n });
     const stale = await failure({ node: 'echo', port: 7 }, unregistered);
     assert.equal(stale.code, OutcomeCode.OUTCOME_CODE_TUNNEL_LOST);
-    assert.match(stale.detail, /unregistered life of root proxy p1 is stale, 8 has been seen/);
+    assert.match(stale.detail, /unregistered instance of root proxy p1 is stale, 8 has been seen/);
   });
 
   test('rejects stale incarnations and tokens, and accepts newer ones', async () => {

@@ -18,9 +18,9 @@ async function read(directory: string, at: string, node = 'web'): Promise<HostKe
 test('pins the first host key and rejects a different one until the pin is removed', async (t) => {
   const sshd = await startSshd();
   t.after(() => sshd.dispose());
-  const { directory } = sshd;
+  const directory = sshd.folder;
   const first = await read(directory, sshd.address);
-  const [, blob = ''] = readFileSync(join(sshd.directory, 'host_key.pub'), 'utf8').split(' ');
+  const [, blob = ''] = readFileSync(join(sshd.folder, 'host_key.pub'), 'utf8').split(' ');
   assert.ok(first.kind === 'known', JSON.stringify(first));
   assert.equal(first.key.toString('base64'), blob);
   assert.deepEqual(await read(directory, sshd.address), first);
@@ -57,7 +57,7 @@ test('a host key that cannot be saved is pinned in memory', async (t) => {
   const sshd = await startSshd();
   t.after(() => sshd.dispose());
   const address = parseHostPort(sshd.address) ?? assert.fail();
-  const keys = new HostKeyStore({ directory: join(sshd.directory, 'missing'), resolve: undefined });
+  const keys = new HostKeyStore({ directory: join(sshd.folder, 'missing'), resolve: undefined });
   assert.equal((await keys.of('web', 22, address)).kind, 'known');
   await sshd.setUpAnew();
   const now = performance.now.bind(performance);
