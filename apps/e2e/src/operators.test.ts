@@ -219,7 +219,7 @@ describe('mistakes', () => {
     }) => event === EVENT.tunnelClosed && fields['cause'] === 'duplicate-id';
     const find = () => demo.recorder.lines.find((line) => line.at >= since && refused(line));
     const line = await demo.recorder.until('a root proxy refuses it', find, DEADLINE_MS);
-    assert.match(String(line.fields['detail']), /agent tokyo\/a1 is attached by live instance/);
+    assert.match(String(line.fields['detail']), /agent tokyo\/a1 is already connected as instance/);
     const lost = demo.recorder.events(EVENT.claimLost, 'tokyo/a1', since);
     assert.deepEqual(lost, []);
   });

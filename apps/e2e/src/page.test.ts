@@ -475,7 +475,7 @@ describe('a user at a browser', { timeout: 360_000 }, () => {
     wiki.close().closeAllConnections();
     const app = await page.context().newPage();
     await app.goto(address.replace('localhost', APP));
-    await app.getByText('no program listens on this port').waitFor();
+    await app.getByText('nothing is listening on this port').waitFor();
     await app.close();
     const line = (text: string) => page.locator('summary').filter({ hasText: text });
     const expected = [

@@ -65,7 +65,7 @@ describe('curl', () => {
     ['an unknown leaf cluster', 'http://web.nowhere/', 404, 'no-such-leaf', /nowhere/],
     ['an unknown node', 'http://nobody.berlin/', 404, 'no-such-node', /nobody/],
     ['an unknown port', 'http://web.berlin:82/', 404, 'no-such-node', /82/],
-    ['a node that refuses', `http://web.berlin:${CLOSED_PORT}/`, 502, 'refused', /no program listens on this port/],
+    ['a node that refuses', `http://web.berlin:${CLOSED_PORT}/`, 502, 'refused', /nothing is listening on this port/],
     ['an address without a leaf cluster', 'http://berlin/', 400, 'invalid', /write <node>\.<site>:<port>/],
     ['a name that no node can have', 'http://web_1.berlin/', 400, 'invalid', /holds "_"/],
   ] as const) {

@@ -81,7 +81,7 @@ for (const store of STORES) {
         assert.equal(refused.code, RefusalCode.REFUSAL_CODE_DUPLICATE_ID);
         assert.match(
           refused.detail,
-          /proxy p1 is already registered by a live instance at 127\.0\.0\.1:\d+ \(nonce one\), attended by registry r1 since 20/,
+          /proxy p1 is already registered by a live instance at 127\.0\.0\.1:\d+ \(nonce one\), connected to registry r1 since 20/,
         );
         assert.equal((await second.closed).kind, 'ended');
       }
@@ -217,7 +217,7 @@ test(
     const refused = await proxy.next('refused');
     assert.deepEqual(
       [refused.code, refused.detail],
-      [RefusalCode.REFUSAL_CODE_SHUTDOWN, 'registry r1 is shutting down; go to another'],
+      [RefusalCode.REFUSAL_CODE_SHUTDOWN, 'registry r1 is shutting down; try another registry'],
     );
     assert.equal((await proxy.closed).kind, 'ended');
     const moved = await fixture.proxy(t, r2, 'p1', 'one', { incarnation });
@@ -238,9 +238,13 @@ test(
       [{ proxy: 'P 1' }, RefusalCode.REFUSAL_CODE_INVALID, /proxy "P 1": a name is/],
       [{ proxy: 'p2' }, RefusalCode.REFUSAL_CODE_DENIED, /proxy p2: the certificate is for proxy p1/],
       [{ instanceNonce: '' }, RefusalCode.REFUSAL_CODE_INVALID, /instance_nonce/],
-      [{ peerAddress: 'nowhere' }, RefusalCode.REFUSAL_CODE_INVALID, /peer_address "nowhere": host:port wanted/],
+      [{ peerAddress: 'nowhere' }, RefusalCode.REFUSAL_CODE_INVALID, /peer_address "nowhere": expected host:port/],
       [{ tunnelAddress: 'h:99999' }, RefusalCode.REFUSAL_CODE_INVALID, /tunnel_address "h:99999"/],
-      [{ software: 'x\n{"level":"fatal"}' }, RefusalCode.REFUSAL_CODE_INVALID, /software: at most 128 printable/],
+      [
+        { software: 'x\n{"level":"fatal"}' },
+        RefusalCode.REFUSAL_CODE_INVALID,
+        /software: expected at most 128 printable/,
+      ],
     ];
     for (const [hello, code, detail] of cases) {
       const proxy = await fixture.proxy(t, registry, 'p1', 'one', hello);
@@ -251,7 +255,7 @@ test(
     }
     const early = await fixture.proxy(t, registry, 'p1', 'one', { proxy: 'p1' });
     early.send({ $case: 'hello', value: { ...wire.ProxyHello.fromPartial({}), proxy: 'p1' } });
-    assert.match((await early.next('refused')).detail, /a second hello/);
+    assert.match((await early.next('refused')).detail, /unexpected second hello/);
     const proxy = await fixture.proxy(t, registry, 'p1', 'three');
     await proxy.welcome();
     proxy.send({

@@ -102,7 +102,7 @@ test('a second live instance with the same id is refused by name and disturbs no
   const refused = await eventually('the second is refused', () =>
     proxy.log.find((line) => line.event === 'tunnel.closed' && line['cause'] === 'duplicate-id'),
   );
-  assert.match(String(refused['detail']), /agent berlin\/a1 is attached by live instance [0-9a-zA-Z_-]{8}/);
+  assert.match(String(refused['detail']), /agent berlin\/a1 is already connected as instance [0-9a-zA-Z_-]{8}/);
   assert.ok(claimedBy(proxy, 'a1'));
   client.say('still here');
   await client.hears('still here');

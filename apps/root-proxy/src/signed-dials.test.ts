@@ -75,7 +75,7 @@ describe('a dial', { timeout: 60_000 }, () => {
   test('is denied with what was signed for another node', async (t) => {
     const lane = await laneTo(t, p1.ports.public, alice);
     const { code, detail } = await outcomeOf(lane, openOf(signed(alice, 'p1', { ...WEB, node: 'db' })));
-    assert.deepEqual([code, detail], [DENIED, 'the user signed for another dial than this']);
+    assert.deepEqual([code, detail], [DENIED, "the user's signature does not match this dial"]);
   });
 
   test('A26: a root proxy gets nothing from another one in the name of a user who is not connected to it', async (t) => {

@@ -86,7 +86,7 @@ describe('matrix', () => {
     const matrix = buildMatrix({ ...statusOf(present), absent });
     assert.deepEqual(renderMatrix(matrix, { color: false }).slice(-4), [
       'berlin/a3: OFFLINE for 3 h, last seen at p2',
-      'oslo: NEVER CONNECTED: agent a1 joined 3 h ago; it is not running or cannot reach the root cluster',
+      'oslo: NEVER CONNECTED: agent a1 joined 3 h ago; it does not run, or cannot reach the root cluster',
       'tokyo: OFFLINE for 3 h, last seen at p2: the connection broke',
       'web.berlin: a1 lists 80, a2 lists 80 443',
     ]);

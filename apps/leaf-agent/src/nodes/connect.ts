@@ -141,7 +141,7 @@ function connectOnce(to: SocketConnectOpts, deadline: AbortSignal): Promise<Node
 function classifySocketError(code: string): NodeDialFailure {
   switch (code) {
     case 'ENOENT':
-      return nodeDialFailure('refused', "the node's Unix socket does not exist");
+      return nodeDialFailure('refused', 'no program has opened the socket file of the node');
     case 'ECONNREFUSED':
     case 'ECONNRESET':
       return nodeDialFailure('refused', 'nothing is listening on this port of the node');
