@@ -131,8 +131,8 @@ test('reports the failed stage: the peer closes or does not support TLS', async 
 });
 
 test('reports the failed stage: a certificate with the wrong CA or name', async (t) => {
-  const untrusted = sourceOf(await (await makeAuthority()).issue({ dns: [SERVER_NAME] }));
-  const other = await startServer(t, { tls: untrusted, services: [echo] });
+  const untrustedTls = sourceOf(await (await makeAuthority()).issue({ dns: [SERVER_NAME] }));
+  const other = await startServer(t, { tls: untrustedTls, services: [echo] });
   const untrusted = await failureOf({ address: other.address });
   assert.equal(untrusted.stage, 'tls');
   assert.match(untrusted.message, /certificate is not signed by a trusted CA/);

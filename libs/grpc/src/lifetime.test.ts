@@ -176,8 +176,8 @@ test('a rejected peer receives the reason and reaches no handler', async (t) => 
 test('A21: a rejected peer is disconnected even if it never closes its end', async (t) => {
   const options = { tls: sourceOf(await server(DAY_MS)), services: [], lifetime: LIFETIME, admit: () => 'revoked' };
   const { port } = await startServer(t, options);
-  const options = { port, host: '127.0.0.1', servername: SERVER_NAME, ALPNProtocols: ['h2'], allowHalfOpen: true };
-  const socket = connect({ ...(await client(DAY_MS)), ...options }).resume();
+  const target = { port, host: '127.0.0.1', servername: SERVER_NAME, ALPNProtocols: ['h2'], allowHalfOpen: true };
+  const socket = connect({ ...(await client(DAY_MS)), ...target }).resume();
   t.after(() => socket.destroy());
   socket.write(Buffer.concat([Buffer.from('PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n'), frame(FRAME.settings, 0, 0)]));
   // Only a closed socket responds to further data with a reset.
