@@ -238,7 +238,7 @@ describe('xylem', LIMIT, () => {
     assert.equal(wrongName.status, 69);
     assert.match(
       wrongName.err,
-      /: the server is xylem\.internal\/proxy\/\w+, not other\.internal; are port and domain right\? \(tls\)/,
+      /: the server is xylem\.internal\/proxy\/\w+, not other\.internal; are the port and domain right\? \(tls\)/,
     );
   });
 
@@ -263,7 +263,7 @@ describe('xylem', LIMIT, () => {
       [
         ['--root', `127.0.0.1:${talks}`, '--identity-dir', user, 'status'],
         '',
-        /the server speaks no TLS; is the port right\? \(tls\)/,
+        /the server does not support TLS; is the port right\? \(tls\)/,
       ],
       [
         ['--root', `127.0.0.1:${closes}`, '--identity-dir', user, 'status'],
@@ -273,7 +273,7 @@ describe('xylem', LIMIT, () => {
       [
         [...joining, `127.0.0.1:${talks}`],
         token,
-        /the server speaks no TLS; is the port right\?; agents and users connect to port 7200/,
+        /the server does not support TLS; is the port right\?; agents and users connect to port 7200/,
       ],
       [
         [...joining, `127.0.0.1:${closes}`],
@@ -283,12 +283,12 @@ describe('xylem', LIMIT, () => {
       [
         [...joining, proxy.address],
         token,
-        /another service answers there; is the port right\?; agents and users connect to port 7200/,
+        /a different service is listening on this port; is the port right\?; agents and users connect to port 7200/,
       ],
       [
         ['login', '--user', 'ann', '--root', proxy.address],
         '',
-        /another service answers there; is the port right\?; agents and users connect to port 7200/,
+        /a different service is listening on this port; is the port right\?; agents and users connect to port 7200/,
       ],
     ] as const;
     for (const [args, input, words] of cases) {

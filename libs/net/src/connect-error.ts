@@ -44,8 +44,8 @@ const REMEDIES: readonly (readonly [RegExp, string])[] = [
   [/EAI_AGAIN/, 'the host name cannot be resolved now; is DNS reachable?'],
   [/EHOSTUNREACH|ENETUNREACH/, 'no route to the host'],
   [/ECONNRESET|socket disconnected before secure TLS/, SERVER_CLOSED],
-  [/alert no application protocol|\bALPN\b/, 'another service answers there; is the port right?'],
-  [/wrong version number|packet length too long/, 'the server speaks no TLS; is the port right?'],
+  [/alert no application protocol|\bALPN\b/, 'a different service is listening on this port; is the port right?'],
+  [/wrong version number|packet length too long/, 'the server does not support TLS; is the port right?'],
   [/certificate has expired/, "the server's certificate has expired; is this machine's clock right?"],
   [/certificate is not yet valid/, "the server's certificate is not valid yet; is this machine's clock right?"],
   [
@@ -65,7 +65,7 @@ function remedyFor(text: string): string | undefined {
   const [, wanted, names = ''] = OTHER_NAME.exec(text) ?? [];
   if (wanted !== undefined) {
     const who = /\bURI:spiffe:\/\/([^,\s]+)/.exec(names)?.[1] ?? names;
-    return `the server is ${who}, not ${wanted}; are port and domain right?`;
+    return `the server is ${who}, not ${wanted}; are the port and domain right?`;
   }
   const reason = OPENSSL.exec(text)?.[1];
   return reason === undefined ? undefined : `TLS failed: ${reason}`;
