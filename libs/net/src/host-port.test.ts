@@ -20,7 +20,20 @@ test('an address may be a host, an IPv6 address or a URL', () => {
 });
 
 test('invalid addresses are rejected, and credentials are redacted when quoting them', () => {
-  for (const text of ['', '7200', 'a:', ':1', 'a:65536', 'a b', 'a/b', 'ftp://a', 'https://u:p@a', 'u@a', '0x7f.1'])
+  for (const text of [
+    '',
+    '7200',
+    'a:',
+    ':1',
+    'a:65536',
+    'a b',
+    'a/b',
+    'ftp://a',
+    'https://u:p@a',
+    'u@a',
+    '0x7f.1',
+    '::1:80',
+  ])
     assert.equal(parseAddress(text, 7_200), undefined, text);
   assert.equal(parseAddress('root.example'), undefined);
   assert.equal(quoteAddress('https://u:secret@a/'), '"https://...@a/"');

@@ -209,6 +209,7 @@ nodes:
       '169.254.169.254:80',
       'db.internal:5432',
       'db1:80',
+      'bücher.example:80',
       'localhost:80',
     ]) {
       assert.deepEqual(withAddress(address), [], address);
@@ -224,7 +225,6 @@ nodes:
     '127.1:80',
     '127.0.0.1.:80',
     '1.2.3.4.5:80',
-    'bücher.example:80',
     '::1:80',
     'a b:80',
     'user@host:80',
