@@ -262,7 +262,7 @@ test(
       $case: 'acquire',
       value: { request: 1n, leaf: '../p2', agent: 'a', nonce: 'n', traceparent: '' },
     });
-    assert.match((await proxy.next('refused')).detail, /claim: leaf "\.\.\/p2" is not a name/);
+    assert.match((await proxy.next('refused')).detail, /claim: invalid leaf cluster name "\.\.\/p2"/);
   },
 );
 
