@@ -14,11 +14,11 @@ import { StatusError } from '@xylem/grpc';
 import { readToEnd } from '@xylem/testkit';
 import { access } from '@xylem/wire/access';
 import { awaitReady } from './host/readiness.ts';
-import { StandInRootProxy } from './testing/root-proxy.ts';
+import { FakeRootProxy } from './testing/root-proxy.ts';
 import { BIN, runCommand, runXylem, startXylem } from './testing/run.ts';
 import type { Ended } from './testing/run.ts';
 
-/** For the whole suite: some fifty processes, one after the other. */
+/** The suite runs about fifty processes in sequence. */
 const LIMIT = { timeout: 120_000 };
 /** Starting a process on a busy machine takes seconds. */
 const FIRST_TTL_MS = 12_000;
@@ -32,7 +32,7 @@ async function listen(server: Server): Promise<number> {
 
 describe('xylem', LIMIT, () => {
   const directory = mkdtempSync(join(tmpdir(), 'xylem-cli-'));
-  let proxy: StandInRootProxy;
+  let proxy: FakeRootProxy;
   let user: string;
   const servers: Server[] = [];
 
@@ -47,7 +47,7 @@ describe('xylem', LIMIT, () => {
   };
 
   before(async () => {
-    proxy = await StandInRootProxy.start();
+    proxy = await FakeRootProxy.start();
     user = await proxy.identity(directory, { kind: 'user', user: 'ann' });
   });
   after(async () => {
@@ -56,7 +56,7 @@ describe('xylem', LIMIT, () => {
     rmSync(directory, { recursive: true });
   });
 
-  it('ready waits until the service is ready, and says what it lacks', async () => {
+  it('ready waits for the service and reports why it is not ready', async () => {
     const lacks = ['no registry yet', 'no registry yet'];
     const service = createHttpServer((request, response) => {
       const lacking = lacks.shift();
@@ -68,10 +68,10 @@ describe('xylem', LIMIT, () => {
     lacks.push('no registry yet');
     assert.equal(await awaitReady(ops, 0), 'no registry yet');
     service.close();
-    assert.match((await runCommand(['ready'])).err, /name the ops\.listen/);
+    assert.match((await runCommand(['ready'])).err, /pass the ops\.listen/);
   });
 
-  it('connect carries standard input to the node and what comes back to standard output, byte for byte', async () => {
+  it('connect forwards standard input and output byte for byte', async () => {
     await node('echo.berlin', (socket) => socket.pipe(socket));
     const child = start([...settings(), 'connect', 'echo.berlin:7']);
     const sent = Buffer.alloc(5_000_000, 'xylem');
@@ -82,7 +82,7 @@ describe('xylem', LIMIT, () => {
     assert.equal(child.exitCode, 0);
   });
 
-  it('connect keeps half-closes: an answer arrives after standard input has ended', async () => {
+  it('connect supports half-close: a response arrives after standard input is closed', async () => {
     await node('ask.berlin', (socket) => {
       void readToEnd(socket).then((question) => socket.end(`answer to ${String(question)}`));
     });
@@ -93,7 +93,7 @@ describe('xylem', LIMIT, () => {
     });
   });
 
-  it('connect keeps half-closes: standard output ends while standard input goes on', async () => {
+  it('connect supports half-close: standard output closes while standard input stays open', async () => {
     const { promise: heard, resolve } = Promise.withResolvers<string>();
     await node('tell.berlin', (socket) => {
       socket.end('banner');
@@ -108,7 +108,7 @@ describe('xylem', LIMIT, () => {
     assert.equal(child.exitCode, 0);
   });
 
-  it('connect dials again when its way is lost before the node answers', async () => {
+  it('connect retries a dial whose route is lost before the node responds', async () => {
     await node('back.berlin', (socket) => socket.end('here'));
     const next = proxy.answers.get('back.berlin');
     assert.ok(next !== undefined);
@@ -117,7 +117,7 @@ describe('xylem', LIMIT, () => {
     assert.deepEqual(await run([...settings(), 'connect', 'back.berlin']), { status: 0, out: 'here', err: '' });
     proxy.answers.set('back.berlin', { afterStop: next });
     assert.deepEqual(await run([...settings(), 'connect', 'back.berlin']), { status: 0, out: 'here', err: '' });
-    // As a root proxy that falls silent, which takes longer to find out than a dial may take.
+    // Simulates an unresponsive root proxy, which takes longer to detect than the dial timeout.
     proxy.answers.set('back.berlin', { afterStop: next, stopsAfterMs: 2_100 });
     const patient = [...settings(), '--timeout-ms', '2000', 'connect', 'back.berlin'];
     assert.deepEqual(await run(patient), { status: 0, out: 'here', err: '' });
@@ -155,8 +155,8 @@ describe('xylem', LIMIT, () => {
     assert.match(err, /^xylem: connection to reset\.berlin:1 was reset \(peer-reset\).*\n$/);
   });
 
-  it('connect goes on after the end of the certificate it began with, by a newer one in its place', async () => {
-    const strict = await StandInRootProxy.start({ graceMs: 300, lastWordsMs: 100 });
+  it('connect outlives its original certificate after a new login', async () => {
+    const strict = await FakeRootProxy.start({ graceMs: 300, lastWordsMs: 100 });
     const folder = await strict.identity(directory, { kind: 'user', user: 'bea' }, FIRST_TTL_MS);
     const end = Date.now() + FIRST_TTL_MS + 1_000;
     const server = createServer((socket) => socket.pipe(socket));
@@ -178,7 +178,7 @@ describe('xylem', LIMIT, () => {
     await strict.close();
   });
 
-  it('connect says why the root proxy ended the connection', async () => {
+  it('connect reports why the root proxy closed the connection', async () => {
     await node('cut.berlin', (socket) => {
       socket.on('error', () => {});
       socket.write('part');
@@ -193,7 +193,7 @@ describe('xylem', LIMIT, () => {
     assert.match(await err, /^xylem: connection to cut\.berlin:1 was reset .*user\/ann was revoked: key lost.*\n$/);
   });
 
-  it('connect ended by a signal, as ssh does, tells the far end and prints nothing', async () => {
+  it('connect notifies the remote end and prints nothing when it is terminated by a signal', async () => {
     const { promise: ended, resolve } = Promise.withResolvers<string>();
     await node('shell.berlin', (socket) => {
       socket.once('error', (error: NodeJS.ErrnoException) => resolve(error.code ?? 'error'));
@@ -207,12 +207,12 @@ describe('xylem', LIMIT, () => {
     assert.deepEqual([child.exitCode, await err, await ended], [129, '', 'ECONNRESET']);
   });
 
-  it('connect gives each outcome a status of its own and one line on standard error', async () => {
+  it('connect maps each dial outcome to an exit status and a one-line error', async () => {
     for (const [outcome, status, words] of [
       ['refused', 69, /refused the connection: port 81/],
-      ['denied', 77, /may not be dialled/],
-      ['timed-out', 75, /did not answer in time/],
-      ['no-such-leaf', 68, /belongs to no known leaf cluster: .*; see: xylem ls\n$/],
+      ['denied', 77, /is not accessible to you/],
+      ['timed-out', 75, /did not respond in time/],
+      ['no-such-leaf', 68, /belongs to an unknown site: .*; see: xylem ls\n$/],
       ['leaf-offline', 69, /cannot be reached: port 81/],
     ] as const) {
       proxy.answers.set('web.berlin', { outcome, detail: 'port 81\u001b[2J' });
@@ -224,7 +224,7 @@ describe('xylem', LIMIT, () => {
     assert.equal((await run([...settings(), 'connect', 'ghost.berlin'])).status, 68);
   });
 
-  it('says which stage failed when the root proxy of --root cannot be reached, and asks no other', async (t) => {
+  it('reports the failing stage if --root is unreachable, and tries no other root proxy', async (t) => {
     const learned = join(user, 'root-proxies');
     writeFileSync(learned, `${proxy.address}\n`);
     t.after(() => rmSync(learned));
@@ -242,7 +242,7 @@ describe('xylem', LIMIT, () => {
     );
   });
 
-  it('says in one line what it met at a port of something else, without the words of OpenSSL', async () => {
+  it('reports a port of another service in one line, without raw OpenSSL errors', async () => {
     const sshd = createServer((socket) => socket.end('SSH-2.0-OpenSSH_9.2\r\n'));
     const closing = createServer((socket) => socket.destroy());
     servers.push(sshd, closing);
@@ -300,16 +300,16 @@ describe('xylem', LIMIT, () => {
     }
   });
 
-  it('says in one line that its output could not be written', async () => {
+  it('reports unwritable standard output in one line', async () => {
     const full = spawn('/bin/sh', ['-c', '"$0" "$@" > /dev/full', process.execPath, BIN, ...settings(), 'ls'], {
       stdio: ['ignore', 'inherit', 'pipe'],
       env: { PATH: process.env['PATH'], HOME: directory },
     });
     const [err] = await Promise.all([text(full.stderr), once(full, 'close')]);
-    assert.deepEqual([full.exitCode, err], [1, 'xylem: standard output cannot be written: no space is left\n']);
+    assert.deepEqual([full.exitCode, err], [1, 'xylem: cannot write to standard output: no space left on device\n']);
   });
 
-  it('names a file that cannot be read, without the words of the system', async () => {
+  it('reports an unreadable file without raw system errors', async () => {
     for (const [path, words] of [
       [join(directory, 'none'), 'none cannot be read: no such file'],
       [directory, `${directory} cannot be read: it is a directory`],
@@ -325,12 +325,12 @@ describe('xylem', LIMIT, () => {
     );
   });
 
-  it('refuses addresses, flags and settings that are wrong, with status 2 and the remedy', async () => {
+  it('rejects invalid addresses, flags and settings with status 2 and a remedy', async () => {
     const cases = [
       [['connect', 'web'], /^xylem: invalid node address "web"; write <node>\.<site>, such as web\.berlin\n$/],
       [['connect', 'web.berlin:0'], /invalid port "0": must be a number from 1 to 65535/],
       [['statsu'], /^xylem: unknown command 'statsu'\n\(Did you mean status\?\)\n+Try: xylem --help\n$/],
-      [['scp', 'report.pdf', 'web.berlin'], /a colon ends the name of a node: xylem scp report\.pdf web\.berlin:/],
+      [['scp', 'report.pdf', 'web.berlin'], /add a colon after the node name: xylem scp report\.pdf web\.berlin:/],
       [['status', '--josn'], /unknown option '--josn'/],
       [['status', '--timeout-ms', 'soon'], /timeoutMs {2}invalid duration "soon".* \(--timeout-ms\)/],
     ] as const;
@@ -341,22 +341,22 @@ describe('xylem', LIMIT, () => {
     }
     assert.match(
       (await run(['status'])).err,
-      /^xylem: you have not logged in yet; type the line "xylem login --root \.\.\." that xylem server .* printed\n$/,
+      /^xylem: you have not logged in yet; run the "xylem login --root \.\.\." command that xylem server .* printed\n$/,
     );
     assert.match(
       (await run(['status', '--root', proxy.address])).err,
-      /^xylem: you are not logged in: .* holds no certificate; run: xylem login\n$/,
+      /^xylem: you are not logged in: no certificate in .*; run: xylem login\n$/,
     );
   });
 
-  it('says in every tool at once that the login has ended, and what to type', async () => {
+  it('reports an expired login immediately in every command', async () => {
     const ended = await proxy.identity(directory, { kind: 'user', user: 'late' }, 1_000);
-    // Certificates end with a whole second.
+    // Certificate expiry has a resolution of one second.
     await sleep(2_100);
     for (const args of [['ls'], ['connect', 'web.berlin'], ['proxy', '--port', '0']]) {
       const { status, err } = await run(['--root', proxy.address, '--identity-dir', ended, ...args]);
       assert.equal(status, 77);
-      assert.match(err, /^xylem: your login ended .* ago; run: xylem login\n$/);
+      assert.match(err, /^xylem: your login expired .* ago; run: xylem login\n$/);
     }
   });
 
@@ -393,18 +393,18 @@ describe('xylem', LIMIT, () => {
     assert.deepEqual([json.complete, json.revision], [true, '1152921504606846976']);
   });
 
-  it('says what to do when the root proxy refuses, or serves something else on that port', async () => {
+  it('suggests a remedy if the root proxy denies a request or the port belongs to another service', async () => {
     proxy.refusal = new StatusError(7, 'user/ann was revoked: the user was disabled');
     const denied = await runCommand([...settings(), 'status']);
     assert.equal(denied.status, 77);
-    assert.match(denied.err, /^xylem: the root proxy refuses: .*; log in again: xylem login\n$/);
+    assert.match(denied.err, /^xylem: the root proxy denied the request: .*; log in again: xylem login\n$/);
     proxy.refusal = new StatusError(12, 'no such method');
     const elsewhere = await runCommand([...settings(), 'doctor']);
     proxy.refusal = undefined;
     assert.equal(elsewhere.status, 1);
     assert.match(
       elsewhere.out,
-      /connected, but it serves something else there; is this the public port of a root proxy \(listen, 7200\)\?\n$/,
+      /connected, but it does not support this request; is this the public port of a root proxy \(listen, 7200\)\?\n$/,
     );
   });
 
@@ -421,11 +421,11 @@ describe('xylem', LIMIT, () => {
       'NODE        PORTS\ndb.tokyo    5432\nnas.oslo    22     OFFLINE for 3 h\nweb.berlin  22 80\n',
     );
     proxy.nodes = access.ListNodesResponse.fromPartial({});
-    assert.match((await runCommand([...settings(), 'ls', 'berlin'])).out, /^no node of berlin is there for you: /);
-    assert.match((await runCommand([...settings(), 'ls'])).out, /^no node is there for you: /);
+    assert.match((await runCommand([...settings(), 'ls', 'berlin'])).out, /^no nodes available at site berlin: /);
+    assert.match((await runCommand([...settings(), 'ls'])).out, /^no nodes available: /);
   });
 
-  it('doctor says what is right and what to mend', async () => {
+  it('doctor reports passing checks and how to fix failing ones', async () => {
     const well = await runCommand([...settings(), 'doctor']);
     assert.equal(well.status, 0, well.out + well.err);
     assert.match(

@@ -8,15 +8,15 @@ import { memoryTlsSource } from '@xylem/trust/pki';
 import { tunnel } from '@xylem/wire';
 import { AccessService, access } from '@xylem/wire/access';
 import { AdminService, admin } from '@xylem/wire/admin';
-import { StandInRootProxy } from './testing/root-proxy.ts';
+import { FakeRootProxy } from './testing/root-proxy.ts';
 import { runCommand, runXylem } from './testing/run.ts';
 
-/** Root proxies and registries that put what acts on terminals into every text that they answer with. */
+/** Tests against root proxies and registries that put terminal control sequences into every string they return. */
 
 /** A second log line, a clipboard write (OSC 52), a link (OSC 8), a cleared screen in C0 and C1, a writing direction, line separators. */
 const NASTY =
   'a\n{"level":"error"}\r\u001b]52;c;eA==\u0007\u001b]8;;http://evil\u001b\\\u001b[2J\u009b2J\u202eb\u2028c\u2066\u0000d';
-/** What no line of any output may hold; its own line feeds apart. */
+/** Characters that must not appear in any output line. */
 const ACTS = /[^\P{C}\n]|[\u2028\u2029]/u;
 
 const node = { name: NASTY, ports: [80] };
@@ -54,9 +54,9 @@ const STATUS = access.GetStatusResponse.fromPartial({
   ],
 });
 
-describe('xylem, answered with terminal sequences', { timeout: 120_000 }, () => {
+describe('server responses that contain terminal control sequences', { timeout: 120_000 }, () => {
   const directory = mkdtempSync(join(tmpdir(), 'xylem-cli-hostile-'));
-  let proxy: StandInRootProxy;
+  let proxy: FakeRootProxy;
   let registry: GrpcServer;
   let user: string;
   let address: string;
@@ -64,7 +64,7 @@ describe('xylem, answered with terminal sequences', { timeout: 120_000 }, () => 
   let refuser: GrpcServer;
 
   before(async () => {
-    proxy = await StandInRootProxy.start();
+    proxy = await FakeRootProxy.start();
     user = await proxy.identity(directory, { kind: 'user', user: 'ann' });
     registry = await hostileRegistry(proxy);
     address = `127.0.0.1:${await registry.listen('127.0.0.1:0')}`;
@@ -77,25 +77,25 @@ describe('xylem, answered with terminal sequences', { timeout: 120_000 }, () => 
   });
 
   async function harmless(args: readonly string[]): Promise<string> {
-    // It has standard output for itself.
+    // This command uses standard output directly, so it needs its own process.
     const { out, err } = await (args.includes('connect') ? runXylem(args, { HOME: directory }) : runCommand(args));
     const shown = out + err;
     assert.doesNotMatch(shown, ACTS, JSON.stringify(shown));
-    // A policy is a document of lines.
+    // A policy legitimately contains line feeds.
     if (!args.includes('get'))
       assert.doesNotMatch(shown, /^\{"level":"error"\}/m, 'no line of its own for what was put behind a line feed');
     return shown;
   }
   const atProxy = (...args: string[]): string[] => ['--root', proxy.address, '--identity-dir', user, ...args];
 
-  test('A24: tables of nodes, claims and what the doctor finds show them escaped', async () => {
+  test('A24: ls, status and doctor escape control sequences', async () => {
     proxy.status = STATUS;
     proxy.nodes = access.ListNodesResponse.fromPartial({ leaves: [{ leaf: NASTY, nodes: [node] }] });
     for (const args of [['ls'], ['status'], ['doctor']])
       assert.match(await harmless(atProxy(...args)), /\\u\{1b\}/, args.join());
   });
 
-  test('A24: so do errors of a root proxy', async () => {
+  test('A24: root proxy errors are escaped', async () => {
     proxy.refusal = new StatusError(9, NASTY);
     await harmless(atProxy('status'));
     proxy.refusal = undefined;
@@ -114,13 +114,13 @@ describe('xylem, answered with terminal sequences', { timeout: 120_000 }, () => 
     ['ca', 'status'],
   ];
   for (const args of ADMINISTRATION) {
-    test(`A24: xylem ${args.join(' ')} shows them escaped, in answers and in errors`, async () => {
+    test(`A24: xylem ${args.join(' ')} escapes control sequences in responses and errors`, async () => {
       for (const each of [address, refusing]) await harmless([...args, '--registry', each, '--admin-dir', user]);
     });
   }
 });
 
-async function hostileRegistry(proxy: StandInRootProxy, refusal?: StatusError): Promise<GrpcServer> {
+async function hostileRegistry(proxy: FakeRootProxy, refusal?: StatusError): Promise<GrpcServer> {
   const own = await proxy.issue({ kind: 'registry', registry: 'r1' });
   const answer =
     <T>(value: T) =>

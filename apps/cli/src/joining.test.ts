@@ -24,7 +24,7 @@ describe('tokens, joining and identities', LIMIT, () => {
   const administer = (...args: readonly string[]): Promise<Ended> => runCommand([...args, ...admin]);
   const token = async (...flags: readonly string[]): Promise<string> =>
     (await administer('tokens', 'add', ...flags)).out;
-  /** The line says where to join. */
+  /** The join token contains the address to join at. */
   const joinProxy = (name: string, line: string): Promise<Ended> => {
     return xylem(['join', '--name', name, '--dir', join(folder, name), '--no-start'], line);
   };
@@ -56,13 +56,13 @@ describe('tokens, joining and identities', LIMIT, () => {
     rmSync(folder, { recursive: true, force: true });
   });
 
-  it('prints a token alone on standard output, and what it is for on standard error', async () => {
+  it('prints only the token on standard output, and its description on standard error', async () => {
     const made = await administer('tokens', 'add', '--leaf', 'berlin', '--name', 'a1', '--ttl', '5m');
     assert.equal(made.status, 0, made.err);
     assert.match(made.out, LINE);
     assert.match(
       made.err,
-      /^token [0-9a-f]{8} lets an agent of leaf cluster berlin named a1 join once, until 20.*there: xylem join, which asks for the line\n$/,
+      /^token [0-9a-f]{8} lets an agent of site berlin named a1 join once, until 20.*run xylem join on that machine and paste the token\n$/,
     );
     assert.ok(!made.err.includes(made.out.split('.')[1] ?? ''));
     const listed = await administer('tokens', 'ls');
@@ -72,14 +72,14 @@ describe('tokens, joining and identities', LIMIT, () => {
     );
     const fingerprint = listed.out.split('\n')[1]?.slice(0, 8) ?? '';
     assert.match((await administer('tokens', 'ls', '--json')).out, new RegExp(`"fingerprint": "${fingerprint}"`));
-    assert.equal((await administer('tokens', 'rm', fingerprint)).out, `token ${fingerprint} is gone\n`);
+    assert.equal((await administer('tokens', 'rm', fingerprint)).out, `token ${fingerprint} is revoked\n`);
     assert.deepEqual(
       [(await administer('tokens', 'rm', fingerprint)).status, (await administer('tokens', 'ls')).out],
-      [68, 'no tokens are waiting to be used\n'],
+      [68, 'no unused join tokens\n'],
     );
   });
 
-  it('joins once with a line, and writes the configuration', async () => {
+  it('a join token works once, and the join writes the configuration', async () => {
     const secret = await token('--role', 'proxy');
     const joined = await joinProxy('p1', secret);
     assert.deepEqual([joined.status, joined.out], [0, '']);
@@ -95,26 +95,26 @@ describe('tokens, joining and identities', LIMIT, () => {
     const again = await joinProxy('p2', secret);
     assert.deepEqual([again.status, again.out], [77, '']);
     assert.match(again.err, /^xylem: .*token.*\n$/);
-    assert.match((await administer('identities', 'ls')).out, /^proxy\/p1 +active +1 +ends in (?:59|60) min$/m);
+    assert.match((await administer('identities', 'ls')).out, /^proxy\/p1 +active +1 +expires in (?:59|60) min$/m);
   });
 
-  it('gives a name that is in use only to a token that names it', async () => {
+  it('reassigns a name in use only with a token restricted to that name', async () => {
     const taken = await joinProxy('p1', await token('--role', 'proxy'));
     assert.equal(taken.status, 77, taken.out);
     assert.match(taken.err, /^xylem: the name p1 is in use .* another with --name, .* add --name p1\n$/);
     assert.equal((await joinProxy('p1', await token('--role', 'proxy', '--name', 'p1'))).status, 0);
   });
 
-  it('keeps the folder of another identity, and the line for another folder', async () => {
+  it('does not overwrite another identity, and leaves the token unused', async () => {
     const line = await token('--leaf', 'berlin');
     const into = ['join', '--node', 'web=127.0.0.1:22', '--root', enrol, '--name', 'a8', '--no-start', '--dir'];
     const refused = await xylem([...into, join(folder, 'p1')], line);
     assert.equal(refused.status, 2);
-    assert.match(refused.err, /p1 holds the identity of proxy\/p1; choose another folder with --dir/);
+    assert.match(refused.err, /p1 holds the identity of proxy\/p1; choose another directory with --dir/);
     assert.equal((await xylem([...into, join(folder, 'a8')], line)).status, 0);
   });
 
-  it('joins again with the nodes that there were, and says which ones --node replaces', async () => {
+  it('keeps the nodes of an earlier join, and reports those that --node replaces', async () => {
     const into = ['join', '--root', enrol, '--name', 'a8', '--no-start', '--dir', join(folder, 'a8')];
     const joined = await xylem(into, await token('--leaf', 'berlin', '--name', 'a8'));
     assert.equal(joined.status, 0, joined.err);
@@ -124,27 +124,27 @@ describe('tokens, joining and identities', LIMIT, () => {
       [...into, '--node', 'db=127.0.0.1:5432'],
       await token('--leaf', 'berlin', '--name', 'a8'),
     );
-    assert.match(other.err, /replaced .* add it to nodes in .*leaf-agent\.yaml:\n {2}- \{"name":"web",.*:22"\}\]\}\n/);
+    assert.match(
+      other.err,
+      /replaced .* add them to nodes in .*leaf-agent\.yaml:\n {2}- \{"name":"web",.*:22"\}\]\}\n/,
+    );
   });
 
-  it('keeps the line for later when the configuration of an earlier join has a mistake', async () => {
+  it('leaves the token unused if the configuration of an earlier join is invalid', async () => {
     const line = await token('--leaf', 'berlin', '--name', 'a8');
     const into = ['join', '--root', enrol, '--name', 'a8', '--no-start', '--dir', join(folder, 'a8')];
     const file = join(folder, 'a8', 'leaf-agent.yaml');
     const good = readFileSync(file, 'utf8');
-    assert.match(good, /^# .* A change of nodes counts at once, any other after a restart\.\n/);
+    assert.match(good, /^# .* Changes to nodes apply immediately; other changes require a restart\.\n/);
     writeFileSync(file, good.replace('ports:', 'prots:'));
     const refused = await xylem(into, line);
     assert.equal(refused.status, 2);
-    assert.match(
-      refused.err,
-      /mend it, or delete it\n.*\n {2}nodes\[0\]\.ports +is missing \(.*leaf-agent\.yaml:\d+\)/,
-    );
+    assert.match(refused.err, /fix or delete it\n.*\n {2}nodes\[0\]\.ports +is missing \(.*leaf-agent\.yaml:\d+\)/);
     writeFileSync(file, good);
     assert.equal((await xylem(into, line)).status, 0);
   });
 
-  it('sends a token to no other root cluster, and says which stage fails', async () => {
+  it('does not send a token to the wrong root cluster, and reports the failing stage', async () => {
     const line = await token('--role', 'proxy');
     const foreign = await joinProxy('p3', line.replace(/\.[\w-]{43}\//, `.${'A'.repeat(43)}/`));
     assert.equal(foreign.status, 69);
@@ -159,32 +159,29 @@ describe('tokens, joining and identities', LIMIT, () => {
     assert.equal((await joinProxy('p3', line)).status, 0);
   });
 
-  it('takes a line that a terminal has wrapped, and none where others could read it', async () => {
+  it('accepts a line-wrapped token, and rejects a token passed as an argument', async () => {
     const line = (await token('--leaf', 'berlin')).trim();
     const flags = ['--node', 'web=127.0.0.1:22', '--root', enrol, '--no-start', '--dir', join(folder, 'a9')];
     const refused = await xylem(['join', line, ...flags]);
     assert.equal(refused.status, 2);
-    assert.match(
-      refused.err,
-      /^xylem: other users of this machine can read a command line.*paste the line when it asks\n$/,
-    );
+    assert.match(refused.err, /^xylem: do not pass the join token as an argument.*paste the token at the prompt\n$/);
     const joined = await xylem(['join', ...flags], `echo ${line.slice(0, 60)}\n${line.slice(60)} | xylem join`);
     assert.equal(joined.status, 0, joined.err);
   });
 
-  it('refuses what cannot work before it asks anybody', async () => {
+  it('rejects invalid input before contacting a server', async () => {
     const line = `xylem-join.${'A'.repeat(43)}.${'B'.repeat(43)}/agent`;
     for (const [args, input, words] of [
-      [['join'], 'hunter2', /^xylem: that is no join line, or not the whole of it; copy all of it/],
-      [['join'], `${line}`, /the line names no address; add --root/],
+      [['join'], 'hunter2', /^xylem: invalid or incomplete join token; copy the whole token/],
+      [['join'], `${line}`, /the join token contains no address; add --root/],
       [['join', '--root', 'x:y'], line, /--root "x:y" is not host:port/],
-      [['join', '--root', 'x:1', '--node', 'web'], line, /--node "web" cannot be used; write name=host:port/],
+      [['join', '--root', 'x:1', '--node', 'web'], line, /invalid --node "web"; write name=host:port/],
       [['join', '--root', 'x:1', '--name', 'A b'], line, /--name "A b" is not a name/],
       [['join', '--name', 'enrol'], line.replace('agent', 'proxy@x:1'), /--name "enrol" is not a name/],
-      [['tokens', 'add'], '', /add --leaf <name>/],
-      [['tokens', 'add', '--role', 'proxy', '--name', 'join'], '', /--name "join" is a server name of the registries/],
+      [['tokens', 'add'], '', /add --site <name>/],
+      [['tokens', 'add', '--role', 'proxy', '--name', 'join'], '', /--name "join" is reserved for the registries/],
       [['tokens', 'add', '--role', 'king'], '', /"king" is not a role; use agent or proxy/],
-      [['tokens', 'add', '--role', 'proxy', '--leaf', 'berlin'], '', /--leaf is for tokens of agents/],
+      [['tokens', 'add', '--role', 'proxy', '--leaf', 'berlin'], '', /--site applies only to agent tokens/],
       [['tokens', 'add', '--leaf', 'berlin', '--ttl', 'soon'], '', /"soon" is not a lifetime/],
       [['identities', 'revoke', 'berlin'], '', /"berlin" is not an identity; write leaf\/berlin\/agent\/a1/],
     ] as const) {
@@ -196,9 +193,9 @@ describe('tokens, joining and identities', LIMIT, () => {
     assert.ok(!existsSync(join(folder, 'enrol')));
   });
 
-  it('revokes nothing for a mistyped identity, and names the nearest', async () => {
+  it('suggests the closest identity instead of revoking a mistyped one', async () => {
     for (const [typed, words] of [
-      ['proxy/p33', /^xylem: nothing is revoked: there is no proxy\/p33; did you mean proxy\/p3\?\n$/],
+      ['proxy/p33', /^xylem: cannot revoke proxy\/p33: no such identity; did you mean proxy\/p3\?\n$/],
       ['leaf/lisbon/agent/printer', /; see: xylem identities ls\n$/],
     ] as const) {
       const { status, err } = await administer('identities', 'revoke', typed);
@@ -207,7 +204,7 @@ describe('tokens, joining and identities', LIMIT, () => {
     }
   });
 
-  it('revokes, and lets join again', async () => {
+  it('a revoked identity can join again', async () => {
     const revoked = await administer('identities', 'revoke', 'proxy/p3', '--reason', 'disk lost');
     assert.match(
       revoked.out,
@@ -218,21 +215,21 @@ describe('tokens, joining and identities', LIMIT, () => {
     assert.equal((await joinProxy('p3', await token('--role', 'proxy', '--name', 'p3'))).status, 0);
   });
 
-  it('shows the authority, and rotates it forwards and back', async () => {
+  it('shows the CA status, and advances and rolls back a rotation', async () => {
     assert.match(
       (await administer('ca', 'status')).out,
-      /^xylem\.internal: steady \(one root is trusted and signs\), generation 1\n\nROOT +STATE +ENDS IN\n[0-9a-f]{16} +active +36\d\d d\n\nno certificate is behind/,
+      /^xylem\.internal: steady \(one root is trusted and signs\), generation 1\n\nROOT +STATE +ENDS IN\n[0-9a-f]{16} +active +36\d\d d\n\nall certificates are up to date/,
     );
     assert.match(
       (await administer('ca', 'rotate')).out,
-      /^now trusted \(both roots are trusted, the old one signs\)\nbehind, .*\nthe next step lets the new one sign\n$/,
+      /^now trusted \(both roots are trusted, the old one signs\)\nwaiting for renewal: .*\nthe next step starts signing with the new root certificate\n$/,
     );
     assert.match((await administer('ca', 'rollback')).out, /^now steady /);
     const back = await administer('ca', 'rollback');
     assert.deepEqual([back.status, back.err], [2, 'xylem: no CA rotation is in progress\n']);
   });
 
-  it('says in plain words, with status 2, what a registry finds wrong with a request', async () => {
+  it('reports a request that the registry rejects as invalid with status 2', async () => {
     for (const [args, words] of [
       [
         ['tokens', 'add', '--leaf', 'berlin', '--ttl', '48h'],
@@ -240,8 +237,8 @@ describe('tokens, joining and identities', LIMIT, () => {
       ],
       [['tokens', 'rm', 'zzz'], /^xylem: invalid token fingerprint/],
       [['policy', 'get', '--version-number', '99'], /^xylem: policy version 99 not found/],
-      [['users', 'add', 'eve', '--no-password', '--password-file', '-'], /exclude each other/],
-      [['tokens', 'ls', '--registry', 'f o'], /^xylem: --registry "f o" is not an address; write host:port/],
+      [['users', 'add', 'eve', '--no-password', '--password-file', '-'], /cannot be used together/],
+      [['tokens', 'ls', '--registry', 'f o'], /^xylem: invalid --registry address "f o"; write host:port/],
     ] as const) {
       const { status, out, err } = await administer(...args);
       assert.deepEqual([status, out], [2, ''], args.join(' '));
@@ -261,19 +258,19 @@ describe('tokens, joining and identities', LIMIT, () => {
     assert.deepEqual(listed, { users: [eve] });
   });
 
-  it('says what to do without credentials of an administrator, or with those of somebody else', async () => {
+  it('explains missing or non-administrator credentials', async () => {
     const none = await xylem(['tokens', 'ls', '--admin-dir', join(folder, 'none')]);
     assert.equal(none.status, 2);
     assert.match(
       none.err,
-      /ca\.pem: cannot be read.*run this as the system user of the registry, or name its folder with --admin-dir/,
+      /ca\.pem: cannot be read.*run this command as the system user of the registry, or set --admin-dir/,
     );
     const proxy = await xylem(['tokens', 'ls', '--admin-dir', join(folder, 'p1'), ...admin.slice(2)]);
     assert.equal(proxy.status, 77);
-    assert.match(proxy.err, /^xylem: the registry refuses: .*; the credentials are those of .*p1\n$/);
+    assert.match(proxy.err, /^xylem: the registry denied the request: .*; credentials were read from .*p1\n$/);
   });
 
-  it('a registry that was asked to stop says when it has stopped', async () => {
+  it('a registry logs when it has stopped', async () => {
     registry.kill('SIGTERM');
     await ended;
     assert.equal(registry.exitCode, 0);

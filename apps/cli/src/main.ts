@@ -1,3 +1,10 @@
+/**
+ * The `xylem` command: the client, the administration tool and the launcher for the three services.
+ *
+ * Each directory imports only those listed before it: terminal/ (input, output and exit statuses), client/ (connections
+ * to root proxies and registries), local/ (local listeners and the SOCKS and HTTP proxy), host/ (setting up services on
+ * this machine) and commands/ (flags and actions).
+ */
 import { writeSync } from 'node:fs';
 import { VERSION } from '@xylem/service/version';
 import { clearProgress } from './terminal/progress.ts';
@@ -6,12 +13,12 @@ import { canRedraw } from './terminal/terminal.ts';
 
 void run(process.argv.slice(2));
 
-/** Loads what the command needs: a service has no use for the other commands, nor `--version` for any. */
+/** Imports only what the command needs, so that services and `--version` start quickly. */
 async function run([command = '', ...rest]: readonly string[]): Promise<void> {
   if (command === '--version') return print(`${VERSION}\n`);
   // `xylem root-proxy join` and `xylem registry join` are CLI commands; all other arguments go to the service.
   if (SERVICES.has(command) && (rest[0] !== 'join' || command === 'leaf-agent')) return startService(command, rest);
-  const { createProgram, explain } = await import('./commands/program.ts');
+  const { createProgram, describeFailure } = await import('./commands/program.ts');
   try {
     await createProgram({
       out: print,
@@ -20,21 +27,21 @@ async function run([command = '', ...rest]: readonly string[]): Promise<void> {
         process.stderr.write(text);
       },
       color: process.env['NO_COLOR'] === undefined && canRedraw(1),
-      // process.stdout is opened by its first use: `connect` has standard output for itself.
+      // Reading process.stdout opens it, so do it lazily: `xylem connect` needs exclusive use of the descriptor.
       get rows() {
         return canRedraw(1) ? process.stdout.rows : undefined;
       },
     }).parseAsync();
   } catch (error) {
-    const { status, text } = explain(error);
+    const { status, text } = describeFailure(error);
     process.exitCode = status;
     if (text !== '') writeSync(2, text);
-    // A connection that failed leaves standard input open: nothing else is wanted from it.
+    // A failed connection leaves standard input open, which would keep the process alive.
     process.exit();
   }
 }
 
-/** Not before there is something to say: `connect` has standard output for itself. */
+/** Writes to standard output, which is opened on first use because `xylem connect` needs exclusive use of it. */
 function print(text: string): void {
   clearProgress();
   if (process.stdout.listenerCount('error') === 0) process.stdout.on('error', unwritable);
@@ -42,9 +49,9 @@ function print(text: string): void {
 }
 
 function unwritable(error: NodeJS.ErrnoException): never {
-  // Whoever reads has seen enough.
+  // The reader closed the pipe, as `head` does. That is not an error.
   if (error.code === 'EPIPE') process.exit();
-  const reason = error.code === 'ENOSPC' ? 'no space is left' : error.message;
-  writeSync(2, `xylem: standard output cannot be written: ${reason}\n`);
+  const reason = error.code === 'ENOSPC' ? 'no space left on device' : error.message;
+  writeSync(2, `xylem: cannot write to standard output: ${reason}\n`);
   process.exit(1);
 }

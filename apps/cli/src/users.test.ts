@@ -66,24 +66,24 @@ describe('users, the policy and logins', LIMIT, () => {
     rmSync(folder, { recursive: true });
   });
 
-  it('a user is added with a password from a file, listed, and the pin is told', async () => {
+  it('adds a user with a password file, lists the user and prints the CA pin', async () => {
     const password = file('password', 'correct horse\n');
     const added = await administer('users', 'add', 'alice', '--group', 'guests', '--password-file', password);
     assert.equal(added.status, 0, added.err);
     pin = /--pin (sha256:[0-9a-f]{64})/.exec(added.out)?.[1] ?? '';
     assert.notEqual(pin, '', added.out);
     const again = await administer('users', 'add', 'alice');
-    assert.match(again.err, /there is a user alice already; to change it: --replace/);
+    assert.match(again.err, /user alice already exists; use --replace to update it/);
     const regrouped = await administer('users', 'add', 'alice', '--replace', '--group', 'web');
     assert.equal(regrouped.status, 0, regrouped.err);
     const listed = await administer('users', 'ls');
     assert.match(listed.out, /alice +active +web +password/);
     const asked = await administer('users', 'add', 'bob');
     assert.equal(asked.status, 2);
-    assert.match(asked.err, /there is no terminal to ask for the password; add --password-file or --no-password/);
+    assert.match(asked.err, /cannot prompt for a password without a terminal; add --password-file or --no-password/);
   });
 
-  it('a policy is checked, set, shown and kept', async () => {
+  it('validates, applies, prints and versions a policy', async () => {
     const help = await xylem(['policy', '--help']);
     const rule = / {2}- name: [^]*?\n\n/.exec(help.out)?.[0] ?? '';
     const shown = await administer('policy', 'set', '--check', file('help.yaml', `rules:\n${rule}`));
@@ -97,16 +97,16 @@ describe('users, the policy and logins', LIMIT, () => {
       checked.out,
       /warning: rule databases: no user is in group dba yet[^\n]*\nwarning: [^\n]* berlin has joined[^\n]*\nthe policy is valid/,
     );
-    assert.match((await administer('policy', 'get')).out, /no policy was set yet/);
+    assert.match((await administer('policy', 'get')).out, /no policy is set/);
     const set = await administer('policy', 'set', join(folder, 'policy.yaml'));
-    assert.match(set.out, /version 1 of the policy is in force/);
+    assert.match(set.out, /version 1 of the policy is now active/);
     const got = await administer('policy', 'get');
     assert.equal(got.out.split('\n').slice(1).join('\n'), POLICY);
     assert.match(got.out, /^# xylem policy version 1:/);
     const changed = file('changed.yaml', got.out.replace('5432', '5433'));
     assert.match(
       (await administer('policy', 'set', changed)).out,
-      /version 2 .* in force, and the first line of .*changed\.yaml says so/,
+      /version 2 .* now active; updated the version in the first line of .*changed\.yaml/,
     );
     const stale = await administer('policy', 'set', file('stale.yaml', got.out));
     assert.equal(stale.status, 1);
@@ -117,11 +117,11 @@ describe('users, the policy and logins', LIMIT, () => {
     assert.match((await administer('policy', 'set', changed)).out, /version 3/);
     assert.match((await administer('policy', 'set', '--expect', '3', join(folder, 'policy.yaml'))).out, /version 4/);
     const history = await administer('policy', 'history');
-    assert.match(history.out, /4 .* user\/admin@r1 +in force\n3 .*\n2 .*\n1 /);
+    assert.match(history.out, /4 .* user\/admin@r1 +active\n3 .*\n2 .*\n1 /);
     assert.match((await administer('policy', 'get', '--version-number', '2')).out, /5433/);
   });
 
-  it('a decision is explained, and is the exit status', async () => {
+  it('policy check explains its decision and reports it in the exit status', async () => {
     const denied = await administer('policy', 'check', 'alice', 'db-1.berlin:5432');
     assert.equal(denied.status, 77);
     assert.match(
@@ -137,11 +137,11 @@ describe('users, the policy and logins', LIMIT, () => {
     assert.match((await administer('policy', 'check', 'alcie', 'db-1.berlin')).out, /; user alcie does not exist yet/);
   });
 
-  it('a login with a password leaves what the other commands need', async () => {
+  it('a password login saves the credentials that other commands need', async () => {
     const login = ['login', '--root', enrol, '--user', 'alice'];
     const unpinned = await xylem([...login, '--password-file', join(folder, 'password')]);
     assert.equal(unpinned.status, 2);
-    assert.match(unpinned.err, /nothing says which root cluster is the right one; add --pin/);
+    assert.match(unpinned.err, /cannot verify the root cluster without a CA pin; add --pin/);
     const other = await xylem(
       [...login, '--password-file', '-', '--pin', `sha256:${'0'.repeat(64)}`],
       'correct horse\n',
@@ -178,10 +178,10 @@ describe('users, the policy and logins', LIMIT, () => {
     assert.match((await xylem(['logout'])).err, /logged out/);
     assert.equal(existsSync(join(kept, 'key.pem')), false);
     assert.match((await xylem(['ls'])).err, /^xylem: you are not logged in: .*; run: xylem login\n$/);
-    assert.match((await xylem(['login', '--print-token'])).err, /holds no access token; log in first/);
+    assert.match((await xylem(['login', '--print-token'])).err, /no access token in .*; log in first/);
   });
 
-  it('a login with single sign-on goes through the browser, and its groups count in the policy', async () => {
+  it('single sign-on uses the browser, and the policy applies its groups', async () => {
     const child = startXylem(['login', '--root', enrol, '--oidc', '--no-browser', '--pin', pin], { HOME: home });
     assert.ok(child.stderr !== null);
     const lines: string[] = [];
@@ -204,7 +204,7 @@ describe('users, the policy and logins', LIMIT, () => {
     assert.match(disabled.out, /^denied: user dora@example\.com is disabled/);
   });
 
-  it('a user is locked out, let in again and removed', async () => {
+  it('disables, re-enables and removes a user', async () => {
     const login = ['login', '--root', enrol, '--user', 'alice', '--pin', pin, '--password-file'];
     assert.match((await administer('users', 'disable', 'alice')).out, /alice is disabled/);
     const refused = await xylem([...login, join(folder, 'password')]);

@@ -75,7 +75,9 @@ test(
       assert.match(await look('ls'), /^echo\.tokyo +7 +OFFLINE for /m);
       context.diagnostic(`xylem doctor\n${await look('doctor')}`);
       await deployment.killStore();
-      const ill = await shows('doctor', [/^fail {2}store: .*start etcd.*new connections for 1\d min, open ones for /m]);
+      const ill = await shows('doctor', [
+        /^fail {2}store: .*start etcd.*new connections work for 1\d min, open connections last for /m,
+      ]);
       context.diagnostic(`xylem doctor\n${ill}`);
     } finally {
       await close();

@@ -100,7 +100,10 @@ describe('through xylem proxy', { timeout: 180_000 }, () => {
 
   test('a name with a typo is answered with the one that was meant, a name of elsewhere with the way around', async () => {
     assert.match(await output('curl', ['-sS', '-x', proxy, 'http://wbe.berlin/']), /did you mean web\.berlin\?/);
-    assert.match(await output('curl', ['-sS', '-x', proxy, 'http://example.com/']), /leads to nodes only .*proxy\.pac/);
+    assert.match(
+      await output('curl', ['-sS', '-x', proxy, 'http://example.com/']),
+      /only connects to nodes .*proxy\.pac/,
+    );
   });
 
   test('A42: a page of a stranger asks nodes for nothing, and learns no names', async () => {

@@ -47,7 +47,7 @@ function commands(): readonly string[] {
 function typed(command: string): string {
   const [line = ''] = command.split(/ {3,}#/);
   if (line.startsWith('xylem server')) {
-    return `machine server\n${line} --user alice > "$OUT/server.log" 2>&1 &\nawait "more machines" "$OUT/server.log"\ngrep -q "copying it is enough" "$OUT/server.log"`;
+    return `machine server\n${line} --user alice > "$OUT/server.log" 2>&1 &\nawait "more machines" "$OUT/server.log"\ngrep -q "copy this executable" "$OUT/server.log"`;
   }
   if (line.startsWith('echo ')) {
     const said = line.replace('...', '$(printed xylem-join | cut -d" " -f1)');
@@ -139,7 +139,7 @@ test(
     const folder = mkdtempSync(join(tmpdir(), 'xylem-services-'));
     try {
       const log = await onBootedMachine(folder, AS_SERVICES);
-      assert.match(log, /xylem-server\.service runs[^]*the agent is ready[^]*\nhello from root\n/);
+      assert.match(log, /xylem-server\.service is running[^]*the agent is ready[^]*\nhello from root\n/);
       assert.match(log, /\nactive\nactive\n$/);
     } finally {
       rmSync(folder, { recursive: true, force: true });

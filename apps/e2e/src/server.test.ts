@@ -121,7 +121,10 @@ test('with a clock that is off a machine does not join, and is told why', LIMIT,
 
 test('a second server in the folder, and one on a port that is taken, say so', LIMIT, async () => {
   assert.match(await xylem(['server', '--dir', state]), /^xylem.*store\.db is in use by another process/m);
-  assert.match(await xylem(['server', '--dir', join(folder, 'other'), '--port', port]), /port \d+; choose .* --port/);
+  assert.match(
+    await xylem(['server', '--dir', join(folder, 'other'), '--port', port]),
+    /port \d+ is already in use; choose .* --port/,
+  );
 });
 
 test('behind a company’s HTTP proxy an agent joins and carries, and a user logs in and works', LIMIT, async (t) => {
@@ -146,7 +149,10 @@ test('behind a company’s HTTP proxy an agent joins and carries, and a user log
   }
   const agent = new Command(join_, through('bob:secret@'));
   await agent.until(/the agent is ready/);
-  assert.match(await xylem(logIn, through('bob:secret@')), /^logged in as alice .*\nyou reach office\.berlin\n$/);
+  assert.match(
+    await xylem(logIn, through('bob:secret@')),
+    /^logged in as alice .*\navailable nodes: office\.berlin\n$/,
+  );
   writeFileSync(
     join(sshd.folder, 'authorities'),
     await xylem(['ssh-authority', 'office.berlin'], through('bob:secret@')),

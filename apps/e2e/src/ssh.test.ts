@@ -99,7 +99,7 @@ describe('with a login and no keys', { timeout: 300_000 }, () => {
   test('xylem ssh explains a refused login, and not the end of a session', async () => {
     const cut = await xylem('ssh', 'web.berlin', 'kill -9 $PPID');
     assert.equal(cut.status, 255);
-    assert.doesNotMatch(cut.err, /did not let/);
+    assert.doesNotMatch(cut.err, /rejected the login/);
     const port = await xylem('ssh', 'web.berlin:22', 'true');
     assert.deepEqual(
       [port.status, port.err],
@@ -188,7 +188,7 @@ describe('with a login and no keys', { timeout: 300_000 }, () => {
     assert.equal(without.status, 255);
     assert.match(
       without.err,
-      /Permission denied[^]*\nxylem: old\.berlin did not let .*xylem ssh-authority old\.berlin prints .*: xylem ssh zoe@old\.berlin\n$/,
+      /Permission denied[^]*\nxylem: old\.berlin rejected the login .*xylem ssh-authority old\.berlin prints .*: xylem ssh zoe@old\.berlin\n$/,
     );
     const key = join(deployment.folder, 'own_key');
     execFileSync('ssh-keygen', ['-q', '-t', 'ed25519', '-N', '', '-f', key]);
@@ -210,7 +210,7 @@ describe('with a login and no keys', { timeout: 300_000 }, () => {
     const givingUp = setInterval(() => said.endsWith(': ') && child.stdin.write(CTRL_C), 500);
     await once(child, 'close');
     clearInterval(givingUp);
-    assert.match(said, /passphrase[^]*\nxylem: old\.berlin did not let /);
+    assert.match(said, /passphrase[^]*\nxylem: old\.berlin rejected the login /);
   });
 
   describe('without xylem', { timeout: 180_000 }, () => {

@@ -120,7 +120,7 @@ describe('socket files', LIMIT, () => {
     const kept = connect(docker).on('error', () => undefined);
     const [atNode] = (await waiting) as [Socket];
     const second = await deployment.xylem(['forward', `${docker}:docker.berlin`, ...user]);
-    assert.match(second.err, /docker\.sock is taken by another program; name another file/);
+    assert.match(second.err, /docker\.sock is already in use; choose another path/);
     child.kill('SIGTERM');
     assert.deepEqual(await once(child, 'exit'), [null, 'SIGTERM']);
     // The node hears of it at once, though a user whose line is cut may come back for two minutes.
@@ -140,7 +140,7 @@ describe('socket files', LIMIT, () => {
     assert.equal(replaced.out, 'engine ', replaced.err);
     writeFileSync(file, 'precious');
     const refused = await deployment.xylem(['forward', `${file}:docker.berlin`, ...user]);
-    assert.match(refused.err, /stale\.sock is there, and is no socket/);
+    assert.match(refused.err, /stale\.sock exists and is not a socket/);
   });
 
   test('a node whose program does not run says so', async () => {

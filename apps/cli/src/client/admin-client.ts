@@ -11,10 +11,10 @@ import { identityFiles } from './root-proxy-client.ts';
 import { SYSTEM_STATE, adminEnvironment, stateDirectory } from './config.ts';
 import { CommandError, STATUS } from '../terminal/exit.ts';
 import { withProgress } from '../terminal/progress.ts';
-import { refusal } from './status-error.ts';
+import { fromGrpcError } from './status-error.ts';
 import { readTextFile } from '../terminal/text-file.ts';
 
-/** Options that every command which administers a registry has. */
+/** Options shared by all commands that administer a registry. */
 export interface AdminFlags {
   readonly adminDir?: string;
   readonly registry?: readonly string[];
@@ -22,7 +22,7 @@ export interface AdminFlags {
   readonly timeoutMs?: string;
 }
 
-/** A registry, and a call to it with a deadline. */
+/** An administrator's connection to a registry, and the deadline for each call. */
 export interface Registry {
   readonly channel: GrpcChannel;
   readonly deadlineMs: number;
@@ -32,18 +32,18 @@ const DEFAULT_REGISTRY = '127.0.0.1:7100';
 const DEFAULT_DOMAIN = 'xylem.internal';
 const DEFAULT_TIMEOUT_MS = 10_000;
 
-/** gRPC's codes. */
+/** gRPC status codes. */
 const PERMISSION_DENIED = 7;
 const UNIMPLEMENTED = 12;
 
-/** Connects to a registry as an administrator, runs, and closes. Rejects with a CommandError that says the remedy. */
+/** Connects to a registry as an administrator, calls `run`, and closes the connection. Rejects with a CommandError. */
 export async function withRegistry<T>(flags: AdminFlags, run: (registry: Registry) => Promise<T>): Promise<T> {
-  const deadlineMs = timeoutOf(flags);
+  const deadlineMs = parseTimeout(flags);
   const directory = adminDirectory(flags);
   const tls = openAdmin(directory);
   const domain = flags.domain ?? readIdentityFacts(directory)?.domain ?? DEFAULT_DOMAIN;
   const channel = new GrpcChannel({
-    address: registriesOf(flags, directory),
+    address: registryAddresses(flags, directory),
     tls,
     serverName: `registry.${domain}`,
     timeoutMs: deadlineMs,
@@ -53,7 +53,7 @@ export async function withRegistry<T>(flags: AdminFlags, run: (registry: Registr
     await withProgress('connecting to a registry', channel.connect());
     return await withProgress('waiting for a registry', run({ channel, deadlineMs }));
   } catch (error) {
-    throw explained(error, directory);
+    throw toAdminError(error, directory);
   } finally {
     channel.close();
     tls.close();
@@ -71,24 +71,24 @@ export async function hasExternalCa({ channel, deadlineMs }: Registry): Promise<
   }
 }
 
-function timeoutOf({ timeoutMs }: AdminFlags): number {
+function parseTimeout({ timeoutMs }: AdminFlags): number {
   if (timeoutMs === undefined) return DEFAULT_TIMEOUT_MS;
   const parsed = Number(timeoutMs);
   if (Number.isInteger(parsed) && parsed > 0 && parsed <= 600_000) return parsed;
   const quoted = JSON.stringify(timeoutMs);
-  throw new CommandError(STATUS.usage, `--timeout-ms ${quoted} is not a number of milliseconds from 1 to 600000`);
+  throw new CommandError(STATUS.usage, `invalid --timeout-ms ${quoted}; use a number from 1 to 600000`);
 }
 
-function registriesOf({ registry }: AdminFlags, directory: string): readonly string[] {
-  const said = registry ?? adminEnvironment().registries ?? [registryBeside(directory) ?? DEFAULT_REGISTRY];
+function registryAddresses({ registry }: AdminFlags, directory: string): readonly string[] {
+  const said = registry ?? adminEnvironment().registries ?? [localRegistryAddress(directory) ?? DEFAULT_REGISTRY];
   const wrong = said.find((text) => (parseHostPort(text)?.port ?? 0) === 0);
   if (wrong === undefined) return said;
   const example = `write host:port, for example ${DEFAULT_REGISTRY}`;
-  throw new CommandError(STATUS.usage, `--registry ${JSON.stringify(wrong)} is not an address; ${example}`);
+  throw new CommandError(STATUS.usage, `invalid --registry address ${JSON.stringify(wrong)}; ${example}`);
 }
 
-/** Where the registry listens whose configuration lies beside its administrator's folder, as `xylem server` puts it. */
-function registryBeside(directory: string): string | undefined {
+/** Returns the address in the registry.yaml next to the admin directory, which is where `xylem server` writes it. */
+function localRegistryAddress(directory: string): string | undefined {
   const file = join(directory, '..', 'registry.yaml');
   if (!existsSync(file)) return undefined;
   const listen: unknown = parseDocument(readTextFile(file)).get('listen');
@@ -96,7 +96,7 @@ function registryBeside(directory: string): string | undefined {
   return port === undefined ? undefined : `127.0.0.1:${port}`;
 }
 
-/** The folder that a registry keeps for its administrator: said, or the only one on this machine. */
+/** Returns the admin credentials directory: the configured one, or else the only one on this machine. */
 function adminDirectory({ adminDir }: AdminFlags): string {
   const said = adminDir ?? adminEnvironment().adminDir;
   if (said !== undefined) return said;
@@ -107,10 +107,10 @@ function adminDirectory({ adminDir }: AdminFlags): string {
   if (found !== undefined && others.length === 0) return found;
   const problem =
     found === undefined
-      ? `no administrator's credentials below ${folder} that this user may read`
-      : `${others.length + 1} registries keep credentials below ${folder}`;
+      ? `no readable administrator credentials found under ${folder}`
+      : `found credentials for ${others.length + 1} registries under ${folder}`;
   const remedy =
-    "type this where xylem server or a registry runs, as root; or name the folder 'admin' of its data directory with --admin-dir";
+    "run this command as root on the server or a registry host, or set --admin-dir to 'admin' in its data directory";
   throw new CommandError(STATUS.usage, `${problem}; ${remedy}`);
 }
 
@@ -128,30 +128,32 @@ function openAdmin(directory: string): FileTlsSource {
     return fileTlsSource(identityFiles(directory));
   } catch (error) {
     if (!(error instanceof KeyFileError)) throw error;
-    const remedy = 'run this as the system user of the registry, or name its folder with --admin-dir';
-    throw new CommandError(STATUS.usage, `administrator: ${error.message}; ${remedy}`, { cause: error });
+    const remedy = 'run this command as the system user of the registry, or set --admin-dir';
+    throw new CommandError(STATUS.usage, `cannot load administrator credentials: ${error.message}; ${remedy}`, {
+      cause: error,
+    });
   }
 }
 
-function explained(error: unknown, directory: string): unknown {
+function toAdminError(error: unknown, directory: string): unknown {
   if (error instanceof ConnectError) {
     const remedy =
-      registryBeside(directory) === undefined
-        ? 'a registry serves administrators at port 7100 by default; name it with --registry'
-        : 'xylem server, or the registry of this machine, has to run for this';
+      localRegistryAddress(directory) === undefined
+        ? 'set the registry address with --registry (default port 7100)'
+        : 'check that xylem server or the registry is running on this machine';
     return new CommandError(STATUS.unavailable, `${error.message}; ${remedy}`, { cause: error });
   }
   if (!(error instanceof StatusError)) return error;
   switch (error.code) {
     case UNIMPLEMENTED:
-      return refusal(
+      return fromGrpcError(
         'the registry',
         error,
-        'that is a root proxy, an older version, or a registry that uses an external CA (tls.*)',
+        'the address may belong to a root proxy, an older version, or a registry that uses an external CA (tls.*)',
       );
     case PERMISSION_DENIED:
-      return refusal('the registry', error, `the credentials are those of ${directory}`);
+      return fromGrpcError('the registry', error, `credentials were read from ${directory}`);
     default:
-      return refusal('the registry', error);
+      return fromGrpcError('the registry', error);
   }
 }

@@ -24,23 +24,23 @@ const remembered = z.object({
   pin: z.string().optional().catch(undefined),
 });
 
-/** The last login, for the next one. */
+/** The settings of the last login, which are the defaults for the next one. */
 export interface RememberedLogin {
   readonly root: readonly string[];
   readonly domain?: string | undefined;
-  /** undefined: single sign-on, or no login yet. */
+  /** User name. Absent after single sign-on and before the first login. */
   readonly user?: string | undefined;
   readonly oidc: boolean;
   readonly pin?: string | undefined;
 }
 
 export function readClientFile(directory: string): RememberedLogin {
-  return remembered.parse(documentIn(directory).toJS() ?? {});
+  return remembered.parse(readClientDocument(directory).toJS() ?? {});
 }
 
-/** Puts the login into client.yaml; all else that stands there stays. */
+/** Saves the login settings to client.yaml and preserves the rest of the file. */
 export function writeClientFile(directory: string, login: RememberedLogin): void {
-  const document = documentIn(directory);
+  const document = readClientDocument(directory);
   for (const [name, value] of Object.entries({ ...login, identityDir: directory })) {
     if (value === undefined || value === false) document.delete(name);
     else document.set(name, value);
@@ -49,8 +49,8 @@ export function writeClientFile(directory: string, login: RememberedLogin): void
   writeFileSync(join(directory, CLIENT_FILE), String(document), { mode: 0o644 });
 }
 
-/** Throws a CommandError when there is a file that is no YAML: it is for its writer to mend. */
-function documentIn(directory: string): Document {
+/** Parses client.yaml. Throws a CommandError for invalid YAML, so that the user's edits are not overwritten. */
+function readClientDocument(directory: string): Document {
   const path = join(directory, CLIENT_FILE);
   if (!existsSync(path)) return new Document({});
   const document = parseDocument(readTextFile(path));
@@ -58,6 +58,6 @@ function documentIn(directory: string): Document {
   if (problem === undefined) return document;
   throw new CommandError(
     STATUS.usage,
-    `${path} is not valid YAML: ${problem.message.split('\n')[0]}; mend or remove it`,
+    `${path} is not valid YAML: ${problem.message.split('\n')[0]}; fix or delete it`,
   );
 }

@@ -8,7 +8,7 @@ import * as z from 'zod';
 import { CommandError, STATUS } from '../terminal/exit.ts';
 import { normalizeAddress, REGISTRY_PORT } from '../terminal/normalize-input.ts';
 
-/** Options that every command which talks to a root proxy has. */
+/** Options shared by all commands that connect to a root proxy. */
 export interface ConnectionFlags {
   readonly config?: string;
   readonly root?: readonly string[];
@@ -17,11 +17,11 @@ export interface ConnectionFlags {
   readonly timeoutMs?: string;
 }
 
-/** Where services keep what they have when root runs them; systemd calls it a state directory. */
+/** The state directory of services that are run by root or systemd. */
 export const SYSTEM_STATE = '/var/lib/xylem';
 
 const NO_LOGIN_YET =
-  'you have not logged in yet; type the line "xylem login --root ..." that xylem server or xylem users add printed';
+  'you have not logged in yet; run the "xylem login --root ..." command that xylem server or xylem users add printed';
 const ROOT_LIMIT = 16;
 const CONNECT_TIMEOUT_MS = 10_000;
 
@@ -30,24 +30,24 @@ const schema = z.strictObject({
     .array(address({ example: 'root.example:7200' }))
     .min(1)
     .max(ROOT_LIMIT)
-    .describe('root proxies or the load balancer in front of them, tried in turn'),
-  identityDir: z.string().min(1).optional().describe('folder with ca.pem, cert.pem and key.pem'),
+    .describe('addresses of root proxies or their load balancer, tried in order'),
+  identityDir: z.string().min(1).optional().describe('directory that contains ca.pem, cert.pem and key.pem'),
   domain: domainName().default('xylem.internal').describe('trust domain of the root cluster'),
   timeoutMs: durationMs({ max: 600_000 })
     .default(CONNECT_TIMEOUT_MS)
-    .describe('deadline for reaching a root proxy and for a dial'),
-  user: z.string().optional().describe('who logged in last; xylem login writes this and what follows'),
-  oidc: z.boolean().optional().describe('the last login was single sign-on'),
-  pin: z.string().optional().describe('of the root cluster, as an administrator told it'),
+    .describe('timeout for connecting to a root proxy and to a node'),
+  user: z.string().optional().describe('user name of the last login; written by xylem login'),
+  oidc: z.boolean().optional().describe('whether the last login used single sign-on; written by xylem login'),
+  pin: z.string().optional().describe('CA pin of the root cluster; written by xylem login'),
 });
 
 /** The keys of client.yaml. */
 export const CLIENT_CONFIG = { service: 'xylem', version: VERSION, summary: 'client', schema };
 
-/** How to reach the root cluster, and as whom. */
+/** Resolved client settings: the root cluster to connect to and the identity to use. */
 export interface ClientConfig {
   readonly root: readonly string[];
-  /** By `--root`: no other root proxy is asked. */
+  /** Whether `root` came from `--root`, in which case no other root proxies are tried. */
   readonly isRootGiven: boolean;
   readonly domain: string;
   readonly timeoutMs: number;
@@ -70,26 +70,29 @@ export function configDirectory(): string {
   return join(pathVariable('XDG_CONFIG_HOME') ?? join(homedir(), '.config'), 'xylem');
 }
 
-/** Where services of this user keep what they have: /var/lib/xylem for root, else `$XDG_STATE_HOME/xylem`, by default `~/.local/state/xylem`. */
+/**
+ * Returns the state directory for this user's services: /var/lib/xylem for root, otherwise `$XDG_STATE_HOME/xylem` (by
+ * default `~/.local/state/xylem`).
+ */
 export function stateDirectory(): string {
   if (process.getuid?.() === 0) return SYSTEM_STATE;
   return join(pathVariable('XDG_STATE_HOME') ?? join(homedir(), '.local', 'state'), 'xylem');
 }
 
-/** The login name of the person at the terminal, also behind sudo. */
-export function ownUserName(): string {
+/** Returns the account name of the invoking user, even under sudo. */
+export function invokingUserName(): string {
   return variable('SUDO_USER') ?? userInfo().username;
 }
 
 /**
- * Settings from client.yaml (or --config), then XYLEM_*, then flags. Throws a CommandError that lists every problem.
- * `identityDir` defaults to the folder of client.yaml.
+ * Loads settings from client.yaml (or --config), overridden by XYLEM_* variables and then by flags. `identityDir`
+ * defaults to the configuration directory. Throws a CommandError that lists every problem.
  */
 export function loadClientConfig(flags: ConnectionFlags): ClientConfig {
   const folder = configDirectory();
   const standard = join(folder, 'client.yaml');
   const file = flags.config ?? pathVariable('XYLEM_CONFIG') ?? (existsSync(standard) ? standard : undefined);
-  // Where administrators type, the environment says how to reach a registry as well.
+  // An administrator's shell may also set these variables, which are not client settings.
   const env = { ...process.env, XYLEM_ADMIN_DIR: undefined, XYLEM_REGISTRY: undefined };
   const outcome = loadConfig(CLIENT_CONFIG, { argv: toArguments(flags, file), env });
   switch (outcome.kind) {
@@ -112,12 +115,12 @@ export function loadClientConfig(flags: ConnectionFlags): ClientConfig {
   }
 }
 
-/** The folders that programs are looked for in. */
+/** Returns the absolute directories in PATH. */
 export function searchPath(): readonly string[] {
   return (process.env['PATH'] ?? '').split(delimiter).filter((folder) => isAbsolute(folder));
 }
 
-/** The same flags for another `xylem`, wherever it is started. */
+/** Converts flags back to arguments for a child `xylem` process. Paths are made absolute. */
 export function flagArguments({ config, identityDir, ...flags }: ConnectionFlags): readonly string[] {
   const folder = identityDir === undefined ? {} : { identityDir: resolve(identityDir) };
   return toArguments({ ...flags, ...folder }, config && resolve(config));
@@ -133,7 +136,7 @@ function toArguments(flags: ConnectionFlags, file: string | undefined): string[]
   ];
 }
 
-/** What the environment says about administering a registry: XYLEM_ADMIN_DIR, and XYLEM_REGISTRY with commas between. */
+/** Reads XYLEM_ADMIN_DIR and the comma-separated XYLEM_REGISTRY. */
 export function adminEnvironment(): {
   readonly adminDir: string | undefined;
   readonly registries: readonly string[] | undefined;
@@ -147,7 +150,7 @@ export function adminEnvironment(): {
   };
 }
 
-/** What Kubernetes tells a pod about itself: where its API is, and the folder of the pod's service account. */
+/** Returns the Kubernetes API address and the service account directory, or undefined outside a pod. */
 export function kubernetesEnvironment():
   | { readonly host: string; readonly port: string; readonly account: string }
   | undefined {
@@ -156,7 +159,7 @@ export function kubernetesEnvironment():
   return host === undefined ? undefined : { host, port, account };
 }
 
-/** Where a service in the same environment has its /readyz; see `ops.listen`. */
+/** Returns the `ops.listen` address from the environment, where a local service serves /readyz. */
 export function opsEnvironment(): string | undefined {
   return variable('XYLEM_OPS_LISTEN');
 }

@@ -21,31 +21,38 @@ import type { FileTlsSource } from '@xylem/trust/pki';
 import { askForDial } from '@xylem/trust/tokens';
 import type { WantedDial } from '@xylem/trust/tokens';
 import type { carry } from '@xylem/wire';
-import { assertLoggedIn, explained, learnNames, openIdentity, proxyTo, rootProxies } from './root-proxy-client.ts';
+import {
+  assertLoggedIn,
+  toRootProxyError,
+  fetchNames,
+  openIdentity,
+  proxyTo,
+  rootProxies,
+} from './root-proxy-client.ts';
 import type { ClientConfig } from './config.ts';
-import { CommandError, STATUS, statusOf } from '../terminal/exit.ts';
-import { warnOfEnd } from './login-expiry.ts';
-import { knownNames, offer } from './name-cache.ts';
+import { CommandError, STATUS, exitStatusForDial } from '../terminal/exit.ts';
+import { warnBeforeLoginExpiry } from './login-expiry.ts';
+import { readCachedNames, formatSuggestion } from './name-cache.ts';
 import { withProgress } from '../terminal/progress.ts';
 
-/** The answer may take this much longer than the dial itself: the way there and back. */
+/** Time allowed beyond the dial timeout for the round trip to the root proxy. */
 const OUTCOME_MARGIN_MS = 5_000;
-/** The signals that end a command. */
+/** The signals that terminate a command. */
 export const SIGNALS = ['SIGHUP', 'SIGINT', 'SIGTERM'] as const;
-/** To go on with a connection over one other way. */
+/** Timeout for one attempt to resume a connection. */
 const RESUME_MS = 3_000;
-/** The balancer may still choose the root proxy that was lost. */
+/** How long a resume waits on an unresponsive root proxy. The load balancer may still pick the one that failed. */
 const SILENT_MS = 200;
-/** Before a dial that was lost is made again. */
+/** Delay before retrying a dial whose route was lost. */
 const LOST_PAUSE_MS = 100;
-/** A root proxy says something every 5 s. */
-const LOOK_MS = 6_000;
-const MOST_SILENT_LOOKS = 2;
+/** Interval of the liveness check. A root proxy sends a heartbeat every 5 s. */
+const LIVENESS_INTERVAL_MS = 6_000;
+const MAX_MISSED_HEARTBEATS = 2;
 
 /**
- * A user's way to nodes, for every command that carries connections. A dial takes a free lane, or opens one to the first root proxy that
- * answers. A connection whose root proxy is lost goes on through another one. After another login, new dials show the new certificate, and
- * open connections go on.
+ * Opens connections to nodes on behalf of the user. A dial reuses an idle lane, or opens one to the first reachable
+ * root proxy. If that root proxy fails, the connection resumes through another. After a new login, new dials present
+ * the new certificate and existing connections stay open.
  */
 export class Dialler {
   readonly #config: ClientConfig;
@@ -55,95 +62,96 @@ export class Dialler {
   readonly #entries = new WeakMap<Lane, string>();
   readonly #lanes = new Set<Lane>();
   readonly #carried = new Set<Connection>();
-  readonly #looks = setInterval(() => this.#closeSilent(), LOOK_MS).unref();
+  readonly #looks = setInterval(() => this.#closeSilent(), LIVENESS_INTERVAL_MS).unref();
   readonly #stopWarning: () => void;
   #isClosed = false;
 
   /**
-   * Throws a CommandError when there is no login, or it has ended.
+   * Throws a CommandError if the user is not logged in or the login has expired.
    *
-   * @param note Told ten minutes before the login ends.
+   * @param note Receives a warning ten minutes before the login expires.
    */
   constructor(config: ClientConfig, note: (text: string) => void) {
     this.#config = config;
     this.#tls = openIdentity(config);
-    this.#stopWarning = warnOfEnd(this.#tls, note);
+    this.#stopWarning = warnBeforeLoginExpiry(this.#tls, note);
   }
 
   /**
-   * Resolves with the node's side when the node has accepted. Rejects with a CommandError whose status says why it has not. A dial whose way is
-   * lost is made again: it has carried nothing yet.
+   * Resolves with the remote endpoint once the node accepts, or rejects with a CommandError. A dial whose route is lost
+   * is retried, which is safe because no data has been sent yet.
    *
-   * @param takeHostKey Of an SSH server: told its host key before the server says anything.
+   * @param onHostKey Receives the SSH server's host key before any data from the server.
    */
-  async dial(target: Target, takeHostKey?: (key: Buffer) => void): Promise<Side> {
-    let giveUpAt = 0;
+  async dial(target: Target, onHostKey?: (key: Buffer) => void): Promise<Side> {
+    let retryDeadline = 0;
     for (;;) {
       try {
-        return await this.#dialOnce(target, takeHostKey);
+        return await this.#dialOnce(target, onHostKey);
       } catch (error) {
-        // It may take longer than a dial until a root proxy that has fallen silent is given up.
-        if (error instanceof WayLostError) giveUpAt ||= performance.now() + this.#config.timeoutMs;
-        // After a loss, an agent or a root proxy that cannot be reached may be back in a moment.
+        // Detecting an unresponsive root proxy can take longer than the dial timeout, so the retry period starts now.
+        if (error instanceof RouteLostError) retryDeadline ||= performance.now() + this.#config.timeoutMs;
+        // After a route is lost, an unreachable agent or root proxy may recover shortly.
         const mayPass = error instanceof CommandError && error.status === STATUS.unavailable;
-        if (!mayPass || performance.now() > giveUpAt) throw error;
+        if (!mayPass || performance.now() > retryDeadline) throw error;
         await delay(LOST_PAUSE_MS);
       }
     }
   }
 
-  async #dialOnce(target: Target, takeHostKey?: (key: Buffer) => void): Promise<Side> {
+  async #dialOnce(target: Target, onHostKey?: (key: Buffer) => void): Promise<Side> {
     assertLoggedIn(this.#tls);
     const lane = this.#free.take() ?? (await withProgress('connecting to a root proxy', this.#open()));
     const userRequest = this.#sign(lane, target);
-    userRequest.wantsHostKey = takeHostKey !== undefined;
+    userRequest.wantsHostKey = onHostKey !== undefined;
     const { timeoutMs } = this.#config;
     lane.send({ $case: 'open', value: { target, hops: 0, traceparent: '', timeoutMs, user: '', userRequest } });
     const answer = await withProgress(`connecting to ${addressOf(target)}`, lane.next(timeoutMs + OUTCOME_MARGIN_MS));
-    if (answer?.$case === 'reset') throw turnedAway(answer.value);
+    if (answer?.$case === 'reset') throw resetToError(answer.value);
     const told = answer?.$case === 'outcome' ? answer.value : undefined;
     const outcome: DialOutcome = (told && outcomeFromWire(told.code)) ?? (lane.isOpen ? 'timed-out' : 'tunnel-lost');
     if (outcome === 'connected') {
       this.#freeAfterwards(lane);
       const side = new UsersEnd(lane, this.#resume(target, userRequest, told?.via.at(-1) ?? ''));
-      return takeHostKey === undefined ? side : this.#headOf(side, target, userRequest, takeHostKey);
+      return onHostKey === undefined ? side : this.#headOf(side, target, userRequest, onHostKey);
     }
     if (told === undefined) lane.close();
     else this.#free.put(lane);
     const detail = told === undefined || told.detail === '' ? '' : `: ${printable(told.detail)}`;
-    const hint = MAY_BE_MISTYPED.has(outcome) ? await this.#hint(target, outcome, takeHostKey !== undefined) : '';
-    const Failure = outcome === 'tunnel-lost' ? WayLostError : CommandError;
-    throw new Failure(statusOf(outcome), `${addressOf(target)} ${OUTCOME_TEXT[outcome]}${detail}${hint}`);
+    const hint = MAY_BE_MISTYPED.has(outcome) ? await this.#hint(target, outcome, onHostKey !== undefined) : '';
+    const Failure = outcome === 'tunnel-lost' ? RouteLostError : CommandError;
+    throw new Failure(exitStatusForDial(outcome), `${addressOf(target)} ${OUTCOME_TEXT[outcome]}${detail}${hint}`);
   }
 
   /**
-   * Rejects with a CommandError when no root proxy answers, or the root cluster knows no such node or port: then it offers the names or ports that were meant,
-   * perhaps. The first dial takes the lane that this has opened.
+   * Checks that a root proxy is reachable and that the node and port exist. Otherwise rejects with a CommandError that
+   * suggests similar names or valid ports. The first dial reuses the lane that this opens.
    */
   async check(target: Target): Promise<void> {
     const name = nodeName(target);
     this.#free.put(this.#free.take() ?? (await withProgress('connecting to a root proxy', this.#open())));
-    const { nodes, ports } = await learnNames(this.#config);
+    const { nodes, ports } = await fetchNames(this.#config);
     const offered = ports.get(name);
     if (offered !== undefined && (target.port === 0 || offered.includes(target.port))) return;
     const problem =
       offered === undefined
-        ? `${name} is no node that you may reach now${offer(name, nodes, 'xylem ls')}`
-        : `${name} offers port ${offered.map(portName).join(', ')}, not ${portName(target.port)}; its agent's leaf-agent.yaml says what it offers`;
+        ? `${name} is unknown, offline or not accessible to you${formatSuggestion(name, nodes, 'xylem ls')}`
+        : `${name} offers port ${offered.map(portName).join(', ')}, not ${portName(target.port)}; ports are configured in the agent's leaf-agent.yaml`;
     throw new CommandError(STATUS.noHost, problem);
   }
 
   async #hint(target: Target, outcome: DialOutcome, isSsh: boolean): Promise<string> {
-    const { nodes, ports } = await learnNames(this.#config).catch(() => knownNames(this.#config.identityDir));
+    const { nodes, ports } = await fetchNames(this.#config).catch(() => readCachedNames(this.#config.identityDir));
     const name = nodeName(target);
     const [port, ...more] = ports.get(name) ?? [];
-    if (port === undefined || port === target.port || more.includes(target.port)) return offer(name, nodes, 'xylem ls');
+    if (port === undefined || port === target.port || more.includes(target.port))
+      return formatSuggestion(name, nodes, 'xylem ls');
     if (isSsh && more.length === 0) return `; try: xylem ssh -p ${port} ${name}`;
     // The root proxy's `no-such-node` lists the ports already.
     return outcome === 'no-such-node' ? '' : `; ${name} offers port ${[port, ...more].map(portName).join(', ')}`;
   }
 
-  /** Carries bytes between the socket and the node that `dial` reached, or datagrams. */
+  /** Forwards bytes or datagrams between a local socket and the endpoint that `dial` returned. */
   carry(node: Side, socket: Duplex | DatagramSide): Connection {
     const connection = new Connection(socket instanceof DatagramSide ? socket : new SocketSide(socket), node);
     this.#carried.add(connection);
@@ -151,7 +159,7 @@ export class Dialler {
     return connection;
   }
 
-  /** A connection to a node that ends in this process instead of at a socket. */
+  /** Connects to a node and returns the connection as an in-process stream. */
   async open(target: Target): Promise<Duplex> {
     const node = await this.dial(target);
     const [near, far] = duplexPair();
@@ -162,18 +170,19 @@ export class Dialler {
   }
 
   /**
-   * Waits for a signal that is to end this process, and resets all connections. Without a word their nodes would wait two minutes for the user.
+   * Waits for a termination signal and then resets all connections. Without the reset, the agents would wait two
+   * minutes for the client to resume.
    */
   async interruption(): Promise<NodeJS.Signals> {
     const signal = await new Promise<NodeJS.Signals>((resolve) => {
       for (const each of SIGNALS) process.once(each, resolve);
     });
-    for (const connection of this.#carried) connection.abort('cancelled', 'the user ended it');
+    for (const connection of this.#carried) connection.abort('cancelled', 'cancelled by the user');
     await turnOver();
     return signal;
   }
 
-  /** Opens no more lanes. Open connections go on, until they lose theirs. */
+  /** Stops opening lanes. Existing connections stay open but cannot be resumed. */
   close(): void {
     this.#isClosed = true;
     this.#stopWarning();
@@ -187,7 +196,7 @@ export class Dialler {
     const address = rootProxies(this.#config);
     const options = { address, proxy: proxyTo(root[0] ?? ''), tls: this.#tls, serverName: domain, timeoutMs };
     const { lane, peer } = await openLane({ ...options, silentMs }).catch((error: unknown) => {
-      throw explained(error);
+      throw toRootProxyError(error);
     });
     // The first heartbeat tells the root proxy that more will follow.
     lane.beat();
@@ -202,19 +211,21 @@ export class Dialler {
     void lane.done().then(() => this.#free.put(lane));
   }
 
-  /** A root proxy that is frozen, or behind a line that was cut, closes nothing. */
+  /**
+   * Fails lanes that have missed their heartbeats. A frozen or partitioned root proxy does not close its connections.
+   */
   #closeSilent(): void {
     for (const lane of this.#lanes) {
-      if (lane.countSilence() >= MOST_SILENT_LOOKS) lane.fail('tunnel-lost', 'the root proxy has fallen silent');
+      if (lane.countSilence() >= MAX_MISSED_HEARTBEATS) lane.fail('tunnel-lost', 'the root proxy stopped responding');
       else lane.beat();
     }
   }
 
-  /** Asks the agent, through any root proxy, to go on with a connection that has lost its lane. */
+  /** Returns a function that asks the agent, through any root proxy, to resume a connection that lost its lane. */
   #resume(target: Target, { signature }: carry.UserRequest, agent: string): Resume {
     const connection = signature?.nonce ?? Buffer.alloc(0);
     return async ({ attempt, receivedBytes }) => {
-      if (this.#isClosed) return { kind: 'over', reason: 'cancelled', detail: 'the command has ended' };
+      if (this.#isClosed) return { kind: 'over', reason: 'cancelled', detail: 'the command has exited' };
       try {
         assertLoggedIn(this.#tls);
         const lane = this.#free.take() ?? (await this.#open(SILENT_MS));
@@ -245,7 +256,7 @@ export class Dialler {
     });
   }
 
-  /** The user's signature for this dial through this root proxy. */
+  /** Signs a dial request for the root proxy at the other end of `lane`. */
   #sign(lane: Lane, target: Target, resumes?: WantedDial['resumes']): carry.UserRequest {
     const entry = this.#entries.get(lane) ?? '';
     const asked = askForDial(this.#tls.current(), this.#config.domain, entry, { ...target, resumes });
@@ -255,18 +266,20 @@ export class Dialler {
   }
 }
 
-/** A root proxy or a tunnel was lost before the node's answer came. */
-class WayLostError extends CommandError {}
+/** The root proxy or tunnel was lost before the node responded. */
+class RouteLostError extends CommandError {}
 
-/** Without a rule for a name, the policy denies it before anything is looked up. */
+/**
+ * Outcomes that a typo can cause. They include `denied`, because the policy is checked before the name is looked up.
+ */
 const MAY_BE_MISTYPED: ReadonlySet<DialOutcome> = new Set(['no-such-node', 'no-such-leaf', 'denied', 'leaf-offline']);
 
-/** What a root proxy says that does not serve this dial: the login was ended elsewhere, or it is about to stop. */
-function turnedAway({ reason, detail }: carry.Reset): CommandError {
-  const text = `the root proxy refuses: ${printable(detail)}`;
+/** Converts a root proxy's reset to an error. It resets a dial if the login was revoked or if it is shutting down. */
+function resetToError({ reason, detail }: carry.Reset): CommandError {
+  const text = `the root proxy rejected the connection: ${printable(detail)}`;
   const told = reasonFromWire(reason);
   if (told === 'denied') return new CommandError(STATUS.denied, `${text}; log in again: xylem login`);
-  const Failure = told === 'tunnel-lost' ? WayLostError : CommandError;
+  const Failure = told === 'tunnel-lost' ? RouteLostError : CommandError;
   return new Failure(STATUS.unavailable, text);
 }
 
@@ -277,13 +290,13 @@ function nodeName({ node, leaf }: Target): string {
 const OUTCOME_TEXT = {
   connected: 'connected',
   refused: 'refused the connection',
-  'timed-out': 'did not answer in time',
-  denied: 'may not be dialled',
-  'no-such-node': 'is not offered',
-  'no-such-leaf': 'belongs to no known leaf cluster',
+  'timed-out': 'did not respond in time',
+  denied: 'is not accessible to you',
+  'no-such-node': 'was not found',
+  'no-such-leaf': 'belongs to an unknown site',
   'leaf-offline': 'cannot be reached',
   invalid: 'is not a valid request',
-  overloaded: 'cannot be dialled now',
+  overloaded: 'is temporarily unavailable',
   unreachable: 'is unreachable from its agent',
-  'tunnel-lost': 'was being dialled when the tunnel was lost',
+  'tunnel-lost': 'could not be reached because the tunnel was lost',
 } as const;

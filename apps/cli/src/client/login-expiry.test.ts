@@ -1,11 +1,11 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { FileTlsSource } from '@xylem/trust/pki';
-import { warnOfEnd } from './login-expiry.ts';
+import { warnBeforeLoginExpiry } from './login-expiry.ts';
 
 const MINUTE_MS = 60_000;
 
-test('a warning comes ten minutes before a login ends, and again for the next one', (t) => {
+test('warns ten minutes before each login expires', (t) => {
   t.mock.timers.enable({ apis: ['setTimeout', 'Date'] });
   const said: string[] = [];
   let endMs = 60 * MINUTE_MS;
@@ -17,12 +17,12 @@ test('a warning comes ten minutes before a login ends, and again for the next on
       return () => undefined;
     },
   };
-  const stop = warnOfEnd(tls, (text) => said.push(text));
+  const stop = warnBeforeLoginExpiry(tls, (text) => said.push(text));
   t.mock.timers.tick(49 * MINUTE_MS);
   assert.deepEqual(said, []);
   t.mock.timers.tick(2 * MINUTE_MS);
   assert.equal(said.length, 1);
-  assert.match(said[0] ?? '', /your login ends at \d\d:\d\d; run xylem login in another terminal/);
+  assert.match(said[0] ?? '', /your login expires at \d\d:\d\d; run xylem login in another terminal/);
   endMs += 60 * MINUTE_MS;
   renewed();
   t.mock.timers.tick(60 * MINUTE_MS);

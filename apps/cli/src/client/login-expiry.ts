@@ -1,13 +1,16 @@
 import type { FileTlsSource } from '@xylem/trust/pki';
 
 const WARNING_MS = 600_000;
-/** Commands that end sooner say nothing. */
+/** Minimum delay before the warning, so that short commands never print it. */
 const SETTLED_MS = 5_000;
-/** setTimeout overflows above it. */
+/** Longer delays overflow setTimeout. */
 const LONGEST_WAIT_MS = 2 ** 31 - 1;
 
-/** Warns ten minutes before the login ends, with what keeps everything open; again for each later login. Returns the way to stop. */
-export function warnOfEnd(
+/**
+ * Warns ten minutes before the login expires, and again for each later login. Returns a function that cancels the
+ * warning.
+ */
+export function warnBeforeLoginExpiry(
   tls: Pick<FileTlsSource, 'notAfterMs' | 'onChange'>,
   note: (text: string) => void,
 ): () => void {
@@ -16,7 +19,7 @@ export function warnOfEnd(
     const leftMs = tls.notAfterMs() - Date.now();
     if (leftMs <= 0) return;
     const at = new Date(tls.notAfterMs()).toLocaleTimeString('en-GB', { hour: '2-digit', minute: '2-digit' });
-    note(`xylem: your login ends at ${at}; run xylem login in another terminal to keep open connections\n`);
+    note(`xylem: your login expires at ${at}; run xylem login in another terminal to keep open connections\n`);
   };
   const arm = (): void => {
     clearTimeout(timer);

@@ -5,29 +5,29 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { completionScript } from '../commands/completion.ts';
-import { knownNames, keepNames, nearest } from './name-cache.ts';
+import { readCachedNames, cacheNames, closestNames } from './name-cache.ts';
 import { createProgram } from '../commands/program.ts';
 
 const KNOWN = ['web.berlin', 'db.berlin', 'web.tokyo', 'build-7.tokyo'];
 
-test('a mistyped name is told the nearest ones, and a strange one none', () => {
-  assert.deepEqual(nearest('wbe.berlin', KNOWN), ['web.berlin']);
-  assert.deepEqual(nearest('web.tokio', KNOWN), ['web.tokyo']);
-  assert.deepEqual(nearest('bulid7.tokyo', KNOWN), ['build-7.tokyo']);
-  assert.deepEqual(nearest('printer.lisbon', KNOWN), []);
+test('suggests the closest names for a typo, and none for an unrelated name', () => {
+  assert.deepEqual(closestNames('wbe.berlin', KNOWN), ['web.berlin']);
+  assert.deepEqual(closestNames('web.tokio', KNOWN), ['web.tokyo']);
+  assert.deepEqual(closestNames('bulid7.tokyo', KNOWN), ['build-7.tokyo']);
+  assert.deepEqual(closestNames('printer.lisbon', KNOWN), []);
 });
 
-test('names are kept, those of nodes that are away included', (t) => {
+test('caches node names, including those of offline nodes', (t) => {
   const directory = mkdtempSync(join(tmpdir(), 'xylem-names-'));
   t.after(() => rmSync(directory, { recursive: true }));
-  assert.deepEqual(knownNames(directory), { nodes: [], ports: new Map(), rootProxies: [] });
+  assert.deepEqual(readCachedNames(directory), { nodes: [], ports: new Map(), rootProxies: [] });
   const nodes = [{ name: 'web', ports: [80], machine: '' }];
   const away = { leaf: 'tokyo', agent: 'a1', nodes, absentMs: 5n, lastProxy: '', detail: '' };
   const answer = { leaves: [{ leaf: 'berlin', nodes }], absent: [away], rootProxies: ['10.0.0.1:7200'] };
-  const { ports, ...names } = keepNames(directory, answer);
+  const { ports, ...names } = cacheNames(directory, answer);
   assert.deepEqual(ports.get('web.tokyo'), [80]);
   assert.deepEqual(names, { nodes: ['web.berlin', 'web.tokyo'], rootProxies: ['10.0.0.1:7200'] });
-  assert.deepEqual(knownNames(directory), { ...names, ports: new Map() });
+  assert.deepEqual(readCachedNames(directory), { ...names, ports: new Map() });
 });
 
 test('bash completes commands, options and names of nodes without starting xylem', (t) => {

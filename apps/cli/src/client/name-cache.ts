@@ -3,29 +3,29 @@ import { join } from 'node:path';
 import { isName, printable } from '@xylem/base';
 import type { access } from '@xylem/wire/access';
 
-/** One `<node>.<leaf>` a line; shells complete names from it (completion.ts). */
+/** Holds one `<node>.<site>` per line. Shell completion reads this file. */
 const NODES_FILE = 'nodes';
-/** One host:port a line. */
+/** Holds one host:port per line. */
 const ROOT_PROXIES_FILE = 'root-proxies';
-const MOST_OFFERED = 3;
+const MAX_SUGGESTIONS = 3;
 
-/** What the root cluster said last about itself, kept beside the login. */
-export interface Names {
+/** Node names and root proxy addresses from the root cluster, cached in the identity directory. */
+export interface CachedNames {
   /** `<node>.<leaf>` */
   readonly nodes: readonly string[];
-  /** Of each node; empty when the root cluster was not asked now. */
+  /** Ports of each node. Empty if the names were read from the cache. */
   readonly ports: ReadonlyMap<string, readonly number[]>;
   /** host:port */
   readonly rootProxies: readonly string[];
 }
 
-export function knownNames(directory: string): Names {
+export function readCachedNames(directory: string): CachedNames {
   const [nodes, rootProxies] = [NODES_FILE, ROOT_PROXIES_FILE].map((file) => linesOf(join(directory, file)));
   return { nodes: nodes ?? [], ports: new Map(), rootProxies: rootProxies ?? [] };
 }
 
-/** @param answer To a question about all leaf clusters. */
-export function keepNames(directory: string, { leaves, absent, rootProxies }: access.ListNodesResponse): Names {
+/** Caches the names in a ListNodes response, which must cover all leaf clusters. */
+export function cacheNames(directory: string, { leaves, absent, rootProxies }: access.ListNodesResponse): CachedNames {
   const ports = new Map(
     [...leaves, ...absent].flatMap(({ leaf, nodes: own }) =>
       // These names end up in shells and in ssh_config.
@@ -42,7 +42,7 @@ export function keepNames(directory: string, { leaves, absent, rootProxies }: ac
       mode: 0o600,
     });
   } catch {
-    // A folder that another tool fills may be read-only. Everything works without these files.
+    // A directory that is managed by another tool may be read-only. The cache is optional.
   }
   return names;
 }
@@ -56,20 +56,20 @@ function linesOf(file: string): readonly string[] {
 }
 
 /** The known names that a mistyped one may stand for: the nearest, and those as near. */
-export function nearest(name: string, known: readonly string[]): readonly string[] {
+export function closestNames(name: string, known: readonly string[]): readonly string[] {
   const steps = new Map(known.map((other) => [other, distance(name, other)]));
   const least = Math.min(...steps.values());
   if (least > Math.max(2, Math.floor(name.length / 4))) return [];
-  return known.filter((other) => steps.get(other) === least).slice(0, MOST_OFFERED);
+  return known.filter((other) => steps.get(other) === least).slice(0, MAX_SUGGESTIONS);
 }
 
-/** What follows the refusal of an unknown name: the nearest known ones, else the command that lists all. */
-export function offer(name: string, known: readonly string[], list: string): string {
-  const offered = known.includes(name) ? [] : nearest(name, known);
+/** Returns a suffix for an unknown-name error: the closest known names, or else the command that lists them all. */
+export function formatSuggestion(name: string, known: readonly string[], list: string): string {
+  const offered = known.includes(name) ? [] : closestNames(name, known);
   return offered.length === 0 ? `; see: ${list}` : `; did you mean ${offered.map(printable).join(' or ')}?`;
 }
 
-/** Letters to add, drop, change or swap with their neighbour (optimal string alignment). */
+/** Returns the edit distance between two strings, counting a transposition as one edit (optimal string alignment). */
 function distance(a: string, b: string): number {
   let [before, last]: readonly number[][] = [[], Array.from({ length: b.length + 1 }, (_, index) => index)];
   for (let row = 1; row <= a.length; row += 1) {

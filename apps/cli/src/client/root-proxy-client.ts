@@ -12,21 +12,21 @@ import { MAX_ANSWER_BYTES } from '@xylem/wire';
 import { AccessService } from '@xylem/wire/access';
 import type { ClientConfig } from './config.ts';
 import { CommandError, STATUS } from '../terminal/exit.ts';
-import { keepNames, knownNames } from './name-cache.ts';
-import type { Names } from './name-cache.ts';
+import { cacheNames, readCachedNames } from './name-cache.ts';
+import type { CachedNames } from './name-cache.ts';
 import { withProgress } from '../terminal/progress.ts';
-import { refusal } from './status-error.ts';
+import { fromGrpcError } from './status-error.ts';
 
-/** gRPC's codes. Whoever dials the port of another plane finds no method of ours there. */
+/** gRPC status codes. UNIMPLEMENTED usually means that the address belongs to a different service. */
 const PERMISSION_DENIED = 7;
 const UNIMPLEMENTED = 12;
 
-/** The three files of an identity folder. */
+/** Returns the paths of the TLS files in an identity directory. */
 export function identityFiles(directory: string): TlsFiles {
   return { ca: join(directory, 'ca.pem'), cert: join(directory, 'cert.pem'), key: join(directory, 'key.pem') };
 }
 
-/** Opens the user's login. Throws a CommandError when there is none, or it has ended. */
+/** Loads the user's credentials. Throws a CommandError if they are missing or expired. */
 export function openIdentity(config: ClientConfig): FileTlsSource {
   const tls = readLogin(config.identityDir);
   try {
@@ -41,7 +41,7 @@ export function openIdentity(config: ClientConfig): FileTlsSource {
 function readLogin(directory: string): FileTlsSource {
   const files = identityFiles(directory);
   if (!existsSync(files.cert)) {
-    throw new CommandError(STATUS.denied, `you are not logged in: ${directory} holds no certificate; run: xylem login`);
+    throw new CommandError(STATUS.denied, `you are not logged in: no certificate in ${directory}; run: xylem login`);
   }
   try {
     return fileTlsSource(files);
@@ -53,29 +53,32 @@ function readLogin(directory: string): FileTlsSource {
   }
 }
 
-/** Throws a CommandError when the login has ended. */
+/** Throws a CommandError if the login has expired or uses a format 1 certificate. */
 export function assertLoggedIn(tls: FileTlsSource): void {
   const overMs = Date.now() - tls.notAfterMs();
   if (isFormat1Certificate(tls.current().cert)) {
     throw new CommandError(STATUS.denied, 'your login predates the upgrade from format 1; run: xylem login');
   }
   if (overMs < 0) return;
-  throw new CommandError(STATUS.denied, `your login ended ${duration(overMs)} ago; run: xylem login`);
+  throw new CommandError(STATUS.denied, `your login expired ${duration(overMs)} ago; run: xylem login`);
 }
 
 const LOOPBACK = /^(?:127\.|localhost:|\[::1\])/;
 
-/** Where to look for a root proxy, in turn: those of `--root` alone; else the configured ones, then those that the root cluster told last. */
+/**
+ * Returns the root proxy addresses to try, in order: the configured ones, then the cached ones unless `--root` was
+ * given.
+ */
 export function rootProxies({ root, isRootGiven, identityDir }: ClientConfig): readonly string[] {
-  // A root proxy on its own has a loopback address for others, which means another machine here.
+  // A single server advertises a loopback address, which is usable only if this client is on the same machine.
   const isBeside = root.some((address) => LOOPBACK.test(address));
-  const known = isRootGiven ? [] : knownNames(identityDir).rootProxies;
+  const known = isRootGiven ? [] : readCachedNames(identityDir).rootProxies;
   const others = known.filter((address) => !root.includes(address) && (isBeside || !LOOPBACK.test(address)));
   // Behind a load balancer a second attempt reaches another root proxy.
   return [...root, ...root, ...others];
 }
 
-/** A company's HTTP proxy on the way there. Throws a CommandError when it cannot be read. */
+/** Returns the HTTP proxy to use for an address, if any. Throws a CommandError if HTTPS_PROXY is invalid. */
 export function proxyTo(address: string): HttpProxy | undefined {
   try {
     return httpProxyFor(address);
@@ -84,7 +87,7 @@ export function proxyTo(address: string): HttpProxy | undefined {
   }
 }
 
-/** Connects to the first root proxy that answers, runs with the channel, and closes. */
+/** Connects to the first reachable root proxy, calls `run` with the channel, and then closes it. */
 export async function withRootProxy<T>(config: ClientConfig, run: (channel: GrpcChannel) => Promise<T>): Promise<T> {
   const tls = openIdentity(config);
   const channel = new GrpcChannel({
@@ -99,29 +102,29 @@ export async function withRootProxy<T>(config: ClientConfig, run: (channel: Grpc
     await withProgress('connecting to a root proxy', channel.connect());
     return await withProgress('waiting for a root proxy', run(channel));
   } catch (error) {
-    throw explained(error);
+    throw toRootProxyError(error);
   } finally {
     channel.close();
     tls.close();
   }
 }
 
-/** Asks for the names of nodes and root proxies, and keeps them. Rejects with a CommandError. */
-export async function learnNames(config: ClientConfig): Promise<Names> {
+/** Fetches the node names and root proxy addresses, and updates the cache. Rejects with a CommandError. */
+export async function fetchNames(config: ClientConfig): Promise<CachedNames> {
   return withRootProxy(config, async (root) =>
-    keepNames(config.identityDir, await root.unary(AccessService.listNodes, { leaf: '' }, config.timeoutMs)),
+    cacheNames(config.identityDir, await root.unary(AccessService.listNodes, { leaf: '' }, config.timeoutMs)),
   );
 }
 
-/** What to do where the port or the certificate is the wrong one; empty for other answers. */
-export function remedyOf({ code }: StatusError): string {
+/** Returns a remedy for errors caused by a wrong port or certificate, and an empty string for other errors. */
+export function rootProxyRemedy({ code }: StatusError): string {
   if (code === UNIMPLEMENTED) return 'is this the public port of a root proxy (listen, 7200)?';
   return code === PERMISSION_DENIED ? 'log in again: xylem login' : '';
 }
 
-export function explained(error: unknown): unknown {
+export function toRootProxyError(error: unknown): unknown {
   if (error instanceof ConnectError) {
     return new CommandError(STATUS.unavailable, `${error.message}; try: xylem doctor`, { cause: error });
   }
-  return error instanceof StatusError ? refusal('the root proxy', error, remedyOf(error)) : error;
+  return error instanceof StatusError ? fromGrpcError('the root proxy', error, rootProxyRemedy(error)) : error;
 }

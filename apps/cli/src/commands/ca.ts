@@ -6,15 +6,15 @@ import type { Registry } from '../client/admin-client.ts';
 import { addCommandGroup, printFromRegistry, withAdminOptions } from './options.ts';
 import type { Terminal } from '../terminal/terminal.ts';
 
-/** What a phase means, and what the next step forward does. */
+/** For each rotation phase, its description and the effect of the next step. */
 const PHASES: Readonly<Record<string, readonly [string, string]>> = {
-  steady: ['one root is trusted and signs', 'makes a second root, and lets all trust both'],
-  trusted: ['both roots are trusted, the old one signs', 'lets the new one sign'],
-  signing: ['both roots are trusted, the new one signs', 'ends the trust in the old one; no way back'],
+  steady: ['one root is trusted and signs', 'creates a second root certificate and distributes both'],
+  trusted: ['both roots are trusted, the old one signs', 'starts signing with the new root certificate'],
+  signing: ['both roots are trusted, the new one signs', 'removes the old root certificate and cannot be undone'],
 };
 
-/** The text of `xylem ca status`. */
-export async function showAuthority({ channel, deadlineMs }: Registry, json: boolean, now: number): Promise<string> {
+/** Returns the output of `xylem ca status`. */
+export async function formatCaStatus({ channel, deadlineMs }: Registry, json: boolean, now: number): Promise<string> {
   const answer = await channel.unary(AdminService.getAuthority, {}, deadlineMs);
   return json ? authorityJson(answer) : authorityText(answer, now);
 }
@@ -50,23 +50,26 @@ function phaseText(phase: string): string {
   return `${printable(phase)} (${PHASES[phase]?.[0] ?? 'unknown to this version'})`;
 }
 
-/** Services follow by themselves; users by logging in again, or when what they have has ended. */
+/**
+ * Lists the identities that have not caught up with the rotation. Services renew automatically; users must log in
+ * again.
+ */
 function behindLines(
   { behind, usersUntilMs }: Pick<admin.GetAuthorityResponse, 'behind' | 'usersUntilMs'>,
   now: number,
 ): string[] {
-  if (behind.length === 0) return ['no certificate is behind: every one follows the present phase'];
+  if (behind.length === 0) return ['all certificates are up to date with the current phase'];
   const users = behind.filter((name) => name.startsWith('user/'));
   const others = behind.filter((name) => !name.startsWith('user/'));
   const named = (names: readonly string[]): string => names.map(printable).join(' ');
   const ends = duration(Math.max(0, Number(usersUntilMs) - now));
   return [
-    ...(others.length === 0 ? [] : [`behind, until they renew: ${named(others)}`]),
-    ...(users.length === 0 ? [] : [`users behind, until their certificates have ended in ${ends}: ${named(users)}`]),
+    ...(others.length === 0 ? [] : [`waiting for renewal: ${named(others)}`]),
+    ...(users.length === 0 ? [] : [`waiting for user certificates to expire in ${ends}: ${named(users)}`]),
   ];
 }
 
-/** One step of a rotation. The text says where it stands now, and what the next step would do. */
+/** Moves the CA rotation one step. Returns a description of the new phase and of the next step. */
 export async function rotateAuthority(
   { channel, deadlineMs }: Registry,
   step: 'forward' | 'back',
@@ -78,7 +81,7 @@ export async function rotateAuthority(
   const next = PHASES[phase]?.[1];
   const nextLine =
     step === 'forward' && phase === 'steady'
-      ? 'the rotation is over'
+      ? 'the rotation is complete'
       : `the next step ${next ?? 'is unknown to this version'}`;
   return `${[`now ${phaseText(phase)}`, ...behindLines(answer, Date.now()), nextLine].join('\n')}\n`;
 }
@@ -90,7 +93,9 @@ export function addCaCommand(program: Command, terminal: Terminal): void {
     .description('show the rotation phase, the root certificates and identities that have yet to renew')
     .option('--json', 'print as JSON')
     .action(async (options: { json?: boolean }, self: Command) => {
-      await printFromRegistry(terminal, self, (registry) => showAuthority(registry, options.json === true, Date.now()));
+      await printFromRegistry(terminal, self, (registry) =>
+        formatCaStatus(registry, options.json === true, Date.now()),
+      );
     });
   withAdminOptions(ca.command('rotate'))
     .description('advance the CA rotation by one phase; a full rotation takes three')

@@ -4,7 +4,7 @@ import { mkdtempSync, readFileSync, readdirSync, rmSync, writeFileSync } from 'n
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import { keepNames } from '../client/name-cache.ts';
+import { cacheNames } from '../client/name-cache.ts';
 import { createProgram } from './program.ts';
 import { SHELLS, completionScript } from './completion.ts';
 
@@ -46,6 +46,6 @@ test('invalid names are not cached, because scripts installed by earlier release
   t.after(() => rmSync(directory, { recursive: true }));
   const nodes = [...INVALID, 'web'].map((name) => ({ name, ports: [22], machine: '' }));
   const leaves = ['berlin', '$(touch ran)'].map((leaf) => ({ leaf, nodes }));
-  keepNames(directory, { leaves, absent: [], rootProxies: [] });
+  cacheNames(directory, { leaves, absent: [], rootProxies: [] });
   assert.equal(readFileSync(join(directory, 'nodes'), 'utf8'), 'web.berlin\n');
 });

@@ -5,21 +5,23 @@ import type { Terminal } from '../terminal/terminal.ts';
 export const SHELLS = ['bash', 'zsh', 'fish'] as const;
 export type Shell = (typeof SHELLS)[number];
 
-/** What may follow one command. */
+/** The completions of one top-level command. */
 interface Entry {
   readonly name: string;
-  /** Its own commands, and its options. */
+  /** Subcommands and options. */
   readonly words: readonly string[];
   readonly takesNodes: boolean;
 }
 
-/** The file that every look at the nodes writes (names.ts), and how a shell has it written again in the background after ten minutes. */
+/** Path of the node name cache (see name-cache.ts). REFRESH updates it in the background when it is ten minutes old. */
 const NODES = '${XYLEM_IDENTITY_DIR:-${XDG_CONFIG_HOME:-$HOME/.config}/xylem}/nodes';
 const REFRESH = `[ -n "$(find "$nodes" -mmin -10 2>/dev/null)" ] || { touch "$nodes" 2>/dev/null; (xylem ls >/dev/null 2>&1 &); }`;
 /** Prints the cached lines that are valid names. The cache comes from a server, and bash inserts a completion unquoted. */
 const READ_NODES = 'LC_ALL=C grep -ax "[a-z0-9][a-z0-9-]*[.][a-z0-9][a-z0-9-]*" "$nodes" 2>/dev/null';
 
-/** A script that completes commands, options and names of nodes. It starts no program of ours, so it takes some milliseconds. */
+/**
+ * Returns a script that completes commands, options and node names. It reads a cache instead of waiting for `xylem`.
+ */
 export function completionScript(shell: Shell, program: Command): string {
   const entries = visibleCommands(program).map(entryOf);
   switch (shell) {

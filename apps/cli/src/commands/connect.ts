@@ -9,34 +9,34 @@ import { loadClientConfig, sshWrapperPid } from '../client/config.ts';
 import type { ClientConfig } from '../client/config.ts';
 import { Dialler, SIGNALS } from '../client/dialler.ts';
 import { CommandError, STATUS } from '../terminal/exit.ts';
-import { addClientCommand, flagsOf } from './options.ts';
+import { addClientCommand, connectionFlags } from './options.ts';
 import { readTarget } from '../terminal/parse-target.ts';
 import { StdioDuplex } from '../terminal/stdio.ts';
 import type { Terminal } from '../terminal/terminal.ts';
-import { DIAL_FAILED_SIGNAL, keepHostKey } from './ssh.ts';
+import { DIAL_FAILED_SIGNAL, saveHostKey } from './ssh.ts';
 
-const LAST_WORDS_MS = 1_000;
+const HANGUP_GRACE_MS = 1_000;
 const SSH_EXIT_TIMEOUT_MS = 2_000;
 
 /**
- * Carries `socket` to the node and resolves when both directions have ended in order. Rejects with a CommandError when the
- * dial fails (status by outcome) or the connection is reset. Nothing is read before the node accepted.
+ * Forwards `socket` to the node and resolves when both directions have closed cleanly. Rejects with a CommandError if
+ * the dial fails or the connection is reset. Nothing is forwarded before the node accepts.
  *
- * @param takeHostKey Of an SSH server: told before the server says anything.
+ * @param onHostKey Receives the SSH server's host key before any data from the server.
  */
 export async function connectTo(
   config: ClientConfig,
   target: Target,
   socket: Duplex,
   note: (text: string) => void,
-  takeHostKey?: (key: Buffer) => void,
+  onHostKey?: (key: Buffer) => void,
 ): Promise<void> {
   if (isUdp(target.port))
-    throw new CommandError(STATUS.usage, `xylem connect carries no datagrams; use xylem forward ${addressOf(target)}`);
+    throw new CommandError(STATUS.usage, `xylem connect does not support UDP; use xylem forward ${addressOf(target)}`);
   const dialler = new Dialler(config, note);
   try {
-    const dialled = await dialler.dial(target, takeHostKey).catch((error: unknown) => {
-      const wrapperPid = takeHostKey === undefined ? undefined : sshWrapperPid();
+    const dialled = await dialler.dial(target, onHostKey).catch((error: unknown) => {
+      const wrapperPid = onHostKey === undefined ? undefined : sshWrapperPid();
       if (wrapperPid === undefined || !(error instanceof CommandError)) throw error;
       return stopSsh(wrapperPid, error, socket, note);
     });
@@ -45,7 +45,7 @@ export async function connectTo(
     const end = await connection.closed;
     release();
     if (end.kind === 'clean' || (end.reason === 'cancelled' && process.exitCode !== undefined)) return;
-    // The error ends the process. The reset closes the socket within a second, after the bytes that came before it.
+    // Throwing exits the process, so first let the socket flush the data received before the reset (at most a second).
     if (!socket.destroyed) await new Promise((resolve) => socket.once('close', resolve));
     const remedy = end.detail.includes('certificate') ? '; log in again: xylem login' : '';
     throw new CommandError(
@@ -58,15 +58,15 @@ export async function connectTo(
 }
 
 /**
- * ssh ends its ProxyCommand with SIGHUP, right after its last words to the server, which then ends the connection by itself. None of
- * these signals is an error: the far end is told, and nothing is printed.
+ * Aborts the connection silently on a termination signal, and returns a function that removes the handlers. SIGHUP gets
+ * a grace period: ssh sends it right after its disconnect message, and the server then closes the connection.
  */
 function onSignal(connection: Connection): () => void {
   const listeners = SIGNALS.map((signal) => {
     const listener = (): void => {
       process.exitCode = 128 + constants.signals[signal];
-      const abort = (): void => connection.abort('cancelled', 'the user ended it');
-      if (signal === 'SIGHUP') setTimeout(abort, LAST_WORDS_MS).unref();
+      const abort = (): void => connection.abort('cancelled', 'cancelled by the user');
+      if (signal === 'SIGHUP') setTimeout(abort, HANGUP_GRACE_MS).unref();
       else abort();
     };
     process.once(signal, listener);
@@ -84,10 +84,10 @@ export function addConnectCommand(program: Command, terminal: Terminal): void {
   )
     .option('--ssh', "also save the node's SSH host key for ssh to verify (used by xylem ssh-config)")
     .action(async (address: string, options: { ssh?: boolean }, self: Command) => {
-      const [target, config] = [readTarget(address), loadClientConfig(flagsOf(self))];
+      const [target, config] = [readTarget(address), loadClientConfig(connectionFlags(self))];
       const note = (text: string): void => terminal.note(text);
-      const onHostKey = options.ssh === true ? (key: Buffer): void => keepHostKey(config, address, key) : undefined;
-      await connectTo(config, target, new StdioDuplex(), note, onHostKey);
+      const onKey = options.ssh === true ? (key: Buffer): void => saveHostKey(config, address, key) : undefined;
+      await connectTo(config, target, new StdioDuplex(), note, onKey);
     });
 }
 

@@ -39,7 +39,7 @@ function rotationFinding({ phase, behind }: admin.GetAuthorityResponse): Finding
   return { state: 'warn', what, text };
 }
 
-/** undefined for a healthy identity. */
+/** Returns a warning for a revoked, expired or overdue identity, or undefined for a healthy one. */
 export function identityFinding(record: admin.IdentityRecord, now: number): Finding | undefined {
   const { identity, state, detail, generation } = record;
   const warn = (text: string): Finding => ({ state: 'warn', what: printable(identity), text });

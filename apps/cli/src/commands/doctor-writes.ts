@@ -4,8 +4,8 @@ import type { Finding } from './doctor-finding.ts';
 
 const CONSEQUENCE = 'until then logins, joins, renewals and revocations fail';
 
-/** What the registry and the root proxies report that they cannot write: the store, audit files, scheduled backups. */
-export function writeFindings({ control, proxies }: access.GetStatusResponse): readonly Finding[] {
+/** Returns findings for the write failures that the registry and root proxies report: store, audit log and backups. */
+export function findWriteFailures({ control, proxies }: access.GetStatusResponse): readonly Finding[] {
   const registry = `registry ${printable(control?.registry ?? '')}`;
   const ofRegistry = (control?.problems ?? []).map(({ component, detail }): Finding => {
     const text = `${registry}: ${printable(detail)}`;

@@ -10,28 +10,31 @@ import { AccessService } from '@xylem/wire/access';
 import type { access } from '@xylem/wire/access';
 import type { Command } from 'commander';
 import { withRegistry } from '../client/admin-client.ts';
-import { identityFiles, remedyOf, proxyTo } from '../client/root-proxy-client.ts';
+import { identityFiles, rootProxyRemedy, proxyTo } from '../client/root-proxy-client.ts';
 import { loadClientConfig } from '../client/config.ts';
 import type { ClientConfig } from '../client/config.ts';
 import { CommandError, STATUS } from '../terminal/exit.ts';
-import { addClientCommand, adminFlags, flagsOf, withAdminOptions } from './options.ts';
-import { refusal } from '../client/status-error.ts';
+import { addClientCommand, adminFlags, connectionFlags, withAdminOptions } from './options.ts';
+import { fromGrpcError } from '../client/status-error.ts';
 import type { Terminal } from '../terminal/terminal.ts';
 import { diagnoseMesh } from './doctor-mesh.ts';
 import { diagnoseRegistry } from './doctor-registry.ts';
 import type { Finding } from './doctor-finding.ts';
 
-/** A user notices an hour before, a certificate of 90 days a week before. */
+/** Warn when less than this fraction of the certificate lifetime remains. */
 const EXPIRY_WARNING_RATIO = 0.1;
 const MAX_ATTEMPTS = 8;
 
 interface Answer {
   readonly status: access.GetStatusResponse;
-  /** This machine's clock against the root proxy's. */
+  /** How far the local clock is ahead of the root proxy's. */
   readonly aheadMs: number;
 }
 
-/** Looks at the identity, then at every configured root proxy, then at the mesh; later checks need the earlier ones. */
+/**
+ * Checks the identity, each configured root proxy, and then the mesh. Each stage runs only if the previous one allows
+ * it.
+ */
 export async function diagnose(config: ClientConfig, now: number, found: (finding: Finding) => void): Promise<void> {
   const tls = checkIdentity(config, now, found);
   if (tls === undefined) return;
@@ -81,7 +84,7 @@ function checkValidity(certificate: X509Certificate, now: number): Finding {
   if (now < from)
     return { state: 'fail', what, text: `starts in ${duration(from - now)}; is this machine's clock right?` };
   if (now >= to)
-    return { state: 'fail', what, text: `ended ${duration(now - to)} ago; log in, join or issue it again` };
+    return { state: 'fail', what, text: `expired ${duration(now - to)} ago; log in, join or issue it again` };
   const state = to - now < (to - from) * EXPIRY_WARNING_RATIO ? 'warn' : 'ok';
   return { state, what, text: `${duration(to - now)} left, until ${new Date(to).toISOString()}` };
 }
@@ -113,7 +116,11 @@ async function checkRoot(
     if (error instanceof ConnectError)
       found({ state: 'fail', what, text: `${error.stage}: ${printable(error.detail)}${tlsRemedy(error, config)}` });
     else if (error instanceof StatusError)
-      found({ state: 'fail', what, text: `connected, but ${refusal('it', error, remedyOf(error)).message}` });
+      found({
+        state: 'fail',
+        what,
+        text: `connected, but ${fromGrpcError('it', error, rootProxyRemedy(error)).message}`,
+      });
     else throw error;
     return undefined;
   } finally {
@@ -121,14 +128,14 @@ async function checkRoot(
   }
 }
 
-/** Whatever TLS says, it is one of these two: the wrong authority, or not the port for users. */
+/** Returns the remedy for a TLS failure, which is caused by either the wrong CA or the wrong port. */
 function tlsRemedy(error: ConnectError, { identityDir }: ClientConfig): string {
-  // It has been asked about the port already.
+  // Skip errors whose detail already suggests checking the port.
   if (error.stage !== 'tls' || error.detail.endsWith('right?')) return '';
   return `; is ${identityFiles(identityDir).ca} the root cluster's, and this the public port of a root proxy (listen, 7200)?`;
 }
 
-/** Whether each connection through an address finds a root proxy: a balancer may still send to one that is gone. */
+/** Opens several connections to detect a load balancer that still routes to a failed root proxy. */
 async function checkBalancer(
   { domain, timeoutMs }: ClientConfig,
   address: string,
@@ -156,7 +163,7 @@ async function checkBalancer(
   const what = `balancer ${address}`;
   const names = [...reached].toSorted().join(', ');
   if (failures.length === 0) return found({ state: 'ok', what, text: `${attempts} connections reached ${names}` });
-  const text = `${failures.length} of ${attempts} connections failed (${printable(failures[0] ?? '')}), the others reached ${names}; does it check its root proxies?`;
+  const text = `${failures.length} of ${attempts} connections failed (${printable(failures[0] ?? '')}), the others reached ${names}; check the load balancer's health checks`;
   found({ state: 'warn', what, text });
 }
 
@@ -174,7 +181,7 @@ export function addDoctorCommand(program: Command, terminal: Terminal): void {
         terminal.out(findingLine(finding));
       };
       const admin = adminFlags(self);
-      if (admin.adminDir === undefined) await diagnose(loadClientConfig(flagsOf(self)), Date.now(), found);
+      if (admin.adminDir === undefined) await diagnose(loadClientConfig(connectionFlags(self)), Date.now(), found);
       else await withRegistry(admin, (registry) => diagnoseRegistry(registry, Date.now(), found));
       if (failures > 0) throw new CommandError(STATUS.failed, `${failures} of the checks failed`);
     });

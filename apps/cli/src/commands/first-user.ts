@@ -6,39 +6,47 @@ import type { Registry } from '../client/admin-client.ts';
 import { hasUsers } from '../client/admin-lists.ts';
 import { addUser, readUserName } from './users.ts';
 import { setPolicy } from './policy.ts';
-import { ownUserName } from '../client/config.ts';
+import { invokingUserName } from '../client/config.ts';
 
-export interface FirstUserWish {
-  /** Default: the name of the person who starts the server. */
+export interface FirstUserOptions {
+  /** User name. Defaults to the account that starts the server. */
   readonly user?: string;
   readonly passwordFile?: string;
   /** Whether output goes to a terminal. A log must not hold the password. */
-  readonly isSeen: boolean;
-  /** Where the password goes otherwise. */
-  readonly folder: string;
+  readonly isInteractive: boolean;
+  /** Directory for the password file, which is written if output is not a terminal. */
+  readonly directory: string;
 }
 
-/** Without those that are read for one another: 80 bits in 16 characters. */
+/** Omits characters that are easily confused. Sixteen characters give 80 bits of entropy. */
 const ALPHABET = 'abcdefghijkmnpqrstuvwxyz23456789';
 const GROUPS = 4;
 const GROUP_LENGTH = 4;
 
-/** Makes the first user, whom the first policy lets reach everything. The lines that tell how to log in; undefined where there are users already. */
-export async function makeFirstUser(registry: Registry, wish: FirstUserWish): Promise<readonly string[] | undefined> {
+/**
+ * Creates the first user and the initial policy. Returns the login instructions, or undefined if users already exist.
+ */
+export async function createFirstUser(
+  registry: Registry,
+  options: FirstUserOptions,
+): Promise<readonly string[] | undefined> {
   if (await hasUsers(registry)) return undefined;
-  const name = readUserName(wish.user ?? usableName(ownUserName()));
+  const name = readUserName(options.user ?? usableName(invokingUserName()));
   const { versions } = await registry.channel.unary(AdminService.listPolicies, {}, registry.deadlineMs);
   if (versions.length === 0) {
     await setPolicy(registry, { text: firstPolicy(name), expected: undefined, checkOnly: false });
   }
-  const own = wish.passwordFile === undefined ? undefined : await readSecret(wish.passwordFile, 'password');
+  const own = options.passwordFile === undefined ? undefined : await readSecret(options.passwordFile, 'password');
   const password = own ?? new Secret(makePassword());
   const added = await addUser(registry, { name, groups: [], password, sshKeys: undefined, replace: false });
   const login = added.split('\n')[1]?.trim() ?? '';
-  return own === undefined ? [login, whereIs(password, wish)] : [login];
+  return own === undefined ? [login, whereIs(password, options)] : [login];
 }
 
-/** The first user and those of the group `team` reach everything, all under their own name, and the first user as root, too, and may publish. */
+/**
+ * Returns the initial policy. The first user and the group `team` can reach every node under their own login name. The
+ * first user can also log in as root and publish ports.
+ */
 function firstPolicy(user: string): string {
   const name = JSON.stringify(user);
   const everywhere = "leaves: ['*']\n    nodes: ['*']\n    logins:";
@@ -54,9 +62,9 @@ rules:
 `;
 }
 
-function whereIs(password: Secret<string>, { isSeen, folder }: FirstUserWish): string {
-  if (isSeen) return `password: ${password.reveal()}   (shown this once)`;
-  const file = join(folder, 'first-password');
+function whereIs(password: Secret<string>, { isInteractive, directory }: FirstUserOptions): string {
+  if (isInteractive) return `password: ${password.reveal()}   (shown only once)`;
+  const file = join(directory, 'first-password');
   writeKeyFile(file, `${password.reveal()}\n`);
   return `password: in ${file}; remove the file after the first login`;
 }

@@ -10,18 +10,18 @@ import { loadClientConfig } from '../client/config.ts';
 import type { ClientConfig } from '../client/config.ts';
 import { Dialler } from '../client/dialler.ts';
 import { CommandError, STATUS } from '../terminal/exit.ts';
-import { LOOPBACK, listenAtFile, listenForDatagrams, listenLocally } from '../local/local-port.ts';
-import type { LocalEnd } from '../local/local-port.ts';
+import { LOOPBACK, listenOnUnixSocket, listenForDatagrams, listenOnLoopback } from '../local/local-port.ts';
+import type { LocalListener } from '../local/local-port.ts';
 import { LocalUsers, readLocalUsers } from '../local/local-users.ts';
-import { addClientCommand, flagsOf } from './options.ts';
+import { addClientCommand, connectionFlags } from './options.ts';
 import { readTarget } from '../terminal/parse-target.ts';
-import { Pending } from '../local/pending-tasks.ts';
+import { PendingTasks } from '../local/pending-tasks.ts';
 import type { Terminal } from '../terminal/terminal.ts';
 import { LOCAL_USERS, LOCAL_USERS_HELP } from './local-port-options.ts';
 import type { LocalPortFlags } from './local-port-options.ts';
 
 export interface Forward {
-  /** A port, 0 for a free one; or the path of a socket file. */
+  /** Local port (0 for any free port), or the path of a Unix socket. */
   readonly local: number | string;
   readonly target: Target;
 }
@@ -36,11 +36,14 @@ export function readForward(text: string): Forward {
     throw new CommandError(STATUS.usage, `${JSON.stringify(text)} mixes TCP and UDP; use one protocol for both ports`);
   const isFile = digits === undefined && local.includes('/');
   if (isFile && isUdp(target.port))
-    throw new CommandError(STATUS.usage, `${JSON.stringify(text)}: a socket file takes no UDP; name a port`);
+    throw new CommandError(
+      STATUS.usage,
+      `${JSON.stringify(text)}: UDP cannot be forwarded from a Unix socket; use a port`,
+    );
   return { local: isFile ? expandHome(local) : readPort(digits ?? local), target };
 }
 
-/** A port of this machine; 0 for a free one. Throws a CommandError. */
+/** Parses a local port, where 0 means any free port. Throws a CommandError if it is invalid. */
 export function readPort(text: string): number {
   const port = Number(text);
   if (/^[0-9]{1,5}$/.test(text) && port <= 65_535) return port;
@@ -48,10 +51,10 @@ export function readPort(text: string): number {
 }
 
 /**
- * Opens a port or socket file of this machine for each node. Runs `program` with them and ends with it; without one it goes on until it is interrupted.
+ * Listens on a local port or Unix socket for each node, until `program` exits or, without one, until interrupted.
  * Rejects with a CommandError.
  *
- * @param program In its arguments {host} and {port} are the first port's, {port2} the second's.
+ * @param program Command to run. {host}, {port}, {port2} and so on are replaced with the local addresses.
  */
 export async function forward(
   config: ClientConfig,
@@ -62,8 +65,8 @@ export async function forward(
 ): Promise<void> {
   const note = (text: string): void => terminal.note(text);
   const dialler = new Dialler(config, note);
-  const dials = new Pending();
-  const ends: LocalEnd[] = [];
+  const dials = new PendingTasks();
+  const ends: LocalListener[] = [];
   let signal: NodeJS.Signals | undefined;
   try {
     for (const { local, target } of forwards) {
@@ -72,15 +75,15 @@ export async function forward(
       const end = await (isUdp(target.port)
         ? listenForDatagrams(Number(local), users, serve, note)
         : typeof local === 'string'
-          ? listenAtFile(local, serve)
-          : listenLocally(local, users, serve, note));
+          ? listenOnUnixSocket(local, serve)
+          : listenOnLoopback(local, users, serve, note));
       ends.push(end);
       if (program.length === 0) terminal.out(`${addressOf(target)} is at ${end.name}\n`);
     }
     if (program.length === 0) {
       signal = await dialler.interruption();
     } else {
-      process.exitCode = await run(program.map((argument) => filledIn(argument, ends)));
+      process.exitCode = await run(program.map((argument) => expandPlaceholders(argument, ends)));
       // The program may have written and exited before its connections were accepted or dialled.
       await Promise.all(ends.map((end) => end.drain()));
       await dials.settled();
@@ -111,16 +114,16 @@ async function connect(
   }
 }
 
-function filledIn(argument: string, ports: readonly LocalEnd[]): string {
+function expandPlaceholders(argument: string, ports: readonly LocalListener[]): string {
   return argument.replaceAll(/\{(host|port([1-9]?))\}/g, (text: string, what: string, number: string) => {
     if (what === 'host') return LOOPBACK;
     const port = ports[number === '' ? 0 : Number(number) - 1]?.port;
     if (port !== undefined) return String(port);
-    throw new CommandError(STATUS.usage, `${text} stands for no port: ${ports.length} are forwarded`);
+    throw new CommandError(STATUS.usage, `placeholder ${text} matches no forwarded port (${ports.length} forwarded)`);
   });
 }
 
-/** Runs a program to its end, on this terminal; resolves with its exit status. */
+/** Runs a program on this terminal and resolves with its exit status. */
 async function run([command = '', ...args]: readonly string[]): Promise<number> {
   const child = spawn(command, args, { stdio: 'inherit' });
   const { promise, resolve, reject } = Promise.withResolvers<number>();
@@ -128,7 +131,7 @@ async function run([command = '', ...args]: readonly string[]): Promise<number> 
     reject(new CommandError(STATUS.usage, `${JSON.stringify(command)} cannot be run: ${error.message}`));
   });
   child.once('exit', (code, signal) => resolve(code ?? 128 + constants.signals[signal ?? 'SIGTERM']));
-  // The terminal sends an interrupt to both: it is the program's, as a running query of psql is.
+  // The terminal sends SIGINT to both processes. Leave it to the child: psql, for example, only cancels its query.
   const ignore = (): void => undefined;
   const pass = (signal: NodeJS.Signals): void => void child.kill(signal);
   process.on('SIGINT', ignore).on('SIGTERM', pass).on('SIGHUP', pass);
@@ -161,6 +164,6 @@ export function addForwardCommand(program: Command, terminal: Terminal): void {
       const dashes = process.argv.indexOf('--');
       const started = dashes === -1 ? [] : process.argv.slice(dashes + 1);
       const forwards = operands.slice(0, operands.length - started.length).map(readForward);
-      await forward(loadClientConfig(flagsOf(self)), forwards, users, started, terminal);
+      await forward(loadClientConfig(connectionFlags(self)), forwards, users, started, terminal);
     });
 }

@@ -6,13 +6,13 @@ import { hasExternalCa } from '../client/admin-client.ts';
 import type { Registry } from '../client/admin-client.ts';
 import { fetchIdentities, fetchUsers } from '../client/admin-lists.ts';
 import { CommandError, STATUS } from '../terminal/exit.ts';
-import { offer } from '../client/name-cache.ts';
+import { formatSuggestion } from '../client/name-cache.ts';
 import { addCommandGroup, printFromRegistry, withAdminOptions } from './options.ts';
 import type { Terminal } from '../terminal/terminal.ts';
 
 const IDENTITY = /^(?:leaf\/[a-z0-9-]{1,63}\/agent\/[a-z0-9-]{1,63}|proxy\/[a-z0-9-]{1,63})$/;
 
-/** The text of `xylem identities ls`: who has joined or logged in, and what became of it. */
+/** Returns the output of `xylem identities ls`. */
 export async function listIdentities(registry: Registry, json: boolean, now: number): Promise<string> {
   const identities = await fetchIdentities(registry);
   if (json) {
@@ -29,28 +29,28 @@ export async function listIdentities(registry: Registry, json: boolean, now: num
   if (identities.length === 0) return 'no identity has joined yet; see: xylem tokens add\n';
   const rows = identities.map(({ identity, generation, notAfterMs, state, detail }) => {
     const left = Number(notAfterMs) - now;
-    const end = left < 0 ? `ended ${duration(-left)} ago` : `ends in ${duration(left)}`;
+    const end = left < 0 ? `expired ${duration(-left)} ago` : `expires in ${duration(left)}`;
     return [identity, state, String(generation), end, detail].map(printable);
   });
   return `${table([['IDENTITY', 'STATE', 'GENERATION', 'CERTIFICATE', ''], ...rows]).join('\n')}\n`;
 }
 
-/** The text of `xylem identities revoke`. */
+/** Revokes an identity and returns the confirmation message. */
 export async function revokeIdentity(registry: Registry, identity: string, reason: string): Promise<string> {
   const { channel, deadlineMs } = registry;
   const known = await knownIdentities(registry);
   if (!known.includes(identity) && !identity.startsWith('user/admin@') && !(await hasExternalCa(registry))) {
-    const text = `nothing is revoked: there is no ${identity}${offer(identity, known, 'xylem identities ls')}`;
+    const text = `cannot revoke ${identity}: no such identity${formatSuggestion(identity, known, 'xylem identities ls')}`;
     throw new CommandError(STATUS.noHost, text);
   }
   await channel.unary(AdminService.revoke, { identity, reason }, deadlineMs);
   const next = identity.startsWith('user/')
-    ? `to keep the user out: xylem users disable ${identity.slice('user/'.length)}`
+    ? `to block future logins: xylem users disable ${identity.slice('user/'.length)}`
     : `to let it join again: ${tokenCommand(identity)}`;
-  return `${identity} is revoked and its connections are cut; ${next}\n`;
+  return `${identity} is revoked and its connections are closed; ${next}\n`;
 }
 
-/** Services that joined, and users. */
+/** Returns the identities of all enrolled services and all users. */
 async function knownIdentities(registry: Registry): Promise<readonly string[]> {
   const [identities, users] = await Promise.all([fetchIdentities(registry), fetchUsers(registry)]);
   return [...identities.map(({ identity }) => identity), ...users.map(({ name }) => `user/${name}`)];
@@ -59,11 +59,13 @@ async function knownIdentities(registry: Registry): Promise<readonly string[]> {
 function tokenCommand(identity: string): string {
   const [kind, first = '', , last = ''] = identity.split('/');
   return kind === 'leaf'
-    ? `xylem tokens add --leaf ${first} --name ${last}`
+    ? `xylem tokens add --site ${first} --name ${last}`
     : `xylem tokens add --role ${kind ?? ''} --name ${first}`;
 }
 
-/** As in certificates, without the domain. Throws a CommandError for anything else. */
+/**
+ * Parses an identity as it appears in certificates, without the trust domain. Throws a CommandError if it is invalid.
+ */
 export function readIdentity(identity: string): string {
   if (IDENTITY.test(identity)) return identity;
   const user = identity.startsWith('user/') ? normalizeUserName(identity.slice('user/'.length)) : undefined;

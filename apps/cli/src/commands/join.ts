@@ -17,16 +17,23 @@ import { proxyTo } from '../client/root-proxy-client.ts';
 import { stateDirectory } from '../client/config.ts';
 import { CommandError, STATUS } from '../terminal/exit.ts';
 import { awaitReady } from '../host/readiness.ts';
-import { asOwner, loopbackAddress, writeConfig } from '../host/service-directory.ts';
-import { listeningPorts, offerOf, ownName, ownNode, readNodes, readPorts } from '../host/nodes.ts';
+import { withDirectoryOwnership, loopbackAddress, writeConfig } from '../host/service-directory.ts';
+import {
+  listeningPorts,
+  buildPortPrompt,
+  defaultMemberName,
+  localHostNode,
+  readNodes,
+  readPorts,
+} from '../host/nodes.ts';
 import type { NodeEntry } from '../host/nodes.ts';
-import { chooseRunner } from '../host/run-mode.ts';
-import type { Runner } from '../host/run-mode.ts';
+import { chooseRunMode } from '../host/run-mode.ts';
+import type { RunMode } from '../host/run-mode.ts';
 import { offerSshLogins } from '../host/ssh-server.ts';
 import { hasUnit, startUnit, unitName } from '../host/systemd.ts';
 import { append } from './options.ts';
 import { disableProgress, withProgress } from '../terminal/progress.ts';
-import { askLine, askSecret, canAsk, canAskSecret, secretFrom } from '../terminal/prompt.ts';
+import { promptLine, promptSecret, canPrompt, canPromptSecret, readSecretInput } from '../terminal/prompt.ts';
 import { shellCommand } from '../terminal/quoting.ts';
 import { startService } from '../host/services.ts';
 import type { Terminal } from '../terminal/terminal.ts';
@@ -35,7 +42,7 @@ import { readTextFile } from '../terminal/text-file.ts';
 export interface JoinFlags {
   /** `web=127.0.0.1:22` */
   readonly node?: readonly string[];
-  /** In place of the address in the line. */
+  /** Overrides the address in the join token. */
   readonly root?: readonly string[];
   readonly name?: string;
   readonly dir?: string;
@@ -44,20 +51,20 @@ export interface JoinFlags {
   readonly start: boolean;
 }
 
-/** What a join needs, found out and asked for before the token is used up. */
+/** The inputs of a join, all gathered and validated before the single-use token is spent. */
 interface JoinPlan {
   readonly line: JoinLine;
   readonly address: EnrolmentAddress;
   readonly name: string;
-  readonly folder: string;
+  readonly directory: string;
   readonly nodes: readonly NodeEntry[];
-  readonly runner: Runner;
+  readonly runner: RunMode;
 }
 
 type Note = (text: string) => void;
 
-const NOT_HERE =
-  'other users of this machine can read a command line, and a join line is a secret; type xylem join with its options alone, and paste the line when it asks';
+const TOKEN_AS_ARGUMENT =
+  'do not pass the join token as an argument, where other users of this machine can read it; run xylem join with only its options and paste the token at the prompt';
 
 const SERVICES = { agent: 'leaf-agent', proxy: 'root-proxy' } as const;
 const DESCRIPTIONS = { agent: 'Xylem leaf agent', proxy: 'Xylem root proxy' } as const;
@@ -66,118 +73,126 @@ const PROXY_OPS_PORT = 9_101;
 const PEER_PORT = 7_201;
 const READY_DEADLINE_MS = 30_000;
 const READY = {
-  agent: ['the agent', 'users reach its nodes'],
-  proxy: ['the root proxy', 'agents find it by themselves'],
+  agent: ['the agent', 'users can now reach its nodes'],
+  proxy: ['the root proxy', 'agents will discover it automatically'],
 } as const;
 
-/** Makes this machine a member of a root cluster, and starts what it is to run. Rejects with a CommandError. */
+/** Enrols this machine in a root cluster and starts its service. Rejects with a CommandError. */
 export async function joinCluster(words: readonly string[], flags: JoinFlags, note: Note): Promise<void> {
-  if (words.length > 0) throw new CommandError(STATUS.usage, NOT_HERE);
+  if (words.length > 0) throw new CommandError(STATUS.usage, TOKEN_AS_ARGUMENT);
   const plan = await planJoin(await readLine(note), flags, note);
-  const { folder } = plan;
+  const { directory } = plan;
   try {
-    // It may be that of a service that an earlier join has installed.
-    const member = await asOwner(folder, () => becomeMember(plan, flags, note));
+    // The directory may belong to a service that an earlier join installed.
+    const member = await withDirectoryOwnership(directory, () => enrolAndConfigure(plan, flags, note));
     await start(member, plan, note);
   } catch (error) {
-    throw explained(error, join(folder, 'leaf-agent.yaml'));
+    throw toJoinError(error, join(directory, 'leaf-agent.yaml'));
   }
 }
 
-/** What runs now. */
+/** The service that the join has configured. */
 interface Member {
   readonly role: 'agent' | 'proxy';
-  /** Its configuration. */
+  /** Path of the configuration file. */
   readonly file: string;
   readonly ops: string;
 }
 
-async function becomeMember(plan: JoinPlan, { ssh }: JoinFlags, note: Note): Promise<Member> {
-  const { line, folder, name, nodes } = plan;
+async function enrolAndConfigure(plan: JoinPlan, { ssh }: JoinFlags, note: Note): Promise<Member> {
+  const { line, directory, name, nodes } = plan;
   const { token, role, domain } = line;
-  const joining = joinByToken({ directory: folder, addresses: [plan.address], domain, token, as: { role, name } });
+  const joining = joinByToken({ directory, addresses: [plan.address], domain, token, as: { role, name } });
   const joined = await withProgress(`joining at ${formatHostPort(plan.address)}`, joining);
   note(`joined ${domain} as ${joined.facts.identity}\n`);
-  const file = join(folder, `${SERVICES[role]}.yaml`);
-  const before = configBefore(file);
+  const file = join(directory, `${SERVICES[role]}.yaml`);
+  const before = readExistingConfig(file);
   const ops = before?.ops?.listen ?? (await loopbackAddress(role === 'agent' ? AGENT_OPS_PORT : PROXY_OPS_PORT));
   const config = role === 'agent' ? agentConfig(plan, joined.facts.identity) : proxyConfig(plan, joined.registryPort);
   writeConfig(file, 'xylem join', {
     ...config,
     domain,
-    identity: { dir: folder },
+    identity: { dir: directory },
     ops: { listen: ops },
     log: { level: 'warn' },
   });
   note(replacedText(before?.nodes ?? [], nodes, file));
   if (role === 'agent') {
     const [, leaf = ''] = joined.facts.identity.split('/');
-    await offerSshLogins({ ssh, nodes, leaf, folder }, note);
+    await offerSshLogins({ ssh, nodes, leaf, directory }, note);
   }
   return { role, file, ops };
 }
 
-/** From standard input. A terminal may have wrapped the line, and a user may paste the whole command that it came in. */
+/**
+ * Reads the join token from standard input. Tolerates line wrapping and a paste of the whole `echo ... | xylem join`
+ * command.
+ */
 async function readLine(note: Note): Promise<JoinLine> {
-  const pasted = await (canAskSecret() ? askSecret('paste the join line', note) : secretFrom('-', 'join line'));
+  const pasted = await (canPromptSecret()
+    ? promptSecret('paste the join token', note)
+    : readSecretInput('-', 'join token'));
   const [text = ''] = /xylem-join\.[^|]+/.exec(pasted.reveal().replaceAll(/\s/g, '')) ?? [];
   const line = parseJoinLine(text);
   if (line !== undefined) return line;
-  const remedy = 'copy all of it, from xylem-join. to the end; xylem tokens add makes a new one';
-  throw new CommandError(STATUS.usage, `that is no join line, or not the whole of it; ${remedy}`);
+  const remedy = 'copy the whole token, starting at "xylem-join.", or create a new one with xylem tokens add';
+  throw new CommandError(STATUS.usage, `invalid or incomplete join token; ${remedy}`);
 }
 
 async function planJoin(line: JoinLine, flags: JoinFlags, note: Note): Promise<JoinPlan> {
   const { role } = line;
-  const address = withProxy(addressOf(line, flags.root?.[0]), note);
-  const name = nameOf(role, flags.name);
-  const folder = resolve(flags.dir ?? join(stateDirectory(), SERVICES[role]));
-  refuseOthersFolder(folder, role);
-  const nodes = role === 'agent' ? await checkedNodes(await nodesOf(folder, flags, note)) : [];
-  const runner = await chooseRunner({ folder, yes: false, ...flags }, note);
-  return { line, address, name, folder, nodes, runner };
+  const address = withProxy(enrolmentAddress(line, flags.root?.[0]), note);
+  const name = memberName(role, flags.name);
+  const directory = resolve(flags.dir ?? join(stateDirectory(), SERVICES[role]));
+  assertDirectoryUsable(directory, role);
+  const nodes = role === 'agent' ? await checkedNodes(await chooseNodes(directory, flags, note)) : [];
+  const runner = await chooseRunMode({ directory, yes: false, ...flags }, note);
+  return { line, address, name, directory, nodes, runner };
 }
 
-function addressOf({ address }: JoinLine, said: string | undefined): EnrolmentAddress {
+function enrolmentAddress({ address }: JoinLine, said: string | undefined): EnrolmentAddress {
   const chosen = said === undefined ? address : parseHostPort(said);
   if (chosen !== undefined && chosen.port > 0) return chosen;
   if (said !== undefined) throw new CommandError(STATUS.usage, `--root ${JSON.stringify(said)} is not host:port`);
-  throw new CommandError(STATUS.usage, 'the line names no address; add --root <load balancer>:7200');
+  throw new CommandError(STATUS.usage, 'the join token contains no address; add --root <load balancer>:7200');
 }
 
-/** Behind a company's HTTP proxy the way leads through that, as HTTPS_PROXY and NO_PROXY say. */
+/** Adds the HTTP proxy that HTTPS_PROXY and NO_PROXY select for the address, if any. */
 function withProxy(address: EnrolmentAddress, note: Note): EnrolmentAddress {
   const via = proxyTo(formatHostPort(address));
-  if (via !== undefined) note(`goes through ${via.name}, as HTTPS_PROXY says\n`);
+  if (via !== undefined) note(`connecting through ${via.name} (from HTTPS_PROXY)\n`);
   return { ...address, via };
 }
 
-function nameOf(role: JoinLine['role'], said: string | undefined): string {
-  const name = said ?? ownName();
+function memberName(role: JoinLine['role'], said: string | undefined): string {
+  const name = said ?? defaultMemberName();
   if (role === 'proxy' ? isProxyName(name) : isName(name)) return name;
   const rule = 'use 1 to 63 of a-z 0-9 -, with no - at the ends, and not enrol, join or registry for a root proxy';
   throw new CommandError(STATUS.usage, `--name ${JSON.stringify(name)} is not a name; ${rule}`);
 }
 
-/** The folder of another kind of service, whose key would be gone. */
-function refuseOthersFolder(folder: string, role: JoinLine['role']): void {
-  const there = readIdentityFacts(folder)?.identity;
+/** Throws if the directory holds the identity of another kind of service, whose key the join would overwrite. */
+function assertDirectoryUsable(directory: string, role: JoinLine['role']): void {
+  const there = readIdentityFacts(directory)?.identity;
   if (there === undefined || there.startsWith(role === 'agent' ? 'leaf/' : `${role}/`)) return;
-  throw new CommandError(STATUS.usage, `${folder} holds the identity of ${there}; choose another folder with --dir`);
+  throw new CommandError(
+    STATUS.usage,
+    `${directory} holds the identity of ${there}; choose another directory with --dir`,
+  );
 }
 
 /** The nodes of `--node`, else those of an earlier join, else the listening ports that the user chooses. */
-async function nodesOf(folder: string, { node, yes }: JoinFlags, note: Note): Promise<readonly NodeEntry[]> {
-  const file = join(folder, 'leaf-agent.yaml');
-  await refuseBrokenConfig(file);
+async function chooseNodes(directory: string, { node, yes }: JoinFlags, note: Note): Promise<readonly NodeEntry[]> {
+  const file = join(directory, 'leaf-agent.yaml');
+  await assertExistingConfigValid(file);
   if (node !== undefined) return readNodes(node);
-  const before = configBefore(file)?.nodes;
+  const before = readExistingConfig(file)?.nodes;
   if (before !== undefined) return before;
-  const { text, usual } = offerOf(listeningPorts());
-  if (yes === true && usual.length > 0) return ownNode(usual);
-  if (!canAsk()) throw new CommandError(STATUS.usage, 'what users may reach is missing; add --node web=127.0.0.1:22');
-  const answer = await askLine(text, note);
-  return ownNode(answer === '' && usual.length > 0 ? usual : readPorts(answer));
+  const { text, usual } = buildPortPrompt(listeningPorts());
+  if (yes === true && usual.length > 0) return localHostNode(usual);
+  if (!canPrompt()) throw new CommandError(STATUS.usage, 'no nodes to expose; add --node web=127.0.0.1:22');
+  const answer = await promptLine(text, note);
+  return localHostNode(answer === '' && usual.length > 0 ? usual : readPorts(answer));
 }
 
 /** Applies the agent's own checks while the token is still unused. */
@@ -188,13 +203,16 @@ async function checkedNodes(nodes: readonly NodeEntry[]): Promise<readonly NodeE
   throw new CommandError(STATUS.usage, `invalid nodes: ${problems.join('\n')}`);
 }
 
-/** What `--node` has replaced, ready to be put back; empty when nothing was. */
+/**
+ * Returns a notice that lists the nodes removed by `--node` in configuration syntax, or an empty string if there are
+ * none.
+ */
 function replacedText(before: readonly NodeEntry[], nodes: readonly NodeEntry[], file: string): string {
   const now = new Set(nodes.map((node) => JSON.stringify(node)));
   const gone = before.map((node) => JSON.stringify(node)).filter((node) => !now.has(node));
   if (gone.length === 0) return '';
   const lines = gone.map((node) => `  - ${node}\n`).join('');
-  return `--node has replaced what an earlier join offered; to offer it again, add it to nodes in ${file}:\n${lines}`;
+  return `--node replaced these nodes from an earlier join; to keep them, add them to nodes in ${file}:\n${lines}`;
 }
 
 interface EarlierConfig {
@@ -202,35 +220,35 @@ interface EarlierConfig {
   readonly ops?: { readonly listen?: string };
 }
 
-/** The agent would not start with the mistakes that a user has written into it since the earlier join. */
-async function refuseBrokenConfig(file: string): Promise<void> {
+/** Rejects if the configuration from an earlier join is now invalid, because the agent would not start with it. */
+async function assertExistingConfigValid(file: string): Promise<void> {
   if (!existsSync(file)) return;
   const { loadAgentConfig } = await import('@xylem/leaf-agent/config');
   const earlier = loadAgentConfig({ argv: ['--config', file], env: {} });
   if (earlier.kind !== 'invalid') return;
   throw new CommandError(
     STATUS.usage,
-    `an earlier join left a configuration; mend it, or delete it\n${earlier.text.trimEnd()}`,
+    `the configuration from an earlier join is invalid; fix or delete it\n${earlier.text.trimEnd()}`,
   );
 }
 
-/** Of an earlier join. */
-function configBefore(file: string): EarlierConfig | null {
+/** Reads the configuration written by an earlier join, or returns null if there is none. */
+function readExistingConfig(file: string): EarlierConfig | null {
   if (!existsSync(file)) return null;
   const document = readYamlDocument(readTextFile(file, MAX_CONFIG_BYTES));
   if (document.ok) return document.value as EarlierConfig | null;
   throw new CommandError(STATUS.usage, `${file} is not valid YAML: ${document.errors[0]?.message}; fix or delete it`);
 }
 
-function agentConfig({ address, name, folder, nodes }: JoinPlan, identity: string): object {
+function agentConfig({ address, name, directory, nodes }: JoinPlan, identity: string): object {
   const [, leaf = ''] = identity.split('/');
   const root = formatHostPort(address);
-  return { leaf, agent: name, root, ...(address.via && { proxyFile: writeProxy(folder, root) }), nodes };
+  return { leaf, agent: name, root, ...(address.via && { proxyFile: writeProxy(directory, root) }), nodes };
 }
 
 /** The agent runs without this environment, and the URL may hold a password. */
-function writeProxy(folder: string, root: string): string {
-  const file = join(folder, 'http-proxy');
+function writeProxy(directory: string, root: string): string {
+  const file = join(directory, 'http-proxy');
   writeKeyFile(file, `${httpProxyUrlFor(root)}\n`);
   return file;
 }
@@ -241,14 +259,14 @@ function proxyConfig({ address, name }: JoinPlan, registryPort = 7_100): object 
   return { id: name, registries: [registry], peer: { advertise } };
 }
 
-async function start({ role, file, ops }: Member, { runner, folder }: JoinPlan, note: Note): Promise<void> {
+async function start({ role, file, ops }: Member, { runner, directory }: JoinPlan, note: Note): Promise<void> {
   const service = SERVICES[role];
   const args = [service, '--config', file];
   if (runner === 'none') return note(`start it: xylem ${shellCommand(args)}\n`);
   const connected = async (): Promise<void> => note(await readyText(role, ops));
   if (runner === 'unit') {
-    await startUnit({ args, description: DESCRIPTIONS[role], folder });
-    note(`${unitName(folder)} runs; its configuration is ${file}\n`);
+    await startUnit({ args, description: DESCRIPTIONS[role], directory });
+    note(`${unitName(directory)} is running; its configuration is ${file}\n`);
     return connected();
   }
   note(`to start it again: xylem ${shellCommand(args)}\n`);
@@ -262,18 +280,21 @@ async function readyText(role: Member['role'], ops: string): Promise<string> {
   const [service, then] = READY[role];
   return lacking === undefined
     ? `${service} is ready, and ${then}\n`
-    : `${service} is not ready (${lacking}); it goes on trying, and its log says what is in the way\n`;
+    : `${service} is not ready (${lacking}); it will keep retrying; check its log for the cause\n`;
 }
 
-/** @param before The configuration that an earlier join wrote, if there was one: its line is used up, and not needed. */
-function explained(error: unknown, before: string): unknown {
+/**
+ * Converts a join failure to a CommandError. If the configuration file `before` exists, suggests starting that agent
+ * instead.
+ */
+function toJoinError(error: unknown, before: string): unknown {
   if (error instanceof KeyFileError) {
-    return new CommandError(STATUS.usage, `${error.message}; choose the folder with --dir`, { cause: error });
+    return new CommandError(STATUS.usage, `${error.message}; choose the directory with --dir`, { cause: error });
   }
   if (!(error instanceof EnrolmentError)) return error;
   const again =
     error.final && existsSync(before) && !hasUnit(dirname(before))
-      ? `; or start what joined before: xylem leaf-agent --config ${shellCommand([before])}`
+      ? `; or start the agent that already joined: xylem leaf-agent --config ${shellCommand([before])}`
       : '';
   const text = `${error.remedy === '' ? error.message : `${error.message}; ${error.remedy}`}${again}`;
   const status = error.stage !== 'answer' ? STATUS.unavailable : error.final ? STATUS.denied : STATUS.temporary;

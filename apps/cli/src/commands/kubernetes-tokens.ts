@@ -16,14 +16,14 @@ import { addToken, tokenRequest } from './tokens.ts';
 const ROUND_MS = 5_000;
 const ANSWER_MS = 10_000;
 const MAX_ANSWER_BYTES = 16_777_216;
-/** A token is replaced well before it ends: a pod may read it only a minute after it was written. */
+/** Tokens are replaced well before they expire, because a Secret update can take a minute to reach a pod. */
 const TOKEN_TTL = '30m';
 const TOKEN_REPLACED_MS = 15 * 60_000;
 
-export interface HandOut {
-  /** Has one key for each pod. */
+export interface TokenSecretOptions {
+  /** Name of the Secret, which has one key per pod. */
   readonly secret: string;
-  /** Labels of the root proxies. */
+  /** Label selector for the root proxy pods. */
   readonly selector: string;
 }
 
@@ -32,8 +32,8 @@ interface Pod {
   readonly isReady: boolean;
 }
 
-/** Which pods get a token now, and whose token goes: those that are ready have joined, and the others may have to. */
-function handOutPlan(
+/** Returns the pods that need a new token and the Secret keys to remove. A ready pod has already joined. */
+function planSecretUpdate(
   pods: readonly Pod[],
   held: readonly string[],
   givenAtMs: ReadonlyMap<string, number>,
@@ -48,8 +48,12 @@ function handOutPlan(
   };
 }
 
-/** Keeps the Secret for as long as the process lives. */
-export async function handOutTokens(flags: AdminFlags, options: HandOut, note: (text: string) => void): Promise<never> {
+/** Reconciles the Secret periodically until the process exits. */
+export async function reconcileTokenSecret(
+  flags: AdminFlags,
+  options: TokenSecretOptions,
+  note: (text: string) => void,
+): Promise<never> {
   const kubernetes = openKubernetes();
   const givenAtMs = new Map<string, number>();
   let problem = '';
@@ -59,7 +63,7 @@ export async function handOutTokens(flags: AdminFlags, options: HandOut, note: (
       problem = '';
     } catch (error) {
       const text = messageOf(error);
-      if (text !== problem) note(`no tokens handed out: ${text}\n`);
+      if (text !== problem) note(`failed to issue join tokens: ${text}\n`);
       problem = text;
     }
     await delay(ROUND_MS);
@@ -68,14 +72,14 @@ export async function handOutTokens(flags: AdminFlags, options: HandOut, note: (
 
 async function round(
   flags: AdminFlags,
-  { secret, selector }: HandOut,
+  { secret, selector }: TokenSecretOptions,
   kubernetes: Kubernetes,
   givenAtMs: Map<string, number>,
   note: (text: string) => void,
 ): Promise<void> {
   const pods = await kubernetes.pods(selector);
   const held = await kubernetes.secretKeys(secret);
-  const { wanted, over } = handOutPlan(pods, held ?? [], givenAtMs, Date.now());
+  const { wanted, over } = planSecretUpdate(pods, held ?? [], givenAtMs, Date.now());
   if (wanted.length === 0 && over.length === 0) return;
   const data: Record<string, string | null> = Object.fromEntries(over.map((name) => [name, null]));
   if (wanted.length > 0) {
@@ -89,14 +93,14 @@ async function round(
   await kubernetes.writeSecret(secret, data, held === undefined);
   for (const { name } of wanted) givenAtMs.set(name, Date.now());
   for (const name of over) givenAtMs.delete(name);
-  if (wanted.length > 0) note(`tokens for ${wanted.map(({ name }) => name).join(', ')}\n`);
+  if (wanted.length > 0) note(`issued join tokens for ${wanted.map(({ name }) => name).join(', ')}\n`);
 }
 
 interface Kubernetes {
   pods(selector: string): Promise<readonly Pod[]>;
-  /** undefined: there is no such Secret. */
+  /** Resolves with undefined if the Secret does not exist. */
   secretKeys(name: string): Promise<readonly string[] | undefined>;
-  /** null removes a key. */
+  /** Creates or patches the Secret. A null value removes its key. */
   writeSecret(name: string, data: Readonly<Record<string, string | null>>, isNew: boolean): Promise<void>;
 }
 
@@ -110,11 +114,11 @@ const podList = z.object({
 });
 const secretObject = z.object({ data: z.record(z.string(), z.string()).default({}) });
 
-/** The API of the cluster that this pod runs in, with the rights of its service account. */
+/** Returns a Kubernetes API client that authenticates with this pod's service account. */
 function openKubernetes(): Kubernetes {
   const told = kubernetesEnvironment();
   if (told === undefined) {
-    throw new CommandError(STATUS.usage, 'this runs in a pod of Kubernetes only; elsewhere: xylem tokens add');
+    throw new CommandError(STATUS.usage, 'this command must run in a Kubernetes pod; elsewhere, use xylem tokens add');
   }
   const { host, port, account } = told;
   const read = (file: string): string => readFileSync(join(account, file), 'utf8').trim();
@@ -123,7 +127,7 @@ function openKubernetes(): Kubernetes {
   const call = (method: string, path: string, body?: unknown): Promise<{ status: number; text: string }> =>
     new Promise((resolve, reject) => {
       const headers = {
-        // Read each time: Kubernetes renews it.
+        // Read the token for every request, because Kubernetes rotates it.
         authorization: `Bearer ${read('token')}`,
         'content-type': method === 'PATCH' ? 'application/merge-patch+json' : 'application/json',
       };
@@ -136,7 +140,7 @@ function openKubernetes(): Kubernetes {
         response.on('error', reject);
         response.on('data', (piece: string) => {
           text += piece;
-          if (text.length > MAX_ANSWER_BYTES) response.destroy(new Error('the answer of Kubernetes is too long'));
+          if (text.length > MAX_ANSWER_BYTES) response.destroy(new Error('the Kubernetes API response is too large'));
         });
         response.on('end', () => resolve({ status: response.statusCode ?? 0, text }));
       });
@@ -145,7 +149,7 @@ function openKubernetes(): Kubernetes {
   const demand = async (method: string, path: string, body?: unknown): Promise<string> => {
     const { status, text } = await call(method, path, body);
     if (status >= 200 && status < 300) return text;
-    throw new Error(`Kubernetes answers ${status} to ${method} ${path.split('?')[0]}`);
+    throw new Error(`the Kubernetes API returned ${status} for ${method} ${path.split('?')[0]}`);
   };
 
   return {
@@ -159,7 +163,7 @@ function openKubernetes(): Kubernetes {
     secretKeys: async (name) => {
       const { status, text } = await call('GET', `/secrets/${name}`);
       if (status === 404) return undefined;
-      if (status !== 200) throw new Error(`Kubernetes answers ${status} to GET /secrets/${name}`);
+      if (status !== 200) throw new Error(`the Kubernetes API returned ${status} for GET /secrets/${name}`);
       return Object.keys(secretObject.parse(JSON.parse(text)).data);
     },
     writeSecret: async (name, data, isNew) => {
@@ -175,7 +179,7 @@ export function addKubernetesTokensCommand(tokens: Command, terminal: Terminal):
     .description('maintain a Kubernetes Secret with join tokens for new root proxies (runs in a pod)')
     .requiredOption('--secret <name>', 'name of the Secret, which gets one key per pod')
     .requiredOption('--selector <labels>', 'label selector for the root proxy pods')
-    .action(async (options: HandOut, self: Command) => {
-      await handOutTokens(adminFlags(self), options, (text) => terminal.note(text));
+    .action(async (options: TokenSecretOptions, self: Command) => {
+      await reconcileTokenSecret(adminFlags(self), options, (text) => terminal.note(text));
     });
 }

@@ -18,68 +18,68 @@ import type { LoginProof } from '@xylem/trust/tokens';
 import { Option } from 'commander';
 import type { Command } from 'commander';
 import { writeClientFile, readClientFile } from '../client/client-file.ts';
-import { learnNames, proxyTo } from '../client/root-proxy-client.ts';
+import { fetchNames, proxyTo } from '../client/root-proxy-client.ts';
 import { configDirectory } from '../client/config.ts';
 import { CommandError, STATUS } from '../terminal/exit.ts';
 import { DEFAULT_DOMAIN, append } from './options.ts';
 import { withProgress } from '../terminal/progress.ts';
-import { askSecret, askYes, canAsk, canAskSecret, secretFrom } from '../terminal/prompt.ts';
+import { promptSecret, promptYesNo, canPrompt, canPromptSecret, readSecretInput } from '../terminal/prompt.ts';
 import type { Terminal } from '../terminal/terminal.ts';
 import { fetchIdToken } from './single-sign-on.ts';
 import { readUserName } from './users.ts';
 
 export interface LoginOptions {
-  /** Load balancers in front of root proxies, or root proxies; tried in turn. Later commands talk to them, too. */
+  /** Addresses of root proxies or their load balancers, tried in order. They are saved for later commands. */
   readonly root: readonly string[];
   /** `--access`: the addresses that later commands use instead of `root`. */
   readonly access?: readonly string[] | undefined;
-  /** undefined: single sign-on. */
+  /** User name, or undefined for single sign-on. */
   readonly user: string | undefined;
   readonly pin: string | undefined;
   readonly directory: string;
   readonly domain: string;
 }
 
-/** What a login needs of the outside. */
-export interface LoginPorts {
+/** The user interaction that a login needs. */
+export interface LoginPrompts {
   readonly note: (text: string) => void;
   readonly password: () => Promise<Secret<string>>;
   readonly idToken: (ways: NonNullable<WaysIn['oidc']>, nonce: string) => Promise<Secret<string>>;
-  /** Whether a person says that this is the pin an administrator told them; undefined: nobody is there to ask. */
+  /** Asks the user to confirm the CA pin. Undefined if there is no terminal to prompt on. */
   readonly confirmPin: ((pin: string) => Promise<boolean>) | undefined;
 }
 
-/** For the names of nodes after a login, which has worked without them. */
-const LOOK_MS = 3_000;
-const MOST_SHOWN = 5;
+/** Timeout for the optional node listing after a login. */
+const LIST_TIMEOUT_MS = 3_000;
+const MAX_LISTED = 5;
 
-/** The text of `xylem login`: until when it lasts, and where everything is. Rejects with a CommandError. */
-export async function loginUser(options: LoginOptions, ports: LoginPorts): Promise<string> {
+/** Logs in, saves the credentials and returns the confirmation message. Rejects with a CommandError. */
+export async function loginUser(options: LoginOptions, ports: LoginPrompts): Promise<string> {
   const directory = resolve(options.directory);
-  const addresses = options.root.map(addressOf);
+  const addresses = options.root.map(parseRootAddress);
   // Reject a mistyped --access before the password is sent.
-  for (const address of options.access ?? []) addressOf(address);
+  for (const address of options.access ?? []) parseRootAddress(address);
   const { domain } = options;
   try {
-    const trust = await trustOf(options, addresses, directory, ports);
-    const proof = await proofOf(options, addresses, trust, ports);
+    const trust = await establishTrust(options, addresses, directory, ports);
+    const proof = await obtainLoginProof(options, addresses, trust, ports);
     const login = await withProgress('logging in', logIn({ directory, addresses, domain, trust, proof }));
     const { user, access: root = options.root } = options;
     writeClientFile(directory, { root, domain, user, oidc: user === undefined, pin: userPinOf(trust) });
     const { notAfterMs } = login.facts;
-    const config = { root, isRootGiven: true, domain, identityDir: directory, timeoutMs: LOOK_MS };
-    const nodes = await learnNames(config).then(
-      (names) => `\n${names.nodes.length === 0 ? 'no node is there for you yet' : nodesText(names.nodes)}`,
+    const config = { root, isRootGiven: true, domain, identityDir: directory, timeoutMs: LIST_TIMEOUT_MS };
+    const nodes = await fetchNames(config).then(
+      (names) => `\n${names.nodes.length === 0 ? 'no nodes are available to you yet' : nodesText(names.nodes)}`,
       () => '',
     );
     const left = duration(notAfterMs - Date.now());
     return `logged in as ${login.user} for ${left}, until ${timeText(notAfterMs)}; certificate, key and access token are in ${directory}${nodes}\n`;
   } catch (error) {
-    throw explained(error);
+    throw toLoginError(error);
   }
 }
 
-function addressOf(text: string): EnrolmentAddress {
+function parseRootAddress(text: string): EnrolmentAddress {
   const parsed = parseHostPort(text);
   if (parsed !== undefined && parsed.port > 0) return { ...parsed, via: proxyTo(text) };
   throw new CommandError(
@@ -88,16 +88,22 @@ function addressOf(text: string): EnrolmentAddress {
   );
 }
 
-/** By the pin; by what an earlier login left; or by a person who compares the pin. */
-async function trustOf(
+/**
+ * Returns the CA certificates to trust, established by the pin, by an earlier login, or by asking the user to confirm
+ * the pin.
+ */
+async function establishTrust(
   { pin, domain }: LoginOptions,
   addresses: readonly EnrolmentAddress[],
   directory: string,
-  { note, confirmPin }: LoginPorts,
+  { note, confirmPin }: LoginPrompts,
 ): Promise<string> {
   if (pin !== undefined) {
     if (!isUserPin(pin))
-      throw new CommandError(STATUS.usage, '--pin is sha256: and 64 hex digits; see xylem users add');
+      throw new CommandError(
+        STATUS.usage,
+        'invalid --pin; expected sha256: followed by 64 hex digits, as printed by xylem users add',
+      );
     return trustByPin(addresses, domain, pin);
   }
   if (hasIdentity(directory)) return readIdentityFolder(directory).material.ca;
@@ -106,55 +112,61 @@ async function trustOf(
   if (confirmPin === undefined) {
     throw new CommandError(
       STATUS.usage,
-      'nothing says which root cluster is the right one; add --pin sha256:..., which xylem users add prints',
+      'cannot verify the root cluster without a CA pin; add --pin sha256:..., which xylem users add prints',
     );
   }
   note(
-    `the root cluster at ${addresses.map(({ host, port }) => `${host}:${port}`).join(', ')} shows the pin\n  ${shown}\n`,
+    `the root cluster at ${addresses.map(({ host, port }) => `${host}:${port}`).join(', ')} presented this CA pin:\n  ${shown}\n`,
   );
   if (await confirmPin(shown)) return root;
-  throw new CommandError(STATUS.denied, 'then do not log in there; ask an administrator for the pin');
+  throw new CommandError(
+    STATUS.denied,
+    'login cancelled: the CA pin was not confirmed; ask an administrator for the pin',
+  );
 }
 
-async function proofOf(
+async function obtainLoginProof(
   { user, domain }: LoginOptions,
   addresses: readonly EnrolmentAddress[],
   trust: string,
-  ports: LoginPorts,
+  ports: LoginPrompts,
 ): Promise<LoginProof> {
   if (user !== undefined) return { kind: 'password', user, password: await ports.password() };
   const { oidc } = await waysToLogIn(addresses, domain, trust);
   if (oidc === undefined) {
-    throw new CommandError(STATUS.usage, 'there is no single sign-on there; log in with --user NAME');
+    throw new CommandError(
+      STATUS.usage,
+      'single sign-on is not configured for this root cluster; log in with --user NAME',
+    );
   }
   return { kind: 'idToken', fetch: (nonce) => ports.idToken(oidc, nonce) };
 }
 
 function nodesText(nodes: readonly string[]): string {
-  const shown = nodes.slice(0, MOST_SHOWN).join(', ');
-  return `you reach ${shown}${nodes.length > MOST_SHOWN ? ` and ${nodes.length - MOST_SHOWN} more: xylem ls` : ''}`;
+  const shown = nodes.slice(0, MAX_LISTED).join(', ');
+  return `available nodes: ${shown}${nodes.length > MAX_LISTED ? ` and ${nodes.length - MAX_LISTED} more: xylem ls` : ''}`;
 }
 
-/** In the time zone of this machine. */
+/** Formats a time in the local time zone. */
 function timeText(ms: number): string {
   return new Date(ms).toLocaleString('en-GB', { weekday: 'long', hour: '2-digit', minute: '2-digit' });
 }
 
-/** The text of `xylem logout`. Rejects with a CommandError when the login may still count for a thief. */
+/** Logs out and returns the confirmation message. Rejects with a CommandError if the login could not be revoked. */
 export async function logOutUser(directory: string): Promise<string> {
   const outcome = await logOut(directory, proxyTo);
   switch (outcome.kind) {
     case 'nobody':
       return 'you were not logged in\n';
     case 'ended':
-      return `logged out: the login has ended, and ${directory} holds no key of it\n`;
+      return `logged out: revoked the login and deleted its keys from ${directory}\n`;
     case 'untold': {
       const { identity, notAfterMs, detail } = outcome;
       const until = new Date(notAfterMs).toISOString();
       throw new CommandError(
         STATUS.unavailable,
-        `${directory} holds no key any more, but the root cluster does not know (${detail}); ` +
-          `copies of the keys would work until ${until}; to end that, ask an administrator for: xylem identities revoke ${identity}`,
+        `deleted the keys from ${directory}, but could not notify the root cluster (${detail}); ` +
+          `copies of the keys would work until ${until}; to revoke them, ask an administrator to run: xylem identities revoke ${identity}`,
       );
     }
   }
@@ -165,13 +177,13 @@ export function readAccessToken(directory: string): string {
   try {
     return `${readFileSync(join(directory, ACCESS_TOKEN_FILE), 'utf8').trim()}\n`;
   } catch (error) {
-    throw new CommandError(STATUS.usage, `${directory} holds no access token; log in first: xylem login`, {
+    throw new CommandError(STATUS.usage, `no access token in ${directory}; log in first: xylem login`, {
       cause: error,
     });
   }
 }
 
-function explained(error: unknown): unknown {
+function toLoginError(error: unknown): unknown {
   if (error instanceof KeyFileError) return new CommandError(STATUS.usage, error.message, { cause: error });
   if (!(error instanceof EnrolmentError)) return error;
   const text = error.remedy === '' ? error.message : `${error.message}; ${error.remedy}`;
@@ -216,14 +228,16 @@ export function addLoginCommands(program: Command, terminal: Terminal): void {
       const flags = self.optsWithGlobals<LoginFlags>();
       const directory = flags.identityDir ?? configDirectory();
       if (flags.printToken === true) return terminal.out(readAccessToken(directory));
-      const { user, ...where } = asLastTime(flags, directory);
+      const { user, ...where } = applyLastLoginDefaults(flags, directory);
       const done = await loginUser(
         { ...where, user, directory, access: flags.access },
         {
           note,
-          password: () => ownPassword(flags, user ?? '', note),
+          password: () => readLoginPassword(flags, user ?? '', note),
           idToken: (ways, nonce) => fetchIdToken({ ways, nonce, note, browser: flags.browser }),
-          confirmPin: canAsk() ? () => askYes('is it the one that an administrator told you?', note) : undefined,
+          confirmPin: canPrompt()
+            ? () => promptYesNo('does it match the pin from your administrator?', note)
+            : undefined,
         },
       );
       terminal.note(done);
@@ -237,19 +251,19 @@ export function addLoginCommands(program: Command, terminal: Terminal): void {
     });
 }
 
-/** What the command line leaves out is as it was at the last login. Throws a CommandError when there was none. */
-function asLastTime(flags: LoginFlags, directory: string): Omit<LoginOptions, 'directory'> {
+/** Fills in missing options from the last login. Throws a CommandError if required ones are still missing. */
+function applyLastLoginDefaults(flags: LoginFlags, directory: string): Omit<LoginOptions, 'directory'> {
   const last = readClientFile(directory);
   if ((flags.root ?? last.root).length === 0) {
     const line = 'xylem login --root HOST:7200 --user NAME --pin sha256:...';
-    throw new CommandError(STATUS.usage, `the first login takes the line that xylem users add has printed: ${line}`);
+    throw new CommandError(STATUS.usage, `for your first login, run the command that xylem users add printed: ${line}`);
   }
   const isOidc = flags.oidc ?? (flags.user === undefined && last.oidc);
   const name = flags.user ?? (isOidc ? undefined : last.user);
   if ((name === undefined) !== isOidc) {
-    throw new CommandError(STATUS.usage, 'how to log in: either --user NAME or --oidc');
+    throw new CommandError(STATUS.usage, 'specify either --user NAME or --oidc');
   }
-  // The folder's certificates are newer than the pin, which the root cluster may have outlived.
+  // Prefer the stored CA certificates to the saved pin, which a CA rotation may have made obsolete.
   const lastPin = flags.root === undefined && !hasIdentity(directory) ? last.pin : undefined;
   return {
     root: flags.root ?? last.root,
@@ -259,12 +273,12 @@ function asLastTime(flags: LoginFlags, directory: string): Omit<LoginOptions, 'd
   };
 }
 
-async function ownPassword(
+async function readLoginPassword(
   { passwordFile }: LoginFlags,
   user: string,
   note: (text: string) => void,
 ): Promise<Secret<string>> {
-  if (passwordFile !== undefined) return secretFrom(passwordFile);
-  if (canAskSecret()) return askSecret(`password of ${user}`, note);
-  throw new CommandError(STATUS.usage, 'there is no terminal to ask for the password; add --password-file');
+  if (passwordFile !== undefined) return readSecretInput(passwordFile);
+  if (canPromptSecret()) return promptSecret(`password for ${user}`, note);
+  throw new CommandError(STATUS.usage, 'cannot prompt for a password without a terminal; add --password-file');
 }

@@ -8,24 +8,24 @@ import type { Command } from 'commander';
 import { withRootProxy } from '../client/root-proxy-client.ts';
 import { loadClientConfig } from '../client/config.ts';
 import type { ClientConfig } from '../client/config.ts';
-import { keepNames } from '../client/name-cache.ts';
-import { addClientCommand, flagsOf } from './options.ts';
+import { cacheNames } from '../client/name-cache.ts';
+import { addClientCommand, connectionFlags } from './options.ts';
 import type { Terminal } from '../terminal/terminal.ts';
 
 export interface ListOptions {
-  /** Only this leaf cluster; empty for all. */
+  /** The site to list, or an empty string for all sites. */
   readonly leaf: string;
   readonly json: boolean;
 }
 
-/** The text of `xylem ls`: one line for each node, also for those whose agents are away. */
+/** Returns the output of `xylem ls`: one line per node, including nodes whose agents are offline. */
 export async function listNodes(
   channel: GrpcChannel,
   { identityDir, timeoutMs }: ClientConfig,
   options: ListOptions,
 ): Promise<string> {
   const response = await channel.unary(AccessService.listNodes, { leaf: options.leaf }, timeoutMs);
-  if (options.leaf === '') keepNames(identityDir, response);
+  if (options.leaf === '') cacheNames(identityDir, response);
   return options.json ? listJson(response) : listText(response, options.leaf);
 }
 
@@ -57,8 +57,8 @@ function listText(response: access.ListNodesResponse, wanted: string): string {
   ].toSorted(([a = ''], [b = '']) => a.localeCompare(b, 'en', { numeric: true }));
   if (rows.length === 0) {
     return wanted === ''
-      ? 'no node is there for you: no agent is attached, or the policy gives you none\n'
-      : `no node of ${printable(wanted)} is there for you: no agent of such a leaf cluster is attached, or the policy gives you none\n`;
+      ? 'no nodes available: no agent is connected, or the policy grants you no access\n'
+      : `no nodes available at site ${printable(wanted)}: no agent of that site is connected, or the policy grants you no access\n`;
   }
   return `${table([['NODE', 'PORTS'], ...rows]).join('\n')}\n`;
 }
@@ -68,7 +68,7 @@ export function addListCommand(program: Command, terminal: Terminal): void {
   addClientCommand(program, 'ls [site]', 'list the nodes that you can connect to')
     .option('--json', 'print as JSON')
     .action(async (leaf: string | undefined, options: { json?: boolean }, self: Command) => {
-      const config = loadClientConfig(flagsOf(self));
+      const config = loadClientConfig(connectionFlags(self));
       const json = options.json === true;
       terminal.out(await withRootProxy(config, (root) => listNodes(root, config, { leaf: leaf ?? '', json })));
     });

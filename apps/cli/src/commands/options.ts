@@ -32,8 +32,8 @@ export function addCommandGroup(parent: Command, name: string, description: stri
 }
 
 /** Returns the connection options of a command. An option after the command name overrides the same one before it. */
-export function flagsOf(command: Command): ConnectionFlags {
-  return { ...(command.parent && flagsOf(command.parent)), ...command.opts<ConnectionFlags>() };
+export function connectionFlags(command: Command): ConnectionFlags {
+  return { ...(command.parent && connectionFlags(command.parent)), ...command.opts<ConnectionFlags>() };
 }
 
 /** Adds the options shared by all commands that administer a registry. */

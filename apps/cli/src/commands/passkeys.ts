@@ -5,7 +5,7 @@ import { proxyTo } from '../client/root-proxy-client.ts';
 import { configDirectory } from '../client/config.ts';
 import { CommandError, STATUS } from '../terminal/exit.ts';
 import type { Terminal } from '../terminal/terminal.ts';
-import { explained } from './ssh.ts';
+import { toRegistryRequestError } from './ssh.ts';
 
 export function addPasskeyCommands(program: Command, terminal: Terminal): void {
   program
@@ -21,7 +21,7 @@ export function addPasskeyCommands(program: Command, terminal: Terminal): void {
       }
       const directory = self.optsWithGlobals<{ identityDir?: string }>().identityDir ?? configDirectory();
       const { user, name } = await approvePasskey(directory, code, proxyTo).catch((error: unknown) => {
-        throw explained(error);
+        throw toRegistryRequestError(error);
       });
       terminal.out(`passkey "${printable(name)}" can now sign in as ${printable(user)}\n`);
     });

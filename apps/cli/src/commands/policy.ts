@@ -13,52 +13,60 @@ import type { Terminal } from '../terminal/terminal.ts';
 import { readTextFile } from '../terminal/text-file.ts';
 import { readUserName } from './users.ts';
 
-/** A policy as `xylem policy get` prints it knows which version it replaces. */
+/** Matches the header that `xylem policy get` writes, which records the version that the file is based on. */
 const HEADER = /^# xylem policy version ([0-9]{1,15})\b.*(?:\r?\n|$)/;
 
-/** What acts on a terminal or turns text round: YAML allows no such character as it is (1.2, 5.1), and a registry may lie. */
+/**
+ * Terminal control and bidirectional override characters. They are escaped because the registry's response is not
+ * trusted.
+ */
 const ACTING = /\r(?!\n)|[^\P{Cc}\r\n\t]|[\u2028\u2029\u202a-\u202e\u2066-\u2069]/gu;
 
-/** The text of `xylem policy get`. */
+/** Returns the output of `xylem policy get`. */
 export async function getPolicy({ channel, deadlineMs }: Registry, version: number): Promise<string> {
   const policy = await channel.unary(AdminService.getPolicy, { version: BigInt(version) }, deadlineMs);
-  if (policy.version === 0n) return '# no policy was set yet: every dial is denied; see docs/operate/policy.md\n';
+  if (policy.version === 0n) return '# no policy is set: all connections are denied; see docs/operate/policy.md\n';
   const yaml = policy.yaml.replaceAll(ACTING, printable);
   const end = yaml.endsWith('\n') ? '' : '\n';
-  return `# xylem policy version ${policy.version}: \`xylem policy set\` refuses this file when another one is in force\n${yaml}${end}`;
+  return `# xylem policy version ${policy.version}: \`xylem policy set\` rejects this file if the active version has changed\n${yaml}${end}`;
 }
 
 export interface SetPolicyOptions {
   readonly text: string;
-  /** Where the text comes from: its first line then names the new version, so that it can be changed and set again. */
+  /** The source file. Its header is updated to the new version, so that it can be edited and applied again. */
   readonly file?: string;
-  /** Version that must be in force; undefined: the one the text names, else whatever is in force. */
+  /** The version that must be active. Defaults to the version in the header, or else to the current version. */
   readonly expected: number | undefined;
   readonly checkOnly: boolean;
 }
 
-/** The text of `xylem policy set`; problems of the policy reject with a CommandError that lists them all. */
+/**
+ * Applies or checks a policy and returns the result message. Rejects with a CommandError that lists all validation
+ * errors.
+ */
 export async function setPolicy({ channel, deadlineMs }: Registry, options: SetPolicyOptions): Promise<string> {
   const [header = '', named] = HEADER.exec(options.text) ?? [];
   const yaml = options.text.slice(header.length);
   const expected = options.expected ?? (named === undefined ? undefined : Number(named));
-  const expectedVersion = expected === undefined ? await versionInForce({ channel, deadlineMs }) : BigInt(expected);
+  const expectedVersion = expected === undefined ? await fetchActiveVersion({ channel, deadlineMs }) : BigInt(expected);
   const request = { yaml, expectedVersion, checkOnly: options.checkOnly };
   const { version, warnings, problems } = await channel.unary(AdminService.setPolicy, request, deadlineMs);
   const listed = (lines: readonly string[], prefix: string): string =>
     lines.map((line) => `${prefix}${printable(line)}\n`).join('');
   if (problems.length > 0) {
-    // With the first line, their lines are those of the file.
+    // Validate again with the header included, so that line numbers match the file.
     const whole = { ...request, yaml: options.text, checkOnly: true };
     const found = header === '' ? problems : (await channel.unary(AdminService.setPolicy, whole, deadlineMs)).problems;
     throw new CommandError(STATUS.usage, `the policy is not valid\n${listed(found, '  ').trimEnd()}`);
   }
   if (options.checkOnly) return `${listed(warnings, 'warning: ')}the policy is valid\n`;
   const kept = header === '' || options.file === undefined ? '' : renewHeader(options.file, version);
-  return `${listed(warnings, 'warning: ')}version ${version} of the policy is in force${kept}\n`;
+  return `${listed(warnings, 'warning: ')}version ${version} of the policy is now active${kept}\n`;
 }
 
-/** Changes nothing else: an editor may have saved the file meanwhile. */
+/**
+ * Updates only the version in the header. The file is read again because an editor may have saved it in the meantime.
+ */
 function renewHeader(file: string, version: bigint): string {
   try {
     const path = expandHome(file);
@@ -68,9 +76,9 @@ function renewHeader(file: string, version: bigint): string {
     const text = decodeText(bytes);
     if (!HEADER.test(text)) return '';
     writeFileSync(path, encodeLike(bytes, text.replace(/[0-9]+/, String(version))));
-    return `, and the first line of ${file} says so`;
+    return `; updated the version in the first line of ${file}`;
   } catch {
-    return `; to change ${file} and set it again, write ${version} for the version in its first line`;
+    return `; before applying ${file} again, change the version in its first line to ${version}`;
   }
 }
 
@@ -82,7 +90,7 @@ function encodeLike(original: Buffer, text: string): Buffer {
   return Buffer.from(original[0] === 0xef ? marked : text);
 }
 
-async function versionInForce({ channel, deadlineMs }: Registry): Promise<bigint> {
+async function fetchActiveVersion({ channel, deadlineMs }: Registry): Promise<bigint> {
   return (await channel.unary(AdminService.getPolicy, { version: 0n }, deadlineMs)).version;
 }
 
@@ -95,7 +103,7 @@ export interface CheckPolicyOptions {
 }
 
 /** What `xylem policy check` prints, and whether the dial is allowed. */
-export interface CheckedPolicy {
+export interface PolicyCheckResult {
   readonly text: string;
   readonly allowed: boolean;
 }
@@ -105,7 +113,7 @@ const DEFAULT_PORT = 22;
 export async function checkPolicy(
   { channel, deadlineMs }: Registry,
   options: CheckPolicyOptions,
-): Promise<CheckedPolicy> {
+): Promise<PolicyCheckResult> {
   const parsed = parseTarget(options.target, 'optional');
   if (!parsed.ok) throw new CommandError(STATUS.usage, parsed.problem);
   const { node, leaf } = parsed.target;
@@ -126,7 +134,7 @@ export async function checkPolicy(
   return { allowed, text: `${state}: ${printable(reason)}${names} (policy version ${version})\n` };
 }
 
-/** The text of `xylem policy history`. */
+/** Returns the output of `xylem policy history`. */
 export async function policyHistory({ channel, deadlineMs }: Registry, json: boolean): Promise<string> {
   const { versions } = await channel.unary(AdminService.listPolicies, {}, deadlineMs);
   const shown = versions.map(({ version, setBy, setAtMs }) => ({
@@ -135,9 +143,9 @@ export async function policyHistory({ channel, deadlineMs }: Registry, json: boo
     setAt: new Date(Number(setAtMs)).toISOString(),
   }));
   if (json) return `${JSON.stringify({ versions: shown }, null, 2)}\n`;
-  if (shown.length === 0) return 'no policy was set yet: every dial is denied\n';
+  if (shown.length === 0) return 'no policy is set: all connections are denied\n';
   const rows = shown.map(({ version, setBy, setAt }, index) =>
-    [String(version), setAt, setBy, index === 0 ? 'in force' : ''].map(printable),
+    [String(version), setAt, setBy, index === 0 ? 'active' : ''].map(printable),
   );
   return `${table([['VERSION', 'SET AT', 'BY', ''], ...rows]).join('\n')}\n`;
 }

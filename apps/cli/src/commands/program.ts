@@ -140,7 +140,7 @@ function inGroups(program: Command): Command {
 }
 
 /** Maps a command's error to an exit status and a message for standard error, which is empty if already printed. */
-export function explain(error: unknown): { readonly status: number; readonly text: string } {
+export function describeFailure(error: unknown): { readonly status: number; readonly text: string } {
   if (error instanceof CommanderError) return { status: error.exitCode === 0 ? STATUS.ok : STATUS.usage, text: '' };
   if (error instanceof CommandError) {
     return { status: error.status, text: error.message === '' ? '' : `xylem: ${error.message}\n` };

@@ -5,20 +5,20 @@ import type { Command } from 'commander';
 import { loadClientConfig } from '../client/config.ts';
 import type { ClientConfig } from '../client/config.ts';
 import { Dialler } from '../client/dialler.ts';
-import { LOOPBACK, listenLocally } from '../local/local-port.ts';
+import { LOOPBACK, listenOnLoopback } from '../local/local-port.ts';
 import { LocalUsers, readLocalUsers } from '../local/local-users.ts';
-import { addClientCommand, append, flagsOf } from './options.ts';
-import { secretFrom } from '../terminal/prompt.ts';
+import { addClientCommand, append, connectionFlags } from './options.ts';
+import { readSecretInput } from '../terminal/prompt.ts';
 import type { ProxyAccess } from '../local/proxy/access.ts';
 import { httpProxy } from '../local/proxy/http.ts';
-import { Leaves } from '../local/proxy/site-cache.ts';
-import { VERSION, serveSocks } from '../local/proxy/socks.ts';
+import { SiteCache } from '../local/proxy/site-cache.ts';
+import { SOCKS_VERSION, serveSocks } from '../local/proxy/socks.ts';
 import type { Terminal } from '../terminal/terminal.ts';
 import { readPort } from './forward.ts';
 import { LOCAL_USERS, LOCAL_USERS_HELP } from './local-port-options.ts';
 import type { LocalPortFlags } from './local-port-options.ts';
 
-/** For a program that connects, before it has asked for a node. Browsers connect early. */
+/** Idle timeout before a client sends its request. Browsers open connections ahead of time. */
 const SILENT_MS = 60_000;
 
 /** Serves SOCKS 5 and HTTP on one loopback port until it is interrupted. Rejects with a CommandError when it cannot. */
@@ -30,17 +30,17 @@ export async function serveProxy(
 ): Promise<void> {
   const note = (text: string): void => terminal.note(text);
   const dialler = new Dialler(config, note);
-  const leaves = new Leaves(config);
-  const failed = onceInARow(note);
-  const parts = { dialler, access, leaves, failed };
-  const http = httpProxy(parts);
+  const leaves = new SiteCache(config);
+  const failed = createErrorReporter(note);
+  const deps = { dialler, access, leaves, failed };
+  const http = httpProxy(deps);
   const serve = async (socket: Socket): Promise<void> => {
     socket.setTimeout(SILENT_MS, () => socket.destroy());
     if (socket.readableLength === 0) await once(socket, 'readable');
     const first: unknown = socket.read(1);
     if (!Buffer.isBuffer(first)) return void socket.destroy();
     socket.unshift(first);
-    if (first[0] === VERSION) await serveSocks(socket, parts);
+    if (first[0] === SOCKS_VERSION) await serveSocks(socket, deps);
     else http.emit('connection', socket);
     socket.setTimeout(0);
   };
@@ -50,18 +50,18 @@ export async function serveProxy(
       if (!hasHungUp) failed(error);
     });
   };
-  const { port: bound } = await listenLocally(port, access.users, take, note);
+  const { port: bound } = await listenOnLoopback(port, access.users, take, note);
   const address = `${LOOPBACK}:${bound}`;
   const reached = [...(await leaves.all())];
-  terminal.out(`SOCKS 5 and HTTP proxy to ${reached.length === 0 ? 'no node now: see xylem ls' : reached.map((leaf) => `*.${leaf}`).join(', ')} at ${address}
+  terminal.out(`SOCKS 5 and HTTP proxy to ${reached.length === 0 ? 'no nodes (see xylem ls)' : reached.map((leaf) => `*.${leaf}`).join(', ')} at ${address}
   browsers   automatic proxy configuration: http://${address}/proxy.pac
   programs   https_proxy=http://${address} http_proxy=http://${address} git clone http://git.${reached[0] ?? 'example'}/...
 `);
   process.kill(process.pid, await dialler.interruption());
 }
 
-/** Browsers repeat themselves: the same failure again is not worth a line. */
-function onceInARow(note: (text: string) => void): (error: unknown) => void {
+/** Returns an error reporter that suppresses consecutive duplicates, because browsers retry often. */
+function createErrorReporter(note: (text: string) => void): (error: unknown) => void {
   let last = '';
   return (error) => {
     const text = `xylem: ${messageOf(error)}\n`;
@@ -97,7 +97,7 @@ export function addProxyCommand(program: Command, terminal: Terminal): void {
     .action(async (options: ProxyFlags, self: Command) => {
       const users = new LocalUsers(readLocalUsers(options.localUsers));
       const { port, passwordFile, allowOrigin: origins = [] } = options;
-      const password = passwordFile === undefined ? undefined : await secretFrom(passwordFile);
-      await serveProxy(loadClientConfig(flagsOf(self)), readPort(port), { users, password, origins }, terminal);
+      const password = passwordFile === undefined ? undefined : await readSecretInput(passwordFile);
+      await serveProxy(loadClientConfig(connectionFlags(self)), readPort(port), { users, password, origins }, terminal);
     });
 }

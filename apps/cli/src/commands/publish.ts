@@ -7,29 +7,29 @@ import { proxyTo } from '../client/root-proxy-client.ts';
 import { loadClientConfig } from '../client/config.ts';
 import type { ClientConfig } from '../client/config.ts';
 import { CommandError, STATUS } from '../terminal/exit.ts';
-import { flagsOf, withConnectionOptions } from './options.ts';
+import { connectionFlags, withConnectionOptions } from './options.ts';
 import { readTarget } from '../terminal/parse-target.ts';
 import type { Terminal } from '../terminal/terminal.ts';
-import { explained } from './ssh.ts';
+import { toRegistryRequestError } from './ssh.ts';
 
 /** Reads `[port|host name:]<node>.<leaf>:<port>`. Throws a CommandError. */
 function readPublication(text: string): { readonly at: string; readonly to: string } {
   const [, at = '', to = text] = /^([^:]+):([^:]*\.[^:]+:.+)$/.exec(text) ?? [];
   const target = readTarget(to);
-  if (target.port === 0) throw new CommandError(STATUS.usage, `${to}: name the port, as in ${to}:80`);
-  // As for Docker, one /udp stands for both ends.
+  if (target.port === 0) throw new CommandError(STATUS.usage, `missing port in ${to}; use for example ${to}:80`);
+  // As in Docker, a single /udp suffix applies to both ports.
   const port = parsePort(isUdp(target.port) && /^\d+$/.test(at) ? `${at}/udp` : at);
   return { at: port === undefined ? foldCase(at) : String(portName(port)), to: addressOf(target) };
 }
 
-/** The text of `xylem publish`: where people come to. */
+/** Publishes a node's port and returns a message with the public address. */
 export async function publish(config: ClientConfig, text: string): Promise<string> {
   const { at: wanted, to } = readPublication(text);
   const { at, root } = await ask(config, { at: wanted, to });
   return `${printable(to)} is published at ${addressAt(config, root, at)}\n`;
 }
 
-/** The text of `xylem publish ls`. */
+/** Returns the output of `xylem publish ls`. */
 export async function listPublished(config: ClientConfig, json: boolean): Promise<string> {
   const { published, root } = await ask(config, {});
   const shown = published.map(({ at, to, user }) => ({ at: addressAt(config, root, at), to, user }));
@@ -38,14 +38,14 @@ export async function listPublished(config: ClientConfig, json: boolean): Promis
   return `${table([['AT', 'NODE', 'BY'], ...shown.map(({ at, to, user }) => [at, to, user].map(printable))]).join('\n')}\n`;
 }
 
-/** @param at As `xylem publish ls` shows it, or the port alone. */
+/** Removes a publication. `at` is the address that `xylem publish ls` shows, or only the port. */
 export async function unpublish(config: ClientConfig, at: string): Promise<string> {
   const place = /^https:\/\/([^:/]+)/.exec(at)?.[1] ?? /:([^:]+)$/.exec(at)?.[1] ?? at;
   await ask(config, { remove: place });
-  return `${printable(place)} is not published any more\n`;
+  return `${printable(place)} is unpublished\n`;
 }
 
-/** Where people without a client go. */
+/** Formats the public address of a publication. */
 function addressAt({ root: [known = ''] }: ClientConfig, host: string, at: string): string {
   const [, knownHost = '', port = ''] = /^(.*):(\d+)$/.exec(known) ?? [];
   if (parsePort(at) !== undefined) return printable(`${host || knownHost}:${at}`);
@@ -56,7 +56,7 @@ async function ask(config: ClientConfig, wish: PublishWish): Promise<PublishAnsw
   try {
     return await askToPublish(config.identityDir, wish, proxyTo);
   } catch (error) {
-    throw explained(error);
+    throw toRegistryRequestError(error);
   }
 }
 
@@ -80,16 +80,16 @@ export function addPublishCommand(program: Command, terminal: Terminal): void {
   command('add <[port|host:]node.site:port>', 'publish a port of a node until you remove it (default subcommand)', {
     isDefault: true,
   }).action(async (what: string, _: unknown, self: Command) => {
-    terminal.out(await publish(loadClientConfig(flagsOf(self)), what));
+    terminal.out(await publish(loadClientConfig(connectionFlags(self)), what));
   });
   command('ls', 'list your published ports and hosts; administrators see those of all users')
     .option('--json', 'print as JSON')
     .action(async (options: { json?: boolean }, self: Command) => {
-      terminal.out(await listPublished(loadClientConfig(flagsOf(self)), options.json === true));
+      terminal.out(await listPublished(loadClientConfig(connectionFlags(self)), options.json === true));
     });
   command('rm <port|host>', 'stop publishing a port or host and close its connections').action(
     async (at: string, _: unknown, self: Command) => {
-      terminal.out(await unpublish(loadClientConfig(flagsOf(self)), at));
+      terminal.out(await unpublish(loadClientConfig(connectionFlags(self)), at));
     },
   );
 }

@@ -15,7 +15,10 @@ export function addReadyCommand(program: Command): void {
     .action(async (given: string | undefined) => {
       const ops = given ?? opsEnvironment();
       if (ops === undefined) {
-        throw new CommandError(STATUS.usage, 'name the ops.listen of the service, such as 127.0.0.1:9101');
+        throw new CommandError(
+          STATUS.usage,
+          'missing address; pass the ops.listen address of the service, such as 127.0.0.1:9101',
+        );
       }
       const lacking = await awaitReady(ops, READY_LIMIT_MS);
       if (lacking !== undefined) throw new CommandError(STATUS.temporary, `not ready: ${lacking}`);

@@ -11,26 +11,26 @@ import type { Registry } from '../client/admin-client.ts';
 import { stateDirectory } from '../client/config.ts';
 import { CommandError, STATUS } from '../terminal/exit.ts';
 import { awaitReady } from '../host/readiness.ts';
-import { asOwner } from '../host/service-directory.ts';
-import { chooseRunner } from '../host/run-mode.ts';
+import { withDirectoryOwnership } from '../host/service-directory.ts';
+import { chooseRunMode } from '../host/run-mode.ts';
 import { hasUnit, isLowPort, logCommand, startUnit, unitName } from '../host/systemd.ts';
 import { disableProgress, withProgress } from '../terminal/progress.ts';
 import { shellCommand } from '../terminal/quoting.ts';
-import { loadServer, ownAdmin, startCluster } from '../host/server/cluster.ts';
+import { loadServer, serverAdminFlags, startCluster } from '../host/server/cluster.ts';
 import type { ServerSettings } from '../host/server/cluster.ts';
 import { prepareFiles, serverFiles } from '../host/server/files.ts';
 import type { ServerAddresses, ServerFiles } from '../host/server/files.ts';
-import { makeFirstUser } from './first-user.ts';
+import { createFirstUser } from './first-user.ts';
 import { addToken, tokenRequest } from './tokens.ts';
 
 export interface ServerFlags extends ServerAddresses {
   readonly dir?: string;
-  /** Of the join line; the first start prints one in any case. */
+  /** The site to print a join token for. The first start always prints one. */
   readonly leaf?: string;
   readonly user?: string;
   readonly passwordFile?: string;
   readonly yes?: boolean;
-  /** As systemd starts it: the command that installed it greets. */
+  /** Suppresses the setup instructions. Set in the systemd unit, because the installing command prints them. */
   readonly quiet?: boolean;
 }
 
@@ -38,23 +38,26 @@ type Note = (text: string) => void;
 
 const FIRST_LEAF = 'site';
 const START_DEADLINE_MS = 30_000;
-/** Above the root proxy's deadline for open connections. */
+/** Longer than the root proxy's drain timeout. */
 const STOP_DEADLINE_MS = 45_000;
 
-/** Runs a whole root cluster, until it is told to stop or systemd has taken over. Rejects with a CommandError. */
-export async function runServer(flags: ServerFlags, isSeen: boolean, note: Note): Promise<void> {
+/**
+ * Runs a single-server root cluster until it is stopped, or installs it as a systemd service. Rejects with a
+ * CommandError.
+ */
+export async function runServer(flags: ServerFlags, isInteractive: boolean, note: Note): Promise<void> {
   if (flags.leaf !== undefined && !isName(flags.leaf)) {
-    throw new CommandError(STATUS.usage, `--leaf ${JSON.stringify(flags.leaf)} is not a name; use a-z 0-9 -`);
+    throw new CommandError(STATUS.usage, `invalid site name ${JSON.stringify(flags.leaf)}; use a-z 0-9 -`);
   }
-  const folder = resolve(flags.dir ?? join(stateDirectory(), 'server'));
-  const files = serverFiles(folder);
+  const directory = resolve(flags.dir ?? join(stateDirectory(), 'server'));
+  const files = serverFiles(directory);
   const { quiet = false, yes = false } = flags;
-  const change = await asOwner(folder, () => prepareFiles(files, flags));
-  const mayInstall = !quiet && (change === 'new' || yes || hasUnit(folder));
-  const runner = mayInstall ? await chooseRunner({ folder, yes, start: true }, note) : 'terminal';
+  const change = await withDirectoryOwnership(directory, () => prepareFiles(files, flags));
+  const mayInstall = !quiet && (change === 'new' || yes || hasUnit(directory));
+  const runner = mayInstall ? await chooseRunMode({ directory, yes, start: true }, note) : 'terminal';
   if (runner === 'unit') {
     await install(files, change !== 'none', note);
-    return note(await greeting(loaded(files), files, flags, isSeen));
+    return note(await setupInstructions(loadServerOrThrow(files), files, flags, isInteractive));
   }
   disableProgress();
   await runService({
@@ -62,7 +65,7 @@ export async function runServer(flags: ServerFlags, isSeen: boolean, note: Note)
     load: () => loadServer(files),
     async start(settings) {
       const cluster = await startCluster(settings, files, note);
-      if (!quiet) note(await greeting(settings, files, flags, isSeen));
+      if (!quiet) note(await setupInstructions(settings, files, flags, isInteractive));
       return cluster;
     },
     isConfiguration: isCredentialProblem,
@@ -70,54 +73,57 @@ export async function runServer(flags: ServerFlags, isSeen: boolean, note: Note)
   });
 }
 
-/** Root starts nothing in the folder of a service: a stranger who broke into that may have written there. */
+/**
+ * Installs and starts the systemd unit. Root never runs the server from a service's directory, because an attacker who
+ * compromised the service could have written to it.
+ */
 async function install(files: ServerFiles, isChanged: boolean, note: Note): Promise<void> {
-  const { proxy } = loaded(files);
-  const { folder } = files;
-  const args = ['server', '--quiet', '--dir', folder];
+  const { proxy } = loadServerOrThrow(files);
+  const { directory } = files;
+  const args = ['server', '--quiet', '--dir', directory];
   const needsLowPort = isLowPort(parseHostPort(proxy.listen)?.port ?? 0);
-  await startUnit({ args, description: 'Xylem server', folder, needsLowPort }, isChanged);
+  await startUnit({ args, description: 'Xylem server', directory, needsLowPort }, isChanged);
   const lacking = await withProgress('starting the server', awaitReady(proxy.ops.listen, START_DEADLINE_MS));
   if (lacking !== undefined) {
-    const problem = `${unitName(folder)} was started and is not ready (${lacking})`;
-    throw new CommandError(STATUS.unavailable, `${problem}; see: ${logCommand(folder)}`);
+    const problem = `${unitName(directory)} was started and is not ready (${lacking})`;
+    throw new CommandError(STATUS.unavailable, `${problem}; see: ${logCommand(directory)}`);
   }
-  note(`${unitName(folder)} runs, and starts with this machine\n`);
+  note(`${unitName(directory)} is running and will start at boot\n`);
 }
 
-function loaded(files: ServerFiles): ServerSettings {
+function loadServerOrThrow(files: ServerFiles): ServerSettings {
   const outcome = loadServer(files);
   if (outcome.kind === 'loaded') return outcome.config;
   throw new CommandError(STATUS.usage, outcome.text.trimEnd());
 }
 
-/** What to type on the other machines. */
-async function greeting(
+/** Returns the setup instructions, with the commands to run on other machines. */
+async function setupInstructions(
   settings: ServerSettings,
   files: ServerFiles,
   { leaf, ...flags }: ServerFlags,
-  isSeen: boolean,
+  isInteractive: boolean,
 ): Promise<string> {
   const root = settings.registry.root ?? '';
-  const admin = dirname(files.folder) === stateDirectory() ? '' : ` --admin-dir ${shellCommand([files.admin])}`;
+  const admin = dirname(files.directory) === stateDirectory() ? '' : ` --admin-dir ${shellCommand([files.admin])}`;
   const hasOwn = settings.registry.acme === undefined && settings.proxy.web.cert === undefined;
   const warning = hasOwn
-    ? " (its certificate is the server's own, which browsers warn of; xylem server --acme MAIL gets another)"
+    ? ' (browsers will warn about its certificate; get a trusted one with xylem server --acme EMAIL)'
     : '';
-  return withRegistry(ownAdmin(settings, files), async (registry) => {
-    const login = await makeFirstUser(registry, { ...flags, isSeen, folder: files.folder });
+  return withRegistry(serverAdminFlags(settings, files), async (registry) => {
+    const login = await createFirstUser(registry, { ...flags, isInteractive, directory: files.directory });
     const isFirst = login !== undefined;
-    const joins = isFirst || leaf !== undefined ? await invitation(registry, leaf ?? FIRST_LEAF) : [];
+    const joins = isFirst || leaf !== undefined ? await joinInstructions(registry, leaf ?? FIRST_LEAF) : [];
     const lines = [
-      `the server is reached at ${root}${isLocal(root) ? ', from this network; --address NAME names it for others' : ''}`,
+      `the server is reachable at ${root}${isLocal(root) ? ', from this network only; set a public address with --address NAME' : ''}`,
       ...joins,
       '',
       'on your own machine:',
-      ...(login ?? againLogin(root, files, admin)).map((line) => `  ${line}`),
+      ...(login ?? loginInstructions(root, files, admin)).map((line) => `  ${line}`),
       ...(isFirst ? ['  xylem ls', `  xylem ssh NODE.${leaf ?? FIRST_LEAF}`] : []),
       '',
       `in a browser: https://${root}/${warning}`,
-      `more machines: xylem tokens add --leaf NAME${admin}`,
+      `more machines: xylem tokens add --site NAME${admin}`,
       `more users:    xylem users add NAME --group team${admin}`,
       '',
     ];
@@ -125,30 +131,30 @@ async function greeting(
   });
 }
 
-async function invitation(registry: Registry, leaf: string): Promise<readonly string[]> {
+async function joinInstructions(registry: Registry, leaf: string): Promise<readonly string[]> {
   const { token } = await addToken(registry, tokenRequest({ role: 'agent', leaf, ttl: '1h' }));
   return [
-    `the other machines need xylem, too; it is one file, so copying it is enough: ${ownFile()}`,
+    `to install xylem on other machines, copy this executable: ${ownFile()}`,
     '',
-    'on a machine that users are to reach, within an hour:',
+    'on a machine that you want to reach (the token is valid for one hour):',
     `  echo ${token} | xylem join`,
   ];
 }
 
-/** How a user logs in after the first lines, or the password, were lost. */
-function againLogin(root: string, { admin }: ServerFiles, adminFlag: string): readonly string[] {
+/** Returns the login and password reset instructions for a server that already has users. */
+function loginInstructions(root: string, { admin }: ServerFiles, adminFlag: string): readonly string[] {
   const pin = userPinOf(readFileSync(join(admin, 'ca.pem'), 'utf8'));
   return [
     `xylem login --root ${root} --user NAME --pin ${pin}`,
-    `a new password, here: xylem users add NAME --replace${adminFlag}`,
+    `to reset the password, run on this server: xylem users add NAME --replace${adminFlag}`,
   ];
 }
 
 function ownFile(): string {
-  return isSea() ? process.execPath : 'dist/xylem-linux-*, which npm run package makes in a checkout';
+  return isSea() ? process.execPath : 'dist/xylem-linux-*, built by npm run package in a checkout';
 }
 
-/** Addresses that only the local network reaches (RFC 1918), or only this machine. */
+/** Reports whether an address is private (RFC 1918) or loopback. */
 function isLocal(root: string): boolean {
   return /^(?:127\.|10\.|192\.168\.|172\.(?:1[6-9]|2\d|3[01])\.)/.test(root);
 }

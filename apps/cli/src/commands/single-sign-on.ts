@@ -12,9 +12,9 @@ export interface SignOnOptions {
   /** Binds the ID token to the key of the login. */
   readonly nonce: string;
   readonly note: (text: string) => void;
-  /** False: only print the address. */
+  /** Whether to open a browser. The URL is always printed. */
   readonly browser: boolean;
-  /** How long a person may take. Default five minutes. */
+  /** Time allowed for the browser login. Defaults to five minutes. */
   readonly timeoutMs?: number;
 }
 
@@ -24,8 +24,8 @@ const STATE_BYTES = 32;
 const PAGE = '<!doctype html><meta charset="utf-8"><title>Xylem</title><p>';
 
 /**
- * Fetches an ID token by the authorization code flow with PKCE (RFC 8252: the browser comes back to a loopback address of this
- * machine). Rejects with a CommandError.
+ * Fetches an ID token with the authorization code flow, PKCE and a loopback redirect (RFC 8252). Rejects with a
+ * CommandError.
  */
 export async function fetchIdToken(options: SignOnOptions): Promise<Secret<string>> {
   const { ways, nonce, note } = options;
@@ -38,7 +38,7 @@ export async function fetchIdToken(options: SignOnOptions): Promise<Secret<strin
     if (options.browser) openBrowser(signOn.address);
     return await signOn.finish(await callback(server, redirect, state, options.timeoutMs ?? TIMEOUT_MS));
   } catch (error) {
-    throw explained(error, ways.issuer);
+    throw toSignOnError(error, ways.issuer);
   } finally {
     server.close();
     server.closeAllConnections();
@@ -54,14 +54,14 @@ async function listen(server: Server): Promise<number> {
   return bound !== null && typeof bound === 'object' ? bound.port : 0;
 }
 
-/** The address that the browser came back with. Whatever else asks here is answered and passed over. */
+/** Resolves with the URL of the authorization callback. Other requests get a 404 response. */
 async function callback(server: Server, redirect: string, state: string, timeoutMs: number): Promise<URL> {
   const { promise, resolve, reject } = Promise.withResolvers<URL>();
   const late = setTimeout(() => {
     reject(
       new CommandError(
         STATUS.temporary,
-        `the browser has not come back within ${Math.round(timeoutMs / 1_000)} s; try again`,
+        `the browser login did not complete within ${Math.round(timeoutMs / 1_000)} s; try again`,
       ),
     );
   }, timeoutMs);
@@ -87,12 +87,12 @@ async function callback(server: Server, redirect: string, state: string, timeout
 function openBrowser(address: string): void {
   const command = process.platform === 'darwin' ? 'open' : 'xdg-open';
   const child = spawn(command, [address], { stdio: 'ignore', detached: true });
-  // Without a browser the address was printed.
+  // Ignore a missing browser, because the URL has been printed.
   child.once('error', () => undefined);
   child.unref();
 }
 
-function explained(error: unknown, issuer: string): unknown {
+function toSignOnError(error: unknown, issuer: string): unknown {
   if (error instanceof CommandError) return error;
   const detail = messageOf(error);
   return new CommandError(STATUS.failed, `single sign-on at ${printable(issuer)}: ${printable(detail)}`, {

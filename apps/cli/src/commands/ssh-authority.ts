@@ -1,8 +1,8 @@
 import type { Command } from 'commander';
 import { loadClientConfig } from '../client/config.ts';
-import { addClientCommand, flagsOf } from './options.ts';
+import { addClientCommand, connectionFlags } from './options.ts';
 import type { Terminal } from '../terminal/terminal.ts';
-import { askForAuthorities } from './ssh.ts';
+import { fetchSshAuthorities } from './ssh.ts';
 
 const AUTHORITY_HINT = `# On NODE, run: sshd -T | grep trustedusercakeys
 # If that names a file, append the output below to it: sshd uses only one such file.
@@ -18,7 +18,7 @@ export function addSshAuthorityCommand(program: Command, terminal: Terminal): vo
     'ssh-authority <node.site>',
     "print the CA public keys that a node's SSH server must trust to accept Xylem logins",
   ).action(async (node: string, _: unknown, self: Command) => {
-    const lines = await askForAuthorities(loadClientConfig(flagsOf(self)), node);
+    const lines = await fetchSshAuthorities(loadClientConfig(connectionFlags(self)), node);
     terminal.note(AUTHORITY_HINT.replace('NODE', node));
     terminal.out(lines.map((line) => `${line}\n`).join(''));
   });

@@ -5,11 +5,11 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, test } from 'node:test';
 import { access } from '@xylem/wire/access';
-import { StandInRootProxy } from '../testing/root-proxy.ts';
+import { FakeRootProxy } from '../testing/root-proxy.ts';
 import { runCommand } from '../testing/run.ts';
 
 const directory = mkdtempSync(join(tmpdir(), 'xylem-ssh-config-'));
-const proxy = await StandInRootProxy.start();
+const proxy = await FakeRootProxy.start();
 const identity = await proxy.identity(directory, { kind: 'user', user: 'ann' });
 const sshConfig = (...leaves: readonly string[]) =>
   runCommand(['--root', proxy.address, '--identity-dir', identity, 'ssh-config', ...leaves]);
@@ -25,11 +25,11 @@ test('without nodes, ssh-config prints nothing and explains why', async () => {
   assert.match(err, /no SSH configuration was printed: you have access to no nodes; check xylem ls/);
 });
 
-test('ssh-config refuses leaf cluster names that would break the file', async () => {
+test('ssh-config rejects site names that would break the file', async () => {
   for (const leaf of ['', 'a b', 'a"', 'a\nProxyCommand x']) {
     const { status, out, err } = await sshConfig(leaf);
     assert.deepEqual([status, out], [2, '']);
-    assert.match(err, /invalid leaf cluster name/);
+    assert.match(err, /invalid site name/);
   }
 });
 

@@ -29,16 +29,16 @@ import { openIdentity, proxyTo } from '../client/root-proxy-client.ts';
 import { flagArguments, loadClientConfig, searchPath, sshEnvironment } from '../client/config.ts';
 import type { ClientConfig } from '../client/config.ts';
 import { CommandError, STATUS } from '../terminal/exit.ts';
-import { program as ownProgram } from '../host/systemd.ts';
-import { flagsOf, withConnectionOptions } from './options.ts';
+import { selfCommand } from '../host/systemd.ts';
+import { connectionFlags, withConnectionOptions } from './options.ts';
 import { readTarget } from '../terminal/parse-target.ts';
 import { shellCommand, sshConfigPath, sshProxyCommand } from '../terminal/quoting.ts';
 import type { Terminal } from '../terminal/terminal.ts';
 
-/** How OpenSSH is told to go through Xylem. */
+/** The settings needed to route OpenSSH through Xylem. */
 export interface SshSetup {
   readonly config: ClientConfig;
-  /** `xylem`, as ssh is to start it, with the flags that it needs; not quoted. */
+  /** The unquoted command and flags with which ssh starts `xylem`. */
   readonly xylem: readonly string[];
 }
 
@@ -46,19 +46,19 @@ export interface SshSetup {
 export const DIAL_FAILED_SIGNAL = 'SIGALRM';
 
 const SSH_PORT = 22;
-/** A certificate that ends sooner is renewed first: a login takes seconds. */
+/** A certificate with less remaining validity than this is renewed before use. */
 const FRESH_MS = 90_000;
 const SSH_FAILED = 255;
-/** ssh's own, which it forgets as soon as it is told of another one. */
+/** ssh's default identity files, which it stops trying once any IdentityFile is configured. */
 const OWN_KEYS = ['rsa', 'ecdsa', 'ecdsa_sk', 'ed25519', 'ed25519_sk'].map((kind) => `.ssh/id_${kind}`);
-/** A user name that stands for none: so `ssh -G` shows whether the user or a configuration names one. */
+/** A placeholder user name, which lets `ssh -G` reveal whether the arguments or the configuration specify a user. */
 const NOBODY = 'xylem-names-no-user';
 const USER_CONFIGURATION = `Include ~/.ssh/config\nInclude /etc/ssh/ssh_config\nMatch all\n  User ${NOBODY}\n`;
 
-const keptLogin = z.object({ issuedAtMs: z.int(), notAfterMs: z.int(), logins: z.array(z.string()) });
-type KeptLogin = z.output<typeof keptLogin>;
+const cachedSshLogin = z.object({ issuedAtMs: z.int(), notAfterMs: z.int(), logins: z.array(z.string()) });
+type CachedSshLogin = z.output<typeof cachedSshLogin>;
 
-/** Options of ssh_config for every node. `%h` and `%p` are for ssh to fill in. */
+/** Returns the ssh_config options that apply to every node. ssh expands `%h` and `%p`. */
 export function sshOptions({ config, xylem }: SshSetup): readonly (readonly [name: string, value: string])[] {
   const own = OWN_KEYS.filter((path) => existsSync(join(homedir(), path)));
   return [
@@ -70,29 +70,29 @@ export function sshOptions({ config, xylem }: SshSetup): readonly (readonly [nam
   ];
 }
 
-/** The option beside `sshOptions` where there is a certificate. ssh finds that by its name, beside the key. */
+/** Returns the option that selects the Xylem key. ssh finds the certificate next to the key by its name. */
 export function loginOption({ config }: SshSetup): readonly [name: string, value: string] {
   return ['IdentityFile', sshConfigPath(resolvePath(config.identityDir, 'ssh'), '%h:%p')];
 }
 
 /**
- * Runs the system's ssh with these arguments and resolves with its exit status. Rejects with a CommandError when the policy does not give
- * the user the login name.
+ * Runs the system's ssh and resolves with its exit status. Rejects with a CommandError if the policy does not allow the
+ * login name.
  */
 export async function runSsh(setup: SshSetup, args: readonly string[], note: (text: string) => void): Promise<number> {
-  const asked = whatSshMeans(args);
+  const asked = resolveDestination(args);
   if (typeof asked === 'number') return asked;
   const { target, user, hasLocalCommand } = asked;
   openIdentity(setup.config).close();
   const login = await sshLogin(setup.config, target, note);
   const as = user ?? login?.logins[0] ?? userInfo().username;
-  if (login !== undefined) await assertMay(setup.config, login, target, as);
+  if (login !== undefined) await assertLoginAllowed(setup.config, login, target, as);
   const options = [
     // ssh splits an option's value at spaces, and interprets quotes in it.
     ['User', /[ '#]/.test(as) ? `"${as}"` : as] as const,
     ...(login === undefined ? [] : [loginOption(setup)]),
     ...sshOptions(setup),
-    // ssh runs it once the server has let the user in.
+    // ssh runs LocalCommand after successful authentication.
     ...(hasLocalCommand
       ? []
       : [
@@ -102,30 +102,33 @@ export async function runSsh(setup: SshSetup, args: readonly string[], note: (te
   ];
   let isIn = hasLocalCommand;
   process.once('SIGUSR2', () => (isIn = true));
-  const before = knownSince(setup, target);
+  const before = hostKeyModifiedAt(setup, target);
   const status = await runProgram('ssh', [...options.flatMap(([name, value]) => ['-o', `${name}=${value}`]), ...args]);
-  // Or the user has given up at the question for a password.
-  if (status !== 0 && !isIn && login !== undefined && knownSince(setup, target) !== before) {
-    note(turnedAway(nameOf(target), as, login));
+  // The node was reached but authentication failed, or the user cancelled the password prompt.
+  if (status !== 0 && !isIn && login !== undefined && hostKeyModifiedAt(setup, target) !== before) {
+    note(formatLoginRejected(displayName(target), as, login));
   }
   return status;
 }
 
-function turnedAway(node: string, as: string, { logins }: KeptLogin): string {
+function formatLoginRejected(node: string, as: string, { logins }: CachedSshLogin): string {
   const other = logins.find((name) => name !== as);
   const choice = other === undefined ? '' : `. You may also log in as ${other}: xylem ssh ${other}@${node}`;
-  return `xylem: ${node} did not let ${printable(as)} in. It needs an account of that name, and an SSH server that was reloaded after xylem join --ssh; without --ssh, xylem ssh-authority ${node} prints what the server has to trust${choice}\n`;
+  return `xylem: ${node} rejected the login as ${printable(as)}. Check that the account exists and that the SSH server was reloaded after xylem join --ssh; without --ssh, xylem ssh-authority ${node} prints the CA keys that the server must trust${choice}\n`;
 }
 
-/** Runs the system's scp, which logs in by `xylem ssh`. Resolves with its exit status. */
+/** Runs the system's scp with `xylem ssh` as its transport, and resolves with its exit status. */
 export async function runScp({ config, xylem }: SshSetup, args: readonly string[]): Promise<number> {
-  // scp would copy to a file of that name on this machine, without a word.
+  // Without a colon, scp would silently copy to a local file named after the node.
   if (args.length > 1 && !args.some((arg) => arg.includes(':'))) {
-    throw new CommandError(STATUS.usage, 'a colon ends the name of a node: xylem scp report.pdf web.berlin:');
+    throw new CommandError(
+      STATUS.usage,
+      'no remote path given; add a colon after the node name: xylem scp report.pdf web.berlin:',
+    );
   }
   openIdentity(config).close();
-  // scp takes the name of a program, without arguments.
-  const program = fileOf(config, 'ssh');
+  // scp -S takes a program without arguments, so write a wrapper script.
+  const program = sshFilePath(config, 'ssh');
   makePrivateDirectory(join(config.identityDir, 'ssh'));
   writeFileSync(`${program}.${process.pid}`, `#!/bin/sh\nexec ${shellCommand(xylem)} ssh "$@"\n`, {
     mode: 0o700,
@@ -134,7 +137,7 @@ export async function runScp({ config, xylem }: SshSetup, args: readonly string[
   return runProgram('scp', ['-S', program, ...args]);
 }
 
-/** Resolves with the exit status, as a shell has it. */
+/** Runs a program and resolves with its exit status, or with 128 plus the signal number if it was killed. */
 async function runProgram(program: string, args: readonly string[]): Promise<number> {
   const child = spawn(program, args, { stdio: 'inherit', env: sshEnvironment() });
   let hasDialFailed = false;
@@ -143,7 +146,7 @@ async function runProgram(program: string, args: readonly string[]): Promise<num
     // ssh has not changed any terminal settings yet, so there is nothing for it to clean up.
     child.kill('SIGKILL');
   });
-  // A terminal sends them to the program, too, which knows what to do.
+  // The terminal also sends these signals to the child, which handles them.
   for (const signal of ['SIGINT', 'SIGQUIT'] as const) process.on(signal, () => undefined);
   for (const signal of ['SIGTERM', 'SIGHUP'] as const) process.on(signal, () => child.kill(signal));
   return new Promise<number>((resolve, reject) => {
@@ -154,43 +157,43 @@ async function runProgram(program: string, args: readonly string[]): Promise<num
   });
 }
 
-/** For `Match exec`: resolves when there is a certificate with which this user may log in. @param text `alice@web.berlin:22` */
+/** Obtains an SSH certificate for `Match exec`. `text` has the form `alice@web.berlin:22`. */
 export async function prepareLogin(config: ClientConfig, text: string, note: (text: string) => void): Promise<void> {
   openIdentity(config).close();
   const at = text.lastIndexOf('@');
   const target = text.slice(at + 1);
   const login = await sshLogin(config, target, note);
-  if (login === undefined) throw new CommandError(STATUS.unavailable, 'ssh goes on with your own keys');
-  await assertMay(config, login, target, text.slice(0, Math.max(0, at)));
+  if (login === undefined) throw new CommandError(STATUS.unavailable, 'falling back to your own SSH keys');
+  await assertLoginAllowed(config, login, target, text.slice(0, Math.max(0, at)));
 }
 
-/** Writes down the host key that an agent vouches for, for the ssh that waits for it. */
-export function keepHostKey(config: ClientConfig, target: string, key: Buffer): void {
+/** Writes the host key attested by the agent to the known_hosts file that ssh is about to read. */
+export function saveHostKey(config: ClientConfig, target: string, key: Buffer): void {
   const { node, leaf, port } = readTarget(target);
   const name = port === SSH_PORT ? `${node}.${leaf}` : `[${node}.${leaf}]:${port}`;
   makePrivateDirectory(join(config.identityDir, 'ssh'));
-  writeKeyFile(fileOf(config, `${node}.${leaf}:${port}`, '.known_hosts'), `${name} ${sshKeyLine(key, 'xylem')}\n`);
+  writeKeyFile(sshFilePath(config, `${node}.${leaf}:${port}`, '.known_hosts'), `${name} ${sshKeyLine(key, 'xylem')}\n`);
 }
 
-/** What a registry says of logins at a node: for its server's administrator. */
-export async function askForAuthorities(config: ClientConfig, target: string): Promise<readonly string[]> {
+/** Fetches the SSH CA public keys that a node's SSH server must trust. */
+export async function fetchSshAuthorities(config: ClientConfig, target: string): Promise<readonly string[]> {
   try {
-    return (await askForSshCertificate(config.identityDir, targetOf(target), proxyTo)).authorities;
+    return (await askForSshCertificate(config.identityDir, normalizeTarget(target), proxyTo)).authorities;
   } catch (error) {
-    throw explained(error);
+    throw toRegistryRequestError(error);
   }
 }
 
 interface Destination {
   readonly target: string;
-  /** undefined where none is named. */
+  /** Login name, or undefined if none was specified. */
   readonly user: string | undefined;
   /** The user's configuration has a command for ssh to run after logging in. */
   readonly hasLocalCommand: boolean;
 }
 
-/** What the arguments say, or the exit status of an ssh that does not understand them. */
-function whatSshMeans(args: readonly string[]): Destination | number {
+/** Resolves the destination with `ssh -G`. Returns ssh's exit status if it rejects the arguments. */
+function resolveDestination(args: readonly string[]): Destination | number {
   const asked = spawnSync(
     'sh',
     ['-c', 'printf %s "$0" | ssh -G -o LogLevel=ERROR -F /dev/stdin "$@"', USER_CONFIGURATION, ...args],
@@ -199,7 +202,7 @@ function whatSshMeans(args: readonly string[]): Destination | number {
       encoding: 'utf8',
     },
   );
-  if (asked.status === 127) throw new CommandError(STATUS.failed, "there is no ssh; install OpenSSH's client");
+  if (asked.status === 127) throw new CommandError(STATUS.failed, 'ssh not found; install the OpenSSH client');
   if (asked.status !== 0) return asked.status ?? SSH_FAILED;
   const valueOf = (name: string): string => new RegExp(`^${name} (.*)$`, 'm').exec(asked.stdout)?.[1] ?? '';
   const [user, host] = [valueOf('user'), valueOf('hostname')];
@@ -208,91 +211,100 @@ function whatSshMeans(args: readonly string[]): Destination | number {
     throw new CommandError(STATUS.usage, `ssh takes the port as an option: xylem ssh -p ${port} ${printable(name)}`);
   }
   return {
-    target: targetOf(`${host}:${valueOf('port')}`),
+    target: normalizeTarget(`${host}:${valueOf('port')}`),
     user: user === NOBODY ? undefined : user,
     hasLocalCommand: valueOf('permitlocalcommand') === 'yes',
   };
 }
 
 /**
- * What the policy gives the user at this node; its certificate is kept in a file. undefined where no registry gives one: the server may take
- * a key of the user's own. Rejects with a CommandError when the login has ended.
+ * Returns the user's SSH logins for a node, and caches the certificate in a file. Returns undefined if no registry can
+ * issue one, in which case the server may still accept the user's own key. Rejects with a CommandError if access is
+ * denied or the login has expired.
  */
 async function sshLogin(
   config: Pick<ClientConfig, 'identityDir'>,
   target: string,
   note: (text: string) => void,
-): Promise<KeptLogin | undefined> {
+): Promise<CachedSshLogin | undefined> {
   const { identityDir } = config;
-  // With certificates from elsewhere no registry is an authority.
+  // With an external CA, the registry does not issue SSH certificates.
   if (!hasIdentity(identityDir)) return undefined;
   const issuedAtMs = readIdentityFacts(identityDir)?.issuedAtMs ?? 0;
-  const file = fileOf(config, target, '-cert.pub');
-  const kept = readKept(file);
+  const file = sshFilePath(config, target, '-cert.pub');
+  const kept = readCachedLogin(file);
   const isOurs = kept?.issuedAtMs === issuedAtMs;
   if (isOurs && kept.notAfterMs > Date.now() + FRESH_MS) return kept;
   let answer: SshLogin;
   try {
     answer = await askForSshCertificate(identityDir, target, proxyTo);
   } catch (error) {
-    const problem = explained(error);
+    const problem = toRegistryRequestError(error);
     if (!(problem instanceof CommandError) || problem.status !== STATUS.unavailable) throw problem;
     if (isOurs && kept.notAfterMs > Date.now()) return kept;
-    note(`xylem: ${problem.message}; ssh goes on with your own keys\n`);
+    note(`xylem: ${problem.message}; falling back to your own SSH keys\n`);
     return undefined;
   }
   const { certificate, logins, notAfterMs, denial } = answer;
   if (certificate === '') throw new CommandError(STATUS.denied, denial);
   const made = { issuedAtMs, notAfterMs, logins };
   makePrivateDirectory(join(identityDir, 'ssh'));
-  const key = fileOf(config, target);
+  const key = sshFilePath(config, target);
   if (!existsSync(key)) symlinkSync(join('..', 'key.pem'), key);
   writeKeyFile(file, `# ${JSON.stringify(made)}\n${certificate}\n`);
   return made;
 }
 
-async function assertMay(config: ClientConfig, { logins }: KeptLogin, target: string, user: string): Promise<void> {
+async function assertLoginAllowed(
+  config: ClientConfig,
+  { logins }: CachedSshLogin,
+  target: string,
+  user: string,
+): Promise<void> {
   if (logins.includes(user)) return;
   // Naming the login makes the registry audit the refusal. An older registry rejects this request.
   await askForSshCertificate(config.identityDir, `${user}@${target}`, proxyTo).catch(() => undefined);
   const remedy = 'an administrator can add it to the logins of a rule (xylem policy)';
-  const detail = `the policy lets you log in to ${nameOf(target)} as ${logins.join(', ')}, not as ${printable(user)}`;
+  const detail = `the policy lets you log in to ${displayName(target)} as ${logins.join(', ')}, not as ${printable(user)}`;
   throw new CommandError(STATUS.denied, `${detail}; ${remedy}`);
 }
 
-function readKept(file: string): KeptLogin | undefined {
+function readCachedLogin(file: string): CachedSshLogin | undefined {
   try {
     const [first = ''] = readFileSync(file, 'utf8').split('\n');
-    return keptLogin.safeParse(JSON.parse(first.slice(1))).data;
+    return cachedSshLogin.safeParse(JSON.parse(first.slice(1))).data;
   } catch {
     return undefined;
   }
 }
 
-/** What a registry said, or why it said nothing. */
-export function explained(error: unknown): unknown {
+/** Converts key file and registry errors to CommandErrors. Other errors are returned unchanged. */
+export function toRegistryRequestError(error: unknown): unknown {
   if (error instanceof KeyFileError) return new CommandError(STATUS.usage, `${error.message}; run: xylem login`);
   if (!(error instanceof EnrolmentError)) return error;
   const status = error.stage === 'answer' && error.final ? STATUS.denied : STATUS.unavailable;
   return new CommandError(status, error.remedy === '' ? error.message : `${error.message}; ${error.remedy}`);
 }
 
-function targetOf(text: string): string {
+function normalizeTarget(text: string): string {
   const { node, leaf, port } = readTarget(text);
   return `${node}.${leaf}:${port === 0 ? SSH_PORT : port}`;
 }
 
-function nameOf(target: string): string {
+function displayName(target: string): string {
   return target.replace(`:${SSH_PORT}`, '');
 }
 
-function fileOf({ identityDir }: Pick<ClientConfig, 'identityDir'>, target: string, suffix = ''): string {
+function sshFilePath({ identityDir }: Pick<ClientConfig, 'identityDir'>, target: string, suffix = ''): string {
   return join(identityDir, 'ssh', `${target}${suffix}`);
 }
 
-/** Changes when `xylem connect` has reached the node. */
-function knownSince({ config }: SshSetup, target: string): number {
-  return statSync(fileOf(config, target, '.known_hosts'), { throwIfNoEntry: false })?.mtimeMs ?? 0;
+/**
+ * Returns the modification time of the node's known_hosts file, which changes whenever `xylem connect` reaches the
+ * node.
+ */
+function hostKeyModifiedAt({ config }: SshSetup, target: string): number {
+  return statSync(sshFilePath(config, target, '.known_hosts'), { throwIfNoEntry: false })?.mtimeMs ?? 0;
 }
 
 /** Registers `xylem ssh` and `xylem scp`, and the hidden `xylem ssh-login` that generated SSH configuration calls. */
@@ -307,7 +319,7 @@ export function addSshCommands(program: Command, terminal: Terminal): void {
     .allowUnknownOption()
     .passThroughOptions()
     .action(async (args: readonly string[], _: unknown, self: Command) => {
-      process.exitCode = await runSsh(setupOf(self), args, note);
+      process.exitCode = await runSsh(loadSshSetup(self), args, note);
     });
   program
     .command('scp')
@@ -318,10 +330,11 @@ export function addSshCommands(program: Command, terminal: Terminal): void {
     .allowUnknownOption()
     .passThroughOptions()
     .action(async (args: readonly string[], _: unknown, self: Command) => {
-      process.exitCode = await runScp(setupOf(self), args);
+      process.exitCode = await runScp(loadSshSetup(self), args);
     });
   withConnectionOptions(program.command('ssh-login <user@node.site:port>', { hidden: true })).action(
-    async (login: string, _: unknown, self: Command) => prepareLogin(loadClientConfig(flagsOf(self)), login, note),
+    async (login: string, _: unknown, self: Command) =>
+      prepareLogin(loadClientConfig(connectionFlags(self)), login, note),
   );
 }
 
@@ -340,19 +353,21 @@ Examples:
   xylem scp report.pdf web.berlin:       upload a file to your home directory
   xylem scp -r web.berlin:/var/log .     download a directory`;
 
-export function setupOf(self: Command): SshSetup {
-  const flags = flagsOf(self);
+export function loadSshSetup(self: Command): SshSetup {
+  const flags = connectionFlags(self);
   const xylem = [...ownCommand(), ...flagArguments(flags)];
   return { config: loadClientConfig(flags), xylem };
 }
 
-/** How another program starts this one: by its name where PATH has it, so that an update changes nothing. */
+/**
+ * Returns the command with which ssh starts `xylem`. The copy on PATH is preferred because its path survives upgrades.
+ */
 function ownCommand(): readonly string[] {
   const found = searchPath()
     .map((folder) => join(folder, 'xylem'))
     .find(isExecutable);
   if (found !== undefined) return [found];
-  return ownProgram();
+  return selfCommand();
 }
 
 function isExecutable(file: string): boolean {

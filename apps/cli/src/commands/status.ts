@@ -7,7 +7,7 @@ import type { Command } from 'commander';
 import { withRootProxy } from '../client/root-proxy-client.ts';
 import { loadClientConfig } from '../client/config.ts';
 import { withFormat1Fields } from './legacy/status-json.ts';
-import { addClientCommand, flagsOf } from './options.ts';
+import { addClientCommand, connectionFlags } from './options.ts';
 import type { Terminal } from '../terminal/terminal.ts';
 
 export interface StatusOptions {
@@ -15,7 +15,7 @@ export interface StatusOptions {
   readonly color: boolean;
 }
 
-/** The text of `xylem status`. */
+/** Returns the output of `xylem status`. */
 export async function showStatus(channel: GrpcChannel, deadlineMs: number, options: StatusOptions): Promise<string> {
   const response = await channel.unary(AccessService.getStatus, {}, deadlineMs);
   const matrix = buildMatrix(response);
@@ -38,7 +38,7 @@ export function addStatusCommand(program: Command, terminal: Terminal): void {
   addClientCommand(program, 'status', 'show which agents are connected to which root proxies')
     .option('--json', 'print as JSON')
     .action(async (options: { json?: boolean }, self: Command) => {
-      const config = loadClientConfig(flagsOf(self));
+      const config = loadClientConfig(connectionFlags(self));
       const json = options.json === true;
       terminal.out(
         await withRootProxy(config, (root) => showStatus(root, config.timeoutMs, { json, color: terminal.color })),

@@ -12,14 +12,14 @@ import type { Terminal } from '../terminal/terminal.ts';
 
 interface AddTokenOptions {
   readonly role: string;
-  /** For agents. */
+  /** The site to join. Applies only to agent tokens. */
   readonly leaf?: string;
   readonly name?: string;
   readonly ttl: string;
   readonly source?: readonly string[];
 }
 
-/** A token that was made: the secret itself, and what a person should know about it. */
+/** A new join token, with an explanation to show to the administrator. */
 interface AddedToken {
   readonly token: string;
   readonly fingerprint: string;
@@ -32,23 +32,24 @@ const ROLES: ReadonlyMap<string, admin.Role> = new Map([
   ['proxy', admin.Role.ROLE_PROXY],
 ]);
 
-/** What the command line asks for, as a request. Throws a CommandError with the remedy. */
+/** Validates the options and builds the request. Throws a CommandError if they are invalid. */
 export function tokenRequest({ role, leaf, name, ttl, source }: AddTokenOptions): admin.AddTokenRequest {
   const usage = (text: string): CommandError => new CommandError(STATUS.usage, text);
   const code = ROLES.get(role);
   if (code === undefined) throw usage(`${JSON.stringify(role)} is not a role; use agent or proxy`);
-  if (role === 'agent' && leaf === undefined)
-    throw usage('a token for an agent is for one leaf cluster; add --leaf <name>');
-  if (role !== 'agent' && leaf !== undefined) throw usage('--leaf is for tokens of agents; leave out --leaf or --role');
+  if (role === 'agent' && leaf === undefined) throw usage('an agent token requires a site; add --site <name>');
+  if (role !== 'agent' && leaf !== undefined) throw usage('--site applies only to agent tokens; omit --site or --role');
   for (const [what, text] of [
-    ['--leaf', leaf],
+    ['--site', leaf],
     ['--name', name],
   ] as const) {
     if (text === undefined || isName(text)) continue;
     throw usage(`${what} ${JSON.stringify(text)} is not a name; use 1 to 63 of a-z 0-9 -, with no - at the ends`);
   }
   if (role === 'proxy' && name !== undefined && !isProxyName(name)) {
-    throw usage(`--name ${JSON.stringify(name)} is a server name of the registries; choose another for a root proxy`);
+    throw usage(
+      `--name ${JSON.stringify(name)} is reserved for the registries; choose another name for the root proxy`,
+    );
   }
   const ttlSeconds = Math.ceil(readLifetime(ttl) / 1_000);
   return {
@@ -68,24 +69,24 @@ export async function addToken({ channel, deadlineMs }: Registry, request: admin
   }
   const expiresAtMs = Number(made.expiresAtMs);
   const role = roleName(request.role);
-  const whom = request.leaf === '' ? `a ${role}` : `an agent of leaf cluster ${request.leaf}`;
+  const whom = request.leaf === '' ? `a ${role}` : `an agent of site ${request.leaf}`;
   const named = request.name === '' ? '' : ` named ${request.name}`;
   const until = new Date(expiresAtMs).toISOString();
-  const explanation = `token ${printable(made.fingerprint)} lets ${whom}${named} join once, until ${until}; there: xylem join, which asks for the line\n`;
+  const explanation = `token ${printable(made.fingerprint)} lets ${whom}${named} join once, until ${until}; run xylem join on that machine and paste the token\n`;
   return { token: printable(made.token), fingerprint: made.fingerprint, expiresAtMs, explanation };
 }
 
-/** The text of `xylem tokens ls`: those that can still be used. */
+/** Returns the output of `xylem tokens ls`, which lists the unused tokens. */
 export async function listTokens(registry: Registry, json: boolean, now: number): Promise<string> {
   const tokens = await fetchTokens(registry);
   if (json) {
-    const shown = tokens.map((token) => ({ ...shownToken(token), expiresAt: endOf(token).toISOString() }));
+    const shown = tokens.map((token) => ({ ...describeToken(token), expiresAt: tokenExpiry(token).toISOString() }));
     return `${JSON.stringify({ tokens: shown }, null, 2)}\n`;
   }
-  if (tokens.length === 0) return 'no tokens are waiting to be used\n';
+  if (tokens.length === 0) return 'no unused join tokens\n';
   const rows = tokens.map((token) => {
-    const { fingerprint, role, leaf, name, createdBy, sources } = shownToken(token);
-    const end = duration(Math.max(0, endOf(token).getTime() - now));
+    const { fingerprint, role, leaf, name, createdBy, sources } = describeToken(token);
+    const end = duration(Math.max(0, tokenExpiry(token).getTime() - now));
     return [fingerprint, role, leaf || '-', name || 'any', end, sources.join(' ') || 'any', createdBy].map(printable);
   });
   return `${table([['TOKEN', 'ROLE', 'LEAF', 'NAME', 'ENDS IN', 'FROM', 'MADE BY'], ...rows]).join('\n')}\n`;
@@ -93,11 +94,11 @@ export async function listTokens(registry: Registry, json: boolean, now: number)
 
 export async function removeToken({ channel, deadlineMs }: Registry, fingerprint: string): Promise<string> {
   const { removed } = await channel.unary(AdminService.removeToken, { fingerprint }, deadlineMs);
-  if (removed) return `token ${printable(fingerprint)} is gone\n`;
+  if (removed) return `token ${printable(fingerprint)} is revoked\n`;
   throw new CommandError(STATUS.noHost, `no token ${printable(fingerprint)}; see: xylem tokens ls`);
 }
 
-function shownToken({ fingerprint, role, leaf, name, createdBy, sourceRanges }: admin.Token) {
+function describeToken({ fingerprint, role, leaf, name, createdBy, sourceRanges }: admin.Token) {
   return { fingerprint, role: roleName(role), leaf, name, createdBy, sources: sourceRanges?.ranges ?? [] };
 }
 
@@ -105,7 +106,7 @@ function roleName(role: admin.Role): string {
   return [...ROLES].find(([, code]) => code === role)?.[0] ?? 'unknown';
 }
 
-function endOf({ expiresAtMs }: admin.Token): Date {
+function tokenExpiry({ expiresAtMs }: admin.Token): Date {
   return new Date(Number(expiresAtMs));
 }
 

@@ -8,15 +8,15 @@ import type { Command } from 'commander';
 import { withRootProxy } from '../client/root-proxy-client.ts';
 import { loadClientConfig } from '../client/config.ts';
 import { CommandError, STATUS } from '../terminal/exit.ts';
-import { addClientCommand, flagsOf } from './options.ts';
+import { addClientCommand, connectionFlags } from './options.ts';
 import type { Terminal } from '../terminal/terminal.ts';
 
-const EVERY_MS = 2_000;
-/** Of an id: enough to tell some thousand connections apart. */
-const SHOWN_LETTERS = 8;
+const REFRESH_INTERVAL_MS = 2_000;
+/** Length of the displayed ID prefix, enough to distinguish a few thousand connections. */
+const ID_PREFIX_LENGTH = 8;
 const CLEAR = '\u001b[H\u001b[J';
 
-/** Prints open connections: again and again on a terminal, until it is interrupted, and otherwise once. */
+/** Prints the open connections. On a terminal, refreshes the list until interrupted. */
 export async function showConnections(
   channel: GrpcChannel,
   deadlineMs: number,
@@ -26,45 +26,50 @@ export async function showConnections(
   const list = (): Promise<access.ListConnectionsResponse> =>
     channel.unary(AccessService.listConnections, {}, deadlineMs);
   let earlier = await list();
-  if (json) return terminal.out(asJson(earlier));
-  if (terminal.rows === undefined) return terminal.out(`${asText(earlier, earlier).join('\n')}\n`);
+  if (json) return terminal.out(formatJson(earlier));
+  if (terminal.rows === undefined) return terminal.out(`${formatTable(earlier, earlier).join('\n')}\n`);
   for (;;) {
     const now = await list();
-    const [heading = '', ...lines] = asText(now, earlier);
+    const [heading = '', ...lines] = formatTable(now, earlier);
     const shown = lines.slice(0, Math.max(1, terminal.rows - 3));
-    terminal.out(`${CLEAR}${[heading, ...shown, '', 'Ctrl-C ends this; xylem kill ID ends a connection'].join('\n')}`);
+    terminal.out(
+      `${CLEAR}${[heading, ...shown, '', 'Press Ctrl-C to quit. To close a connection, run xylem kill ID'].join('\n')}`,
+    );
     earlier = now;
-    await sleep(EVERY_MS);
+    await sleep(REFRESH_INTERVAL_MS);
   }
 }
 
-/** Ends the connection whose id begins so; the text names it. Rejects with a CommandError. */
+/** Closes the connection whose ID has the given prefix and returns a confirmation. Rejects with a CommandError. */
 export async function endConnection(channel: GrpcChannel, deadlineMs: number, start: string): Promise<string> {
   const { connections } = await channel.unary(AccessService.listConnections, {}, deadlineMs);
   const [found, ...others] = connections.filter(({ id }) => id.startsWith(start));
   const quoted = JSON.stringify(start);
   if (found === undefined)
-    throw new CommandError(STATUS.noHost, `no open connection of yours begins with ${quoted}; see: xylem top`);
+    throw new CommandError(STATUS.noHost, `you have no open connection whose ID starts with ${quoted}; see: xylem top`);
   if (others.length > 0)
-    throw new CommandError(STATUS.usage, `${others.length + 1} connections begin with ${quoted}; write more of it`);
+    throw new CommandError(
+      STATUS.usage,
+      `${others.length + 1} connection IDs start with ${quoted}; use a longer prefix`,
+    );
   await channel.unary(AccessService.endConnection, { id: found.id }, deadlineMs);
-  return `ended the connection of ${printable(found.user)} to ${targetOf(found)}\n`;
+  return `closed the connection from ${printable(found.user)} to ${formatTarget(found)}\n`;
 }
 
-/** The busiest first. */
-function asText(
+/** Formats the connections as a table, busiest first. */
+function formatTable(
   { connections, leftOut }: access.ListConnectionsResponse,
   earlier: access.ListConnectionsResponse,
 ): string[] {
-  if (connections.length === 0) return ['no connection is open'];
+  if (connections.length === 0) return ['no open connections'];
   const before = new Map(earlier.connections.map((one) => [one.id, one]));
   const rows = connections
-    .map((one) => ({ one, rate: rateOf(one, before.get(one.id)) }))
+    .map((one) => ({ one, rate: transferRates(one, before.get(one.id)) }))
     .toSorted((a, b) => b.rate.up + b.rate.down - a.rate.up - a.rate.down)
     .map(({ one, rate }) => [
-      one.id.slice(0, SHOWN_LETTERS),
+      one.id.slice(0, ID_PREFIX_LENGTH),
       printable(one.user),
-      targetOf(one),
+      formatTarget(one),
       duration(Number(one.ageMs)),
       ...[rate.up, rate.down].map((bytes) => `${size(bytes)}/s`),
       ...[one.upBytes, one.downBytes].map((bytes) => size(Number(bytes))),
@@ -74,8 +79,8 @@ function asText(
   return [...table([heading, ...rows]), ...(leftOut > 0 ? [`and ${leftOut} older connections`] : [])];
 }
 
-/** Bytes a second since it was seen before; since its beginning when it was not. */
-function rateOf(one: access.LiveConnection, before: access.LiveConnection | undefined) {
+/** Returns bytes per second since the previous sample, or since the connection opened if there is none. */
+function transferRates(one: access.LiveConnection, before: access.LiveConnection | undefined) {
   const since = before === undefined || before.ageMs >= one.ageMs ? { ageMs: 0n, upBytes: 0n, downBytes: 0n } : before;
   const seconds = Math.max(1, Number(one.ageMs - since.ageMs)) / 1_000;
   return {
@@ -84,12 +89,12 @@ function rateOf(one: access.LiveConnection, before: access.LiveConnection | unde
   };
 }
 
-function targetOf({ target }: access.LiveConnection): string {
+function formatTarget({ target }: access.LiveConnection): string {
   const { node = '', leaf = '', port = 0 } = target ?? {};
   return printable(addressOf({ node, leaf, port }));
 }
 
-/** 12 B, 3.4 kB, 56 MB */
+/** Formats a byte count, such as 12 B, 3.4 kB or 56 MB. */
 function size(bytes: number): string {
   const units = ['B', 'kB', 'MB', 'GB', 'TB'];
   const step = bytes < 1 ? 0 : Math.min(units.length - 1, Math.floor(Math.log10(bytes) / 3));
@@ -97,7 +102,7 @@ function size(bytes: number): string {
   return `${step > 0 && value < 10 ? value.toFixed(1) : Math.round(value)} ${units[step] ?? ''}`;
 }
 
-function asJson({ connections, leftOut }: access.ListConnectionsResponse): string {
+function formatJson({ connections, leftOut }: access.ListConnectionsResponse): string {
   const plain = connections.map(({ id, proxy, user, source, target, ageMs, upBytes, downBytes }) => {
     const numbers = { ageMs: Number(ageMs), upBytes: Number(upBytes), downBytes: Number(downBytes) };
     return {
@@ -119,7 +124,7 @@ export function addTopCommands(program: Command, terminal: Terminal): void {
   addClientCommand(program, 'top', 'show your open connections; administrators see those of all users')
     .option('--json', 'print as JSON')
     .action(async (options: { json?: boolean }, self: Command) => {
-      const config = loadClientConfig(flagsOf(self));
+      const config = loadClientConfig(connectionFlags(self));
       await withRootProxy(config, (root) => showConnections(root, config.timeoutMs, terminal, options.json === true));
     });
   addClientCommand(
@@ -127,7 +132,7 @@ export function addTopCommands(program: Command, terminal: Terminal): void {
     'kill <connection...>',
     'close connections by ID or ID prefix, as shown by xylem top',
   ).action(async (ids: readonly string[], _: unknown, self: Command) => {
-    const config = loadClientConfig(flagsOf(self));
+    const config = loadClientConfig(connectionFlags(self));
     await withRootProxy(config, async (root) => {
       for (const id of ids) terminal.note(await endConnection(root, config.timeoutMs, id));
     });

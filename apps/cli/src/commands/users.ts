@@ -9,22 +9,22 @@ import type { Registry } from '../client/admin-client.ts';
 import { fetchUser, fetchUsers } from '../client/admin-lists.ts';
 import { CommandError, STATUS } from '../terminal/exit.ts';
 import { addCommandGroup, adminFlags, append, printFromRegistry, withAdminOptions } from './options.ts';
-import { askSecret, canAskSecret, secretFrom } from '../terminal/prompt.ts';
+import { promptSecret, canPromptSecret, readSecretInput } from '../terminal/prompt.ts';
 import { readPublicKeys } from '../terminal/public-keys.ts';
 import type { Terminal } from '../terminal/terminal.ts';
 
 export interface AddUserOptions {
   readonly name: string;
-  /** undefined with `replace`: those there are. */
+  /** The user's groups. If undefined, `replace` keeps the current ones. */
   readonly groups: readonly string[] | undefined;
-  /** undefined: single sign-on only, or the one there is. */
+  /** If undefined, a new user has no password and an existing user keeps the current one. */
   readonly password: Secret<string> | undefined;
-  /** undefined: those there are. */
+  /** If undefined, the current keys are kept. */
   readonly sshKeys: readonly string[] | undefined;
   readonly replace: boolean;
 }
 
-/** Throws a CommandError with the remedy. */
+/** Normalizes a user name. Throws a CommandError if it is invalid. */
 export function readUserName(text: string): string {
   const name = normalizeUserName(text);
   if (name !== undefined) return name;
@@ -35,13 +35,13 @@ function warningLines(warnings: readonly string[]): string {
   return warnings.map((warning) => `warning: ${printable(warning)}\n`).join('');
 }
 
-/** Rejects with a CommandError where there is a user of that name. */
-export async function assertNew(registry: Registry, name: string): Promise<void> {
+/** Rejects with a CommandError if the user already exists. */
+export async function assertUserIsNew(registry: Registry, name: string): Promise<void> {
   if ((await fetchUser(registry, name)) === undefined) return;
-  throw new CommandError(STATUS.failed, `there is a user ${name} already; to change it: --replace`);
+  throw new CommandError(STATUS.failed, `user ${name} already exists; use --replace to update it`);
 }
 
-/** The text of `xylem users add`: what the new user needs for the first login. */
+/** Adds or updates a user. Returns a message that includes the user's login command. */
 export async function addUser(registry: Registry, options: AddUserOptions): Promise<string> {
   const { channel, deadlineMs } = registry;
   const { name, groups, password, sshKeys, replace } = options;
@@ -63,11 +63,11 @@ export async function addUser(registry: Registry, options: AddUserOptions): Prom
   const reach =
     replace || request.groups.length > 0
       ? ''
-      : `what ${name} may reach, the policy says; to change it: xylem policy --help\n`;
+      : `the policy controls what ${name} can access; see: xylem policy --help\n`;
   return `user ${name} is ${replace ? 'changed; to log in' : 'added; for the first login'}:\n  xylem login --root ${root === '' ? '<load balancer>:7200' : printable(root)} ${how}${pinned}\n${reach}${warningLines(warnings)}`;
 }
 
-/** The text of `xylem users ls`. */
+/** Returns the output of `xylem users ls`. */
 export async function listUsers(registry: Registry, json: boolean): Promise<string> {
   const users = await fetchUsers(registry);
   if (json) return usersJson(users);
@@ -94,23 +94,23 @@ function usersJson(users: readonly admin.User[]): string {
   return `${JSON.stringify({ users: shown }, null, 2)}\n`;
 }
 
-/** The text of `xylem users rm`. */
+/** Removes a user and returns the confirmation message. */
 export async function removeUser({ channel, deadlineMs }: Registry, name: string): Promise<string> {
   const { removed, warnings } = await channel.unary(AdminService.removeUser, { name }, deadlineMs);
-  if (!removed) throw new CommandError(STATUS.noHost, `there is no user ${name}; see: xylem users ls`);
-  return `user ${name} is removed: connections are cut, certificate and access token count no longer\n${warningLines(warnings)}`;
+  if (!removed) throw new CommandError(STATUS.noHost, `user ${name} not found; see: xylem users ls`);
+  return `user ${name} is removed: connections are closed, and the certificate and access token are revoked\n${warningLines(warnings)}`;
 }
 
-/** The text of `xylem users disable` and `enable`. */
-export async function setDisabled(registry: Registry, name: string, disabled: boolean): Promise<string> {
+/** Disables or enables a user and returns the confirmation message. */
+export async function setUserDisabled(registry: Registry, name: string, disabled: boolean): Promise<string> {
   const { channel, deadlineMs } = registry;
   if ((await fetchUser(registry, name)) === undefined) {
-    throw new CommandError(STATUS.noHost, `there is no user ${name}; see: xylem users ls`);
+    throw new CommandError(STATUS.noHost, `user ${name} not found; see: xylem users ls`);
   }
   const request = { name, groups: [], keepGroups: true, password: '', disabled, replace: true };
   await channel.unary(AdminService.putUser, request, deadlineMs);
   return disabled
-    ? `user ${name} is disabled: connections are cut, certificate and access token count no longer\n`
+    ? `user ${name} is disabled: connections are closed, and the certificate and access token are revoked\n`
     : `user ${name} may log in again\n`;
 }
 
@@ -139,8 +139,8 @@ export function addUsersCommand(program: Command, terminal: Terminal): void {
     .action(async (name: string, options: AddUserFlags, self: Command) => {
       const known = readUserName(name);
       const { group: groups, replace = false } = options;
-      // Also finds out before the question whether this user may administer at all.
-      if (!replace) await withRegistry(adminFlags(self), (registry) => assertNew(registry, known));
+      // This also verifies the administrator credentials before prompting for a password.
+      if (!replace) await withRegistry(adminFlags(self), (registry) => assertUserIsNew(registry, known));
       const password = await newPassword(options, known, terminal);
       const sshKeys = options.sshKey?.flatMap(readPublicKeys);
       await printFromRegistry(terminal, self, (registry) =>
@@ -165,7 +165,7 @@ export function addUsersCommand(program: Command, terminal: Terminal): void {
     withAdminOptions(users.command(`${command} <name>`))
       .description(disabled ? 'disable a user and close their connections' : 're-enable a disabled user')
       .action(async (name: string, _: unknown, self: Command) => {
-        await printFromRegistry(terminal, self, (registry) => setDisabled(registry, readUserName(name), disabled));
+        await printFromRegistry(terminal, self, (registry) => setUserDisabled(registry, readUserName(name), disabled));
       });
   }
 }
@@ -177,19 +177,19 @@ async function newPassword(
 ): Promise<Secret<string> | undefined> {
   if (!password) {
     if (passwordFile === undefined) return undefined;
-    throw new CommandError(STATUS.usage, '--password-file and --no-password exclude each other; leave one out');
+    throw new CommandError(STATUS.usage, '--password-file and --no-password cannot be used together');
   }
-  if (passwordFile !== undefined) return secretFrom(passwordFile);
+  if (passwordFile !== undefined) return readSecretInput(passwordFile);
   if (replace === true && (group ?? sshKey) !== undefined) return undefined;
-  if (!canAskSecret()) {
+  if (!canPromptSecret()) {
     throw new CommandError(
       STATUS.usage,
-      'there is no terminal to ask for the password; add --password-file or --no-password',
+      'cannot prompt for a password without a terminal; add --password-file or --no-password',
     );
   }
   const note = (text: string): void => terminal.note(text);
-  const first = await askSecret(`password for ${name}`, note);
-  const second = await askSecret('the same again', note);
+  const first = await promptSecret(`password for ${name}`, note);
+  const second = await promptSecret('confirm password', note);
   if (first.reveal() === second.reveal()) return first;
-  throw new CommandError(STATUS.usage, 'the two differ; try again');
+  throw new CommandError(STATUS.usage, 'the passwords do not match; try again');
 }

@@ -9,7 +9,7 @@ import { AdminService } from '@xylem/wire/admin';
 import { withRegistry } from '../client/admin-client.ts';
 import type { AdminFlags, Registry } from '../client/admin-client.ts';
 import { CommandError, STATUS } from '../terminal/exit.ts';
-import { askSecret, canAskSecret, secretFrom } from '../terminal/prompt.ts';
+import { promptSecret, canPromptSecret, readSecretInput } from '../terminal/prompt.ts';
 import type { Terminal } from '../terminal/terminal.ts';
 
 export interface BackupFlags extends AdminFlags {
@@ -76,13 +76,13 @@ function checkTarget(target: string, { force }: BackupFlags): boolean {
 }
 
 async function newPassphrase(flags: BackupFlags, terminal: Terminal): Promise<Secret<string> | undefined> {
-  if (flags.passphraseFile !== undefined) return secretFrom(flags.passphraseFile, 'passphrase');
+  if (flags.passphraseFile !== undefined) return readSecretInput(flags.passphraseFile, 'passphrase');
   if (flags.encrypt !== true) return undefined;
-  if (!canAskSecret())
+  if (!canPromptSecret())
     throw new CommandError(STATUS.usage, '--encrypt needs a terminal to prompt at; use --passphrase-file');
   const note = (text: string): void => terminal.note(text);
-  const passphrase = await askSecret('passphrase', note);
-  const again = await askSecret('passphrase again', note);
+  const passphrase = await promptSecret('passphrase', note);
+  const again = await promptSecret('passphrase again', note);
   const text = passphrase.reveal();
   if (again.reveal() !== text) throw new CommandError(STATUS.usage, 'the passphrases differ; nothing was written');
   // Such a passphrase could not be given in a file later.

@@ -6,9 +6,9 @@ import { join } from 'node:path';
 import { test } from 'node:test';
 import { promisify } from 'node:util';
 import { portProblem, writeConfig } from './service-directory.ts';
-import { listeningPorts, offerOf, readNodes, readPorts } from './nodes.ts';
-import { reloadServer } from './ssh-server.ts';
-import { unitText } from './systemd.ts';
+import { listeningPorts, buildPortPrompt, readNodes, readPorts } from './nodes.ts';
+import { reloadSshd } from './ssh-server.ts';
+import { renderUnitFile } from './systemd.ts';
 
 const run = promisify(execFile);
 
@@ -17,25 +17,24 @@ const hasSystemd = await run('systemd-analyze', ['--version']).then(
   () => false,
 );
 
-test(
-  'systemd understands each unit, and finds little that it could do beside its work',
-  { skip: !hasSystemd },
-  async (t) => {
-    const folder = mkdtempSync(join(tmpdir(), 'xylem-unit-'));
-    t.after(() => rmSync(folder, { recursive: true, force: true }));
-    for (const needsLowPort of [false, true]) {
-      const file = join(folder, `xylem-server-${String(needsLowPort)}.service`);
-      const unit = { args: ['server', '--dir', '/var/lib/xylem/server'], description: 'Xylem server', needsLowPort };
-      writeFileSync(file, unitText({ ...unit, folder: '/var/lib/xylem/server' }, [process.execPath, '/a b/100%.js']));
-      const { stderr } = await run('systemd-analyze', ['verify', '--man=no', '--recursive-errors=no', file]);
-      assert.equal(stderr, '');
-      const judged = await run('systemd-analyze', ['security', '--offline=true', '--threshold=30', '--no-pager', file]);
-      assert.match(judged.stdout, /Overall exposure level for .*: [0-2]\.\d OK/);
-    }
-  },
-);
+test('systemd understands each unit and rates it as well sandboxed', { skip: !hasSystemd }, async (t) => {
+  const directory = mkdtempSync(join(tmpdir(), 'xylem-unit-'));
+  t.after(() => rmSync(directory, { recursive: true, force: true }));
+  for (const needsLowPort of [false, true]) {
+    const file = join(directory, `xylem-server-${String(needsLowPort)}.service`);
+    const unit = { args: ['server', '--dir', '/var/lib/xylem/server'], description: 'Xylem server', needsLowPort };
+    writeFileSync(
+      file,
+      renderUnitFile({ ...unit, directory: '/var/lib/xylem/server' }, [process.execPath, '/a b/100%.js']),
+    );
+    const { stderr } = await run('systemd-analyze', ['verify', '--man=no', '--recursive-errors=no', file]);
+    assert.equal(stderr, '');
+    const judged = await run('systemd-analyze', ['security', '--offline=true', '--threshold=30', '--no-pager', file]);
+    assert.match(judged.stdout, /Overall exposure level for .*: [0-2]\.\d OK/);
+  }
+});
 
-test('nodes are read with every port, and what is none is named', () => {
+test('parses --node values and reports invalid ones', () => {
   assert.deepEqual(readNodes(['web=127.0.0.1:22', 'web:80=10.0.0.5:8080']), [
     {
       name: 'web',
@@ -72,7 +71,7 @@ test('nodes are read with every port, and what is none is named', () => {
   }
 });
 
-test('offers what listens on this machine, and ssh first', () => {
+test('lists the local listening ports and defaults to SSH', () => {
   const header = '  sl  local_address rem_address   st\n';
   const socket = (port: number, state: string): string =>
     `   0: 00000000:${port.toString(16).toUpperCase().padStart(4, '0')} 00000000:0000 ${state} 00000000:00000000\n`;
@@ -80,26 +79,26 @@ test('offers what listens on this machine, and ssh first', () => {
     path.endsWith('6') ? header + socket(22, '0A') : header + socket(5432, '0A') + socket(22, '0A') + socket(9, '01'),
   );
   assert.deepEqual(ports, [22, 5432]);
-  assert.match(offerOf(ports).text, /22 \(ssh\), 5432 \(postgres\)\n.*Enter for 22$/);
-  assert.deepEqual(offerOf([80]).usual, []);
-  assert.match(offerOf([]).text, /^no program .*\nwhich may users reach\? ports$/);
+  assert.match(buildPortPrompt(ports).text, /22 \(ssh\), 5432 \(postgres\)\n.*Enter for 22$/);
+  assert.deepEqual(buildPortPrompt([80]).usual, []);
+  assert.match(buildPortPrompt([]).text, /^no listening ports .*\nenter the ports to expose$/);
   assert.deepEqual(readPorts(' 22, 80 22'), [22, 80]);
   assert.deepEqual(readPorts('22/tcp 8000-8002'), [22, 8_000, 8_001, 8_002]);
   for (const wrong of ['', 'ssh', '70000']) assert.throws(() => readPorts(wrong), { message: /add --node/ });
 });
 
-test('an SSH server reads its configuration again without systemd, too', async (t) => {
-  const folder = mkdtempSync(join(tmpdir(), 'xylem-service-'));
+test('reloads sshd on a machine without systemd', async (t) => {
+  const directory = mkdtempSync(join(tmpdir(), 'xylem-service-'));
   const path = process.env['PATH'];
   t.after(() => {
     process.env['PATH'] = path;
-    rmSync(folder, { recursive: true, force: true });
+    rmSync(directory, { recursive: true, force: true });
   });
-  process.env['PATH'] = folder;
-  assert.equal(await reloadServer(), false);
-  writeFileSync(join(folder, 'service'), `#!/bin/sh\necho "$*" >> ${folder}/asked\n`, { mode: 0o755 });
-  assert.equal(await reloadServer(), true);
-  assert.equal(readFileSync(join(folder, 'asked'), 'utf8'), 'ssh reload\n');
+  process.env['PATH'] = directory;
+  assert.equal(await reloadSshd(), false);
+  writeFileSync(join(directory, 'service'), `#!/bin/sh\necho "$*" >> ${directory}/asked\n`, { mode: 0o755 });
+  assert.equal(await reloadSshd(), true);
+  assert.equal(readFileSync(join(directory, 'asked'), 'utf8'), 'ssh reload\n');
 });
 
 const FIRST_OPEN_PORT = '/proc/sys/net/ipv4/ip_unprivileged_port_start';
@@ -111,10 +110,10 @@ test('a port that only root may take is not called taken', { skip: mayBindAll },
   assert.match((await portProblem(1)) ?? '', /^only root may listen on port 1;/);
 });
 
-test('a configuration says where its keys are explained', (t) => {
-  const folder = mkdtempSync(join(tmpdir(), 'xylem-config-'));
-  t.after(() => rmSync(folder, { recursive: true, force: true }));
-  const file = join(folder, 'leaf-agent.yaml');
+test('a generated configuration file points to the help for its keys', (t) => {
+  const directory = mkdtempSync(join(tmpdir(), 'xylem-config-'));
+  t.after(() => rmSync(directory, { recursive: true, force: true }));
+  const file = join(directory, 'leaf-agent.yaml');
   writeConfig(file, 'xylem join', { leaf: 'berlin' });
   assert.match(
     readFileSync(file, 'utf8'),

@@ -6,14 +6,14 @@ import { parseServiceAddress } from '@xylem/service';
 import { expandHome } from '@xylem/trust/pki';
 import { CommandError, STATUS } from '../terminal/exit.ts';
 
-/** As the agent's configuration has it. */
+/** A node in the format of the agent's configuration file. */
 export interface NodeEntry {
   readonly name: string;
   /** A port is a number, `53/udp`, or a range such as `30000-30009`. */
   readonly ports: readonly { readonly port: number | string; readonly address: string }[];
 }
 
-/** What usually listens on a port, for people who choose. */
+/** Labels of well-known ports, shown in the port prompt. */
 const KNOWN: ReadonlyMap<number, string> = new Map([
   [22, 'ssh'],
   [80, 'http'],
@@ -28,18 +28,19 @@ const KNOWN: ReadonlyMap<number, string> = new Map([
   [27017, 'mongodb'],
 ]);
 const SSH_PORT = 22;
-/** From here on Linux gives ports out for a while. */
+/** Start of the Linux ephemeral port range. */
 const EPHEMERAL_PORTS = 32_768;
-const MOST_SHOWN = 16;
+const MAX_LISTED = 16;
 /** State of a listening socket in /proc/net/tcp (proc(5)). */
 const LISTENING = '0A';
 
-/** Most programs behind a socket file speak HTTP. */
+/** Default port for a Unix socket, because most services behind one speak HTTP. */
 const SOCKET_FILE_PORT = 80;
 
 /**
- * Reads `web=127.0.0.1:22`, `dns=127.0.0.1:53/udp`, and `web:80=10.0.0.5:8080` where users dial another port. Ports may be ranges. A socket file is dialled by the
- * number that its name ends with, as that of PostgreSQL does, else by 80. Throws a CommandError.
+ * Parses `--node` values such as `web=127.0.0.1:22`, `dns=127.0.0.1:53/udp` and `web:80=10.0.0.5:8080`, which exposes a
+ * different port. Ports may be ranges. A Unix socket is exposed on the number that its name ends with (as PostgreSQL's
+ * does), or else on port 80. Throws a CommandError for invalid values.
  */
 export function readNodes(texts: readonly string[]): readonly NodeEntry[] {
   const ports = new Map<string, { port: number | string; address: string }[]>();
@@ -47,8 +48,9 @@ export function readNodes(texts: readonly string[]): readonly NodeEntry[] {
     const [, given = '', dialled, target = ''] = /^([^=:]+)(?::([^=]+))?=(.+)$/.exec(text.trim()) ?? [];
     const [name, entry] = [foldCase(given), readPortEntry(dialled, target)];
     if (!isName(name) || entry === undefined) {
-      const rule = 'write name=host:port or name=unix:/path, for example web=127.0.0.1:22; a name is of a-z 0-9 -';
-      throw new CommandError(STATUS.usage, `--node ${JSON.stringify(text)} cannot be used; ${rule}`);
+      const rule =
+        'write name=host:port or name=unix:/path, for example web=127.0.0.1:22; names may contain a-z, 0-9 and -';
+      throw new CommandError(STATUS.usage, `invalid --node ${JSON.stringify(text)}; ${rule}`);
     }
     ports.set(name, [...(ports.get(name) ?? []), entry]);
   }
@@ -64,7 +66,7 @@ function readPortEntry(dialled: string | undefined, text: string): NodeEntry['po
   return { port: range.from === range.to ? portName(range.from) : formatPortRange(range), address: own.address };
 }
 
-/** The address as the agent's configuration has it, and the ports that users dial by default. */
+/** Returns the address in the agent's configuration format, and the ports to expose by default. */
 function readTarget(text: string, dialled: string | undefined): { address: string; ports?: string } | undefined {
   if (/^unix:[/~]/.test(text)) {
     const address = `unix:${expandHome(text.slice('unix:'.length))}`;
@@ -78,7 +80,7 @@ function readTarget(text: string, dialled: string | undefined): { address: strin
   return dialled !== undefined && parseAddress(text, 1) !== undefined ? { address: text } : undefined;
 }
 
-/** TCP ports on which programs of this machine listen, lowest first; none where /proc does not tell. */
+/** Returns this machine's listening TCP ports in ascending order, or none if /proc is unavailable. */
 export function listeningPorts(read = (path: string): string => readFileSync(path, 'utf8')): readonly number[] {
   const lines = ['/proc/net/tcp', '/proc/net/tcp6'].flatMap((path) => {
     try {
@@ -94,34 +96,34 @@ export function listeningPorts(read = (path: string): string => readFileSync(pat
   return [...new Set(ports)].sort((a, b) => a - b);
 }
 
-/** The question what users may reach on this machine. */
-export interface Offer {
+/** The prompt that asks which local ports to expose. */
+export interface PortPrompt {
   readonly text: string;
-  /** For an empty answer. */
+  /** The ports to expose if the answer is empty. */
   readonly usual: readonly number[];
 }
 
-export function offerOf(ports: readonly number[]): Offer {
+export function buildPortPrompt(ports: readonly number[]): PortPrompt {
   const lasting = ports.filter((port) => port < EPHEMERAL_PORTS);
-  const more = lasting.length > MOST_SHOWN ? ['others'] : [];
+  const more = lasting.length > MAX_LISTED ? ['others'] : [];
   const shown = lasting
-    .slice(0, MOST_SHOWN)
+    .slice(0, MAX_LISTED)
     .map((port) => (KNOWN.has(port) ? `${port} (${KNOWN.get(port) ?? ''})` : String(port)));
   const usual = ports.includes(SSH_PORT) ? [SSH_PORT] : [];
   const otherwise = usual.length === 0 ? '' : `, or Enter for ${SSH_PORT}`;
   const listening =
     shown.length === 0
-      ? 'no program of this machine listens on a port now'
-      : `programs of this machine listen on ${[...shown, ...more].join(', ')}`;
+      ? 'no listening ports found on this machine'
+      : `listening ports on this machine: ${[...shown, ...more].join(', ')}`;
   return {
-    text: `${listening}\nwhich may users reach? ports${otherwise}`,
+    text: `${listening}\nenter the ports to expose${otherwise}`,
     usual,
   };
 }
 
-/** The chosen ports of this machine as one node with the host's name. Throws a CommandError. */
-export function ownNode(ports: readonly number[]): readonly NodeEntry[] {
-  const name = ownName();
+/** Returns one node, named after this host, that exposes the given local ports. */
+export function localHostNode(ports: readonly number[]): readonly NodeEntry[] {
+  const name = defaultMemberName();
   return [{ name, ports: ports.map((port) => ({ port: portName(port), address: `127.0.0.1:${numberOf(port)}` })) }];
 }
 
@@ -134,11 +136,11 @@ export function readPorts(answer: string): readonly number[] {
     .flatMap(({ from, to }) => Array.from({ length: to - from + 1 }, (_, offset) => from + offset));
   if (wrong === undefined && ports.length > 0) return [...new Set(ports)];
   const what = wrong === undefined ? 'no port was chosen' : `${JSON.stringify(wrong)} is not a port`;
-  throw new CommandError(STATUS.usage, `${what}; add --node web=127.0.0.1:22 for what users may reach`);
+  throw new CommandError(STATUS.usage, `${what}; to expose a service, add --node web=127.0.0.1:22`);
 }
 
-/** The first part of the host's name, as names of agents, root proxies and nodes are written. */
-export function ownName(): string {
+/** Returns the first label of the host name, normalized for use as an agent, root proxy or node name. */
+export function defaultMemberName(): string {
   const name = (hostname().split('.')[0] ?? '').toLowerCase().replaceAll('_', '-').slice(0, 63);
   return isName(name) ? name : 'host';
 }

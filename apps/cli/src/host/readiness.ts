@@ -4,15 +4,16 @@ const POLL_MS = 100;
 const ANSWER_MS = 1_000;
 
 /**
- * Waits until a service is ready for its work. Resolves with undefined then, and with what it lacks when that takes too long.
+ * Polls a service's /readyz. Resolves with undefined once it is ready, or with the reason why it is not after the
+ * deadline.
  *
- * @param ops Its `ops.listen`.
+ * @param ops The service's `ops.listen` address.
  */
 export async function awaitReady(ops: string, deadlineMs: number): Promise<string | undefined> {
-  const giveUpAt = performance.now() + deadlineMs;
+  const retryDeadline = performance.now() + deadlineMs;
   for (;;) {
     const lacking = await readReadiness(ops);
-    if (lacking === undefined || performance.now() > giveUpAt) return lacking;
+    if (lacking === undefined || performance.now() > retryDeadline) return lacking;
     await sleep(POLL_MS);
   }
 }
@@ -22,6 +23,6 @@ async function readReadiness(ops: string): Promise<string | undefined> {
     const answer = await fetch(`http://${ops}/readyz`, { signal: AbortSignal.timeout(ANSWER_MS) });
     return answer.ok ? undefined : (await answer.text()).trim().replaceAll('\n', ', ');
   } catch {
-    return `no service answers at ${ops}`;
+    return `no response from ${ops}`;
   }
 }

@@ -15,8 +15,8 @@ import type { RegistrySettings } from '@xylem/registry/config';
 import type { Secret } from '@xylem/trust/pki';
 import { serviceEnvironment, stateDirectory } from '../client/config.ts';
 import { CommandError, STATUS } from '../terminal/exit.ts';
-import { asOwner } from './service-directory.ts';
-import { askSecret, canAskSecret, secretFrom } from '../terminal/prompt.ts';
+import { withDirectoryOwnership } from './service-directory.ts';
+import { promptSecret, canPromptSecret, readSecretInput } from '../terminal/prompt.ts';
 import { serverFiles } from './server/files.ts';
 import { restoreServerFiles } from './server/restore-files.ts';
 import type { Terminal } from '../terminal/terminal.ts';
@@ -70,7 +70,9 @@ export async function runRestore(file: string, flags: RestoreFlags, terminal: Te
 async function toRegistry(backup: Backup, name: string, config: string, flags: RestoreFlags): Promise<Restored> {
   const target = registrySettings(config, serviceEnvironment());
   const directory = target.store.kind === 'embedded' ? target.store.dataDir : dataDirOf(target);
-  const kept = await asOwner(directory, () => restoreBackup(backup, { ...optionsOf(name, flags), target }));
+  const kept = await withDirectoryOwnership(directory, () =>
+    restoreBackup(backup, { ...optionsOf(name, flags), target }),
+  );
   return { kept, notes: [`next, start the registries: xylem registry --config ${config}`] };
 }
 
@@ -83,7 +85,7 @@ async function toServer(backup: Backup, name: string, flags: RestoreFlags): Prom
     throw new CommandError(STATUS.usage, `${problem}; name the registry's configuration with --config`);
   }
   const target = isConfigured ? registrySettings(files.registry, {}) : { directory };
-  return asOwner(directory, async () => {
+  return withDirectoryOwnership(directory, async () => {
     const kept = await restoreBackup(backup, { ...optionsOf(name, flags), target });
     const notes = restoreServerFiles(files, backup.server, rootCertificateOf(backup, name));
     const start = `xylem server${flags.dir === undefined ? '' : ` --dir ${directory}`}`;
@@ -131,7 +133,7 @@ async function readBytes(file: string, name: string): Promise<Buffer> {
 }
 
 function passphraseFor(name: string, { passphraseFile }: RestoreFlags, terminal: Terminal): Promise<Secret<string>> {
-  if (passphraseFile !== undefined) return secretFrom(passphraseFile, 'passphrase');
-  if (canAskSecret()) return askSecret('passphrase', (text) => terminal.note(text));
+  if (passphraseFile !== undefined) return readSecretInput(passphraseFile, 'passphrase');
+  if (canPromptSecret()) return promptSecret('passphrase', (text) => terminal.note(text));
   throw new CommandError(STATUS.usage, `${name} is encrypted; give its passphrase with --passphrase-file`);
 }

@@ -1,29 +1,29 @@
-import { askYes, canAsk } from '../terminal/prompt.ts';
-import { hasUnit, whyNoUnit } from './systemd.ts';
+import { promptYesNo, canPrompt } from '../terminal/prompt.ts';
+import { hasUnit, findSystemdObstacle } from './systemd.ts';
 
-/** How a service of this machine runs: as a systemd unit, in this terminal, or not yet. */
-export type Runner = 'unit' | 'terminal' | 'none';
+/** How to run a service: as a systemd unit, in the foreground, or not at all. */
+export type RunMode = 'unit' | 'terminal' | 'none';
 
-export interface RunnerWish {
-  readonly folder: string;
+export interface RunModeOptions {
+  readonly directory: string;
   /** `--yes` */
   readonly yes: boolean;
-  /** False: `--no-start`. */
+  /** False if `--no-start` was given. */
   readonly start: boolean;
 }
 
-/** Asks where there is a choice, and says why where there is none. */
-export async function chooseRunner(wish: RunnerWish, note: (text: string) => void): Promise<Runner> {
-  if (!wish.start) return 'none';
-  if (hasUnit(wish.folder)) return 'unit';
-  const obstacle = whyNoUnit(wish.folder);
+/** Chooses how to run a service. Prompts if systemd is an option, and otherwise prints why it is not. */
+export async function chooseRunMode(options: RunModeOptions, note: (text: string) => void): Promise<RunMode> {
+  if (!options.start) return 'none';
+  if (hasUnit(options.directory)) return 'unit';
+  const obstacle = findSystemdObstacle(options.directory);
   if (obstacle !== undefined) {
-    note(`it runs in this terminal and ends with it: ${obstacle}\n`);
+    note(`running in the foreground: ${obstacle}\n`);
     return 'terminal';
   }
-  if (wish.yes) return 'unit';
-  if (canAsk())
-    return (await askYes('install it as a service that starts with this machine?', note)) ? 'unit' : 'terminal';
-  note('it runs in this terminal and ends with it; --yes installs a service\n');
+  if (options.yes) return 'unit';
+  if (canPrompt())
+    return (await promptYesNo('install a systemd service that starts at boot?', note)) ? 'unit' : 'terminal';
+  note('running in the foreground; use --yes to install a service\n');
   return 'terminal';
 }

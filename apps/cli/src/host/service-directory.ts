@@ -9,52 +9,52 @@ import { stringify } from 'yaml';
 const ROOT = 0;
 const run = promisify(execFile);
 
-/** Writes a configuration that only this user may read: `file` is its whole path. */
+/** Writes a service configuration file that only this user can read. */
 export function writeConfig(file: string, writtenBy: string, config: object): void {
   const when =
     'nodes' in config
-      ? 'A change of nodes counts at once, any other after a restart.'
-      : 'A change counts after a restart.';
-  const about = `# Written by ${writtenBy}; yours to change. xylem ${basename(file, '.yaml')} --help lists all keys. ${when}\n`;
+      ? 'Changes to nodes apply immediately; other changes require a restart.'
+      : 'Changes require a restart.';
+  const about = `# Written by ${writtenBy}; you can edit this file. xylem ${basename(file, '.yaml')} --help lists all keys. ${when}\n`;
   writeKeyFile(file, about + stringify(config));
 }
 
 /**
- * Lets root work in the folder of a service as in its own. Afterwards all that is there is the service's, which root's files would lock out.
- * @param folder May not exist yet.
+ * Runs `work` with a service's directory temporarily owned by root, then returns the directory and its contents to the
+ * original owner. Files left owned by root would be unreadable to the service. The directory need not exist.
  */
-export async function asOwner<T>(folder: string, work: () => Promise<T>): Promise<T> {
-  const owner = process.getuid?.() === ROOT ? statSync(folder, { throwIfNoEntry: false }) : undefined;
+export async function withDirectoryOwnership<T>(directory: string, work: () => Promise<T>): Promise<T> {
+  const owner = process.getuid?.() === ROOT ? statSync(directory, { throwIfNoEntry: false }) : undefined;
   if (owner === undefined || owner.uid === ROOT) return work();
-  chownSync(folder, ROOT, ROOT);
+  chownSync(directory, ROOT, ROOT);
   try {
     return await work();
   } finally {
-    // Links within are changed, and not followed.
-    await run('chown', ['--recursive', '--no-dereference', `${owner.uid}:${owner.gid}`, realpathSync(folder)]);
+    // Change symbolic links themselves instead of following them.
+    await run('chown', ['--recursive', '--no-dereference', `${owner.uid}:${owner.gid}`, realpathSync(directory)]);
   }
 }
 
-/** Makes a folder that only this user may enter, unless it is there. */
-export function makeFolder(folder: string): void {
-  mkdirSync(folder, { recursive: true, mode: 0o700 });
+/** Creates a directory with mode 0700 if it does not exist. */
+export function createServiceDirectory(directory: string): void {
+  mkdirSync(directory, { recursive: true, mode: 0o700 });
 }
 
-/** host:port on loopback: the port that is asked for, or a free one where another program has that. */
+/** Returns a loopback address with the preferred port, or with a free port if that one is in use. */
 export async function loopbackAddress(port: number): Promise<string> {
   const found = await listenOnce('127.0.0.1', port);
   return `127.0.0.1:${found.port ?? (await listenOnce('127.0.0.1', 0)).port ?? 0}`;
 }
 
-/** Why this user cannot listen on a port of this machine now; undefined where it is free. */
+/** Returns the reason why this user cannot listen on a port, or undefined if the port is available. */
 export async function portProblem(port: number): Promise<string | undefined> {
   const { code } = await listenOnce('0.0.0.0', port);
   if (code === 'EACCES')
     return `only root may listen on port ${port}; run it as root, or choose a port above 1023 with --port`;
-  return code === undefined ? undefined : `another program listens on port ${port}; choose a free one with --port`;
+  return code === undefined ? undefined : `port ${port} is already in use; choose a free one with --port`;
 }
 
-/** The port that was given, or the code of the error. */
+/** Binds and releases a port. Resolves with the bound port or the error code. */
 function listenOnce(host: string, port: number): Promise<{ readonly port?: number; readonly code?: string }> {
   return new Promise((resolve) => {
     const server = createServer();

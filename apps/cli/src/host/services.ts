@@ -1,20 +1,20 @@
 import { disableProgress } from '../terminal/progress.ts';
 
-/** Programs of their own that `xylem <name>` starts. */
+/** The services that `xylem <name>` runs, with their help descriptions. */
 export const SERVICES: ReadonlyMap<string, string> = new Map([
   ['registry', 'run a registry'],
   ['root-proxy', 'run a root proxy'],
   ['leaf-agent', 'run a leaf agent'],
 ]);
 
-/** Each ends the process when its service has ended. Loaded late: `xylem connect` needs none of them. */
+/** Entry points of the services. They are imported on demand so that client commands start quickly. */
 const MAINS: Readonly<Record<string, () => Promise<unknown>>> = {
   registry: () => import('@xylem/registry/main'),
   'root-proxy': () => import('@xylem/root-proxy/main'),
   'leaf-agent': () => import('@xylem/leaf-agent/main'),
 };
 
-/** Becomes the service: its own main() reads the arguments, traps the signals and ends the process. */
+/** Runs a service in this process. Its main() parses the arguments, handles signals and exits the process. */
 export async function startService(name: string, args: readonly string[]): Promise<void> {
   disableProgress();
   const [node = '', script = ''] = process.argv;

@@ -3,7 +3,7 @@ import { existsSync } from 'node:fs';
 import { promisify } from 'node:util';
 import { messageOf } from '@xylem/base';
 import { askForSshCertificate } from '@xylem/trust/pki';
-import { askYes, canAsk } from '../terminal/prompt.ts';
+import { promptYesNo, canPrompt } from '../terminal/prompt.ts';
 import type { NodeEntry } from './nodes.ts';
 import { trustAuthorities } from './sshd-trust.ts';
 
@@ -13,39 +13,41 @@ const OWN_MACHINE = /^(?:127\.\d+\.\d+\.\d+|localhost|\[::1\]):22$/;
 const COMMAND_TIMEOUT_MS = 10_000;
 const run = promisify(execFile);
 
-export interface SshServerWish {
-  /** `--ssh`, or what a person answers. */
+export interface SshLoginSetupOptions {
+  /** The value of `--ssh`. If it is undefined, the user is prompted. */
   readonly ssh: boolean | undefined;
   readonly nodes: readonly NodeEntry[];
   readonly leaf: string;
-  /** Identity of the agent. */
-  readonly folder: string;
+  /** The agent's identity directory. */
+  readonly directory: string;
 }
 
-/** Lets this machine's SSH server take logins of the root cluster, where a person wants that. What fails is said, and no more. */
+/**
+ * Configures the local SSH server to accept Xylem logins, if the user agrees. Failures are reported but are not fatal.
+ */
 export async function offerSshLogins(
-  { ssh, nodes, leaf, folder }: SshServerWish,
+  { ssh, nodes, leaf, directory }: SshLoginSetupOptions,
   note: (text: string) => void,
 ): Promise<void> {
   const own = nodes
     .filter(({ ports }) => ports.some(({ port, address }) => port === SSH_PORT && OWN_MACHINE.test(address)))
     .map(({ name }) => `${name}.${leaf}`);
-  const obstacle = obstacleTo(own);
+  const obstacle = findSshdObstacle(own);
   if (obstacle !== undefined) {
     if (ssh === true)
       note(`--ssh changed nothing: ${obstacle}; to set an SSH server up by hand: xylem ssh-authority NODE\n`);
     return;
   }
-  const question = `may users log in to ${own.join(' and ')} by SSH with their Xylem login?`;
-  if (!(ssh ?? (canAsk() && (await askYes(question, note))))) return;
+  const question = `allow SSH access to ${own.join(' and ')} with Xylem logins?`;
+  if (!(ssh ?? (canPrompt() && (await promptYesNo(question, note))))) return;
   try {
-    // Each node has an authority of its own.
-    const answers = await Promise.all(own.map((node) => askForSshCertificate(folder, `${node}:${SSH_PORT}`)));
+    // Each node has its own SSH CA.
+    const answers = await Promise.all(own.map((node) => askForSshCertificate(directory, `${node}:${SSH_PORT}`)));
     const lines = answers.flatMap(({ authorities }) => authorities);
-    const { keysFile, needsReload, warnings } = await trustAuthorities(SSHD_CONFIG, { owner: folder, lines });
-    const isActive = !needsReload || (await reloadServer());
+    const { keysFile, needsReload, warnings } = await trustAuthorities(SSHD_CONFIG, { owner: directory, lines });
+    const isActive = !needsReload || (await reloadSshd());
     note(
-      `users log in by SSH with their Xylem login (CA keys added to ${keysFile})${isActive ? '' : ' once the SSH server is reloaded, for example: service ssh reload'}\n`,
+      `the SSH server accepts Xylem logins (CA keys added to ${keysFile})${isActive ? '' : ' once the SSH server is reloaded, for example: service ssh reload'}\n`,
     );
     for (const warning of warnings) note(`warning: ${warning}\n`);
   } catch (error) {
@@ -53,16 +55,18 @@ export async function offerSshLogins(
   }
 }
 
-/** @param own Nodes that are this machine's SSH server. */
-function obstacleTo(own: readonly string[]): string | undefined {
+/**
+ * Returns the reason why sshd cannot be configured, if any. `own` lists the nodes that point to the local SSH server.
+ */
+function findSshdObstacle(own: readonly string[]): string | undefined {
   if (own.length === 0)
-    return 'no node leads to port 22 of this machine (another port is offered as 22 by --node web:22=127.0.0.1:2222)';
-  if (process.getuid?.() !== 0) return 'it needs root';
+    return 'no node points to port 22 of this machine (to expose another port as 22, use --node web:22=127.0.0.1:2222)';
+  if (process.getuid?.() !== 0) return 'it requires root';
   return existsSync(SSHD_CONFIG) ? undefined : `this machine has no ${SSHD_CONFIG}`;
 }
 
-/** Its service has one name on Debian and another elsewhere, and not every machine runs systemd. */
-export async function reloadServer(): Promise<boolean> {
+/** Reloads sshd and reports whether that worked. The service name and the init system vary between distributions. */
+export async function reloadSshd(): Promise<boolean> {
   for (const [program, ...args] of [
     ['systemctl', 'reload', 'ssh'],
     ['systemctl', 'reload', 'sshd'],

@@ -7,14 +7,14 @@ import { SYSTEM_STATE } from '../client/config.ts';
 import { CommandError, STATUS } from '../terminal/exit.ts';
 import { systemdCommand } from '../terminal/quoting.ts';
 
-/** A service of this machine that systemd starts. */
+/** A systemd service that runs `xylem`. */
 export interface Unit {
-  /** What `xylem` is called with. */
+  /** Arguments for `xylem`. */
   readonly args: readonly string[];
   readonly description: string;
-  /** Below /var/lib/xylem; its last part names the unit. */
-  readonly folder: string;
-  /** It listens on a port below 1024. */
+  /** State directory under /var/lib/xylem. Its base name determines the unit name. */
+  readonly directory: string;
+  /** Whether the service listens on a port below 1024. */
   readonly needsLowPort?: boolean;
 }
 
@@ -22,56 +22,57 @@ const UNITS = '/etc/systemd/system';
 const OTHERS_MAY_ENTER = 0o001;
 const OTHERS_MAY_READ = 0o004;
 const FIRST_FREE_PORT = 1_024;
-/** Starting waits until the service runs; stopping, until it has drained. */
+/** Long enough for systemctl to wait for a service to drain and start. */
 const SYSTEMCTL_TIMEOUT_MS = 60_000;
 const run = promisify(execFile);
 
-/** Why systemd cannot run this program here, for a person; undefined when it can. */
-export function whyNoUnit(folder: string): string | undefined {
+/** Returns the reason why a systemd service cannot be installed, or undefined if it can. */
+export function findSystemdObstacle(directory: string): string | undefined {
   if (!existsSync('/run/systemd/system')) return 'this machine does not run systemd';
-  if (process.getuid?.() !== 0) return 'only root may install a service (sudo)';
-  if (dirname(folder) !== SYSTEM_STATE) return `services keep their folder in ${SYSTEM_STATE}`;
+  if (process.getuid?.() !== 0) return 'installing a service requires root (use sudo)';
+  if (dirname(directory) !== SYSTEM_STATE) return `a service's directory must be in ${SYSTEM_STATE}`;
   // The directory's name is also the name of the unit and, after "xylem-", of its user, which has at most 31 characters.
-  if (!/^[\w-]{1,25}$/.test(basename(folder)))
-    return `${JSON.stringify(basename(folder))} cannot name a systemd service; use up to 25 of A-Z a-z 0-9 _ - in --dir`;
-  const hidden = program().find((path) => !isOpenToAll(path));
+  if (!/^[\w-]{1,25}$/.test(basename(directory)))
+    return `${JSON.stringify(basename(directory))} cannot name a systemd service; use up to 25 of A-Z a-z 0-9 _ - in --dir`;
+  const hidden = selfCommand().find((path) => !isOpenToAll(path));
   return hidden === undefined ? undefined : `other users cannot read ${hidden}; install xylem to /usr/local/bin`;
 }
 
-export function unitName(folder: string): string {
-  return `xylem-${basename(folder)}.service`;
+export function unitName(directory: string): string {
+  return `xylem-${basename(directory)}.service`;
 }
 
-/** Whether an earlier `startUnit` installed it. */
-export function hasUnit(folder: string): boolean {
-  return dirname(folder) === SYSTEM_STATE && existsSync(fileOf(folder));
+/** Reports whether a unit is installed for this state directory. */
+export function hasUnit(directory: string): boolean {
+  return dirname(directory) === SYSTEM_STATE && existsSync(unitPath(directory));
 }
 
-function fileOf(folder: string): string {
-  return `${UNITS}/${unitName(folder)}`;
+function unitPath(directory: string): string {
+  return `${UNITS}/${unitName(directory)}`;
 }
 
-/** For messages about a unit that does not do its work. */
-export function logCommand(folder: string): string {
-  return `journalctl -u ${unitName(folder)}`;
+/** Returns the command that shows the unit's log. */
+export function logCommand(directory: string): string {
+  return `journalctl -u ${unitName(directory)}`;
 }
 
 /**
- * Writes the unit and starts it. Rejects with a CommandError.
- * @param isChanged A service that runs starts again.
+ * Writes, enables and starts the unit. Rejects with a CommandError.
+ *
+ * @param isChanged Whether to restart the service if it is already running.
  */
 export async function startUnit(unit: Unit, isChanged = true): Promise<void> {
-  const name = unitName(unit.folder);
+  const name = unitName(unit.directory);
   try {
-    // Its user passes through on the way to its own folder.
+    // The service's user must be able to traverse the parent of its state directory.
     chmodSync(SYSTEM_STATE, 0o755);
-    writeFileSync(fileOf(unit.folder), unitText(unit, program()), { mode: 0o644 });
+    writeFileSync(unitPath(unit.directory), renderUnitFile(unit, selfCommand()), { mode: 0o644 });
     await run('systemctl', ['daemon-reload'], { timeout: SYSTEMCTL_TIMEOUT_MS });
     await run('systemctl', ['enable', '--quiet', name], { timeout: SYSTEMCTL_TIMEOUT_MS });
     await run('systemctl', [isChanged ? 'restart' : 'start', name], { timeout: SYSTEMCTL_TIMEOUT_MS });
   } catch (error) {
     const reason = error instanceof Error ? (error.message.split('\n').at(-1) ?? '') : String(error);
-    throw new CommandError(STATUS.failed, `${name} cannot be started: ${reason}; see: ${logCommand(unit.folder)}`, {
+    throw new CommandError(STATUS.failed, `${name} cannot be started: ${reason}; see: ${logCommand(unit.directory)}`, {
       cause: error,
     });
   }
@@ -81,9 +82,9 @@ export function isLowPort(port: number): boolean {
   return port < FIRST_FREE_PORT;
 }
 
-/** The unit's user exists only while it runs, and systemd hands the folder over to it. */
-export function unitText(
-  { args, description, folder, needsLowPort = false }: Unit,
+/** Renders the unit file. The service runs as a dynamic user, to which systemd assigns the state directory. */
+export function renderUnitFile(
+  { args, description, directory, needsLowPort = false }: Unit,
   command: readonly string[],
 ): string {
   const capabilities = needsLowPort ? 'CAP_NET_BIND_SERVICE' : '';
@@ -96,21 +97,21 @@ After=network-online.target
 Type=exec
 ExecStart=${systemdCommand([...command, ...args])}
 DynamicUser=yes
-User=xylem-${basename(folder)}
-StateDirectory=xylem/${basename(folder)}
+User=xylem-${basename(directory)}
+StateDirectory=xylem/${basename(directory)}
 StateDirectoryMode=0700
-WorkingDirectory=${folder}
+WorkingDirectory=${directory}
 UMask=0077
-Environment=NODE_ENV=production HOME=${folder}
+Environment=NODE_ENV=production HOME=${directory}
 Restart=always
 RestartSec=2
-# 2 is a mistake in the configuration, or in a file that it names: starting again does not mend it.
+# Exit status 2 means invalid configuration, which a restart does not fix.
 RestartPreventExitStatus=2
 TimeoutStopSec=45
 LimitNOFILE=65536
 LimitCORE=0
 
-# It needs the network and its own folder, and nothing else.
+# The service needs only the network and its own directory.
 CapabilityBoundingSet=${capabilities}
 AmbientCapabilities=${capabilities}
 ProtectHome=yes
@@ -137,16 +138,16 @@ WantedBy=multi-user.target
 `;
 }
 
-/** This program itself: one executable file, or Node and a script. */
-export function program(): readonly string[] {
+/** Returns the command that runs this program: the single executable, or Node and the script. */
+export function selfCommand(): readonly string[] {
   const [, script = ''] = process.argv;
   return isSea() ? [process.execPath] : [process.execPath, script];
 }
 
 function isOpenToAll(path: string): boolean {
   if (!existsSync(path) || (statSync(path).mode & OTHERS_MAY_READ) === 0) return false;
-  for (let folder = dirname(path); ; folder = dirname(folder)) {
-    if ((statSync(folder).mode & OTHERS_MAY_ENTER) === 0 || folder === '/home') return false;
-    if (folder === dirname(folder)) return true;
+  for (let directory = dirname(path); ; directory = dirname(directory)) {
+    if ((statSync(directory).mode & OTHERS_MAY_ENTER) === 0 || directory === '/home') return false;
+    if (directory === dirname(directory)) return true;
   }
 }

@@ -11,7 +11,7 @@ import { text } from 'node:stream/consumers';
 import { test } from 'node:test';
 import type { TestContext } from 'node:test';
 import { promisify } from 'node:util';
-import { listenForDatagrams, listenLocally } from './local-port.ts';
+import { listenForDatagrams, listenOnLoopback } from './local-port.ts';
 import { LocalUsers, otherAccountInUse, readLocalUsers } from './local-users.ts';
 
 const ALONE = (): undefined => undefined;
@@ -24,7 +24,7 @@ async function writeAndLeave(protocol: 'tcp' | 'udp', users: LocalUsers): Promis
   const end =
     protocol === 'udp'
       ? await listenForDatagrams(0, users, () => (result.served += 1), note)
-      : await listenLocally(0, users, (socket) => (result.served += socket.destroy().destroyed ? 1 : 0), note);
+      : await listenOnLoopback(0, users, (socket) => (result.served += socket.destroy().destroyed ? 1 : 0), note);
   // Each socket stays open until the end, so that no two share a source port.
   const script = `for i in {1..200}; do exec {fd}>/dev/${protocol}/127.0.0.1/${end.port}; echo x >&$fd; done`;
   execFileSync('bash', ['-c', script]);
@@ -47,7 +47,7 @@ for (const protocol of ['tcp', 'udp'] as const) {
 }
 
 test('a program that half-closes right after its request gets an answer, over IPv4 and IPv6 sockets', async (t) => {
-  const end = await listenLocally(
+  const end = await listenOnLoopback(
     0,
     new LocalUsers('me'),
     (socket) => void socket.pipe(socket),
@@ -77,7 +77,7 @@ test('a process of another account is rejected with me and served with any', asy
   const answers: string[] = [];
   for (const mode of ['me', 'any'] as const) {
     const note = (line: string): void => void notes.push(line);
-    const end = await listenLocally(0, new LocalUsers(mode), (socket) => void socket.end('welcome'), note);
+    const end = await listenOnLoopback(0, new LocalUsers(mode), (socket) => void socket.end('welcome'), note);
     t.after(() => end.close());
     const script = `cat </dev/tcp/127.0.0.1/${end.port} || true`;
     answers.push((await promisify(execFile)('bash', ['-c', script], account)).stdout);
@@ -89,7 +89,7 @@ test('a process of another account is rejected with me and served with any', asy
 async function tableReads(t: TestContext, users: LocalUsers): Promise<number> {
   const { mock } = t.mock.method(fs, 'openSync');
   syncBuiltinESMExports();
-  const end = await listenLocally(
+  const end = await listenOnLoopback(
     0,
     users,
     (socket) => void socket.end('welcome'),

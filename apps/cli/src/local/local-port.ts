@@ -10,16 +10,16 @@ import { DatagramPort } from '@xylem/connection';
 import type { DatagramSide } from '@xylem/connection';
 import { CommandError, STATUS } from '../terminal/exit.ts';
 import type { LocalUsers } from './local-users.ts';
-import { Pending } from './pending-tasks.ts';
+import { PendingTasks } from './pending-tasks.ts';
 
-/** The only address: other machines never reach it. */
+/** Local listeners bind only to this address, so other machines cannot reach them. */
 export const LOOPBACK = '127.0.0.1';
 
-/** Where programs of this machine come in. */
-export interface LocalEnd {
-  /** As programs name it: 127.0.0.1:5432, or a file. */
+/** A local TCP port, UDP port or Unix socket that accepts connections. */
+export interface LocalListener {
+  /** Address to display, such as 127.0.0.1:5432 or a socket path. */
   readonly name: string;
-  /** undefined for a socket file. */
+  /** Port number, or undefined for a Unix socket. */
   readonly port: number | undefined;
   /** Hands everything that programs have already sent to `serve`, and ends UDP flows after their queued datagrams. */
   drain(): Promise<void>;
@@ -34,16 +34,16 @@ const SOCKET = { allowHalfOpen: true, pauseOnConnect: true, noDelay: true } as c
 /**
  * Listens on loopback for the accounts that `users` accepts. Rejects with a CommandError that names the port.
  *
- * @param port 0: a free one.
- * @param serve Takes the socket over; nothing was read from it.
+ * @param port Port to listen on, or 0 for any free port.
+ * @param serve Takes ownership of the socket, from which nothing has been read.
  */
-export async function listenLocally(
+export async function listenOnLoopback(
   port: number,
   users: LocalUsers,
   serve: (socket: Socket) => void,
   note: (text: string) => void,
-): Promise<LocalEnd & { readonly port: number }> {
-  const checks = new Pending();
+): Promise<LocalListener & { readonly port: number }> {
+  const checks = new PendingTasks();
   let accepted = 0;
   const server = createServer(SOCKET, (socket) => {
     accepted += 1;
@@ -62,8 +62,8 @@ export async function listenLocally(
   return { name: `${LOOPBACK}:${bound}`, port: bound, drain, close: () => void server.close() };
 }
 
-/** Opens a socket file that processes of this account alone can use, until it is closed. Rejects with a CommandError that names the file. */
-export async function listenAtFile(path: string, serve: (socket: Socket) => void): Promise<LocalEnd> {
+/** Listens on a Unix socket that only this account can use. Rejects with a CommandError that names the path. */
+export async function listenOnUnixSocket(path: string, serve: (socket: Socket) => void): Promise<LocalListener> {
   await removeStale(path);
   let accepted = 0;
   const server = createServer(SOCKET, (socket) => {
@@ -71,20 +71,22 @@ export async function listenAtFile(path: string, serve: (socket: Socket) => void
     socket.on('error', () => undefined);
     serve(socket);
   });
-  // The file is there, with its mode, when listen returns.
+  // listen() creates the file synchronously, so the umask can be restored right after it.
   const mask = process.umask(0o177);
   server.listen(path);
   process.umask(mask);
   await once(server, 'listening').catch((error: unknown) => {
-    throw new CommandError(STATUS.usage, `${path} cannot be made: ${whyNot(path, error)}`, { cause: error });
+    throw new CommandError(STATUS.usage, `cannot create ${path}: ${describeListenError(path, error)}`, {
+      cause: error,
+    });
   });
   return { name: path, port: undefined, drain: () => untilQuiet(() => accepted), close: () => void server.close() };
 }
 
-/** Linux has few words for it. */
-function whyNot(path: string, error: unknown): string {
-  if (!existsSync(dirname(path))) return `there is no folder ${dirname(path)}`;
-  if (Buffer.byteLength(path) > MAX_PATH_BYTES) return `names of socket files have at most ${MAX_PATH_BYTES} bytes`;
+/** Explains why a Unix socket could not be created. The system's error codes are too vague. */
+function describeListenError(path: string, error: unknown): string {
+  if (!existsSync(dirname(path))) return `directory ${dirname(path)} does not exist`;
+  if (Buffer.byteLength(path) > MAX_PATH_BYTES) return `Unix socket paths are limited to ${MAX_PATH_BYTES} bytes`;
   return messageOf(error);
 }
 
@@ -92,26 +94,26 @@ function whyNot(path: string, error: unknown): string {
 async function removeStale(path: string): Promise<void> {
   const there = await lstat(path).catch(() => undefined);
   if (there === undefined) return;
-  const remedy = 'name another file';
-  if (!there.isSocket()) throw new CommandError(STATUS.usage, `${path} is there, and is no socket; ${remedy}`);
+  const remedy = 'choose another path';
+  if (!there.isSocket()) throw new CommandError(STATUS.usage, `${path} exists and is not a socket; ${remedy}`);
   const probe = connect({ path });
   const isAlive = await once(probe, 'connect').then(
     () => true,
     (error: unknown) => !(error instanceof Error && 'code' in error && error.code === 'ECONNREFUSED'),
   );
   probe.destroy();
-  if (isAlive) throw new CommandError(STATUS.unavailable, `${path} is taken by another program; ${remedy}`);
+  if (isAlive) throw new CommandError(STATUS.unavailable, `${path} is already in use; ${remedy}`);
   await rm(path);
 }
 
-/** As `listenLocally`, for UDP. Each source port gets its own flow. */
+/** As `listenOnLoopback`, for UDP. Each source port gets its own flow. */
 export async function listenForDatagrams(
   port: number,
   users: LocalUsers,
   serve: (flow: DatagramSide) => void,
   note: (text: string) => void,
-): Promise<LocalEnd & { readonly port: number }> {
-  const checks = new Pending();
+): Promise<LocalListener & { readonly port: number }> {
+  const checks = new PendingTasks();
   const opened = DatagramPort.listen(LOOPBACK, port, (from, flow) => {
     const checked = users.checkSender(from.address, from.port).then((rejection) => {
       if (rejection === undefined) return serve(flow);
@@ -148,6 +150,8 @@ async function listening(server: Server, port: number): Promise<void> {
 
 function refusePort(port: number, error: unknown): never {
   const code = error instanceof Error && 'code' in error ? error.code : undefined;
-  const why = code === 'EADDRINUSE' ? 'is taken by another program' : `cannot be opened (${String(code)})`;
-  throw new CommandError(STATUS.unavailable, `port ${port} of ${LOOPBACK} ${why}; name another one`, { cause: error });
+  const why = code === 'EADDRINUSE' ? 'is already in use' : `cannot be opened (${String(code)})`;
+  throw new CommandError(STATUS.unavailable, `port ${port} of ${LOOPBACK} ${why}; choose another port`, {
+    cause: error,
+  });
 }

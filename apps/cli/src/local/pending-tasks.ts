@@ -1,5 +1,5 @@
 /** Tracks tasks that must finish before a command exits. */
-export class Pending {
+export class PendingTasks {
   readonly #tasks = new Set<Promise<unknown>>();
 
   /** @param task Must not reject, and must have its own deadline. */

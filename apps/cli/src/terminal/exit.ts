@@ -1,9 +1,9 @@
 import type { DialOutcome } from '@xylem/connection';
 
-/** Exit statuses of `xylem`; those above 63 are sysexits.h's. */
+/** Exit statuses of `xylem`. Values above 63 follow sysexits.h. */
 export const STATUS = {
   ok: 0,
-  /** It was tried and did not work; the reason is on stderr. */
+  /** The operation failed. The reason is printed to standard error. */
   failed: 1,
   /** The command line or the configuration is wrong. */
   usage: 2,
@@ -15,7 +15,7 @@ export const STATUS = {
   denied: 77,
 } as const;
 
-/** A command cannot do what it was asked; the message is one line and `status` the exit status. */
+/** An expected command failure, with a message for the user and the exit status to use. */
 export class CommandError extends Error {
   readonly status: number;
 
@@ -26,8 +26,8 @@ export class CommandError extends Error {
   }
 }
 
-/** What a dial that failed makes of the exit status. */
-export function statusOf(outcome: DialOutcome): number {
+/** Returns the exit status for a dial outcome. */
+export function exitStatusForDial(outcome: DialOutcome): number {
   switch (outcome) {
     case 'connected':
       return STATUS.ok;

@@ -2,9 +2,9 @@ import assert from 'node:assert/strict';
 import { PassThrough } from 'node:stream';
 import { test } from 'node:test';
 import { CommandError } from './exit.ts';
-import { askSecret, askYes } from './prompt.ts';
+import { promptSecret, promptYesNo } from './prompt.ts';
 
-/** A terminal that somebody types into; tells whether it shows what is typed. */
+/** A fake keyboard that records whether echo is enabled. */
 class Typist extends PassThrough {
   readonly isTTY = true;
   raw = false;
@@ -14,10 +14,10 @@ class Typist extends PassThrough {
   }
 }
 
-test('a secret is what was typed, corrections included, and is shown nowhere', async () => {
+test('reads a secret without echo and applies backspaces', async () => {
   const keyboard = new Typist();
   const shown: string[] = [];
-  const asked = askSecret('password', (text) => shown.push(text), keyboard);
+  const asked = promptSecret('password', (text) => shown.push(text), keyboard);
   assert.equal(keyboard.raw, true);
   for (const keys of ['corr', 'ext\u007f\u007f', 'ct hörse', '\r']) keyboard.write(keys);
   assert.equal((await asked).reveal(), 'correct hörse');
@@ -27,18 +27,18 @@ test('a secret is what was typed, corrections included, and is shown nowhere', a
 
 test('two questions can be asked one after the other', async () => {
   const keyboard = new Typist();
-  const first = askSecret('password', () => undefined, keyboard);
+  const first = promptSecret('password', () => undefined, keyboard);
   keyboard.write('one\r');
   assert.equal((await first).reveal(), 'one');
-  const second = askSecret('again', () => undefined, keyboard);
+  const second = promptSecret('again', () => undefined, keyboard);
   keyboard.write('two\r');
   assert.equal((await second).reveal(), 'two');
 });
 
-test('an interrupted or empty secret is none, and the terminal is left as it was', async () => {
+test('rejects an interrupted or empty secret and restores the terminal', async () => {
   for (const keys of ['abc\u0003', '\r']) {
     const keyboard = new Typist();
-    const asked = askSecret('password', () => undefined, keyboard);
+    const asked = promptSecret('password', () => undefined, keyboard);
     keyboard.write(keys);
     await assert.rejects(asked, CommandError);
     assert.equal(keyboard.raw, false);
@@ -55,14 +55,14 @@ test('y and yes agree; n, no and no answer decline', async () => {
     ['\n', false],
   ] as const) {
     const answer = (): Promise<string> => Promise.resolve(typed);
-    assert.equal(await askYes('sure?', () => undefined, answer), expected, typed);
+    assert.equal(await promptYesNo('sure?', () => undefined, answer), expected, typed);
   }
 });
 
 test('an answer that is neither yes nor no is asked for again', async () => {
   const answers = ['ja\n', 'Y\n'];
   assert.equal(
-    await askYes(
+    await promptYesNo(
       'sure?',
       () => undefined,
       () => Promise.resolve(answers.shift() ?? ''),
@@ -70,7 +70,7 @@ test('an answer that is neither yes nor no is asked for again', async () => {
     true,
   );
   await assert.rejects(
-    askYes(
+    promptYesNo(
       'sure?',
       () => undefined,
       () => Promise.resolve('ja\n'),
@@ -81,7 +81,7 @@ test('an answer that is neither yes nor no is asked for again', async () => {
 
 test('a password from a terminal that does not send UTF-8 is refused', async () => {
   const keyboard = new Typist();
-  const asked = askSecret('password', () => undefined, keyboard);
+  const asked = promptSecret('password', () => undefined, keyboard);
   keyboard.write(Buffer.from('hörse\r', 'latin1'));
   await assert.rejects(asked, /password is not UTF-8 text/);
 });

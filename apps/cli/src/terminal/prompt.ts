@@ -9,23 +9,26 @@ const MAX_ATTEMPTS = 3;
 const ENTER = new Set(['\r', '\n', '\u0004']);
 const BACKSPACE = new Set(['\u007f', '\b']);
 const INTERRUPT = '\u0003';
-/** Status of a program that SIGINT ended, as shells report it. */
+/** The exit status that shells report for a process killed by SIGINT. */
 const INTERRUPTED = 130;
-/** Lines that were pasted together with the command have arrived after this time. */
+/** How long to wait for lines that were pasted together with the command. */
 const PASTED_MS = 50;
-/** The terminal that a process was started from, whatever its standard input is (tty(4)). */
+/** The controlling terminal, which is available even if standard input is redirected. See tty(4). */
 const TERMINAL = '/dev/tty';
 
 type Note = (text: string) => void;
 
-/** A terminal that keys are read from; `process.stdin` is one. */
+/** A source of keystrokes, such as `process.stdin`. */
 export interface Keyboard extends AsyncIterable<unknown> {
   setRawMode?(raw: boolean): unknown;
   pause?(): unknown;
 }
 
-/** Whether a user sees a question and can answer, also where standard input is a pipe: `echo LINE | xylem join`. */
-export function canAsk(): boolean {
+/**
+ * Reports whether the user can be prompted. This also works if standard input is a pipe, as in `echo TOKEN | xylem
+ * join`.
+ */
+export function canPrompt(): boolean {
   if (!process.stderr.isTTY) return false;
   try {
     closeSync(openSync(TERMINAL, 'r'));
@@ -35,18 +38,18 @@ export function canAsk(): boolean {
   }
 }
 
-/** Whether a user can answer without showing it: standard input is a terminal. */
-export function canAskSecret(): boolean {
+/** Reports whether a secret can be read without echo, which requires standard input to be a terminal. */
+export function canPromptSecret(): boolean {
   return process.stdin.isTTY;
 }
 
 /**
- * Asks for something that must not be seen: nothing that is typed is shown. Rejects with a CommandError when it is interrupted
- * or left empty.
+ * Prompts for a secret without echoing it. Rejects with a CommandError if the prompt is interrupted or the answer is
+ * empty.
  *
- * @param note Writes to the terminal, past what is piped on.
+ * @param note Writes the prompt to standard error.
  */
-export async function askSecret(
+export async function promptSecret(
   question: string,
   note: Note,
   keyboard: Keyboard = process.stdin,
@@ -68,13 +71,13 @@ export async function askSecret(
   }
 }
 
-/** Asks for something that may be seen. */
-export async function askLine(question: string, note: Note): Promise<string> {
+/** Prompts for one line of text. */
+export async function promptLine(question: string, note: Note): Promise<string> {
   return (await askTerminal(`${question}: `, note)).trim();
 }
 
 /** Asks a yes/no question, and repeats it if the answer is neither. An empty answer or the end of input means no. */
-export async function askYes(question: string, note: Note, ask = askTerminal): Promise<boolean> {
+export async function promptYesNo(question: string, note: Note, ask = askTerminal): Promise<boolean> {
   for (let attempt = 0; attempt < MAX_ATTEMPTS; attempt += 1) {
     const answer = (await ask(`${question} (yes/no) `, note)).trim();
     if (/^y(?:es)?$/i.test(answer)) return true;
@@ -84,14 +87,17 @@ export async function askYes(question: string, note: Note, ask = askTerminal): P
   throw new CommandError(STATUS.usage, 'the answer was neither yes nor no; run the command again');
 }
 
-/** A secret in a file, or on standard input (`-`). Rejects with a CommandError that names it. */
-export async function secretFrom(source: string, what = 'password'): Promise<Secret<string>> {
+/** Reads a secret from a file, or from standard input if `source` is `-`. Rejects with a CommandError on failure. */
+export async function readSecretInput(source: string, what = 'password'): Promise<Secret<string>> {
   return readSecret(source, what).catch((error: unknown) => {
     throw error instanceof KeyFileError ? new CommandError(STATUS.usage, error.message, { cause: error }) : error;
   });
 }
 
-/** Resolves with one line. A read that blocks is what makes sudo hand its terminal on, where standard input is a pipe. */
+/**
+ * Reads one line from the terminal. The read must block: if standard input is a pipe, sudo hands over the terminal only
+ * then.
+ */
 async function askTerminal(prompt: string, note: Note): Promise<string> {
   await dropPasted(note);
   note(prompt);
@@ -104,15 +110,18 @@ async function askTerminal(prompt: string, note: Note): Promise<string> {
   }
 }
 
-/** Drops lines that were pasted behind the command, and says so: the next command of a pasted block is no answer. */
+/**
+ * Discards lines pasted after the command and warns about them, so that the next pasted command is not taken as the
+ * answer.
+ */
 async function dropPasted(note: Note): Promise<void> {
   const first = takeWaiting();
   await sleep(PASTED_MS);
   if (`${first}${takeWaiting()}`.trim() === '') return;
-  note('lines that were pasted behind this command are left out; type them afterwards\n');
+  note('ignored the lines pasted after this command; run them again when it finishes\n');
 }
 
-/** Typed text that no question has read yet. */
+/** Reads and returns any pending terminal input without blocking. */
 function takeWaiting(): string {
   const buffer = Buffer.alloc(MAX_CHARACTERS);
   let [waiting, terminal] = ['', -1];
@@ -122,7 +131,7 @@ function takeWaiting(): string {
       length = readSync(terminal, buffer);
     }
   } catch {
-    // EAGAIN: nothing more is there.
+    // EAGAIN means that there is no more input.
   }
   if (terminal !== -1) closeSync(terminal);
   return waiting;
@@ -143,7 +152,7 @@ async function readKeys(keyboard: Keyboard): Promise<string> {
   return characters.join('');
 }
 
-/** Leaving the loop must not destroy the terminal: there may be a second question. */
+/** Wraps the keyboard so that leaving a `for await` loop does not destroy it. Another prompt may follow. */
 function chunksOf(keyboard: Keyboard): AsyncIterable<unknown> {
   const iterator = keyboard[Symbol.asyncIterator]();
   return { [Symbol.asyncIterator]: () => ({ next: () => iterator.next() }) };

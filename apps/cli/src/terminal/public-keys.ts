@@ -6,6 +6,6 @@ import { readTextFile } from './text-file.ts';
 export function readPublicKeys(file: string): readonly string[] {
   const parsed = parseSshPublicKeys(readTextFile(file));
   if (parsed.ok && parsed.keys.length > 0) return parsed.keys.map(formatSshPublicKey);
-  const problem = parsed.ok ? 'it holds no public SSH key; use a file such as ~/.ssh/id_ed25519.pub' : parsed.problem;
+  const problem = parsed.ok ? 'no public SSH key found; use a file such as ~/.ssh/id_ed25519.pub' : parsed.problem;
   throw new CommandError(STATUS.usage, `invalid --ssh-key ${file}: ${problem}`);
 }

@@ -3,7 +3,7 @@ import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { test } from 'node:test';
 
-test('the reader of a pipe hears the end while input goes on, as ssh does when the server turns it away', async (t) => {
+test('a pipe reader sees end of output while input stays open', async (t) => {
   const program = `import { StdioDuplex } from '${import.meta.resolve('./stdio.ts')}';
     const ends = new StdioDuplex();
     ends.end('bye');

@@ -51,12 +51,12 @@ function openStdout(): Writable {
   const kind = fstatSync(STDOUT);
   if (!kind.isFIFO() && !kind.isSocket()) return createWriteStream('', { fd: STDOUT });
   const output = new Socket({ fd: STDOUT, readable: false, writable: true });
-  // A socket has told its reader of the end. A pipe tells it by closing, which Node never does to standard output.
+  // A socket signals end of output with a half-close. A pipe must be closed, which Node never does for standard output.
   if (kind.isFIFO()) output.once('close', closeStdout);
   return output;
 }
 
-/** Descriptor 1 leads to /dev/null from now on, so that a later message never lands in a file or socket that took its number. */
+/** Reopens descriptor 1 on /dev/null, so that later output cannot reach a file or socket that reuses the number. */
 function closeStdout(): void {
   closeSync(STDOUT);
   openSync('/dev/null', 'w');

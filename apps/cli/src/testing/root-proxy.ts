@@ -17,19 +17,19 @@ const TTL_MS = 3_600_000;
 const FIRST_FRAME_MS = 5_000;
 const OWNER = 'the user';
 
-/** How the stand-in answers a dial of `<node>.<leaf>`. */
+/** How the fake root proxy responds to a dial of `<node>.<leaf>`. */
 export type Answer =
-  /** `next`: to the dial after this one. */
+  /** `next` is the response to the following dial. */
   | { readonly outcome: Exclude<DialOutcome, 'connected'>; readonly detail: string; readonly next?: Answer }
-  /** It is about to stop, and resets the lane after some time; the next dial is answered like this. */
+  /** Simulates a shutdown: resets the lane after a delay, and uses the given response for the next dial. */
   | { readonly afterStop: Answer; readonly stopsAfterMs?: number }
   | { readonly port: number };
 
-/** The user's side of a root proxy with mutual TLS, and nothing behind it but what the test says. */
-export class StandInRootProxy {
+/** A fake root proxy that serves clients over mTLS with responses scripted by the test. */
+export class FakeRootProxy {
   readonly answers = new Map<string, Answer>();
   status: access.GetStatusResponse = access.GetStatusResponse.fromPartial({});
-  /** What GetStatus fails with. */
+  /** The error that GetStatus returns. */
   refusal: StatusError | undefined;
   nodes: access.ListNodesResponse = access.ListNodesResponse.fromPartial({});
   address = '';
@@ -42,9 +42,9 @@ export class StandInRootProxy {
     this.#authority = authority;
   }
 
-  static async start(lifetime: LifetimeOptions = {}): Promise<StandInRootProxy> {
+  static async start(lifetime: LifetimeOptions = {}): Promise<FakeRootProxy> {
     const authority = new CertificateIssuer({ domain: DOMAIN, root: await makeRoot(DOMAIN) });
-    const proxy = new StandInRootProxy(authority);
+    const proxy = new FakeRootProxy(authority);
     const own = await authority.issue({ kind: 'proxy', proxy: 'p1' }, TTL_MS);
     const server = new LaneServer(
       {
@@ -72,7 +72,7 @@ export class StandInRootProxy {
     return proxy;
   }
 
-  /** Writes an identity folder; returns its path. */
+  /** Writes an identity directory and returns its path. */
   async identity(parent: string, identity: Identity, ttlMs = TTL_MS): Promise<string> {
     const folder = join(parent, JSON.stringify(identity).replace(/\W+/g, '-'));
     mkdirSync(folder, { recursive: true, mode: 0o700 });
@@ -83,13 +83,13 @@ export class StandInRootProxy {
     return folder;
   }
 
-  /** Credentials of the same authority, for another stand-in. */
+  /** Returns credentials from the same CA, for a second fake root proxy. */
   async issue(identity: Identity): Promise<TlsMaterial> {
     const { ca, cert, key } = await this.#authority.issue(identity, TTL_MS);
     return { ca, cert, key: key.reveal() };
   }
 
-  /** Ends what every user has open, as after a revocation. */
+  /** Closes all user connections, as a revocation would. */
   cut(detail: string): void {
     for (const life of this.#lives) life.cut(detail);
   }

@@ -4,7 +4,7 @@ import { once } from 'node:events';
 import type { Readable, Writable } from 'node:stream';
 import { text } from 'node:stream/consumers';
 import { fileURLToPath } from 'node:url';
-import { createProgram, explain } from '../commands/program.ts';
+import { createProgram, describeFailure } from '../commands/program.ts';
 
 export const BIN = fileURLToPath(new URL('../../bin/xylem.js', import.meta.url));
 
@@ -15,7 +15,10 @@ export interface Ended {
   readonly err: string;
 }
 
-/** Starts `xylem` as a process of its own, with nothing of this environment but `env`. A whole test run has made the executable. */
+/**
+ * Starts `xylem` as a child process with a minimal environment plus `env`. Uses the packaged executable if a full test
+ * run has built it.
+ */
 export function startXylem(
   args: readonly string[],
   env: NodeJS.ProcessEnv,
@@ -27,7 +30,7 @@ export function startXylem(
   });
 }
 
-/** Runs `xylem` as a process of its own to its end. */
+/** Runs `xylem` as a child process and waits for it to exit. */
 export async function runXylem(args: readonly string[], env: NodeJS.ProcessEnv, input = ''): Promise<Ended> {
   const child = startXylem(args, env);
   child.stdin.on('error', () => undefined);
@@ -36,7 +39,10 @@ export async function runXylem(args: readonly string[], env: NodeJS.ProcessEnv, 
   return { status: child.exitCode, out, err };
 }
 
-/** Runs a command of `xylem` in this process, which spares its start. For those that leave standard input and output alone. */
+/**
+ * Runs a command in this process, which is faster. Suitable only for commands that do not use standard input or output
+ * directly.
+ */
 export async function runCommand(args: readonly string[]): Promise<Ended> {
   let [out, err] = ['', ''];
   const terminal = {
@@ -47,12 +53,12 @@ export async function runCommand(args: readonly string[]): Promise<Ended> {
   };
   try {
     await createProgram(terminal).parseAsync(args, { from: 'user' });
-    // Where a verdict is the exit status.
+    // Some commands report their result through process.exitCode.
     const status = Number(process.exitCode ?? 0);
     process.exitCode = undefined;
     return { status, out, err };
   } catch (error) {
-    const { status, text: reason } = explain(error);
+    const { status, text: reason } = describeFailure(error);
     return { status, out, err: err + reason };
   }
 }

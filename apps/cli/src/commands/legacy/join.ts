@@ -14,9 +14,9 @@ import type { EnrolmentAddress, StoredIdentity } from '@xylem/trust/pki';
 import { proxyTo } from '../../client/root-proxy-client.ts';
 import { SYSTEM_STATE } from '../../client/config.ts';
 import { CommandError, STATUS } from '../../terminal/exit.ts';
-import { ownName } from '../../host/nodes.ts';
+import { defaultMemberName } from '../../host/nodes.ts';
 import { DEFAULT_DOMAIN } from '../options.ts';
-import { secretFrom } from '../../terminal/prompt.ts';
+import { readSecretInput } from '../../terminal/prompt.ts';
 
 /** Flags of `agent join`, `root-proxy join` and `registry join`. */
 export interface LegacyJoinFlags {
@@ -43,7 +43,7 @@ export async function joinService(role: Role, flags: LegacyJoinFlags, note: (tex
   const name = readName(role, role === 'agent' ? flags.agent : flags.name);
   const directory = resolve(flags.identityDir ?? join(SYSTEM_STATE, name));
   if (flags.tokenFile === '-' && process.stdin.isTTY) note('paste the join token, then press Enter and Ctrl-D\n');
-  const text = (await secretFrom(flags.tokenFile, 'join token')).reveal();
+  const text = (await readSecretInput(flags.tokenFile, 'join token')).reveal();
   const token = parseJoinToken(text);
   if (token === undefined) {
     const source = flags.tokenFile === '-' ? 'standard input' : flags.tokenFile;
@@ -62,11 +62,11 @@ export async function joinService(role: Role, flags: LegacyJoinFlags, note: (tex
 /** Returns the configuration of an additional registry. Drains a piped token so that its writer does not get EPIPE. */
 export async function skipRegistryJoin({ tokenFile, name }: LegacyJoinFlags): Promise<string> {
   if (tokenFile === '-' && !process.stdin.isTTY) await readAll(process.stdin);
-  return `a registry does not need to join\n\nid: ${name ?? ownName()}\n`;
+  return `a registry does not need to join\n\nid: ${name ?? defaultMemberName()}\n`;
 }
 
 function readName(role: Role, given: string | undefined): string {
-  const name = given ?? ownName();
+  const name = given ?? defaultMemberName();
   if (role === 'proxy' ? isProxyName(name) : isName(name)) return name;
   const rule = 'use 1 to 63 of a-z 0-9 -, with no - at the ends, and not enrol, join or registry for a root proxy';
   throw new CommandError(

@@ -22,7 +22,7 @@ export interface ServerSettings {
 
 const TOKEN_TTL_S = 60;
 
-/** Reads both files, as the services themselves would. */
+/** Loads the registry and root proxy configuration files with the services' own loaders. */
 export function loadServer(files: ServerFiles): ConfigOutcome<ServerSettings> {
   const registry = loadRegistryConfig({ argv: ['--config', files.registry], env: {} });
   if (registry.kind !== 'loaded') return registry;
@@ -37,7 +37,7 @@ export function loadServer(files: ServerFiles): ConfigOutcome<ServerSettings> {
   };
 }
 
-/** Starts registry and root proxy in this process. Rejects with one clear line. */
+/** Starts the registry and the root proxy in this process. */
 export async function startCluster(
   settings: ServerSettings,
   files: ServerFiles,
@@ -65,28 +65,28 @@ export async function startCluster(
   }
 }
 
-/** For commands of an administrator on this machine. */
-export function ownAdmin({ registry }: ServerSettings, files: ServerFiles): AdminFlags {
+/** Returns the options for administering this server's own registry. */
+export function serverAdminFlags({ registry }: ServerSettings, files: ServerFiles): AdminFlags {
   const port = parseHostPort(registry.listen)?.port ?? 0;
   return { adminDir: files.admin, registry: [`127.0.0.1:${port}`], domain: registry.domain };
 }
 
 async function isProxyRevoked(settings: ServerSettings, files: ServerFiles): Promise<boolean> {
-  const identities = await withRegistry(ownAdmin(settings, files), fetchIdentities);
+  const identities = await withRegistry(serverAdminFlags(settings, files), fetchIdentities);
   return identities.some(({ identity, state }) => identity === `proxy/${settings.proxy.id}` && state === 'revoked');
 }
 
 async function joinProxy(settings: ServerSettings, files: ServerFiles): Promise<void> {
   const { domain, enrol } = settings.registry;
   const name = settings.proxy.id;
-  const { token: text } = await withRegistry(ownAdmin(settings, files), ({ channel, deadlineMs }) => {
-    const wish = { role: admin.Role.ROLE_PROXY, leaf: '', name, ttlSeconds: TOKEN_TTL_S };
-    return channel.unary(AdminService.addToken, wish, deadlineMs);
+  const { token: text } = await withRegistry(serverAdminFlags(settings, files), ({ channel, deadlineMs }) => {
+    const request = { role: admin.Role.ROLE_PROXY, leaf: '', name, ttlSeconds: TOKEN_TTL_S };
+    return channel.unary(AdminService.addToken, request, deadlineMs);
   });
   const token = parseJoinLine(text)?.token;
   const port = parseHostPort(enrol.listen)?.port;
   if (token === undefined || port === undefined) {
-    throw new CommandError(STATUS.internal, 'the registry gave no join line for its own root proxy');
+    throw new CommandError(STATUS.internal, 'the registry returned no valid join token for the built-in root proxy');
   }
   const addresses = [{ host: '127.0.0.1', port }];
   await joinByToken({ directory: files.proxyIdentity, addresses, domain, token, as: { role: 'proxy', name } });

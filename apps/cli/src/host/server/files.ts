@@ -6,18 +6,16 @@ import { parsePort, isUdp } from '@xylem/base';
 import { reachableHost } from '@xylem/service';
 import { parseDocument } from 'yaml';
 import { CommandError, STATUS } from '../../terminal/exit.ts';
-import { loopbackAddress, makeFolder, portProblem, writeConfig } from '../service-directory.ts';
+import { loopbackAddress, createServiceDirectory, portProblem, writeConfig } from '../service-directory.ts';
 import { readTextFile } from '../../terminal/text-file.ts';
 
 /**
- * The folder of `xylem server`: what a registry and a root proxy of their own would have, so that they can take over.
- *
- *     registry.yaml  root-proxy.yaml     configuration of each
- *     store.db  admin/                   the registry's
- *     p1/                                the root proxy's identity
+ * Paths in the data directory of `xylem server`. The layout matches that of a standalone registry and root proxy, so
+ * that a deployment can migrate to them. It holds registry.yaml and root-proxy.yaml, the registry's store.db and
+ * admin/, and the root proxy's identity in p1/.
  */
 export interface ServerFiles {
-  readonly folder: string;
+  readonly directory: string;
   readonly registry: string;
   readonly proxy: string;
   readonly admin: string;
@@ -25,30 +23,30 @@ export interface ServerFiles {
 }
 
 export interface ServerAddresses {
-  /** As others reach this machine. */
+  /** Public host name or IP address. */
   readonly address?: string;
   /** The public port. */
   readonly port?: string;
   /** Where root proxies on other machines reach this one. */
   readonly private?: string;
-  /** Mail address for an ACME authority. */
+  /** Contact email address for the ACME account. */
   readonly acme?: string;
 }
 
 const PUBLIC_PORT = 7_200;
 const PORTS = { registry: 7_100, enrol: 7_101, peer: 7_201, registryOps: 9_100, proxyOps: 9_101 } as const;
 
-export function serverFiles(folder: string): ServerFiles {
+export function serverFiles(directory: string): ServerFiles {
   return {
-    folder,
-    registry: join(folder, 'registry.yaml'),
-    proxy: join(folder, 'root-proxy.yaml'),
-    admin: join(folder, 'admin'),
-    proxyIdentity: join(folder, 'p1'),
+    directory,
+    registry: join(directory, 'registry.yaml'),
+    proxy: join(directory, 'root-proxy.yaml'),
+    admin: join(directory, 'admin'),
+    proxyIdentity: join(directory, 'p1'),
   };
 }
 
-/** Writes the configuration of a new server, or changes that of an earlier one where flags say so. Rejects with a CommandError. */
+/** Writes the configuration of a new server, or applies the flags to an existing one. Rejects with a CommandError. */
 export async function prepareFiles(files: ServerFiles, flags: ServerAddresses): Promise<'new' | 'changed' | 'none'> {
   const { host: publicHost, port } = readPublicAddress(flags);
   const isFirst = !existsSync(files.registry);
@@ -61,7 +59,7 @@ export async function prepareFiles(files: ServerFiles, flags: ServerAddresses): 
   }
   if (port !== undefined) change(files.proxy, { listen: `0.0.0.0:${port}` });
   if (flags.acme !== undefined) change(files.registry, { acme: { contact: flags.acme } });
-  if (flags.private !== undefined) openToOthers(files, readPrivateHost(flags.private));
+  if (flags.private !== undefined) exposeToPeers(files, readPrivateHost(flags.private));
   if (isFirst) return 'new';
   return flags.address === undefined && port === undefined && flags.private === undefined ? 'none' : 'changed';
 }
@@ -69,7 +67,7 @@ export async function prepareFiles(files: ServerFiles, flags: ServerAddresses): 
 async function writeFirst(files: ServerFiles, port: number): Promise<void> {
   const problem = await portProblem(port);
   if (problem !== undefined) throw new CommandError(STATUS.failed, problem);
-  makeFolder(files.folder);
+  createServiceDirectory(files.directory);
   const listen = await loopbackAddress(PORTS.registry);
   writeConfig(files.proxy, 'xylem server', {
     id: 'p1',
@@ -78,25 +76,25 @@ async function writeFirst(files: ServerFiles, port: number): Promise<void> {
     peer: { listen: await loopbackAddress(PORTS.peer) },
     identity: { dir: files.proxyIdentity },
     ops: { listen: await loopbackAddress(PORTS.proxyOps) },
-    audit: { file: join(files.folder, 'root-proxy.audit') },
+    audit: { file: join(files.directory, 'root-proxy.audit') },
     log: { level: 'warn' },
   });
-  // Last: it says that the folder is a server's.
+  // Write this file last, because its presence marks the directory as initialized.
   writeConfig(files.registry, 'xylem server', {
     id: 'r1',
     root: hostPort(reachableHost('0.0.0.0:0'), port),
     listen,
     enrol: { listen: await loopbackAddress(PORTS.enrol) },
-    dataDir: files.folder,
-    store: { kind: 'embedded', dataDir: files.folder },
+    dataDir: files.directory,
+    store: { kind: 'embedded', dataDir: files.directory },
     ops: { listen: await loopbackAddress(PORTS.registryOps) },
-    audit: { file: join(files.folder, 'registry.audit') },
+    audit: { file: join(files.directory, 'registry.audit') },
     log: { level: 'warn' },
   });
 }
 
-/** Lets root proxies on other machines in: by mutual TLS, as with services of their own. */
-function openToOthers({ registry, proxy }: ServerFiles, host: string): void {
+/** Opens the registry, enrolment and peer listeners to root proxies on other machines, which authenticate with mTLS. */
+function exposeToPeers({ registry, proxy }: ServerFiles, host: string): void {
   const everywhere = (file: string, path: readonly string[]): string =>
     `0.0.0.0:${/:(\d+)$/.exec(readText(file, path))?.[1] ?? 0}`;
   const enrol = everywhere(registry, ['enrol', 'listen']);
@@ -111,7 +109,7 @@ function readText(file: string, path: readonly string[]): string {
   return typeof value === 'string' ? value : '';
 }
 
-/** Keeps comments and whatever else a person wrote. */
+/** Sets top-level keys in a YAML file, preserving comments and other keys. */
 function change(file: string, keys: Readonly<Record<string, unknown>>): void {
   const document = parseDocument(readTextFile(file));
   for (const [key, value] of Object.entries(keys)) document.set(key, document.createNode(value));
@@ -150,8 +148,5 @@ function readPort(text: string): number {
 function hostPort(host: string, port: number): string {
   const text = formatHostPort({ host, port });
   if (parseHostPort(text) !== undefined) return text;
-  throw new CommandError(
-    STATUS.usage,
-    `${JSON.stringify(host)} is not the name or address of a machine, without a port`,
-  );
+  throw new CommandError(STATUS.usage, `${JSON.stringify(host)} is not a valid host name or IP address`);
 }

@@ -30,12 +30,12 @@ export function restoreServerFiles(
 }
 
 function restoreConfiguration(files: ServerFiles, saved: NonNullable<Backup['server']>): readonly string[] {
-  const registry = relocated(saved.registry, saved.directory, files.folder);
-  const proxy = relocated(saved.rootProxy, saved.directory, files.folder);
+  const registry = relocated(saved.registry, saved.directory, files.directory);
+  const proxy = relocated(saved.rootProxy, saved.directory, files.directory);
   if (!existsSync(files.registry)) {
     // The records are in this directory now, wherever the original kept them.
-    registry.set('dataDir', files.folder);
-    registry.set('store', registry.createNode({ kind: 'embedded', dataDir: files.folder }));
+    registry.set('dataDir', files.directory);
+    registry.set('store', registry.createNode({ kind: 'embedded', dataDir: files.directory }));
   }
   // The registry's file goes last: it marks the directory as a server's.
   return [...writeUnlessPresent(files.proxy, String(proxy)), ...writeUnlessPresent(files.registry, String(registry))];

@@ -5,34 +5,39 @@ import { pipeline } from 'node:stream/promises';
 import { messageOf, addressOf } from '@xylem/base';
 import { failWhenCut, KeptConnections, OF_CONNECTION } from '@xylem/connection';
 import { CommandError, STATUS } from '../../terminal/exit.ts';
-import { isPassword, isStranger, shownPassword } from './access.ts';
+import { isProxyPasswordValid, isUntrustedOrigin, readProxyPassword } from './access.ts';
 import type { ProxyAccess } from './access.ts';
-import { carryForPrograms, refuseStranger } from './shared.ts';
-import type { ProxyParts } from './shared.ts';
-import { nodeAt } from './target.ts';
+import { forwardCheckedConnection, untrustedOriginError } from './shared.ts';
+import type { LocalProxyDeps } from './shared.ts';
+import { resolveProxyTarget } from './target.ts';
 
 const ASK_PASSWORD = ['Proxy-Authenticate', 'Basic realm="xylem proxy"'] as const;
 
-/** Serves CONNECT, requests for `http://` addresses, and the PAC file. It listens nowhere: connections are given to it. */
-export function httpProxy(parts: ProxyParts): Server {
-  const { failed } = parts;
+/**
+ * Creates a server for CONNECT, `http://` requests and the PAC file. It does not listen; the caller passes it
+ * connections.
+ */
+export function httpProxy(deps: LocalProxyDeps): Server {
+  const { failed } = deps;
   const agent = new KeptConnections();
   const serve = (request: IncomingMessage, response: ServerResponse): void => {
     const { url = '' } = request;
-    const served = url.startsWith('http://') ? passOn(request, response, agent, parts) : page(request, response, parts);
+    const served = url.startsWith('http://')
+      ? forwardRequest(request, response, agent, deps)
+      : servePacFile(request, response, deps);
     served.catch((error: unknown) => {
       if (response.headersSent || response.destroyed) return void response.destroy();
       failed(error);
-      const { status, headers, text } = refusalOf(error);
+      const { status, headers, text } = errorResponse(error);
       response.writeHead(status, headers).end(text);
     });
   };
   const server = createServer(serve).on('checkContinue', serve);
   server.on('connect', (request: IncomingMessage, socket: Socket, head: Buffer) => {
     socket.on('error', () => undefined);
-    connect(request, socket, head, parts).catch((error: unknown) => {
+    connect(request, socket, head, deps).catch((error: unknown) => {
       failed(error);
-      const { status, headers, text } = refusalOf(error);
+      const { status, headers, text } = errorResponse(error);
       const lines = Object.entries(headers).map(([name, value]) => `${name}: ${value}\r\n`);
       socket.end(`HTTP/1.1 ${status} Refused\r\n${lines.join('')}Connection: close\r\n\r\n${text}`);
     });
@@ -40,42 +45,42 @@ export function httpProxy(parts: ProxyParts): Server {
   return server;
 }
 
-async function connect(request: IncomingMessage, socket: Socket, head: Buffer, parts: ProxyParts): Promise<void> {
-  assertPassword(request, parts.access);
-  const target = await nodeAt(request.url ?? '', parts.leaves);
-  const lane = await parts.dialler.dial(target);
+async function connect(request: IncomingMessage, socket: Socket, head: Buffer, deps: LocalProxyDeps): Promise<void> {
+  assertPassword(request, deps.access);
+  const target = await resolveProxyTarget(request.url ?? '', deps.leaves);
+  const lane = await deps.dialler.dial(target);
   socket.write('HTTP/1.1 200 Connection established\r\n\r\n');
   if (head.length > 0) socket.unshift(head);
-  carryForPrograms(socket, lane, addressOf(target), { ...parts, by: 'CONNECT' });
+  forwardCheckedConnection(socket, lane, addressOf(target), { ...deps, by: 'CONNECT' });
 }
 
-/** Asks the node for what the client asks the proxy for. */
-async function passOn(
+/** Forwards a plain HTTP request to the node and streams the response back. */
+async function forwardRequest(
   request: IncomingMessage,
   response: ServerResponse,
   agent: KeptConnections,
-  { access, leaves, dialler }: ProxyParts,
+  { access, leaves, dialler }: LocalProxyDeps,
 ): Promise<void> {
   assertPassword(request, access);
   const { origin, 'transfer-encoding': encoding } = request.headers;
   const wanted = new URL(request.url ?? '');
-  const target = await nodeAt(`${wanted.hostname}:${wanted.port || 80}`, leaves);
-  if (origin !== undefined && isStranger(access, origin, await leaves.all())) {
-    throw refuseStranger(origin, wanted.hostname);
+  const target = await resolveProxyTarget(`${wanted.hostname}:${wanted.port || 80}`, leaves);
+  if (origin !== undefined && isUntrustedOrigin(access, origin, await leaves.all())) {
+    throw untrustedOriginError(origin, wanted.hostname);
   }
-  const headers = ['Host', wanted.host, ...passedOn(request.rawHeaders, 'host')];
+  const headers = ['Host', wanted.host, ...endToEndHeaders(request.rawHeaders, 'host')];
   if (encoding !== undefined) headers.push('Transfer-Encoding', 'chunked');
-  if (asksFirst(request)) headers.push('Expect', '100-continue');
+  if (expectsContinue(request)) headers.push('Expect', '100-continue');
   const { method } = request;
   const path = `${wanted.pathname}${wanted.search}`;
   const way = { name: addressOf(target), dial: () => dialler.open(target) };
   const options = { agent, way, method, path, headers };
-  const answer = await answerTo(request, response, options);
-  response.writeHead(answer.statusCode ?? 502, answer.statusMessage, passedOn(answer.rawHeaders));
+  const answer = await sendRequest(request, response, options);
+  response.writeHead(answer.statusCode ?? 502, answer.statusMessage, endToEndHeaders(answer.rawHeaders));
   await pipeline(answer, response);
 }
 
-async function answerTo(
+async function sendRequest(
   request: IncomingMessage,
   response: ServerResponse,
   options: RequestOptions,
@@ -86,7 +91,7 @@ async function answerTo(
     const { promise, resolve, reject } = Promise.withResolvers<IncomingMessage>();
     const asked = ask(options).on('error', reject);
     asked.once('response', (answer) => resolve(failWhenCut(asked, answer)));
-    let isBodyHeld = asksFirst(request);
+    let isBodyHeld = expectsContinue(request);
     asked.once('continue', () => {
       isBodyHeld = false;
       response.writeContinue();
@@ -99,28 +104,35 @@ async function answerTo(
     try {
       return await promise;
     } catch (error) {
-      // The node closed a free connection just when it was used again.
+      // Retry if the node closed a pooled connection just as it was reused.
       if (!asked.reusedSocket || !isRepeatable || response.destroyed) throw error;
     }
   }
 }
 
-/** Whether the client sends its body only when the node wants it. */
-function asksFirst({ headers, httpVersion }: IncomingMessage): boolean {
+/** Reports whether the client waits for 100 Continue before it sends the body. */
+function expectsContinue({ headers, httpVersion }: IncomingMessage): boolean {
   return headers.expect !== undefined && httpVersion === '1.1';
 }
 
-/** What the proxy has to say itself. Only for requests to its own address: the name of a stranger may lead here, too. */
-async function page(request: IncomingMessage, response: ServerResponse, { leaves }: ProxyParts): Promise<void> {
+/** Serves the PAC file. The Host header must be the proxy's own address, which prevents DNS rebinding. */
+async function servePacFile(
+  request: IncomingMessage,
+  response: ServerResponse,
+  { leaves }: LocalProxyDeps,
+): Promise<void> {
   const { localPort } = request.socket;
   const address = `127.0.0.1:${localPort}`;
   const isOwn = [address, `localhost:${localPort}`].includes(request.headers.host ?? '');
   if (!isOwn || request.method !== 'GET' || request.url !== '/proxy.pac') {
-    throw new CommandError(STATUS.noHost, `this is a proxy; browsers find its settings at http://${address}/proxy.pac`);
+    throw new CommandError(
+      STATUS.noHost,
+      `this is a proxy server; its auto-configuration file is at http://${address}/proxy.pac`,
+    );
   }
   const headers = {
     'Content-Type': 'application/x-ns-proxy-autoconfig',
-    // No page may run it as a script, to learn names.
+    // Prevent web pages from loading the file as a script to learn the site names.
     'X-Content-Type-Options': 'nosniff',
     'Cross-Origin-Resource-Policy': 'same-origin',
   };
@@ -128,17 +140,17 @@ async function page(request: IncomingMessage, response: ServerResponse, { leaves
 }
 
 function assertPassword(request: IncomingMessage, access: ProxyAccess): void {
-  if (!isPassword(access, shownPassword(request))) throw new PasswordError();
+  if (!isProxyPasswordValid(access, readProxyPassword(request))) throw new PasswordError();
 }
 
 class PasswordError extends CommandError {
   constructor() {
-    super(STATUS.denied, 'this proxy asks for its password; any user name will do');
+    super(STATUS.denied, 'proxy password required; the user name is ignored');
   }
 }
 
-/** Names and values in turn, without those of the connection they came on. */
-function passedOn(rawHeaders: readonly string[], ...others: readonly string[]): string[] {
+/** Returns the raw header list without hop-by-hop headers and those named in `others`. */
+function endToEndHeaders(rawHeaders: readonly string[], ...others: readonly string[]): string[] {
   const named = new Set(others);
   for (let index = 0; index < rawHeaders.length; index += 2) {
     if (rawHeaders[index]?.toLowerCase() !== 'connection') continue;
@@ -157,7 +169,7 @@ const HTTP_STATUS: ReadonlyMap<number, number> = new Map([
   [STATUS.temporary, 504],
 ]);
 
-function refusalOf(error: unknown) {
+function errorResponse(error: unknown) {
   const text = `xylem: ${messageOf(error)}\n`;
   const status = error instanceof CommandError ? (HTTP_STATUS.get(error.status) ?? 502) : 502;
   const headers = { 'Content-Type': 'text/plain; charset=utf-8', 'Content-Length': Buffer.byteLength(text) };

@@ -2,39 +2,40 @@ import type { Socket } from 'node:net';
 import type { Side } from '@xylem/connection';
 import type { Dialler } from '../../client/dialler.ts';
 import { CommandError, STATUS } from '../../terminal/exit.ts';
-import { isStranger } from './access.ts';
+import { isUntrustedOrigin } from './access.ts';
 import type { ProxyAccess } from './access.ts';
-import type { Leaves } from './site-cache.ts';
+import type { SiteCache } from './site-cache.ts';
 
-export interface ProxyParts {
+export interface LocalProxyDeps {
   readonly dialler: Dialler;
   readonly access: ProxyAccess;
-  readonly leaves: Leaves;
-  /** Told of each request that failed. */
+  readonly leaves: SiteCache;
+  /** Called for each failed request. */
   readonly failed: (error: unknown) => void;
 }
 
 const FIRST_LINE = /^[A-Z]+ .* HTTP\/1\.[01]\r\n/;
-/** A first line that has not ended yet. */
+/** Matches an incomplete HTTP request line. */
 const BEGUN = /^[A-Z]+(?: .*)?\r?$/;
 const END_OF_HEAD = '\r\n\r\n';
-/** More than servers take. */
+/** Larger than the header limit of common HTTP servers. */
 const LONGEST_HEAD = 262_144;
 
-export function refuseStranger(origin: string, node: string): CommandError {
-  const remedy = `if you trust it: xylem proxy --allow-origin ${origin}`;
-  return new CommandError(STATUS.denied, `a page of ${origin} asks node ${node}; ${remedy}`);
+export function untrustedOriginError(origin: string, node: string): CommandError {
+  const remedy = `to allow this origin: xylem proxy --allow-origin ${origin}`;
+  return new CommandError(STATUS.denied, `blocked a cross-origin request from ${origin} to node ${node}; ${remedy}`);
 }
 
 /**
- * Carries what a program has connected to a node. Browsers come this way for pages of strangers, too: by CONNECT with plain WebSockets, by SOCKS
- * with each `http://` request. Such a connection is cut before its first request is whole, which is when a server would act.
+ * Forwards a tunnelled connection to a node, after checking its first HTTP request. Untrusted web pages can also open
+ * tunnels: through CONNECT for plain WebSockets, and through SOCKS for any `http://` request. Such a connection is
+ * aborted before the request headers are complete, so the server never acts on it.
  */
-export function carryForPrograms(
+export function forwardCheckedConnection(
   socket: Socket,
   side: Side,
   node: string,
-  parts: ProxyParts & { readonly by: 'CONNECT' | 'SOCKS' },
+  deps: LocalProxyDeps & { readonly by: 'CONNECT' | 'SOCKS' },
 ): void {
   let head = '';
   const read = (piece: Buffer): void => {
@@ -42,29 +43,30 @@ export function carryForPrograms(
     const isRequest = FIRST_LINE.test(head) || BEGUN.test(head);
     if (isRequest && !head.includes(END_OF_HEAD) && head.length < LONGEST_HEAD) return;
     socket.off('data', read);
-    const refusal = isRequest ? refusalOf(head, node, parts) : undefined;
+    const refusal = isRequest ? checkRequestHead(head, node, deps) : undefined;
     head = '';
     if (refusal === undefined) return;
     connection.abort('denied', refusal.message);
-    parts.failed(refusal);
+    deps.failed(refusal);
   };
-  // Before the connection's own listener: what this one cuts does not reach the node.
+  // Register this listener before the connection's own, so that rejected data never reaches the node.
   socket.on('data', read);
-  const connection = parts.dialler.carry(side, socket);
+  const connection = deps.dialler.carry(side, socket);
 }
 
-function refusalOf(
+function checkRequestHead(
   head: string,
   node: string,
-  { access, leaves, by }: Parameters<typeof carryForPrograms>[3],
+  { access, leaves, by }: Parameters<typeof forwardCheckedConnection>[3],
 ): CommandError | undefined {
-  if (!head.includes(END_OF_HEAD)) return refuseStranger('an unknown site', node);
+  if (!head.includes(END_OF_HEAD)) return untrustedOriginError('an unknown origin', node);
   const valueOf = (name: string): string | undefined =>
     new RegExp(`\\r\\n${name}:[ \\t]*(.*?)[ \\t]*\\r\\n`, 'i').exec(head)?.[1];
   const origin = valueOf('origin');
-  if (origin !== undefined && isStranger(access, origin, leaves.known)) return refuseStranger(origin, node);
-  // What follows on the connection may come from another page.
+  if (origin !== undefined && isUntrustedOrigin(access, origin, leaves.known))
+    return untrustedOriginError(origin, node);
+  // Reject browsers over SOCKS, because later requests on the same connection may come from another origin.
   if (by === 'CONNECT' || valueOf('user-agent')?.startsWith('Mozilla/') !== true) return undefined;
-  const remedy = 'let it use the proxy by its proxy.pac, which keeps pages of strangers away';
-  return new CommandError(STATUS.denied, `a browser asks node ${node} by SOCKS; ${remedy}`);
+  const remedy = 'configure the browser with proxy.pac, so that cross-origin requests can be checked';
+  return new CommandError(STATUS.denied, `blocked a browser request to node ${node} over SOCKS; ${remedy}`);
 }

@@ -1,12 +1,12 @@
-import { learnNames } from '../../client/root-proxy-client.ts';
+import { fetchNames } from '../../client/root-proxy-client.ts';
 import type { ClientConfig } from '../../client/config.ts';
-import { knownNames } from '../../client/name-cache.ts';
+import { readCachedNames } from '../../client/name-cache.ts';
 
-/** An unknown name does not ask the root cluster again sooner. */
+/** Minimum interval between refreshes from the root cluster. */
 const FRESH_MS = 10_000;
 
-/** The leaf clusters with nodes for this user. */
-export class Leaves {
+/** Caches the names of the sites that have nodes available to this user. */
+export class SiteCache {
   readonly #config: ClientConfig;
   #names: ReadonlySet<string>;
   #asking: Promise<void> | undefined;
@@ -14,10 +14,10 @@ export class Leaves {
 
   constructor(config: ClientConfig) {
     this.#config = config;
-    this.#names = leavesOf(knownNames(config.identityDir).nodes);
+    this.#names = siteNames(readCachedNames(config.identityDir).nodes);
   }
 
-  /** As the root cluster said last. */
+  /** The cached names, without a refresh. */
   get known(): ReadonlySet<string> {
     return this.#names;
   }
@@ -26,7 +26,9 @@ export class Leaves {
     return this.#names.has(leaf) || (await this.all()).has(leaf);
   }
 
-  /** As the root cluster says now, or said last when it does not answer. */
+  /**
+   * Returns the names, refreshing them if they are stale. Falls back to the cache if the root cluster is unreachable.
+   */
   async all(): Promise<ReadonlySet<string>> {
     if (performance.now() - this.#askedAt > FRESH_MS) this.#asking ??= this.#ask();
     await this.#asking;
@@ -34,13 +36,13 @@ export class Leaves {
   }
 
   async #ask(): Promise<void> {
-    const names = await learnNames(this.#config).catch(() => undefined);
-    if (names !== undefined) this.#names = leavesOf(names.nodes);
+    const names = await fetchNames(this.#config).catch(() => undefined);
+    if (names !== undefined) this.#names = siteNames(names.nodes);
     this.#askedAt = performance.now();
     this.#asking = undefined;
   }
 }
 
-function leavesOf(nodes: readonly string[]): ReadonlySet<string> {
+function siteNames(nodes: readonly string[]): ReadonlySet<string> {
   return new Set(nodes.map((name) => name.split('.')[1] ?? '').toSorted());
 }

@@ -6,21 +6,21 @@ import { Flows, udpSocket } from '@xylem/connection';
 import type { DatagramSide } from '@xylem/connection';
 import { CommandError, STATUS } from '../../terminal/exit.ts';
 import { LOOPBACK } from '../local-port.ts';
-import { isPassword } from './access.ts';
+import { isProxyPasswordValid } from './access.ts';
 import type { ProxyAccess } from './access.ts';
-import { carryForPrograms } from './shared.ts';
-import type { ProxyParts } from './shared.ts';
-import { nodeAt } from './target.ts';
+import { forwardCheckedConnection } from './shared.ts';
+import type { LocalProxyDeps } from './shared.ts';
+import { resolveProxyTarget } from './target.ts';
 
 /** SOCKS 5 (RFC 1928) with CONNECT and UDP ASSOCIATE, and user name and password (RFC 1929). */
-export const VERSION = 5;
+export const SOCKS_VERSION = 5;
 const NO_PASSWORD = 0;
 const PASSWORD = 2;
 const NO_METHOD = 0xff;
 const CONNECT = 1;
 const ASSOCIATE = 3;
 const NAME = 3;
-/** Bytes of an address by its type. */
+/** Address length in bytes for each address type. */
 const ADDRESS_BYTES: Readonly<Record<number, number>> = { 1: 4, 4: 16 };
 
 const REPLY = {
@@ -33,25 +33,29 @@ const REPLY = {
   unknownAddress: 8,
 } as const;
 
-/** Takes a connection over whose first byte, not read yet, is VERSION. Rejects with a CommandError after it has answered. */
-export async function serveSocks(socket: Socket, parts: ProxyParts): Promise<void> {
-  await authenticate(socket, parts.access);
+/**
+ * Serves a SOCKS5 connection whose first byte is still unread. On failure, replies to the client and rejects with a
+ * CommandError.
+ */
+export async function serveSocks(socket: Socket, deps: LocalProxyDeps): Promise<void> {
+  await authenticate(socket, deps.access);
   const [, command, , kind = 0] = await take(socket, 4);
   const isName = kind === NAME;
   const length = isName ? (await take(socket, 1))[0] : ADDRESS_BYTES[kind];
   const host = await take(socket, length ?? 0);
   const port = (await take(socket, 2)).readUInt16BE();
-  if (command === ASSOCIATE) return void socket.write(reply(REPLY.done, await associate(socket, parts)));
-  if (command !== CONNECT) return refuse(socket, REPLY.unknownCommand, 'SOCKS: this proxy opens no port for others');
+  if (command === ASSOCIATE) return void socket.write(reply(REPLY.done, await associate(socket, deps)));
+  if (command !== CONNECT)
+    return refuse(socket, REPLY.unknownCommand, 'SOCKS: only CONNECT and UDP ASSOCIATE are supported');
   if (!isName) {
     const remedy = 'let the proxy resolve names: socks5h:// instead of socks5://';
-    return refuse(socket, REPLY.unknownAddress, `SOCKS: an address came instead of a name; ${remedy}`);
+    return refuse(socket, REPLY.unknownAddress, `SOCKS: received an IP address instead of a host name; ${remedy}`);
   }
   try {
-    const target = await nodeAt(`${host.toString('latin1')}:${port}`, parts.leaves);
-    const lane = await parts.dialler.dial(target);
+    const target = await resolveProxyTarget(`${host.toString('latin1')}:${port}`, deps.leaves);
+    const lane = await deps.dialler.dial(target);
     socket.write(reply(REPLY.done));
-    carryForPrograms(socket, lane, addressOf(target), { ...parts, by: 'SOCKS' });
+    forwardCheckedConnection(socket, lane, addressOf(target), { ...deps, by: 'SOCKS' });
   } catch (error) {
     socket.end(reply(replyTo(error)));
     throw error;
@@ -63,27 +67,28 @@ async function authenticate(socket: Socket, access: ProxyAccess): Promise<void> 
   const methods = await take(socket, count);
   const method = access.password === undefined ? NO_PASSWORD : PASSWORD;
   if (!methods.includes(method)) {
-    socket.end(Buffer.from([VERSION, NO_METHOD]));
-    throw new CommandError(STATUS.denied, 'SOCKS: a program came without the password; give it one');
+    socket.end(Buffer.from([SOCKS_VERSION, NO_METHOD]));
+    throw new CommandError(STATUS.denied, 'SOCKS: authentication failed; configure the client with the proxy password');
   }
-  socket.write(Buffer.from([VERSION, method]));
+  socket.write(Buffer.from([SOCKS_VERSION, method]));
   if (method === NO_PASSWORD) return;
   const [, nameBytes = 0] = await take(socket, 2);
   await take(socket, nameBytes);
   const [passwordBytes = 0] = await take(socket, 1);
-  const isRight = isPassword(access, (await take(socket, passwordBytes)).toString());
+  const isRight = isProxyPasswordValid(access, (await take(socket, passwordBytes)).toString());
   socket.write(Buffer.from([1, isRight ? 0 : 1]));
   if (isRight) return;
   socket.end();
-  throw new CommandError(STATUS.denied, 'SOCKS: a program came with a wrong password');
+  throw new CommandError(STATUS.denied, 'SOCKS: the client sent a wrong password');
 }
 
-/** Exactly so many bytes. Rejects when the other end has gone before. */
+/** Reads exactly `bytes` bytes. Rejects if the client disconnects first. */
 async function take(socket: Socket, bytes: number): Promise<Buffer> {
   for (;;) {
     const taken: unknown = bytes === 0 ? Buffer.alloc(0) : socket.read(bytes);
     if (Buffer.isBuffer(taken) && taken.length === bytes) return taken;
-    if (socket.readableEnded || socket.destroyed) throw new CommandError(STATUS.failed, 'SOCKS: a program hung up');
+    if (socket.readableEnded || socket.destroyed)
+      throw new CommandError(STATUS.failed, 'SOCKS: the client closed the connection');
     const over = new AbortController();
     await Promise.race([
       once(socket, 'readable', { signal: over.signal }),
@@ -99,10 +104,10 @@ function refuse(socket: Socket, code: number, detail: string): never {
   throw new CommandError(STATUS.usage, detail);
 }
 
-/** @param port Of loopback, where datagrams go; no client needs another address of ours. */
+/** Builds a SOCKS reply. `port` is the loopback UDP relay port, and is needed only for UDP ASSOCIATE. */
 function reply(code: number, port = 0): Buffer {
   const address = port === 0 ? [0, 0, 0, 0] : LOOPBACK.split('.').map(Number);
-  return Buffer.from([VERSION, code, 0, 1, ...address, port >> 8, port & 0xff]);
+  return Buffer.from([SOCKS_VERSION, code, 0, 1, ...address, port >> 8, port & 0xff]);
 }
 
 function replyTo(error: unknown): number {
@@ -112,20 +117,20 @@ function replyTo(error: unknown): number {
   return status === STATUS.unavailable ? REPLY.refused : REPLY.failed;
 }
 
-/** Two bytes that are zero, the number of a fragment, and the kind of the address: a name. */
+/** UDP request header: two reserved bytes, fragment number 0, and the address type for a domain name. */
 const NAMED = Buffer.from([0, 0, 0, 3]);
 
 /**
- * Carries the datagrams of one program (RFC 1928, 7) until it closes `socket`. Each node and port that it names is a flow of its own.
+ * Relays one client's datagrams (RFC 1928, section 7) until it closes `socket`. Each destination gets its own flow.
  *
- * @returns The UDP port of loopback that the program is to send to.
+ * @returns The loopback UDP port that the client must send to.
  */
-async function associate(socket: Socket, parts: ProxyParts): Promise<number> {
+async function associate(socket: Socket, deps: LocalProxyDeps): Promise<number> {
   const udp = udpSocket(LOOPBACK);
   udp.bind(0, LOOPBACK);
   await once(udp, 'listening');
   const flows = new Flows();
-  udp.on('message', (datagram, from) => receive(udp, flows, datagram, from, parts));
+  udp.on('message', (datagram, from) => receive(udp, flows, datagram, from, deps));
   udp.on('error', () => undefined);
   socket.once('end', () => socket.end());
   socket.once('close', () => {
@@ -136,23 +141,23 @@ async function associate(socket: Socket, parts: ProxyParts): Promise<number> {
   return udp.address().port;
 }
 
-function receive(udp: UdpSocket, flows: Flows, datagram: Buffer, from: RemoteInfo, parts: ProxyParts): void {
+function receive(udp: UdpSocket, flows: Flows, datagram: Buffer, from: RemoteInfo, deps: LocalProxyDeps): void {
   const start = NAMED.length + 1;
   const end = start + (datagram[NAMED.length] ?? 0) + 2;
-  // Fragments, and addresses instead of names, lead nowhere.
+  // Drop fragments, and datagrams addressed by IP instead of by name.
   if (datagram.length < end || !datagram.subarray(0, NAMED.length).equals(NAMED)) return;
   const [head, host] = [datagram.subarray(0, end), datagram.toString('latin1', start, end - 2)];
   const address = `${host}:${datagram.readUInt16BE(end - 2)}`;
   const answer = (sent: Buffer): void => udp.send([head, sent], from.port, from.address, () => undefined);
   const open = async (flow: DatagramSide): Promise<void> => {
     try {
-      const rejection = await parts.access.users.checkSender(from.address, from.port);
+      const rejection = await deps.access.users.checkSender(from.address, from.port);
       if (rejection !== undefined) throw new Error(`dropped a datagram: ${rejection}`);
-      const { node, leaf, port } = await nodeAt(address, parts.leaves);
-      parts.dialler.carry(await parts.dialler.dial({ node, leaf, port: udpPort(port) }), flow);
+      const { node, leaf, port } = await resolveProxyTarget(address, deps.leaves);
+      deps.dialler.carry(await deps.dialler.dial({ node, leaf, port: udpPort(port) }), flow);
     } catch (error) {
       flow.fail('the dial failed');
-      parts.failed(error);
+      deps.failed(error);
     }
   };
   flows.receive(`${from.port} ${address}`, datagram.subarray(end), answer, (flow) => void open(flow));
