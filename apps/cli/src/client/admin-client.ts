@@ -80,9 +80,9 @@ function parseTimeout({ timeoutMs }: AdminFlags): number {
 }
 
 function registryAddresses({ registry }: AdminFlags, directory: string): readonly string[] {
-  const said = registry ?? adminEnvironment().registries ?? [localRegistryAddress(directory) ?? DEFAULT_REGISTRY];
-  const wrong = said.find((text) => (parseHostPort(text)?.port ?? 0) === 0);
-  if (wrong === undefined) return said;
+  const configured = registry ?? adminEnvironment().registries ?? [localRegistryAddress(directory) ?? DEFAULT_REGISTRY];
+  const wrong = configured.find((text) => (parseHostPort(text)?.port ?? 0) === 0);
+  if (wrong === undefined) return configured;
   const example = `write host:port, for example ${DEFAULT_REGISTRY}`;
   throw new CommandError(STATUS.usage, `invalid --registry address ${JSON.stringify(wrong)}; ${example}`);
 }
@@ -98,17 +98,17 @@ function localRegistryAddress(directory: string): string | undefined {
 
 /** Returns the admin credentials directory: the configured one, or else the only one on this machine. */
 function adminDirectory({ adminDir }: AdminFlags): string {
-  const said = adminDir ?? adminEnvironment().adminDir;
-  if (said !== undefined) return said;
+  const configured = adminDir ?? adminEnvironment().adminDir;
+  if (configured !== undefined) return configured;
   // A registry that runs as its own system user keeps its data below SYSTEM_STATE, not in that user's home.
-  const folder =
+  const parent =
     [stateDirectory(), SYSTEM_STATE].find((state) => localAdminDirectories(state).length > 0) ?? stateDirectory();
-  const [found, ...others] = localAdminDirectories(folder);
+  const [found, ...others] = localAdminDirectories(parent);
   if (found !== undefined && others.length === 0) return found;
   const problem =
     found === undefined
-      ? `no readable administrator credentials found under ${folder}`
-      : `found credentials for ${others.length + 1} registries under ${folder}`;
+      ? `no readable administrator credentials found under ${parent}`
+      : `found credentials for ${others.length + 1} registries under ${parent}`;
   const remedy =
     "run this command as root on the server or a registry host, or set --admin-dir to 'admin' in its data directory";
   throw new CommandError(STATUS.usage, `${problem}; ${remedy}`);
@@ -116,8 +116,8 @@ function adminDirectory({ adminDir }: AdminFlags): string {
 
 function localAdminDirectories(state: string): readonly string[] {
   try {
-    const folders = readdirSync(state).map((name) => join(state, name, 'admin'));
-    return folders.filter((folder) => existsSync(join(folder, 'cert.pem')));
+    const candidates = readdirSync(state).map((name) => join(state, name, 'admin'));
+    return candidates.filter((path) => existsSync(join(path, 'cert.pem')));
   } catch {
     return [];
   }

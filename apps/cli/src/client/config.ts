@@ -89,8 +89,8 @@ export function invokingUserName(): string {
  * defaults to the configuration directory. Throws a CommandError that lists every problem.
  */
 export function loadClientConfig(flags: ConnectionFlags): ClientConfig {
-  const folder = configDirectory();
-  const standard = join(folder, 'client.yaml');
+  const directory = configDirectory();
+  const standard = join(directory, 'client.yaml');
   const file = flags.config ?? pathVariable('XYLEM_CONFIG') ?? (existsSync(standard) ? standard : undefined);
   // An administrator's shell may also set these variables, which are not client settings.
   const env = { ...process.env, XYLEM_ADMIN_DIR: undefined, XYLEM_REGISTRY: undefined };
@@ -99,7 +99,7 @@ export function loadClientConfig(flags: ConnectionFlags): ClientConfig {
     case 'loaded':
       return {
         ...outcome.config,
-        identityDir: outcome.config.identityDir ?? folder,
+        identityDir: outcome.config.identityDir ?? directory,
         isRootGiven: flags.root !== undefined,
       };
     case 'invalid':
@@ -117,13 +117,13 @@ export function loadClientConfig(flags: ConnectionFlags): ClientConfig {
 
 /** Returns the absolute directories in PATH. */
 export function searchPath(): readonly string[] {
-  return (process.env['PATH'] ?? '').split(delimiter).filter((folder) => isAbsolute(folder));
+  return (process.env['PATH'] ?? '').split(delimiter).filter((directory) => isAbsolute(directory));
 }
 
 /** Converts flags back to arguments for a child `xylem` process. Paths are made absolute. */
 export function flagArguments({ config, identityDir, ...flags }: ConnectionFlags): readonly string[] {
-  const folder = identityDir === undefined ? {} : { identityDir: resolve(identityDir) };
-  return toArguments({ ...flags, ...folder }, config && resolve(config));
+  const directory = identityDir === undefined ? {} : { identityDir: resolve(identityDir) };
+  return toArguments({ ...flags, ...directory }, config && resolve(config));
 }
 
 function toArguments(flags: ConnectionFlags, file: string | undefined): string[] {

@@ -108,16 +108,17 @@ export class Dialler {
     lane.send({ $case: 'open', value: { target, hops: 0, traceparent: '', timeoutMs, user: '', userRequest } });
     const answer = await withProgress(`connecting to ${addressOf(target)}`, lane.next(timeoutMs + OUTCOME_MARGIN_MS));
     if (answer?.$case === 'reset') throw resetToError(answer.value);
-    const told = answer?.$case === 'outcome' ? answer.value : undefined;
-    const outcome: DialOutcome = (told && outcomeFromWire(told.code)) ?? (lane.isOpen ? 'timed-out' : 'tunnel-lost');
+    const response = answer?.$case === 'outcome' ? answer.value : undefined;
+    const outcome: DialOutcome =
+      (response && outcomeFromWire(response.code)) ?? (lane.isOpen ? 'timed-out' : 'tunnel-lost');
     if (outcome === 'connected') {
       this.#freeAfterwards(lane);
-      const side = new UsersEnd(lane, this.#resume(target, userRequest, told?.via.at(-1) ?? ''));
+      const side = new UsersEnd(lane, this.#resume(target, userRequest, response?.via.at(-1) ?? ''));
       return onHostKey === undefined ? side : this.#headOf(side, target, userRequest, onHostKey);
     }
-    if (told === undefined) lane.close();
+    if (response === undefined) lane.close();
     else this.#free.put(lane);
-    const detail = told === undefined || told.detail === '' ? '' : `: ${printable(told.detail)}`;
+    const detail = response === undefined || response.detail === '' ? '' : `: ${printable(response.detail)}`;
     const hint = MAY_BE_MISTYPED.has(outcome) ? await this.#hint(target, outcome, onHostKey !== undefined) : '';
     const Failure = outcome === 'tunnel-lost' ? RouteLostError : CommandError;
     throw new Failure(exitStatusForDial(outcome), `${addressOf(target)} ${OUTCOME_TEXT[outcome]}${detail}${hint}`);
@@ -277,9 +278,9 @@ const MAY_BE_MISTYPED: ReadonlySet<DialOutcome> = new Set(['no-such-node', 'no-s
 /** Converts a root proxy's reset to an error. It resets a dial if the login was revoked or if it is shutting down. */
 function resetToError({ reason, detail }: carry.Reset): CommandError {
   const text = `the root proxy rejected the connection: ${printable(detail)}`;
-  const told = reasonFromWire(reason);
-  if (told === 'denied') return new CommandError(STATUS.denied, `${text}; log in again: xylem login`);
-  const Failure = told === 'tunnel-lost' ? RouteLostError : CommandError;
+  const resetReason = reasonFromWire(reason);
+  if (resetReason === 'denied') return new CommandError(STATUS.denied, `${text}; log in again: xylem login`);
+  const Failure = resetReason === 'tunnel-lost' ? RouteLostError : CommandError;
   return new Failure(STATUS.unavailable, text);
 }
 

@@ -27,6 +27,6 @@ export function fromGrpcError(who: string, error: StatusError, remedy = ''): Com
   }
   const status = STATUS_OF_CODE.get(code) ?? STATUS.failed;
   const answer = status === STATUS.denied ? `denied the request: ${error.detail}` : `returned ${error.message}`;
-  const said = PLAIN.has(code) ? printable(error.detail) : `${who} ${printable(answer)}`;
-  return new CommandError(status, remedy === '' ? said : `${said}; ${remedy}`, { cause: error });
+  const message = PLAIN.has(code) ? printable(error.detail) : `${who} ${printable(answer)}`;
+  return new CommandError(status, remedy === '' ? message : `${message}; ${remedy}`, { cause: error });
 }

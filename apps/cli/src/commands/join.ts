@@ -150,10 +150,11 @@ async function planJoin(line: JoinLine, flags: JoinFlags, note: Note): Promise<J
   return { line, address, name, directory, nodes, runner };
 }
 
-function enrolmentAddress({ address }: JoinLine, said: string | undefined): EnrolmentAddress {
-  const chosen = said === undefined ? address : parseHostPort(said);
+function enrolmentAddress({ address }: JoinLine, override: string | undefined): EnrolmentAddress {
+  const chosen = override === undefined ? address : parseHostPort(override);
   if (chosen !== undefined && chosen.port > 0) return chosen;
-  if (said !== undefined) throw new CommandError(STATUS.usage, `--root ${JSON.stringify(said)} is not host:port`);
+  if (override !== undefined)
+    throw new CommandError(STATUS.usage, `--root ${JSON.stringify(override)} is not host:port`);
   throw new CommandError(STATUS.usage, 'the join token contains no address; add --root <load balancer>:7200');
 }
 
@@ -164,8 +165,8 @@ function withProxy(address: EnrolmentAddress, note: Note): EnrolmentAddress {
   return { ...address, via };
 }
 
-function memberName(role: JoinLine['role'], said: string | undefined): string {
-  const name = said ?? defaultMemberName();
+function memberName(role: JoinLine['role'], override: string | undefined): string {
+  const name = override ?? defaultMemberName();
   if (role === 'proxy' ? isProxyName(name) : isName(name)) return name;
   const rule = 'use 1 to 63 of a-z 0-9 -, with no - at the ends, and not enrol, join or registry for a root proxy';
   throw new CommandError(STATUS.usage, `--name ${JSON.stringify(name)} is not a name; ${rule}`);

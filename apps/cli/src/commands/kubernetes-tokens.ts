@@ -116,11 +116,11 @@ const secretObject = z.object({ data: z.record(z.string(), z.string()).default({
 
 /** Returns a Kubernetes API client that authenticates with this pod's service account. */
 function openKubernetes(): Kubernetes {
-  const told = kubernetesEnvironment();
-  if (told === undefined) {
+  const environment = kubernetesEnvironment();
+  if (environment === undefined) {
     throw new CommandError(STATUS.usage, 'this command must run in a Kubernetes pod; elsewhere, use xylem tokens add');
   }
-  const { host, port, account } = told;
+  const { host, port, account } = environment;
   const read = (file: string): string => readFileSync(join(account, file), 'utf8').trim();
   const namespace = `/api/v1/namespaces/${read('namespace')}`;
 

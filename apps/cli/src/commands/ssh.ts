@@ -364,7 +364,7 @@ export function loadSshSetup(self: Command): SshSetup {
  */
 function ownCommand(): readonly string[] {
   const found = searchPath()
-    .map((folder) => join(folder, 'xylem'))
+    .map((directory) => join(directory, 'xylem'))
     .find(isExecutable);
   if (found !== undefined) return [found];
   return selfCommand();

@@ -74,13 +74,13 @@ export class FakeRootProxy {
 
   /** Writes an identity directory and returns its path. */
   async identity(parent: string, identity: Identity, ttlMs = TTL_MS): Promise<string> {
-    const folder = join(parent, JSON.stringify(identity).replace(/\W+/g, '-'));
-    mkdirSync(folder, { recursive: true, mode: 0o700 });
+    const directory = join(parent, JSON.stringify(identity).replace(/\W+/g, '-'));
+    mkdirSync(directory, { recursive: true, mode: 0o700 });
     const issued = await this.#authority.issue(identity, ttlMs);
-    writeCertificateFile(join(folder, 'ca.pem'), issued.ca);
-    writeCertificateFile(join(folder, 'cert.pem'), issued.cert);
-    writeKeyFile(join(folder, 'key.pem'), issued.key.reveal());
-    return folder;
+    writeCertificateFile(join(directory, 'ca.pem'), issued.ca);
+    writeCertificateFile(join(directory, 'cert.pem'), issued.cert);
+    writeKeyFile(join(directory, 'key.pem'), issued.key.reveal());
+    return directory;
   }
 
   /** Returns credentials from the same CA, for a second fake root proxy. */
