@@ -1,4 +1,5 @@
 import { isatty } from 'node:tty';
+import { isDumbTerminal } from './config.ts';
 
 /** The output streams of a command. Tests supply their own implementation. */
 export interface Terminal {
@@ -13,5 +14,5 @@ export interface Terminal {
 
 /** Reports whether a file descriptor is a terminal that supports cursor movement. */
 export function canRedraw(descriptor: number): boolean {
-  return isatty(descriptor) && process.env['TERM'] !== 'dumb';
+  return isatty(descriptor) && !isDumbTerminal();
 }
