@@ -228,11 +228,11 @@ describe('xylem publish', LIMIT, () => {
   };
 
   test('what no rule gives is refused with the remedy', async () => {
-    const none = /publish it nowhere; an administrator can add "publish: \[20000-20099\]" to rule own of the policy/;
+    const none = /but not to publish it; an administrator can add "publish: \[20000-20099\]" to rule own of the policy/;
     assert.match(await publish('db.berlin:5432'), none);
     assert.match(
       await publish('1:docker.berlin:80'),
-      /you may not publish it at 1, but at \d+-\d+, \d+\/udp, \*\.apps/,
+      /does not allow publishing at 1; allowed: \d+-\d+, \d+\/udp, \*\.apps/,
     );
     assert.match(await publish('*.apps.example:docker.berlin:80'), /"\*\.apps\.example" is no host name/);
     assert.match(await publish('echo.berlin:7'), /no rule of the policy allows echo\.berlin:7 to tester/);
