@@ -234,7 +234,11 @@ test(
     const registry = await fixture.registry(t, 'r1', await embedded(t));
     await registry.ready();
     const cases: readonly [Partial<wire.ProxyHello>, wire.RefusalCode, RegExp][] = [
-      [{ minVersion: 7, maxVersion: 9 }, RefusalCode.REFUSAL_CODE_VERSION, /speaks version 1, the proxy 7 to 9/],
+      [
+        { minVersion: 7, maxVersion: 9 },
+        RefusalCode.REFUSAL_CODE_VERSION,
+        /supports protocol version 1, but the root proxy supports 7 to 9/,
+      ],
       [{ proxy: 'P 1' }, RefusalCode.REFUSAL_CODE_INVALID, /proxy "P 1": a name is/],
       [{ proxy: 'p2' }, RefusalCode.REFUSAL_CODE_DENIED, /proxy p2: the certificate is for proxy p1/],
       [{ instanceNonce: '' }, RefusalCode.REFUSAL_CODE_INVALID, /instance_nonce/],
