@@ -38,7 +38,7 @@ describe('buf curl', () => {
         ...registry,
         part: 'p1',
         service: 'xylem.registry.v1.RegistryService',
-        call: ['Session', '{"hello":{}}', /"REFUSAL_CODE_VERSION"[^]*speaks version 1/],
+        call: ['Session', '{"hello":{}}', /"REFUSAL_CODE_VERSION"[^]*supports protocol version 1/],
       },
       {
         ...registry,
