@@ -377,11 +377,11 @@ async function openOwnCredentials(
   return credentials;
 }
 
-/** Constructs and wires all components without listening or connecting. */
-function buildComponents(context: BuildContext): ProxyComponents {
-  const { proxy, config, tuning, telemetry, audit, recorder, tls, enrolment } = context;
+/** Constructs the components that route connections: the registry channel, peers, the tunnel server and the router. */
+function buildCore(context: BuildContext) {
+  const { proxy, config, tuning, telemetry, audit, recorder, tls } = context;
   const { domain } = config;
-  const { liveness = LIVENESS, maxTunnels = MAX_TUNNELS, attachTimeoutMs = ATTACH_TIMEOUT_MS, lifetime = {} } = tuning;
+  const { liveness = LIVENESS, maxTunnels = MAX_TUNNELS, attachTimeoutMs = ATTACH_TIMEOUT_MS } = tuning;
   const runner = makeRunner(context);
   const link = new RegistryChannel(runner);
   const renew: RpcServiceDeps['renew'] = (request) => link.unary(RenewalService.renew, request);
@@ -400,21 +400,25 @@ function buildComponents(context: BuildContext): ProxyComponents {
   tunnelServer.on('opened', (tunnel) => dials.rememberLeaves([tunnel.hello.leaf]));
   tunnelServer.on('closed', (tunnel, end) => dials.tunnelClosed(tunnel, end));
   runner.serve(tunnelServer);
+  return { runner, link, renew, security, peers, lanePool, dials, tunnelServer };
+}
+
+/** Constructs and wires all components without listening or connecting. */
+function buildComponents(context: BuildContext): ProxyComponents {
+  const { proxy, config, tuning, audit, recorder, tls, enrolment } = context;
+  const { attachTimeoutMs = ATTACH_TIMEOUT_MS, lifetime = {} } = tuning;
+  const { renew, lanePool, ...core } = buildCore(context);
+  const { link, security, peers, dials, tunnelServer } = core;
+  const { gate, sessions, revoked } = security;
 
   const overview = new DeploymentOverview({ audit, proxy, tunnelServer, dials, link, peers, tls });
   const live = new LiveConnections(proxy, dials, peers);
   const trail = new ClusterAuditSearch({ proxy, file: config.audit.file, link, peers });
-  const guard = { domain, denied: (denied: DeniedRequest) => recorder.requestDenied(denied) };
+  const guard = { domain: config.domain, denied: (denied: DeniedRequest) => recorder.requestDenied(denied) };
   const services = { guard, dials, tunnelServer, overview, live, trail, gate, sessions, renew };
   const servers = makeServers(context, services, security);
-  const lanes = new ProxyLaneServer({
-    guard,
-    dials,
-    lanePool,
-    revoked,
-    lifetime,
-    clientTimeoutMs: config.limits.clientTimeoutMs,
-  });
+  const { clientTimeoutMs } = config.limits;
+  const lanes = new ProxyLaneServer({ guard, dials, lanePool, revoked, lifetime, clientTimeoutMs });
   const recordings = makeRecordings(context);
   const { ssh, site } = makeUserGateways(context, services, { link, peers, recordings, security });
   const frontDoor = makeHttpServer(context, dials, security, site);
@@ -422,7 +426,7 @@ function buildComponents(context: BuildContext): ProxyComponents {
 
   const { handshakes, laneHandshakes } = makeHandshakeLimiters(config);
   const acceptor = new MtlsAcceptor({
-    domain,
+    domain: config.domain,
     tls,
     handshakeTimeoutMs: attachTimeoutMs,
     recorder,
@@ -447,30 +451,20 @@ function buildComponents(context: BuildContext): ProxyComponents {
     link,
   });
   const registryUpdates = new RegistryUpdateHandler({
+    ...core,
     proxy,
-    domain,
+    domain: config.domain,
     tls,
     audit,
     recorder,
     enrolment,
-    runner,
-    link,
-    tunnelServer,
-    dials,
-    peers,
-    security,
     acceptor,
     published,
   });
   return {
-    runner,
-    link,
-    tunnelServer,
-    dials,
+    ...core,
     lanes,
-    security,
     recordings,
-    peers,
     relays,
     enrolments,
     acceptor,

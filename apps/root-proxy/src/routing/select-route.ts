@@ -63,7 +63,7 @@ export function selectRoute(
   const mayLeave = hops === 0 && (tried.unlisted === undefined || tried.peers.size < MAX_ASKED_FOR_NODE);
   for (const isLast of [false, true]) {
     const here = chooseTunnel(
-      fitting.filter(({ isDraining, isUnresponsive: isUnresponsive }) => (isDraining || isUnresponsive) === isLast),
+      fitting.filter(({ isDraining, isUnresponsive }) => (isDraining || isUnresponsive) === isLast),
       dial,
     );
     if (here !== undefined) return here;

@@ -3,7 +3,7 @@ import { Socket } from 'node:net';
 import { test } from 'node:test';
 import type { AcceptedHello } from './hello.ts';
 import { Tunnel } from './tunnel.ts';
-import type { AgentMessage, ControlStream, TunnelObserver } from './tunnel.ts';
+import type { AgentMessage, ControlStream } from './tunnel.ts';
 
 test('answers to PINGs of the root proxy are read as they come, and whatever else an agent says at a rate', async () => {
   const asked: bigint[] = [];
@@ -28,7 +28,7 @@ test('answers to PINGs of the root proxy are read as they come, and whatever els
       alive: () => undefined,
       rejected: () => undefined,
       ended: () => undefined,
-    } as unknown as TunnelObserver,
+    },
   );
   for (let terminal = 0; terminal < 8; terminal += 1) tunnel.challenge();
   async function* messages() {
