@@ -89,7 +89,7 @@ export {
   readIdentityFolder,
 } from './credentials/identity-directory.ts';
 export type { EnrolmentAddress, StoredIdentity } from './credentials/identity-directory.ts';
-export { IdentityKeeper } from './credentials/identity-manager.ts';
+export { IdentityKeeper } from './credentials/auto-renewing-identity.ts';
 export {
   KeyFileError,
   makePrivateDirectory,

@@ -9,7 +9,7 @@ import { joinByToken } from '../joining/enrolment.ts';
 import { installIdentity, readIdentityFolder } from './identity-directory.ts';
 import type { EnrolmentAddress } from './identity-directory.ts';
 import type { Identity } from '../certificates/identity.ts';
-import type { IdentityKeeper } from './identity-manager.ts';
+import type { IdentityKeeper } from './auto-renewing-identity.ts';
 import { formatJoinToken } from '../joining/join-token.ts';
 import { DOMAIN, FakeEnrolmentServer } from '../testing/fake-enrolment-server.ts';
 

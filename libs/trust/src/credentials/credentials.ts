@@ -7,8 +7,8 @@ import type { EnrolmentAddress, StoredIdentity } from './identity-directory.ts';
 import { isFormat1Certificate } from '../certificates/format-1.ts';
 import { describeIdentity, parseIdentity } from '../certificates/identity.ts';
 import type { Identity } from '../certificates/identity.ts';
-import { IdentityKeeper } from './identity-manager.ts';
-import type { IdentityEvent } from './identity-manager.ts';
+import { IdentityKeeper } from './auto-renewing-identity.ts';
+import type { IdentityEvent } from './auto-renewing-identity.ts';
 import { parseJoinToken } from '../joining/join-token.ts';
 import { KeyFileError, readSecret } from './key-file.ts';
 import { Renewer } from './renewer.ts';
@@ -65,18 +65,18 @@ export async function openCredentials(options: CredentialOptions): Promise<Ident
   const { folder } = options;
   const renewer = new Renewer(folder.directory);
   await joinIfNeeded(options, renewer);
-  const manager = new IdentityKeeper({
+  const renewing = new IdentityKeeper({
     renewer,
     directory: folder.directory,
     addresses: folder.addresses,
     onEvent: options.onNews,
   });
-  const problem = describeMismatch(manager.current().cert, options, `identity.dir: ${folder.directory} holds`);
+  const problem = describeMismatch(renewing.current().cert, options, `identity.dir: ${folder.directory} holds`);
   if (problem !== undefined) {
-    manager.close();
+    renewing.close();
     throw new CredentialError(problem);
   }
-  return manager;
+  return renewing;
 }
 
 /** Returns an error message if the certificate is not for the configured identity, since peers would reject it. */

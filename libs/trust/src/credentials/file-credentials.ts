@@ -3,7 +3,7 @@ import type { Identity } from '../certificates/identity.ts';
 import { derOfPem } from '../certificates/pem.ts';
 import { readOwnUris, verifyCertificate } from '../certificates/verified-certificate.ts';
 import { CredentialError } from './credentials.ts';
-import type { IdentityKeeper } from './identity-manager.ts';
+import type { IdentityKeeper } from './auto-renewing-identity.ts';
 import type { TlsFiles, TlsMaterial } from './tls-material.ts';
 import { fileTlsSource } from './tls-source.ts';
 

@@ -9,7 +9,7 @@ import type { TestContext } from 'node:test';
 import { joinByToken } from '../joining/enrolment.ts';
 import { DOMAIN, FakeEnrolmentServer } from '../testing/fake-enrolment-server.ts';
 import { readIdentityFolder } from './identity-directory.ts';
-import { IdentityKeeper } from './identity-manager.ts';
+import { IdentityKeeper } from './auto-renewing-identity.ts';
 import { Renewer } from './renewer.ts';
 
 /** An agent that has joined a registry which, like the real one, accepts only the newest key or a repetition. */

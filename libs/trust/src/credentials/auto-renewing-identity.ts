@@ -26,7 +26,7 @@ export type IdentityEvent =
   /** The directory's contents are unusable. The previous version stays in use. */
   | { readonly kind: 'folder-broken'; readonly detail: string };
 
-export interface IdentityManagerOptions {
+export interface AutoRenewingIdentityOptions {
   /** A directory that contains an identity. */
   readonly directory: string;
   /** Returns the enrolment addresses to try, in order. Called before each renewal. */
@@ -73,7 +73,7 @@ const POLL_INTERVAL_MS = 2_000;
  * if the directory is unusable.
  */
 export class IdentityKeeper implements TlsSource {
-  readonly #options: IdentityManagerOptions;
+  readonly #options: AutoRenewingIdentityOptions;
   readonly #listeners = new Set<(material: TlsMaterial) => void>();
   readonly #renewer: Renewer;
   #stored: StoredIdentity;
@@ -90,7 +90,7 @@ export class IdentityKeeper implements TlsSource {
   #lastProblem = '';
   #closed = false;
 
-  constructor(options: IdentityManagerOptions) {
+  constructor(options: AutoRenewingIdentityOptions) {
     this.#options = options;
     this.#renewer = options.renewer ?? new Renewer(options.directory);
     this.#stored = this.#renewer.unsaved?.current ?? readIdentityFolder(options.directory);
