@@ -6,6 +6,7 @@ import { setTimeout as pause } from 'node:timers/promises';
 import { GrpcChannel } from '@xylem/grpc';
 import { derOfPem, fileTlsSource, renewIdentity } from '@xylem/trust/pki';
 import type { RecordStore } from '@xylem/store';
+import { freeAddress } from '@xylem/testkit';
 import { AdminService, admin } from '@xylem/wire/admin';
 import { DOMAIN, getEnrolmentAddresses, enrol, makeToken } from './testing/enrolment.ts';
 import { startRegistryWithCa, embedded, createTempDir } from './testing/world.ts';
@@ -43,8 +44,9 @@ class Member {
 
   static async start(t: TestContext, id: string, store: RecordStore): Promise<Member> {
     const dataDir = await createTempDir(t);
-    const running = await startRegistryWithCa(t, id, store, { dataDir });
-    const change = { dataDir, enrol: { listen: `127.0.0.1:${running.enrolPort}` } };
+    // An ephemeral port could be taken by an outgoing connection before the restart.
+    const change = { dataDir, enrol: { listen: await freeAddress() } };
+    const running = await startRegistryWithCa(t, id, store, change);
     return new Member(t, id, store, change, dataDir, running);
   }
 
