@@ -128,6 +128,10 @@ for (const kind of STORES) {
       assert.deepEqual(await revocations(), []);
       await users.put({ ...ALICE, password: 'battery staple', replace: true }, ADMIN);
       assert.deepEqual(await revocations(), ['the password was changed']);
+      const key = 'ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIOMqqnkVzrm0SdG6UOoqKLsabgH5C9okWi0dh2l9GKJl';
+      await users.put({ ...ALICE, password: undefined, sshKeys: [key], replace: true }, ADMIN);
+      await users.put({ ...ALICE, password: undefined, sshKeys: [], replace: true }, ADMIN);
+      assert.deepEqual(await revocations(), ['an SSH key was removed']);
       await users.put({ ...ALICE, password: undefined, disabled: true, replace: true }, ADMIN);
       assert.deepEqual(await revocations(), ['the user was disabled']);
       await users.remove('alice', ADMIN);

@@ -118,7 +118,8 @@ export class UserStore {
       // Changing the password or removing an SSH key revokes existing credentials, in case it was compromised.
       const isKeyGone = record?.sshKeys.some((entry) => !changed.sshKeys.includes(entry)) === true;
       const mustRevoke = changed.disabled || isKeyGone || (password !== undefined && record?.password !== undefined);
-      const reason = changed.disabled ? 'the user was disabled' : 'the password was changed';
+      const credential = password === undefined ? 'an SSH key was removed' : 'the password was changed';
+      const reason = changed.disabled ? 'the user was disabled' : credential;
       const entry = { kind: 'user.put', actor, subject: `user/${update.name}`, details } as const;
       return { record: changed, steps: mustRevoke ? [this.#revocation(update.name, reason)] : [], entry };
     });

@@ -65,6 +65,11 @@ export interface RegistryAuthorizerOptions {
 const ADMIN_LIMITS = { perSecond: 200, burst: 5_000 } as const;
 /** SetPolicy has a lower limit, because parsing a policy blocks the event loop for up to 250 ms. */
 const POLICY_LIMITS = { perSecond: 1, burst: 60 } as const;
+/** Methods that the policy's `admins` cannot call either. */
+const LOCAL_ADMIN_METHODS: ReadonlySet<string> = new Set([
+  '/xylem.admin.v1.AdminService/Backup',
+  '/xylem.admin.v1.AdminService/RotateAuthority',
+]);
 const POLICY_METHOD: RegistryMethodPath = '/xylem.admin.v1.AdminService/SetPolicy';
 const MAX_ADMINS = 1_000;
 
@@ -108,7 +113,8 @@ export class RegistryAuthorizer {
       const detail = `rate limit exceeded for ${name} calling ${method}; try again in ${answer.retryAfterMs} ms`;
       throw new StatusError(Status.RESOURCE_EXHAUSTED, detail);
     }
-    throw this.#denied(method, identity, peer, 'the method is restricted to administrators; see admins in the policy');
+    const remedy = LOCAL_ADMIN_METHODS.has(method) ? 'run the command on a registry host' : 'see admins in the policy';
+    throw this.#denied(method, identity, peer, `the method is restricted to administrators; ${remedy}`);
   }
 
   /**
