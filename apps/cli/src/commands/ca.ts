@@ -14,7 +14,7 @@ const PHASES: Readonly<Record<string, readonly [string, string]>> = {
 };
 
 /** Returns the output of `xylem ca status`. */
-export async function formatCaStatus({ channel, deadlineMs }: Registry, json: boolean, now: number): Promise<string> {
+async function formatCaStatus({ channel, deadlineMs }: Registry, json: boolean, now: number): Promise<string> {
   const answer = await channel.unary(AdminService.getAuthority, {}, deadlineMs);
   return json ? authorityJson(answer) : authorityText(answer, now);
 }
@@ -70,7 +70,7 @@ function behindLines(
 }
 
 /** Moves the CA rotation one step. Returns a description of the new phase and of the next step. */
-export async function rotateAuthority(
+async function rotateAuthority(
   { channel, deadlineMs }: Registry,
   step: 'forward' | 'back',
   force: boolean,

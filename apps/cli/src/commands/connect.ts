@@ -24,7 +24,7 @@ const SSH_EXIT_TIMEOUT_MS = 2_000;
  *
  * @param onHostKey Receives the SSH server's host key before any data from the server.
  */
-export async function connectTo(
+async function connectTo(
   config: ClientConfig,
   target: Target,
   socket: Duplex,

@@ -35,7 +35,7 @@ interface Answer {
  * Checks the identity, each configured root proxy, and then the mesh. Each stage runs only if the previous one allows
  * it.
  */
-export async function diagnose(config: ClientConfig, now: number, found: (finding: Finding) => void): Promise<void> {
+async function diagnose(config: ClientConfig, now: number, found: (finding: Finding) => void): Promise<void> {
   const tls = checkIdentity(config, now, found);
   if (tls === undefined) return;
   const answers: Answer[] = [];

@@ -56,7 +56,7 @@ export function readPort(text: string): number {
  *
  * @param program Command to run. {host}, {port}, {port2} and so on are replaced with the local addresses.
  */
-export async function forward(
+async function forward(
   config: ClientConfig,
   forwards: readonly Forward[],
   users: LocalUsers,

@@ -13,7 +13,7 @@ import type { Terminal } from '../terminal/terminal.ts';
 const IDENTITY = /^(?:leaf\/[a-z0-9-]{1,63}\/agent\/[a-z0-9-]{1,63}|proxy\/[a-z0-9-]{1,63})$/;
 
 /** Returns the output of `xylem identities ls`. */
-export async function listIdentities(registry: Registry, json: boolean, now: number): Promise<string> {
+async function listIdentities(registry: Registry, json: boolean, now: number): Promise<string> {
   const identities = await fetchIdentities(registry);
   if (json) {
     const shown = identities.map(({ identity, generation, issuedAtMs, notAfterMs, state, detail }) => ({
@@ -36,7 +36,7 @@ export async function listIdentities(registry: Registry, json: boolean, now: num
 }
 
 /** Revokes an identity and returns the confirmation message. */
-export async function revokeIdentity(registry: Registry, identity: string, reason: string): Promise<string> {
+async function revokeIdentity(registry: Registry, identity: string, reason: string): Promise<string> {
   const { channel, deadlineMs } = registry;
   const known = await knownIdentities(registry);
   if (!known.includes(identity) && !identity.startsWith('user/admin@') && !(await hasExternalCa(registry))) {

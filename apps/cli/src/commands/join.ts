@@ -78,7 +78,7 @@ const READY = {
 } as const;
 
 /** Enrols this machine in a root cluster and starts its service. Rejects with a CommandError. */
-export async function joinCluster(words: readonly string[], flags: JoinFlags, note: Note): Promise<void> {
+async function joinCluster(words: readonly string[], flags: JoinFlags, note: Note): Promise<void> {
   if (words.length > 0) throw new CommandError(STATUS.usage, TOKEN_AS_ARGUMENT);
   const plan = await planJoin(await readLine(note), flags, note);
   const { directory } = plan;

@@ -49,7 +49,7 @@ function planSecretUpdate(
 }
 
 /** Reconciles the Secret periodically until the process exits. */
-export async function reconcileTokenSecret(
+async function reconcileTokenSecret(
   flags: AdminFlags,
   options: TokenSecretOptions,
   note: (text: string) => void,

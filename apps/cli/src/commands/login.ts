@@ -54,7 +54,7 @@ const LIST_TIMEOUT_MS = 3_000;
 const MAX_LISTED = 5;
 
 /** Logs in, saves the credentials and returns the confirmation message. Rejects with a CommandError. */
-export async function loginUser(options: LoginOptions, ports: LoginPrompts): Promise<string> {
+async function loginUser(options: LoginOptions, ports: LoginPrompts): Promise<string> {
   const directory = resolve(options.directory);
   const addresses = options.root.map(parseRootAddress);
   // Reject a mistyped --access before the password is sent.
@@ -153,7 +153,7 @@ function timeText(ms: number): string {
 }
 
 /** Logs out and returns the confirmation message. Rejects with a CommandError if the login could not be revoked. */
-export async function logOutUser(directory: string): Promise<string> {
+async function logOutUser(directory: string): Promise<string> {
   const outcome = await logOut(directory, proxyTo);
   switch (outcome.kind) {
     case 'nobody':
@@ -173,7 +173,7 @@ export async function logOutUser(directory: string): Promise<string> {
 }
 
 /** The access token of a login, for `xylem login --print-token`. Throws a CommandError when there is none. */
-export function readAccessToken(directory: string): string {
+function readAccessToken(directory: string): string {
   try {
     return `${readFileSync(join(directory, ACCESS_TOKEN_FILE), 'utf8').trim()}\n`;
   } catch (error) {

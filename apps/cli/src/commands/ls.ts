@@ -19,7 +19,7 @@ export interface ListOptions {
 }
 
 /** Returns the output of `xylem ls`: one line per node, including nodes whose agents are offline. */
-export async function listNodes(
+async function listNodes(
   channel: GrpcChannel,
   { identityDir, timeoutMs }: ClientConfig,
   options: ListOptions,

@@ -23,7 +23,7 @@ const HEADER = /^# xylem policy version ([0-9]{1,15})\b.*(?:\r?\n|$)/;
 const ACTING = /\r(?!\n)|[^\P{Cc}\r\n\t]|[\u2028\u2029\u202a-\u202e\u2066-\u2069]/gu;
 
 /** Returns the output of `xylem policy get`. */
-export async function getPolicy({ channel, deadlineMs }: Registry, version: number): Promise<string> {
+async function getPolicy({ channel, deadlineMs }: Registry, version: number): Promise<string> {
   const policy = await channel.unary(AdminService.getPolicy, { version: BigInt(version) }, deadlineMs);
   if (policy.version === 0n) return '# no policy is set: all connections are denied; see docs/operate/policy.md\n';
   const yaml = policy.yaml.replaceAll(ACTING, printable);
@@ -110,10 +110,7 @@ export interface PolicyCheckResult {
 
 const DEFAULT_PORT = 22;
 
-export async function checkPolicy(
-  { channel, deadlineMs }: Registry,
-  options: CheckPolicyOptions,
-): Promise<PolicyCheckResult> {
+async function checkPolicy({ channel, deadlineMs }: Registry, options: CheckPolicyOptions): Promise<PolicyCheckResult> {
   const parsed = parseTarget(options.target, 'optional');
   if (!parsed.ok) throw new CommandError(STATUS.usage, parsed.problem);
   const { node, leaf } = parsed.target;
@@ -135,7 +132,7 @@ export async function checkPolicy(
 }
 
 /** Returns the output of `xylem policy history`. */
-export async function policyHistory({ channel, deadlineMs }: Registry, json: boolean): Promise<string> {
+async function policyHistory({ channel, deadlineMs }: Registry, json: boolean): Promise<string> {
   const { versions } = await channel.unary(AdminService.listPolicies, {}, deadlineMs);
   const shown = versions.map(({ version, setBy, setAtMs }) => ({
     version: Number(version),

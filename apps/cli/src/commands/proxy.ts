@@ -22,12 +22,7 @@ import type { LocalPortFlags } from './local-port-options.ts';
 const SILENT_MS = 60_000;
 
 /** Serves SOCKS 5 and HTTP on one loopback port until it is interrupted. Rejects with a CommandError when it cannot. */
-export async function serveProxy(
-  config: ClientConfig,
-  port: number,
-  access: ProxyAccess,
-  terminal: Terminal,
-): Promise<void> {
+async function serveProxy(config: ClientConfig, port: number, access: ProxyAccess, terminal: Terminal): Promise<void> {
   const note = (text: string): void => terminal.note(text);
   const dialler = new Dialler(config, note);
   const leaves = new SiteCache(config);

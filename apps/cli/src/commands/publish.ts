@@ -23,14 +23,14 @@ function readPublication(text: string): { readonly at: string; readonly to: stri
 }
 
 /** Publishes a node's port and returns a message with the public address. */
-export async function publish(config: ClientConfig, text: string): Promise<string> {
+async function publish(config: ClientConfig, text: string): Promise<string> {
   const { at: wanted, to } = readPublication(text);
   const { at, root } = await ask(config, { at: wanted, to });
   return `${printable(to)} is published at ${addressAt(config, root, at)}\n`;
 }
 
 /** Returns the output of `xylem publish ls`. */
-export async function listPublished(config: ClientConfig, json: boolean): Promise<string> {
+async function listPublished(config: ClientConfig, json: boolean): Promise<string> {
   const { published, root } = await ask(config, {});
   const shown = published.map(({ at, to, user }) => ({ at: addressAt(config, root, at), to, user }));
   if (json) return `${JSON.stringify({ published: shown }, null, 2)}\n`;
@@ -39,7 +39,7 @@ export async function listPublished(config: ClientConfig, json: boolean): Promis
 }
 
 /** Removes a publication. `at` is the address that `xylem publish ls` shows, or only the port. */
-export async function unpublish(config: ClientConfig, at: string): Promise<string> {
+async function unpublish(config: ClientConfig, at: string): Promise<string> {
   const place = /^https:\/\/([^:/]+)/.exec(at)?.[1] ?? /:([^:]+)$/.exec(at)?.[1] ?? at;
   await ask(config, { remove: place });
   return `${printable(place)} is unpublished\n`;

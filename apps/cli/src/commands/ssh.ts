@@ -79,7 +79,7 @@ export function loginOption({ config }: SshSetup): readonly [name: string, value
  * Runs the system's ssh and resolves with its exit status. Rejects with a CommandError if the policy does not allow the
  * login name.
  */
-export async function runSsh(setup: SshSetup, args: readonly string[], note: (text: string) => void): Promise<number> {
+async function runSsh(setup: SshSetup, args: readonly string[], note: (text: string) => void): Promise<number> {
   const asked = resolveDestination(args);
   if (typeof asked === 'number') return asked;
   const { target, user, hasLocalCommand } = asked;
@@ -118,7 +118,7 @@ function formatLoginRejected(node: string, as: string, { logins }: CachedSshLogi
 }
 
 /** Runs the system's scp with `xylem ssh` as its transport, and resolves with its exit status. */
-export async function runScp({ config, xylem }: SshSetup, args: readonly string[]): Promise<number> {
+async function runScp({ config, xylem }: SshSetup, args: readonly string[]): Promise<number> {
   // Without a colon, scp would silently copy to a local file named after the node.
   if (args.length > 1 && !args.some((arg) => arg.includes(':'))) {
     throw new CommandError(
@@ -158,7 +158,7 @@ async function runProgram(program: string, args: readonly string[]): Promise<num
 }
 
 /** Obtains an SSH certificate for `Match exec`. `text` has the form `alice@web.berlin:22`. */
-export async function prepareLogin(config: ClientConfig, text: string, note: (text: string) => void): Promise<void> {
+async function prepareLogin(config: ClientConfig, text: string, note: (text: string) => void): Promise<void> {
   openIdentity(config).close();
   const at = text.lastIndexOf('@');
   const target = text.slice(at + 1);

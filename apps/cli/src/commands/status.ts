@@ -16,7 +16,7 @@ export interface StatusOptions {
 }
 
 /** Returns the output of `xylem status`. */
-export async function showStatus(channel: GrpcChannel, deadlineMs: number, options: StatusOptions): Promise<string> {
+async function showStatus(channel: GrpcChannel, deadlineMs: number, options: StatusOptions): Promise<string> {
   const response = await channel.unary(AccessService.getStatus, {}, deadlineMs);
   const matrix = buildMatrix(response);
   return options.json ? statusJson(withFormat1Fields(matrix, response)) : statusText(matrix, options.color);

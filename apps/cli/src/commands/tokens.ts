@@ -77,7 +77,7 @@ export async function addToken({ channel, deadlineMs }: Registry, request: admin
 }
 
 /** Returns the output of `xylem tokens ls`, which lists the unused tokens. */
-export async function listTokens(registry: Registry, json: boolean, now: number): Promise<string> {
+async function listTokens(registry: Registry, json: boolean, now: number): Promise<string> {
   const tokens = await fetchTokens(registry);
   if (json) {
     const shown = tokens.map((token) => ({ ...describeToken(token), expiresAt: tokenExpiry(token).toISOString() }));
@@ -92,7 +92,7 @@ export async function listTokens(registry: Registry, json: boolean, now: number)
   return `${table([['TOKEN', 'ROLE', 'LEAF', 'NAME', 'ENDS IN', 'FROM', 'MADE BY'], ...rows]).join('\n')}\n`;
 }
 
-export async function removeToken({ channel, deadlineMs }: Registry, fingerprint: string): Promise<string> {
+async function removeToken({ channel, deadlineMs }: Registry, fingerprint: string): Promise<string> {
   const { removed } = await channel.unary(AdminService.removeToken, { fingerprint }, deadlineMs);
   if (removed) return `token ${printable(fingerprint)} is revoked\n`;
   throw new CommandError(STATUS.noHost, `no token ${printable(fingerprint)}; see: xylem tokens ls`);

@@ -17,7 +17,7 @@ const ID_PREFIX_LENGTH = 8;
 const CLEAR = '\u001b[H\u001b[J';
 
 /** Prints the open connections. On a terminal, refreshes the list until interrupted. */
-export async function showConnections(
+async function showConnections(
   channel: GrpcChannel,
   deadlineMs: number,
   terminal: Terminal,
@@ -41,7 +41,7 @@ export async function showConnections(
 }
 
 /** Closes the connection whose ID has the given prefix and returns a confirmation. Rejects with a CommandError. */
-export async function endConnection(channel: GrpcChannel, deadlineMs: number, start: string): Promise<string> {
+async function endConnection(channel: GrpcChannel, deadlineMs: number, start: string): Promise<string> {
   const { connections } = await channel.unary(AccessService.listConnections, {}, deadlineMs);
   const [found, ...others] = connections.filter(({ id }) => id.startsWith(start));
   const quoted = JSON.stringify(start);

@@ -36,7 +36,7 @@ function warningLines(warnings: readonly string[]): string {
 }
 
 /** Rejects with a CommandError if the user already exists. */
-export async function assertUserIsNew(registry: Registry, name: string): Promise<void> {
+async function assertUserIsNew(registry: Registry, name: string): Promise<void> {
   if ((await fetchUser(registry, name)) === undefined) return;
   throw new CommandError(STATUS.failed, `user ${name} already exists; use --replace to update it`);
 }
@@ -68,7 +68,7 @@ export async function addUser(registry: Registry, options: AddUserOptions): Prom
 }
 
 /** Returns the output of `xylem users ls`. */
-export async function listUsers(registry: Registry, json: boolean): Promise<string> {
+async function listUsers(registry: Registry, json: boolean): Promise<string> {
   const users = await fetchUsers(registry);
   if (json) return usersJson(users);
   if (users.length === 0) return 'there are no users; add one: xylem users add <name>\n';
@@ -95,14 +95,14 @@ function usersJson(users: readonly admin.User[]): string {
 }
 
 /** Removes a user and returns the confirmation message. */
-export async function removeUser({ channel, deadlineMs }: Registry, name: string): Promise<string> {
+async function removeUser({ channel, deadlineMs }: Registry, name: string): Promise<string> {
   const { removed, warnings } = await channel.unary(AdminService.removeUser, { name }, deadlineMs);
   if (!removed) throw new CommandError(STATUS.noHost, `user ${name} not found; see: xylem users ls`);
   return `user ${name} is removed: connections are closed, and the certificate and access token are revoked\n${warningLines(warnings)}`;
 }
 
 /** Disables or enables a user and returns the confirmation message. */
-export async function setUserDisabled(registry: Registry, name: string, disabled: boolean): Promise<string> {
+async function setUserDisabled(registry: Registry, name: string, disabled: boolean): Promise<string> {
   const { channel, deadlineMs } = registry;
   if ((await fetchUser(registry, name)) === undefined) {
     throw new CommandError(STATUS.noHost, `user ${name} not found; see: xylem users ls`);
