@@ -1,5 +1,5 @@
 import { httpUrl, loadConfig } from '@xylem/service';
-import type { ConfigInput, ConfigOutcome } from '@xylem/service';
+import type { ConfigInput, ConfigResult } from '@xylem/service';
 import { VERSION } from '@xylem/service/version';
 import * as z from 'zod';
 
@@ -18,7 +18,7 @@ const schema = z.strictObject({
 
 export type DemoConfig = z.output<typeof schema>;
 
-export function readConfig(input: ConfigInput): ConfigOutcome<DemoConfig> {
+export function readConfig(input: ConfigInput): ConfigResult<DemoConfig> {
   return loadConfig(
     { service: 'npm start --', version: VERSION, summary: 'a whole Xylem deployment on this machine', schema },
     input,

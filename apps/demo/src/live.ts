@@ -1,9 +1,9 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import { styleText } from 'node:util';
 import { relative } from 'node:path';
-import { messageOf } from '@xylem/base';
-import { duration, renderMatrix, table } from '@xylem/status';
-import { EVENT, inWords } from '@xylem/service';
+import { errorMessage } from '@xylem/base';
+import { formatApproximateDuration, renderMatrix, formatColumns } from '@xylem/status';
+import { EVENT, formatLogLine } from '@xylem/service';
 import { DOMAIN, Observer, describeExit } from '@xylem/harness';
 import type { Deployment, HostTools, LogLine, Service } from '@xylem/harness';
 import { runSteps } from './check/run.ts';
@@ -46,7 +46,7 @@ function tell({ service, event, level, fields }: LogLine): void {
   const told = service.includes('/') ? OF_AGENTS : OF_ROOT;
   if (!told.has(event) && level !== 'error') return;
   const time = new Date().toISOString();
-  process.stdout.write(inWords(JSON.stringify({ ...fields, time, level, instance: service, event })));
+  process.stdout.write(formatLogLine(JSON.stringify({ ...fields, time, level, instance: service, event })));
 }
 
 function hintLines(deployment: Deployment, directory: string): string[] {
@@ -57,7 +57,7 @@ function hintLines(deployment: Deployment, directory: string): string[] {
       `  kill -9 ${victim.service.pid}`,
       `# root proxy ${victim.id}: everybody finds it again when it is back`,
     ]);
-  return [styleText('bold', `Type in another terminal, in ${directory}`), ...table(rows)];
+  return [styleText('bold', `Type in another terminal, in ${directory}`), ...formatColumns(rows)];
 }
 
 /** Rejects when a part ends that is not started again. */
@@ -92,9 +92,9 @@ async function startAgain(deployment: Deployment, first: Service, start: () => P
     try {
       service = await start();
     } catch (error) {
-      return note(messageOf(error));
+      return note(errorMessage(error));
     }
-    note(`${service.name} started again, ready after ${duration(performance.now() - startedAt)}`);
+    note(`${service.name} started again, ready after ${formatApproximateDuration(performance.now() - startedAt)}`);
   }
 }
 

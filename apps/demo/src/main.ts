@@ -1,4 +1,4 @@
-import { messageOf } from '@xylem/base';
+import { errorMessage } from '@xylem/base';
 import { EXIT } from '@xylem/service';
 import { readConfig } from './config.ts';
 import { demo } from './demo.ts';
@@ -16,7 +16,7 @@ switch (outcome.kind) {
     try {
       process.exitCode = await demo(outcome.config);
     } catch (error) {
-      process.stderr.write(`xylem demo: ${messageOf(error)}\n`);
+      process.stderr.write(`xylem demo: ${errorMessage(error)}\n`);
       process.exitCode = EXIT.operating;
     }
     process.exit();

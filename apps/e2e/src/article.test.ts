@@ -12,7 +12,7 @@ import { join } from 'node:path';
 import { after, before, test } from 'node:test';
 import { connect as tlsConnect } from 'node:tls';
 import { promisify } from 'node:util';
-import type { Matrix } from '@xylem/status';
+import type { StatusMatrix } from '@xylem/status';
 import { EVENT } from '@xylem/service';
 import {
   EchoConnection,
@@ -54,7 +54,7 @@ function live(): readonly string[] {
   return [...deployment.proxies.keys()];
 }
 
-async function fullMesh(): Promise<Matrix> {
+async function fullMesh(): Promise<StatusMatrix> {
   const { reached, matrix } = await observer.until(allClaimed(live(), LEAVES), MESH_DEADLINE_MS);
   assert.ok(
     reached && matrix !== undefined,

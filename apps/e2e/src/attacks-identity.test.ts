@@ -8,7 +8,7 @@ import { connect as connectTls } from 'node:tls';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
 import { StatusError, GrpcChannel } from '@xylem/grpc';
-import { readIdentityFolder } from '@xylem/trust/pki';
+import { readIdentityDirectory } from '@xylem/trust/pki';
 import { EVENT } from '@xylem/service';
 import { rootIn } from '@xylem/testkit';
 import { TunnelService } from '@xylem/wire';
@@ -47,7 +47,7 @@ before(async () => {
     .object({ listen: z.string() })
     .parse(parse(readFileSync(join(deployment.folder, 'r1.yaml'), 'utf8')));
   registryAddress = config.listen;
-  trust = readIdentityFolder(deployment.adminDir).material.ca;
+  trust = readIdentityDirectory(deployment.adminDir).material.ca;
   authority = await Forger.ofStore(deployment.storeEndpoint);
   p1 = await deployment.startProxy('p1');
   services.push(p1.service);

@@ -14,7 +14,7 @@ import { join } from 'node:path';
 import { test } from 'node:test';
 import { GrpcChannel } from '@xylem/grpc';
 import { startEtcd } from '@xylem/testkit';
-import { memoryTlsSource, readIdentityFacts, readIdentityFolder } from '@xylem/trust/pki';
+import { memoryTlsSource, readIdentityMetadata, readIdentityDirectory } from '@xylem/trust/pki';
 import { admin, AdminService } from '@xylem/wire/admin';
 import { parseDocument } from 'yaml';
 import { etcdStore, eventually, Machine, setKeys } from './support/machine.ts';
@@ -26,7 +26,7 @@ const SHORT_CERTIFICATES = { authority: { certificateTtlMs: 30_000 } };
 async function underWriteLoad(dir: string, work: () => Promise<void>): Promise<number> {
   const channel = new GrpcChannel({
     address: String(parseDocument(readFileSync(join(dir, 'registry.yaml'), 'utf8')).get('listen')),
-    tls: memoryTlsSource(readIdentityFolder(join(dir, 'admin')).material),
+    tls: memoryTlsSource(readIdentityDirectory(join(dir, 'admin')).material),
     serverName: 'registry.xylem.internal',
   });
   const state = { added: 0, isDone: false };
@@ -61,8 +61,8 @@ async function revisionOf(machine: Machine): Promise<bigint> {
 async function renews(machine: Machine, name: string): Promise<void> {
   const file = join(machine.home, name, 'leaf-agent.yaml');
   const directory = String(parseDocument(readFileSync(file, 'utf8')).getIn(['identity', 'dir']));
-  const before = readIdentityFacts(directory)?.generation ?? assert.fail(directory);
-  await eventually(() => String((readIdentityFacts(directory)?.generation ?? 0) > before), /true/);
+  const before = readIdentityMetadata(directory)?.generation ?? assert.fail(directory);
+  await eventually(() => String((readIdentityMetadata(directory)?.generation ?? 0) > before), /true/);
 }
 
 test('xylem server is restored on an empty machine, and nobody joins or logs in again', LIMIT, async (t) => {

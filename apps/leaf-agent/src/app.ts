@@ -5,7 +5,7 @@
  * This file wires the agent together and owns its startup and shutdown.
  */
 import { randomUUID } from 'node:crypto';
-import { messageOf, isAgentId, isLeafId } from '@xylem/base';
+import { errorMessage, isAgentId, isLeafId } from '@xylem/base';
 import { openAudit } from '@xylem/trust/audit';
 import type { AuditLog } from '@xylem/trust/audit';
 import { StatementVerifier } from '@xylem/trust/tokens';
@@ -13,7 +13,7 @@ import { openCredentials, CredentialError, readSecret, openFileCredentials } fro
 import type { EnrolmentAddress, ServiceCredentials } from '@xylem/trust/pki';
 import { defaultLeafConfig } from '@xylem/control';
 import type { LeafConfig, LeafStatus } from '@xylem/control';
-import { LastingConnections, socketsDelivered } from '@xylem/connection';
+import { ResumableConnections, waitForSocketDelivery } from '@xylem/connection';
 import { HttpProxy, parseHostPort } from '@xylem/net';
 import {
   OperatingError,
@@ -25,7 +25,7 @@ import {
   credentialHooks,
   observeFileCredentials,
 } from '@xylem/service';
-import type { ConfigOutcome, RunningService, Telemetry, TelemetryOptions } from '@xylem/service';
+import type { ConfigResult, RunningService, Telemetry, TelemetryOptions } from '@xylem/service';
 import { VERSION } from '@xylem/service/version';
 import type { AgentConfig } from './config.ts';
 import { DiscoveryAgent } from './discovery/agent.ts';
@@ -51,7 +51,7 @@ export interface RunningAgent extends RunningService {
   readonly opsPort: number;
   status(): LeafStatus;
   /** Applies the node list of a reloaded configuration. An invalid configuration is logged and ignored. */
-  reconfigure(outcome: ConfigOutcome<AgentConfig>): void;
+  reconfigure(outcome: ConfigResult<AgentConfig>): void;
 }
 
 /** Starts an agent. Rejects with a one-line error if it cannot run. An unreachable load balancer is retried instead. */
@@ -87,7 +87,7 @@ export async function start(config: AgentConfig, overrides: AgentOverrides = {})
     telemetry.log.info(EVENT.serviceStopping);
     const deadline = performance.now() + config.drain.deadlineMs;
     await agent.leave(config.drain.deadlineMs);
-    await socketsDelivered(deadline - performance.now());
+    await waitForSocketDelivery(deadline - performance.now());
     tls.close();
     await audit.close();
     await ops.close();
@@ -113,7 +113,7 @@ async function openAgentAudit(config: AgentConfig, telemetry: Telemetry): Promis
   const { audit, leaf, agent } = config;
   const settings = { file: audit.file, service: 'leaf-agent', instance: `${leaf}/${agent}`, ...auditHooks(telemetry) };
   return openAudit(settings).catch((error: unknown) => {
-    throw new OperatingError(`audit.file: ${messageOf(error)}`, { cause: error });
+    throw new OperatingError(`audit.file: ${errorMessage(error)}`, { cause: error });
   });
 }
 
@@ -159,7 +159,7 @@ function createAgent(
         admission: new AgentDialAuthorizer({ domain, leaf, trust, verifier, policy }),
         telemetry: new DialTelemetry(telemetry, audit),
         lanes: new AgentLanePool({ root, proxy, domain, tls, refusal: (peer) => policy.refusal(peer) }),
-        lasting: new LastingConnections(),
+        lasting: new ResumableConnections(),
         hostKeys: new HostKeyStore({ directory: config.identity.dir, resolve: overrides.resolve }),
         own: () => tls.current(),
         maxConnectionsPerTunnel: config.maxConnectionsPerTunnel,
@@ -197,7 +197,7 @@ async function openAgentCredentials(
       addresses: () => enrol,
       joinCommand: `xylem join --name ${agent} --dir ${identity.dir}`,
     },
-    onNews: hooks.onNews,
+    onEvent: hooks.onEvent,
   });
   hooks.observe(credentials);
   return credentials;
@@ -216,6 +216,6 @@ async function openHttpProxy({ proxyFile, root }: AgentConfig): Promise<HttpProx
     return url === undefined ? httpProxyFor(root) : new HttpProxy(url.reveal());
   } catch (error) {
     const key = proxyFile === undefined ? 'HTTPS_PROXY' : `proxyFile: ${proxyFile}`;
-    throw new CredentialError(`${key}: ${messageOf(error)}`, { cause: error });
+    throw new CredentialError(`${key}: ${errorMessage(error)}`, { cause: error });
   }
 }

@@ -9,7 +9,7 @@ import {
   tlsFileDefaults,
   tlsFileKeys,
 } from '@xylem/service';
-import type { ConfigInput, ConfigOutcome } from '@xylem/service';
+import type { ConfigInput, ConfigResult } from '@xylem/service';
 import { VERSION } from '@xylem/service/version';
 import * as z from 'zod';
 import { LEGACY_KEYS } from './legacy-keys.ts';
@@ -81,7 +81,7 @@ export const AGENT_CONFIG = {
 };
 
 /** Loads the configuration from the file, environment and flags. Every problem is reported with its key. */
-export function loadAgentConfig(input: ConfigInput): ConfigOutcome<AgentConfig> {
+export function loadAgentConfig(input: ConfigInput): ConfigResult<AgentConfig> {
   return loadConfig(AGENT_CONFIG, input);
 }
 

@@ -2,7 +2,7 @@
 import { watchFile } from 'node:fs';
 import { isCredentialProblem } from '@xylem/trust/pki';
 import { runService } from '@xylem/service';
-import type { ConfigOutcome } from '@xylem/service';
+import type { ConfigResult } from '@xylem/service';
 import { start } from './app.ts';
 import type { RunningAgent } from './app.ts';
 import { loadAgentConfig } from './config.ts';
@@ -12,7 +12,7 @@ import type { AgentConfig } from './config.ts';
 const STOP_MARGIN_MS = 10_000;
 const POLL_INTERVAL_MS = 1_000;
 
-const load = (): ConfigOutcome<AgentConfig> => loadAgentConfig({ argv: process.argv.slice(2), env: process.env });
+const load = (): ConfigResult<AgentConfig> => loadAgentConfig({ argv: process.argv.slice(2), env: process.env });
 
 /** Reloads `nodes` whenever the configuration file changes. All other keys require a restart. */
 function watchNodes(agent: RunningAgent): void {

@@ -4,9 +4,9 @@ import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, afterEach, before, beforeEach, describe, test } from 'node:test';
-import { askForDial, unsignedDial } from '@xylem/trust/tokens';
-import type { Session } from '@xylem/trust/tokens';
-import { CertificateIssuer, makeRoot, loginOf } from '@xylem/trust/pki';
+import { createSignedDialRequest, unsignedDial } from '@xylem/trust/tokens';
+import type { SessionStatement } from '@xylem/trust/tokens';
+import { CertificateIssuer, createRootCa, loginRevocationName } from '@xylem/trust/pki';
 import type { Policy } from '@xylem/trust/policy';
 import { carry } from '@xylem/wire';
 import type { tunnel } from '@xylem/wire';
@@ -83,7 +83,7 @@ describe('an agent with a malicious root proxy', { timeout: 60_000 }, () => {
   const signedBy = async (user: string, name = 'web', port = 80): Promise<carry.UserRequest> => {
     const { ca, cert, key } = await identity.authority.issue({ kind: 'user', user }, 60 * MINUTE_MS);
     const own = { ca, cert, key: key.reveal() };
-    const asked = askForDial(own, 'xylem.internal', 'p1', { leaf: 'berlin', node: name, port });
+    const asked = createSignedDialRequest(own, 'xylem.internal', 'p1', { leaf: 'berlin', node: name, port });
     assert.ok(typeof asked !== 'string');
     return asked;
   };
@@ -165,7 +165,7 @@ describe('an agent with a malicious root proxy', { timeout: 60_000 }, () => {
       'a user whom another authority vouches for',
       async () => {
         const stranger = SigningRegistry.of(
-          new CertificateIssuer({ domain: 'xylem.internal', root: await makeRoot('xylem.internal') }),
+          new CertificateIssuer({ domain: 'xylem.internal', root: await createRootCa('xylem.internal') }),
         );
         return bySession(stranger.session(), ALICE);
       },
@@ -237,9 +237,9 @@ describe('an agent with a malicious root proxy', { timeout: 60_000 }, () => {
     });
   }
 
-  const REVOCATIONS: readonly (readonly [identity: string, changes: Partial<Session>])[] = [
+  const REVOCATIONS: readonly (readonly [identity: string, changes: Partial<SessionStatement>])[] = [
     ['user/alice', {}],
-    [loginOf('user/alice', LOGIN_AT_MS), {}],
+    [loginRevocationName('user/alice', LOGIN_AT_MS), {}],
     ['proxy/p2', { proxy: 'p2' }],
   ];
   for (const [revoked, changes] of REVOCATIONS) {
@@ -334,7 +334,7 @@ describe('an agent with a malicious root proxy', { timeout: 60_000 }, () => {
         'that another authority signed',
         async () => {
           const other = SigningRegistry.of(
-            new CertificateIssuer({ domain: 'xylem.internal', root: await makeRoot('xylem.internal') }),
+            new CertificateIssuer({ domain: 'xylem.internal', root: await createRootCa('xylem.internal') }),
           );
           return other.snapshot(revision, [proxyInfo('p1'), proxyInfo('evil')]);
         },

@@ -4,9 +4,9 @@ import type { Socket } from 'node:net';
 import { duplexPair } from 'node:stream';
 import type { Duplex } from 'node:stream';
 import { after, afterEach, before, beforeEach, describe, test } from 'node:test';
-import { Connection, readResumed, SocketSide, UsersEnd } from '@xylem/connection';
+import { Connection, parseResumeResponse, SocketEndpoint, ResumableClientEndpoint } from '@xylem/connection';
 import type { Lane } from '@xylem/connection';
-import type { WantedDial } from '@xylem/trust/tokens';
+import type { SignedDialFields } from '@xylem/trust/tokens';
 import { carry } from '@xylem/wire';
 import { startTestAgent, startTestNode } from './testing/agent.ts';
 import type { TestAgent, TestNode } from './testing/agent.ts';
@@ -16,7 +16,7 @@ import type { ScriptedRoot, ScriptedTunnel, TestIdentity } from './testing/root.
 
 const { OutcomeCode } = carry;
 const WEB = { leaf: 'berlin', node: 'web', port: 80 };
-type ResumedDial = NonNullable<WantedDial['resumes']>;
+type ResumedDial = NonNullable<SignedDialFields['resumes']>;
 const ALICE = { ...WEB, user: 'alice' };
 
 describe('resuming connections', { timeout: 60_000 }, () => {
@@ -66,16 +66,16 @@ describe('resuming connections', { timeout: 60_000 }, () => {
     const connection = asked.signature?.nonce ?? Buffer.alloc(0);
     const { lane } = await tunnel.dial({ target: WEB }, asked);
     const [user, socket] = duplexPair();
-    const side = new UsersEnd(lane, async ({ attempt, receivedBytes }) => {
+    const side = new ResumableClientEndpoint(lane, async ({ attempt, receivedBytes }) => {
       const resume = { connection, agent: 'a1', attempt, receivedBytes: BigInt(receivedBytes) };
       await ready;
       const next = await tunnel.ask(
         { target: WEB, resume },
         bySession(root.registry.session(), { ...ALICE, resumes: { connection, attempt } }),
       );
-      return readResumed(next, await next.next(5_000));
+      return parseResumeResponse(next, await next.next(5_000));
     });
-    void new Connection(new SocketSide(socket), side);
+    void new Connection(new SocketEndpoint(socket), side);
     return { user, atNode: await node.accepted(), lane, connection };
   }
 

@@ -5,7 +5,7 @@
  * This file wires the layers together, lowest first: `state` (stored records), `migration`, `ca`, `access` (users,
  * policy and grants), `membership` (root proxy leases and claims), `backup`, `health`, `login`, `http` and `grpc`.
  */
-import { messageOf, parsePort } from '@xylem/base';
+import { errorMessage, parsePort } from '@xylem/base';
 import { DEFAULT_REGISTRY_CONFIG } from '@xylem/control';
 import type { RegistryConfig, RegistryRunner, RegistryStatus } from '@xylem/control';
 import { GrpcServer } from '@xylem/grpc';
@@ -400,7 +400,7 @@ function buildCoreConfig(
 }
 
 function logFault(telemetry: Telemetry, fault: ServerFault): void {
-  const detail = messageOf(fault.cause);
+  const detail = errorMessage(fault.cause);
   if (fault.kind === 'handler') telemetry.log.error(EVENT.internalError, { where: fault.where, error: fault.cause });
   else telemetry.log.warn(EVENT.handshakeFailed, { where: fault.where, detail });
 }
@@ -424,6 +424,6 @@ async function openAuditLog({ id, audit }: RegistrySettings, hooks: ReturnType<t
   try {
     return await openAudit({ file: audit.file, service: 'registry', instance: id, ...hooks });
   } catch (error) {
-    throw new OperatingError(`audit.file: ${messageOf(error)}`, { cause: error });
+    throw new OperatingError(`audit.file: ${errorMessage(error)}`, { cause: error });
   }
 }

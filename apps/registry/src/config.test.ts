@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { dataDirOf, loadRegistryConfig } from './config.ts';
+import { getRegistryDataDir, loadRegistryConfig } from './config.ts';
 import type { RegistrySettings } from './config.ts';
 
 function load(...argv: string[]): RegistrySettings {
@@ -20,7 +20,7 @@ function refusal(...argv: string[]): string {
 
 test('the data directory defaults to that of the embedded store', () => {
   const settings = load(...EMBEDDED);
-  assert.equal(dataDirOf(settings), '/data');
+  assert.equal(getRegistryDataDir(settings), '/data');
   assert.deepEqual(
     [settings.authority.certificateTtlMs, settings.authority.userTtlMs, settings.enrol.listen],
     [3_600_000, 43_200_000, '0.0.0.0:7101'],
@@ -28,8 +28,8 @@ test('the data directory defaults to that of the embedded store', () => {
 });
 
 test('with etcd, the data directory defaults to one under /var/lib/xylem and can be overridden', () => {
-  assert.equal(dataDirOf(load(...ETCD)), '/var/lib/xylem/r1');
-  assert.equal(dataDirOf(load(...ETCD, '--data-dir', '/d')), '/d');
+  assert.equal(getRegistryDataDir(load(...ETCD)), '/var/lib/xylem/r1');
+  assert.equal(getRegistryDataDir(load(...ETCD, '--data-dir', '/d')), '/d');
 });
 
 test('the certificate lifetime must be at least ten seconds', () => {

@@ -9,7 +9,7 @@ import {
   readableFile,
   tlsFileKeys,
 } from '@xylem/service';
-import type { ConfigInput, ConfigOutcome } from '@xylem/service';
+import type { ConfigInput, ConfigResult } from '@xylem/service';
 import { VERSION } from '@xylem/service/version';
 import * as z from 'zod';
 import { REGISTRY_LEGACY_KEYS } from './config/legacy-keys.ts';
@@ -211,7 +211,7 @@ function parseHost(root: string | undefined): string {
 }
 
 /** Returns the registry's data directory, which holds the administrator's credentials. */
-export function dataDirOf({ dataDir, store, id }: RegistrySettings): string {
+export function getRegistryDataDir({ dataDir, store, id }: RegistrySettings): string {
   return dataDir ?? (store.kind === 'embedded' ? store.dataDir : `/var/lib/xylem/${id}`);
 }
 
@@ -225,6 +225,6 @@ export const REGISTRY_CONFIG = {
 };
 
 /** Loads the configuration from the file, environment and flags. Each problem is reported with its key. */
-export function loadRegistryConfig(input: ConfigInput): ConfigOutcome<RegistrySettings> {
+export function loadRegistryConfig(input: ConfigInput): ConfigResult<RegistrySettings> {
   return loadConfig(REGISTRY_CONFIG, input);
 }

@@ -7,13 +7,13 @@ import {
   EnrolmentError,
   RENEW_PATH,
   CertificateIssuer,
-  makeRoot,
+  createRootCa,
   joinTokenHash,
-  makePrivateKey,
+  generatePrivateKey,
   memoryTlsSource,
-  readIdentityFolder,
+  readIdentityDirectory,
   renewIdentity,
-  requestFor,
+  createCsr,
   signRequest,
 } from '@xylem/trust/pki';
 import type { JoinToken, TlsMaterial } from '@xylem/trust/pki';
@@ -28,7 +28,7 @@ const DEADLINE_MS = 5_000;
 
 let request = '';
 before(async () => {
-  request = requestFor(makePrivateKey()).request;
+  request = createCsr(generatePrivateKey()).request;
 });
 
 function joinBody(token: JoinToken, change: Readonly<Record<string, unknown>> = {}): string {
@@ -43,7 +43,7 @@ function joinBody(token: JoinToken, change: Readonly<Record<string, unknown>> = 
 }
 
 async function newRequest(): Promise<string> {
-  return requestFor(makePrivateKey()).request;
+  return createCsr(generatePrivateKey()).request;
 }
 
 for (const kind of STORES) {
@@ -180,7 +180,7 @@ function renewal(holder: TlsMaterial): string {
 test('A1: a renewal is rejected unless it is signed with the key of a certificate from this CA', async (t) => {
   const registry = await startRegistryWithCa(t, 'r1', await embedded(t));
   const { stored } = await enrol(t, registry, await makeToken(registry));
-  const others = new CertificateIssuer({ domain: DOMAIN, root: await makeRoot(DOMAIN) });
+  const others = new CertificateIssuer({ domain: DOMAIN, root: await createRootCa(DOMAIN) });
   const { ca, cert, key } = await others.issue({ kind: 'agent', leaf: 'berlin', agent: 'a1' }, 60_000);
   const foreign = { ca, cert, key: key.reveal() };
   const swapped = { ...signRequest(RENEW_PATH, stored.material, request), request: await newRequest(), generation: 1 };
@@ -200,7 +200,7 @@ test('A1: a renewal is rejected unless it is signed with the key of a certificat
 test('A3: user certificates cannot be renewed', async (t) => {
   const dataDir = await createTempDir(t);
   const registry = await startRegistryWithCa(t, 'r1', await embedded(t), { dataDir });
-  const user = readIdentityFolder(join(dataDir, 'admin')).material;
+  const user = readIdentityDirectory(join(dataDir, 'admin')).material;
   const asUser = await sendRaw(registry, post(RENEW_PATH, renewal(user)));
   assert.deepEqual([asUser.status, codeOf(asUser)], [400, 'invalid']);
 });

@@ -6,10 +6,10 @@ import {
   EnrolmentError,
   RENEW_PATH,
   joinByToken,
-  makePrivateKey,
+  generatePrivateKey,
   memoryTlsSource,
   renewIdentity,
-  requestFor,
+  createCsr,
   signRequest,
   writeKeyFile,
 } from '@xylem/trust/pki';
@@ -123,14 +123,14 @@ it('A33: renews requests that root proxies forward, authenticated only by the si
     t.after(() => channel.close());
     return channel;
   };
-  const { request } = requestFor(makePrivateKey());
+  const { request } = createCsr(generatePrivateKey());
   const signed = signRequest(RENEW_PATH, stored.material, request);
   const ask = (channel: GrpcChannel, body: object) =>
     channel.unary(RenewalService.renew, { body: JSON.stringify(body), address: '10.0.0.7' }, DEADLINE_MS);
   const relay = openChannel(proxy.stored);
   const granted = await ask(relay, { generation: 1, ...signed });
   assert.deepEqual([granted.status, JSON.parse(granted.body).identity], [200, stored.facts.identity]);
-  const other = requestFor(makePrivateKey());
+  const other = createCsr(generatePrivateKey());
   assert.equal((await ask(relay, { generation: 1, ...signed, request: other.request })).status, 401);
   assert.equal((await relay.unary(RenewalService.renew, { body: '{', address: '' }, DEADLINE_MS)).status, 400);
   await assert.rejects(
@@ -161,7 +161,7 @@ it(
     t.after(() => etcd.dispose());
     const registry = await startRegistryWithCa(t, 'r1', connectToEtcd(etcd.endpoint));
     const token = await makeToken(registry);
-    const { request } = requestFor(makePrivateKey());
+    const { request } = createCsr(generatePrivateKey());
     const body = JSON.stringify({ secret: token.secret.reveal(), role: 'agent', name: 'a1', request });
     etcd.stop();
     const began = performance.now();

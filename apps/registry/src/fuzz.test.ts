@@ -3,7 +3,7 @@ import { randomBytes } from 'node:crypto';
 import { before, test } from 'node:test';
 import type { MethodDefinition } from '@grpc/grpc-js';
 import { GrpcChannel } from '@xylem/grpc';
-import { makePrivateKey, requestFor } from '@xylem/trust/pki';
+import { generatePrivateKey, createCsr } from '@xylem/trust/pki';
 import type { TlsSource } from '@xylem/trust/pki';
 import { HOSTILE_MESSAGES, mutated } from '@xylem/testkit';
 import { RegistryService, registry as wire } from '@xylem/wire/registry';
@@ -27,7 +27,7 @@ function raw({ path, requestStream, responseStream }: Definition): MethodDefinit
 
 let request = '';
 before(async () => {
-  request = requestFor(makePrivateKey()).request;
+  request = createCsr(generatePrivateKey()).request;
 });
 
 const hello: wire.ProxyHello = {

@@ -4,7 +4,7 @@ import { test } from 'node:test';
 import type { TestContext } from 'node:test';
 import { setTimeout as pause } from 'node:timers/promises';
 import { GrpcChannel } from '@xylem/grpc';
-import { derOfPem, fileTlsSource, renewIdentity } from '@xylem/trust/pki';
+import { pemToDer, fileTlsSource, renewIdentity } from '@xylem/trust/pki';
 import type { RecordStore } from '@xylem/store';
 import { freeAddress } from '@xylem/testkit';
 import { AdminService, admin } from '@xylem/wire/admin';
@@ -127,7 +127,7 @@ test(
     await r1.restart();
     await r3.restart();
     for (const member of [r1, r2, r3]) {
-      await eventually('the old root is gone everywhere', async () => derOfPem(await renewAt(member)).length === 1);
+      await eventually('the old root is gone everywhere', async () => pemToDer(await renewAt(member)).length === 1);
       assert.notEqual(await renewAt(member), first);
       assert.equal((await member.state()).phase, 'steady');
     }

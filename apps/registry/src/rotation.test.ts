@@ -5,7 +5,14 @@ import type { TestContext } from 'node:test';
 import { setTimeout as pause } from 'node:timers/promises';
 import { GrpcChannel } from '@xylem/grpc';
 import { LOGIN_PATH } from '@xylem/trust/tokens';
-import { derOfPem, fileTlsSource, makePrivateKey, renewIdentity, requestFor, memoryTlsSource } from '@xylem/trust/pki';
+import {
+  pemToDer,
+  fileTlsSource,
+  generatePrivateKey,
+  renewIdentity,
+  createCsr,
+  memoryTlsSource,
+} from '@xylem/trust/pki';
 import { AdminService, admin } from '@xylem/wire/admin';
 import { DOMAIN, getEnrolmentAddresses, enrol, makeToken } from './testing/enrolment.ts';
 import { ProxyClient } from './testing/proxy-client.ts';
@@ -67,14 +74,14 @@ for (const kind of STORES) {
         /FAILED_PRECONDITION: 1 identities have not renewed in this phase yet: leaf\/berlin\/agent\/a1; .*--force/,
       );
       const both = await renewIdentity(agent.directory, getEnrolmentAddresses(second));
-      assert.equal(derOfPem(both.material.ca).length, 2);
+      assert.equal(pemToDer(both.material.ca).length, 2);
       assert.equal(await step(), 'signing');
       assert.deepEqual(await behind(), ['leaf/berlin/agent/a1']);
       const moved = await renewIdentity(agent.directory, getEnrolmentAddresses(second));
-      assert.notEqual(derOfPem(moved.material.ca)[0]?.toString('hex'), derOfPem(first)[0]?.toString('hex'));
+      assert.notEqual(pemToDer(moved.material.ca)[0]?.toString('hex'), pemToDer(first)[0]?.toString('hex'));
       assert.equal(await step(), 'steady');
       const last = await renewIdentity(agent.directory, getEnrolmentAddresses(registry));
-      assert.equal(derOfPem(last.material.ca).length, 1);
+      assert.equal(pemToDer(last.material.ca).length, 1);
       assert.notEqual(last.material.ca, first);
       assert.equal(registry.authority.keyring.trust.roots.length, 1, 'the key of the old root is gone');
       const old = new GrpcChannel({
@@ -123,7 +130,7 @@ test(
       channel().unary(AdminService.rotateAuthority, { step: FORWARD, force }, DEADLINE_MS);
     const alice = { name: 'alice', groups: [], password: 'correct horse', disabled: false, replace: false };
     await channel().unary(AdminService.putUser, { ...alice, keepGroups: false, sshKeys: undefined }, DEADLINE_MS);
-    const { request } = requestFor(makePrivateKey());
+    const { request } = createCsr(generatePrivateKey());
     const logIn = async (): Promise<number> => {
       const body = JSON.stringify({ user: 'alice', password: alice.password, request });
       return JSON.parse((await sendRaw(registry, post(LOGIN_PATH, body))).body).notAfterMs;
@@ -174,7 +181,7 @@ test(
     assert.ok(revoked.revision > initial.revision);
     await channel().unary(AdminService.rotateAuthority, { step: FORWARD, force: true }, DEADLINE_MS);
     const changed = await proxy.next('security', ({ trustGeneration }) => trustGeneration === 2n);
-    assert.equal(derOfPem(changed.trust).length, 2);
+    assert.equal(pemToDer(changed.trust).length, 2);
     await channel().unary(AdminService.revoke, { identity: 'proxy/p1', reason: 'gone bad' }, DEADLINE_MS);
     const end = await proxy.closed;
     assert.notEqual(end.kind, 'cancelled');

@@ -3,7 +3,7 @@ import { readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import type { TestContext } from 'node:test';
-import { CertificateIssuer, makeRoot, memoryTlsSource } from '@xylem/trust/pki';
+import { CertificateIssuer, createRootCa, memoryTlsSource } from '@xylem/trust/pki';
 import type { Identity } from '@xylem/trust/pki';
 import { openEtcdStore } from '@xylem/store';
 import { startEtcd } from '@xylem/testkit';
@@ -31,7 +31,7 @@ async function filesOf(t: TestContext, authority: CertificateIssuer, identity: I
 /** Starts an etcd with its own CA, and returns client credentials that it accepts. */
 async function securedEtcd(t: TestContext, wantsClientCertificate = true) {
   // Reuse a root proxy certificate, because it is valid for localhost.
-  const authority = new CertificateIssuer({ domain: 'localhost', root: await makeRoot('localhost') });
+  const authority = new CertificateIssuer({ domain: 'localhost', root: await createRootCa('localhost') });
   const server = await filesOf(t, authority, { kind: 'proxy', proxy: 'store' });
   const etcd = await startEtcd({ tls: { ...server, wantsClientCertificate } });
   t.after(() => etcd.dispose());
@@ -91,7 +91,7 @@ test(
     };
     assert.equal(await ask(files), 'done');
     assert.notEqual(await ask({}), 'done', 'no certificate');
-    const deployment = new CertificateIssuer({ domain: 'xylem.internal', root: await makeRoot('xylem.internal') });
+    const deployment = new CertificateIssuer({ domain: 'xylem.internal', root: await createRootCa('xylem.internal') });
     const others: readonly Identity[] = [
       { kind: 'agent', leaf: 'berlin', agent: 'a1' },
       { kind: 'proxy', proxy: 'p1' },

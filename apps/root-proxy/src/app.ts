@@ -6,14 +6,14 @@ import { randomBytes } from 'node:crypto';
 import { join } from 'node:path';
 import { isSea } from 'node:sea';
 import { setTimeout as delay } from 'node:timers/promises';
-import { messageOf, isProxyId, addressOf, Gate } from '@xylem/base';
+import { errorMessage, isProxyId, formatTarget, PreAuthLimiter } from '@xylem/base';
 import type { ProxyId } from '@xylem/base';
 import { openAudit } from '@xylem/trust/audit';
 import type { AuditLog } from '@xylem/trust/audit';
 import { openCredentials, openFileCredentials, parseIdentity } from '@xylem/trust/pki';
 import type { ServiceCredentials } from '@xylem/trust/pki';
 import { defaultRootConfig, ProxyRunner, RegistryLink, RootDiscovery } from '@xylem/control';
-import type { Introduction, RegistryLinkStatus, RootStatus, LivenessConfig } from '@xylem/control';
+import type { ProxyRegistrationInfo, RegistryLinkStatus, RootStatus, LivenessConfig } from '@xylem/control';
 import { parseHostPort, formatHostPort } from '@xylem/net';
 import {
   OperatingError,
@@ -31,8 +31,8 @@ import {
 import type { RunningService, OpsServer, Telemetry } from '@xylem/service';
 import { VERSION } from '@xylem/service/version';
 import { GrpcServer } from '@xylem/grpc';
-import type { LifetimeOptions, ServerFault } from '@xylem/grpc';
-import { socketsDelivered } from '@xylem/connection';
+import type { SessionLifetimeOptions, ServerFault } from '@xylem/grpc';
+import { waitForSocketDelivery } from '@xylem/connection';
 import type { StreamPeer } from '@xylem/connection';
 import { MAX_ANSWER_BYTES, RenewalService } from '@xylem/wire';
 import { RegistryService } from '@xylem/wire/registry';
@@ -130,7 +130,7 @@ interface ProxyTuning {
   /** Timeout for an agent's TLS handshake and, separately, for its Attach call. Defaults to 10,000. */
   readonly attachTimeoutMs?: number;
   /** Controls how long a connection may outlive the certificate that authenticated it. */
-  readonly lifetime?: LifetimeOptions;
+  readonly lifetime?: SessionLifetimeOptions;
 }
 
 /** The components of a running root proxy. */
@@ -333,7 +333,7 @@ function closeNow(components: ProxyComponents): void {
 }
 
 /** Builds the registration message, with addresses as seen by other root proxies. Peers dial only the peer port. */
-function buildIntroduction({ id, peer }: ProxyConfig, ports: RunningProxy['ports']): Introduction {
+function buildIntroduction({ id, peer }: ProxyConfig, ports: RunningProxy['ports']): ProxyRegistrationInfo {
   const peerAddress = peer.advertise ?? withPort(peer.listen, ports.peer);
   const tunnelAddress = withPort(peerAddress, ports.public);
   return { proxy: id, instanceNonce: randomBytes(16).toString('hex'), software: SOFTWARE, peerAddress, tunnelAddress };
@@ -346,7 +346,7 @@ function withPort(address: string, port: number): string {
 
 function rethrowForKey(key: string): (error: unknown) => never {
   return (error) => {
-    throw new OperatingError(`${key}: ${messageOf(error)}`, { cause: error });
+    throw new OperatingError(`${key}: ${errorMessage(error)}`, { cause: error });
   };
 }
 
@@ -371,7 +371,7 @@ async function openOwnCredentials(
       addresses: () => enrolment.list().flatMap((address) => parseHostPort(address) ?? []),
       joinCommand: `xylem join --name ${id} --dir ${identity.dir}`,
     },
-    onNews: hooks.onNews,
+    onEvent: hooks.onEvent,
   });
   hooks.observe(credentials);
   return credentials;
@@ -546,7 +546,7 @@ function makeListeners(
     HandshakeLimiters,
 ): ProxyComponents['ports'] {
   const { acceptor, frontDoor, ssh, relays, handshakes, laneHandshakes, enrolments, link } = components;
-  const gate = new Gate(MAX_UNAUTHENTICATED);
+  const gate = new PreAuthLimiter(MAX_UNAUTHENTICATED);
   const refused: PublicPortDemuxDeps['refused'] = (source, cause, detail) =>
     recorder.connectionRejected(source, cause, detail);
   const { handshakesPerSecond = DEFAULT_HANDSHAKES_PER_SECOND } = config.limits;
@@ -608,7 +608,7 @@ function makePublished(
     dials,
     sessions,
     refused: (source, cause, detail) => log.debug(EVENT.handshakeFailed, { source, cause, detail }),
-    opened: ({ at, user, ...to }) => log.info(EVENT.publishOpened, { at, user, to: addressOf(to) }),
+    opened: ({ at, user, ...to }) => log.info(EVENT.publishOpened, { at, user, to: formatTarget(to) }),
     failed: ({ at }, detail) => log.error(EVENT.publishFailed, { at, detail }),
   });
 }
@@ -692,7 +692,7 @@ async function drainAndStop(
     waitUntilNoPeerIsReady(id, link, stopped.signal),
   ]);
   const relayed = withDeadline(relays.idle(), Math.min(RELAY_DRAIN_MS, drain.deadlineMs)).then(() => relays.abortAll());
-  const delivered = dials.idle().then(() => socketsDelivered(deadline - performance.now()));
+  const delivered = dials.idle().then(() => waitForSocketDelivery(deadline - performance.now()));
   await withDeadline(Promise.all([left, delivered, relayed]), drain.deadlineMs);
   stopped.abort();
   const cut = dials.openConnections;

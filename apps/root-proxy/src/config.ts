@@ -11,7 +11,7 @@ import {
   readableFile,
   tlsFileKeys,
 } from '@xylem/service';
-import type { ConfigInput, ConfigOutcome } from '@xylem/service';
+import type { ConfigInput, ConfigResult } from '@xylem/service';
 import { VERSION } from '@xylem/service/version';
 import * as z from 'zod';
 import { LEGACY_KEYS, legacyDefaults } from './legacy-keys.ts';
@@ -182,7 +182,7 @@ export const PROXY_CONFIG = {
   legacyDefaults,
 };
 
-export function readConfig(input: ConfigInput): ConfigOutcome<ProxyConfig> {
+export function readConfig(input: ConfigInput): ConfigResult<ProxyConfig> {
   return loadConfig(PROXY_CONFIG, input);
 }
 

@@ -1,6 +1,6 @@
 import type { Incarnation } from '@xylem/base';
-import { isClaimAnswer } from '@xylem/control';
-import type { Hello, ProxyRunner, ProxySession, SessionHost, ViewDelta } from '@xylem/control';
+import { isClaimResponse } from '@xylem/control';
+import type { RegistryHello, ProxyRunner, ProxySession, SessionHost, ViewDelta } from '@xylem/control';
 import type { AuditLog } from '@xylem/trust/audit';
 import type { ServiceCredentials, RevocationRecord } from '@xylem/trust/pki';
 import type { registry as wire } from '@xylem/wire/registry';
@@ -51,7 +51,7 @@ export class RegistryUpdateHandler implements SessionHost {
     return this.#left.promise;
   }
 
-  openSession(number: number, registry: string, hello: Hello): ProxySession {
+  openSession(number: number, registry: string, hello: RegistryHello): ProxySession {
     const { domain, tls, link, recorder } = this.#deps;
     link.session = new RegistrySession(registry, domain, tls, recorder);
     void this.#read(link.session, number, hello);
@@ -78,7 +78,7 @@ export class RegistryUpdateHandler implements SessionHost {
     this.#left.resolve(isClean);
   }
 
-  async #read(session: RegistrySession, number: number, hello: Hello): Promise<void> {
+  async #read(session: RegistrySession, number: number, hello: RegistryHello): Promise<void> {
     const detail = await session.run(hello, (message) => this.#received(number, session.registry, message));
     if (detail === undefined) return;
     this.#failed(session.registry, detail);
@@ -92,7 +92,7 @@ export class RegistryUpdateHandler implements SessionHost {
     const reply = parseSessionReply(kind);
     if (reply === undefined) return;
     if (reply.type !== 'refused') this.#deps.link.messageReceived();
-    if (isClaimAnswer(reply)) recorder.claimAnswered(reply);
+    if (isClaimResponse(reply)) recorder.claimAnswered(reply);
     runner.received(session, reply);
     if (reply.type === 'refused') this.#failed(registry, `${reply.code}: ${reply.detail}`);
     if (reply.type === 'viewReceived') this.#viewChanged(undefined);

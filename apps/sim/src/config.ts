@@ -1,5 +1,5 @@
 import { loadConfig } from '@xylem/service';
-import type { ConfigInput, ConfigOutcome } from '@xylem/service';
+import type { ConfigInput, ConfigResult } from '@xylem/service';
 import * as z from 'zod';
 
 const schema = z.strictObject({
@@ -17,7 +17,7 @@ const schema = z.strictObject({
 
 export type SimConfig = z.output<typeof schema>;
 
-export function readConfig(input: ConfigInput): ConfigOutcome<SimConfig> {
+export function readConfig(input: ConfigInput): ConfigResult<SimConfig> {
   const summary = 'Runs whole deployments in virtual time, with faults, and checks every promise after every step.';
   return loadConfig({ service: 'npm run sim --', version: '0.1.0', summary, schema }, input);
 }

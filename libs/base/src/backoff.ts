@@ -16,7 +16,7 @@ export function fullJitterMs(attempts: number, limits: BackoffLimits, random: Ra
 }
 
 /** Returns a uniformly random delay in [low, high) milliseconds. */
-export function spreadMs(low: number, high: number, random: Random, site: string): number {
+export function randomDelayMs(low: number, high: number, random: Random, site: string): number {
   return Math.floor(low + random.next(site) * (high - low));
 }
 

@@ -5,13 +5,13 @@
  */
 
 export { assert, unreachable } from './assert.ts';
-export { earliest, fullJitterMs, spreadMs } from './backoff.ts';
+export { earliest, fullJitterMs, randomDelayMs } from './backoff.ts';
 export { BoundedMap } from './bounded-map.ts';
 export { Deadlines } from './deadlines.ts';
 export { Driver } from './driver.ts';
 export { parseDuration } from './duration.ts';
 export { decodeText, EncodingError } from './encoding.ts';
-export { Gate } from './pre-auth-limiter.ts';
+export { PreAuthLimiter } from './pre-auth-limiter.ts';
 export { Heap } from './heap.ts';
 export {
   foldCase,
@@ -26,7 +26,7 @@ export {
 } from './ids.ts';
 export type { AgentId, DialId, FencingToken, Incarnation, InstanceNonce, LeafId, ProxyId, TunnelId } from './ids.ts';
 export { MAX_NODES_PER_AGENT, MAX_PORTS_PER_NODE } from './node-limits.ts';
-export { formatPortRange, isPort, isUdp, numberOf, parsePort, parsePortRange, portName, udpPort } from './port.ts';
+export { formatPortRange, isPort, isUdp, portNumber, parsePort, parsePortRange, formatPort, udpPort } from './port.ts';
 export type { PortRange } from './port.ts';
 export {
   GROUP_NAME_RULE,
@@ -44,9 +44,9 @@ export {
 export { Queue } from './queue.ts';
 export { CountQuota, RateQuota } from './quotas.ts';
 export { formatSshPublicKey, parseSshPublicKeys } from './ssh-public-keys.ts';
-export { addressOf, parseTarget } from './target.ts';
+export { formatTarget, parseTarget } from './target.ts';
 export type { Target } from './target.ts';
-export { messageOf, plainText, printable } from './text.ts';
+export { errorMessage, toPrintableAscii, escapeUnprintable } from './text.ts';
 export { roundDown } from './time.ts';
 export type { Clock, Instant, Random } from './time.ts';
-export { upgradeRequired } from './upgrade.ts';
+export { upgradeRequiredMessage } from './upgrade.ts';

@@ -26,7 +26,7 @@ export function udpPort(number: number): number {
 }
 
 /** Returns the port number without the protocol offset. */
-export function numberOf(port: number): number {
+export function portNumber(port: number): number {
   return port % UDP;
 }
 
@@ -52,10 +52,10 @@ export function parsePortRange(text: string): PortRange | undefined {
 
 /** The canonical form of a range: `22`, `8000-8100` or `8000-8100/udp`. */
 export function formatPortRange({ from, to }: PortRange): string {
-  return from === to ? String(portName(to)) : `${numberOf(from)}-${portName(to)}`;
+  return from === to ? String(formatPort(to)) : `${portNumber(from)}-${formatPort(to)}`;
 }
 
 /** Formats a port for display: 53 or `53/udp`. */
-export function portName(port: number): number | string {
-  return isUdp(port) ? `${numberOf(port)}/udp` : port;
+export function formatPort(port: number): number | string {
+  return isUdp(port) ? `${portNumber(port)}/udp` : port;
 }

@@ -8,7 +8,7 @@ interface Slot {
  * that holds the most slots. A flood of idle connections therefore evicts itself, while a legitimate client
  * authenticates before it becomes the oldest, even if it shares the flood's address.
  */
-export class Gate {
+export class PreAuthLimiter {
   readonly #limit: number;
   /** Slots by source, oldest first. */
   readonly #slots = new Map<string, Set<Slot>>();
@@ -29,7 +29,7 @@ export class Gate {
    * @param evicted Called if this connection is evicted. It must close the connection.
    * @returns An idempotent function that releases the slot.
    */
-  enter(source: string, evicted: () => void): () => void {
+  acquire(source: string, evicted: () => void): () => void {
     const slots = this.#slots.get(source) ?? new Set();
     const release = (): void => {
       if (!slots.delete(slot)) return;

@@ -58,15 +58,15 @@ test('a flood of keys uses bounded memory, shares one bucket and does not reset 
 
 test('counts held permits and drops keys that hold none', () => {
   const quota = new CountQuota(2);
-  assert.equal(quota.enter('a').kind, 'granted');
-  assert.equal(quota.enter('a').kind, 'granted');
-  assert.equal(quota.enter('a').kind, 'refused');
-  assert.equal(quota.enter('b').kind, 'granted');
-  quota.leave('a');
+  assert.equal(quota.acquire('a').kind, 'granted');
+  assert.equal(quota.acquire('a').kind, 'granted');
+  assert.equal(quota.acquire('a').kind, 'refused');
+  assert.equal(quota.acquire('b').kind, 'granted');
+  quota.release('a');
   assert.equal(quota.held('a'), 1);
-  assert.equal(quota.enter('a').kind, 'granted');
-  quota.leave('b');
-  assert.throws(() => quota.leave('b'), /released more permits/);
+  assert.equal(quota.acquire('a').kind, 'granted');
+  quota.release('b');
+  assert.throws(() => quota.release('b'), /released more permits/);
 });
 
 test('rejects invalid limits', () => {

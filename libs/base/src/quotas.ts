@@ -106,7 +106,7 @@ export class CountQuota {
   }
 
   /** Acquires a permit. If it is granted, the caller must release it exactly once. */
-  enter(key: string): QuotaResult {
+  acquire(key: string): QuotaResult {
     const held = this.held(key);
     if (held >= this.#max) return { kind: 'refused', retryAfterMs: 0 };
     this.#held.set(key, held + 1);
@@ -114,7 +114,7 @@ export class CountQuota {
   }
 
   /** Releases a permit. Throws if the key holds none, which indicates a double release. */
-  leave(key: string): void {
+  release(key: string): void {
     const held = this.held(key);
     if (held === 0) throw new Error(`assertion failed: ${key} released more permits than it held`);
     if (held === 1) this.#held.delete(key);

@@ -1,5 +1,5 @@
 import { isName } from './ids.ts';
-import { parsePort, portName } from './port.ts';
+import { parsePort, formatPort } from './port.ts';
 
 /** The destination of a dial: a port on a node in a leaf cluster. */
 export interface Target {
@@ -59,6 +59,6 @@ export function parseTarget(text: string, port: 'required' | 'optional' = 'optio
 }
 
 /** Formats a target, such as `dns.berlin:53/udp`. Port 0 is omitted. */
-export function addressOf({ node, leaf, port }: Target): string {
-  return port === 0 ? `${node}.${leaf}` : `${node}.${leaf}:${portName(port)}`;
+export function formatTarget({ node, leaf, port }: Target): string {
+  return port === 0 ? `${node}.${leaf}` : `${node}.${leaf}:${formatPort(port)}`;
 }

@@ -2,17 +2,17 @@
 const MAX_TEXT = 256;
 
 /** Truncates untrusted text and replaces everything but printable ASCII, so that it is safe to log and display. */
-export function plainText(text: string, limit = MAX_TEXT): string {
+export function toPrintableAscii(text: string, limit = MAX_TEXT): string {
   // Truncate first, so that discarded text is not scanned.
   return text.slice(0, limit).replaceAll(/[^\x20-\x7e]/g, '?');
 }
 
 /** Escapes unprintable characters, so that untrusted text is safe to print on one terminal line. */
-export function printable(text: string): string {
+export function escapeUnprintable(text: string): string {
   return text.replace(/[\p{C}\p{Zl}\p{Zp}]/gu, (character) => `\\u{${(character.codePointAt(0) ?? 0).toString(16)}}`);
 }
 
 /** Returns the message of an Error, or any other thrown value as a string. */
-export function messageOf(thrown: unknown): string {
+export function errorMessage(thrown: unknown): string {
   return thrown instanceof Error ? thrown.message : String(thrown);
 }

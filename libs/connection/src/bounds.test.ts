@@ -5,7 +5,7 @@ import { duplexPair } from 'node:stream';
 import { describe, test } from 'node:test';
 import { Connection } from './connection.ts';
 import { Lane } from './lane.ts';
-import type { Side } from './endpoint.ts';
+import type { Endpoint } from './endpoint.ts';
 import { makeWorld } from './testing/world.ts';
 
 const MIB = 1_048_576;
@@ -102,7 +102,7 @@ test('A55: one-byte frames are read in small batches per tick and buffered as on
     if (written.reduce((total, each) => total + each, 0) === 10_000) all.resolve();
     return true;
   };
-  const node: Side = { start: nothing, write, end: nothing, reset: nothing, pause: nothing, resume: nothing };
+  const node: Endpoint = { start: nothing, write, end: nothing, reset: nothing, pause: nothing, resume: nothing };
   const connection = new Connection(new Lane(stream), node);
   sender.write(Buffer.concat(Array.from({ length: 10_000 }, () => Buffer.from([0, 0, 0, 1, 65]))));
   await all.promise;

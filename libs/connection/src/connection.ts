@@ -1,7 +1,7 @@
-import type { Gate, OpenGate } from './read-throttle.ts';
+import type { ReadThrottle, ReadThrottleFactory } from './read-throttle.ts';
 import { tuneHeap } from './heap.ts';
 import type { ResetReason } from './outcome.ts';
-import type { Side, SideListener } from './endpoint.ts';
+import type { Endpoint, EndpointListener } from './endpoint.ts';
 import { stalledConnections } from './stalled.ts';
 
 /** Reads from one event loop tick are combined into a single write of up to about this size. */
@@ -12,7 +12,7 @@ const SMALL_CHUNK_BYTES = 1_024;
 const FLUSH_TIMEOUT_MS = 300_000;
 
 /** How a connection ended. */
-export interface ConnectionEnd {
+export interface ConnectionResult {
   /** `clean` means that both directions ended normally and all data was forwarded. */
   readonly kind: 'clean' | 'reset';
   /** Reset reason, or undefined for a clean close. */
@@ -32,19 +32,19 @@ export interface ConnectionEnd {
  */
 export class Connection {
   /** Resolves exactly once and never rejects. */
-  readonly closed: Promise<ConnectionEnd>;
+  readonly closed: Promise<ConnectionResult>;
   /** The user that this connection belongs to, in processes that serve several users. */
   owner = '';
   readonly #user: Direction;
   readonly #node: Direction;
-  readonly #close: (end: ConnectionEnd) => void;
+  readonly #close: (end: ConnectionResult) => void;
   #flushing: NodeJS.Timeout | undefined;
   #finished = false;
 
   /** @param gate Throttles reads in both directions. By default, only backpressure limits them. */
-  constructor(user: Side, node: Side, gate?: OpenGate) {
+  constructor(user: Endpoint, node: Endpoint, gate?: ReadThrottleFactory) {
     tuneHeap();
-    const { promise, resolve } = Promise.withResolvers<ConnectionEnd>();
+    const { promise, resolve } = Promise.withResolvers<ConnectionResult>();
     this.closed = promise;
     this.#close = resolve;
     this.#user = new Direction(this, user, node, gate);
@@ -95,10 +95,10 @@ export class Connection {
   }
 
   #finish(
-    kind: ConnectionEnd['kind'],
+    kind: ConnectionResult['kind'],
     reason: ResetReason | undefined,
     detail: string,
-    lostSide?: ConnectionEnd['lostSide'],
+    lostSide?: ConnectionResult['lostSide'],
   ): void {
     this.#finished = true;
     clearTimeout(this.#flushing);
@@ -110,11 +110,11 @@ export class Connection {
 
 /** One direction of a connection: reads from an endpoint and writes to the opposite one. */
 class Direction {
-  readonly endpoint: Side;
+  readonly endpoint: Endpoint;
   /** The endpoint that receives this direction's data. */
-  readonly opposite: Side;
+  readonly opposite: Endpoint;
   readonly #connection: Connection;
-  readonly #throttle: Gate | undefined;
+  readonly #throttle: ReadThrottle | undefined;
   /** Number of bytes forwarded. */
   bytes = 0;
   /** Whether the source endpoint has reached end of stream. */
@@ -130,7 +130,7 @@ class Direction {
   /** Releases this direction's slot in `stalledConnections`. */
   #releaseStall: (() => void) | undefined;
 
-  constructor(connection: Connection, endpoint: Side, opposite: Side, gate: OpenGate | undefined) {
+  constructor(connection: Connection, endpoint: Endpoint, opposite: Endpoint, gate: ReadThrottleFactory | undefined) {
     this.#connection = connection;
     this.endpoint = endpoint;
     this.opposite = opposite;
@@ -209,7 +209,7 @@ class Direction {
   #stall(): void {
     this.#full = true;
     const connection = this.#connection;
-    this.#releaseStall ??= stalledConnections.enter(connection.owner, () =>
+    this.#releaseStall ??= stalledConnections.acquire(connection.owner, () =>
       connection.abort('overloaded', 'too many connections are stalled on peers that are not reading'),
     );
     // The limiter may have evicted this very connection.
@@ -226,7 +226,7 @@ class Direction {
   }
 }
 
-function createListener(own: Direction, other: Direction): SideListener {
+function createListener(own: Direction, other: Direction): EndpointListener {
   return {
     read: (piece) => own.read(piece),
     ended: () => own.end(),

@@ -4,9 +4,9 @@ import type { ResetReason } from './outcome.ts';
 export const MAX_BUFFERED_BYTES = 1_048_576;
 
 /** One of the two endpoints that a connection joins, such as a socket, a lane or a gRPC stream. */
-export interface Side {
+export interface Endpoint {
   /** Starts reading. Called once per connection. */
-  start(listener: SideListener): void;
+  start(listener: EndpointListener): void;
   /** Writes chunks totalling `bytes`. Returns false if the buffer is full; the caller must then wait for `drained`. */
   write(pieces: readonly Buffer[], bytes: number): boolean;
   /** Half-closes the endpoint after flushing all writes. Reading continues. */
@@ -20,7 +20,7 @@ export interface Side {
 }
 
 /** Receives the events of an endpoint. */
-export interface SideListener {
+export interface EndpointListener {
   read(piece: Buffer): void;
   /** Called when the peer has signalled end of stream. */
   ended(): void;

@@ -1,12 +1,12 @@
 import assert from 'node:assert/strict';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { test } from 'node:test';
-import { STARTS, Pacer, READS } from './fair-scheduler.ts';
+import { START_BUDGET, FairScheduler, READ_BUDGET } from './fair-scheduler.ts';
 
 const KIB = 1_024;
 
 test('a throttle that is paused in one tick is resumed in the next', async () => {
-  const pacer = new Pacer(READS);
+  const pacer = new FairScheduler(READ_BUDGET);
   let gone = 0;
   const gate = pacer.gate('berlin', () => (gone += 1));
   let reads = 1;
@@ -20,7 +20,7 @@ test('a throttle that is paused in one tick is resumed in the next', async () =>
 });
 
 test('a closed throttle is never resumed and does not block others', async () => {
-  const gate = new Pacer(READS).gate('berlin', () => assert.fail('it was told to go'));
+  const gate = new FairScheduler(READ_BUDGET).gate('berlin', () => assert.fail('it was told to go'));
   while (gate.passed(64 * KIB));
   gate.close();
   gate.close();
@@ -30,14 +30,14 @@ test('a closed throttle is never resumed and does not block others', async () =>
 });
 
 test('a small number of dials start immediately', () => {
-  const pacer = new Pacer(STARTS);
+  const pacer = new FairScheduler(START_BUDGET);
   let begun = 0;
   for (let dial = 0; dial < 4; dial += 1) pacer.begin('berlin', () => (begun += 1));
   assert.equal(begun, 4);
 });
 
 test('a burst of dials starts in order, a limited number per tick', async () => {
-  const pacer = new Pacer(STARTS);
+  const pacer = new FairScheduler(START_BUDGET);
   const begun: number[] = [];
   for (let dial = 0; dial < 100; dial += 1) pacer.begin('mallory', () => void begun.push(dial));
   for (let turn = 0; begun.length < 100; turn += 1) {
@@ -53,7 +53,7 @@ test('a burst of dials starts in order, a limited number per tick', async () => 
 });
 
 test('a burst of dials for one leaf cluster does not delay another leaf cluster', async () => {
-  const pacer = new Pacer(STARTS);
+  const pacer = new FairScheduler(START_BUDGET);
   let crowd = 0;
   for (let dial = 0; dial < 1_000; dial += 1) pacer.begin('mallory', () => (crowd += 1));
   await nextTurn();
@@ -65,7 +65,7 @@ test('a burst of dials for one leaf cluster does not delay another leaf cluster'
 });
 
 test('a dial started from within another dial is scheduled normally', async () => {
-  const pacer = new Pacer(STARTS);
+  const pacer = new FairScheduler(START_BUDGET);
   let begun = 0;
   const again = (): void => {
     begun += 1;

@@ -1,19 +1,19 @@
 import { FairQueue } from './fair-queue.ts';
 import type { TickBudget } from './fair-queue.ts';
-import type { Gate } from './read-throttle.ts';
+import type { ReadThrottle } from './read-throttle.ts';
 
 /** Size of one batch of forwarded reads. */
 const QUANTUM_BYTES = 262_144;
 /** Read budget. A full tick takes 2 to 3 ms on a slow core, which bounds the delay that bulk transfers add. */
-export const READS: TickBudget = { quantum: QUANTUM_BYTES, perTick: 4 * QUANTUM_BYTES };
+export const READ_BUDGET: TickBudget = { quantum: QUANTUM_BYTES, perTick: 4 * QUANTUM_BYTES };
 /** Budget for starting dials, calls and requests, each of which costs up to 1 ms of CPU time. */
-export const STARTS: TickBudget = { quantum: 1, perTick: 4 };
+export const START_BUDGET: TickBudget = { quantum: 1, perTick: 4 };
 
 /**
  * Shares event loop time fairly among groups, such as leaf clusters, callers or client networks. Without it, a tick
  * would last as long as there is work, and the heaviest users would determine everyone's latency.
  */
-export class Pacer {
+export class FairScheduler {
   /** Total time that throttles spent waiting for credit. */
   heldBackMs = 0;
   readonly #queue: FairQueue;
@@ -25,7 +25,7 @@ export class Pacer {
   }
 
   /** Creates the throttle for one direction of a connection. Pausing its reads applies backpressure to the sender. */
-  gate(group: string, go: () => void): Gate {
+  gate(group: string, go: () => void): ReadThrottle {
     let heldAt: number | undefined;
     const flow = this.#queue.open(group, () => {
       if (heldAt !== undefined) this.heldBackMs += performance.now() - heldAt;

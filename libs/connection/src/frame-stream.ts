@@ -1,10 +1,10 @@
 import type { carry } from '@xylem/wire';
-import type { LaneMessage, Requester } from './lane.ts';
+import type { LaneMessage, DialTransport } from './lane.ts';
 import { outcomeFromWire, reasonFromWire, reasonToWire } from './outcome.ts';
 import type { DialOutcome, ResetReason } from './outcome.ts';
-import { plainText } from '@xylem/base';
+import { toPrintableAscii } from '@xylem/base';
 import { MAX_BUFFERED_BYTES } from './endpoint.ts';
-import type { SideListener } from './endpoint.ts';
+import type { EndpointListener } from './endpoint.ts';
 
 const MAX_DATA_BYTES = 65_536;
 /** Time allowed for the client to read the last message before the stream is destroyed. */
@@ -45,10 +45,10 @@ interface FrameCall {
 }
 
 /** Carries one connection, including its payload, over a gRPC stream, for clients that do not implement lanes. */
-export class FrameStream implements Requester {
+export class FrameStream implements DialTransport {
   onClosed: (() => void) | undefined;
   readonly #stream: FrameCall;
-  #listener: SideListener | undefined;
+  #listener: EndpointListener | undefined;
   #awaiting: ((message: LaneMessage | undefined) => void) | undefined;
   #waitingBytes = 0;
   #sentBytes = 0;
@@ -95,7 +95,7 @@ export class FrameStream implements Requester {
     if (outcome !== undefined && outcome !== 'connected') this.#failure = { code: STATUS_BY_OUTCOME[outcome], details };
   }
 
-  start(listener: SideListener): void {
+  start(listener: EndpointListener): void {
     this.#listener = listener;
     if (this.#isClosed) queueMicrotask(() => this.#notifyLost('tunnel-lost', 'the client disconnected'));
     else this.#stream.resume();
@@ -161,14 +161,14 @@ export class FrameStream implements Requester {
       case 'end':
         return this.#end(Number(message.value.totalBytes));
       case 'reset':
-        this.#notifyLost(reasonFromWire(message.value.reason), plainText(message.value.detail));
+        this.#notifyLost(reasonFromWire(message.value.reason), toPrintableAscii(message.value.detail));
         return this.close();
       default:
         return this.#fail('protocol-error', `unexpected message: ${message?.$case ?? 'unknown kind'}`);
     }
   }
 
-  #data(value: Uint8Array, listener: SideListener): void {
+  #data(value: Uint8Array, listener: EndpointListener): void {
     if (value.length === 0 || value.length > MAX_DATA_BYTES || this.#receivedEnd)
       return this.#fail('protocol-error', `unexpected data frame of ${value.length} bytes`);
     this.#receivedBytes += value.length;

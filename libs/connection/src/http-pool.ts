@@ -3,7 +3,7 @@ import type { ClientRequest, ClientRequestArgs } from 'node:http';
 import type { Duplex } from 'node:stream';
 
 /** Hop-by-hop HTTP headers, which a proxy must not forward (RFC 9110, 7.6.1). */
-export const OF_CONNECTION: ReadonlySet<string> = new Set([
+export const HOP_BY_HOP_HEADERS: ReadonlySet<string> = new Set([
   'connection',
   'expect',
   'keep-alive',
@@ -17,13 +17,13 @@ export const OF_CONNECTION: ReadonlySet<string> = new Set([
 ]);
 
 /** The destination of an HTTP request, and how to connect to it on behalf of a user. */
-export interface Way {
+export interface HttpRoute {
   /** Pool key. Only requests with the same key share a connection. */
   readonly name: string;
   readonly dial: () => Promise<Duplex>;
 }
 
-type Options = ClientRequestArgs & { readonly way: Way };
+type Options = ClientRequestArgs & { readonly way: HttpRoute };
 
 /** Maximum connections per pool key. A browser opens six, plus its WebSockets. */
 const MAX_CONNECTIONS = 128;
@@ -31,7 +31,7 @@ const MAX_CONNECTIONS = 128;
 const IDLE_MS = 4_000;
 
 /** An HTTP agent that pools keep-alive connections by route. */
-export class KeptConnections extends Agent {
+export class HttpConnectionPool extends Agent {
   readonly #idle = new WeakMap<Duplex, NodeJS.Timeout>();
 
   constructor() {

@@ -9,7 +9,7 @@ interface Idle {
 }
 
 /** A pool of idle lanes to one root proxy. Lanes are reused in LIFO order, so that surplus ones time out. */
-export class IdleLanes {
+export class IdleLanePool {
   /** A stack: the last element is used next. */
   #lanes: Idle[] = [];
   #timer: NodeJS.Timeout | undefined;

@@ -7,16 +7,16 @@ import { test } from 'node:test';
 import { setImmediate } from 'node:timers/promises';
 import { carry } from '@xylem/wire';
 import { Connection } from './connection.ts';
-import { IdleLanes } from './idle-lanes.ts';
+import { IdleLanePool } from './idle-lanes.ts';
 import { Lane } from './lane.ts';
 import type { LaneMessage } from './lane.ts';
-import type { SideListener } from './endpoint.ts';
+import type { EndpointListener } from './endpoint.ts';
 
 const OPEN: LaneMessage = { $case: 'outcome', value: { code: 1, detail: '', via: [] } };
 /** An `end` message for an empty payload. */
 const END = Buffer.from([1, 0, 0, 2, 0x12, 0]);
 
-function listener(changes: Partial<SideListener>): SideListener {
+function listener(changes: Partial<EndpointListener>): EndpointListener {
   const nothing = (): void => undefined;
   const nowhere = {
     read: nothing,
@@ -60,7 +60,7 @@ test('a lane that is idle after a refused dial receives heartbeats and detects t
   const [user, proxy] = [new Lane(near), new Lane(far)];
   proxy.send(OPEN);
   await user.next(1_000);
-  const idle = new IdleLanes();
+  const idle = new IdleLanePool();
   idle.put(user);
   proxy.send({ $case: 'alive', value: {} });
   await setImmediate();

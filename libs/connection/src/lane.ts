@@ -15,9 +15,9 @@ import { carry } from '@xylem/wire';
 import type { Duplex } from 'node:stream';
 import { reasonFromWire, reasonToWire } from './outcome.ts';
 import type { ResetReason } from './outcome.ts';
-import { plainText } from '@xylem/base';
+import { toPrintableAscii } from '@xylem/base';
 import { MAX_BUFFERED_BYTES } from './endpoint.ts';
-import type { Side, SideListener } from './endpoint.ts';
+import type { Endpoint, EndpointListener } from './endpoint.ts';
 
 const HEADER_BYTES = 4;
 const PAYLOAD = 0;
@@ -35,7 +35,7 @@ const CLOSE_TIMEOUT_MS = 1_000;
 export type LaneMessage = NonNullable<carry.Frame['kind']>;
 
 /** A transport on which a client requests a connection: a lane or a gRPC stream. */
-export interface Requester extends Side {
+export interface DialTransport extends Endpoint {
   readonly isOpen: boolean;
   /**
    * Called when the requester is gone. Only one callback at a time, so that the lane keeps no finished dial in memory.
@@ -53,7 +53,7 @@ export interface Requester extends Side {
  */
 export class PeerTimeoutError extends Error {}
 
-export class Lane implements Requester {
+export class Lane implements DialTransport {
   onClosed: (() => void) | undefined;
   /** Resolves with the reason when the lane closes. */
   readonly closed: Promise<string>;
@@ -61,7 +61,7 @@ export class Lane implements Requester {
   readonly #resolveClosed: (detail: string) => void;
   /** Resolved when the current connection releases this lane. */
   #done: PromiseWithResolvers<void> | undefined;
-  #listener: SideListener | undefined;
+  #listener: EndpointListener | undefined;
   /** Callback of a pending `next` call. */
   #awaiting: ((message: LaneMessage | undefined) => void) | undefined;
   /** A message that arrived before `next` was called. */
@@ -151,7 +151,7 @@ export class Lane implements Requester {
   }
 
   /** Whether the peer has sent a message that no `next` call has consumed. */
-  get hasUnasked(): boolean {
+  get hasPendingMessage(): boolean {
     return this.#message !== undefined;
   }
 
@@ -184,7 +184,7 @@ export class Lane implements Requester {
   }
 
   /** Starts delivering a connection's payload to `listener`. */
-  start(listener: SideListener): void {
+  start(listener: EndpointListener): void {
     this.#listener = listener;
     this.#held = false;
     if (this.#isClosed) {
@@ -371,7 +371,7 @@ export class Lane implements Requester {
         return this.#receiveConfirmation(Number(message.value.bytes), message.value.end);
       case 'reset': {
         const { reason, detail } = message.value;
-        this.#notifyLost(reasonFromWire(reason), plainText(detail));
+        this.#notifyLost(reasonFromWire(reason), toPrintableAscii(detail));
         return this.close();
       }
       default:

@@ -3,8 +3,8 @@ import { isIP } from 'node:net';
 import type { Socket } from 'node:net';
 import { checkServerIdentity, connect, createSecureContext, createServer } from 'node:tls';
 import type { SecureContext, SecureContextOptions, Server, TLSSocket } from 'node:tls';
-import { connectionKey, farAddressOf, openTls } from '@xylem/net';
-import type { TlsWay } from '@xylem/net';
+import { connectionKey, formatRemoteAddress, openTls } from '@xylem/net';
+import type { TlsDialOptions } from '@xylem/net';
 import type { TlsMaterial, TlsSource } from '@xylem/trust/pki';
 import { Lane } from './lane.ts';
 import { SessionPeer } from './session-peer.ts';
@@ -21,20 +21,20 @@ export const LANE_PROTOCOL = 'xylem-lane';
  */
 const CLIENT_GROUPS = 'X25519MLKEM768:X25519:P-256:P-384';
 
-export interface MutualTlsWay extends TlsWay {
+export interface MutualTlsOptions extends TlsDialOptions {
   readonly tls: TlsSource;
   /** Name sent as SNI and required in the server certificate. Defaults to the host of the address. */
   readonly serverName?: string;
 }
 
 /** An established TLS connection and its authenticated peer. */
-export interface Secured {
+export interface SecuredConnection {
   readonly socket: TLSSocket;
   readonly peer: SessionPeer;
 }
 
 /** Opens one connection. Rejects with a ConnectError. */
-export async function openMutualTls(options: MutualTlsWay, protocol: string): Promise<Secured> {
+export async function openMutualTls(options: MutualTlsOptions, protocol: string): Promise<SecuredConnection> {
   const socket = await openTls(options, (tcp, host) => {
     const { tls, serverName = host } = options;
     return connect({
@@ -46,11 +46,13 @@ export async function openMutualTls(options: MutualTlsWay, protocol: string): Pr
       checkServerIdentity: (_host, certificate) => checkServerIdentity(serverName, certificate),
     });
   });
-  return { socket, peer: new SessionPeer(socket, farAddressOf(socket)) };
+  return { socket, peer: new SessionPeer(socket, formatRemoteAddress(socket)) };
 }
 
 /** Opens a lane over mutual TLS. Rejects with a ConnectError. */
-export async function openLane(options: MutualTlsWay): Promise<{ readonly lane: Lane; readonly peer: SessionPeer }> {
+export async function openLane(
+  options: MutualTlsOptions,
+): Promise<{ readonly lane: Lane; readonly peer: SessionPeer }> {
   const { socket, peer } = await openMutualTls(options, LANE_PROTOCOL);
   return { lane: new Lane(socket), peer };
 }
@@ -88,7 +90,7 @@ export class TlsServer {
    * @param raw The accepted socket. The caller must have unshifted any bytes that it read.
    * @param address Client address. The socket's remote address may be that of a load balancer or a relaying root proxy.
    */
-  async accept(raw: Socket, address: string): Promise<Secured> {
+  async accept(raw: Socket, address: string): Promise<SecuredConnection> {
     raw.on('error', ignoreError);
     // Neither HTTP/2 nor lanes use half-close, so a FIN from the client closes the connection.
     raw.allowHalfOpen = false;

@@ -77,7 +77,7 @@ function invert<Name extends string, Code>(table: Readonly<Record<Name, Code>>):
 }
 
 /** Outcomes caused by the user's request rather than by a fault in the deployment. */
-export const USERS_MISTAKES: ReadonlySet<string> = new Set<DialOutcome>([
+export const USER_ERROR_OUTCOMES: ReadonlySet<string> = new Set<DialOutcome>([
   'denied',
   'no-such-node',
   'no-such-leaf',

@@ -1,24 +1,24 @@
 import type { ResetReason } from './outcome.ts';
-import type { Side, SideListener } from './endpoint.ts';
+import type { Endpoint, EndpointListener } from './endpoint.ts';
 
 const LENGTH_BYTES = 4;
 const MAX_PREAMBLE_BYTES = 65_536;
 
 /** An endpoint that consumes a preamble (a 4-byte big-endian length, then that many bytes) and forwards the rest. */
-export class HeadedSide implements Side {
-  readonly #endpoint: Side;
+export class PreambleEndpoint implements Endpoint {
+  readonly #endpoint: Endpoint;
   readonly #take: (head: Buffer) => string | undefined;
-  #listener: SideListener | undefined;
+  #listener: EndpointListener | undefined;
   /** The preamble bytes received so far, or undefined once the preamble has been accepted. */
   #preamble: Buffer | undefined = Buffer.alloc(0);
 
   /** @param take Validates the preamble. Returns the reason to reject the connection, or undefined to accept it. */
-  constructor(endpoint: Side, take: (head: Buffer) => string | undefined) {
+  constructor(endpoint: Endpoint, take: (head: Buffer) => string | undefined) {
     this.#endpoint = endpoint;
     this.#take = take;
   }
 
-  start(listener: SideListener): void {
+  start(listener: EndpointListener): void {
     this.#listener = listener;
     this.#endpoint.start({
       read: (piece) =>

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { randomBytes } from 'node:crypto';
 import type { Socket } from 'node:net';
 import { test } from 'node:test';
-import type { OpenGate } from './read-throttle.ts';
+import type { ReadThrottleFactory } from './read-throttle.ts';
 import { makeWorld } from './testing/world.ts';
 
 function readAll(socket: Socket): Promise<Buffer> {
@@ -17,7 +17,7 @@ for (const hops of [0, 1] as const) {
   test(`all data and both half-closes arrive when every read is throttled, over ${hops} extra hops`, async (t) => {
     let opened = 0;
     let closed = 0;
-    const gate: OpenGate = (go) => {
+    const gate: ReadThrottleFactory = (go) => {
       opened += 1;
       let over = false;
       const passed = (): boolean => {

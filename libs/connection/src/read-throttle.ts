@@ -1,5 +1,5 @@
 /** Throttles reads in one direction of a connection, for rate limiting or fair scheduling. */
-export interface Gate {
+export interface ReadThrottle {
   /** Called once, before the first read. If it returns false, reading must wait for the resume callback. */
   opens?(): boolean;
   /** Records a read. If it returns false, reading must pause until the resume callback is called. */
@@ -9,4 +9,4 @@ export interface Gate {
 }
 
 /** Creates the throttle for one direction. The throttle calls `resume` in a later tick when reading may continue. */
-export type OpenGate = (go: () => void) => Gate;
+export type ReadThrottleFactory = (go: () => void) => ReadThrottle;

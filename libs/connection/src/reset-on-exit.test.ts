@@ -7,7 +7,7 @@ import type { AddressInfo, Socket } from 'node:net';
 import { buffer } from 'node:stream/consumers';
 import { test } from 'node:test';
 import type { TestContext } from 'node:test';
-import { resetOnExit, socketsDelivered } from './reset-on-exit.ts';
+import { resetOnExit, waitForSocketDelivery } from './reset-on-exit.ts';
 
 /** Fits the sender's kernel buffer on loopback, and exceeds the window of a peer that does not read. */
 const TAIL_BYTES = 1_000_000;
@@ -65,10 +65,10 @@ test('completed connections release their descriptors', async () => {
   const echo = async (): Promise<string> =>
     String(await buffer(connect((server.address() as AddressInfo).port, '127.0.0.1').end('hello')));
   await echo();
-  await socketsDelivered(10_000);
+  await waitForSocketDelivery(10_000);
   const before = readdirSync('/proc/self/fd').length;
   assert.deepEqual(new Set(await Promise.all(Array.from({ length: 200 }, echo))), new Set(['hello']));
-  await socketsDelivered(10_000);
+  await waitForSocketDelivery(10_000);
   const after = readdirSync('/proc/self/fd').length;
   server.close();
   assert.ok(after <= before + 2, `${before} descriptors before, ${after} after`);

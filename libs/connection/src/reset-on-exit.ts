@@ -37,7 +37,7 @@ export function resetOnExit(tcp: Socket, stream: Duplex): void {
 }
 
 /** Resolves when exiting would discard nothing of a completed connection, or after `timeoutMs`. */
-export async function socketsDelivered(timeoutMs: number): Promise<void> {
+export async function waitForSocketDelivery(timeoutMs: number): Promise<void> {
   const deadline = performance.now() + timeoutMs;
   // A connection reports its end just before its socket is closed.
   await delay(0);

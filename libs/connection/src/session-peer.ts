@@ -1,5 +1,5 @@
 import type { TLSSocket } from 'node:tls';
-import { urisOf } from '@xylem/trust/pki';
+import { readUriSans } from '@xylem/trust/pki';
 
 /** The peer of a connection, as identified by its verified certificate. There is one object per connection. */
 export interface StreamPeer {
@@ -43,7 +43,7 @@ export class SessionPeer implements StreamPeer {
     this.address = address;
     this.#socket = socket;
     const certificate = this.#socket?.authorized === true ? this.#socket.getPeerX509Certificate() : undefined;
-    this.uris = certificate === undefined ? [] : urisOf(certificate);
+    this.uris = certificate === undefined ? [] : readUriSans(certificate);
     if (certificate === undefined) return;
     this.notAfterMs = certificate.validToDate.getTime();
     this.notBeforeMs = certificate.validFromDate.getTime();

@@ -3,7 +3,7 @@ import { once } from 'node:events';
 import { connect, createServer } from 'node:net';
 import type { AddressInfo, Socket } from 'node:net';
 import { test } from 'node:test';
-import { SocketSide } from './socket-endpoint.ts';
+import { SocketEndpoint } from './socket-endpoint.ts';
 
 /** Both ends of a TCP connection. */
 async function pair(): Promise<readonly [Socket, Socket]> {
@@ -26,7 +26,7 @@ const silent = {
 
 test('a reset in the same tick as a half-close reaches the peer and releases the descriptor', async () => {
   const [near, far] = await pair();
-  const side = new SocketSide(near);
+  const side = new SocketEndpoint(near);
   side.start(silent);
   far.on('error', () => undefined).resume();
   const closed = (socket: Socket) => new Promise<void>((resolve) => void socket.once('close', () => resolve()));
@@ -43,7 +43,7 @@ test('a reset in the same tick as a half-close reaches the peer and releases the
 
 test('what was written arrives before a reset', async () => {
   const [near, far] = await pair();
-  const side = new SocketSide(near);
+  const side = new SocketEndpoint(near);
   side.start(silent);
   let text = '';
   far.on('data', (part: Buffer) => (text += part.toString()));
@@ -56,7 +56,7 @@ test('what was written arrives before a reset', async () => {
 
 test('a slow reader sees a reset, not a clean close, when unsent data is discarded', async () => {
   const [near, far] = await pair();
-  const side = new SocketSide(near);
+  const side = new SocketEndpoint(near);
   side.start(silent);
   // More than the buffers of both kernels hold.
   const sent = 64 * 1_024 * 1_024;
@@ -74,7 +74,7 @@ test('a slow reader sees a reset, not a clean close, when unsent data is discard
 /** Returns an endpoint whose peer has sent FIN, and a promise of its reset reason. */
 async function halfClosed() {
   const [near, far] = await pair();
-  const side = new SocketSide(near);
+  const side = new SocketEndpoint(near);
   const lost = new Promise((resolve) => side.start({ ...silent, lost: resolve }));
   await Promise.all([once(far.end(), 'finish'), once(near, 'end')]);
   return { side, far, lost };

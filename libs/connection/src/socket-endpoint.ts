@@ -4,7 +4,7 @@ import { TLSSocket } from 'node:tls';
 import type { ResetReason } from './outcome.ts';
 import { resetOnExit } from './reset-on-exit.ts';
 import { MAX_BUFFERED_BYTES } from './endpoint.ts';
-import type { Side, SideListener } from './endpoint.ts';
+import type { Endpoint, EndpointListener } from './endpoint.ts';
 
 /** Time to wait for a slow reader before a reset, which discards data that the kernel has not sent. */
 const RESET_DELAY_MS = 1_000;
@@ -12,10 +12,10 @@ const RESET_DELAY_MS = 1_000;
 const LINGER_MS = 2_000;
 
 /** An endpoint backed by the user's or the node's socket, which must be unread and have `allowHalfOpen: true`. */
-export class SocketSide implements Side {
+export class SocketEndpoint implements Endpoint {
   readonly #socket: Duplex;
   readonly #tcp: Socket | undefined;
-  #listener: SideListener | undefined;
+  #listener: EndpointListener | undefined;
   /** The error message of a failed write. Data that the peer sent earlier is still read. */
   #writeFailure: string | undefined;
   #lingering: NodeJS.Timeout | undefined;
@@ -27,7 +27,7 @@ export class SocketSide implements Side {
     this.#tcp = tcp ?? (socket instanceof Socket && !(socket instanceof TLSSocket) ? socket : undefined);
   }
 
-  start(listener: SideListener): void {
+  start(listener: EndpointListener): void {
     this.#listener = listener;
     const socket = this.#socket;
     if (socket instanceof Socket) socket.setNoDelay(true);

@@ -7,7 +7,7 @@ import { setImmediate as nextTurn } from 'node:timers/promises';
 export type SocketTable = 'tcp' | 'tcp6' | 'udp' | 'udp6';
 
 export interface SocketRow {
-  /** Addresses as `tableAddress` formats them. */
+  /** Addresses as `formatSocketTableAddress` formats them. */
   readonly local: string;
   readonly remote: string;
   readonly uid: number;
@@ -96,7 +96,7 @@ export function parseSocketRows(lines: readonly string[]): SocketRow[] {
 }
 
 /** An address as the tables print it: 32-bit words in host byte order, so 127.0.0.1:80 is usually 0100007F:0050. */
-export function tableAddress(address: string, port: number): string {
+export function formatSocketTableAddress(address: string, port: number): string {
   const bytes = isIPv4(address) ? Buffer.from(address.split('.').map(Number)) : ipv6Bytes(address);
   if (endianness() === 'LE') bytes.swap32();
   return `${bytes.toString('hex')}:${port.toString(16).padStart(4, '0')}`.toUpperCase();

@@ -9,12 +9,12 @@ test('A51: a user with too many stalled connections loses the oldest, and other 
   // Allow three stalled connections.
   t.mock.method(process, 'constrainedMemory', () => 12 * MIB);
   const { Connection } = await import('./connection.ts');
-  const { SocketSide } = await import('./socket-endpoint.ts');
+  const { SocketEndpoint } = await import('./socket-endpoint.ts');
   const open = (
     owner: string,
   ): { readonly user: Duplex; readonly closed: InstanceType<typeof Connection>['closed'] } => {
     const [[user, near], [node, far]] = [duplexPair(), duplexPair()];
-    const connection = new Connection(new SocketSide(near), new SocketSide(far));
+    const connection = new Connection(new SocketEndpoint(near), new SocketEndpoint(far));
     connection.owner = owner;
     node.on('error', () => undefined).write(Buffer.alloc(4 * MIB));
     return { user: user.on('error', () => undefined), closed: connection.closed };

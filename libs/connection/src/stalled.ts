@@ -1,8 +1,8 @@
 import { totalmem } from 'node:os';
-import { Gate } from '@xylem/base';
+import { PreAuthLimiter } from '@xylem/base';
 
 /** Memory available to this process: the container limit, or else the machine's total memory. */
-export const MEMORY_BYTES = Math.min(totalmem(), process.constrainedMemory() || Infinity);
+export const AVAILABLE_MEMORY_BYTES = Math.min(totalmem(), process.constrainedMemory() || Infinity);
 /** Memory budget per stalled connection: twice the amount that one can buffer. */
 const BYTES_PER_STALLED_CONNECTION = 4 * 1_048_576;
 
@@ -10,4 +10,4 @@ const BYTES_PER_STALLED_CONNECTION = 4 * 1_048_576;
  * Limits the number of connections that are blocked on a peer that does not read. At the limit, the user with the most
  * stalled connections loses the oldest one, so that the process does not run out of memory.
  */
-export const stalledConnections = new Gate(Math.ceil(MEMORY_BYTES / BYTES_PER_STALLED_CONNECTION));
+export const stalledConnections = new PreAuthLimiter(Math.ceil(AVAILABLE_MEMORY_BYTES / BYTES_PER_STALLED_CONNECTION));

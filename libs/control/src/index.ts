@@ -24,7 +24,7 @@ export type {
   LeafStatus,
   PoolEntryStatus,
 } from './agent/types.ts';
-export { HandshakeAdmission } from './proxy/admission.ts';
+export { HandshakeRateLimiter } from './proxy/admission.ts';
 export { RegistryLink } from './proxy/registry-link.ts';
 export type {
   ClaimKey,
@@ -34,17 +34,17 @@ export type {
   MemberClaim,
   RegistryLinkStatus,
   RegistryRefusal,
-  View,
+  MembershipAndClaims,
   ViewDelta,
 } from './proxy/registry-types.ts';
 export { RegistryView } from './proxy/registry-view.ts';
-export type { Holder } from './proxy/registry-view.ts';
+export type { ClaimingProxy } from './proxy/registry-view.ts';
 export { RootDiscovery } from './proxy/root-discovery.ts';
-export { ProxyRunner, isClaimAnswer } from './proxy/runner.ts';
-export type { Introduction, ProxySession, SessionHost, TunnelEffect, TunnelHost } from './proxy/runner.ts';
+export { ProxyRunner, isClaimResponse } from './proxy/runner.ts';
+export type { ProxyRegistrationInfo, ProxySession, SessionHost, TunnelEffect, TunnelHost } from './proxy/runner.ts';
 export { defaultRootConfig } from './proxy/types.ts';
 export type {
-  ClaimAnswer,
+  ClaimResponse,
   RecordedClaim,
   RootCloseReason,
   RootConfig,
@@ -53,14 +53,14 @@ export type {
   RootStatus,
   RootTunnelStatus,
 } from './proxy/types.ts';
-export { PREFIX, PREFIX_END, decodeClaim, decodeMember, parseKey } from './registry/records.ts';
+export { MEMBERSHIP_PREFIX, MEMBERSHIP_PREFIX_END, decodeClaim, decodeMember, parseKey } from './registry/records.ts';
 export { RegistryCore } from './registry/registry-core.ts';
 export { RegistryRunner } from './registry/runner.ts';
-export type { RegistryHost, SessionPort } from './registry/runner.ts';
+export type { RegistryHost, SessionTransport } from './registry/runner.ts';
 export { DEFAULT_REGISTRY_CONFIG } from './registry/types.ts';
 export type {
   CloseReason,
-  Hello,
+  RegistryHello,
   RecordRequest,
   RegistryConfig,
   RegistryEffect,
@@ -72,10 +72,10 @@ export type {
   SessionReply,
   SessionRequest,
 } from './registry/types.ts';
-export { canonicalText, normalise } from './shared/gossip-view.ts';
-export type { ProxyRecord, Snapshot } from './shared/gossip.ts';
-export { Liveness, quietDeadAfterMs } from './shared/liveness.ts';
+export { serializeProxyRecords, normaliseProxyRecords } from './shared/gossip-view.ts';
+export type { ProxyRecord, MembershipSnapshot } from './shared/gossip.ts';
+export { Liveness, idleDeadAfterMs } from './shared/liveness.ts';
 export type { LivenessConfig } from './shared/liveness.ts';
-export { Pings } from './shared/pings.ts';
+export { PingRunner } from './shared/pings.ts';
 export type { PingHost } from './shared/pings.ts';
-export { destinationOf, proxyOfServerName, serverNameFor } from './shared/steering.ts';
+export { routeByServerName, parseProxyServerName, serverNameFor } from './shared/steering.ts';

@@ -1,8 +1,8 @@
-import type { StreamPeer, MutualTlsWay } from '@xylem/connection';
+import type { StreamPeer, MutualTlsOptions } from '@xylem/connection';
 import type { Server } from '@grpc/grpc-js';
 import type { TlsSource } from '@xylem/trust/pki';
 
-export interface LifetimeOptions {
+export interface SessionLifetimeOptions {
   /** How long a connection may outlive its peer's certificate, if `endsWithCertificate` applies. Default 30 s. */
   readonly graceMs?: number;
   /** Time for handlers to send final messages before a session closes. Counts towards `graceMs`. Default 500 ms. */
@@ -18,7 +18,7 @@ export type StreamEnd =
   /** The stream was cancelled locally. */
   | { readonly kind: 'cancelled'; readonly detail: string };
 
-export interface ServerOptions {
+export interface GrpcServerOptions {
   readonly tls: TlsSource;
   /** Bindings created by handleStream, handleDuplex and handleUnary. */
   readonly services: readonly MethodBinding[];
@@ -32,7 +32,7 @@ export interface ServerOptions {
   readonly queueLimitBytes?: number;
   /** Deadline for the TLS handshake, and then for the peer's HTTP/2 settings. Default 10_000. */
   readonly handshakeTimeoutMs?: number;
-  readonly lifetime?: LifetimeOptions;
+  readonly lifetime?: SessionLifetimeOptions;
   /**
    * Reports whether this peer's connections are closed when its certificate expires. By default, connections stay open
    * until `terminate` is called. Expiry is measured on the monotonic clock, so wall clock changes have no effect.
@@ -79,7 +79,7 @@ export interface UnaryContext {
 }
 
 /** Options for a channel. `timeoutMs` includes waiting for the server's HTTP/2 settings. */
-export interface GrpcChannelOptions extends Omit<MutualTlsWay, 'signal'> {
+export interface GrpcChannelOptions extends Omit<MutualTlsOptions, 'signal'> {
   /** As in ServerOptions. */
   readonly maxMessageBytes?: number;
 }

@@ -2,8 +2,8 @@ import type { ClientHttp2Session } from 'node:http2';
 import type { TLSSocket } from 'node:tls';
 import { Metadata, status as Status } from '@grpc/grpc-js';
 import type { Client, ClientDuplexStream, MethodDefinition, StatusObject } from '@grpc/grpc-js';
-import { assert, messageOf, plainText } from '@xylem/base';
-import { connectError, ConnectError, noAnswer, SERVER_CLOSED } from '@xylem/net';
+import { assert, errorMessage, toPrintableAscii } from '@xylem/base';
+import { toConnectError, ConnectError, connectTimeoutError, SERVER_CLOSED } from '@xylem/net';
 import { UNKNOWN_PEER, HTTP2_PROTOCOL, openMutualTls } from '@xylem/connection';
 import type { StreamPeer } from '@xylem/connection';
 import type { GrpcChannelOptions, ConnectionLoss, StreamEnd } from './api.ts';
@@ -60,10 +60,13 @@ export class GrpcChannel {
     if (signal.aborted) throw new ConnectError('http2', peer.address, CLOSED);
     if (socket.alpnProtocol !== HTTP2_PROTOCOL)
       throw new ConnectError('tls', peer.address, 'the server does not support gRPC');
-    const late = setTimeout(() => socket.destroy(noAnswer(peer.address, 'http2')), deadline - performance.now());
+    const late = setTimeout(
+      () => socket.destroy(connectTimeoutError(peer.address, 'http2')),
+      deadline - performance.now(),
+    );
     const session = await startSession(client);
     clearTimeout(late);
-    if (session === undefined) throw connectError('http2', peer.address, this.#failure ?? SERVER_CLOSED);
+    if (session === undefined) throw toConnectError('http2', peer.address, this.#failure ?? SERVER_CLOSED);
     this.#peer = peer;
     this.#watch(session, socket);
   }
@@ -74,7 +77,9 @@ export class GrpcChannel {
         reason === '' ? 'the server is not accepting new streams' : `the server is closing the connection: ${reason}`;
       this.#lost.resolve({ kind: 'goaway', detail });
     };
-    session.once('goaway', (_code, _stream, reason?: Buffer) => goaway(plainText(String(reason ?? ''), MAX_REASON)));
+    session.once('goaway', (_code, _stream, reason?: Buffer) =>
+      goaway(toPrintableAscii(String(reason ?? ''), MAX_REASON)),
+    );
     // A GOAWAY that came together with the settings had no listener yet.
     if (session.closed) goaway();
     session.once('close', () => {
@@ -120,7 +125,7 @@ export class GrpcChannel {
     deadlineMs: number,
   ): Promise<Response> {
     await this.connect().catch((cause: unknown) => {
-      throw new StatusError(Status.UNAVAILABLE, messageOf(cause), { cause });
+      throw new StatusError(Status.UNAVAILABLE, errorMessage(cause), { cause });
     });
     const client = this.#open?.client;
     if (client === undefined) throw new StatusError(Status.UNAVAILABLE, CLOSED);

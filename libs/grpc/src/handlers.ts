@@ -7,7 +7,7 @@ import type {
   ServerDuplexStream,
   ServerUnaryCall,
 } from '@grpc/grpc-js';
-import { Pacer, STARTS } from '@xylem/connection';
+import { FairScheduler, START_BUDGET } from '@xylem/connection';
 import type { StreamPeer } from '@xylem/connection';
 import type { HandlerContext, MethodBinding, UnaryContext } from './api.ts';
 import { StatusError } from './errors.ts';
@@ -20,7 +20,7 @@ import { getAdmittedPeer, failCall, createServerTransport } from './server-strea
  */
 
 /** Schedules calls fairly by peer, so that a burst from one peer does not delay the others. */
-const starts = new Pacer(STARTS);
+const starts = new FairScheduler(START_BUDGET);
 
 /** Waits until the call is scheduled and returns its peer. Rejects with a StatusError if the peer was refused. */
 async function admitCall(call: ServerDuplexStream<unknown, unknown> | ServerUnaryCall<unknown, unknown>) {

@@ -2,10 +2,10 @@
  * gRPC clients and servers over mutual TLS, built on @grpc/grpc-js. This package adds single-connection channels, async
  * handlers, message streams with bounded queues, HTTP/2 flood limits, session expiry, health checks and reflection.
  */
-export type { LifetimeOptions, MethodBinding, ServerFault, ServerOptions, StreamEnd } from './api.ts';
+export type { SessionLifetimeOptions, MethodBinding, ServerFault, GrpcServerOptions, StreamEnd } from './api.ts';
 export { GrpcChannel } from './channel.ts';
 export { StatusError } from './errors.ts';
 export { handleDuplex, handleStream, handleUnary } from './handlers.ts';
 export { MessageStream } from './message-stream.ts';
 export { GrpcServer } from './server.ts';
-export { SessionLife } from './session-lifetime.ts';
+export { SessionLifetime } from './session-lifetime.ts';

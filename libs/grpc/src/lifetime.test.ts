@@ -8,7 +8,7 @@ import type { StreamPeer } from '@xylem/connection';
 import type { TlsMaterial } from '@xylem/trust/pki';
 import { handleStream, handleUnary } from './handlers.ts';
 import { StatusError } from './errors.ts';
-import type { LifetimeOptions } from './api.ts';
+import type { SessionLifetimeOptions } from './api.ts';
 import { makeAuthority, sourceOf } from './testing/certificates.ts';
 import { within } from './testing/deadline.ts';
 import { Echo } from './testing/echo.ts';
@@ -18,7 +18,7 @@ import { FRAME, frame } from './testing/raw-http2.ts';
 
 /** Certificates that last a few seconds. X.509 has one-second resolution, so expiry times are rounded up. */
 
-const LIFETIME: LifetimeOptions = { graceMs: 300, lastWordsMs: 100 };
+const LIFETIME: SessionLifetimeOptions = { graceMs: 300, lastWordsMs: 100 };
 const PROXY_URI = 'spiffe://xylem.internal/proxy/a';
 const USER_URI = 'spiffe://xylem.internal/user/alice';
 const DAY_MS = 86_400_000;
@@ -138,7 +138,7 @@ test('terminating matching sessions leaves the others open', async (t) => {
   await messages.next();
   const at = performance.now();
   assert.equal(
-    under.server.cut(({ uris }) => uris[0] === AGENT_URI, 'revoked: key lost'),
+    under.server.terminate(({ uris }) => uris[0] === AGENT_URI, 'revoked: key lost'),
     1,
   );
   assert.match((await within(revoked.lost, 'the loss')).detail, /revoked: key lost/);

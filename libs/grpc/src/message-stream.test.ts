@@ -10,7 +10,7 @@ import { fileURLToPath } from 'node:url';
 import type { GrpcChannel } from './channel.ts';
 import { handleStream } from './handlers.ts';
 import type { MessageStream } from './message-stream.ts';
-import type { ServerOptions, StreamEnd } from './api.ts';
+import type { GrpcServerOptions, StreamEnd } from './api.ts';
 import { within } from './testing/deadline.ts';
 import { Echo } from './testing/echo.ts';
 import { connectTo, makeWorld, SERVER_NAME, startServer } from './testing/pair.ts';
@@ -26,7 +26,7 @@ type Bytes = MessageStream<Buffer, Buffer>;
 async function pair(
   t: TestContext,
   handler: (stream: Bytes) => Promise<void>,
-  options: Partial<ServerOptions> = {},
+  options: Partial<GrpcServerOptions> = {},
 ): Promise<GrpcChannel> {
   const { address } = await startServer(t, {
     tls: world.serverTls,

@@ -1,5 +1,5 @@
 import { status as Status } from '@grpc/grpc-js';
-import { messageOf } from '@xylem/base';
+import { errorMessage } from '@xylem/base';
 import type { StreamPeer } from '@xylem/connection';
 import type { StreamEnd } from './api.ts';
 import { Signal } from './signal.ts';
@@ -138,7 +138,7 @@ export class MessageStream<Out, In> implements AsyncIterable<In> {
     try {
       return { value: this.#codec.decode(bytes) };
     } catch (error) {
-      const detail = messageOf(error);
+      const detail = errorMessage(error);
       this.cancel(`malformed message: ${detail}`, Status.INVALID_ARGUMENT);
       return undefined;
     }

@@ -1,6 +1,6 @@
 import type { ChannelOptions as GrpcOptions } from '@grpc/grpc-js';
 import type { ServerOptions as Http2Options } from 'node:http2';
-import type { GrpcChannelOptions, ServerOptions } from './api.ts';
+import type { GrpcChannelOptions, GrpcServerOptions } from './api.ts';
 
 /**
  * Every option that is passed to grpc-js and to Node's HTTP/2, with its reason. grpc-js' own defaults are unlimited.
@@ -41,7 +41,7 @@ const COMMON = {
   'grpc.enable_channelz': 0,
 } as const satisfies GrpcOptions;
 
-export function serverGrpcOptions(options: ServerOptions): GrpcOptions {
+export function serverGrpcOptions(options: GrpcServerOptions): GrpcOptions {
   const maxMessageBytes = options.maxMessageBytes ?? DEFAULTS.maxMessageBytes;
   return {
     ...COMMON,
@@ -77,7 +77,7 @@ export function channelGrpcOptions(options: GrpcChannelOptions, authority: strin
  * HTTP/2 server options that grpc-js does not expose. The limits mitigate known floods (rapid reset, MadeYouReset,
  * CONTINUATION, SETTINGS and PING); nghttp2 and Node close a session that exceeds one.
  */
-export const serverHttp2Options = ({ takesPayload = false }: ServerOptions): Http2Options => ({
+export const serverHttp2Options = ({ takesPayload = false }: GrpcServerOptions): Http2Options => ({
   settings: {
     ...(takesPayload ? { initialWindowSize: WIDE_WINDOW_BYTES } : {}),
     maxConcurrentStreams: DEFAULTS.maxConcurrentStreams,

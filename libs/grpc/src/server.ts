@@ -1,10 +1,10 @@
 import { createServer } from 'node:net';
 import type { Server as NetServer, Socket } from 'node:net';
 import { Server } from '@grpc/grpc-js';
-import { bind, farAddressOf, TCP_KEEPALIVE } from '@xylem/net';
+import { bindServer, formatRemoteAddress, TCP_KEEPALIVE } from '@xylem/net';
 import { HTTP2_PROTOCOL, TlsServer } from '@xylem/connection';
-import type { StreamPeer, Secured } from '@xylem/connection';
-import type { HandlerContext, ServerFault, ServerOptions } from './api.ts';
+import type { StreamPeer, SecuredConnection } from '@xylem/connection';
+import type { HandlerContext, ServerFault, GrpcServerOptions } from './api.ts';
 import { addHttp2Options } from './grpc-internals.ts';
 import { Health } from './health.ts';
 import { DEFAULTS, serverGrpcOptions, serverHttp2Options } from './options.ts';
@@ -13,14 +13,14 @@ import { Http2Sessions } from './sessions.ts';
 
 /** A gRPC server with health (grpc.health.v1) and reflection beside its services. */
 export class GrpcServer {
-  readonly #options: ServerOptions;
+  readonly #options: GrpcServerOptions;
   readonly #server: Server;
   readonly #sessions: Http2Sessions;
   readonly #health: Health;
   #listening: { readonly port: NetServer; readonly tls: TlsServer } | undefined;
 
   /** Nothing is accepted before `listen` or `serve`. */
-  constructor(options: ServerOptions) {
+  constructor(options: GrpcServerOptions) {
     const { handshakeTimeoutMs: settingsTimeoutMs = DEFAULTS.handshakeTimeoutMs } = options;
     const onFault = (fault: ServerFault): void => options.onError?.(fault);
     this.#options = options;
@@ -41,7 +41,7 @@ export class GrpcServer {
     const { tls: source, handshakeTimeoutMs = DEFAULTS.handshakeTimeoutMs, onError } = this.#options;
     const tls = new TlsServer(source, [HTTP2_PROTOCOL], handshakeTimeoutMs);
     const accept = (socket: Socket): void => {
-      const where = farAddressOf(socket);
+      const where = formatRemoteAddress(socket);
       tls.accept(socket, where).then(
         (secured) => this.serve(secured),
         (cause: unknown) => onError?.({ kind: 'handshake', where, cause }),
@@ -49,11 +49,11 @@ export class GrpcServer {
     };
     const port = createServer({ noDelay: true, ...TCP_KEEPALIVE }, accept);
     this.#listening = { port, tls };
-    return bind(port, address, 'listen', (cause) => onError?.({ kind: 'session', where: address, cause }));
+    return bindServer(port, address, 'listen', (cause) => onError?.({ kind: 'session', where: address, cause }));
   }
 
   /** Serves gRPC on a connection that was accepted on a shared port. */
-  serve(secured: Secured): void {
+  serve(secured: SecuredConnection): void {
     this.#sessions.accept(secured);
   }
 
@@ -66,7 +66,7 @@ export class GrpcServer {
    * Terminates the sessions of matching peers and returns their number. It notifies handlers (StreamPeer.onEnding),
    * sends GOAWAY with `detail`, and closes the connections after `lifetime.lastWordsMs`.
    */
-  cut(matches: (peer: StreamPeer) => boolean, detail: string): number {
+  terminate(matches: (peer: StreamPeer) => boolean, detail: string): number {
     return this.#sessions.terminate(matches, detail);
   }
 
@@ -82,7 +82,7 @@ export class GrpcServer {
 
 function bindServices(
   server: Server,
-  options: ServerOptions,
+  options: GrpcServerOptions,
   health: Health,
   onFault: (fault: ServerFault) => void,
 ): void {

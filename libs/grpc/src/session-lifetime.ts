@@ -1,5 +1,5 @@
 import type { SessionPeer } from '@xylem/connection';
-import type { LifetimeOptions } from './api.ts';
+import type { SessionLifetimeOptions } from './api.ts';
 
 const LIFETIME = { graceMs: 30_000, lastWordsMs: 500 } as const;
 
@@ -18,7 +18,7 @@ export interface ClosableSession {
  * Closes a session on request, or when the peer certificate has expired and the grace period has passed. Handlers are
  * notified first and get a short time to send final messages; on expiry, that time is part of the grace period.
  */
-export class SessionLife {
+export class SessionLifetime {
   readonly #peer: SessionPeer;
   readonly #session: ClosableSession;
   readonly #graceMs: number;
@@ -29,7 +29,7 @@ export class SessionLife {
   constructor(
     peer: SessionPeer,
     session: ClosableSession,
-    options: LifetimeOptions & { endsWithCertificate: boolean },
+    options: SessionLifetimeOptions & { endsWithCertificate: boolean },
   ) {
     this.#peer = peer;
     this.#session = session;

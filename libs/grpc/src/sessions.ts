@@ -3,16 +3,16 @@ import type { ServerHttp2Session } from 'node:http2';
 import type { TLSSocket } from 'node:tls';
 import { ServerCredentials } from '@grpc/grpc-js';
 import type { ConnectionInjector, Server } from '@grpc/grpc-js';
-import type { StreamPeer, SessionPeer, Secured } from '@xylem/connection';
+import type { StreamPeer, SessionPeer, SecuredConnection } from '@xylem/connection';
 import { getHttp2Server } from './grpc-internals.ts';
-import type { ServerFault, ServerOptions } from './api.ts';
+import type { ServerFault, GrpcServerOptions } from './api.ts';
 import { DEFAULTS, WIDE_WINDOW_BYTES } from './options.ts';
 import { setSessionPeer } from './server-stream.ts';
-import { SessionLife } from './session-lifetime.ts';
+import { SessionLifetime } from './session-lifetime.ts';
 import type { ClosableSession } from './session-lifetime.ts';
 
 export interface Http2SessionOptions extends Pick<
-  ServerOptions,
+  GrpcServerOptions,
   'takesPayload' | 'lifetime' | 'endsWithCertificate' | 'admit'
 > {
   /** Deadline for the peer's first settings. */
@@ -38,12 +38,12 @@ const LINGER_MS = 1_000;
 /** Tracks the HTTP/2 sessions of a server and enforces their limits and lifetimes. */
 export class Http2Sessions {
   readonly #open = new Map<ServerHttp2Session, TLSSocket>();
-  readonly #lifetimes = new Map<SessionPeer, SessionLife>();
+  readonly #lifetimes = new Map<SessionPeer, SessionLifetime>();
   readonly #options: Http2SessionOptions;
   /** Temporarily blocked peers, by certificate identity. */
   readonly #flooders = new Set<string>();
   readonly #injector: ConnectionInjector;
-  #starting: Secured | undefined;
+  #starting: SecuredConnection | undefined;
 
   constructor(server: Server, options: Http2SessionOptions) {
     this.#options = options;
@@ -53,18 +53,18 @@ export class Http2Sessions {
   }
 
   /** Serves gRPC on a connection whose handshake is done. Node creates and emits its session within this call. */
-  accept(secured: Secured): void {
+  accept(secured: SecuredConnection): void {
     this.#starting = secured;
     this.#injector.injectConnection(secured.socket);
     this.#starting = undefined;
   }
 
-  #prepare(session: ServerHttp2Session, { socket, peer }: Secured): void {
+  #prepare(session: ServerHttp2Session, { socket, peer }: SecuredConnection): void {
     const where = peer.address;
     const { settingsTimeoutMs, onFault, lifetime, endsWithCertificate = () => false } = this.#options;
     setSessionPeer(session, peer);
     this.#open.set(session, socket);
-    const life = new SessionLife(peer, ending(session, socket), {
+    const life = new SessionLifetime(peer, ending(session, socket), {
       ...lifetime,
       endsWithCertificate: endsWithCertificate(peer),
     });

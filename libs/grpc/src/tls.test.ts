@@ -4,8 +4,8 @@ import { connect, createServer as createTcpServer } from 'node:net';
 import type { AddressInfo, Socket } from 'node:net';
 import { test } from 'node:test';
 import type { TestContext } from 'node:test';
-import { Connection, Lane, SocketSide, LANE_PROTOCOL, openLane, TlsServer } from '@xylem/connection';
-import type { Secured } from '@xylem/connection';
+import { Connection, Lane, SocketEndpoint, LANE_PROTOCOL, openLane, TlsServer } from '@xylem/connection';
+import type { SecuredConnection } from '@xylem/connection';
 import { readHostPort } from '@xylem/net';
 import { AGENT_URI, makeWorld, SERVER_NAME } from './testing/pair.ts';
 
@@ -25,7 +25,7 @@ async function listen(t: TestContext, accept: (socket: Socket) => Promise<unknow
 
 test('a relayed lane uses TLS within TLS and has the address that the relay reported', async (t) => {
   const tls = new TlsServer(world.serverTls, [LANE_PROTOCOL], 10_000);
-  const arrived = Promise.withResolvers<Secured>();
+  const arrived = Promise.withResolvers<SecuredConnection>();
   const far = await listen(t, async (socket) => {
     const outer = await tls.accept(socket, 'the relay');
     const lane = new Lane(outer.socket);
@@ -36,7 +36,7 @@ test('a relayed lane uses TLS within TLS and has the address that the relay repo
   const relay = await listen(t, async (socket) => {
     const { lane } = await openLane({ address: far, ...CLIENT });
     lane.send({ $case: 'relay', value: { source: 'test', lane: true, page: false } });
-    await new Connection(new SocketSide(socket), new SocketSide(lane.release())).closed;
+    await new Connection(new SocketEndpoint(socket), new SocketEndpoint(lane.release())).closed;
   });
   const { lane } = await openLane({ address: relay, ...CLIENT });
   const { socket, peer } = await arrived.promise;
@@ -48,7 +48,7 @@ test('a relayed lane uses TLS within TLS and has the address that the relay repo
 
 test('A13: a handshake that is sent byte by byte is aborted at its deadline', async (t) => {
   const tls = new TlsServer(world.serverTls, [LANE_PROTOCOL], 200);
-  const outcome = Promise.withResolvers<Secured>();
+  const outcome = Promise.withResolvers<SecuredConnection>();
   const address = await listen(t, async (socket) => outcome.resolve(tls.accept(socket, 'slow')));
   const client = connect(readHostPort(address)).on('error', () => undefined);
   client.write(Buffer.from('1603013000', 'hex'));

@@ -1,8 +1,8 @@
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { GrpcChannel } from '@xylem/grpc';
-import { fileTlsSource, parseJoinLine } from '@xylem/trust/pki';
-import type { FileTlsSource, JoinAs, JoinToken, Secret } from '@xylem/trust/pki';
+import { fileTlsSource, parseFullJoinToken } from '@xylem/trust/pki';
+import type { FileTlsSource, JoinIdentity, JoinToken, Secret } from '@xylem/trust/pki';
 import { MAX_ANSWER_BYTES } from '@xylem/wire';
 import { AdminService, admin } from '@xylem/wire/admin';
 import { DOMAIN } from './layout.ts';
@@ -31,11 +31,11 @@ export class Administrator {
     });
   }
 
-  async token(as: JoinAs): Promise<JoinToken> {
+  async token(as: JoinIdentity): Promise<JoinToken> {
     const role = as.role === 'agent' ? admin.Role.ROLE_AGENT : admin.Role.ROLE_PROXY;
     const leaf = (as.role === 'agent' ? as.leaf : undefined) ?? '';
     const wish = { role, leaf, name: as.name, ttlSeconds: TOKEN_TTL_S };
-    const line = parseJoinLine((await this.#channel.unary(AdminService.addToken, wish, DEADLINE_MS)).token);
+    const line = parseFullJoinToken((await this.#channel.unary(AdminService.addToken, wish, DEADLINE_MS)).token);
     if (line === undefined) throw new Error('the registry gave no join line');
     return line.token;
   }

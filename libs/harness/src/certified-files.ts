@@ -2,7 +2,7 @@ import { randomBytes } from 'node:crypto';
 import { join } from 'node:path';
 import { parseHostPort } from '@xylem/net';
 import { ACCESS_TOKEN_FILE, StatementSigner } from '@xylem/trust/tokens';
-import { CertificateIssuer, makeRoot, installIssued, writeKeyFile } from '@xylem/trust/pki';
+import { CertificateIssuer, createRootCa, installIssuedCertificate, writeKeyFile } from '@xylem/trust/pki';
 import type { Identity } from '@xylem/trust/pki';
 import { putRoot } from '@xylem/testkit';
 import { Files } from './files.ts';
@@ -38,7 +38,7 @@ export class CertifiedFiles extends Files {
     enrol: string,
     etcd: readonly string[] | undefined,
   ): Promise<CertifiedFiles> {
-    const key = await makeRoot(domain);
+    const key = await createRootCa(domain);
     await putRoot(etcd === undefined ? { dataDir: storeOf(root) } : { endpoints: etcd }, key);
     return new CertifiedFiles(root, new CertificateIssuer({ domain, root: key }), domain, enrol);
   }
@@ -48,7 +48,7 @@ export class CertifiedFiles extends Files {
     const folder = this.part(name);
     const issued = await this.#authority.issue(identity, ttlMs);
     const enrol = [parseHostPort(this.enrol)].filter((parsed) => parsed !== undefined);
-    installIssued(folder.path, identity, issued, { domain: this.#domain, trustGeneration: 1, enrol });
+    installIssuedCertificate(folder.path, identity, issued, { domain: this.#domain, trustGeneration: 1, enrol });
     return folder;
   }
 

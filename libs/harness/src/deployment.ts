@@ -2,8 +2,8 @@ import { randomBytes } from 'node:crypto';
 import { readFileSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { ACCESS_TOKEN_FILE, logIn } from '@xylem/trust/tokens';
-import { Secret, askForSshCertificate, joinByToken, writeKeyFile } from '@xylem/trust/pki';
-import type { JoinAs } from '@xylem/trust/pki';
+import { Secret, requestSshCertificate, joinByToken, writeKeyFile } from '@xylem/trust/pki';
+import type { JoinIdentity } from '@xylem/trust/pki';
 import { parseHostPort } from '@xylem/net';
 import { putRoot, rootIn } from '@xylem/testkit';
 import { Administrator } from './administrator.ts';
@@ -283,13 +283,13 @@ export class Deployment {
     const accessToken = readFileSync(join(directory, ACCESS_TOKEN_FILE), 'utf8').trim();
     logInAt(this.door, accessToken);
     writeCurl(this.curlConfig, this.door, accessToken);
-    const asked = this.nodes.sshNames.map((name) => askForSshCertificate(directory, `${name}:${SSH_PORT}`));
+    const asked = this.nodes.sshNames.map((name) => requestSshCertificate(directory, `${name}:${SSH_PORT}`));
     this.nodes.trust((await Promise.all(asked)).flatMap(({ authorities }) => authorities));
     return accessToken;
   }
 
   /** As `xylem join` does. A service that joins by itself takes longer to start. */
-  async #join(directory: string, address: string, as: JoinAs): Promise<void> {
+  async #join(directory: string, address: string, as: JoinIdentity): Promise<void> {
     const token = await this.#administrate().token(as);
     const addresses = [parseHostPort(address)].filter((parsed) => parsed !== undefined);
     await joinByToken({ directory, addresses, domain: DOMAIN, token, as });

@@ -1,6 +1,6 @@
 import { chmodSync, mkdirSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { forgetIdentity, makePrivateDirectory } from '@xylem/trust/pki';
+import { deleteIdentity, makePrivateDirectory } from '@xylem/trust/pki';
 import { stringify } from 'yaml';
 
 /** Files of one part of the deployment: a folder with config.yaml, ca.pem, cert.pem and key.pem, and a log beside it. */
@@ -30,7 +30,7 @@ export class Files {
     // A process that is started again goes on with its own.
     if (!this.#seen.has(name)) {
       rmSync(log, { force: true });
-      forgetIdentity(path);
+      deleteIdentity(path);
     }
     this.#seen.add(name);
     return {

@@ -3,7 +3,7 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { GrpcChannel } from '@xylem/grpc';
 import { memoryTlsSource } from '@xylem/trust/pki';
 import { buildMatrix } from '@xylem/status';
-import type { Matrix } from '@xylem/status';
+import type { StatusMatrix } from '@xylem/status';
 import { MAX_ANSWER_BYTES } from '@xylem/wire';
 import { AccessService } from '@xylem/wire/access';
 import type { PartFolder } from './files.ts';
@@ -25,7 +25,7 @@ export class Observer {
   }
 
   /** undefined when nobody answers in time. A new connection each time, so that every root proxy is asked in turn. */
-  async look(): Promise<Matrix | undefined> {
+  async look(): Promise<StatusMatrix | undefined> {
     const channel = new GrpcChannel({
       address: this.#address,
       tls: this.#tls,
@@ -44,11 +44,11 @@ export class Observer {
 
   /** Looks until `wanted` holds; resolves with the matrix, or with the last one seen when the deadline passes. */
   async until(
-    wanted: (matrix: Matrix) => boolean,
+    wanted: (matrix: StatusMatrix) => boolean,
     deadlineMs: number,
-  ): Promise<{ readonly reached: boolean; readonly matrix: Matrix | undefined }> {
+  ): Promise<{ readonly reached: boolean; readonly matrix: StatusMatrix | undefined }> {
     const deadline = performance.now() + deadlineMs;
-    let last: Matrix | undefined;
+    let last: StatusMatrix | undefined;
     while (performance.now() < deadline) {
       const matrix = await this.look();
       if (matrix !== undefined && wanted(matrix)) return { reached: true, matrix };
@@ -60,7 +60,7 @@ export class Observer {
 }
 
 /** Every one of these root proxies is claimed by every one of these leaf clusters. */
-export function allClaimed(proxies: readonly string[], leaves: readonly string[]): (matrix: Matrix) => boolean {
+export function allClaimed(proxies: readonly string[], leaves: readonly string[]): (matrix: StatusMatrix) => boolean {
   return (matrix) =>
     leaves.every((leaf) => {
       const rows = matrix.leaves.find((candidate) => candidate.leaf === leaf)?.agents ?? [];

@@ -8,7 +8,7 @@ import type { AddressInfo, Server } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { Readable, Writable } from 'node:stream';
-import { ACCESS_TOKEN_FILE, askToPublish } from '@xylem/trust/tokens';
+import { ACCESS_TOKEN_FILE, sendPublishRequest } from '@xylem/trust/tokens';
 import { Secret } from '@xylem/trust/pki';
 import type { Identity } from '@xylem/trust/pki';
 import { EVENT } from '@xylem/service';
@@ -174,7 +174,7 @@ export class Rig {
     await administrator.addUser(USER, new Secret(randomUUID()), undefined);
     administrator.close();
     const port = Number((await this.freeAddress()).split(':').at(-1));
-    await askToPublish(this.user.path, { at: `${port}`, to });
+    await sendPublishRequest(this.user.path, { at: `${port}`, to });
     const isOpen = ({ fields }: RecordedLine): boolean => fields['at'] === `${port}`;
     const opened = (): unknown => this.recorder.events(EVENT.publishOpened).find(isOpen);
     await this.recorder.until(`port ${port} is open`, opened, PUBLISH_DEADLINE_MS);

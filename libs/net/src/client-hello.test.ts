@@ -4,7 +4,7 @@ import { createServer, type AddressInfo } from 'node:net';
 import { before, test } from 'node:test';
 import { connect } from 'node:tls';
 import fc from 'fast-check';
-import { proxyOfServerName, serverNameFor } from '@xylem/control';
+import { parseProxyServerName, serverNameFor } from '@xylem/control';
 import type { ProxyId } from '@xylem/base';
 import { MAX_CLIENT_HELLO_BYTES, peekClientHello } from './client-hello.ts';
 
@@ -164,9 +164,9 @@ test('never throws on random or mutated input', () => {
 
 test('server names and proxy IDs convert to each other', () => {
   const domain = 'xylem.internal';
-  assert.equal(proxyOfServerName(serverNameFor('p1' as ProxyId, domain), domain), 'p1');
-  assert.equal(proxyOfServerName('P1.Xylem.Internal.', domain), 'p1');
+  assert.equal(parseProxyServerName(serverNameFor('p1' as ProxyId, domain), domain), 'p1');
+  assert.equal(parseProxyServerName('P1.Xylem.Internal.', domain), 'p1');
   for (const name of ['xylem.internal', '.xylem.internal', 'a.b.xylem.internal', 'p1.other', '-p.xylem.internal', '']) {
-    assert.equal(proxyOfServerName(name, domain), undefined, name);
+    assert.equal(parseProxyServerName(name, domain), undefined, name);
   }
 });

@@ -1,4 +1,4 @@
-import { messageOf } from '@xylem/base';
+import { errorMessage } from '@xylem/base';
 
 export type ConnectStage = 'resolve' | 'tcp' | 'tls' | 'http2' | 'deadline';
 
@@ -19,15 +19,15 @@ export class ConnectError extends Error {
 }
 
 /** Translates an error of Node or OpenSSL into a cause and its remedy. */
-export function connectError(stage: ConnectStage, address: string, cause: unknown): ConnectError {
+export function toConnectError(stage: ConnectStage, address: string, cause: unknown): ConnectError {
   if (cause instanceof ConnectError) return cause;
-  const text = messageOf(cause);
+  const text = errorMessage(cause);
   const unresolved = stage === 'tcp' && /\b(?:ENOTFOUND|EAI_AGAIN|EAI_FAIL|ENODATA)\b/.test(text);
   return new ConnectError(unresolved ? 'resolve' : stage, address, remedyFor(text) ?? text, { cause });
 }
 
 /** Returns the error for a connection attempt that timed out, often because a firewall drops its packets. */
-export function noAnswer(address: string, stage: ConnectStage): ConnectError {
+export function connectTimeoutError(address: string, stage: ConnectStage): ConnectError {
   const detail =
     stage === 'tcp'
       ? 'no answer; is the port open in the server firewall?'

@@ -4,11 +4,11 @@
  */
 export { MAX_CLIENT_HELLO_BYTES, peekClientHello } from './client-hello.ts';
 export type { ClientHello } from './client-hello.ts';
-export { ConnectError, SERVER_CLOSED, connectError, noAnswer } from './connect-error.ts';
+export { ConnectError, SERVER_CLOSED, toConnectError, connectTimeoutError } from './connect-error.ts';
 export type { ConnectStage } from './connect-error.ts';
 export { formatHostPort, parseAddress, parseHostPort, quoteAddress, readHostPort } from './host-port.ts';
 export type { HostPort } from './host-port.ts';
 export { HttpProxy } from './http-proxy.ts';
 export { TCP_KEEPALIVE, openTls } from './open-tls.ts';
-export type { TlsWay } from './open-tls.ts';
-export { bind, connectionKey, farAddressOf } from './sockets.ts';
+export type { TlsDialOptions } from './open-tls.ts';
+export { bindServer, connectionKey, formatRemoteAddress } from './sockets.ts';

@@ -2,12 +2,12 @@ import { lookup } from 'node:dns/promises';
 import { connect, isIP } from 'node:net';
 import type { Socket } from 'node:net';
 import type { TLSSocket } from 'node:tls';
-import { connectError, ConnectError, noAnswer, SERVER_CLOSED } from './connect-error.ts';
+import { toConnectError, ConnectError, connectTimeoutError, SERVER_CLOSED } from './connect-error.ts';
 import { formatHostPort, readHostPort } from './host-port.ts';
 import type { HostPort } from './host-port.ts';
 import type { HttpProxy } from './http-proxy.ts';
 
-export interface TlsWay {
+export interface TlsDialOptions {
   /** One or more addresses (host:port), tried in order. An unresponsive address does not block the next one. */
   readonly address: string | readonly string[];
   /** HTTP proxy to connect through. The proxy then resolves the host names. */
@@ -32,7 +32,7 @@ const TIMEOUT_MS = 5_000;
 const SILENT_MS = 1_000;
 
 /** Opens one TLS connection to the first address that answers. Rejects with a ConnectError. */
-export async function openTls(options: TlsWay, startTls: StartTls): Promise<TLSSocket> {
+export async function openTls(options: TlsDialOptions, startTls: StartTls): Promise<TLSSocket> {
   const { address, proxy, timeoutMs = TIMEOUT_MS, silentMs = SILENT_MS } = options;
   const addresses = (typeof address === 'string' ? [address] : address).map(readHostPort);
   const giveUp = new AbortController();
@@ -97,7 +97,7 @@ function firstToAnswer<Candidate>(
 /** Resolves a host to at least one address. Rejects with a ConnectError on failure or when the signal is aborted. */
 async function resolveHost(
   at: HostPort,
-  resolve: TlsWay['resolve'] = systemResolve,
+  resolve: TlsDialOptions['resolve'] = systemResolve,
   signal: AbortSignal,
 ): Promise<readonly string[]> {
   const { host } = at;
@@ -111,7 +111,7 @@ async function resolveHost(
     if (found.length > 0) return found;
     throw new ConnectError('resolve', formatHostPort(at), 'the host name has no address');
   } catch (error) {
-    throw connectError('tcp', formatHostPort(at), error);
+    throw toConnectError('tcp', formatHostPort(at), error);
   } finally {
     signal.removeEventListener('abort', giveUp);
   }
@@ -140,9 +140,9 @@ function dial({ at, named, proxy }: Route, startTls: StartTls, giveUp: AbortSign
       giveUp.removeEventListener('abort', late);
       if (error === undefined && socket !== undefined) return resolve(socket);
       tcp.destroy();
-      reject(connectError(stage, address, error ?? new Error('closed')));
+      reject(toConnectError(stage, address, error ?? new Error('closed')));
     };
-    const late = (): void => settle(noAnswer(address, stage));
+    const late = (): void => settle(connectTimeoutError(address, stage));
     const fail = (error: Error): void => settle(error);
     if (giveUp.aborted) return late();
     giveUp.addEventListener('abort', late, { once: true });

@@ -8,7 +8,7 @@ import { formatHostPort, parseHostPort } from './host-port.ts';
  * @param onAcceptFailed Called when accepting a connection fails, for example for lack of file descriptors. The server
  *   keeps listening.
  */
-export function bind(
+export function bindServer(
   server: Server,
   address: string,
   key: string,
@@ -44,7 +44,7 @@ function remedy(error: NodeJS.ErrnoException, address: string): string {
 }
 
 /** Returns the socket's remote address as host:port, or `unknown` if the socket has closed. */
-export function farAddressOf(socket: Socket): string {
+export function formatRemoteAddress(socket: Socket): string {
   const { remoteAddress, remotePort } = socket;
   return remoteAddress === undefined || remotePort === undefined
     ? 'unknown'

@@ -4,7 +4,7 @@ import { HttpProxy, parseHostPort } from '@xylem/net';
 import { getProxyForUrl } from 'proxy-from-env';
 
 /** Converts an IPv4-mapped address such as `::ffff:10.0.0.1` to IPv4. Other addresses are returned unchanged. */
-export function plainAddress(address: string): string {
+export function unmapIpv4Address(address: string): string {
   const [, mapped] = /^::ffff:([0-9.]+)$/i.exec(address) ?? [];
   return mapped ?? address;
 }
@@ -12,8 +12,8 @@ export function plainAddress(address: string): string {
 /**
  * Returns the rate limit key of an address: the IPv4 address, or the IPv6 /56 that ISPs often assign to one customer.
  */
-export function addressGroup(address: string): string {
-  const plain = plainAddress(address);
+export function addressLimitKey(address: string): string {
+  const plain = unmapIpv4Address(address);
   if (isIP(plain) !== 6) return plain;
   const [head = '', tail = ''] = plain.split('%')[0]?.split('::') ?? [];
   const left = head === '' ? [] : head.split(':');

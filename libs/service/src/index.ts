@@ -3,10 +3,10 @@
  * variables and flags (`config/`); logs, metrics, traces and health endpoints (`telemetry/`); and the process
  * lifecycle, from startup to graceful shutdown (`run.ts`).
  */
-export { addressGroup, httpProxyFor, httpProxyUrlFor, plainAddress, reachableHost } from './addresses.ts';
+export { addressLimitKey, httpProxyFor, httpProxyUrlFor, unmapIpv4Address, reachableHost } from './addresses.ts';
 export { commonKeys, identityKeys } from './config/common.ts';
 export { listConfigKeys, loadConfig, MAX_CONFIG_BYTES } from './config/config.ts';
-export type { ConfigInput, ConfigOutcome } from './config/config.ts';
+export type { ConfigInput, ConfigResult } from './config/config.ts';
 export type { LegacyKeys } from './config/legacy.ts';
 export {
   address,
@@ -41,4 +41,4 @@ export type { OpsServer } from './telemetry/ops.ts';
 export { startTelemetry } from './telemetry/telemetry.ts';
 export type { Telemetry, TelemetryOptions } from './telemetry/telemetry.ts';
 export type { SpanHandle, Tracing } from './telemetry/tracing.ts';
-export { inWords } from './telemetry/text-format.ts';
+export { formatLogLine } from './telemetry/text-format.ts';

@@ -1,7 +1,7 @@
 import { writeSync } from 'node:fs';
 import { constants } from 'node:os';
-import { messageOf, printable } from '@xylem/base';
-import type { ConfigOutcome } from './config/config.ts';
+import { errorMessage, escapeUnprintable } from '@xylem/base';
+import type { ConfigResult } from './config/config.ts';
 
 /** Exit statuses shared by all Xylem processes. 70 is EX_SOFTWARE from sysexits.h. */
 export const EXIT = { ok: 0, operating: 1, configuration: 2, internal: 70 } as const;
@@ -23,7 +23,7 @@ export interface RunningService {
 export interface ServiceOptions<Config> {
   /** Command name used in messages, such as `xylem registry`. */
   readonly name: string;
-  readonly load: () => ConfigOutcome<Config>;
+  readonly load: () => ConfigResult<Config>;
   /** Starts the service. On rejection only the error's message is printed, so it should be one clear line. */
   readonly start: (config: Config) => Promise<RunningService>;
   /**
@@ -50,7 +50,7 @@ export async function runService<Config>(options: ServiceOptions<Config>): Promi
   if (outcome.kind === 'shown') return exitWithMessage(EXIT.ok, 1, outcome.text);
   if (outcome.kind === 'invalid') return exitWithMessage(EXIT.configuration, 2, outcome.text);
   for (const warning of outcome.warnings ?? [])
-    process.stderr.write(`${options.name}: warning: ${printable(warning)}\n`);
+    process.stderr.write(`${options.name}: warning: ${escapeUnprintable(warning)}\n`);
   const stopWanted = trapStop(outcome.exitOnStdinEnd);
   let service: RunningService;
   try {
@@ -112,9 +112,9 @@ function trapUncaughtErrors(name: string): void {
 
 function failed(name: string, error: unknown, status: number = EXIT.operating): never {
   const isBug = !(error instanceof Error) || error instanceof TypeError || error instanceof ReferenceError;
-  const message = messageOf(error);
+  const message = errorMessage(error);
   const stack = isBug && error instanceof Error ? `\n${error.stack ?? ''}` : '';
-  return exitWithMessage(isBug ? EXIT.internal : status, 2, `${name}: ${printable(message)}${stack}\n`);
+  return exitWithMessage(isBug ? EXIT.internal : status, 2, `${name}: ${escapeUnprintable(message)}${stack}\n`);
 }
 
 /** Writes `text` and exits. The write is synchronous so that no output is lost. */

@@ -1,5 +1,5 @@
 import type { AgentId, DialId, InstanceNonce, LeafId, ProxyId, TunnelId } from '@xylem/base';
-import { AgentRunner, Pings } from '@xylem/control';
+import { AgentRunner, PingRunner } from '@xylem/control';
 import type {
   AgentHost,
   DialFailure,
@@ -35,7 +35,7 @@ interface Tunnel {
   readonly id: TunnelId;
   readonly proxy: ProxyId;
   readonly end: SimulatedSocket;
-  readonly pings: Pings;
+  readonly pings: PingRunner;
   granted: boolean;
   drainAnnounced: boolean;
 }
@@ -221,7 +221,7 @@ export class AgentProcess implements AgentHost {
     const { proxy, incarnation, via } = welcome;
     if (incarnation === 0n) this.metUnregistered.add(proxy);
     this.#see(proxy, { incarnation, token: 0n });
-    const pings = new Pings(this.#world.cores.agentLiveness(this.host), this.host, {
+    const pings = new PingRunner(this.#world.cores.agentLiveness(this.host), this.host, {
       sendPing: (type, nonce) => end.send({ type, nonce }),
       fellSilent: () => {
         end.reset();

@@ -1,4 +1,4 @@
-import { quietDeadAfterMs } from '@xylem/control';
+import { idleDeadAfterMs } from '@xylem/control';
 import type { AgentProcess } from './agent-process.ts';
 import { LIVENESS } from './messages.ts';
 import { DeadlineChecks } from './deadline-checks.ts';
@@ -9,9 +9,9 @@ import type { World } from './world.ts';
 /** Guarantee L6: a wanted root proxy is dialled within this time, which is the maximum backoff plus one tick. */
 const DIAL_DUE_MS = 8_001;
 /** Guarantee S4: a holder on a dead host loses its claim within this time, allowing for clock drift. */
-const LOST_HOLDER_MS = quietDeadAfterMs(LIVENESS) * 1.001;
+const LOST_HOLDER_MS = idleDeadAfterMs(LIVENESS) * 1.001;
 /** The same limit for a root proxy that was paused, which sends one more PING first. */
-const LOST_HOLDER_AFTER_PAUSE_MS = LIVENESS.deadAfterMs + quietDeadAfterMs(LIVENESS);
+const LOST_HOLDER_AFTER_PAUSE_MS = LIVENESS.deadAfterMs + idleDeadAfterMs(LIVENESS);
 
 /** Checks the safety guarantees after each step, for the processes that ran since the previous check. */
 export class Checkers {

@@ -1,4 +1,4 @@
-import { decodeClaim, decodeMember, PREFIX, PREFIX_END } from '@xylem/control';
+import { decodeClaim, decodeMember, MEMBERSHIP_PREFIX, MEMBERSHIP_PREFIX_END } from '@xylem/control';
 import type { KeyValue } from '@xylem/store/types';
 import type { AgentProcess } from './agent-process.ts';
 import type { ProxyProcess } from './proxy-process.ts';
@@ -103,7 +103,7 @@ function remembersMore(world: World, agent: AgentProcess): string | undefined {
 
 /** Checks S4: the store's members, sessions, claims and tokens exactly match the running processes. */
 function storeDiffers(world: World, live: readonly ProxyProcess[]): string | undefined {
-  const left = new Map(world.store.list(PREFIX, PREFIX_END).map((kv) => [kv.key, kv]));
+  const left = new Map(world.store.list(MEMBERSHIP_PREFIX, MEMBERSHIP_PREFIX_END).map((kv) => [kv.key, kv]));
   for (const proxy of live) {
     const reason = takeOut(left, proxy);
     if (reason !== undefined) return reason;
@@ -116,7 +116,7 @@ function storeDiffers(world: World, live: readonly ProxyProcess[]): string | und
 function takeOut(left: Map<string, KeyValue>, proxy: ProxyProcess): string | undefined {
   const status = proxy.root?.status();
   if (status === undefined) return undefined;
-  const member = left.get(`${PREFIX}proxies/${proxy.id}`);
+  const member = left.get(`${MEMBERSHIP_PREFIX}proxies/${proxy.id}`);
   const own = status.incarnation as bigint;
   if (member?.createRevision !== own) {
     return `${proxy.id} is registered at ${String(member?.createRevision ?? 'nothing')}, but reports ${String(own)}`;
@@ -125,7 +125,7 @@ function takeOut(left: Map<string, KeyValue>, proxy: ProxyProcess): string | und
   if (decodeMember(member.value)?.attendance === undefined) return `${proxy.id} has no session in the store`;
   for (const { leaf, token, state, agent } of status.tunnels) {
     if (state !== 'claimed') continue;
-    const key = `${PREFIX}claims/${leaf}/${proxy.id}`;
+    const key = `${MEMBERSHIP_PREFIX}claims/${leaf}/${proxy.id}`;
     const kv = left.get(key);
     const recorded: string | undefined = decodeClaim(kv?.value ?? '')?.agent;
     if (kv?.createRevision !== (token as bigint) || recorded !== agent)

@@ -1,5 +1,5 @@
 import type { AgentId, FencingToken, Incarnation, InstanceNonce, LeafId, ProxyId, TunnelId } from '@xylem/base';
-import type { Snapshot, RootCloseReason } from '@xylem/control';
+import type { MembershipSnapshot, RootCloseReason } from '@xylem/control';
 
 /** Liveness messages, sent in both directions on a tunnel's control stream. */
 export type PingMessage =
@@ -32,7 +32,7 @@ export type ProxyMessage =
   | { readonly type: 'granted' }
   | { readonly type: 'recorded'; readonly token: FencingToken; readonly incarnation: Incarnation }
   | { readonly type: 'held'; readonly holder: AgentId }
-  | { readonly type: 'gossip'; readonly snapshot: Snapshot }
+  | { readonly type: 'gossip'; readonly snapshot: MembershipSnapshot }
   | { readonly type: 'drain'; readonly spreadMs: number; readonly deadlineMs: number }
   | { readonly type: 'goodbye'; readonly reason: string; readonly said: RootCloseReason }
   | { readonly type: 'dial'; readonly dial: number; readonly incarnation: Incarnation; readonly token: FencingToken };

@@ -1,14 +1,14 @@
-import { defaultRootConfig, HandshakeAdmission, Pings, ProxyRunner } from '@xylem/control';
+import { defaultRootConfig, HandshakeRateLimiter, PingRunner, ProxyRunner } from '@xylem/control';
 import type { AgentId, Incarnation, InstanceNonce, LeafId, ProxyId, TunnelId } from '@xylem/base';
 import type {
   RegistryLink,
   RootCloseReason,
   RootDiscovery,
-  Hello,
+  RegistryHello,
   ProxySession,
   SessionHost,
   SessionReply,
-  Snapshot,
+  MembershipSnapshot,
   TunnelEffect,
   TunnelHost,
 } from '@xylem/control';
@@ -38,7 +38,7 @@ interface Tunnel {
   readonly leaf: LeafId;
   readonly agent: AgentId;
   readonly end: SimulatedSocket;
-  readonly pings: Pings;
+  readonly pings: PingRunner;
   /** Whether the agent was sent a grant. */
   granted: boolean;
   grantedOffline: boolean;
@@ -55,7 +55,7 @@ export class ProxyProcess implements TunnelHost, SessionHost {
   /** User dials of the latest round that have not been served yet. */
   readonly #unserved = new Map<number, TunnelId>();
   #runner: ProxyRunner | undefined;
-  #admission: HandshakeAdmission | undefined;
+  #admission: HandshakeRateLimiter | undefined;
   #lastDial = 0;
   /** Called when it has drained and left the registry. */
   onEnded: () => void = () => undefined;
@@ -109,7 +109,7 @@ export class ProxyProcess implements TunnelHost, SessionHost {
     const { cores, registries } = this.world;
     host.start();
     this.#tunnels.clear();
-    this.#admission = new HandshakeAdmission(ADMISSION, host.now());
+    this.#admission = new HandshakeRateLimiter(ADMISSION, host.now());
     this.#runner = new ProxyRunner(
       cores.root(defaultRootConfig(id), host),
       cores.link([...registries.keys()], host),
@@ -160,7 +160,7 @@ export class ProxyProcess implements TunnelHost, SessionHost {
     const root = this.root;
     if (root === undefined) return;
     const { tunnel: id, leaf, agent } = hello;
-    const pings = new Pings(this.world.cores.proxyLiveness(this.host), this.host, {
+    const pings = new PingRunner(this.world.cores.proxyLiveness(this.host), this.host, {
       sendPing: (type, nonce) => end.send({ type, nonce }),
       challengeAnswered: () => {
         this.host.note(`challenge answered by ${id}`);
@@ -202,7 +202,7 @@ export class ProxyProcess implements TunnelHost, SessionHost {
     this.#runner?.feed({ type: 'tunnelClosed', tunnel: id });
   }
 
-  openSession(session: number, registry: string, hello: Hello): ProxySession {
+  openSession(session: number, registry: string, hello: RegistryHello): ProxySession {
     let stream: SimulatedSocket | undefined;
     let isClosed = false;
     const onEnd = (detail: string): void => this.#runner?.sessionEnded(session, detail);
@@ -270,7 +270,7 @@ export class ProxyProcess implements TunnelHost, SessionHost {
   }
 
   /** Sends gossip. Unlike other messages, it may be dropped, duplicated or reordered even on a healthy connection. */
-  #gossip(id: TunnelId, snapshot: Snapshot): void {
+  #gossip(id: TunnelId, snapshot: MembershipSnapshot): void {
     for (const delayMs of this.world.gossip.deliveries(this.host.random)) {
       const say = (): void => this.#tunnels.get(id)?.end.send({ type: 'gossip', snapshot });
       if (delayMs === 0) say();

@@ -1,4 +1,4 @@
-import { PREFIX, PREFIX_END, decodeClaim, parseKey } from '@xylem/control';
+import { MEMBERSHIP_PREFIX, MEMBERSHIP_PREFIX_END, decodeClaim, parseKey } from '@xylem/control';
 import type { KeyValue } from '@xylem/store/types';
 import type { ProxyProcess } from './proxy-process.ts';
 import type { World } from './world.ts';
@@ -55,7 +55,7 @@ export class StoreChecks {
   #read(): void {
     const members = new Map<string, RegisteredProxy>();
     const claims = new Map<string, KeyValue>();
-    for (const kv of this.#world.store.list(PREFIX, PREFIX_END)) {
+    for (const kv of this.#world.store.list(MEMBERSHIP_PREFIX, MEMBERSHIP_PREFIX_END)) {
       const parsed = parseKey(kv.key);
       if (parsed.kind === 'member') members.set(parsed.proxy, kv);
       if (parsed.kind === 'claim') claims.set(kv.key, kv);
@@ -119,7 +119,7 @@ export class StoreChecks {
   checkTokens(proxy: ProxyProcess): void {
     for (const { leaf, token } of proxy.root?.status().tunnels ?? []) {
       if (token === 0n) continue;
-      const key = `${PREFIX}claims/${leaf}/${proxy.id}`;
+      const key = `${MEMBERSHIP_PREFIX}claims/${leaf}/${proxy.id}`;
       if (this.#written.get(key)?.has(token) !== true)
         this.#world.fail('S2', `${proxy.id} uses token ${String(token)} of ${key}, which was never recorded`);
       const own = `${proxy.nonce} ${key}`;

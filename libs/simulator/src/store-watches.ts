@@ -1,4 +1,4 @@
-import { PREFIX, PREFIX_END } from '@xylem/control';
+import { MEMBERSHIP_PREFIX, MEMBERSHIP_PREFIX_END } from '@xylem/control';
 import type { RegistryEvent } from '@xylem/control';
 import type { MvccStore } from '@xylem/store/mvcc';
 import { KeyedRandom } from './random.ts';
@@ -68,7 +68,7 @@ export class StoreWatches {
     for (const watcher of this.#watchers) {
       const { watch, next } = watcher;
       if (next > revision) continue;
-      const changes = store.changesSince(next, revision, { start: PREFIX, end: PREFIX_END });
+      const changes = store.changesSince(next, revision, { start: MEMBERSHIP_PREFIX, end: MEMBERSHIP_PREFIX_END });
       watcher.next = revision + 1n;
       if (changes.type === 'compacted') this.#end(watcher, { type: 'watchCompacted', watch });
       else if (changes.events.length > 0)

@@ -1,4 +1,4 @@
-import { defaultLeafConfig, destinationOf, serverNameFor } from '@xylem/control';
+import { defaultLeafConfig, routeByServerName, serverNameFor } from '@xylem/control';
 import type { AgentId, LeafId, ProxyId } from '@xylem/base';
 import type { DialFailure, Member } from '@xylem/control';
 import { AgentProcess } from './agent-process.ts';
@@ -189,7 +189,7 @@ export class World {
   ): void {
     const name = target === undefined ? undefined : serverNameFor(target, DOMAIN);
     const memberOf = (id: ProxyId): Member | undefined => proxy.link?.view()?.member(id);
-    const destination = destinationOf(name, proxy.id, DOMAIN, (id) => memberOf(id) !== undefined);
+    const destination = routeByServerName(name, proxy.id, DOMAIN, (id) => memberOf(id) !== undefined);
     if (destination.kind !== 'proxy') {
       if (target !== undefined && target !== proxy.id) return this.#travel(() => answer('handshake'));
       return this.#serve(agent, proxy, undefined, answer);

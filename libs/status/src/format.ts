@@ -1,5 +1,5 @@
 /** Formats a duration for display, such as `12 ms`, `3.4 s`, `5 min`, `7 h` or `2 d`. */
-export function duration(ms: number): string {
+export function formatApproximateDuration(ms: number): string {
   if (ms < 1_000) return `${Math.max(0, Math.round(ms))} ms`;
   if (ms < 10_000) return `${(ms / 1_000).toFixed(1)} s`;
   if (ms < 120_000) return `${Math.round(ms / 1_000)} s`;
@@ -9,7 +9,7 @@ export function duration(ms: number): string {
 }
 
 /** Formats rows as left-aligned columns, two spaces apart, without trailing spaces. Cells must be printable text. */
-export function table(rows: readonly (readonly string[])[]): string[] {
+export function formatColumns(rows: readonly (readonly string[])[]): string[] {
   const widths: number[] = [];
   for (const row of rows) {
     for (const [column, cell] of row.entries()) widths[column] = Math.max(widths[column] ?? 0, cell.length);

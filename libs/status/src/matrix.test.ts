@@ -3,7 +3,7 @@ import { describe, it } from 'node:test';
 import { access } from '@xylem/wire/access';
 import type { tunnel } from '@xylem/wire';
 import { buildMatrix } from './matrix.ts';
-import { duration } from './format.ts';
+import { formatApproximateDuration } from './format.ts';
 import { renderMatrix } from './render.ts';
 
 const NOTHING = access.TunnelStatus.fromPartial({});
@@ -150,7 +150,7 @@ describe('matrix', () => {
 
 describe('duration', () => {
   it('is short at every size', () => {
-    assert.deepEqual([0.4, 12, 3_400, 42_000, 300_000, 4e7, 9e8].map(duration), [
+    assert.deepEqual([0.4, 12, 3_400, 42_000, 300_000, 4e7, 9e8].map(formatApproximateDuration), [
       '0 ms',
       '12 ms',
       '3.4 s',

@@ -17,7 +17,7 @@ export type CellState =
   /** Neither the root proxy nor the agent has reported a state. */
   | 'unknown';
 
-export interface Cell {
+export interface MatrixCell {
   readonly agent: string;
   readonly proxy: string;
   readonly state: CellState;
@@ -32,7 +32,7 @@ export interface Cell {
 export interface AgentRow {
   readonly agent: string;
   /** One cell per root proxy, in column order. */
-  readonly cells: readonly Cell[];
+  readonly cells: readonly MatrixCell[];
 }
 
 export interface LeafRows {
@@ -53,7 +53,7 @@ export interface ProxyColumn {
 }
 
 /** Tunnel states of all agents at all root proxies. Every list is sorted by name. */
-export interface Matrix {
+export interface StatusMatrix {
   readonly answeredBy: string;
   /** Membership revision at the root proxy that answered the request. */
   readonly revision: bigint;
@@ -75,7 +75,7 @@ interface AgentView {
 }
 
 /** Builds the matrix by merging the root proxies' tunnel lists with the agents' pool reports. */
-export function buildMatrix(response: access.GetStatusResponse): Matrix {
+export function buildMatrix(response: access.GetStatusResponse): StatusMatrix {
   const columns = response.proxies.map(buildColumn).toSorted((a, b) => compare(a.proxy, b.proxy));
   const leaves = [...groupAgents(response)]
     .toSorted(([a], [b]) => compare(a, b))
@@ -147,11 +147,11 @@ function buildRows(leaf: string, agents: ReadonlyMap<string, AgentView>, columns
   return { leaf, agents: rows, unclaimed };
 }
 
-function isHeld({ state }: Cell): boolean {
+function isHeld({ state }: MatrixCell): boolean {
   return state === 'claimed' || state === 'provisional';
 }
 
-function buildCell(agent: string, view: AgentView, proxy: string): Cell {
+function buildCell(agent: string, view: AgentView, proxy: string): MatrixCell {
   const entry = view.tunnels.get(proxy);
   const pooled = view.pool?.entries.find((candidate) => candidate.proxy === proxy);
   const said = knownState(entry?.state, TUNNEL_STATES);

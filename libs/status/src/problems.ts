@@ -1,7 +1,7 @@
-import { portName } from '@xylem/base';
+import { formatPort } from '@xylem/base';
 import type { tunnel } from '@xylem/wire';
 import type { access } from '@xylem/wire/access';
-import { duration } from './format.ts';
+import { formatApproximateDuration } from './format.ts';
 
 /** An offline site, or one offline agent of a site that still has connected agents. */
 export interface OfflineEntry {
@@ -46,9 +46,9 @@ function buildOfflineEntry(leaf: string, agent: string, agents: readonly access.
 
 function describeOffline({ agent, lastProxy, detail }: access.KnownAgent, absentMs: number): string {
   if (lastProxy === '') {
-    return `NEVER CONNECTED: agent ${agent} joined ${duration(absentMs)} ago; it does not run, or cannot reach the root cluster`;
+    return `NEVER CONNECTED: agent ${agent} joined ${formatApproximateDuration(absentMs)} ago; it does not run, or cannot reach the root cluster`;
   }
-  return `OFFLINE for ${duration(absentMs)}, last seen at ${lastProxy}${detail === '' ? '' : `: ${detail}`}`;
+  return `OFFLINE for ${formatApproximateDuration(absentMs)}, last seen at ${lastProxy}${detail === '' ? '' : `: ${detail}`}`;
 }
 
 /** Returns the nodes for which agents list different ports, or that refer to localhost on different machines. */
@@ -71,7 +71,7 @@ function describeConflict(lists: readonly (readonly [agent: string, node: tunnel
   const portsOf = ({ ports }: tunnel.Node): string =>
     ports
       .toSorted((a, b) => a - b)
-      .map(portName)
+      .map(formatPort)
       .join(' ');
   if (new Set(lists.map(([, node]) => portsOf(node))).size > 1) {
     return lists.map(([agent, node]) => `${agent} lists ${portsOf(node)}`).join(', ');

@@ -1,6 +1,6 @@
 import { styleText } from 'node:util';
-import { printable } from '@xylem/base';
-import type { Cell, CellState, LeafRows, Matrix, ProxyColumn } from './matrix.ts';
+import { escapeUnprintable } from '@xylem/base';
+import type { MatrixCell, CellState, LeafRows, StatusMatrix, ProxyColumn } from './matrix.ts';
 
 export interface RenderOptions {
   /** Whether to use ANSI colours and bold text. */
@@ -8,7 +8,8 @@ export interface RenderOptions {
 }
 
 /** Shown when the site list is empty. Users see only the sites in which the policy grants them a node. */
-export const NO_LEAVES = 'no sites available: no agent has joined, or the policy does not grant you access to any node';
+export const NO_SITES_MESSAGE =
+  'no sites available: no agent has joined, or the policy does not grant you access to any node';
 
 const COLUMN_GAP = '  ';
 const INDENT = '  ';
@@ -36,12 +37,12 @@ const LABELS: Readonly<Record<CellState, string>> = {
 };
 
 /** Renders the matrix as terminal lines: a header, one row per agent, and a list of problems. */
-export function renderMatrix(matrix: Matrix, options: RenderOptions): string[] {
+export function renderMatrix(matrix: StatusMatrix, options: RenderOptions): string[] {
   const paint = (style: Parameters<typeof styleText>[0], text: string): string => {
     return options.color ? styleText(style, text, { validateStream: false }) : text;
   };
   const names = matrix.leaves.flatMap(({ leaf, agents }) => [leaf, ...agents.map(({ agent }) => INDENT + agent)]);
-  const nameWidth = Math.max(0, ...names.map((name) => printable(name).length));
+  const nameWidth = Math.max(0, ...names.map((name) => escapeUnprintable(name).length));
   const widths = matrix.proxies.map((column, index) => {
     const cells = matrix.leaves.flatMap(({ agents }) => agents.map((row) => label(row.cells[index]).length));
     return Math.max(heading(column).length, ...cells);
@@ -53,7 +54,7 @@ export function renderMatrix(matrix: Matrix, options: RenderOptions): string[] {
     const painted = cells.map(
       ({ text, style }, index) => paint(style, text) + ' '.repeat((widths[index] ?? 0) - text.length),
     );
-    return [printable(name).padEnd(nameWidth), ...painted].join(COLUMN_GAP).trimEnd();
+    return [escapeUnprintable(name).padEnd(nameWidth), ...painted].join(COLUMN_GAP).trimEnd();
   };
   return [
     line(
@@ -61,7 +62,7 @@ export function renderMatrix(matrix: Matrix, options: RenderOptions): string[] {
       matrix.proxies.map((column) => ({ text: heading(column), style: column.silence === '' ? 'bold' : 'red' })),
     ),
     ...matrix.leaves.flatMap(({ leaf, agents }) => [
-      paint('bold', printable(leaf)),
+      paint('bold', escapeUnprintable(leaf)),
       ...agents.map((row) =>
         line(
           INDENT + row.agent,
@@ -75,33 +76,33 @@ export function renderMatrix(matrix: Matrix, options: RenderOptions): string[] {
 }
 
 function heading(column: ProxyColumn): string {
-  return printable(column.proxy) + (column.draining ? ' (draining)' : column.silence === '' ? '' : ' (silent)');
+  return escapeUnprintable(column.proxy) + (column.draining ? ' (draining)' : column.silence === '' ? '' : ' (silent)');
 }
 
-function label(cell: Cell | undefined): string {
+function label(cell: MatrixCell | undefined): string {
   if (cell === undefined) return LABELS.unknown;
-  const via = cell.via === '' ? '' : ` via ${printable(cell.via)}`;
+  const via = cell.via === '' ? '' : ` via ${escapeUnprintable(cell.via)}`;
   const open = cell.openConnections === 0 ? '' : ` +${cell.openConnections}`;
   return LABELS[cell.state] + via + open;
 }
 
 /** Returns one line per problem, or a single success line if there are none. */
-function notes(matrix: Matrix): { readonly text: string; readonly good: boolean }[] {
+function notes(matrix: StatusMatrix): { readonly text: string; readonly good: boolean }[] {
   const problems = [
     ...(matrix.registryConnected
       ? []
-      : [`${printable(matrix.answeredBy)} cannot reach a registry: membership may be out of date`]),
+      : [`${escapeUnprintable(matrix.answeredBy)} cannot reach a registry: membership may be out of date`]),
     ...matrix.proxies
       .filter(({ silence }) => silence !== '')
-      .map(({ proxy, silence }) => `${printable(proxy)}: ${printable(silence)}`),
-    ...(matrix.leaves.length + matrix.absences.length === 0 ? [NO_LEAVES] : []),
+      .map(({ proxy, silence }) => `${escapeUnprintable(proxy)}: ${escapeUnprintable(silence)}`),
+    ...(matrix.leaves.length + matrix.absences.length === 0 ? [NO_SITES_MESSAGE] : []),
     ...matrix.leaves.flatMap((leaf) =>
-      leaf.unclaimed.map((proxy) => `${printable(leaf.leaf)} does not hold ${explainUnclaimed(leaf, proxy)}`),
+      leaf.unclaimed.map((proxy) => `${escapeUnprintable(leaf.leaf)} does not hold ${explainUnclaimed(leaf, proxy)}`),
     ),
     ...matrix.absences.map(({ leaf, agent, text }) =>
-      printable(`${agent === '' ? leaf : `${leaf}/${agent}`}: ${text}`),
+      escapeUnprintable(`${agent === '' ? leaf : `${leaf}/${agent}`}: ${text}`),
     ),
-    ...matrix.conflicts.map(({ node, leaf, text }) => printable(`${node}.${leaf}: ${text}`)),
+    ...matrix.conflicts.map(({ node, leaf, text }) => escapeUnprintable(`${node}.${leaf}: ${text}`)),
   ];
   if (problems.length > 0) return problems.map((text) => ({ text, good: false }));
   return [{ text: `every live root proxy is claimed by every leaf cluster`, good: true }];
@@ -111,7 +112,7 @@ function notes(matrix: Matrix): { readonly text: string; readonly good: boolean 
 export function explainUnclaimed({ agents }: LeafRows, proxy: string): string {
   const views = agents.flatMap(({ cells }) => cells.filter((cell) => cell.proxy === proxy));
   const reasons = views.map(({ agent, state, why }) => {
-    return `${printable(agent)} ${why === '' ? (state === 'unknown' ? 'has not discovered it' : `is ${state}`) : printable(why)}`;
+    return `${escapeUnprintable(agent)} ${why === '' ? (state === 'unknown' ? 'has not discovered it' : `is ${state}`) : escapeUnprintable(why)}`;
   });
-  return `${printable(proxy)}: ${reasons.join('; ')}`;
+  return `${escapeUnprintable(proxy)}: ${reasons.join('; ')}`;
 }

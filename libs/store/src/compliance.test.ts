@@ -10,7 +10,7 @@ import { openEmbeddedStore } from './embedded/store.ts';
 import { openEtcdStore } from './etcd/store.ts';
 import type { RecordStore } from './record-store.ts';
 import { temporaryDirectory } from './testing/directory.ts';
-import { takeOverEmbeddedStore } from './migrate-to-etcd.ts';
+import { migrateEmbeddedStoreToEtcd } from './migrate-to-etcd.ts';
 import { doneOf, put, Recorder, resultOf } from './testing/recorder.ts';
 
 /** Checks that both store backends behave identically for every operation that a registry uses. */
@@ -59,7 +59,7 @@ async function openMoved(t: TestContext): Promise<Opened> {
   before.close();
 
   const options = { endpoints: [etcd.endpoint] };
-  await takeOverEmbeddedStore(directory.path, options);
+  await migrateEmbeddedStoreToEtcd(directory.path, options);
   assert.deepEqual(readdirSync(directory.path), ['store.db.moved']);
   const moved = connect(t, openEtcdStore(options));
   const kept = doneOf(await moved.store.run({ ...ALL, key: KEPT, end: `${KEPT}0` }, PATIENCE_MS));

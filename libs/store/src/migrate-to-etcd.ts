@@ -16,7 +16,7 @@ const TIMEOUT_MS = 10_000;
  * Migrates an embedded store to an empty etcd, then renames the store file. Does nothing if there is no file or etcd
  * already holds records. After a crash, the next call restarts the migration.
  */
-export async function takeOverEmbeddedStore(dataDir: string, { endpoints, tls }: EtcdOptions): Promise<void> {
+export async function migrateEmbeddedStoreToEtcd(dataDir: string, { endpoints, tls }: EtcdOptions): Promise<void> {
   const file = join(dataDir, STORE_FILE_NAME);
   if (!existsSync(file)) return;
   const requests = new StoreRequests(parseEndpoints(endpoints), tls);

@@ -1,5 +1,5 @@
 import type { Instant } from '@xylem/base';
-import type { LeaseId, StoreNews, StoreOperation, StoreOutcome } from './types.ts';
+import type { LeaseId, StoreNotification, StoreOperation, StoreOutcome } from './types.ts';
 
 /** Keys in [start, end). */
 export interface KeyRange {
@@ -13,7 +13,7 @@ export interface StoreClientOptions {
   /** Monotonic clock. */
   readonly now: () => Instant;
   /** Receives watch and lease notifications. It is never called synchronously from a client method. */
-  readonly onNews: (news: StoreNews) => void;
+  readonly onNews: (news: StoreNotification) => void;
 }
 
 /** The store that holds the registry's records. Access to it grants access to the CA. */

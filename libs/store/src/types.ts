@@ -4,7 +4,7 @@ import type { Instant } from '@xylem/base';
 export type LeaseId = bigint;
 
 /** Notifications that a store client delivers on its own. */
-export type StoreNews =
+export type StoreNotification =
   /** The store acknowledged a keepalive. `ttlMs` is 0 if the lease does not exist. */
   | { readonly type: 'leaseKeptAlive'; readonly lease: LeaseId; readonly sentAt: Instant; readonly ttlMs: number }
   | { readonly type: 'watchOpened'; readonly watch: number }

@@ -1,4 +1,4 @@
-import { TRUST_KEY, activeRoot, decodeTrust, encodeRecord, firstTrust } from '@xylem/trust/pki';
+import { TRUST_KEY, activeRoot, decodeTrust, encodeRecord, createInitialTrust } from '@xylem/trust/pki';
 import type { NewRoot } from '@xylem/trust/pki';
 import { openEmbeddedStore, openEtcdStore } from '@xylem/store';
 import type { RecordStore } from '@xylem/store';
@@ -27,7 +27,7 @@ async function trustAt(place: StorePlace, first?: NewRoot): Promise<string | und
   const success =
     first === undefined
       ? []
-      : [{ type: 'put', key: TRUST_KEY, value: encodeRecord(firstTrust(first)), lease: 0n } as const];
+      : [{ type: 'put', key: TRUST_KEY, value: encodeRecord(createInitialTrust(first)), lease: 0n } as const];
   const compares = [{ key: TRUST_KEY, target: 'create', equals: 0n }] as const;
   const failure = [{ type: 'get', key: TRUST_KEY }] as const;
   const outcome = await client.run({ type: 'txn', compares, success, failure }, 10_000);

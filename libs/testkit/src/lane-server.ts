@@ -1,10 +1,10 @@
 import { createServer } from 'node:net';
 import type { Server } from 'node:net';
-import { bind, farAddressOf } from '@xylem/net';
+import { bindServer, formatRemoteAddress } from '@xylem/net';
 import { Lane, HTTP2_PROTOCOL, LANE_PROTOCOL, TlsServer } from '@xylem/connection';
-import type { Secured } from '@xylem/connection';
+import type { SecuredConnection } from '@xylem/connection';
 import { GrpcServer } from '@xylem/grpc';
-import type { ServerOptions } from '@xylem/grpc';
+import type { GrpcServerOptions } from '@xylem/grpc';
 
 const HANDSHAKE_MS = 10_000;
 
@@ -15,23 +15,23 @@ export class LaneServer {
   readonly #port: Server;
   readonly #lanes = new Set<Lane>();
 
-  constructor(options: ServerOptions, onLane: (lane: Lane, peer: Secured['peer']) => void) {
+  constructor(options: GrpcServerOptions, onLane: (lane: Lane, peer: SecuredConnection['peer']) => void) {
     this.#grpc = new GrpcServer(options);
     this.#tls = new TlsServer(options.tls, [HTTP2_PROTOCOL, LANE_PROTOCOL], HANDSHAKE_MS);
-    const serve = (secured: Secured): void => {
+    const serve = (secured: SecuredConnection): void => {
       if (secured.socket.alpnProtocol !== LANE_PROTOCOL) return this.#grpc.serve(secured);
       const lane = new Lane(secured.socket);
       this.#lanes.add(lane);
       onLane(lane, secured.peer);
     };
     this.#port = createServer({ noDelay: true }, (socket) => {
-      this.#tls.accept(socket, farAddressOf(socket)).then(serve, () => undefined);
+      this.#tls.accept(socket, formatRemoteAddress(socket)).then(serve, () => undefined);
     });
   }
 
   /** Resolves with the port of 127.0.0.1. */
   listen(port = 0): Promise<number> {
-    return bind(this.#port, `127.0.0.1:${port}`, 'listen', () => undefined);
+    return bindServer(this.#port, `127.0.0.1:${port}`, 'listen', () => undefined);
   }
 
   async close(): Promise<void> {

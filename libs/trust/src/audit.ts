@@ -4,7 +4,7 @@
  */
 
 export { openAudit } from './audit/log.ts';
-export { mergeAnswers, searchAudit } from './audit/search.ts';
+export { mergeAuditResults, searchAudit } from './audit/search.ts';
 export { AuditError } from './audit/types.ts';
 export type { AuditEntry, AuditLog } from './audit/types.ts';
 export { verifyAudit } from './audit/verify.ts';

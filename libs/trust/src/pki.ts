@@ -7,51 +7,57 @@
  * attests host keys.
  */
 
-export { decideJoin, identityToJoin, joinPlan } from './authority/join.ts';
-export type { Grant, IssuedFacts, JoinAsk, Refusal, RefusalCode } from './authority/join.ts';
+export { decideJoin, resolveJoinIdentity, planJoin } from './authority/join.ts';
+export type {
+  CertificateGrant,
+  IssuanceDetails,
+  TokenJoinRequest,
+  EnrolmentRejection,
+  EnrolmentRejectionCode,
+} from './authority/join.ts';
 export {
   AUTHORITY_PREFIX,
   AUTHORITY_PREFIX_END,
   IDENTITIES_PREFIX,
   LOGINS_PREFIX,
-  PAGE_CERTIFICATE_PREFIX,
+  WEB_CERTIFICATE_PREFIX,
   POLICY_KEY,
   REVOCATIONS_PREFIX,
-  ROSTER_PREFIX,
+  INVENTORY_PREFIX,
   TOKENS_PREFIX,
   TRUST_KEY,
   USERS_PREFIX,
   endOfPrefix,
   identityKey,
   loginId,
-  loginOf,
+  loginRevocationName,
   revocationKey,
-  rosterKey,
+  inventoryKey,
   tokenKey,
   userKey,
 } from './authority/store-keys.ts';
 export {
-  Revocations,
+  RevocationSet,
   decodeIdentity,
   decodeRevocation,
   decodeToken,
   decodeTrust,
   encodeRecord,
-  unchanged,
+  compareUnchanged,
 } from './authority/records.ts';
-export type { Plan, PlanStep, Read } from './authority/records.ts';
-export { decideRenewal, renewalPlan, revokePlan } from './authority/renew.ts';
+export type { TransactionPlan, TransactionStep, VersionedRecord } from './authority/records.ts';
+export { decideRenewal, planRenewal, planRevocation } from './authority/renew.ts';
 export {
   activeRoot,
-  behind,
-  firstTrust,
+  findRotationBlockers,
+  createInitialTrust,
   needsNewRoot,
-  stepBack,
-  stepForward,
+  rollBackRotation,
+  advanceRotation,
   trustPem,
   trustedRoots,
 } from './authority/rotation.ts';
-export type { Behind, Follower, NewRoot } from './authority/rotation.ts';
+export type { RotationBlockers, CertificateHolder, NewRoot } from './authority/rotation.ts';
 export type {
   IdentityRecord,
   JoinRole,
@@ -60,36 +66,30 @@ export type {
   TrustRecord,
   TrustRoot,
 } from './authority/types.ts';
-export { derivedKey, derivedSecret } from './certificates/derived-key.ts';
-export { isFormat1Certificate, trustedIntermediate } from './certificates/format-1.ts';
+export { deriveP256Key, deriveSecret } from './certificates/derived-key.ts';
+export { isFormat1Certificate, findTrustedIntermediate } from './certificates/format-1.ts';
 export { describeIdentity, identityUri, isUserName, parseIdentity } from './certificates/identity.ts';
 export type { Identity } from './certificates/identity.ts';
 export { CertificateIssuer } from './certificates/issuer.ts';
 export type { IssuedCertificate, SignedCertificate } from './certificates/issuer.ts';
-export {
-  RequestError,
-  keyFingerprint,
-  makePrivateKey,
-  requestFor,
-  requestedKeyFingerprint,
-} from './certificates/keys.ts';
-export { derOfPem, pemOfDer } from './certificates/pem.ts';
-export { makeRoot } from './certificates/root.ts';
+export { CsrError, keyFingerprint, generatePrivateKey, createCsr, csrKeyFingerprint } from './certificates/keys.ts';
+export { pemToDer, derToPem } from './certificates/pem.ts';
+export { createRootCa } from './certificates/root.ts';
 export type { RootKey } from './certificates/root.ts';
-export { urisOf } from './certificates/uris.ts';
-export { BACKDATE_MS, readOwnUris } from './certificates/verified-certificate.ts';
+export { readUriSans } from './certificates/uris.ts';
+export { BACKDATE_MS, readUriSansFromPem } from './certificates/verified-certificate.ts';
 export { CredentialError, isCredentialProblem, openCredentials } from './credentials/credentials.ts';
 export { openFileCredentials } from './credentials/file-credentials.ts';
 export type { ServiceCredentials } from './credentials/file-credentials.ts';
 export {
-  forgetIdentity,
+  deleteIdentity,
   hasIdentity,
-  installIssued,
-  readIdentityFacts,
-  readIdentityFolder,
+  installIssuedCertificate,
+  readIdentityMetadata,
+  readIdentityDirectory,
 } from './credentials/identity-directory.ts';
 export type { EnrolmentAddress, StoredIdentity } from './credentials/identity-directory.ts';
-export { IdentityKeeper } from './credentials/auto-renewing-identity.ts';
+export { AutoRenewingIdentity } from './credentials/auto-renewing-identity.ts';
 export {
   KeyFileError,
   makePrivateDirectory,
@@ -105,21 +105,21 @@ export type { FileTlsSource, TlsSource } from './credentials/tls-source.ts';
 export { expandHome } from './files/home.ts';
 export { TextFileError, readTextFile } from './files/read-text.ts';
 export { EnrolmentError } from './joining/enrolment-error.ts';
-export type { WaysIn } from './joining/enrolment-exchange.ts';
+export type { LoginMethods } from './joining/enrolment-exchange.ts';
 export { RENEW_PATH, joinByToken, renewIdentity } from './joining/enrolment.ts';
-export type { JoinAs } from './joining/enrolment.ts';
+export type { JoinIdentity } from './joining/enrolment.ts';
 export {
-  joinLineText,
+  formatFullJoinToken,
   joinTokenHash,
-  makeJoinToken,
-  parseJoinLine,
+  generateJoinToken,
+  parseFullJoinToken,
   parseJoinToken,
-  pinOf,
+  computeRootPin,
 } from './joining/join-token.ts';
-export type { JoinLine, JoinToken } from './joining/join-token.ts';
+export type { FullJoinToken, JoinToken } from './joining/join-token.ts';
 export { signRequest, verifySignedRequest } from './joining/signed-request.ts';
-export type { ShownCertificate, SignedRequest } from './joining/signed-request.ts';
-export { SSH_PATH, SshNodeAuthority, askForSshCertificate, sshGatewayKey } from './ssh/authority.ts';
-export type { SshLogin } from './ssh/authority.ts';
+export type { PresentedCertificate, SignedRequest } from './joining/signed-request.ts';
+export { SSH_PATH, SshNodeAuthority, requestSshCertificate, sshGatewayKey } from './ssh/authority.ts';
+export type { SshCertificateResponse } from './ssh/authority.ts';
 export { signHostKey, verifyHostKey } from './ssh/host-key.ts';
 export { sshKeyLine, sshString } from './ssh/wire.ts';

@@ -4,13 +4,28 @@
  */
 
 export { canonicalPolicy } from './policy-file/canonical.ts';
-export { parseHostName, placeText } from './policy-file/grammar.ts';
-export { problemText, readCanonicalPolicy, readNewPolicy, readPolicy } from './policy-file/read-policy.ts';
+export { parseHostName, formatPublishLocation } from './policy-file/grammar.ts';
+export { formatPolicyProblem, readCanonicalPolicy, readNewPolicy, readPolicy } from './policy-file/read-policy.ts';
 export { POLICY_LIMITS } from './policy-file/schema.ts';
-export { mentionsOfUsers } from './policy-file/warnings.ts';
+export { findUserMentions } from './policy-file/warnings.ts';
 export type { KnownNames } from './policy-file/warnings.ts';
-export { decide, decideSomePort, isAt, loginsFor, mayPublish, placesFor } from './policy/decide.ts';
+export {
+  evaluatePolicy,
+  evaluatePolicyForAnyPort,
+  matchesPublishLocation,
+  allowedSshLogins,
+  mayPublish,
+  allowedPublishLocations,
+} from './policy/decide.ts';
 export { isAdmin } from './policy/principals.ts';
-export { denialText, isOpenWay } from './policy/reason.ts';
-export { sliceFor, withMembers } from './policy/rule-index.ts';
-export type { Decision, DialQuestion, Place, Policy, Rule, Subject, TargetPattern } from './policy/types.ts';
+export { formatDenial, permitsConnection } from './policy/reason.ts';
+export { slicePolicyForLeaf, mergeGroupMembers } from './policy/rule-index.ts';
+export type {
+  PolicyDecision,
+  PolicyQuery,
+  PublishLocation,
+  Policy,
+  Rule,
+  Subject,
+  TargetPattern,
+} from './policy/types.ts';

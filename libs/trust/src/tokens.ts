@@ -7,21 +7,21 @@
  */
 
 export { membershipDigest } from './statements/digest.ts';
-export { registryKeyOf } from './statements/registry-key.ts';
+export { loadRegistrySigningKey } from './statements/registry-key.ts';
 export type { StatementKey } from './statements/registry-key.ts';
 export {
-  SIGNED_DIAL_MS,
-  askForDial,
-  isSignedDial,
+  DIAL_SIGNATURE_TTL_MS,
+  createSignedDialRequest,
+  verifyDialSignature,
   isUnsigned,
   signDial,
   unsignedDial,
 } from './statements/signed-dial.ts';
-export type { WantedDial } from './statements/signed-dial.ts';
+export type { SignedDialFields } from './statements/signed-dial.ts';
 export { StatementError, StatementSigner } from './statements/signer.ts';
 export { CLOCK_TOLERANCE_MS, MAX_POLICY_LIFETIME_MS, MAX_SESSION_LIFETIME_MS } from './statements/types.ts';
-export type { AccessToken, LeafPolicy, Session, VerifiedStatement } from './statements/types.ts';
-export { VerifiedCertificates } from './statements/verified-certificates.ts';
+export type { AccessToken, LeafPolicy, SessionStatement, VerifiedStatement } from './statements/types.ts';
+export { VerifiedCertificateCache } from './statements/verified-certificates.ts';
 export { StatementVerifier } from './statements/verifier.ts';
 export type { VerifierOptions } from './statements/verifier.ts';
 export {
@@ -31,18 +31,18 @@ export {
   LOGOUT_PATH,
   PASSKEYS_PATH,
   PASSKEY_PATH,
-  isUserPin,
+  isCaPin,
   logIn,
   logOut,
   loginNonce,
-  shownRoot,
-  trustByPin,
-  userPinOf,
-  waysToLogIn,
+  fetchUnverifiedRoot,
+  fetchPinnedRoot,
+  formatCaPin,
+  fetchLoginMethods,
 } from './users/login.ts';
 export type { LoginProof, StoredLogin } from './users/login.ts';
 export { APPROVE_PASSKEY_PATH, approvePasskey } from './users/passkeys.ts';
-export { PUBLISH_PATH, askToPublish, publishWish, publishedLogin } from './users/publish.ts';
-export type { PublishAnswer, PublishWish } from './users/publish.ts';
-export { Seal } from './users/cookie-cipher.ts';
-export { SignOn } from './users/sign-on.ts';
+export { PUBLISH_PATH, sendPublishRequest, publishRequestSchema, publicationLoginId } from './users/publish.ts';
+export type { PublishResponse, PublishRequest } from './users/publish.ts';
+export { CookieCipher } from './users/cookie-cipher.ts';
+export { SingleSignOnFlow } from './users/sign-on.ts';

@@ -2,7 +2,7 @@ import { existsSync, readdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { StatusError, GrpcChannel } from '@xylem/grpc';
 import { ConnectError, parseHostPort } from '@xylem/net';
-import { KeyFileError, fileTlsSource, readIdentityFacts } from '@xylem/trust/pki';
+import { KeyFileError, fileTlsSource, readIdentityMetadata } from '@xylem/trust/pki';
 import type { FileTlsSource } from '@xylem/trust/pki';
 import { MAX_ANSWER_BYTES } from '@xylem/wire';
 import { AdminService } from '@xylem/wire/admin';
@@ -41,7 +41,7 @@ export async function withRegistry<T>(flags: AdminFlags, run: (registry: Registr
   const deadlineMs = parseTimeout(flags);
   const directory = adminDirectory(flags);
   const tls = openAdmin(directory);
-  const domain = flags.domain ?? readIdentityFacts(directory)?.domain ?? DEFAULT_DOMAIN;
+  const domain = flags.domain ?? readIdentityMetadata(directory)?.domain ?? DEFAULT_DOMAIN;
   const channel = new GrpcChannel({
     address: registryAddresses(flags, directory),
     tls,

@@ -1,25 +1,25 @@
 import { duplexPair } from 'node:stream';
 import type { Duplex } from 'node:stream';
 import { setTimeout as delay, setImmediate as turnOver } from 'node:timers/promises';
-import { messageOf, addressOf, portName, printable } from '@xylem/base';
+import { errorMessage, formatTarget, formatPort, escapeUnprintable } from '@xylem/base';
 import type { Target } from '@xylem/base';
 import {
   Connection,
-  DatagramSide,
-  HeadedSide,
-  IdleLanes,
+  DatagramEndpoint,
+  PreambleEndpoint,
+  IdleLanePool,
   outcomeFromWire,
-  readResumed,
+  parseResumeResponse,
   reasonFromWire,
-  SocketSide,
-  UsersEnd,
+  SocketEndpoint,
+  ResumableClientEndpoint,
   openLane,
 } from '@xylem/connection';
-import type { DialOutcome, Lane, Resume, Side } from '@xylem/connection';
+import type { DialOutcome, Lane, ResumeFunction, Endpoint } from '@xylem/connection';
 import { parseIdentity, verifyHostKey } from '@xylem/trust/pki';
 import type { FileTlsSource } from '@xylem/trust/pki';
-import { askForDial } from '@xylem/trust/tokens';
-import type { WantedDial } from '@xylem/trust/tokens';
+import { createSignedDialRequest } from '@xylem/trust/tokens';
+import type { SignedDialFields } from '@xylem/trust/tokens';
 import type { carry } from '@xylem/wire';
 import {
   assertLoggedIn,
@@ -57,7 +57,7 @@ const MAX_MISSED_HEARTBEATS = 2;
 export class Dialler {
   readonly #config: ClientConfig;
   readonly #tls: FileTlsSource;
-  readonly #free = new IdleLanes();
+  readonly #free = new IdleLanePool();
   /** The root proxy at the other end of each lane. */
   readonly #entries = new WeakMap<Lane, string>();
   readonly #lanes = new Set<Lane>();
@@ -83,7 +83,7 @@ export class Dialler {
    *
    * @param onHostKey Receives the SSH server's host key before any data from the server.
    */
-  async dial(target: Target, onHostKey?: (key: Buffer) => void): Promise<Side> {
+  async dial(target: Target, onHostKey?: (key: Buffer) => void): Promise<Endpoint> {
     let retryDeadline = 0;
     for (;;) {
       try {
@@ -99,29 +99,32 @@ export class Dialler {
     }
   }
 
-  async #dialOnce(target: Target, onHostKey?: (key: Buffer) => void): Promise<Side> {
+  async #dialOnce(target: Target, onHostKey?: (key: Buffer) => void): Promise<Endpoint> {
     assertLoggedIn(this.#tls);
     const lane = this.#free.take() ?? (await withProgress('connecting to a root proxy', this.#open()));
     const userRequest = this.#sign(lane, target);
     userRequest.wantsHostKey = onHostKey !== undefined;
     const { timeoutMs } = this.#config;
     lane.send({ $case: 'open', value: { target, hops: 0, traceparent: '', timeoutMs, user: '', userRequest } });
-    const answer = await withProgress(`connecting to ${addressOf(target)}`, lane.next(timeoutMs + OUTCOME_MARGIN_MS));
+    const answer = await withProgress(
+      `connecting to ${formatTarget(target)}`,
+      lane.next(timeoutMs + OUTCOME_MARGIN_MS),
+    );
     if (answer?.$case === 'reset') throw resetToError(answer.value);
     const response = answer?.$case === 'outcome' ? answer.value : undefined;
     const outcome: DialOutcome =
       (response && outcomeFromWire(response.code)) ?? (lane.isOpen ? 'timed-out' : 'tunnel-lost');
     if (outcome === 'connected') {
       this.#freeAfterwards(lane);
-      const side = new UsersEnd(lane, this.#resume(target, userRequest, response?.via.at(-1) ?? ''));
+      const side = new ResumableClientEndpoint(lane, this.#resume(target, userRequest, response?.via.at(-1) ?? ''));
       return onHostKey === undefined ? side : this.#headOf(side, target, userRequest, onHostKey);
     }
     if (response === undefined) lane.close();
     else this.#free.put(lane);
-    const detail = response === undefined || response.detail === '' ? '' : `: ${printable(response.detail)}`;
+    const detail = response === undefined || response.detail === '' ? '' : `: ${escapeUnprintable(response.detail)}`;
     const hint = MAY_BE_MISTYPED.has(outcome) ? await this.#hint(target, outcome, onHostKey !== undefined) : '';
     const Failure = outcome === 'tunnel-lost' ? RouteLostError : CommandError;
-    throw new Failure(exitStatusForDial(outcome), `${addressOf(target)} ${OUTCOME_TEXT[outcome]}${detail}${hint}`);
+    throw new Failure(exitStatusForDial(outcome), `${formatTarget(target)} ${OUTCOME_TEXT[outcome]}${detail}${hint}`);
   }
 
   /**
@@ -137,7 +140,7 @@ export class Dialler {
     const problem =
       offered === undefined
         ? `${name} is unknown, offline or not accessible to you${formatSuggestion(name, nodes, 'xylem ls')}`
-        : `${name} offers port ${offered.map(portName).join(', ')}, not ${portName(target.port)}; ports are configured in the agent's leaf-agent.yaml`;
+        : `${name} offers port ${offered.map(formatPort).join(', ')}, not ${formatPort(target.port)}; ports are configured in the agent's leaf-agent.yaml`;
     throw new CommandError(STATUS.noHost, problem);
   }
 
@@ -149,12 +152,12 @@ export class Dialler {
       return formatSuggestion(name, nodes, 'xylem ls');
     if (isSsh && more.length === 0) return `; try: xylem ssh -p ${port} ${name}`;
     // The root proxy's `no-such-node` lists the ports already.
-    return outcome === 'no-such-node' ? '' : `; ${name} offers port ${[port, ...more].map(portName).join(', ')}`;
+    return outcome === 'no-such-node' ? '' : `; ${name} offers port ${[port, ...more].map(formatPort).join(', ')}`;
   }
 
   /** Forwards bytes or datagrams between a local socket and the endpoint that `dial` returned. */
-  carry(node: Side, socket: Duplex | DatagramSide): Connection {
-    const connection = new Connection(socket instanceof DatagramSide ? socket : new SocketSide(socket), node);
+  carry(node: Endpoint, socket: Duplex | DatagramEndpoint): Connection {
+    const connection = new Connection(socket instanceof DatagramEndpoint ? socket : new SocketEndpoint(socket), node);
     this.#carried.add(connection);
     void connection.closed.then(() => this.#carried.delete(connection));
     return connection;
@@ -223,7 +226,7 @@ export class Dialler {
   }
 
   /** Returns a function that asks the agent, through any root proxy, to resume a connection that lost its lane. */
-  #resume(target: Target, { signature }: carry.UserRequest, agent: string): Resume {
+  #resume(target: Target, { signature }: carry.UserRequest, agent: string): ResumeFunction {
     const connection = signature?.nonce ?? Buffer.alloc(0);
     return async ({ attempt, receivedBytes }) => {
       if (this.#isClosed) return { kind: 'over', reason: 'cancelled', detail: 'the command has exited' };
@@ -235,21 +238,21 @@ export class Dialler {
         const open = { target, hops: 0, traceparent: '', timeoutMs: RESUME_MS, user: '', userRequest, resume };
         lane.send({ $case: 'open', value: open });
         const answer = await lane.next(2 * RESUME_MS);
-        const resumed = readResumed(lane, answer);
+        const resumed = parseResumeResponse(lane, answer);
         if (resumed.kind === 'connected') this.#freeAfterwards(lane);
         else lane.close();
         return resumed;
       } catch (error) {
-        const detail = messageOf(error);
+        const detail = errorMessage(error);
         const isOver = error instanceof CommandError && error.status === STATUS.denied;
         return isOver ? { kind: 'over', reason: 'denied', detail } : { kind: 'no-way', detail };
       }
     };
   }
 
-  #headOf(lane: Side, target: Target, { signature }: carry.UserRequest, take: (key: Buffer) => void): Side {
+  #headOf(lane: Endpoint, target: Target, { signature }: carry.UserRequest, take: (key: Buffer) => void): Endpoint {
     const vouched = { ...target, nonce: signature?.nonce ?? new Uint8Array() };
-    return new HeadedSide(lane, (message) => {
+    return new PreambleEndpoint(lane, (message) => {
       const key = verifyHostKey(message, this.#tls.current().ca, this.#config.domain, vouched);
       if (typeof key === 'string') return key;
       take(key);
@@ -258,9 +261,9 @@ export class Dialler {
   }
 
   /** Signs a dial request for the root proxy at the other end of `lane`. */
-  #sign(lane: Lane, target: Target, resumes?: WantedDial['resumes']): carry.UserRequest {
+  #sign(lane: Lane, target: Target, resumes?: SignedDialFields['resumes']): carry.UserRequest {
     const entry = this.#entries.get(lane) ?? '';
-    const asked = askForDial(this.#tls.current(), this.#config.domain, entry, { ...target, resumes });
+    const asked = createSignedDialRequest(this.#tls.current(), this.#config.domain, entry, { ...target, resumes });
     if (typeof asked !== 'string') return asked;
     this.#free.put(lane);
     throw new CommandError(STATUS.denied, `${asked}; log in: xylem login`);
@@ -277,7 +280,7 @@ const MAY_BE_MISTYPED: ReadonlySet<DialOutcome> = new Set(['no-such-node', 'no-s
 
 /** Converts a root proxy's reset to an error. It resets a dial if the login was revoked or if it is shutting down. */
 function resetToError({ reason, detail }: carry.Reset): CommandError {
-  const text = `the root proxy rejected the connection: ${printable(detail)}`;
+  const text = `the root proxy rejected the connection: ${escapeUnprintable(detail)}`;
   const resetReason = reasonFromWire(reason);
   if (resetReason === 'denied') return new CommandError(STATUS.denied, `${text}; log in again: xylem login`);
   const Failure = resetReason === 'tunnel-lost' ? RouteLostError : CommandError;

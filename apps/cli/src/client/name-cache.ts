@@ -1,6 +1,6 @@
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { isName, printable } from '@xylem/base';
+import { isName, escapeUnprintable } from '@xylem/base';
 import type { access } from '@xylem/wire/access';
 
 /** Holds one `<node>.<site>` per line. Shell completion reads this file. */
@@ -35,7 +35,7 @@ export function cacheNames(directory: string, { leaves, absent, rootProxies }: a
     ),
   );
   const nodes = [...ports.keys()];
-  const names = { nodes, ports, rootProxies: rootProxies.map(printable) };
+  const names = { nodes, ports, rootProxies: rootProxies.map(escapeUnprintable) };
   try {
     writeFileSync(join(directory, NODES_FILE), nodes.map((name) => `${name}\n`).join(''), { mode: 0o600 });
     writeFileSync(join(directory, ROOT_PROXIES_FILE), names.rootProxies.map((at) => `${at}\n`).join(''), {
@@ -66,7 +66,7 @@ export function closestNames(name: string, known: readonly string[]): readonly s
 /** Returns a suffix for an unknown-name error: the closest known names, or else the command that lists them all. */
 export function formatSuggestion(name: string, known: readonly string[], list: string): string {
   const offered = known.includes(name) ? [] : closestNames(name, known);
-  return offered.length === 0 ? `; see: ${list}` : `; did you mean ${offered.map(printable).join(' or ')}?`;
+  return offered.length === 0 ? `; see: ${list}` : `; did you mean ${offered.map(escapeUnprintable).join(' or ')}?`;
 }
 
 /** Returns the edit distance between two strings, counting a transposition as one edit (optimal string alignment). */

@@ -1,11 +1,11 @@
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
-import { messageOf } from '@xylem/base';
+import { errorMessage } from '@xylem/base';
 import { StatusError, GrpcChannel } from '@xylem/grpc';
 import { ConnectError } from '@xylem/net';
 import type { HttpProxy } from '@xylem/net';
 import { httpProxyFor } from '@xylem/service';
-import { duration } from '@xylem/status';
+import { formatApproximateDuration } from '@xylem/status';
 import { KeyFileError, fileTlsSource, isFormat1Certificate } from '@xylem/trust/pki';
 import type { FileTlsSource, TlsFiles } from '@xylem/trust/pki';
 import { MAX_ANSWER_BYTES } from '@xylem/wire';
@@ -60,7 +60,10 @@ export function assertLoggedIn(tls: FileTlsSource): void {
     throw new CommandError(STATUS.denied, 'your login predates the upgrade from format 1; run: xylem login');
   }
   if (overMs < 0) return;
-  throw new CommandError(STATUS.denied, `your login expired ${duration(overMs)} ago; run: xylem login`);
+  throw new CommandError(
+    STATUS.denied,
+    `your login expired ${formatApproximateDuration(overMs)} ago; run: xylem login`,
+  );
 }
 
 const LOOPBACK = /^(?:127\.|localhost:|\[::1\])/;
@@ -83,7 +86,7 @@ export function proxyTo(address: string): HttpProxy | undefined {
   try {
     return httpProxyFor(address);
   } catch (error) {
-    throw new CommandError(STATUS.usage, `HTTPS_PROXY: ${messageOf(error)}`);
+    throw new CommandError(STATUS.usage, `HTTPS_PROXY: ${errorMessage(error)}`);
   }
 }
 

@@ -1,4 +1,4 @@
-import { printable } from '@xylem/base';
+import { escapeUnprintable } from '@xylem/base';
 import type { StatusError } from '@xylem/grpc';
 import { CommandError, STATUS } from '../terminal/exit.ts';
 
@@ -27,6 +27,6 @@ export function fromGrpcError(who: string, error: StatusError, remedy = ''): Com
   }
   const status = STATUS_OF_CODE.get(code) ?? STATUS.failed;
   const answer = status === STATUS.denied ? `denied the request: ${error.detail}` : `returned ${error.message}`;
-  const message = PLAIN.has(code) ? printable(error.detail) : `${who} ${printable(answer)}`;
+  const message = PLAIN.has(code) ? escapeUnprintable(error.detail) : `${who} ${escapeUnprintable(answer)}`;
   return new CommandError(status, remedy === '' ? message : `${message}; ${remedy}`, { cause: error });
 }

@@ -1,4 +1,4 @@
-import { printable } from '@xylem/base';
+import { escapeUnprintable } from '@xylem/base';
 import { AuditError, verifyAudit } from '@xylem/trust/audit';
 import type { AuditReport } from '@xylem/trust/audit';
 import type { Command } from 'commander';
@@ -25,7 +25,7 @@ export function addAuditCommands(program: Command, terminal: Terminal): void {
 }
 
 function reportText({ lines, head, firstSequence, lost, unchained, restarts, faults }: AuditReport): string {
-  const text = faults.map(({ path, line, what }) => `${printable(path)}:${line}: ${what}`);
+  const text = faults.map(({ path, line, what }) => `${escapeUnprintable(path)}:${line}: ${what}`);
   if (lines === 0) return [...text, unchained === 0 ? 'no audit lines' : 'no chained audit lines', ''].join('\n');
   text.push(
     `${lines} lines, ${firstSequence} to ${head.sequence}; the chain is ${faults.length === 0 ? 'whole' : 'broken'}`,

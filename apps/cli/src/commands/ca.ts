@@ -1,5 +1,5 @@
-import { printable } from '@xylem/base';
-import { duration, table } from '@xylem/status';
+import { escapeUnprintable } from '@xylem/base';
+import { formatApproximateDuration, formatColumns } from '@xylem/status';
 import { AdminService, admin } from '@xylem/wire/admin';
 import type { Command } from 'commander';
 import type { Registry } from '../client/admin-client.ts';
@@ -34,12 +34,14 @@ function authorityJson(answer: admin.GetAuthorityResponse): string {
 function authorityText(answer: admin.GetAuthorityResponse, now: number): string {
   const { domain, phase, generation, roots } = answer;
   const rows = roots.map(({ fingerprint, notAfterMs, state }) =>
-    [fingerprint.slice(0, 16), state, duration(Math.max(0, Number(notAfterMs) - now))].map(printable),
+    [fingerprint.slice(0, 16), state, formatApproximateDuration(Math.max(0, Number(notAfterMs) - now))].map(
+      escapeUnprintable,
+    ),
   );
   const lines = [
-    `${printable(domain)}: ${phaseText(phase)}, generation ${generation}`,
+    `${escapeUnprintable(domain)}: ${phaseText(phase)}, generation ${generation}`,
     '',
-    ...table([['ROOT', 'STATE', 'ENDS IN'], ...rows]),
+    ...formatColumns([['ROOT', 'STATE', 'ENDS IN'], ...rows]),
     '',
     ...behindLines(answer, now),
   ];
@@ -47,7 +49,7 @@ function authorityText(answer: admin.GetAuthorityResponse, now: number): string 
 }
 
 function phaseText(phase: string): string {
-  return `${printable(phase)} (${PHASES[phase]?.[0] ?? 'unknown to this version'})`;
+  return `${escapeUnprintable(phase)} (${PHASES[phase]?.[0] ?? 'unknown to this version'})`;
 }
 
 /**
@@ -61,8 +63,8 @@ function behindLines(
   if (behind.length === 0) return ['all certificates are up to date with the current phase'];
   const users = behind.filter((name) => name.startsWith('user/'));
   const others = behind.filter((name) => !name.startsWith('user/'));
-  const named = (names: readonly string[]): string => names.map(printable).join(' ');
-  const ends = duration(Math.max(0, Number(usersUntilMs) - now));
+  const named = (names: readonly string[]): string => names.map(escapeUnprintable).join(' ');
+  const ends = formatApproximateDuration(Math.max(0, Number(usersUntilMs) - now));
   return [
     ...(others.length === 0 ? [] : [`waiting for renewal: ${named(others)}`]),
     ...(users.length === 0 ? [] : [`waiting for user certificates to expire in ${ends}: ${named(users)}`]),

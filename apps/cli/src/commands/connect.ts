@@ -1,7 +1,7 @@
 import { once } from 'node:events';
 import { constants } from 'node:os';
 import type { Duplex } from 'node:stream';
-import { addressOf, isUdp, printable } from '@xylem/base';
+import { formatTarget, isUdp, escapeUnprintable } from '@xylem/base';
 import type { Target } from '@xylem/base';
 import type { Connection } from '@xylem/connection';
 import type { Command } from 'commander';
@@ -32,7 +32,10 @@ async function connectTo(
   onHostKey?: (key: Buffer) => void,
 ): Promise<void> {
   if (isUdp(target.port))
-    throw new CommandError(STATUS.usage, `xylem connect does not support UDP; use xylem forward ${addressOf(target)}`);
+    throw new CommandError(
+      STATUS.usage,
+      `xylem connect does not support UDP; use xylem forward ${formatTarget(target)}`,
+    );
   const dialler = new Dialler(config, note);
   try {
     const dialled = await dialler.dial(target, onHostKey).catch((error: unknown) => {
@@ -50,7 +53,7 @@ async function connectTo(
     const remedy = end.detail.includes('certificate') ? '; log in again: xylem login' : '';
     throw new CommandError(
       STATUS.failed,
-      `connection to ${addressOf(target)} was reset (${end.reason ?? 'unknown reason'}): ${printable(end.detail)}${remedy}`,
+      `connection to ${formatTarget(target)} was reset (${end.reason ?? 'unknown reason'}): ${escapeUnprintable(end.detail)}${remedy}`,
     );
   } finally {
     dialler.close();

@@ -1,6 +1,6 @@
-import { printable } from '@xylem/base';
-import { duration } from '@xylem/status';
-import { CLOCK_TOLERANCE_MS, SIGNED_DIAL_MS } from '@xylem/trust/tokens';
+import { escapeUnprintable } from '@xylem/base';
+import { formatApproximateDuration } from '@xylem/status';
+import { CLOCK_TOLERANCE_MS, DIAL_SIGNATURE_TTL_MS } from '@xylem/trust/tokens';
 import type { access } from '@xylem/wire/access';
 
 type Role = 'client' | 'registry' | 'proxy' | 'agent';
@@ -29,7 +29,7 @@ interface Tolerance {
   readonly effect: string;
 }
 
-const DIAL = { aheadMs: CLOCK_TOLERANCE_MS, behindMs: SIGNED_DIAL_MS + CLOCK_TOLERANCE_MS } as const;
+const DIAL = { aheadMs: CLOCK_TOLERANCE_MS, behindMs: DIAL_SIGNATURE_TTL_MS + CLOCK_TOLERANCE_MS } as const;
 /** A leaf policy lasts 15 minutes and is replaced after 5, which leaves 10 for a registry that is behind. */
 const STATEMENT = { aheadMs: CLOCK_TOLERANCE_MS, behindMs: 10 * 60_000 + CLOCK_TOLERANCE_MS } as const;
 const TOLERANCES: readonly Tolerance[] = [
@@ -74,7 +74,7 @@ export function checkClocks(status: access.GetStatusResponse, clientAheadMs: num
   ];
   const more = unchecked.length > MAX_LINES ? ` and ${unchecked.length - MAX_LINES} more` : '';
   const rest = unchecked.length === 0 ? '' : `; not checked: ${unchecked.slice(0, MAX_LINES).join(', ')}${more}`;
-  return [{ state: 'ok', what: 'clocks', text: printable(`${fresh.length} agree within 10 s${rest}`) }];
+  return [{ state: 'ok', what: 'clocks', text: escapeUnprintable(`${fresh.length} agree within 10 s${rest}`) }];
 }
 
 function clocksOf({ answeredBy, proxies, control, clockMs }: access.GetStatusResponse, clientMs: number): Clock[] {
@@ -128,9 +128,11 @@ function drifts(clocks: readonly Clock[], answeredBy: string): readonly ClockFin
 
 function difference(one: Clock, other: Clock): string {
   const ms = one.aheadMs - other.aheadMs;
-  return printable(`${nameOf(one)} is ${duration(Math.abs(ms))} ${ms > 0 ? 'ahead of' : 'behind'} ${nameOf(other)}`);
+  return escapeUnprintable(
+    `${nameOf(one)} is ${formatApproximateDuration(Math.abs(ms))} ${ms > 0 ? 'ahead of' : 'behind'} ${nameOf(other)}`,
+  );
 }
 
 function nameOf({ name, ageMs }: Clock): string {
-  return ageMs > FRESH_MS ? `${name} (measured ${duration(ageMs)} ago)` : name;
+  return ageMs > FRESH_MS ? `${name} (measured ${formatApproximateDuration(ageMs)} ago)` : name;
 }

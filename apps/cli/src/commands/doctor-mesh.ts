@@ -1,6 +1,6 @@
-import { printable } from '@xylem/base';
-import { NO_LEAVES, buildMatrix, duration, explainUnclaimed } from '@xylem/status';
-import type { Matrix } from '@xylem/status';
+import { escapeUnprintable } from '@xylem/base';
+import { NO_SITES_MESSAGE, buildMatrix, formatApproximateDuration, explainUnclaimed } from '@xylem/status';
+import type { StatusMatrix } from '@xylem/status';
 import type { access } from '@xylem/wire/access';
 import { checkClocks } from './doctor-clocks.ts';
 import { findWriteFailures } from './doctor-writes.ts';
@@ -26,7 +26,8 @@ export function diagnoseMesh(status: access.GetStatusResponse, aheadMs: number, 
   for (const finding of checkClocks(status, aheadMs)) found(finding);
   checkCertificates(ends, found);
   for (const { proxy, silence } of matrix.proxies) {
-    if (silence !== '') found({ state: 'warn', what: `root proxy ${printable(proxy)}`, text: printable(silence) });
+    if (silence !== '')
+      found({ state: 'warn', what: `root proxy ${escapeUnprintable(proxy)}`, text: escapeUnprintable(silence) });
   }
   checkLeaves(matrix, found);
 }
@@ -36,8 +37,8 @@ function checkControl(
   ends: Expiries,
   found: Found,
 ): void {
-  const proxy = printable(answeredBy);
-  const registry = printable(control?.registry ?? '');
+  const proxy = escapeUnprintable(answeredBy);
+  const registry = escapeUnprintable(control?.registry ?? '');
   const storeSilentMs = Number(control?.storeSilentMs ?? 0n);
   // An unwritable store is reported separately, with its cause.
   const isUnwritable = control?.problems.some(({ component }) => component === 'store') === true;
@@ -53,17 +54,17 @@ function checkControl(
   const dialsForMs = Number(control?.dialsForMs ?? 0n);
   const [first] = ends;
   const remainingService = [
-    dialsForMs > 0 ? `new connections work for ${duration(dialsForMs)}` : 'new connections fail',
-    ...(first === undefined ? [] : [`open connections last for ${duration(first.leftMs)}`]),
+    dialsForMs > 0 ? `new connections work for ${formatApproximateDuration(dialsForMs)}` : 'new connections fail',
+    ...(first === undefined ? [] : [`open connections last for ${formatApproximateDuration(first.leftMs)}`]),
   ].join(', ');
   const meanwhile = `until then ${remainingService}; logins and joins are unavailable`;
   if (registryConnected) {
-    const text = `no response to ${registry} for ${duration(storeSilentMs)}; start etcd, or see the registry's log; ${meanwhile}`;
+    const text = `no response to ${registry} for ${formatApproximateDuration(storeSilentMs)}; start etcd, or see the registry's log; ${meanwhile}`;
     return found({ state: 'fail', what: 'store', text });
   }
-  const why = printable(control?.detail ?? '');
+  const why = escapeUnprintable(control?.detail ?? '');
   const isStore = why.includes('store-unavailable');
-  const silent = `no registry has responded to ${proxy} for ${duration(Number(control?.registrySilentMs ?? 0n))}`;
+  const silent = `no registry has responded to ${proxy} for ${formatApproximateDuration(Number(control?.registrySilentMs ?? 0n))}`;
   const remedy = isStore ? 'start etcd' : 'start the registry';
   const text = `${silent}${why === '' ? '' : ` (${why})`}; ${remedy}; ${meanwhile}`;
   found({ state: 'fail', what: isStore ? 'store' : 'registry', text });
@@ -89,23 +90,26 @@ function checkCertificates(ends: Expiries, found: Found): void {
   if (first === undefined) return;
   const overdue = ends.filter(({ leftMs }) => leftMs < RENEWAL_OVERDUE_MS);
   for (const { what, leftMs } of overdue) {
-    const end = leftMs > 0 ? `expires in ${duration(leftMs)}` : `expired ${duration(-leftMs)} ago`;
-    const text = `the certificate of ${printable(what)} ${end} and was not renewed; check its log`;
+    const end =
+      leftMs > 0
+        ? `expires in ${formatApproximateDuration(leftMs)}`
+        : `expired ${formatApproximateDuration(-leftMs)} ago`;
+    const text = `the certificate of ${escapeUnprintable(what)} ${end} and was not renewed; check its log`;
     found({ state: 'warn', what: 'certificate', text });
   }
   if (overdue.length > 0) return;
-  const text = `${ends.length} are valid for at least ${duration(first.leftMs)}`;
+  const text = `${ends.length} are valid for at least ${formatApproximateDuration(first.leftMs)}`;
   found({ state: 'ok', what: 'certificates', text });
 }
 
-function checkLeaves({ leaves, absences, conflicts }: Matrix, found: Found): void {
+function checkLeaves({ leaves, absences, conflicts }: StatusMatrix, found: Found): void {
   if (leaves.length === 0 && absences.length === 0) {
     const remedy = 'an administrator can add agents with xylem tokens add and grant access with xylem policy set';
-    found({ state: 'warn', what: 'leaf clusters', text: `${NO_LEAVES}; ${remedy}` });
+    found({ state: 'warn', what: 'leaf clusters', text: `${NO_SITES_MESSAGE}; ${remedy}` });
   }
   for (const each of leaves) {
     const { leaf, agents, unclaimed } = each;
-    const what = `leaf ${printable(leaf)}`;
+    const what = `leaf ${escapeUnprintable(leaf)}`;
     const count = `${agents.length} ${agents.length === 1 ? 'agent' : 'agents'}`;
     if (unclaimed.length === 0) found({ state: 'ok', what, text: `${count}, every live root proxy claimed` });
     for (const proxy of unclaimed)
@@ -114,10 +118,14 @@ function checkLeaves({ leaves, absences, conflicts }: Matrix, found: Found): voi
   for (const { leaf, agent, text, identities } of absences) {
     const what = agent === '' ? `leaf ${leaf}` : `agent ${leaf}/${agent}`;
     const remedy = `start it or check its log; if it was decommissioned: ${identities.map((name) => `xylem identities revoke ${name}`).join('; ')}`;
-    found({ state: 'warn', what: printable(what), text: printable(`${text}; ${remedy}`) });
+    found({ state: 'warn', what: escapeUnprintable(what), text: escapeUnprintable(`${text}; ${remedy}`) });
   }
   for (const { node, leaf, text } of conflicts) {
     const remedy = 'connections may go to any of them; make the node lists identical, or give each node a unique name';
-    found({ state: 'warn', what: printable(`node ${node}.${leaf}`), text: printable(`${text}; ${remedy}`) });
+    found({
+      state: 'warn',
+      what: escapeUnprintable(`node ${node}.${leaf}`),
+      text: escapeUnprintable(`${text}; ${remedy}`),
+    });
   }
 }

@@ -1,5 +1,5 @@
-import { printable } from '@xylem/base';
-import { duration } from '@xylem/status';
+import { escapeUnprintable } from '@xylem/base';
+import { formatApproximateDuration } from '@xylem/status';
 import { AdminService } from '@xylem/wire/admin';
 import type { admin } from '@xylem/wire/admin';
 import { hasExternalCa } from '../client/admin-client.ts';
@@ -31,25 +31,27 @@ export async function diagnoseRegistry(
 function rotationFinding({ phase, behind }: admin.GetAuthorityResponse): Finding {
   const what = 'authority';
   if (behind.length > 0) {
-    const names = behind.map(printable).join(', ');
-    return { state: 'warn', what, text: `${printable(phase)}; not renewed yet: ${names}; see xylem ca status` };
+    const names = behind.map(escapeUnprintable).join(', ');
+    return { state: 'warn', what, text: `${escapeUnprintable(phase)}; not renewed yet: ${names}; see xylem ca status` };
   }
   if (phase === 'steady') return { state: 'ok', what, text: 'one root is trusted and signs' };
-  const text = `a rotation is in phase ${printable(phase)}; continue with xylem ca rotate, or undo it with xylem ca rollback`;
+  const text = `a rotation is in phase ${escapeUnprintable(phase)}; continue with xylem ca rotate, or undo it with xylem ca rollback`;
   return { state: 'warn', what, text };
 }
 
 /** Returns a warning for a revoked, expired or overdue identity, or undefined for a healthy one. */
 export function identityFinding(record: admin.IdentityRecord, now: number): Finding | undefined {
   const { identity, state, detail, generation } = record;
-  const warn = (text: string): Finding => ({ state: 'warn', what: printable(identity), text });
-  if (state === 'revoked') return warn(detail === '' ? 'revoked' : `revoked: ${printable(detail)}`);
+  const warn = (text: string): Finding => ({ state: 'warn', what: escapeUnprintable(identity), text });
+  if (state === 'revoked') return warn(detail === '' ? 'revoked' : `revoked: ${escapeUnprintable(detail)}`);
   const [from, to] = [Number(record.issuedAtMs), Number(record.notAfterMs)];
   const isUser = identity.startsWith('user/');
   if (now > to) {
     const remedy = isUser ? 'the user must log in again' : 'start the service, or revoke it if it is gone';
-    return warn(`its certificate expired ${duration(now - to)} ago; ${remedy}`);
+    return warn(`its certificate expired ${formatApproximateDuration(now - to)} ago; ${remedy}`);
   }
   if (isUser || now <= from + (to - from) * OVERDUE_SHARE) return undefined;
-  return warn(`generation ${generation} is overdue for renewal, ${duration(to - now)} left; see the service's log`);
+  return warn(
+    `generation ${generation} is overdue for renewal, ${formatApproximateDuration(to - now)} left; see the service's log`,
+  );
 }

@@ -1,9 +1,9 @@
 import { X509Certificate } from 'node:crypto';
-import { printable } from '@xylem/base';
+import { escapeUnprintable } from '@xylem/base';
 import { StatusError, GrpcChannel } from '@xylem/grpc';
 import { ConnectError } from '@xylem/net';
-import { duration } from '@xylem/status';
-import { KeyFileError, describeIdentity, fileTlsSource, parseIdentity, readOwnUris } from '@xylem/trust/pki';
+import { formatApproximateDuration } from '@xylem/status';
+import { KeyFileError, describeIdentity, fileTlsSource, parseIdentity, readUriSansFromPem } from '@xylem/trust/pki';
 import type { FileTlsSource } from '@xylem/trust/pki';
 import { MAX_ANSWER_BYTES } from '@xylem/wire';
 import { AccessService } from '@xylem/wire/access';
@@ -65,7 +65,7 @@ function checkIdentity(
     return undefined;
   }
   const certificate = new X509Certificate(tls.current().cert);
-  const uris = readOwnUris(tls.current().cert);
+  const uris = readUriSansFromPem(tls.current().cert);
   const identity = 'kind' in uris ? uris : parseIdentity(uris, config.domain);
   if (identity.kind === 'problem') found({ state: 'fail', what: 'identity', text: identity.detail });
   else {
@@ -82,11 +82,19 @@ function checkValidity(certificate: X509Certificate, now: number): Finding {
   const to = Date.parse(certificate.validTo);
   const what = 'validity';
   if (now < from)
-    return { state: 'fail', what, text: `starts in ${duration(from - now)}; is this machine's clock right?` };
+    return {
+      state: 'fail',
+      what,
+      text: `starts in ${formatApproximateDuration(from - now)}; is this machine's clock right?`,
+    };
   if (now >= to)
-    return { state: 'fail', what, text: `expired ${duration(now - to)} ago; log in, join or issue it again` };
+    return {
+      state: 'fail',
+      what,
+      text: `expired ${formatApproximateDuration(now - to)} ago; log in, join or issue it again`,
+    };
   const state = to - now < (to - from) * EXPIRY_WARNING_RATIO ? 'warn' : 'ok';
-  return { state, what, text: `${duration(to - now)} left, until ${new Date(to).toISOString()}` };
+  return { state, what, text: `${formatApproximateDuration(to - now)} left, until ${new Date(to).toISOString()}` };
 }
 
 async function checkRoot(
@@ -110,11 +118,19 @@ async function checkRoot(
     const connected = performance.now() - started;
     const status = await channel.unary(AccessService.getStatus, {}, config.timeoutMs);
     const aheadMs = Date.now() - Number(status.clockMs);
-    found({ state: 'ok', what, text: `${printable(status.answeredBy)} answers, connected in ${duration(connected)}` });
+    found({
+      state: 'ok',
+      what,
+      text: `${escapeUnprintable(status.answeredBy)} answers, connected in ${formatApproximateDuration(connected)}`,
+    });
     return { status, aheadMs };
   } catch (error) {
     if (error instanceof ConnectError)
-      found({ state: 'fail', what, text: `${error.stage}: ${printable(error.detail)}${tlsRemedy(error, config)}` });
+      found({
+        state: 'fail',
+        what,
+        text: `${error.stage}: ${escapeUnprintable(error.detail)}${tlsRemedy(error, config)}`,
+      });
     else if (error instanceof StatusError)
       found({
         state: 'fail',
@@ -163,7 +179,7 @@ async function checkBalancer(
   const what = `balancer ${address}`;
   const names = [...reached].toSorted().join(', ');
   if (failures.length === 0) return found({ state: 'ok', what, text: `${attempts} connections reached ${names}` });
-  const text = `${failures.length} of ${attempts} connections failed (${printable(failures[0] ?? '')}), the others reached ${names}; check the load balancer's health checks`;
+  const text = `${failures.length} of ${attempts} connections failed (${escapeUnprintable(failures[0] ?? '')}), the others reached ${names}; check the load balancer's health checks`;
   found({ state: 'warn', what, text });
 }
 

@@ -1,9 +1,9 @@
 import { spawn } from 'node:child_process';
 import type { Socket } from 'node:net';
 import { constants } from 'node:os';
-import { messageOf, addressOf, isUdp, printable } from '@xylem/base';
+import { errorMessage, formatTarget, isUdp, escapeUnprintable } from '@xylem/base';
 import type { Target } from '@xylem/base';
-import { DatagramSide, resetSocket } from '@xylem/connection';
+import { DatagramEndpoint, resetSocket } from '@xylem/connection';
 import { expandHome } from '@xylem/trust/pki';
 import type { Command } from 'commander';
 import { loadClientConfig } from '../client/config.ts';
@@ -71,14 +71,14 @@ async function forward(
   try {
     for (const { local, target } of forwards) {
       await dialler.check(target);
-      const serve = (socket: Socket | DatagramSide): void => dials.add(connect(dialler, target, socket, note));
+      const serve = (socket: Socket | DatagramEndpoint): void => dials.add(connect(dialler, target, socket, note));
       const end = await (isUdp(target.port)
         ? listenForDatagrams(Number(local), users, serve, note)
         : typeof local === 'string'
           ? listenOnUnixSocket(local, serve)
           : listenOnLoopback(local, users, serve, note));
       ends.push(end);
-      if (program.length === 0) terminal.out(`${addressOf(target)} is at ${end.name}\n`);
+      if (program.length === 0) terminal.out(`${formatTarget(target)} is at ${end.name}\n`);
     }
     if (program.length === 0) {
       signal = await dialler.interruption();
@@ -99,18 +99,18 @@ async function forward(
 async function connect(
   dialler: Dialler,
   target: Target,
-  socket: Socket | DatagramSide,
+  socket: Socket | DatagramEndpoint,
   note: (text: string) => void,
 ): Promise<void> {
   try {
     void dialler.carry(await dialler.dial(target), socket).closed.then((end) => {
       if (end.lostSide !== undefined && end.reason !== 'peer-reset')
-        note(`xylem: a connection to ${addressOf(target)} was reset: ${printable(end.detail)}\n`);
+        note(`xylem: a connection to ${formatTarget(target)} was reset: ${escapeUnprintable(end.detail)}\n`);
     });
   } catch (error) {
-    if (socket instanceof DatagramSide) socket.fail('the dial failed');
+    if (socket instanceof DatagramEndpoint) socket.fail('the dial failed');
     else resetSocket(socket, socket);
-    note(`xylem: ${messageOf(error)}\n`);
+    note(`xylem: ${errorMessage(error)}\n`);
   }
 }
 

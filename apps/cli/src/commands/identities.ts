@@ -1,5 +1,5 @@
-import { normalizeUserName, printable } from '@xylem/base';
-import { duration, table } from '@xylem/status';
+import { normalizeUserName, escapeUnprintable } from '@xylem/base';
+import { formatApproximateDuration, formatColumns } from '@xylem/status';
 import { AdminService } from '@xylem/wire/admin';
 import type { Command } from 'commander';
 import { hasExternalCa } from '../client/admin-client.ts';
@@ -29,10 +29,11 @@ async function listIdentities(registry: Registry, json: boolean, now: number): P
   if (identities.length === 0) return 'no identity has joined yet; see: xylem tokens add\n';
   const rows = identities.map(({ identity, generation, notAfterMs, state, detail }) => {
     const left = Number(notAfterMs) - now;
-    const end = left < 0 ? `expired ${duration(-left)} ago` : `expires in ${duration(left)}`;
-    return [identity, state, String(generation), end, detail].map(printable);
+    const end =
+      left < 0 ? `expired ${formatApproximateDuration(-left)} ago` : `expires in ${formatApproximateDuration(left)}`;
+    return [identity, state, String(generation), end, detail].map(escapeUnprintable);
   });
-  return `${table([['IDENTITY', 'STATE', 'GENERATION', 'CERTIFICATE', ''], ...rows]).join('\n')}\n`;
+  return `${formatColumns([['IDENTITY', 'STATE', 'GENERATION', 'CERTIFICATE', ''], ...rows]).join('\n')}\n`;
 }
 
 /** Revokes an identity and returns the confirmation message. */

@@ -7,11 +7,11 @@ import {
   EnrolmentError,
   KeyFileError,
   joinByToken,
-  parseJoinLine,
-  readIdentityFacts,
+  parseFullJoinToken,
+  readIdentityMetadata,
   writeKeyFile,
 } from '@xylem/trust/pki';
-import type { EnrolmentAddress, JoinLine } from '@xylem/trust/pki';
+import type { EnrolmentAddress, FullJoinToken } from '@xylem/trust/pki';
 import type { Command } from 'commander';
 import { proxyTo } from '../client/root-proxy-client.ts';
 import { stateDirectory } from '../client/config.ts';
@@ -53,7 +53,7 @@ export interface JoinFlags {
 
 /** The inputs of a join, all gathered and validated before the single-use token is spent. */
 interface JoinPlan {
-  readonly line: JoinLine;
+  readonly line: FullJoinToken;
   readonly address: EnrolmentAddress;
   readonly name: string;
   readonly directory: string;
@@ -128,18 +128,18 @@ async function enrolAndConfigure(plan: JoinPlan, { ssh }: JoinFlags, note: Note)
  * Reads the join token from standard input. Tolerates line wrapping and a paste of the whole `echo ... | xylem join`
  * command.
  */
-async function readLine(note: Note): Promise<JoinLine> {
+async function readLine(note: Note): Promise<FullJoinToken> {
   const pasted = await (canPromptSecret()
     ? promptSecret('paste the join token', note)
     : readSecretInput('-', 'join token'));
   const [text = ''] = /xylem-join\.[^|]+/.exec(pasted.reveal().replaceAll(/\s/g, '')) ?? [];
-  const line = parseJoinLine(text);
+  const line = parseFullJoinToken(text);
   if (line !== undefined) return line;
   const remedy = 'copy the whole token, starting at "xylem-join.", or create a new one with xylem tokens add';
   throw new CommandError(STATUS.usage, `invalid or incomplete join token; ${remedy}`);
 }
 
-async function planJoin(line: JoinLine, flags: JoinFlags, note: Note): Promise<JoinPlan> {
+async function planJoin(line: FullJoinToken, flags: JoinFlags, note: Note): Promise<JoinPlan> {
   const { role } = line;
   const address = withProxy(enrolmentAddress(line, flags.root?.[0]), note);
   const name = memberName(role, flags.name);
@@ -150,7 +150,7 @@ async function planJoin(line: JoinLine, flags: JoinFlags, note: Note): Promise<J
   return { line, address, name, directory, nodes, runner };
 }
 
-function enrolmentAddress({ address }: JoinLine, override: string | undefined): EnrolmentAddress {
+function enrolmentAddress({ address }: FullJoinToken, override: string | undefined): EnrolmentAddress {
   const chosen = override === undefined ? address : parseHostPort(override);
   if (chosen !== undefined && chosen.port > 0) return chosen;
   if (override !== undefined)
@@ -165,7 +165,7 @@ function withProxy(address: EnrolmentAddress, note: Note): EnrolmentAddress {
   return { ...address, via };
 }
 
-function memberName(role: JoinLine['role'], override: string | undefined): string {
+function memberName(role: FullJoinToken['role'], override: string | undefined): string {
   const name = override ?? defaultMemberName();
   if (role === 'proxy' ? isProxyName(name) : isName(name)) return name;
   const rule = 'use 1 to 63 of a-z 0-9 -, with no - at the ends, and not enrol, join or registry for a root proxy';
@@ -173,8 +173,8 @@ function memberName(role: JoinLine['role'], override: string | undefined): strin
 }
 
 /** Throws if the directory holds the identity of another kind of service, whose key the join would overwrite. */
-function assertDirectoryUsable(directory: string, role: JoinLine['role']): void {
-  const there = readIdentityFacts(directory)?.identity;
+function assertDirectoryUsable(directory: string, role: FullJoinToken['role']): void {
+  const there = readIdentityMetadata(directory)?.identity;
   if (there === undefined || there.startsWith(role === 'agent' ? 'leaf/' : `${role}/`)) return;
   throw new CommandError(
     STATUS.usage,

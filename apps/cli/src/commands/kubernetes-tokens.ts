@@ -2,7 +2,7 @@ import { readFileSync } from 'node:fs';
 import { request } from 'node:https';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
-import { messageOf } from '@xylem/base';
+import { errorMessage } from '@xylem/base';
 import type { Command } from 'commander';
 import * as z from 'zod';
 import { withRegistry } from '../client/admin-client.ts';
@@ -62,7 +62,7 @@ async function reconcileTokenSecret(
       await round(flags, options, kubernetes, givenAtMs, note);
       problem = '';
     } catch (error) {
-      const text = messageOf(error);
+      const text = errorMessage(error);
       if (text !== problem) note(`failed to issue join tokens: ${text}\n`);
       problem = text;
     }

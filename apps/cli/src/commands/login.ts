@@ -1,18 +1,18 @@
 import { readFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { parseHostPort } from '@xylem/net';
-import { duration } from '@xylem/status';
-import { EnrolmentError, KeyFileError, hasIdentity, readIdentityFolder } from '@xylem/trust/pki';
-import type { EnrolmentAddress, Secret, WaysIn } from '@xylem/trust/pki';
+import { formatApproximateDuration } from '@xylem/status';
+import { EnrolmentError, KeyFileError, hasIdentity, readIdentityDirectory } from '@xylem/trust/pki';
+import type { EnrolmentAddress, Secret, LoginMethods } from '@xylem/trust/pki';
 import {
   ACCESS_TOKEN_FILE,
-  isUserPin,
+  isCaPin,
   logIn,
   logOut,
-  shownRoot,
-  trustByPin,
-  userPinOf,
-  waysToLogIn,
+  fetchUnverifiedRoot,
+  fetchPinnedRoot,
+  formatCaPin,
+  fetchLoginMethods,
 } from '@xylem/trust/tokens';
 import type { LoginProof } from '@xylem/trust/tokens';
 import { Option } from 'commander';
@@ -44,7 +44,7 @@ export interface LoginOptions {
 export interface LoginPrompts {
   readonly note: (text: string) => void;
   readonly password: () => Promise<Secret<string>>;
-  readonly idToken: (ways: NonNullable<WaysIn['oidc']>, nonce: string) => Promise<Secret<string>>;
+  readonly idToken: (ways: NonNullable<LoginMethods['oidc']>, nonce: string) => Promise<Secret<string>>;
   /** Asks the user to confirm the CA pin. Undefined if there is no terminal to prompt on. */
   readonly confirmPin: ((pin: string) => Promise<boolean>) | undefined;
 }
@@ -65,14 +65,14 @@ async function loginUser(options: LoginOptions, ports: LoginPrompts): Promise<st
     const proof = await obtainLoginProof(options, addresses, trust, ports);
     const login = await withProgress('logging in', logIn({ directory, addresses, domain, trust, proof }));
     const { user, access: root = options.root } = options;
-    writeClientFile(directory, { root, domain, user, oidc: user === undefined, pin: userPinOf(trust) });
+    writeClientFile(directory, { root, domain, user, oidc: user === undefined, pin: formatCaPin(trust) });
     const { notAfterMs } = login.facts;
     const config = { root, isRootGiven: true, domain, identityDir: directory, timeoutMs: LIST_TIMEOUT_MS };
     const nodes = await fetchNames(config).then(
       (names) => `\n${names.nodes.length === 0 ? 'no nodes are available to you yet' : nodesText(names.nodes)}`,
       () => '',
     );
-    const left = duration(notAfterMs - Date.now());
+    const left = formatApproximateDuration(notAfterMs - Date.now());
     return `logged in as ${login.user} for ${left}, until ${timeText(notAfterMs)}; certificate, key and access token are in ${directory}${nodes}\n`;
   } catch (error) {
     throw toLoginError(error);
@@ -99,16 +99,16 @@ async function establishTrust(
   { note, confirmPin }: LoginPrompts,
 ): Promise<string> {
   if (pin !== undefined) {
-    if (!isUserPin(pin))
+    if (!isCaPin(pin))
       throw new CommandError(
         STATUS.usage,
         'invalid --pin; expected sha256: followed by 64 hex digits, as printed by xylem users add',
       );
-    return trustByPin(addresses, domain, pin);
+    return fetchPinnedRoot(addresses, domain, pin);
   }
-  if (hasIdentity(directory)) return readIdentityFolder(directory).material.ca;
-  const root = await shownRoot(addresses, domain);
-  const shown = userPinOf(root);
+  if (hasIdentity(directory)) return readIdentityDirectory(directory).material.ca;
+  const root = await fetchUnverifiedRoot(addresses, domain);
+  const shown = formatCaPin(root);
   if (confirmPin === undefined) {
     throw new CommandError(
       STATUS.usage,
@@ -132,7 +132,7 @@ async function obtainLoginProof(
   ports: LoginPrompts,
 ): Promise<LoginProof> {
   if (user !== undefined) return { kind: 'password', user, password: await ports.password() };
-  const { oidc } = await waysToLogIn(addresses, domain, trust);
+  const { oidc } = await fetchLoginMethods(addresses, domain, trust);
   if (oidc === undefined) {
     throw new CommandError(
       STATUS.usage,

@@ -1,6 +1,6 @@
-import { portName, printable } from '@xylem/base';
+import { formatPort, escapeUnprintable } from '@xylem/base';
 import type { GrpcChannel } from '@xylem/grpc';
-import { duration, table } from '@xylem/status';
+import { formatApproximateDuration, formatColumns } from '@xylem/status';
 import type { tunnel } from '@xylem/wire';
 import { AccessService } from '@xylem/wire/access';
 import type { access } from '@xylem/wire/access';
@@ -32,12 +32,12 @@ async function listNodes(
 function listJson(response: access.ListNodesResponse): string {
   const leaves = response.leaves.map(({ leaf, nodes }) => ({
     leaf,
-    nodes: nodes.map(({ name, ports }) => ({ name, ports: ports.map(portName) })),
+    nodes: nodes.map(({ name, ports }) => ({ name, ports: ports.map(formatPort) })),
   }));
   const offline = response.absent.map(({ leaf, agent, nodes, absentMs }) => ({
     leaf,
     agent,
-    nodes: nodes.map(({ name, ports }) => ({ name, ports: ports.map(portName) })),
+    nodes: nodes.map(({ name, ports }) => ({ name, ports: ports.map(formatPort) })),
     absentMs: Number(absentMs),
   }));
   return `${JSON.stringify({ leaves, offline }, null, 2)}\n`;
@@ -45,22 +45,22 @@ function listJson(response: access.ListNodesResponse): string {
 
 function listText(response: access.ListNodesResponse, wanted: string): string {
   const row = (leaf: string, { name, ports }: tunnel.Node, state: string): string[] => [
-    printable(`${name}.${leaf}`),
-    ports.map(portName).join(' '),
+    escapeUnprintable(`${name}.${leaf}`),
+    ports.map(formatPort).join(' '),
     state,
   ];
   const rows = [
     ...response.leaves.flatMap(({ leaf, nodes }) => nodes.map((node) => row(leaf, node, ''))),
     ...response.absent.flatMap(({ leaf, nodes, absentMs }) =>
-      nodes.map((node) => row(leaf, node, `OFFLINE for ${duration(Number(absentMs))}`)),
+      nodes.map((node) => row(leaf, node, `OFFLINE for ${formatApproximateDuration(Number(absentMs))}`)),
     ),
   ].toSorted(([a = ''], [b = '']) => a.localeCompare(b, 'en', { numeric: true }));
   if (rows.length === 0) {
     return wanted === ''
       ? 'no nodes available: no agent is connected, or the policy grants you no access\n'
-      : `no nodes available at site ${printable(wanted)}: no agent of that site is connected, or the policy grants you no access\n`;
+      : `no nodes available at site ${escapeUnprintable(wanted)}: no agent of that site is connected, or the policy grants you no access\n`;
   }
-  return `${table([['NODE', 'PORTS'], ...rows]).join('\n')}\n`;
+  return `${formatColumns([['NODE', 'PORTS'], ...rows]).join('\n')}\n`;
 }
 
 /** Registers `xylem ls`. */

@@ -1,4 +1,4 @@
-import { printable } from '@xylem/base';
+import { escapeUnprintable } from '@xylem/base';
 import { approvePasskey } from '@xylem/trust/tokens';
 import type { Command } from 'commander';
 import { proxyTo } from '../client/root-proxy-client.ts';
@@ -23,6 +23,6 @@ export function addPasskeyCommands(program: Command, terminal: Terminal): void {
       const { user, name } = await approvePasskey(directory, code, proxyTo).catch((error: unknown) => {
         throw toRegistryRequestError(error);
       });
-      terminal.out(`passkey "${printable(name)}" can now sign in as ${printable(user)}\n`);
+      terminal.out(`passkey "${escapeUnprintable(name)}" can now sign in as ${escapeUnprintable(user)}\n`);
     });
 }

@@ -1,6 +1,6 @@
 import { readFileSync, statSync, writeFileSync } from 'node:fs';
-import { decodeText, portName, parseTarget, printable } from '@xylem/base';
-import { table } from '@xylem/status';
+import { decodeText, formatPort, parseTarget, escapeUnprintable } from '@xylem/base';
+import { formatColumns } from '@xylem/status';
 import { expandHome } from '@xylem/trust/pki';
 import { AdminService } from '@xylem/wire/admin';
 import type { Command } from 'commander';
@@ -26,7 +26,7 @@ const ACTING = /\r(?!\n)|[^\P{Cc}\r\n\t]|[\u2028\u2029\u202a-\u202e\u2066-\u2069
 async function getPolicy({ channel, deadlineMs }: Registry, version: number): Promise<string> {
   const policy = await channel.unary(AdminService.getPolicy, { version: BigInt(version) }, deadlineMs);
   if (policy.version === 0n) return '# no policy is set: all connections are denied; see docs/operate/policy.md\n';
-  const yaml = policy.yaml.replaceAll(ACTING, printable);
+  const yaml = policy.yaml.replaceAll(ACTING, escapeUnprintable);
   const end = yaml.endsWith('\n') ? '' : '\n';
   return `# xylem policy version ${policy.version}: \`xylem policy set\` rejects this file if the active version has changed\n${yaml}${end}`;
 }
@@ -52,7 +52,7 @@ export async function setPolicy({ channel, deadlineMs }: Registry, options: SetP
   const request = { yaml, expectedVersion, checkOnly: options.checkOnly };
   const { version, warnings, problems } = await channel.unary(AdminService.setPolicy, request, deadlineMs);
   const listed = (lines: readonly string[], prefix: string): string =>
-    lines.map((line) => `${prefix}${printable(line)}\n`).join('');
+    lines.map((line) => `${prefix}${escapeUnprintable(line)}\n`).join('');
   if (problems.length > 0) {
     // Validate again with the header included, so that line numbers match the file.
     const whole = { ...request, yaml: options.text, checkOnly: true };
@@ -123,12 +123,12 @@ async function checkPolicy({ channel, deadlineMs }: Registry, options: CheckPoli
   if (json) {
     return {
       allowed,
-      text: `${JSON.stringify({ user, node, leaf, port: portName(port), allowed, rule, reason, logins, version }, null, 2)}\n`,
+      text: `${JSON.stringify({ user, node, leaf, port: formatPort(port), allowed, rule, reason, logins, version }, null, 2)}\n`,
     };
   }
   const state = allowed ? 'allowed' : 'denied';
-  const names = allowed ? `; SSH logins: ${printable(logins.join(', '))}` : '';
-  return { allowed, text: `${state}: ${printable(reason)}${names} (policy version ${version})\n` };
+  const names = allowed ? `; SSH logins: ${escapeUnprintable(logins.join(', '))}` : '';
+  return { allowed, text: `${state}: ${escapeUnprintable(reason)}${names} (policy version ${version})\n` };
 }
 
 /** Returns the output of `xylem policy history`. */
@@ -142,9 +142,9 @@ async function policyHistory({ channel, deadlineMs }: Registry, json: boolean): 
   if (json) return `${JSON.stringify({ versions: shown }, null, 2)}\n`;
   if (shown.length === 0) return 'no policy is set: all connections are denied\n';
   const rows = shown.map(({ version, setBy, setAt }, index) =>
-    [String(version), setAt, setBy, index === 0 ? 'active' : ''].map(printable),
+    [String(version), setAt, setBy, index === 0 ? 'active' : ''].map(escapeUnprintable),
   );
-  return `${table([['VERSION', 'SET AT', 'BY', ''], ...rows]).join('\n')}\n`;
+  return `${formatColumns([['VERSION', 'SET AT', 'BY', ''], ...rows]).join('\n')}\n`;
 }
 
 /** The text of `xylem policy diff`; empty when the file matches the active policy. */
@@ -152,7 +152,7 @@ export async function diffPolicy({ channel, deadlineMs }: Registry, text: string
   const { version, yaml } = await channel.unary(AdminService.getPolicy, { version: 0n }, deadlineMs);
   const lines = lineDiff(yaml, text.replace(HEADER, ''));
   if (lines.length === 0) return '';
-  return `--- version ${version}, in force\n+++ file\n${lines.map((line) => `${printable(line)}\n`).join('')}`;
+  return `--- version ${version}, in force\n+++ file\n${lines.map((line) => `${escapeUnprintable(line)}\n`).join('')}`;
 }
 
 const POLICY_EXAMPLE = `

@@ -1,6 +1,6 @@
 import { once } from 'node:events';
 import type { Socket } from 'node:net';
-import { messageOf } from '@xylem/base';
+import { errorMessage } from '@xylem/base';
 import type { Command } from 'commander';
 import { loadClientConfig } from '../client/config.ts';
 import type { ClientConfig } from '../client/config.ts';
@@ -59,7 +59,7 @@ async function serveProxy(config: ClientConfig, port: number, access: ProxyAcces
 function createErrorReporter(note: (text: string) => void): (error: unknown) => void {
   let last = '';
   return (error) => {
-    const text = `xylem: ${messageOf(error)}\n`;
+    const text = `xylem: ${errorMessage(error)}\n`;
     if (text !== last) note(text);
     last = text;
   };

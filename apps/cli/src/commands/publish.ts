@@ -1,7 +1,7 @@
-import { addressOf, foldCase, isUdp, parsePort, portName, printable } from '@xylem/base';
-import { table } from '@xylem/status';
-import { askToPublish } from '@xylem/trust/tokens';
-import type { PublishAnswer, PublishWish } from '@xylem/trust/tokens';
+import { formatTarget, foldCase, isUdp, parsePort, formatPort, escapeUnprintable } from '@xylem/base';
+import { formatColumns } from '@xylem/status';
+import { sendPublishRequest } from '@xylem/trust/tokens';
+import type { PublishResponse, PublishRequest } from '@xylem/trust/tokens';
 import type { Command, CommandOptions } from 'commander';
 import { proxyTo } from '../client/root-proxy-client.ts';
 import { loadClientConfig } from '../client/config.ts';
@@ -19,14 +19,14 @@ function readPublication(text: string): { readonly at: string; readonly to: stri
   if (target.port === 0) throw new CommandError(STATUS.usage, `missing port in ${to}; use for example ${to}:80`);
   // As in Docker, a single /udp suffix applies to both ports.
   const port = parsePort(isUdp(target.port) && /^\d+$/.test(at) ? `${at}/udp` : at);
-  return { at: port === undefined ? foldCase(at) : String(portName(port)), to: addressOf(target) };
+  return { at: port === undefined ? foldCase(at) : String(formatPort(port)), to: formatTarget(target) };
 }
 
 /** Publishes a node's port and returns a message with the public address. */
 async function publish(config: ClientConfig, text: string): Promise<string> {
   const { at: wanted, to } = readPublication(text);
   const { at, root } = await ask(config, { at: wanted, to });
-  return `${printable(to)} is published at ${addressAt(config, root, at)}\n`;
+  return `${escapeUnprintable(to)} is published at ${addressAt(config, root, at)}\n`;
 }
 
 /** Returns the output of `xylem publish ls`. */
@@ -35,26 +35,26 @@ async function listPublished(config: ClientConfig, json: boolean): Promise<strin
   const shown = published.map(({ at, to, user }) => ({ at: addressAt(config, root, at), to, user }));
   if (json) return `${JSON.stringify({ published: shown }, null, 2)}\n`;
   if (shown.length === 0) return 'nothing is published\n';
-  return `${table([['AT', 'NODE', 'BY'], ...shown.map(({ at, to, user }) => [at, to, user].map(printable))]).join('\n')}\n`;
+  return `${formatColumns([['AT', 'NODE', 'BY'], ...shown.map(({ at, to, user }) => [at, to, user].map(escapeUnprintable))]).join('\n')}\n`;
 }
 
 /** Removes a publication. `at` is the address that `xylem publish ls` shows, or only the port. */
 async function unpublish(config: ClientConfig, at: string): Promise<string> {
   const place = /^https:\/\/([^:/]+)/.exec(at)?.[1] ?? /:([^:]+)$/.exec(at)?.[1] ?? at;
   await ask(config, { remove: place });
-  return `${printable(place)} is unpublished\n`;
+  return `${escapeUnprintable(place)} is unpublished\n`;
 }
 
 /** Formats the public address of a publication. */
 function addressAt({ root: [known = ''] }: ClientConfig, host: string, at: string): string {
   const [, knownHost = '', port = ''] = /^(.*):(\d+)$/.exec(known) ?? [];
-  if (parsePort(at) !== undefined) return printable(`${host || knownHost}:${at}`);
-  return printable(`https://${at}${port === '443' ? '' : `:${port}`}`);
+  if (parsePort(at) !== undefined) return escapeUnprintable(`${host || knownHost}:${at}`);
+  return escapeUnprintable(`https://${at}${port === '443' ? '' : `:${port}`}`);
 }
 
-async function ask(config: ClientConfig, wish: PublishWish): Promise<PublishAnswer> {
+async function ask(config: ClientConfig, wish: PublishRequest): Promise<PublishResponse> {
   try {
-    return await askToPublish(config.identityDir, wish, proxyTo);
+    return await sendPublishRequest(config.identityDir, wish, proxyTo);
   } catch (error) {
     throw toRegistryRequestError(error);
   }

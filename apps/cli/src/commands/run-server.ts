@@ -5,7 +5,7 @@ import { isName } from '@xylem/base';
 import { parseHostPort } from '@xylem/net';
 import { runService } from '@xylem/service';
 import { isCredentialProblem } from '@xylem/trust/pki';
-import { userPinOf } from '@xylem/trust/tokens';
+import { formatCaPin } from '@xylem/trust/tokens';
 import { withRegistry } from '../client/admin-client.ts';
 import type { Registry } from '../client/admin-client.ts';
 import { stateDirectory } from '../client/config.ts';
@@ -143,7 +143,7 @@ async function joinInstructions(registry: Registry, leaf: string): Promise<reado
 
 /** Returns the login and password reset instructions for a server that already has users. */
 function loginInstructions(root: string, { admin }: ServerFiles, adminFlag: string): readonly string[] {
-  const pin = userPinOf(readFileSync(join(admin, 'ca.pem'), 'utf8'));
+  const pin = formatCaPin(readFileSync(join(admin, 'ca.pem'), 'utf8'));
   return [
     `xylem login --root ${root} --user NAME --pin ${pin}`,
     `to reset the password, run on this server: xylem users add NAME --replace${adminFlag}`,

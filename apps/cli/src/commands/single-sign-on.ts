@@ -2,13 +2,13 @@ import { spawn } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
 import { createServer } from 'node:http';
 import type { Server } from 'node:http';
-import { messageOf, printable } from '@xylem/base';
-import { SignOn } from '@xylem/trust/tokens';
-import type { Secret, WaysIn } from '@xylem/trust/pki';
+import { errorMessage, escapeUnprintable } from '@xylem/base';
+import { SingleSignOnFlow } from '@xylem/trust/tokens';
+import type { Secret, LoginMethods } from '@xylem/trust/pki';
 import { CommandError, STATUS } from '../terminal/exit.ts';
 
 export interface SignOnOptions {
-  readonly ways: NonNullable<WaysIn['oidc']>;
+  readonly ways: NonNullable<LoginMethods['oidc']>;
   /** Binds the ID token to the key of the login. */
   readonly nonce: string;
   readonly note: (text: string) => void;
@@ -33,7 +33,7 @@ export async function fetchIdToken(options: SignOnOptions): Promise<Secret<strin
   try {
     const redirect = `http://127.0.0.1:${await listen(server)}${PATH}`;
     const state = randomBytes(STATE_BYTES).toString('base64url');
-    const signOn = await SignOn.start({ ways, nonce, redirect, state });
+    const signOn = await SingleSignOnFlow.start({ ways, nonce, redirect, state });
     note(`log in with your browser:\n  ${signOn.address}\n`);
     if (options.browser) openBrowser(signOn.address);
     return await signOn.finish(await callback(server, redirect, state, options.timeoutMs ?? TIMEOUT_MS));
@@ -94,8 +94,12 @@ function openBrowser(address: string): void {
 
 function toSignOnError(error: unknown, issuer: string): unknown {
   if (error instanceof CommandError) return error;
-  const detail = messageOf(error);
-  return new CommandError(STATUS.failed, `single sign-on at ${printable(issuer)}: ${printable(detail)}`, {
-    cause: error,
-  });
+  const detail = errorMessage(error);
+  return new CommandError(
+    STATUS.failed,
+    `single sign-on at ${escapeUnprintable(issuer)}: ${escapeUnprintable(detail)}`,
+    {
+      cause: error,
+    },
+  );
 }

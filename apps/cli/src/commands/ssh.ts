@@ -11,18 +11,18 @@ import {
 } from 'node:fs';
 import { constants, homedir, userInfo } from 'node:os';
 import { join, resolve as resolvePath } from 'node:path';
-import { printable } from '@xylem/base';
+import { escapeUnprintable } from '@xylem/base';
 import {
   EnrolmentError,
   KeyFileError,
-  askForSshCertificate,
+  requestSshCertificate,
   hasIdentity,
   makePrivateDirectory,
-  readIdentityFacts,
+  readIdentityMetadata,
   sshKeyLine,
   writeKeyFile,
 } from '@xylem/trust/pki';
-import type { SshLogin } from '@xylem/trust/pki';
+import type { SshCertificateResponse } from '@xylem/trust/pki';
 import type { Command } from 'commander';
 import * as z from 'zod';
 import { openIdentity, proxyTo } from '../client/root-proxy-client.ts';
@@ -114,7 +114,7 @@ async function runSsh(setup: SshSetup, args: readonly string[], note: (text: str
 function formatLoginRejected(node: string, as: string, { logins }: CachedSshLogin): string {
   const other = logins.find((name) => name !== as);
   const choice = other === undefined ? '' : `. You may also log in as ${other}: xylem ssh ${other}@${node}`;
-  return `xylem: ${node} rejected the login as ${printable(as)}. Check that the account exists and that the SSH server was reloaded after xylem join --ssh; without --ssh, xylem ssh-authority ${node} prints the CA keys that the server must trust${choice}\n`;
+  return `xylem: ${node} rejected the login as ${escapeUnprintable(as)}. Check that the account exists and that the SSH server was reloaded after xylem join --ssh; without --ssh, xylem ssh-authority ${node} prints the CA keys that the server must trust${choice}\n`;
 }
 
 /** Runs the system's scp with `xylem ssh` as its transport, and resolves with its exit status. */
@@ -178,7 +178,7 @@ export function saveHostKey(config: ClientConfig, target: string, key: Buffer): 
 /** Fetches the SSH CA public keys that a node's SSH server must trust. */
 export async function fetchSshAuthorities(config: ClientConfig, target: string): Promise<readonly string[]> {
   try {
-    return (await askForSshCertificate(config.identityDir, normalizeTarget(target), proxyTo)).authorities;
+    return (await requestSshCertificate(config.identityDir, normalizeTarget(target), proxyTo)).authorities;
   } catch (error) {
     throw toRegistryRequestError(error);
   }
@@ -208,7 +208,10 @@ function resolveDestination(args: readonly string[]): Destination | number {
   const [user, host] = [valueOf('user'), valueOf('hostname')];
   const [, name, port] = /^([^:]+):(\d+)$/.exec(host) ?? [];
   if (name !== undefined) {
-    throw new CommandError(STATUS.usage, `ssh takes the port as an option: xylem ssh -p ${port} ${printable(name)}`);
+    throw new CommandError(
+      STATUS.usage,
+      `ssh takes the port as an option: xylem ssh -p ${port} ${escapeUnprintable(name)}`,
+    );
   }
   return {
     target: normalizeTarget(`${host}:${valueOf('port')}`),
@@ -230,14 +233,14 @@ async function sshLogin(
   const { identityDir } = config;
   // With an external CA, the registry does not issue SSH certificates.
   if (!hasIdentity(identityDir)) return undefined;
-  const issuedAtMs = readIdentityFacts(identityDir)?.issuedAtMs ?? 0;
+  const issuedAtMs = readIdentityMetadata(identityDir)?.issuedAtMs ?? 0;
   const file = sshFilePath(config, target, '-cert.pub');
   const kept = readCachedLogin(file);
   const isOurs = kept?.issuedAtMs === issuedAtMs;
   if (isOurs && kept.notAfterMs > Date.now() + FRESH_MS) return kept;
-  let answer: SshLogin;
+  let answer: SshCertificateResponse;
   try {
-    answer = await askForSshCertificate(identityDir, target, proxyTo);
+    answer = await requestSshCertificate(identityDir, target, proxyTo);
   } catch (error) {
     const problem = toRegistryRequestError(error);
     if (!(problem instanceof CommandError) || problem.status !== STATUS.unavailable) throw problem;
@@ -263,9 +266,9 @@ async function assertLoginAllowed(
 ): Promise<void> {
   if (logins.includes(user)) return;
   // Naming the login makes the registry audit the refusal. An older registry rejects this request.
-  await askForSshCertificate(config.identityDir, `${user}@${target}`, proxyTo).catch(() => undefined);
+  await requestSshCertificate(config.identityDir, `${user}@${target}`, proxyTo).catch(() => undefined);
   const remedy = 'an administrator can add it to the logins of a rule (xylem policy)';
-  const detail = `the policy lets you log in to ${displayName(target)} as ${logins.join(', ')}, not as ${printable(user)}`;
+  const detail = `the policy lets you log in to ${displayName(target)} as ${logins.join(', ')}, not as ${escapeUnprintable(user)}`;
   throw new CommandError(STATUS.denied, `${detail}; ${remedy}`);
 }
 

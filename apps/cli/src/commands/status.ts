@@ -1,7 +1,7 @@
-import { printable } from '@xylem/base';
+import { escapeUnprintable } from '@xylem/base';
 import type { GrpcChannel } from '@xylem/grpc';
 import { buildMatrix, renderMatrix } from '@xylem/status';
-import type { Matrix } from '@xylem/status';
+import type { StatusMatrix } from '@xylem/status';
 import { AccessService } from '@xylem/wire/access';
 import type { Command } from 'commander';
 import { withRootProxy } from '../client/root-proxy-client.ts';
@@ -27,9 +27,9 @@ function statusJson(status: object): string {
   return `${JSON.stringify(status, (_, value: unknown) => (typeof value === 'bigint' ? value.toString() : value), 2)}\n`;
 }
 
-function statusText(matrix: Matrix, color: boolean): string {
+function statusText(matrix: StatusMatrix, color: boolean): string {
   const registry = matrix.registryConnected ? 'registry connected' : 'no registry';
-  const heading = `${printable(matrix.answeredBy)} answers: ${registry}, membership of revision ${matrix.revision}`;
+  const heading = `${escapeUnprintable(matrix.answeredBy)} answers: ${registry}, membership of revision ${matrix.revision}`;
   return `${[heading, '', ...renderMatrix(matrix, { color })].join('\n')}\n`;
 }
 

@@ -1,5 +1,5 @@
-import { isName, isProxyName, parseDuration, printable } from '@xylem/base';
-import { duration, table } from '@xylem/status';
+import { isName, isProxyName, parseDuration, escapeUnprintable } from '@xylem/base';
+import { formatApproximateDuration, formatColumns } from '@xylem/status';
 import { admin, AdminService } from '@xylem/wire/admin';
 import type { Command } from 'commander';
 import { withRegistry } from '../client/admin-client.ts';
@@ -72,8 +72,8 @@ export async function addToken({ channel, deadlineMs }: Registry, request: admin
   const whom = request.leaf === '' ? `a ${role}` : `an agent of site ${request.leaf}`;
   const named = request.name === '' ? '' : ` named ${request.name}`;
   const until = new Date(expiresAtMs).toISOString();
-  const explanation = `token ${printable(made.fingerprint)} lets ${whom}${named} join once, until ${until}; run xylem join on that machine and paste the token\n`;
-  return { token: printable(made.token), fingerprint: made.fingerprint, expiresAtMs, explanation };
+  const explanation = `token ${escapeUnprintable(made.fingerprint)} lets ${whom}${named} join once, until ${until}; run xylem join on that machine and paste the token\n`;
+  return { token: escapeUnprintable(made.token), fingerprint: made.fingerprint, expiresAtMs, explanation };
 }
 
 /** Returns the output of `xylem tokens ls`, which lists the unused tokens. */
@@ -86,16 +86,18 @@ async function listTokens(registry: Registry, json: boolean, now: number): Promi
   if (tokens.length === 0) return 'no unused join tokens\n';
   const rows = tokens.map((token) => {
     const { fingerprint, role, leaf, name, createdBy, sources } = describeToken(token);
-    const end = duration(Math.max(0, tokenExpiry(token).getTime() - now));
-    return [fingerprint, role, leaf || '-', name || 'any', end, sources.join(' ') || 'any', createdBy].map(printable);
+    const end = formatApproximateDuration(Math.max(0, tokenExpiry(token).getTime() - now));
+    return [fingerprint, role, leaf || '-', name || 'any', end, sources.join(' ') || 'any', createdBy].map(
+      escapeUnprintable,
+    );
   });
-  return `${table([['TOKEN', 'ROLE', 'LEAF', 'NAME', 'ENDS IN', 'FROM', 'MADE BY'], ...rows]).join('\n')}\n`;
+  return `${formatColumns([['TOKEN', 'ROLE', 'LEAF', 'NAME', 'ENDS IN', 'FROM', 'MADE BY'], ...rows]).join('\n')}\n`;
 }
 
 async function removeToken({ channel, deadlineMs }: Registry, fingerprint: string): Promise<string> {
   const { removed } = await channel.unary(AdminService.removeToken, { fingerprint }, deadlineMs);
-  if (removed) return `token ${printable(fingerprint)} is revoked\n`;
-  throw new CommandError(STATUS.noHost, `no token ${printable(fingerprint)}; see: xylem tokens ls`);
+  if (removed) return `token ${escapeUnprintable(fingerprint)} is revoked\n`;
+  throw new CommandError(STATUS.noHost, `no token ${escapeUnprintable(fingerprint)}; see: xylem tokens ls`);
 }
 
 function describeToken({ fingerprint, role, leaf, name, createdBy, sourceRanges }: admin.Token) {

@@ -1,7 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
-import { addressOf, portName, printable } from '@xylem/base';
+import { formatTarget, formatPort, escapeUnprintable } from '@xylem/base';
 import type { GrpcChannel } from '@xylem/grpc';
-import { duration, table } from '@xylem/status';
+import { formatApproximateDuration, formatColumns } from '@xylem/status';
 import { AccessService } from '@xylem/wire/access';
 import type { access } from '@xylem/wire/access';
 import type { Command } from 'commander';
@@ -53,7 +53,7 @@ async function endConnection(channel: GrpcChannel, deadlineMs: number, start: st
       `${others.length + 1} connection IDs start with ${quoted}; use a longer prefix`,
     );
   await channel.unary(AccessService.endConnection, { id: found.id }, deadlineMs);
-  return `closed the connection from ${printable(found.user)} to ${formatTarget(found)}\n`;
+  return `closed the connection from ${escapeUnprintable(found.user)} to ${describeTarget(found)}\n`;
 }
 
 /** Formats the connections as a table, busiest first. */
@@ -68,15 +68,15 @@ function formatTable(
     .toSorted((a, b) => b.rate.up + b.rate.down - a.rate.up - a.rate.down)
     .map(({ one, rate }) => [
       one.id.slice(0, ID_PREFIX_LENGTH),
-      printable(one.user),
-      formatTarget(one),
-      duration(Number(one.ageMs)),
+      escapeUnprintable(one.user),
+      describeTarget(one),
+      formatApproximateDuration(Number(one.ageMs)),
       ...[rate.up, rate.down].map((bytes) => `${size(bytes)}/s`),
       ...[one.upBytes, one.downBytes].map((bytes) => size(Number(bytes))),
-      printable(one.source),
+      escapeUnprintable(one.source),
     ]);
   const heading = ['ID', 'USER', 'NODE', 'OPEN FOR', 'SENDS', 'RECEIVES', 'SENT', 'RECEIVED', 'FROM'];
-  return [...table([heading, ...rows]), ...(leftOut > 0 ? [`and ${leftOut} older connections`] : [])];
+  return [...formatColumns([heading, ...rows]), ...(leftOut > 0 ? [`and ${leftOut} older connections`] : [])];
 }
 
 /** Returns bytes per second since the previous sample, or since the connection opened if there is none. */
@@ -89,9 +89,9 @@ function transferRates(one: access.LiveConnection, before: access.LiveConnection
   };
 }
 
-function formatTarget({ target }: access.LiveConnection): string {
+function describeTarget({ target }: access.LiveConnection): string {
   const { node = '', leaf = '', port = 0 } = target ?? {};
-  return printable(addressOf({ node, leaf, port }));
+  return escapeUnprintable(formatTarget({ node, leaf, port }));
 }
 
 /** Formats a byte count, such as 12 B, 3.4 kB or 56 MB. */
@@ -112,7 +112,7 @@ function formatJson({ connections, leftOut }: access.ListConnectionsResponse): s
       source,
       node: target?.node,
       leaf: target?.leaf,
-      port: portName(target?.port ?? 0),
+      port: formatPort(target?.port ?? 0),
       ...numbers,
     };
   });

@@ -1,5 +1,5 @@
-import { USER_NAME_RULE, formatGroupList, normalizeUserName, printable } from '@xylem/base';
-import { table } from '@xylem/status';
+import { USER_NAME_RULE, formatGroupList, normalizeUserName, escapeUnprintable } from '@xylem/base';
+import { formatColumns } from '@xylem/status';
 import type { Secret } from '@xylem/trust/pki';
 import { AdminService } from '@xylem/wire/admin';
 import type { admin } from '@xylem/wire/admin';
@@ -32,7 +32,7 @@ export function readUserName(text: string): string {
 }
 
 function warningLines(warnings: readonly string[]): string {
-  return warnings.map((warning) => `warning: ${printable(warning)}\n`).join('');
+  return warnings.map((warning) => `warning: ${escapeUnprintable(warning)}\n`).join('');
 }
 
 /** Rejects with a CommandError if the user already exists. */
@@ -59,12 +59,12 @@ export async function addUser(registry: Registry, options: AddUserOptions): Prom
   if (wasDisabled) warnings.push(`${name} was disabled and can now log in again; to undo that: xylem users disable`);
   const word = name.includes("'") ? `"${name}"` : name;
   const how = password === undefined && !replace ? '--oidc' : `--user ${word}`;
-  const pinned = pin === '' ? '' : ` --pin ${printable(pin)}`;
+  const pinned = pin === '' ? '' : ` --pin ${escapeUnprintable(pin)}`;
   const reach =
     replace || request.groups.length > 0
       ? ''
       : `the policy controls what ${name} can access; see: xylem policy --help\n`;
-  return `user ${name} is ${replace ? 'changed; to log in' : 'added; for the first login'}:\n  xylem login --root ${root === '' ? '<load balancer>:7200' : printable(root)} ${how}${pinned}\n${reach}${warningLines(warnings)}`;
+  return `user ${name} is ${replace ? 'changed; to log in' : 'added; for the first login'}:\n  xylem login --root ${root === '' ? '<load balancer>:7200' : escapeUnprintable(root)} ${how}${pinned}\n${reach}${warningLines(warnings)}`;
 }
 
 /** Returns the output of `xylem users ls`. */
@@ -81,10 +81,10 @@ async function listUsers(registry: Registry, json: boolean): Promise<string> {
     const key = user.sshKeys.length > 0 ? 'SSH key' : '';
     const ways = [user.hasPassword ? 'password' : '', user.issuer, key].filter((way) => way !== '');
     return [user.name, user.disabled ? 'disabled' : 'active', groups.join(', ') || '-', ways.join(', ') || '-'].map(
-      printable,
+      escapeUnprintable,
     );
   });
-  return `${table([['USER', 'STATE', 'GROUPS', 'LOGS IN WITH'], ...rows]).join('\n')}\n`;
+  return `${formatColumns([['USER', 'STATE', 'GROUPS', 'LOGS IN WITH'], ...rows]).join('\n')}\n`;
 }
 
 function usersJson(users: readonly admin.User[]): string {

@@ -1,8 +1,8 @@
 import { statSync } from 'node:fs';
 import { dirname, join } from 'node:path';
-import { printable } from '@xylem/base';
+import { escapeUnprintable } from '@xylem/base';
 import { StatusError } from '@xylem/grpc';
-import { backupFileName, decodeBackup, encrypt, writeBackupFile } from '@xylem/registry/backup';
+import { backupFileName, decodeBackup, encryptBackup, writeBackupFile } from '@xylem/registry/backup';
 import type { Backup } from '@xylem/registry/backup';
 import type { Secret } from '@xylem/trust/pki';
 import { AdminService } from '@xylem/wire/admin';
@@ -29,7 +29,7 @@ export async function runBackup(target: string | undefined, flags: BackupFlags, 
   const passphrase = await newPassphrase(flags, terminal);
   const plain = await withRegistry(flags, download);
   const backup = await decodeBackup(plain, 'the backup from the registry');
-  const bytes = passphrase === undefined ? plain : await encrypt(plain, passphrase);
+  const bytes = passphrase === undefined ? plain : await encryptBackup(plain, passphrase);
   const name = backupFileName(backup.registry, backup.createdAtMs, passphrase !== undefined);
   const path = isDirectory || target === undefined ? join(target ?? '.', name) : target;
   if (path === '-') {
@@ -47,7 +47,7 @@ export async function runBackup(target: string | undefined, flags: BackupFlags, 
 
 export function describeBackup({ domain, createdAtMs, records, storeFormat }: Backup): string {
   const taken = new Date(createdAtMs).toISOString().replace(/\.\d+/, '');
-  return `backup of ${printable(domain)} taken ${taken}, ${records.length} records, store format ${storeFormat}`;
+  return `backup of ${escapeUnprintable(domain)} taken ${taken}, ${records.length} records, store format ${storeFormat}`;
 }
 
 /** Returns whether the target is a directory. Throws a CommandError when it cannot be used. */

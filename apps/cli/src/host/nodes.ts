@@ -1,6 +1,6 @@
 import { readFileSync } from 'node:fs';
 import { hostname } from 'node:os';
-import { foldCase, formatPortRange, isName, numberOf, parsePortRange, portName } from '@xylem/base';
+import { foldCase, formatPortRange, isName, portNumber, parsePortRange, formatPort } from '@xylem/base';
 import { formatHostPort, parseAddress } from '@xylem/net';
 import { parseServiceAddress } from '@xylem/service';
 import { expandHome } from '@xylem/trust/pki';
@@ -63,7 +63,7 @@ function readPortEntry(dialled: string | undefined, text: string): NodeEntry['po
   const ports = dialled ?? own?.ports ?? '';
   const range = parsePortRange(protocol === '' || ports.endsWith(protocol) ? ports : `${ports}${protocol}`);
   if (own === undefined || range === undefined) return undefined;
-  return { port: range.from === range.to ? portName(range.from) : formatPortRange(range), address: own.address };
+  return { port: range.from === range.to ? formatPort(range.from) : formatPortRange(range), address: own.address };
 }
 
 /** Returns the address in the agent's configuration format, and the ports to expose by default. */
@@ -124,7 +124,7 @@ export function buildPortPrompt(ports: readonly number[]): PortPrompt {
 /** Returns one node, named after this host, that exposes the given local ports. */
 export function localHostNode(ports: readonly number[]): readonly NodeEntry[] {
   const name = defaultMemberName();
-  return [{ name, ports: ports.map((port) => ({ port: portName(port), address: `127.0.0.1:${numberOf(port)}` })) }];
+  return [{ name, ports: ports.map((port) => ({ port: formatPort(port), address: `127.0.0.1:${portNumber(port)}` })) }];
 }
 
 /** Reads `22, 80/tcp, 53/udp, 8000-8010`. Throws a CommandError for any other text. */

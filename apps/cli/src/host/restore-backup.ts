@@ -1,16 +1,16 @@
 import { createReadStream, existsSync } from 'node:fs';
 import { join, resolve } from 'node:path';
-import { messageOf } from '@xylem/base';
+import { errorMessage } from '@xylem/base';
 import {
   BackupError,
   decodeBackup,
-  decrypt,
+  decryptBackup,
   isEncrypted,
   restoreBackup,
-  rootCertificateOf,
+  readBackupRootCertificate,
 } from '@xylem/registry/backup';
 import type { Backup } from '@xylem/registry/backup';
-import { dataDirOf, loadRegistryConfig } from '@xylem/registry/config';
+import { getRegistryDataDir, loadRegistryConfig } from '@xylem/registry/config';
 import type { RegistrySettings } from '@xylem/registry/config';
 import type { Secret } from '@xylem/trust/pki';
 import { serviceEnvironment, stateDirectory } from '../client/config.ts';
@@ -50,7 +50,7 @@ export async function runRestore(file: string, flags: RestoreFlags, terminal: Te
   const name = file === '-' ? 'standard input' : resolve(file);
   try {
     const backup = await readBackup(file, name, flags, terminal);
-    rootCertificateOf(backup, name);
+    readBackupRootCertificate(backup, name);
     if (flags.check === true) return terminal.out(`${name}: valid ${describeBackup(backup)}\n`);
     const { kept, notes } = await (flags.config === undefined
       ? toServer(backup, name, flags)
@@ -69,7 +69,7 @@ export async function runRestore(file: string, flags: RestoreFlags, terminal: Te
 
 async function toRegistry(backup: Backup, name: string, config: string, flags: RestoreFlags): Promise<Restored> {
   const target = registrySettings(config, serviceEnvironment());
-  const directory = target.store.kind === 'embedded' ? target.store.dataDir : dataDirOf(target);
+  const directory = target.store.kind === 'embedded' ? target.store.dataDir : getRegistryDataDir(target);
   const kept = await withDirectoryOwnership(directory, () =>
     restoreBackup(backup, { ...optionsOf(name, flags), target }),
   );
@@ -87,7 +87,7 @@ async function toServer(backup: Backup, name: string, flags: RestoreFlags): Prom
   const target = isConfigured ? registrySettings(files.registry, {}) : { directory };
   return withDirectoryOwnership(directory, async () => {
     const kept = await restoreBackup(backup, { ...optionsOf(name, flags), target });
-    const notes = restoreServerFiles(files, backup.server, rootCertificateOf(backup, name));
+    const notes = restoreServerFiles(files, backup.server, readBackupRootCertificate(backup, name));
     const start = `xylem server${flags.dir === undefined ? '' : ` --dir ${directory}`}`;
     return { kept, notes: [...notes, `next, start the server: ${start} (add --yes to install it as a service)`] };
   });
@@ -113,7 +113,7 @@ async function readBackup(file: string, name: string, flags: RestoreFlags, termi
       `${name} is not an encrypted backup; check the file, or leave out --passphrase-file`,
     );
   }
-  return decodeBackup(await decrypt(bytes, await passphraseFor(name, flags, terminal), name), name);
+  return decodeBackup(await decryptBackup(bytes, await passphraseFor(name, flags, terminal), name), name);
 }
 
 async function readBytes(file: string, name: string): Promise<Buffer> {
@@ -127,7 +127,9 @@ async function readBytes(file: string, name: string): Promise<Buffer> {
       chunks.push(chunk);
     }
   } catch (error) {
-    throw new CommandError(STATUS.usage, `cannot read ${name}: ${messageOf(error).split(',', 1)[0]}`, { cause: error });
+    throw new CommandError(STATUS.usage, `cannot read ${name}: ${errorMessage(error).split(',', 1)[0]}`, {
+      cause: error,
+    });
   }
   return Buffer.concat(chunks);
 }

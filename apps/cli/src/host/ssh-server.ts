@@ -1,8 +1,8 @@
 import { execFile } from 'node:child_process';
 import { existsSync } from 'node:fs';
 import { promisify } from 'node:util';
-import { messageOf } from '@xylem/base';
-import { askForSshCertificate } from '@xylem/trust/pki';
+import { errorMessage } from '@xylem/base';
+import { requestSshCertificate } from '@xylem/trust/pki';
 import { promptYesNo, canPrompt } from '../terminal/prompt.ts';
 import type { NodeEntry } from './nodes.ts';
 import { trustAuthorities } from './sshd-trust.ts';
@@ -42,7 +42,7 @@ export async function offerSshLogins(
   if (!(ssh ?? (canPrompt() && (await promptYesNo(question, note))))) return;
   try {
     // Each node has its own SSH CA.
-    const answers = await Promise.all(own.map((node) => askForSshCertificate(directory, `${node}:${SSH_PORT}`)));
+    const answers = await Promise.all(own.map((node) => requestSshCertificate(directory, `${node}:${SSH_PORT}`)));
     const lines = answers.flatMap(({ authorities }) => authorities);
     const { keysFile, needsReload, warnings } = await trustAuthorities(SSHD_CONFIG, { owner: directory, lines });
     const isActive = !needsReload || (await reloadSshd());
@@ -51,7 +51,7 @@ export async function offerSshLogins(
     );
     for (const warning of warnings) note(`warning: ${warning}\n`);
   } catch (error) {
-    note(`SSH logins were not set up: ${messageOf(error)}; to set them up by hand: xylem ssh-authority ${own[0]}\n`);
+    note(`SSH logins were not set up: ${errorMessage(error)}; to set them up by hand: xylem ssh-authority ${own[0]}\n`);
   }
 }
 

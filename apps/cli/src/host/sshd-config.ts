@@ -2,7 +2,7 @@ import { execFile } from 'node:child_process';
 import { existsSync, globSync, mkdirSync, readFileSync, statSync } from 'node:fs';
 import { dirname, resolve } from 'node:path';
 import { promisify } from 'node:util';
-import { printable } from '@xylem/base';
+import { escapeUnprintable } from '@xylem/base';
 
 const run = promisify(execFile);
 const TIMEOUT_MS = 10_000;
@@ -21,7 +21,7 @@ export async function effectiveSettings(configFile: string): Promise<ReadonlyMap
     result = await dumpSettings(configFile);
   }
   if (result.problem !== undefined) {
-    throw new Error(`sshd -T failed: ${printable(result.problem.trim().replaceAll(/\s*\n/g, '; '))}`);
+    throw new Error(`sshd -T failed: ${escapeUnprintable(result.problem.trim().replaceAll(/\s*\n/g, '; '))}`);
   }
   return new Map([...result.output.matchAll(/^(\S+) (.*)$/gm)].map(([, keyword = '', value = '']) => [keyword, value]));
 }

@@ -5,9 +5,9 @@ import { connect, createServer } from 'node:net';
 import type { Server, Socket } from 'node:net';
 import { dirname } from 'node:path';
 import { setImmediate as nextTurn } from 'node:timers/promises';
-import { messageOf } from '@xylem/base';
+import { errorMessage } from '@xylem/base';
 import { DatagramPort } from '@xylem/connection';
-import type { DatagramSide } from '@xylem/connection';
+import type { DatagramEndpoint } from '@xylem/connection';
 import { CommandError, STATUS } from '../terminal/exit.ts';
 import type { LocalUsers } from './local-users.ts';
 import { PendingTasks } from './pending-tasks.ts';
@@ -87,7 +87,7 @@ export async function listenOnUnixSocket(path: string, serve: (socket: Socket) =
 function describeListenError(path: string, error: unknown): string {
   if (!existsSync(dirname(path))) return `directory ${dirname(path)} does not exist`;
   if (Buffer.byteLength(path) > MAX_PATH_BYTES) return `Unix socket paths are limited to ${MAX_PATH_BYTES} bytes`;
-  return messageOf(error);
+  return errorMessage(error);
 }
 
 /** A process that was killed leaves its socket file behind. */
@@ -110,7 +110,7 @@ async function removeStale(path: string): Promise<void> {
 export async function listenForDatagrams(
   port: number,
   users: LocalUsers,
-  serve: (flow: DatagramSide) => void,
+  serve: (flow: DatagramEndpoint) => void,
   note: (text: string) => void,
 ): Promise<LocalListener & { readonly port: number }> {
   const checks = new PendingTasks();

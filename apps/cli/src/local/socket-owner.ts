@@ -1,6 +1,6 @@
 /** Finds the account that owns a loopback socket, from Linux's socket tables. */
 import type { Socket } from 'node:net';
-import { findSockets, tableAddress } from '@xylem/connection';
+import { findSockets, formatSocketTableAddress } from '@xylem/connection';
 import type { SocketRow } from '@xylem/connection';
 
 /** The program has closed the socket, and Linux no longer records its owner. */
@@ -13,7 +13,7 @@ export async function tcpOwner(socket: Socket): Promise<number> {
   // The second round covers a row that the kernel skipped because the table changed during the read.
   for (const table of ['tcp', 'tcp6', 'tcp', 'tcp6'] as const) {
     const prefix = table === 'tcp' ? '' : '::ffff:';
-    const pair = `${tableAddress(prefix + remoteAddress, remotePort)} ${tableAddress(prefix + localAddress, localPort)}`;
+    const pair = `${formatSocketTableAddress(prefix + remoteAddress, remotePort)} ${formatSocketTableAddress(prefix + localAddress, localPort)}`;
     const [row] = await findSockets(table, pair, 'first');
     if (row !== undefined) return ownerOf(row);
   }
@@ -22,8 +22,10 @@ export async function tcpOwner(socket: Socket): Promise<number> {
 
 /** The uids of all UDP sockets that can send from this IPv4 address and port; [CLOSED] if there is none. */
 export async function udpOwners(address: string, port: number): Promise<readonly number[]> {
-  const bound = [address, '0.0.0.0', `::ffff:${address}`, '::ffff:0.0.0.0', '::'].map((at) => tableAddress(at, port));
-  const portText = tableAddress(address, port).slice(-':0000'.length);
+  const bound = [address, '0.0.0.0', `::ffff:${address}`, '::ffff:0.0.0.0', '::'].map((at) =>
+    formatSocketTableAddress(at, port),
+  );
+  const portText = formatSocketTableAddress(address, port).slice(-':0000'.length);
   const tables = await Promise.all([findSockets('udp', portText, 'all'), findSockets('udp6', portText, 'all')]);
   const rows = tables.flat().filter(({ local }) => bound.includes(local));
   return rows.length === 0 ? [CLOSED] : rows.map(ownerOf);

@@ -4,11 +4,11 @@ import { connect } from 'node:net';
 import type { Socket } from 'node:net';
 import { setTimeout as delay } from 'node:timers/promises';
 import { LaneServer } from '@xylem/testkit';
-import { Connection, LastingConnections, outcomeToWire, SocketSide } from '@xylem/connection';
+import { Connection, ResumableConnections, outcomeToWire, SocketEndpoint } from '@xylem/connection';
 import type { DialOutcome, Lane } from '@xylem/connection';
-import { SessionLife, handleUnary } from '@xylem/grpc';
-import type { LifetimeOptions, StatusError } from '@xylem/grpc';
-import { CertificateIssuer, makeRoot, memoryTlsSource, writeCertificateFile, writeKeyFile } from '@xylem/trust/pki';
+import { SessionLifetime, handleUnary } from '@xylem/grpc';
+import type { SessionLifetimeOptions, StatusError } from '@xylem/grpc';
+import { CertificateIssuer, createRootCa, memoryTlsSource, writeCertificateFile, writeKeyFile } from '@xylem/trust/pki';
 import type { Identity, TlsMaterial } from '@xylem/trust/pki';
 import { AccessService, access } from '@xylem/wire/access';
 
@@ -34,16 +34,16 @@ export class FakeRootProxy {
   nodes: access.ListNodesResponse = access.ListNodesResponse.fromPartial({});
   address = '';
   readonly #authority: CertificateIssuer;
-  readonly #lasting = new LastingConnections();
-  readonly #lives = new Set<SessionLife>();
+  readonly #lasting = new ResumableConnections();
+  readonly #lives = new Set<SessionLifetime>();
   #server: LaneServer | undefined;
 
   private constructor(authority: CertificateIssuer) {
     this.#authority = authority;
   }
 
-  static async start(lifetime: LifetimeOptions = {}): Promise<FakeRootProxy> {
-    const authority = new CertificateIssuer({ domain: DOMAIN, root: await makeRoot(DOMAIN) });
+  static async start(lifetime: SessionLifetimeOptions = {}): Promise<FakeRootProxy> {
+    const authority = new CertificateIssuer({ domain: DOMAIN, root: await createRootCa(DOMAIN) });
     const proxy = new FakeRootProxy(authority);
     const own = await authority.issue({ kind: 'proxy', proxy: 'p1' }, TTL_MS);
     const server = new LaneServer(
@@ -63,7 +63,7 @@ export class FakeRootProxy {
           retire: () => undefined,
           destroy: (isExpired: boolean) => lane.fail(isExpired ? 'tunnel-lost' : 'denied', peer.ending ?? ''),
         };
-        proxy.#lives.add(new SessionLife(peer, ending, { ...lifetime, endsWithCertificate: true }));
+        proxy.#lives.add(new SessionLifetime(peer, ending, { ...lifetime, endsWithCertificate: true }));
         void proxy.#dial(lane);
       },
     );
@@ -108,7 +108,7 @@ export class FakeRootProxy {
       const taken = this.#lasting.takeOver(resume.connection.toString('hex'), OWNER, resume.attempt);
       if (typeof taken === 'string') return say('invalid', taken);
       say('connected', '', BigInt(taken.receivedBytes));
-      return taken.side.goOn(lane, Number(resume.receivedBytes));
+      return taken.side.attach(lane, Number(resume.receivedBytes));
     }
     const name = `${target?.node}.${target?.leaf}`;
     const answer = this.answers.get(name);
@@ -126,8 +126,8 @@ export class FakeRootProxy {
     const socket = await connected(answer.port);
     say('connected', '');
     const id = userRequest?.signature?.nonce.toString('hex') ?? '';
-    await new Connection(this.#lasting.begin(id, OWNER, lane), new SocketSide(socket)).closed;
-    this.#lasting.over(id);
+    await new Connection(this.#lasting.begin(id, OWNER, lane), new SocketEndpoint(socket)).closed;
+    this.#lasting.finish(id);
   }
 }
 

@@ -1,5 +1,5 @@
-import { messageOf } from '@xylem/base';
-import { duration } from '@xylem/status';
+import { errorMessage } from '@xylem/base';
+import { formatApproximateDuration } from '@xylem/status';
 import { DOMAIN, Observer, describeExit } from '@xylem/harness';
 import type { HostTools, Deployment, ProxyPart, Service } from '@xylem/harness';
 import { FAULTS, TRAFFIC } from './steps.ts';
@@ -19,7 +19,7 @@ export async function runCheck(
   await deployment.start();
   const up = performance.now();
   const services = deployment.services();
-  say(line('ok', 'deployment up', `${services.length} processes, ${duration(up - started)}`));
+  say(line('ok', 'deployment up', `${services.length} processes, ${formatApproximateDuration(up - started)}`));
 
   const observer = new Observer(deployment.user, deployment.door, DOMAIN);
   const ended = new Set<Service>();
@@ -37,12 +37,12 @@ export async function runCheck(
     say(line('FAIL', 'everything stopped', `${killed.join(', ')} had to be killed`));
     return false;
   }
-  say(line('ok', 'everything stopped', `in order, ${duration(performance.now() - stopping)}`));
+  say(line('ok', 'everything stopped', `in order, ${formatApproximateDuration(performance.now() - stopping)}`));
   say('');
   const total = steps.length + 2;
   const result =
     skipped === 0 ? `All ${total} checks passed` : `${total - skipped} checks passed and ${skipped} skipped`;
-  say(`${result}, ${duration(performance.now() - up)} after the processes were up.`);
+  say(`${result}, ${formatApproximateDuration(performance.now() - up)} after the processes were up.`);
   return true;
 }
 
@@ -65,7 +65,7 @@ export async function runSteps(
       say(typeof result === 'string' ? line('ok', name, result) : line('skip', name, result.skipped));
       if (typeof result !== 'string') skipped += 1;
     } catch (error) {
-      say(line('FAIL', name, messageOf(error)));
+      say(line('FAIL', name, errorMessage(error)));
       return { failed: true, skipped };
     }
   }
@@ -82,7 +82,10 @@ function line(state: 'ok' | 'skip' | 'FAIL', name: string, figures: string): str
 /** The step's result, unless it takes too long or a process ends that should not. */
 async function within(deadlineMs: number, step: Promise<StepResult>, watch: () => Promise<never>): Promise<StepResult> {
   const late = Promise.withResolvers<never>();
-  const timer = setTimeout(() => late.reject(new Error(`took longer than ${duration(deadlineMs)}`)), deadlineMs);
+  const timer = setTimeout(
+    () => late.reject(new Error(`took longer than ${formatApproximateDuration(deadlineMs)}`)),
+    deadlineMs,
+  );
   try {
     return await Promise.race([step, late.promise, watch()]);
   } finally {

@@ -1,8 +1,8 @@
 import { execFile } from 'node:child_process';
 import { setTimeout as delay } from 'node:timers/promises';
 import { promisify } from 'node:util';
-import { duration } from '@xylem/status';
-import type { Matrix } from '@xylem/status';
+import { formatApproximateDuration } from '@xylem/status';
+import type { StatusMatrix } from '@xylem/status';
 import {
   childEnvironment,
   CLOSED_PORT,
@@ -111,7 +111,7 @@ async function wrongAddresses({ deployment }: Subject): Promise<string> {
 async function transfer(running: Promise<Transfer>): Promise<string> {
   const { bytes, ms, sha256, expected } = await running;
   if (sha256 !== expected) throw new Error(`SHA-256 ${sha256} instead of ${expected}`);
-  return `${duration(ms)}, ${(bytes / 1_000 / ms).toFixed(0)} MB/s`;
+  return `${formatApproximateDuration(ms)}, ${(bytes / 1_000 / ms).toFixed(0)} MB/s`;
 }
 
 async function ssh({ deployment, tools }: Subject): Promise<StepResult> {
@@ -155,7 +155,7 @@ async function drain({ deployment, expectEnd }: Subject): Promise<string> {
   await connection.end();
   const exit = await part.service.exited;
   if (exit.code !== 0) throw part.service.failure(`${describeExit(exit)} after the drain:`);
-  return `open connection went on for ${duration(survived)} and ended in order, p1 left ${since(started)} after SIGTERM`;
+  return `open connection went on for ${formatApproximateDuration(survived)} and ended in order, p1 left ${since(started)} after SIGTERM`;
 }
 
 async function replace({ deployment, observer, expectEnd }: Subject): Promise<string> {
@@ -173,14 +173,14 @@ async function replace({ deployment, observer, expectEnd }: Subject): Promise<st
 
 async function forgotten({ observer }: Subject): Promise<string> {
   const started = performance.now();
-  const gone = (matrix: Matrix): boolean => matrix.proxies.every(({ proxy }) => proxy !== 'p1' && proxy !== 'p2');
+  const gone = (matrix: StatusMatrix): boolean => matrix.proxies.every(({ proxy }) => proxy !== 'p1' && proxy !== 'p2');
   const { reached, matrix } = await observer.until((seen) => gone(seen) && seen.complete, FORGET_DEADLINE_MS);
   if (!reached)
     throw new Error(`still there: ${matrix?.proxies.map(({ proxy }) => proxy).join(', ') ?? 'nobody answers'}`);
   return `${matrix?.proxies.map(({ proxy }) => proxy).join(' and ') ?? ''} left, ${since(started)}`;
 }
 
-async function claimed(observer: Observer, proxies: readonly string[]): Promise<Matrix> {
+async function claimed(observer: Observer, proxies: readonly string[]): Promise<StatusMatrix> {
   const { reached, matrix } = await observer.until(allClaimed(proxies, LEAVES), MESH_DEADLINE_MS);
   if (matrix === undefined) throw new Error(`no root proxy answers GetStatus within ${MESH_DEADLINE_MS / 1_000} s`);
   if (reached) return matrix;
@@ -210,5 +210,5 @@ async function command(program: string, args: readonly string[]): Promise<string
 }
 
 function since(started: number): string {
-  return duration(performance.now() - started);
+  return formatApproximateDuration(performance.now() - started);
 }

@@ -1,5 +1,5 @@
 import { setTimeout as pause } from 'node:timers/promises';
-import { messageOf } from '@xylem/base';
+import { errorMessage } from '@xylem/base';
 import { EchoConnection } from '@xylem/harness';
 
 /** What a load came to. */
@@ -64,7 +64,7 @@ export class EchoLoad {
       }
       await connection.end();
     } catch (error) {
-      this.#failures.push(`${name}: ${messageOf(error)}`);
+      this.#failures.push(`${name}: ${errorMessage(error)}`);
       connection.close();
     }
   }

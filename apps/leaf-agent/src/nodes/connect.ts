@@ -1,4 +1,4 @@
-import { DatagramSide, udpSocket } from '@xylem/connection';
+import { DatagramEndpoint, createUdpSocket } from '@xylem/connection';
 import type { DialOutcome } from '@xylem/connection';
 import type { ServiceAddress } from '@xylem/service';
 import { once } from 'node:events';
@@ -43,14 +43,14 @@ export function connectNode(options: NodeConnectOptions): Promise<NodeConnectRes
 /** Opens a UDP flow to a node, resolving its address like `connectNode`. Success does not imply a listener. */
 export function openUdpFlow(
   options: NodeConnectOptions,
-): Promise<{ readonly kind: 'connected'; readonly side: DatagramSide } | NodeDialFailure> {
+): Promise<{ readonly kind: 'connected'; readonly side: DatagramEndpoint } | NodeDialFailure> {
   return withTimeout(options, async (signal) => {
     const { address } = options;
     if ('path' in address) return nodeDialFailure('invalid', 'a UDP port cannot be forwarded to a Unix socket');
     const host = await resolveChecked(address.host, options.resolve ?? systemResolver, signal);
     if (typeof host !== 'string') return host;
-    const socket = udpSocket(host);
-    const side = new DatagramSide({
+    const socket = createUdpSocket(host);
+    const side = new DatagramEndpoint({
       send: (datagram) => socket.send(datagram, () => undefined),
       closed: () => socket.close(),
     });

@@ -1,7 +1,7 @@
 import { existsSync, readFileSync } from 'node:fs';
 import type { Socket } from 'node:net';
 import { join } from 'node:path';
-import { messageOf } from '@xylem/base';
+import { errorMessage } from '@xylem/base';
 import { writeCertificateFile, sshKeyLine } from '@xylem/trust/pki';
 import type { ServiceAddress } from '@xylem/service';
 import type { ServerHostKeyAlgorithm } from 'ssh2';
@@ -48,7 +48,7 @@ export class HostKeyStore {
     const nowMs = performance.now();
     if (last !== undefined && nowMs - last.atMs < FRESH_MS) return last.key;
     const key = this.#read(name, address).catch((error: unknown): HostKeyResult => {
-      const detail = messageOf(error);
+      const detail = errorMessage(error);
       return nodeDialFailure('denied', `the SSH host key of ${node} cannot be read: ${detail}`);
     });
     this.#reads.set(name, { atMs: nowMs, key });

@@ -1,4 +1,4 @@
-import { isUdp, portName } from '@xylem/base';
+import { isUdp, formatPort } from '@xylem/base';
 import { parseServiceAddress } from '@xylem/service';
 import type { ServiceAddress } from '@xylem/service';
 import type { tunnel } from '@xylem/wire';
@@ -56,8 +56,8 @@ export class NodeList {
     const wanted = port === 0 && more.length === 0 ? only : port;
     const address = ports.get(wanted ?? 0);
     if (wanted !== undefined && address !== undefined) return { kind: 'listed', port: wanted, address };
-    if (port !== 0) return { kind: 'no-such-node', detail: `node ${name} has no port ${portName(port)}` };
-    const names = [...ports.keys()].map(portName).join(', ');
+    if (port !== 0) return { kind: 'no-such-node', detail: `node ${name} has no port ${formatPort(port)}` };
+    const names = [...ports.keys()].map(formatPort).join(', ');
     return { kind: 'invalid', detail: `specify a port for node ${name}, one of: ${names}` };
   }
 }

@@ -5,9 +5,9 @@ import {
   isUdp,
   MAX_NODES_PER_AGENT,
   MAX_PORTS_PER_NODE,
-  numberOf,
+  portNumber,
   parsePortRange,
-  portName,
+  formatPort,
 } from '@xylem/base';
 import type { PortRange } from '@xylem/base';
 import { formatHostPort, parseAddress, quoteAddress } from '@xylem/net';
@@ -67,11 +67,11 @@ function mapPorts(range: PortRange, text: string): readonly ListedPort[] | strin
     return countPorts(range) === 1 ? [{ port: range.from, address }] : mismatch;
   }
   const [, start = '', last, protocol] = /^(.*?)(?:(?<=:\d+)-(\d+))?(?:(?<=:[\d-]+)\/(tcp|udp))?$/is.exec(text) ?? [];
-  const first = parseAddress(start, numberOf(range.from));
+  const first = parseAddress(start, portNumber(range.from));
   if (first === undefined) return invalid;
   if (first.port === 0) return 'port 0 cannot be reached; write host:port, for example 10.0.0.5:8080';
   const isHostAlone = parseAddress(start) === undefined;
-  const lastPort = isHostAlone ? numberOf(range.to) : Number(last ?? first.port);
+  const lastPort = isHostAlone ? portNumber(range.to) : Number(last ?? first.port);
   if (lastPort > 65_535) return invalid;
   if (lastPort - first.port + 1 !== countPorts(range)) return mismatch;
   if (protocol !== undefined && (foldCase(protocol) === 'udp') !== isUdp(range.from)) return mismatch;
@@ -100,7 +100,7 @@ const node = z
       const repeated = entry.find(({ port }) => seen.has(port));
       for (const { port } of entry) seen.add(port);
       if (repeated === undefined) continue;
-      const message = `port ${portName(repeated.port)} of node ${name} is listed twice`;
+      const message = `port ${formatPort(repeated.port)} of node ${name} is listed twice`;
       context.addIssue({ code: 'custom', path: ['ports', index, 'port'], message });
     }
     if (seen.size > MAX_PORTS_PER_NODE)

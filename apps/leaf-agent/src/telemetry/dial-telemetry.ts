@@ -1,9 +1,9 @@
 import type { AuditLog } from '@xylem/trust/audit';
 import { ATTRIBUTE, EVENT, METRIC, SPAN } from '@xylem/service';
 import type { CounterBy, Metrics, SpanHandle, Telemetry, LogFields } from '@xylem/service';
-import { DIAL_OUTCOMES, RESET_REASONS, USERS_MISTAKES } from '@xylem/connection';
-import type { Connection, ConnectionEnd, DialOutcome } from '@xylem/connection';
-import { addressOf, numberOf, portName } from '@xylem/base';
+import { DIAL_OUTCOMES, RESET_REASONS, USER_ERROR_OUTCOMES } from '@xylem/connection';
+import type { Connection, ConnectionResult, DialOutcome } from '@xylem/connection';
+import { formatTarget, portNumber, formatPort } from '@xylem/base';
 import type { carry } from '@xylem/wire';
 import { DIAL_DENIAL_CAUSES } from '../trust/dial-admission.ts';
 import type { DialDenialCause, DialAuthorizationResult } from '../trust/dial-admission.ts';
@@ -15,7 +15,7 @@ export interface DialObserver {
   /** Records the outcome. `cancelled` means that the dial was aborted before it completed. */
   outcome(outcome: DialOutcome | 'cancelled', detail: string): void;
   opened(carried: Connection): void;
-  closed(carried: Connection, end: ConnectionEnd): void;
+  closed(carried: Connection, end: ConnectionResult): void;
 }
 
 type AuditFacts = Readonly<Record<string, string>>;
@@ -50,7 +50,7 @@ export class DialTelemetry {
       attributes: {
         [ATTRIBUTE.connection]: connection,
         [ATTRIBUTE.serverAddress]: `${node}.${target?.leaf ?? ''}`,
-        [ATTRIBUTE.serverPort]: numberOf(target?.port ?? 0),
+        [ATTRIBUTE.serverPort]: portNumber(target?.port ?? 0),
         [ATTRIBUTE.proxy]: proxy,
       },
     });
@@ -58,7 +58,7 @@ export class DialTelemetry {
       connection,
       proxy,
       node,
-      port: portName(target?.port ?? 0),
+      port: formatPort(target?.port ?? 0),
       ...traceFields(span.traceparent),
     });
     // Attribute the dial to the root proxy until the user has been authenticated.
@@ -78,7 +78,8 @@ export class DialTelemetry {
         log = log.child({ user });
       },
       outcome: (outcome, detail) => {
-        if (outcome === 'cancelled' || USERS_MISTAKES.has(outcome)) span.setAttribute(ATTRIBUTE.errorType, outcome);
+        if (outcome === 'cancelled' || USER_ERROR_OUTCOMES.has(outcome))
+          span.setAttribute(ATTRIBUTE.errorType, outcome);
         else if (outcome !== 'connected') span.fail(outcome, detail);
         span.end();
         this.#counters.dials.add(outcome);
@@ -177,7 +178,7 @@ function createCounters(metrics: Metrics) {
 }
 
 function targetText({ target }: carry.Open): string {
-  return addressOf(target ?? { node: '', leaf: '', port: 0 });
+  return formatTarget(target ?? { node: '', leaf: '', port: 0 });
 }
 
 function getConnectionId({ claim }: carry.Open): string {

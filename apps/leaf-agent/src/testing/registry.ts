@@ -1,8 +1,8 @@
 import { generateKeyPairSync } from 'node:crypto';
-import { canonicalText, normalise } from '@xylem/control';
+import { serializeProxyRecords, normaliseProxyRecords } from '@xylem/control';
 import type { ProxyRecord } from '@xylem/control';
 import { membershipDigest, signDial, StatementSigner, unsignedDial } from '@xylem/trust/tokens';
-import type { LeafPolicy, Session, WantedDial } from '@xylem/trust/tokens';
+import type { LeafPolicy, SessionStatement, SignedDialFields } from '@xylem/trust/tokens';
 import type { CertificateIssuer } from '@xylem/trust/pki';
 import type { Policy } from '@xylem/trust/policy';
 import { tunnel } from '@xylem/wire';
@@ -28,7 +28,12 @@ const OPEN: Policy = {
 const SESSION_KEYS = generateKeyPairSync('ec', { namedCurve: 'P-256' });
 
 /** Builds the proof that a user with a session at a root proxy requested a dial. */
-export function bySession(session: string, dial: WantedDial, entry = 'p1', nowMs = Date.now()): carry.UserRequest {
+export function bySession(
+  session: string,
+  dial: SignedDialFields,
+  entry = 'p1',
+  nowMs = Date.now(),
+): carry.UserRequest {
   return {
     who: { $case: 'session', value: session },
     signature: signDial(SESSION_KEYS.privateKey, unsignedDial(entry, dial.port, nowMs), dial),
@@ -49,7 +54,7 @@ export class SigningRegistry {
   }
 
   /** Signs a session for alice at root proxy p1, with `changes` applied. */
-  session(changes: Partial<Session> = {}, lifetimeMs = 600_000): string {
+  session(changes: Partial<SessionStatement> = {}, lifetimeMs = 600_000): string {
     const key = SESSION_KEYS.publicKey.export({ type: 'spki', format: 'der' });
     const session = { user: 'alice', proxy: 'p1', login: 'login-1', loginAtMs: Date.now(), key };
     return this.#signer.session({ ...session, ...changes }, lifetimeMs);
@@ -57,7 +62,7 @@ export class SigningRegistry {
 
   /** Signs a member list at a revision. */
   statement(revision: bigint, proxies: readonly tunnel.ProxyInfo[]): string {
-    const list = canonicalText(normalise(proxies.flatMap(recordOf)));
+    const list = serializeProxyRecords(normaliseProxyRecords(proxies.flatMap(recordOf)));
     return this.#signer.membership({ revision, sha256: membershipDigest(list) }, HOUR_MS);
   }
 

@@ -4,11 +4,11 @@ import { join } from 'node:path';
 import { duplexPair } from 'node:stream';
 import type { Duplex } from 'node:stream';
 import { LaneServer } from '@xylem/testkit';
-import { Connection, LastingSide, SocketSide } from '@xylem/connection';
+import { Connection, ResumableEndpoint, SocketEndpoint } from '@xylem/connection';
 import type { Lane } from '@xylem/connection';
 import { handleStream } from '@xylem/grpc';
 import type { MessageStream } from '@xylem/grpc';
-import { CertificateIssuer, makeRoot, installIssued, memoryTlsSource } from '@xylem/trust/pki';
+import { CertificateIssuer, createRootCa, installIssuedCertificate, memoryTlsSource } from '@xylem/trust/pki';
 import { TunnelService, carry } from '@xylem/wire';
 import type { tunnel } from '@xylem/wire';
 import { bySession, SigningRegistry } from './registry.ts';
@@ -216,7 +216,7 @@ export function onlyProxy(registry: SigningRegistry, id: string, revision = 10n)
 /** An in-memory user connection at the root proxy's end of a lane. */
 export function userOf(lane: Lane): { readonly user: Duplex; readonly carried: Connection } {
   const [user, socket] = duplexPair();
-  return { user, carried: new Connection(new SocketSide(socket), new LastingSide(lane)) };
+  return { user, carried: new Connection(new SocketEndpoint(socket), new ResumableEndpoint(lane)) };
 }
 
 /** A test CA and one agent's identity directory. */
@@ -228,10 +228,10 @@ export interface TestIdentity {
 
 export async function makeIdentity(leaf: string, agent: string): Promise<TestIdentity> {
   const directory = mkdtempSync(join(tmpdir(), 'xylem-agent-'));
-  const authority = new CertificateIssuer({ domain: DOMAIN, root: await makeRoot(DOMAIN) });
+  const authority = new CertificateIssuer({ domain: DOMAIN, root: await createRootCa(DOMAIN) });
   const identity = { kind: 'agent', leaf, agent } as const;
   const enrol = [{ host: '127.0.0.1', port: 1 }];
   const known = { domain: DOMAIN, trustGeneration: 1, enrol };
-  installIssued(directory, identity, await authority.issue(identity, 3_600_000), known);
+  installIssuedCertificate(directory, identity, await authority.issue(identity, 3_600_000), known);
   return { authority, directory, remove: () => rmSync(directory, { recursive: true }) };
 }

@@ -1,16 +1,16 @@
 import { createPublicKey } from 'node:crypto';
 import type { KeyObject } from 'node:crypto';
-import { BoundedMap, addressOf } from '@xylem/base';
+import { BoundedMap, formatTarget } from '@xylem/base';
 import {
   CLOCK_TOLERANCE_MS,
-  isSignedDial,
+  verifyDialSignature,
   isUnsigned,
-  VerifiedCertificates,
-  SIGNED_DIAL_MS,
+  VerifiedCertificateCache,
+  DIAL_SIGNATURE_TTL_MS,
 } from '@xylem/trust/tokens';
-import type { StatementVerifier, WantedDial } from '@xylem/trust/tokens';
+import type { StatementVerifier, SignedDialFields } from '@xylem/trust/tokens';
 import { describeIdentity } from '@xylem/trust/pki';
-import { decide, denialText, isOpenWay } from '@xylem/trust/policy';
+import { evaluatePolicy, formatDenial, permitsConnection } from '@xylem/trust/policy';
 import type { carry } from '@xylem/wire';
 import type { LeafPolicyCache } from './leaf-policy.ts';
 
@@ -58,7 +58,7 @@ export interface RequestedDial {
   /** Whether the root proxy records the SSH session. */
   readonly recorded?: boolean | undefined;
   /** Set if the dial resumes an existing connection. */
-  readonly resumes?: WantedDial['resumes'];
+  readonly resumes?: SignedDialFields['resumes'];
 }
 
 /** The authenticated user behind a dial, and the credential that was presented. */
@@ -100,13 +100,13 @@ const POLICY_WAIT_MS = 1_000;
 export class AgentDialAuthorizer {
   readonly #options: DialAuthorizerOptions;
   readonly #seen: DialReplayCache;
-  readonly #certificates: VerifiedCertificates;
+  readonly #certificates: VerifiedCertificateCache;
   readonly #sessions = new BoundedMap<string, KnownSession>(MAX_USERS);
 
   constructor(options: DialAuthorizerOptions) {
     this.#options = options;
     this.#seen = new DialReplayCache({ now: () => performance.now(), wallNow: () => Date.now() });
-    this.#certificates = new VerifiedCertificates({ domain: options.domain, eku: 'client' }, MAX_USERS);
+    this.#certificates = new VerifiedCertificateCache({ domain: options.domain, eku: 'client' }, MAX_USERS);
   }
 
   /** Authenticates the dial's user and evaluates the policy. Never rejects. */
@@ -125,7 +125,7 @@ export class AgentDialAuthorizer {
     const wanted = { user, leaf, node, port, resumes };
     const failure = this.#checkSignature(userRequest?.signature, requester, proxy, wanted);
     if (failure !== undefined) return failure;
-    if (requester.only !== undefined && requester.only !== addressOf(wanted))
+    if (requester.only !== undefined && requester.only !== formatTarget(wanted))
       return refused('invalid', `the session is restricted to the published target ${requester.only}`);
     const revoked = requester.issued.find(([identity, atMs]) => policy.isRevoked(identity, atMs));
     if (revoked !== undefined) return refused('revoked', `${revoked[0]} was revoked`, user);
@@ -136,7 +136,7 @@ export class AgentDialAuthorizer {
     return this.#decide(wanted, requester, recorded);
   }
 
-  #decide(wanted: WantedDial, { by, owner }: AuthenticatedUser, isRecorded: boolean): DialAuthorizationResult {
+  #decide(wanted: SignedDialFields, { by, owner }: AuthenticatedUser, isRecorded: boolean): DialAuthorizationResult {
     const { user } = wanted;
     const current = this.#options.policy.current();
     if (current === undefined) {
@@ -144,9 +144,9 @@ export class AgentDialAuthorizer {
         'the agent has no policy signed by a registry in the last 15 minutes; try again when a registry is reachable';
       return refused('no-policy', detail, user);
     }
-    const decision = decide(current.policy, { ...wanted, groups: [] });
-    if (isOpenWay(decision, isRecorded)) return { kind: 'granted', user, by, owner };
-    return refused('policy', denialText(decision, wanted), user);
+    const decision = evaluatePolicy(current.policy, { ...wanted, groups: [] });
+    if (permitsConnection(decision, isRecorded)) return { kind: 'granted', user, by, owner };
+    return refused('policy', formatDenial(decision, wanted), user);
   }
 
   async #authenticate(request: carry.UserRequest | undefined): Promise<AuthenticatedUser | Refused> {
@@ -204,11 +204,11 @@ export class AgentDialAuthorizer {
     signature: carry.DialSignature | undefined,
     requester: AuthenticatedUser,
     proxy: string,
-    wanted: WantedDial,
+    wanted: SignedDialFields,
   ): Refused | undefined {
     if (signature === undefined) return refused('unasked', 'the dial has no user signature');
     if (isUnsigned(signature) && requester.proxy === proxy) return undefined;
-    if (!isSignedDial(signature, requester.key, wanted))
+    if (!verifyDialSignature(signature, requester.key, wanted))
       return refused('invalid', "the user's signature does not match this dial");
     switch (this.#seen.take(signature.nonce.toString('latin1'), Number(signature.signedAtMs))) {
       case 'new':
@@ -255,7 +255,7 @@ interface Seen {
 }
 
 /** How long a nonce is stored: the signature's lifetime plus the clock tolerance in both directions. */
-const KEEP_MS = SIGNED_DIAL_MS + 2 * CLOCK_TOLERANCE_MS;
+const KEEP_MS = DIAL_SIGNATURE_TTL_MS + 2 * CLOCK_TOLERANCE_MS;
 /** Cache size, enough for a sustained 400 dials per second. Each entry takes about 100 bytes. */
 const MAX_SEEN = 65_536;
 
@@ -280,7 +280,7 @@ export class DialReplayCache {
     this.#forget(at);
     if (this.#seen.has(nonce)) return 'replay';
     const ageMs = this.#clocks.wallNow() - signedAtMs;
-    const isCurrent = ageMs >= -CLOCK_TOLERANCE_MS && ageMs <= SIGNED_DIAL_MS + CLOCK_TOLERANCE_MS;
+    const isCurrent = ageMs >= -CLOCK_TOLERANCE_MS && ageMs <= DIAL_SIGNATURE_TTL_MS + CLOCK_TOLERANCE_MS;
     if (!isCurrent || signedAtMs <= this.#floorMs) return 'stale';
     if (this.#seen.size >= this.#limit) return 'full';
     this.#seen.set(nonce, { at, signedAtMs });

@@ -1,5 +1,5 @@
-import { canonicalText, normalise } from '@xylem/control';
-import type { ProxyRecord, Snapshot } from '@xylem/control';
+import { serializeProxyRecords, normaliseProxyRecords } from '@xylem/control';
+import type { ProxyRecord, MembershipSnapshot } from '@xylem/control';
 import { membershipDigest } from '@xylem/trust/tokens';
 import type { StatementVerifier } from '@xylem/trust/tokens';
 import { tunnel } from '@xylem/wire';
@@ -17,7 +17,7 @@ export async function verifyGossip(
   if (verdict.kind === 'refused') return refused(`invalid membership statement: ${verdict.detail}`);
   const { revision: signed, sha256 } = verdict.content;
   if (signed !== revision) return refused('membership statement is for a different revision');
-  if (membershipDigest(canonicalText(normalise(proxies))) !== sha256)
+  if (membershipDigest(serializeProxyRecords(normaliseProxyRecords(proxies))) !== sha256)
     return refused('membership statement is for a different member list');
   return reading;
 }
@@ -29,7 +29,7 @@ function refused(detail: string): GossipReading {
 const { ProxyState } = tunnel;
 
 type GossipReading =
-  | { readonly kind: 'gossip'; readonly snapshot: Snapshot }
+  | { readonly kind: 'gossip'; readonly snapshot: MembershipSnapshot }
   /** The sender violated the protocol, and the message must be ignored. */
   | { readonly kind: 'malformed'; readonly detail: string };
 

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { before, describe, it } from 'node:test';
-import { BACKDATE_MS, CertificateIssuer, makeRoot } from '@xylem/trust/pki';
+import { BACKDATE_MS, CertificateIssuer, createRootCa } from '@xylem/trust/pki';
 import { StatementVerifier } from '@xylem/trust/tokens';
 import { SigningRegistry } from '../testing/registry.ts';
 import { DOMAIN } from '../testing/root.ts';
@@ -14,7 +14,7 @@ describe('leaf policy cache', () => {
   let registry: SigningRegistry;
 
   before(async () => {
-    authority = new CertificateIssuer({ domain: DOMAIN, root: await makeRoot(DOMAIN) });
+    authority = new CertificateIssuer({ domain: DOMAIN, root: await createRootCa(DOMAIN) });
     registry = SigningRegistry.of(authority);
   });
 
@@ -78,7 +78,7 @@ describe('leaf policy cache', () => {
 
   it('A26: rejects a policy from another signer or for another leaf cluster', async () => {
     const policy = known();
-    const stranger = SigningRegistry.of(new CertificateIssuer({ domain: DOMAIN, root: await makeRoot(DOMAIN) }));
+    const stranger = SigningRegistry.of(new CertificateIssuer({ domain: DOMAIN, root: await createRootCa(DOMAIN) }));
     const forged = stranger.leafPolicy({ revision: 9n, revoked: new Map([['proxy/p1', AT_MS]]) });
     for (const text of ['', 'a.b.c', forged, registry.leafPolicy({ leaf: 'tokyo' })]) {
       assert.equal((await policy.update(text)).kind, 'refused');

@@ -1,4 +1,4 @@
-import { BACKDATE_MS, loginOf, parseIdentity } from '@xylem/trust/pki';
+import { BACKDATE_MS, loginRevocationName, parseIdentity } from '@xylem/trust/pki';
 import { CLOCK_TOLERANCE_MS } from '@xylem/trust/tokens';
 import type { LeafPolicy, StatementVerifier, VerifiedStatement } from '@xylem/trust/tokens';
 import type { StreamPeer } from '@xylem/connection';
@@ -78,7 +78,9 @@ export class LeafPolicyCache {
   /** Reports whether a credential issued to `identity` (such as `user/alice`) at the given time has been revoked. */
   isRevoked(identity: string, issuedAtMs: number): boolean {
     const revoked = this.#known?.signed.content.revoked;
-    return issuedAtMs < (revoked?.get(identity) ?? 0) || revoked?.has(loginOf(identity, issuedAtMs)) === true;
+    return (
+      issuedAtMs < (revoked?.get(identity) ?? 0) || revoked?.has(loginRevocationName(identity, issuedAtMs)) === true
+    );
   }
 
   /** Returns an error message if the root proxy's certificate has been revoked, and undefined otherwise. */

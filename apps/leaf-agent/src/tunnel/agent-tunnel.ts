@@ -1,4 +1,4 @@
-import { Liveness, Pings } from '@xylem/control';
+import { Liveness, PingRunner } from '@xylem/control';
 import type { AgentRunner, FenceMark, LeafCloseReason, PingHost, RootCloseReason } from '@xylem/control';
 import type { Instant, TunnelId } from '@xylem/base';
 import { carry } from '@xylem/wire';
@@ -64,7 +64,7 @@ export class AgentTunnel implements PingHost {
   readonly id: TunnelId;
   readonly attached: AttachedTunnel;
   readonly connections: TunnelDialHandler;
-  readonly pings: Pings;
+  readonly pings: PingRunner;
   /** Backoff timers that limit the CPU time spent verifying invalid statements from this root proxy. */
   readonly backoffs = { gossip: new VerificationBackoff(), policy: new VerificationBackoff() };
   readonly #agent: TunnelOwner;
@@ -89,7 +89,7 @@ export class AgentTunnel implements PingHost {
     this.#agent = agent;
     const { pingIntervalMs, deadAfterMs } = attached;
     const liveness = new Liveness({ intervalMs: pingIntervalMs, deadAfterMs }, SYSTEM_RANDOM, SYSTEM_CLOCK.now());
-    this.pings = new Pings(liveness, SYSTEM_CLOCK, this);
+    this.pings = new PingRunner(liveness, SYSTEM_CLOCK, this);
     void this.#read();
   }
 

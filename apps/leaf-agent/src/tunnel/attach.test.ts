@@ -1,14 +1,14 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { GrpcServer, handleStream } from '@xylem/grpc';
-import { CertificateIssuer, makeRoot, memoryTlsSource } from '@xylem/trust/pki';
+import { CertificateIssuer, createRootCa, memoryTlsSource } from '@xylem/trust/pki';
 import type { Identity, TlsSource } from '@xylem/trust/pki';
 import { TunnelService, tunnel } from '@xylem/wire';
 import { DOMAIN } from '../testing/root.ts';
 import { attach } from './attach.ts';
 
 test('reports a rejected certificate so that the agent renews it immediately', async (t) => {
-  const authority = new CertificateIssuer({ domain: DOMAIN, root: await makeRoot(DOMAIN) });
+  const authority = new CertificateIssuer({ domain: DOMAIN, root: await createRootCa(DOMAIN) });
   const tlsOf = async (identity: Identity): Promise<TlsSource> => {
     const { ca, cert, key } = await authority.issue(identity, 60_000);
     return memoryTlsSource({ ca, cert, key: key.reveal() });

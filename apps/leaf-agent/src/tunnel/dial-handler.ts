@@ -1,6 +1,6 @@
-import { Connection, outcomeToWire, SocketSide } from '@xylem/connection';
-import type { DialOutcome, Lane, LastingConnections, LastingSide, Side } from '@xylem/connection';
-import type { FenceMark, Pings } from '@xylem/control';
+import { Connection, outcomeToWire, SocketEndpoint } from '@xylem/connection';
+import type { DialOutcome, Lane, ResumableConnections, ResumableEndpoint, Endpoint } from '@xylem/connection';
+import type { FenceMark, PingRunner } from '@xylem/control';
 import { signHostKey } from '@xylem/trust/pki';
 import type { TlsMaterial } from '@xylem/trust/pki';
 import { isPort, isUdp } from '@xylem/base';
@@ -24,7 +24,7 @@ export interface DialHandlerDeps {
   readonly telemetry: DialTelemetry;
   readonly lanes: AgentLanePool;
   /** Resumable connections, which outlive any one tunnel. */
-  readonly lasting: LastingConnections;
+  readonly lasting: ResumableConnections;
   readonly hostKeys: HostKeyStore;
   /** Returns the agent's current certificate and key. */
   readonly own: () => TlsMaterial;
@@ -36,14 +36,14 @@ export interface DialHandlerDeps {
 /** The tunnel whose dials are being served. */
 interface ParentTunnel {
   readonly attached: { readonly proxy: string };
-  readonly pings: Pings;
+  readonly pings: PingRunner;
   whyStale(mark: FenceMark): string | undefined;
 }
 
 /** A successful dial: either a new connection to the node or a resumed one. */
 type DialSuccess =
-  | { readonly kind: 'connected'; readonly side: Side; readonly owner: string; readonly id: string }
-  | { readonly kind: 'resumed'; readonly side: LastingSide; readonly receivedBytes: number };
+  | { readonly kind: 'connected'; readonly side: Endpoint; readonly owner: string; readonly id: string }
+  | { readonly kind: 'resumed'; readonly side: ResumableEndpoint; readonly receivedBytes: number };
 
 /** Connect timeout for a dial that does not specify one. */
 const DEFAULT_TIMEOUT_MS = 10_000;
@@ -90,7 +90,7 @@ export class TunnelDialHandler {
       record.outcome('connected', 'resumed');
       this.#answer(lane, 'connected', '', result.receivedBytes);
       this.#occupy(lane);
-      result.side.goOn(lane, Number(open.resume?.receivedBytes));
+      result.side.attach(lane, Number(open.resume?.receivedBytes));
       return true;
     }
     if (abort.signal.aborted) {
@@ -187,7 +187,7 @@ export class TunnelDialHandler {
     const result = await connectNode(options);
     if (result.kind === 'failed') return result;
     if (head.bytes !== undefined) result.socket.unshift(head.bytes);
-    return { kind: 'connected', side: new SocketSide(result.socket), owner, id };
+    return { kind: 'connected', side: new SocketEndpoint(result.socket), owner, id };
   }
 
   #resume(id: string, owner: string, attempt: number): DialSuccess | NodeDialFailure {
@@ -228,7 +228,7 @@ export class TunnelDialHandler {
     carried.owner = owner;
     record.opened(carried);
     void carried.closed.then((end) => {
-      lasting.over(id);
+      lasting.finish(id);
       record.closed(carried, end);
     });
   }

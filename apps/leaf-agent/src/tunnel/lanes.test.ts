@@ -6,13 +6,13 @@ import type { TestContext } from 'node:test';
 import { setImmediate } from 'node:timers/promises';
 import { LaneServer } from '@xylem/testkit';
 import type { Lane } from '@xylem/connection';
-import { CertificateIssuer, makeRoot, memoryTlsSource } from '@xylem/trust/pki';
+import { CertificateIssuer, createRootCa, memoryTlsSource } from '@xylem/trust/pki';
 import type { Identity } from '@xylem/trust/pki';
 import { DOMAIN, Mailbox, soon } from '../testing/root.ts';
 import { AgentLanePool } from './lanes.ts';
 import type { AgentLanePoolOptions } from './lanes.ts';
 
-const authority = new CertificateIssuer({ domain: DOMAIN, root: await makeRoot(DOMAIN) });
+const authority = new CertificateIssuer({ domain: DOMAIN, root: await createRootCa(DOMAIN) });
 
 async function tlsOf(identity: Identity, by: CertificateIssuer = authority): Promise<AgentLanePoolOptions['tls']> {
   const { ca, cert, key } = await by.issue(identity, 3_600_000);

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { describe, it, test } from 'node:test';
 import type { TestContext } from 'node:test';
 import { REVOCATIONS_PREFIX, decodeRevocation, userKey } from '@xylem/trust/pki';
-import { decide, readCanonicalPolicy } from '@xylem/trust/policy';
+import { evaluatePolicy, readCanonicalPolicy } from '@xylem/trust/policy';
 import type { AuditEntry, AuditLog } from '@xylem/trust/audit';
 import { openRegistryStore } from '../state/registry-store.ts';
 import type { RegistryStore } from '../state/registry-store.ts';
@@ -321,7 +321,7 @@ describe('a deny rule for an SSO group', () => {
     const distributed = readCanonicalPolicy(canonical);
     assert.ok(distributed);
     const question = { user: 'ben', groups: groups.get('ben') ?? [], leaf: 'berlin', port: 22 };
-    return ['db', 'web', 'wiki'].filter((node) => decide(distributed, { ...question, node }).allowed);
+    return ['db', 'web', 'wiki'].filter((node) => evaluatePolicy(distributed, { ...question, node }).allowed);
   }
 
   it('outlasts the login that reported the group, unlike an allow rule', async (t) => {

@@ -1,7 +1,7 @@
 import { isDeepStrictEqual } from 'node:util';
 import { POLICY_KEY, USERS_PREFIX } from '@xylem/trust/pki';
-import { canonicalPolicy, readPolicy, decide, isAdmin, loginsFor } from '@xylem/trust/policy';
-import type { Decision, DialQuestion, Policy } from '@xylem/trust/policy';
+import { canonicalPolicy, readPolicy, evaluatePolicy, isAdmin, allowedSshLogins } from '@xylem/trust/policy';
+import type { PolicyDecision, PolicyQuery, Policy } from '@xylem/trust/policy';
 import type { StoreMirror } from '../state/mirror.ts';
 import { decodePolicyRecord } from '../state/policy-record.ts';
 import { UnconfirmedGroups, withUnconfirmedGroups } from './unconfirmed-groups.ts';
@@ -88,13 +88,19 @@ export class ActivePolicy {
    *
    * @param extra Additional groups to assume, for simulating an SSO login in `xylem policy check`.
    */
-  decide(question: Omit<DialQuestion, 'groups'>, extra: readonly string[] = []): Decision {
-    return decide(this.#rules.policy, { ...question, groups: [...this.getUserGroups(question.user), ...extra] });
+  decide(question: Omit<PolicyQuery, 'groups'>, extra: readonly string[] = []): PolicyDecision {
+    return evaluatePolicy(this.#rules.policy, {
+      ...question,
+      groups: [...this.getUserGroups(question.user), ...extra],
+    });
   }
 
   /** Returns the SSH login names that the policy allows. `extra` has the same meaning as in `decide`. */
-  loginsFor(question: Omit<DialQuestion, 'groups'>, extra: readonly string[] = []): readonly string[] {
-    return loginsFor(this.#rules.policy, { ...question, groups: [...this.getUserGroups(question.user), ...extra] });
+  loginsFor(question: Omit<PolicyQuery, 'groups'>, extra: readonly string[] = []): readonly string[] {
+    return allowedSshLogins(this.#rules.policy, {
+      ...question,
+      groups: [...this.getUserGroups(question.user), ...extra],
+    });
   }
 
   /** Returns the user's record, or undefined if the user does not exist. */

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { status as Status } from '@grpc/grpc-js';
-import { CertificateIssuer, makeRoot } from '@xylem/trust/pki';
+import { CertificateIssuer, createRootCa } from '@xylem/trust/pki';
 import { StatementSigner, StatementVerifier } from '@xylem/trust/tokens';
 import { GrantIssuer } from './grant-issuer.ts';
 import type { GrantIssuerDeps } from './grant-issuer.ts';
@@ -11,7 +11,7 @@ const HOUR_MS = 3_600_000;
 const KEY = Buffer.alloc(91, 7);
 
 async function opened(changes: Partial<GrantIssuerDeps> = {}) {
-  const authority = new CertificateIssuer({ domain: DOMAIN, root: await makeRoot(DOMAIN) });
+  const authority = new CertificateIssuer({ domain: DOMAIN, root: await createRootCa(DOMAIN) });
   const signer = new StatementSigner({ issuer: () => authority });
   const verifier = new StatementVerifier({ domain: DOMAIN, trust: () => authority.ca });
   const problems: string[] = [];

@@ -1,9 +1,9 @@
 import { createPublicKey } from 'node:crypto';
 import type { KeyObject } from 'node:crypto';
 import { status as Status } from '@grpc/grpc-js';
-import { messageOf, isName, addressOf, RateQuota } from '@xylem/base';
+import { errorMessage, isName, formatTarget, RateQuota } from '@xylem/base';
 import { StatusError } from '@xylem/grpc';
-import { MAX_SESSION_LIFETIME_MS, publishedLogin } from '@xylem/trust/tokens';
+import { MAX_SESSION_LIFETIME_MS, publicationLoginId } from '@xylem/trust/tokens';
 import type { AccessToken, StatementSigner, StatementVerifier, VerifiedStatement } from '@xylem/trust/tokens';
 import type { registry as wire } from '@xylem/wire/registry';
 import type { PublicationService } from './publications.ts';
@@ -58,7 +58,7 @@ export class GrantIssuer {
       const signed = this.#deps.leafPolicies.get(leaf);
       if (signed.validMs > 0) return signed;
     } catch (error) {
-      const detail = messageOf(error);
+      const detail = errorMessage(error);
       this.#deps.onProblem(`cannot sign the policy for leaf cluster ${leaf}, so dials to it will fail: ${detail}`);
       throw new StatusError(Status.FAILED_PRECONDITION, detail, { cause: error });
     }
@@ -114,7 +114,7 @@ export class GrantIssuer {
     const { user, sinceMs: loginAtMs } = one;
     const revoked = this.#deps.refusal(`user/${user}`, loginAtMs);
     if (revoked !== undefined) throw denied(revoked);
-    const session = { user, proxy, login: publishedLogin(at), loginAtMs, key, only: addressOf(one) };
+    const session = { user, proxy, login: publicationLoginId(at), loginAtMs, key, only: formatTarget(one) };
     const validMs = MAX_SESSION_LIFETIME_MS;
     return { statement: this.#deps.signer.session(session, validMs), validMs, assertion: '' };
   }

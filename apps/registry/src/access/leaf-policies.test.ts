@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { encodeRecord, CertificateIssuer, makeRoot } from '@xylem/trust/pki';
+import { encodeRecord, CertificateIssuer, createRootCa } from '@xylem/trust/pki';
 import { StatementError, StatementSigner, StatementVerifier } from '@xylem/trust/tokens';
 import type { LeafPolicy } from '@xylem/trust/tokens';
 import type { Policy, Rule } from '@xylem/trust/policy';
@@ -30,7 +30,7 @@ function waitForRules(policy: Partial<Policy>, groups: AccessSnapshot['groups'] 
 
 /** Creates a signer over mutable records, with a helper that decodes its statements as an agent would. */
 async function signing(rules: AccessSnapshot) {
-  const authority = new CertificateIssuer({ domain: DOMAIN, root: await makeRoot(DOMAIN) });
+  const authority = new CertificateIssuer({ domain: DOMAIN, root: await createRootCa(DOMAIN) });
   const signer = new StatementSigner({ issuer: () => authority });
   const verifier = new StatementVerifier({ domain: DOMAIN, trust: () => authority.ca });
   const store = { rules, records: [] as readonly string[], behindMs: 0, revision: 7n, now: 0 };

@@ -2,7 +2,7 @@ import { REVOCATIONS_PREFIX, decodeRevocation } from '@xylem/trust/pki';
 import type { RevocationRecord } from '@xylem/trust/pki';
 import { MAX_POLICY_LIFETIME_MS } from '@xylem/trust/tokens';
 import type { StatementSigner } from '@xylem/trust/tokens';
-import { sliceFor, withMembers } from '@xylem/trust/policy';
+import { slicePolicyForLeaf, mergeGroupMembers } from '@xylem/trust/policy';
 import type { Policy } from '@xylem/trust/policy';
 import type { ActivePolicy, AccessSnapshot } from './active-policy.ts';
 import type { StoreMirror } from '../state/mirror.ts';
@@ -60,9 +60,9 @@ export class LeafPolicySigner {
     if (known !== undefined && now - known.signedAt < CACHE_TTL_MS) return withRemainingValidity(known, now);
     const validMs = Math.floor(MAX_POLICY_LIFETIME_MS - mirror.behindMs);
     if (validMs < 1_000 || this.#rules === undefined) return { statement: '', validMs: 0 };
-    this.#fullPolicy ??= withMembers(this.#rules.policy, this.#rules.groups);
+    this.#fullPolicy ??= mergeGroupMembers(this.#rules.policy, this.#rules.groups);
     const { version: policyVersion } = this.#rules;
-    const policy = sliceFor(this.#fullPolicy, leaf);
+    const policy = slicePolicyForLeaf(this.#fullPolicy, leaf);
     const statement = signer.leafPolicy(
       { leaf, revision: mirror.revision, policyVersion, policy, revoked: this.#revoked },
       validMs,

@@ -1,5 +1,5 @@
 import { IDENTITIES_PREFIX, decodeIdentity } from '@xylem/trust/pki';
-import { mentionsOfUsers } from '@xylem/trust/policy';
+import { findUserMentions } from '@xylem/trust/policy';
 import type { Policy } from '@xylem/trust/policy';
 import type { StoreMirror } from '../state/mirror.ts';
 
@@ -32,7 +32,7 @@ export function namesEverLoggedIn(mirror: Pick<StoreMirror, 'under'>): readonly 
 }
 
 function formatMentions(policy: Policy, user: string): string | undefined {
-  const places = mentionsOfUsers(policy).get(user);
+  const places = findUserMentions(policy).get(user);
   if (places === undefined) return undefined;
   const more = places.length > MAX_MENTIONS ? ` and ${places.length - MAX_MENTIONS} more` : '';
   return `${places.slice(0, MAX_MENTIONS).join(', ')}${more}`;

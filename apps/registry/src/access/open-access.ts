@@ -1,8 +1,8 @@
 import { setTimeout as sleep } from 'node:timers/promises';
-import { messageOf } from '@xylem/base';
+import { errorMessage } from '@xylem/base';
 import type { AuditLog } from '@xylem/trust/audit';
 import { TextFileError, readTextFile } from '@xylem/trust/pki';
-import { problemText, readPolicy } from '@xylem/trust/policy';
+import { formatPolicyProblem, readPolicy } from '@xylem/trust/policy';
 import { OperatingError, EVENT } from '@xylem/service';
 import type { Telemetry } from '@xylem/service';
 import type { RegistryStore } from '../state/registry-store.ts';
@@ -89,7 +89,7 @@ function readInitialPolicy(file: string): string {
   }
   const outcome = readPolicy(yaml);
   if (outcome.ok) return yaml;
-  throw new OperatingError(`policy.file ${file}: ${outcome.problems.map(problemText).join('; ')}`);
+  throw new OperatingError(`policy.file ${file}: ${outcome.problems.map(formatPolicyProblem).join('; ')}`);
 }
 
 async function storeInitialPolicy(
@@ -103,7 +103,7 @@ async function storeInitialPolicy(
       if (await policies.initialise(yaml, 'policy.file')) log.info(EVENT.policySet, { version: 1, by: 'policy.file' });
       return;
     } catch (error) {
-      const detail = messageOf(error);
+      const detail = errorMessage(error);
       if (!logged && !closed.aborted) log.warn(EVENT.policyDelayed, { detail });
     }
     await sleep(RETRY_MS, undefined, { signal: closed }).catch(() => undefined);

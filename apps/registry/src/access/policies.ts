@@ -1,8 +1,8 @@
 import { randomBytes } from 'node:crypto';
 import type { AuditLog } from '@xylem/trust/audit';
-import { IDENTITIES_PREFIX, POLICY_KEY, USERS_PREFIX, decodeIdentity, unchanged } from '@xylem/trust/pki';
-import type { Read } from '@xylem/trust/pki';
-import { problemText, readNewPolicy, isAdmin } from '@xylem/trust/policy';
+import { IDENTITIES_PREFIX, POLICY_KEY, USERS_PREFIX, decodeIdentity, compareUnchanged } from '@xylem/trust/pki';
+import type { VersionedRecord } from '@xylem/trust/pki';
+import { formatPolicyProblem, readNewPolicy, isAdmin } from '@xylem/trust/policy';
 import type { KnownNames, Policy } from '@xylem/trust/policy';
 import type { RegistryStore } from '../state/registry-store.ts';
 import { RegistryRequestError } from '../state/request-error.ts';
@@ -78,7 +78,7 @@ export class PolicyStore {
     const known = knownNames(users, this.#deps.now());
     const removedUsers = new Set(namesEverLoggedIn(this.#deps.store.mirror).filter((name) => !known.users.has(name)));
     const outcome = readNewPolicy(yaml, { ...known, removedUsers, leaves: this.#leaves() });
-    if (!outcome.ok) return { kind: 'invalid', problems: outcome.problems.map(problemText) };
+    if (!outcome.ok) return { kind: 'invalid', problems: outcome.problems.map(formatPolicyProblem) };
     const warnings = [...outcome.warnings, ...findLockoutWarnings(outcome.policy, users, actor, this.#deps.now())];
     if (checkOnly) return { kind: 'valid', warnings };
     const read = await this.#read();
@@ -104,7 +104,7 @@ export class PolicyStore {
     }
   }
 
-  async #replace(read: Read<PolicyRecord>, yaml: string, actor: string): Promise<number> {
+  async #replace(read: VersionedRecord<PolicyRecord>, yaml: string, actor: string): Promise<number> {
     const { store, audit, now } = this.#deps;
     const before = read.record;
     const version = (before?.version ?? 0) + 1;
@@ -123,7 +123,7 @@ export class PolicyStore {
     await store.commit({ compares: [], steps: [copy] });
     const details = { version, before: version - 1 };
     const put = { type: 'put' as const, key: POLICY_KEY, value, lease: 0n };
-    const plan = { compares: [unchanged(read)], steps: [put] };
+    const plan = { compares: [compareUnchanged(read)], steps: [put] };
     const done = await runAudited(audit, { kind: 'policy.set', actor, subject: 'policy', details }, () =>
       store.commit(plan),
     );
@@ -138,7 +138,7 @@ export class PolicyStore {
     if (steps.length > 0) await this.#deps.store.commit({ compares: [], steps }).catch(() => false);
   }
 
-  #read(): Promise<Read<PolicyRecord>> {
+  #read(): Promise<VersionedRecord<PolicyRecord>> {
     return this.#deps.store.read(POLICY_KEY, decodePolicyRecord);
   }
 

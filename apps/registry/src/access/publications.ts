@@ -1,7 +1,14 @@
-import { parseHostName, placeText, denialText, isAt, mayPublish, placesFor } from '@xylem/trust/policy';
-import type { DialQuestion, Place } from '@xylem/trust/policy';
-import type { PublishAnswer, PublishWish } from '@xylem/trust/tokens';
-import { addressOf, isUdp, parsePort, portName, parseTarget } from '@xylem/base';
+import {
+  parseHostName,
+  formatPublishLocation,
+  formatDenial,
+  matchesPublishLocation,
+  mayPublish,
+  allowedPublishLocations,
+} from '@xylem/trust/policy';
+import type { PolicyQuery, PublishLocation } from '@xylem/trust/policy';
+import type { PublishResponse, PublishRequest } from '@xylem/trust/tokens';
+import { formatTarget, isUdp, parsePort, formatPort, parseTarget } from '@xylem/base';
 import { RegistryRequestError } from '../state/request-error.ts';
 import type { ActivePolicy, UserPublication } from './active-policy.ts';
 import type { UserStore } from './users.ts';
@@ -24,7 +31,7 @@ export class PublicationService {
     this.#deps = deps;
   }
 
-  async answer(user: string, update: PublishWish): Promise<PublishAnswer> {
+  async answer(user: string, update: PublishRequest): Promise<PublishResponse> {
     const { hosts, activePolicy } = this.#deps;
     const at = 'to' in update ? await this.#publish(user, update.at, update.to) : '';
     if ('remove' in update) await this.#remove(user, update.remove);
@@ -35,7 +42,7 @@ export class PublicationService {
       at,
       published: visible.map((publication) => ({
         at: publication.at,
-        to: addressOf(publication),
+        to: formatTarget(publication),
         user: publication.user,
       })),
     };
@@ -78,30 +85,30 @@ export class PublicationService {
     await activePolicy.until((rules) => rules.published.get(at)?.sinceMs !== publication.sinceMs);
   }
 
-  #buildQuery(user: string, { leaf, node, port }: Pick<DialQuestion, 'leaf' | 'node' | 'port'>): DialQuestion {
+  #buildQuery(user: string, { leaf, node, port }: Pick<PolicyQuery, 'leaf' | 'node' | 'port'>): PolicyQuery {
     return { user, groups: this.#deps.activePolicy.getUserGroups(user), leaf, node, port };
   }
 
-  #placesFor(question: DialQuestion): readonly Place[] {
+  #placesFor(question: PolicyQuery): readonly PublishLocation[] {
     const { activePolicy } = this.#deps;
-    const places = placesFor(activePolicy.rules.policy, question);
+    const places = allowedPublishLocations(activePolicy.rules.policy, question);
     if (places.length > 0) return places;
     const decision = activePolicy.decide(question);
-    if (!decision.allowed) throw new RegistryRequestError('denied', denialText(decision, question));
+    if (!decision.allowed) throw new RegistryRequestError('denied', formatDenial(decision, question));
     const remedy = `an administrator can add "publish: [20000-20099]" to rule ${decision.rule} of the policy`;
     throw new RegistryRequestError(
       'denied',
-      `the policy allows you to connect to ${addressOf(question)} but not to publish it; ${remedy}`,
+      `the policy allows you to connect to ${formatTarget(question)} but not to publish it; ${remedy}`,
     );
   }
 
   /** Returns the lowest allowed port that is not in use. */
-  #findFreePort(places: readonly Place[], port: number): string {
+  #findFreePort(places: readonly PublishLocation[], port: number): string {
     const { published } = this.#deps.activePolicy.rules;
     for (const place of places) {
       if (typeof place === 'string' || isUdp(place.from) !== isUdp(port)) continue;
       for (let at = place.from; at <= place.to; at += 1) {
-        const name = String(portName(at));
+        const name = String(formatPort(at));
         if (!published.has(name)) return name;
       }
     }
@@ -111,7 +118,7 @@ export class PublicationService {
     );
   }
 
-  #check(user: string, at: string, places: readonly Place[], port: number): void {
+  #check(user: string, at: string, places: readonly PublishLocation[], port: number): void {
     const { policy, published } = this.#deps.activePolicy.rules;
     const wanted = parsePort(at);
     // Validate the host name, because it is added to the shared browser certificate.
@@ -122,9 +129,9 @@ export class PublicationService {
     if (isUdp(wanted ?? 0) !== isUdp(port))
       throw new RegistryRequestError(
         'invalid',
-        `protocol mismatch: ${at} and port ${portName(port)} must both be TCP or both be UDP`,
+        `protocol mismatch: ${at} and port ${formatPort(port)} must both be TCP or both be UDP`,
       );
-    if (!places.some((place) => isAt(place, wanted ?? at)))
+    if (!places.some((place) => matchesPublishLocation(place, wanted ?? at)))
       throw new RegistryRequestError(
         'denied',
         `the policy does not allow publishing at ${at}; allowed: ${formatPlaces(places)}`,
@@ -135,12 +142,12 @@ export class PublicationService {
   }
 }
 
-function formatPlaces(places: readonly Place[]): string {
-  return places.map(placeText).join(', ');
+function formatPlaces(places: readonly PublishLocation[]): string {
+  return places.map(formatPublishLocation).join(', ');
 }
 
 /** Normalizes a port or host name. Publications are keyed by it, so `80` and `80/tcp` must give the same key. */
 function canonicalPlace(place: string): string {
   const port = parsePort(place);
-  return port === undefined ? place.toLowerCase() : String(portName(port));
+  return port === undefined ? place.toLowerCase() : String(formatPort(port));
 }

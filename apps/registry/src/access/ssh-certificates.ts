@@ -3,7 +3,7 @@ import type { Target } from '@xylem/base';
 import type { AuditLog } from '@xylem/trust/audit';
 import { CLOCK_TOLERANCE_MS } from '@xylem/trust/tokens';
 import { SshNodeAuthority } from '@xylem/trust/pki';
-import { denialText } from '@xylem/trust/policy';
+import { formatDenial } from '@xylem/trust/policy';
 import type { ActivePolicy } from './active-policy.ts';
 import type { Keyring } from '../ca/keyring.ts';
 
@@ -58,7 +58,7 @@ export class SshCertificateIssuer {
     if (authority === undefined || logins.length === 0 || isWrongLogin) {
       const denial = isWrongLogin
         ? `the policy does not allow the login name ${login}`
-        : denialText(policy.decide(question), question);
+        : formatDenial(policy.decide(question), question);
       const subject = `${node}.${leaf}:${port}`;
       audit.record({
         kind: 'user.ssh-refused',

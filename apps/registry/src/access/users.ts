@@ -1,7 +1,7 @@
 import { GROUP_NAME_RULE, USER_NAME_RULE, isBasicGroupName, isGroupName } from '@xylem/base';
 import type { AuditEntry, AuditLog } from '@xylem/trust/audit';
-import { USERS_PREFIX, encodeRecord, revocationKey, unchanged, userKey, isUserName } from '@xylem/trust/pki';
-import type { PlanStep, Read } from '@xylem/trust/pki';
+import { USERS_PREFIX, encodeRecord, revocationKey, compareUnchanged, userKey, isUserName } from '@xylem/trust/pki';
+import type { TransactionStep, VersionedRecord } from '@xylem/trust/pki';
 import { ADMIN_PREFIX } from '../ca/own-identity.ts';
 import type { RegistryStore } from '../state/registry-store.ts';
 import { RegistryRequestError } from '../state/request-error.ts';
@@ -48,7 +48,7 @@ export interface ExternalLogin {
 interface Change {
   readonly record: UserRecord;
   /** Additional writes for the same transaction. */
-  readonly steps: readonly PlanStep[];
+  readonly steps: readonly TransactionStep[];
   /** The audit entry, or undefined for logins, which are audited separately. */
   readonly entry: Omit<AuditEntry, 'outcome'> | undefined;
 }
@@ -69,7 +69,7 @@ export class UserStore {
     this.#deps = deps;
   }
 
-  find(user: string): Promise<Read<UserRecord>> {
+  find(user: string): Promise<VersionedRecord<UserRecord>> {
     return this.#deps.store.read(userKey(user), decodeUser);
   }
 
@@ -131,9 +131,12 @@ export class UserStore {
     for (let attempt = 0; attempt < MAX_ATTEMPTS; attempt += 1) {
       const read = await this.find(name);
       if (read.record === undefined) return false;
-      const steps: PlanStep[] = [{ type: 'delete', key: read.key }, this.#revocation(name, 'the user was removed')];
+      const steps: TransactionStep[] = [
+        { type: 'delete', key: read.key },
+        this.#revocation(name, 'the user was removed'),
+      ];
       const entry = { kind: 'user.removed', actor, subject: `user/${name}` } as const;
-      const plan = { compares: [unchanged(read)], steps };
+      const plan = { compares: [compareUnchanged(read)], steps };
       if (await runAudited(audit, entry, () => store.commit(plan))) return true;
     }
     throw conflictError();
@@ -235,13 +238,13 @@ export class UserStore {
     return keys;
   }
 
-  async #change(name: string, decide: (read: Read<UserRecord>) => Change): Promise<UserRecord> {
+  async #change(name: string, decide: (read: VersionedRecord<UserRecord>) => Change): Promise<UserRecord> {
     const { store, audit } = this.#deps;
     for (let attempt = 0; attempt < MAX_ATTEMPTS; attempt += 1) {
       const read = await this.find(name);
       const { record, steps, entry } = decide(read);
-      const put: PlanStep = { type: 'put', key: userKey(name), value: encodeUser(record), lease: 0n };
-      const plan = { compares: [unchanged(read)], steps: [put, ...steps] };
+      const put: TransactionStep = { type: 'put', key: userKey(name), value: encodeUser(record), lease: 0n };
+      const plan = { compares: [compareUnchanged(read)], steps: [put, ...steps] };
       const commit = (): Promise<boolean> => store.commit(plan);
       if (await (entry === undefined ? commit() : runAudited(audit, entry, commit))) return record;
     }
@@ -249,7 +252,7 @@ export class UserStore {
   }
 
   /** Returns a write that revokes the user's existing credentials. Commit it with the change that causes it. */
-  #revocation(name: string, reason: string): PlanStep {
+  #revocation(name: string, reason: string): TransactionStep {
     const identity = `user/${name}`;
     const value = encodeRecord({ identity, beforeMs: this.#deps.now(), reason });
     return { type: 'putFor', key: revocationKey(identity), value, ttlMs: this.#deps.userTtlMs };

@@ -6,7 +6,7 @@ import { STORE_FORMAT } from '@xylem/store';
 import { Secret } from '@xylem/trust/pki';
 import { BackupError, decodeBackup, encodeBackup } from './archive.ts';
 import type { Backup } from './archive.ts';
-import { decrypt, encrypt, isEncrypted } from './encryption.ts';
+import { decryptBackup, encryptBackup, isEncrypted } from './encryption.ts';
 
 const BACKUP: Backup = {
   storeFormat: STORE_FORMAT,
@@ -55,9 +55,9 @@ test('a backup of a newer store format is refused', async () => {
 test('an encrypted backup needs its passphrase and all of its bytes', { timeout: 120_000 }, async () => {
   const plain = randomBytes(200_000);
   const passphrase = new Secret('grüne Wiese');
-  const sealed = await encrypt(plain, passphrase);
+  const sealed = await encryptBackup(plain, passphrase);
   assert.deepEqual([isEncrypted(sealed), isEncrypted(plain)], [true, false]);
-  assert.ok(plain.equals(await decrypt(sealed, passphrase, 'f')));
-  await assert.rejects(decrypt(sealed, new Secret('other'), 'f'), /wrong passphrase/);
-  await assert.rejects(decrypt(sealed.subarray(0, -1), passphrase, 'f'), /truncated or corrupt/);
+  assert.ok(plain.equals(await decryptBackup(sealed, passphrase, 'f')));
+  await assert.rejects(decryptBackup(sealed, new Secret('other'), 'f'), /wrong passphrase/);
+  await assert.rejects(decryptBackup(sealed.subarray(0, -1), passphrase, 'f'), /truncated or corrupt/);
 });

@@ -2,7 +2,7 @@ import { createHash } from 'node:crypto';
 import { buffer } from 'node:stream/consumers';
 import { pipeline } from 'node:stream/promises';
 import { createGunzip, createGzip } from 'node:zlib';
-import { messageOf } from '@xylem/base';
+import { errorMessage } from '@xylem/base';
 import { STORE_FORMAT } from '@xylem/store';
 import type { Snapshot, SnapshotRecord } from '@xylem/store';
 import * as z from 'zod';
@@ -78,7 +78,7 @@ export async function decodeBackup(bytes: Uint8Array, name: string): Promise<Bac
     if (error instanceof BackupError) throw error;
     // Parser messages quote their input, which is secret.
     const isParser = error instanceof SyntaxError || error instanceof z.ZodError;
-    throw corruptBackupError(name, isParser ? 'invalid line' : messageOf(error));
+    throw corruptBackupError(name, isParser ? 'invalid line' : errorMessage(error));
   }
 }
 

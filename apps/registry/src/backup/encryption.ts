@@ -1,7 +1,7 @@
 import { createCipheriv, randomBytes, scrypt } from 'node:crypto';
 import { buffer } from 'node:stream/consumers';
 import { setImmediate as nextTurn } from 'node:timers/promises';
-import { messageOf } from '@xylem/base';
+import { errorMessage } from '@xylem/base';
 import type { Secret } from '@xylem/trust/pki';
 import { BackupError, corruptBackupError } from './archive.ts';
 
@@ -17,7 +17,7 @@ export function isEncrypted(bytes: Buffer): boolean {
 }
 
 /** Does not block the event loop, because `xylem server` forwards traffic in the same process. */
-export async function encrypt(plain: Buffer, passphrase: Secret<string>): Promise<Buffer> {
+export async function encryptBackup(plain: Buffer, passphrase: Secret<string>): Promise<Buffer> {
   const { Encrypter, Stanza } = await import('age-encryption');
   const encrypter = new Encrypter();
   // The library's own passphrase recipient runs scrypt synchronously in JavaScript.
@@ -33,14 +33,14 @@ export async function encrypt(plain: Buffer, passphrase: Secret<string>): Promis
 }
 
 /** Rejects with a BackupError. */
-export async function decrypt(bytes: Buffer, passphrase: Secret<string>, name: string): Promise<Uint8Array> {
+export async function decryptBackup(bytes: Buffer, passphrase: Secret<string>, name: string): Promise<Uint8Array> {
   const { Decrypter } = await import('age-encryption');
   const decrypter = new Decrypter();
   decrypter.addPassphrase(passphrase.reveal());
   try {
     return await decrypter.decrypt(bytes);
   } catch (error) {
-    if (!messageOf(error).includes('no identity matched')) throw corruptBackupError(name, 'decryption failed');
+    if (!errorMessage(error).includes('no identity matched')) throw corruptBackupError(name, 'decryption failed');
     throw new BackupError(`cannot decrypt ${name}: wrong passphrase; use the one that the backup was made with`);
   }
 }

@@ -1,7 +1,7 @@
 import { randomUUID } from 'node:crypto';
 import { open, rename, rm, writeFile } from 'node:fs/promises';
 import { dirname } from 'node:path';
-import { messageOf } from '@xylem/base';
+import { errorMessage } from '@xylem/base';
 import { BackupError } from './archive.ts';
 
 /** `xylem-r1-20261225T031500Z.backup`, with `.age` when encrypted. */
@@ -33,7 +33,7 @@ export async function writeBackupFile(path: string, bytes: Uint8Array): Promise<
     }
   } catch (error) {
     await rm(draft, { force: true }).catch(() => undefined);
-    const cause = messageOf(error).split(',', 1)[0];
+    const cause = errorMessage(error).split(',', 1)[0];
     throw new BackupError(`cannot write ${path}: ${cause}; choose a writable directory with free space`, {
       cause: error,
     });

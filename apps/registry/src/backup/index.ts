@@ -2,6 +2,6 @@
 export { RestoreRefusedError } from '@xylem/store';
 export { BackupError, decodeBackup } from './archive.ts';
 export type { Backup } from './archive.ts';
-export { decrypt, encrypt, isEncrypted } from './encryption.ts';
+export { decryptBackup, encryptBackup, isEncrypted } from './encryption.ts';
 export { backupFileName, writeBackupFile } from './file.ts';
-export { restoreBackup, rootCertificateOf } from './restore.ts';
+export { restoreBackup, readBackupRootCertificate } from './restore.ts';

@@ -1,5 +1,5 @@
 import type { SnapshotRecord } from '@xylem/store';
-import { unchanged } from '@xylem/trust/pki';
+import { compareUnchanged } from '@xylem/trust/pki';
 import type { AuditLog } from '@xylem/trust/audit';
 import * as z from 'zod';
 import type { RegistryStore } from '../state/registry-store.ts';
@@ -25,5 +25,5 @@ export async function auditRestore(store: RegistryStore, audit: AuditLog): Promi
   if (read.record === undefined) return;
   const { actor, file, details } = read.record;
   await audit.commit({ kind: 'backup.restored', actor, subject: file, outcome: 'done', details });
-  await store.commit({ compares: [unchanged(read)], steps: [{ type: 'delete', key: RESTORE_NOTICE_KEY }] });
+  await store.commit({ compares: [compareUnchanged(read)], steps: [{ type: 'delete', key: RESTORE_NOTICE_KEY }] });
 }

@@ -3,7 +3,7 @@ import { join } from 'node:path';
 import { restoreEmbeddedStore, restoreEtcdStore, revisionAfterRestore } from '@xylem/store';
 import type { Snapshot } from '@xylem/store';
 import { activeRoot, decodeTrust, TRUST_KEY } from '@xylem/trust/pki';
-import { dataDirOf } from '../config.ts';
+import { getRegistryDataDir } from '../config.ts';
 import type { RegistrySettings } from '../config.ts';
 import { loadEtcdOptions } from '../state/open-store.ts';
 import { BackupError, encodeBackup } from './archive.ts';
@@ -25,7 +25,7 @@ export interface RestoreOptions {
 const LEASE_MARGIN_MS = 3_000;
 
 /** The certificate of the CA in a backup. Throws a BackupError when there is none, since a registry would then create a new one. */
-export function rootCertificateOf({ records }: Backup, name: string): string {
+export function readBackupRootCertificate({ records }: Backup, name: string): string {
   const trust = decodeTrust(records.find(({ key }) => key === TRUST_KEY)?.value ?? '');
   if (trust === undefined) throw new BackupError(`${name} holds no valid CA; use another backup`);
   return activeRoot(trust).pem;
@@ -39,7 +39,7 @@ export async function restoreBackup(
   backup: Backup,
   { target, force, file, actor }: RestoreOptions,
 ): Promise<string | undefined> {
-  rootCertificateOf(backup, file);
+  readBackupRootCertificate(backup, file);
   const request = {
     records: [...backup.records.filter(({ key }) => key !== RESTORE_NOTICE_KEY), restoreNotice(backup, file, actor)],
     minRevision: revisionAfterRestore(backup.revision, backup.createdAtMs, Date.now()),
@@ -63,7 +63,7 @@ export async function restoreBackup(
 }
 
 async function savePrevious(settings: RegistrySettings, snapshot: Snapshot): Promise<string> {
-  const directory = dataDirOf(settings);
+  const directory = getRegistryDataDir(settings);
   const path = join(directory, `before-restore-${backupFileName(settings.id, Date.now(), false)}`);
   mkdirSync(directory, { recursive: true, mode: 0o700 });
   await writeBackupFile(path, await encodeBackup(buildBackup(settings, snapshot, 'etcd')));

@@ -1,6 +1,6 @@
 import { mkdir, readdir, rm } from 'node:fs/promises';
 import { join } from 'node:path';
-import { messageOf } from '@xylem/base';
+import { errorMessage } from '@xylem/base';
 import { EVENT, METRIC } from '@xylem/service';
 import type { Telemetry } from '@xylem/service';
 import { readSecret } from '@xylem/trust/pki';
@@ -8,7 +8,7 @@ import type { AuditLog } from '@xylem/trust/audit';
 import { encodeBackup } from './archive.ts';
 import type { Backup } from './archive.ts';
 import type { BackupSettings } from '../config/backup-settings.ts';
-import { encrypt } from './encryption.ts';
+import { encryptBackup } from './encryption.ts';
 import { backupFileName, parseBackupTime, writeBackupFile } from './file.ts';
 
 export interface BackupScheduleDeps {
@@ -66,7 +66,7 @@ export class BackupSchedule {
       this.#failure = undefined;
       waitMs = Math.max(0, Math.min(waitMs, this.#newestAtMs + settings.intervalMs - Date.now()));
     } catch (error) {
-      const detail = messageOf(error);
+      const detail = errorMessage(error);
       if (detail !== this.#failure && !this.#closed) telemetry.log.error(EVENT.backupFailed, { detail });
       this.#failure = detail;
     }
@@ -81,7 +81,7 @@ export class BackupSchedule {
     const plain = await encodeBackup(backup);
     const name = backupFileName(registry, backup.createdAtMs, passphrase !== undefined);
     const file = join(dir, name);
-    await writeBackupFile(file, passphrase === undefined ? plain : await encrypt(plain, passphrase));
+    await writeBackupFile(file, passphrase === undefined ? plain : await encryptBackup(plain, passphrase));
     this.#newestAtMs = backup.createdAtMs;
     const details = { revision: String(backup.revision), records: backup.records.length };
     audit.record({ kind: 'backup.created', actor: `registry/${registry}`, subject: file, outcome: 'done', details });

@@ -1,11 +1,11 @@
 import { existsSync, readFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';
-import { messageOf } from '@xylem/base';
+import { errorMessage } from '@xylem/base';
 import { VERSION } from '@xylem/service/version';
 import { checkStoreFormat, FORMAT_KEY, readSnapshot, STORE_FORMAT } from '@xylem/store';
 import type { RecordStore, Snapshot } from '@xylem/store';
 import { TRUST_KEY } from '@xylem/trust/pki';
-import { dataDirOf } from '../config.ts';
+import { getRegistryDataDir } from '../config.ts';
 import type { RegistrySettings } from '../config.ts';
 import { BackupError } from './archive.ts';
 import type { Backup } from './archive.ts';
@@ -18,7 +18,7 @@ export async function takeBackup(settings: RegistrySettings, store: RecordStore)
     if (!snapshot.records.some(({ key }) => key === TRUST_KEY)) throw new Error('the store holds no CA');
     return buildBackup(settings, snapshot, store.name);
   } catch (error) {
-    throw new BackupError(`cannot take a backup: ${messageOf(error)}`, { cause: error });
+    throw new BackupError(`cannot take a backup: ${errorMessage(error)}`, { cause: error });
   }
 }
 
@@ -30,7 +30,7 @@ export function buildBackup(settings: RegistrySettings, snapshot: Snapshot, stor
     createdAtMs: Date.now(),
     domain: settings.domain,
     registry: settings.id,
-    server: serverConfiguration(resolve(dataDirOf(settings))),
+    server: serverConfiguration(resolve(getRegistryDataDir(settings))),
     ...snapshot,
   };
 }

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { PAGE_CERTIFICATE_PREFIX } from '@xylem/trust/pki';
+import { WEB_CERTIFICATE_PREFIX } from '@xylem/trust/pki';
 import { openRegistryStore } from '../state/registry-store.ts';
 import { embedded } from '../testing/world.ts';
 import { AcmeManager } from './acme-certificates.ts';
@@ -15,7 +15,7 @@ test('A50: published host names cannot use up the weekly certificate quota reser
   const times = { notBeforeMs: Date.now() - DAY_MS, notAfterMs: Date.now() + 89 * DAY_MS };
   const orderedMs = Array.from({ length: 40 }, (_, hours) => Date.now() - hours * 3_600_000);
   const value = JSON.stringify({ names, cert: '', key: '', ...times, orderedMs });
-  const key = `${PAGE_CERTIFICATE_PREFIX}current`;
+  const key = `${WEB_CERTIFICATE_PREFIX}current`;
   await store.commit({ compares: [], steps: [{ type: 'put', key, value, lease: 0n }] });
   const news = await new Promise<AcmeEvent>((onEvent) => {
     const certificates = new AcmeManager({

@@ -1,7 +1,7 @@
 import { createSecureContext } from 'node:tls';
 import type { SecureContext } from 'node:tls';
-import { messageOf } from '@xylem/base';
-import { PAGE_CERTIFICATE_PREFIX } from '@xylem/trust/pki';
+import { errorMessage } from '@xylem/base';
+import { WEB_CERTIFICATE_PREFIX } from '@xylem/trust/pki';
 import * as z from 'zod';
 import type { StoreMirror } from '../state/mirror.ts';
 import type { RegistryStore } from '../state/registry-store.ts';
@@ -24,9 +24,9 @@ export type AcmeEvent =
   | { readonly kind: 'renewed'; readonly names: string; readonly notAfterMs: number }
   | { readonly kind: 'failed'; readonly names: string; readonly detail: string };
 
-const CERTIFICATE_KEY = `${PAGE_CERTIFICATE_PREFIX}current`;
-const ACCOUNT_KEY = `${PAGE_CERTIFICATE_PREFIX}account`;
-const ORDER_KEY = `${PAGE_CERTIFICATE_PREFIX}order`;
+const CERTIFICATE_KEY = `${WEB_CERTIFICATE_PREFIX}current`;
+const ACCOUNT_KEY = `${WEB_CERTIFICATE_PREFIX}account`;
+const ORDER_KEY = `${WEB_CERTIFICATE_PREFIX}order`;
 /** Lifetime of the order lock. ACME CAs limit failures per hour, so a failed order holds the lock until it expires. */
 const ORDER_MS = 15 * 60_000;
 /** Let's Encrypt's limit on names per certificate. */
@@ -150,7 +150,7 @@ export class AcmeManager {
       await act();
       return true;
     } catch (error) {
-      const detail = messageOf(error);
+      const detail = errorMessage(error);
       if (!this.#closed) this.#options.onEvent({ kind: 'failed', names: names.join(' '), detail });
       return false;
     }
@@ -220,7 +220,7 @@ function isDue({ notBeforeMs, notAfterMs }: AcmeCertificate): boolean {
 }
 
 function challengeKey(name: string): string {
-  return `${PAGE_CERTIFICATE_PREFIX}challenge/${name}`;
+  return `${WEB_CERTIFICATE_PREFIX}challenge/${name}`;
 }
 
 function decode<Schema extends z.ZodType>(schema: Schema, text: string): z.output<Schema> | undefined {

@@ -1,4 +1,11 @@
-import { TRUST_KEY, decodeTrust, encodeRecord, firstTrust, unchanged, makeRoot } from '@xylem/trust/pki';
+import {
+  TRUST_KEY,
+  decodeTrust,
+  encodeRecord,
+  createInitialTrust,
+  compareUnchanged,
+  createRootCa,
+} from '@xylem/trust/pki';
 import type { TrustRecord } from '@xylem/trust/pki';
 import { awaitStore } from '../state/await-store.ts';
 import type { RegistryStore } from '../state/registry-store.ts';
@@ -28,9 +35,9 @@ async function loadOrCreateTrust(
   const read = await store.read(TRUST_KEY, decodeTrust);
   if (read.record !== undefined) return read.record;
   if (dataDir !== undefined) await assertNoEarlierCa(store, dataDir);
-  const trust = firstTrust(await makeRoot(domain));
+  const trust = createInitialTrust(await createRootCa(domain));
   const put = { type: 'put' as const, key: TRUST_KEY, value: encodeRecord(trust), lease: 0n };
-  return (await store.commit({ compares: [unchanged(read)], steps: [put] }))
+  return (await store.commit({ compares: [compareUnchanged(read)], steps: [put] }))
     ? trust
     : loadOrCreateTrust(store, domain, dataDir);
 }

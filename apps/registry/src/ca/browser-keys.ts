@@ -1,7 +1,7 @@
 import { createPublicKey } from 'node:crypto';
 import { SignJWT } from 'jose';
-import { Seal } from '@xylem/trust/tokens';
-import { derivedKey, derivedSecret, keyFingerprint } from '@xylem/trust/pki';
+import { CookieCipher } from '@xylem/trust/tokens';
+import { deriveP256Key, deriveSecret, keyFingerprint } from '@xylem/trust/pki';
 import type { registry as wire } from '@xylem/wire/registry';
 import type { Keyring } from './keyring.ts';
 
@@ -32,8 +32,8 @@ export class BrowserKeys {
   }
 
   /** Seals values that a registry later reads back, such as passkey challenges. */
-  get seal(): Seal {
-    return new Seal(this.#sealingKey());
+  get seal(): CookieCipher {
+    return new CookieCipher(this.#sealingKey());
   }
 
   /** Signs a JWT that identifies the user to the app with the host name `app`. */
@@ -51,11 +51,11 @@ export class BrowserKeys {
   }
 
   #sealingKey(): Buffer {
-    return derivedSecret(this.#options.keyring.secrets[0], 'xylem-browsers');
+    return deriveSecret(this.#options.keyring.secrets[0], 'xylem-browsers');
   }
 
   #signingKey() {
-    const key = derivedKey(this.#options.keyring.secrets[0], 'xylem-apps');
+    const key = deriveP256Key(this.#options.keyring.secrets[0], 'xylem-apps');
     const publicKey = createPublicKey(key);
     return { key, publicKey, kid: keyFingerprint(publicKey) };
   }

@@ -1,7 +1,14 @@
 import { dirname } from 'node:path';
-import { messageOf } from '@xylem/base';
+import { errorMessage } from '@xylem/base';
 import type { AuditLog } from '@xylem/trust/audit';
-import { IDENTITIES_PREFIX, TRUST_KEY, decodeIdentity, decodeTrust, trustPem, unchanged } from '@xylem/trust/pki';
+import {
+  IDENTITIES_PREFIX,
+  TRUST_KEY,
+  decodeIdentity,
+  decodeTrust,
+  trustPem,
+  compareUnchanged,
+} from '@xylem/trust/pki';
 import type { JoinRole, EnrolmentAddress, TlsSource } from '@xylem/trust/pki';
 import { awaitTrust } from './bootstrap.ts';
 import { EnrolmentService } from './enrolments.ts';
@@ -163,7 +170,7 @@ export class CaService {
       await this.#sweep();
     } catch (error) {
       nextMs = Math.min(nextMs, MAINTENANCE_RETRY_MS);
-      const detail = messageOf(error);
+      const detail = errorMessage(error);
       if (!this.#closed) this.#options.onEvent({ kind: 'tending-failed', detail });
     }
     if (!this.#closed) this.#timer = setTimeout(() => this.#scheduleMaintenance(false), nextMs);
@@ -195,7 +202,7 @@ export async function pruneExpiredIdentities(store: RegistryStore, nowMs: number
     const batch = gone.slice(at, at + BATCH);
     const steps = batch.map(({ key }) => ({ type: 'delete' as const, key }));
     // If an identity renews concurrently, its whole batch is left for the next sweep.
-    if (await store.commit({ compares: batch.map(unchanged), steps })) deleted += batch.length;
+    if (await store.commit({ compares: batch.map(compareUnchanged), steps })) deleted += batch.length;
   }
   return deleted;
 }

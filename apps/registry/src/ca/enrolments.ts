@@ -8,28 +8,28 @@ import {
   decodeRevocation,
   decodeToken,
   identityKey,
-  identityToJoin,
-  joinPlan,
-  renewalPlan,
+  resolveJoinIdentity,
+  planJoin,
+  planRenewal,
   revocationKey,
   tokenKey,
-  unchanged,
-  RequestError,
+  compareUnchanged,
+  CsrError,
   identityUri,
   joinTokenHash,
   parseIdentity,
-  requestedKeyFingerprint,
+  csrKeyFingerprint,
 } from '@xylem/trust/pki';
 import type {
-  Grant,
+  CertificateGrant,
   IdentityRecord,
-  IssuedFacts,
-  JoinAsk,
-  Plan,
-  Read,
-  Refusal,
+  IssuanceDetails,
+  TokenJoinRequest,
+  TransactionPlan,
+  VersionedRecord,
+  EnrolmentRejection,
   Identity,
-  ShownCertificate,
+  PresentedCertificate,
   SignedCertificate,
 } from '@xylem/trust/pki';
 import type { Keyring } from './keyring.ts';
@@ -49,7 +49,7 @@ export interface EnrolmentResult {
 
 export interface JoinRequest {
   readonly secret: string;
-  readonly role: JoinAsk['role'];
+  readonly role: TokenJoinRequest['role'];
   readonly leaf: string | undefined;
   readonly name: string;
   /** PKCS #10 PEM. */
@@ -101,13 +101,13 @@ export class EnrolmentService {
     const { store, now } = this.#deps;
     const hash = joinTokenHash(joinRequest.secret);
     const key = await this.#fingerprintRequest(joinRequest.request);
-    const ask: JoinAsk = { role: joinRequest.role, leaf: joinRequest.leaf, name: joinRequest.name, key };
+    const ask: TokenJoinRequest = { role: joinRequest.role, leaf: joinRequest.leaf, name: joinRequest.name, key };
     return this.#retryOnConflict(async () => {
       const token = await store.read(tokenKey(hash), decodeToken);
       const { record } = token;
       if (record !== undefined && !sameHash(record.hash, hash))
         throw new Error('join token record does not match its store key');
-      const name = record === undefined ? undefined : identityToJoin(record, ask);
+      const name = record === undefined ? undefined : resolveJoinIdentity(record, ask);
       const identity = name === undefined ? undefined : await store.read(identityKey(name), decodeIdentity);
       const decision = decideJoin(ask, token, identity, now());
       if (decision.kind === 'refused' || identity === undefined) return this.#refuse(decision, address, hash);
@@ -120,7 +120,7 @@ export class EnrolmentService {
         decision,
         joinRequest.request,
         address,
-        (issued) => joinPlan(decision, token, identity, issued),
+        (issued) => planJoin(decision, token, identity, issued),
         {
           kind: 'identity.joined',
           actor: address,
@@ -132,7 +132,7 @@ export class EnrolmentService {
 
   /** Renews a certificate. Rejects like `join`, and reports a duplicate identity if the key has been superseded. */
   async renew(
-    shown: ShownCertificate & { readonly isFormat1?: boolean },
+    shown: PresentedCertificate & { readonly isFormat1?: boolean },
     generation: number,
     request: string,
     address: string,
@@ -146,13 +146,13 @@ export class EnrolmentService {
     return this.#retryOnConflict(async () => {
       const identity = await store.read(identityKey(name), decodeIdentity);
       const revocation = await store.read(revocationKey(name), decodeRevocation);
-      const ask = { identity: name, shown, key, generation, isFormat1: shown.isFormat1 ?? false };
+      const ask = { identity: name, presented: shown, key, generation, isFormat1: shown.isFormat1 ?? false };
       const decision = decideRenewal(ask, identity, revocation.record, now(), absenceMs);
       if (decision.kind === 'refused') {
         if (decision.code === 'replaced') this.#reportDuplicate(identity.record, address);
         return this.#refuse(decision, name, name);
       }
-      return this.#issue(decision, request, address, (issued) => renewalPlan(decision, identity, shown.key, issued), {
+      return this.#issue(decision, request, address, (issued) => planRenewal(decision, identity, shown.key, issued), {
         kind: 'identity.renewed',
         actor: name,
         details: { address },
@@ -165,22 +165,26 @@ export class EnrolmentService {
    *
    * @param user The record that authentication was based on. No certificate is issued if it has changed since.
    */
-  async issueUser(user: Read<{ readonly name: string }>, request: string, address: string): Promise<EnrolmentResult> {
+  async issueUser(
+    user: VersionedRecord<{ readonly name: string }>,
+    request: string,
+    address: string,
+  ): Promise<EnrolmentResult> {
     const { store } = this.#deps;
     const name = `user/${user.record?.name ?? ''}`;
     await this.#fingerprintRequest(request);
     return this.#retryOnConflict(async () => {
       const identity = await store.read(identityKey(name), decodeIdentity);
       const { record } = identity;
-      const grant: Grant = {
+      const grant: CertificateGrant = {
         kind: 'granted',
         identity: name,
         generation: (record?.generation ?? 0) + 1,
         repeat: false,
       };
-      const buildPlan = (issued: IssuedFacts): Plan => {
-        const plan = renewalPlan(grant, identity, '', issued);
-        return { ...plan, compares: [...plan.compares, unchanged(user)] };
+      const buildPlan = (issued: IssuanceDetails): TransactionPlan => {
+        const plan = planRenewal(grant, identity, '', issued);
+        return { ...plan, compares: [...plan.compares, compareUnchanged(user)] };
       };
       return this.#issue(grant, request, address, buildPlan, {
         kind: 'user.login',
@@ -200,10 +204,10 @@ export class EnrolmentService {
   }
 
   async #issue(
-    grant: Grant,
+    grant: CertificateGrant,
     request: string,
     address: string,
-    buildPlan: (issued: IssuedFacts) => Plan,
+    buildPlan: (issued: IssuanceDetails) => TransactionPlan,
     line: {
       readonly kind: 'identity.joined' | 'identity.renewed' | 'user.login';
       readonly actor: string;
@@ -264,7 +268,7 @@ export class EnrolmentService {
     this.#deps.onDuplicateIdentity({ identity, newer, older });
   }
 
-  #refuse(decision: Grant | Refusal, actor: string, subject: string): never {
+  #refuse(decision: CertificateGrant | EnrolmentRejection, actor: string, subject: string): never {
     if (decision.kind !== 'refused') throw new Error('bug in registry: a grant without a record');
     const { code, detail, remedy } = decision;
     this.#recordRefusal(code, actor, subject);
@@ -279,9 +283,9 @@ export class EnrolmentService {
 
   async #fingerprintRequest(request: string): Promise<string> {
     try {
-      return await requestedKeyFingerprint(request);
+      return await csrKeyFingerprint(request);
     } catch (error) {
-      if (!(error instanceof RequestError)) throw error;
+      if (!(error instanceof CsrError)) throw error;
       throw new RegistryRequestError('invalid', error.message, 'send PKCS #10 in PEM with an ECDSA P-256 key', {
         cause: error,
       });

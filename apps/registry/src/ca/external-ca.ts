@@ -2,7 +2,7 @@ import { observeFileCredentials } from '@xylem/service';
 import type { Telemetry } from '@xylem/service';
 import { CredentialError, openFileCredentials } from '@xylem/trust/pki';
 import type { ServiceCredentials } from '@xylem/trust/pki';
-import { registryKeyOf } from '@xylem/trust/tokens';
+import { loadRegistrySigningKey } from '@xylem/trust/tokens';
 import type { StatementKey } from '@xylem/trust/tokens';
 import type { RegistrySettings } from '../config.ts';
 
@@ -34,7 +34,7 @@ export function openExternalCa(
     tls.close();
     throw new CredentialError(problem);
   }
-  let key = registryKeyOf(tls.current());
-  tls.onChange((material) => (key = registryKeyOf(material)));
+  let key = loadRegistrySigningKey(tls.current());
+  tls.onChange((material) => (key = loadRegistrySigningKey(material)));
   return { tls, issuer: () => key };
 }

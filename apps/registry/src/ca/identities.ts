@@ -1,5 +1,5 @@
 import type { AuditLog } from '@xylem/trust/audit';
-import { IDENTITIES_PREFIX, decodeIdentity, identityKey, revokePlan, parseIdentity } from '@xylem/trust/pki';
+import { IDENTITIES_PREFIX, decodeIdentity, identityKey, planRevocation, parseIdentity } from '@xylem/trust/pki';
 import type { IdentityRecord } from '@xylem/trust/pki';
 import { runAudited } from '../state/audited-change.ts';
 import { RegistryRequestError } from '../state/request-error.ts';
@@ -50,7 +50,7 @@ export class IdentityStore {
     await runAudited(audit, line, () =>
       this.#retryOnConflict(async () => {
         const read = await store.read(identityKey(identity), decodeIdentity);
-        return store.commit(revokePlan(identity, read, reason, now(), longestTtlMs));
+        return store.commit(planRevocation(identity, read, reason, now(), longestTtlMs));
       }),
     );
   }

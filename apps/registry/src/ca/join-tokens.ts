@@ -5,12 +5,12 @@ import {
   encodeRecord,
   tokenKey,
   trustedRoots,
-  unchanged,
-  derOfPem,
-  joinLineText,
+  compareUnchanged,
+  pemToDer,
+  formatFullJoinToken,
   joinTokenHash,
-  makeJoinToken,
-  pinOf,
+  generateJoinToken,
+  computeRootPin,
 } from '@xylem/trust/pki';
 import type { JoinRole, TokenRecord, EnrolmentAddress, Secret } from '@xylem/trust/pki';
 import { isName, isProxyName } from '@xylem/base';
@@ -80,8 +80,8 @@ export class JoinTokenStore {
         'remove some or wait for them to expire',
       );
     }
-    const pins = trustedRoots(keyring.trust).flatMap(({ pem }) => derOfPem(pem).map(pinOf));
-    const token = makeJoinToken(pins);
+    const pins = trustedRoots(keyring.trust).flatMap(({ pem }) => pemToDer(pem).map(computeRootPin));
+    const token = generateJoinToken(pins);
     const hash = joinTokenHash(token.secret.reveal());
     const ttlMs = (options.ttlSeconds === 0 ? DEFAULT_TTL_S : options.ttlSeconds) * MS_PER_SECOND;
     const { role, leaf, name } = options;
@@ -108,7 +108,7 @@ export class JoinTokenStore {
     // Write the audit entry first, so that a usable token never exists without one.
     const created = await runAudited(audit, line, () => store.commit(plan));
     if (!created) throw new RegistryRequestError('unavailable', 'failed to store the join token', 'try again');
-    const text = joinLineText({ token, role, address: addressFor(role), domain });
+    const text = formatFullJoinToken({ token, role, address: addressFor(role), domain });
     return { text, fingerprint, expiresAtMs, ranges };
   }
 
@@ -135,7 +135,7 @@ export class JoinTokenStore {
       );
       if (found.length === 0) return false;
       const steps = found.map(({ key }) => ({ type: 'delete' as const, key }));
-      const plan = { compares: found.map(unchanged), steps };
+      const plan = { compares: found.map(compareUnchanged), steps };
       // If the token is redeemed concurrently, the commit fails and the next attempt sees that it is used.
       const line = { kind: 'token.removed', actor, subject: fingerprint } as const;
       if (await runAudited(audit, line, () => store.commit(plan))) return true;

@@ -1,5 +1,5 @@
 import { createPrivateKey } from 'node:crypto';
-import { activeRoot, trustPem, CertificateIssuer, derivedSecret } from '@xylem/trust/pki';
+import { activeRoot, trustPem, CertificateIssuer, deriveSecret } from '@xylem/trust/pki';
 import type { TrustRecord, TrustRoot } from '@xylem/trust/pki';
 
 /** Holds the CA's root keys, which all registries load from the store. */
@@ -47,5 +47,5 @@ export class Keyring {
 
 function deriveRootSecret({ key }: TrustRoot): Buffer {
   const { d = '' } = createPrivateKey(key).export({ format: 'jwk' });
-  return derivedSecret(Buffer.from(d, 'base64url'), 'xylem-secrets');
+  return deriveSecret(Buffer.from(d, 'base64url'), 'xylem-secrets');
 }

@@ -5,7 +5,7 @@ import { parseHostPort } from '@xylem/net';
 import { reachableHost, EVENT, METRIC } from '@xylem/service';
 import type { Counter, Log, Telemetry } from '@xylem/service';
 import type { RecordStore } from '@xylem/store';
-import { dataDirOf } from '../config.ts';
+import { getRegistryDataDir } from '../config.ts';
 import type { RegistrySettings } from '../config.ts';
 import { migrateStore } from '../migration/migrate.ts';
 import { writeStamp } from '../migration/stamp.ts';
@@ -28,7 +28,7 @@ export async function openCaService(
 ): Promise<CaService> {
   const rivals = [METRIC.rivalIdentities, METRIC.clonedIdentities].map((name) => telemetry.metrics.counter(name));
   const onAwaited = (detail: string): void => logCaEvent(telemetry.log, rivals, { kind: 'store-awaited', detail });
-  const dataDir = dataDirOf(settings);
+  const dataDir = getRegistryDataDir(settings);
   const authorityDir = settings.authority.dir ?? join(dataDir, 'authority');
   const migration = { store: recordStore, records: store, dataDir, authorityDir, log: telemetry.log };
   await awaitStore(() => migrateStore(migration), onAwaited);

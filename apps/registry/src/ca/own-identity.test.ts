@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import { firstTrust, makeRoot } from '@xylem/trust/pki';
+import { createInitialTrust, createRootCa } from '@xylem/trust/pki';
 import { createTempDir } from '../testing/world.ts';
 import { Keyring } from './keyring.ts';
 import { OwnIdentity } from './own-identity.ts';
@@ -11,7 +11,7 @@ const DAY_MS = 24 * HOUR_MS;
 
 test('certificates issued while the clock was ahead are replaced once the clock is corrected', async (t) => {
   const directory = await createTempDir(t);
-  const keyring = new Keyring('xylem.internal', firstTrust(await makeRoot('xylem.internal')));
+  const keyring = new Keyring('xylem.internal', createInitialTrust(await createRootCa('xylem.internal')));
   let off = 0;
   const own = await OwnIdentity.open({
     domain: 'xylem.internal',

@@ -1,5 +1,5 @@
 import { join } from 'node:path';
-import { installIssued, memoryTlsSource } from '@xylem/trust/pki';
+import { installIssuedCertificate, memoryTlsSource } from '@xylem/trust/pki';
 import type { Identity, IssuedCertificate, TlsSource } from '@xylem/trust/pki';
 import type { Keyring } from './keyring.ts';
 
@@ -73,7 +73,7 @@ export class OwnIdentity {
     const { domain, registry, keyring, userTtlMs, adminDirectory } = this.#options;
     const identity: Identity = { kind: 'user', user: `${ADMIN_PREFIX}${registry}` };
     const issued = await keyring.issuer.issue(identity, userTtlMs);
-    installIssued(adminDirectory, identity, issued, {
+    installIssuedCertificate(adminDirectory, identity, issued, {
       domain,
       trustGeneration: keyring.trust.generation,
       enrol: [{ host: '127.0.0.1', port: this.#enrolPort }],

@@ -1,4 +1,4 @@
-import { REVOCATIONS_PREFIX, Revocations, decodeRevocation, BACKDATE_MS, parseIdentity } from '@xylem/trust/pki';
+import { REVOCATIONS_PREFIX, RevocationSet, decodeRevocation, BACKDATE_MS, parseIdentity } from '@xylem/trust/pki';
 import type { GrpcServer } from '@xylem/grpc';
 import type { StreamPeer } from '@xylem/connection';
 import { formatIdentityPath } from './enrolments.ts';
@@ -6,12 +6,12 @@ import type { StoreMirror } from '../state/mirror.ts';
 
 /** Tracks revocations, disconnects revoked clients immediately, and rejects their later requests. */
 export class RevocationChecker {
-  readonly #revocations = new Revocations();
+  readonly #revocations = new RevocationSet();
   readonly #mirror: StoreMirror;
   readonly #domain: string;
   /** A local version counter. Store revisions are unsuitable, because they go backwards after a restore. */
   #lists = 0n;
-  #server: Pick<GrpcServer, 'cut'> | undefined;
+  #server: Pick<GrpcServer, 'terminate'> | undefined;
 
   constructor(mirror: StoreMirror, domain: string) {
     this.#mirror = mirror;
@@ -20,7 +20,7 @@ export class RevocationChecker {
   }
 
   /** Sets the server whose revoked clients are disconnected. */
-  attach(server: Pick<GrpcServer, 'cut'>): void {
+  attach(server: Pick<GrpcServer, 'terminate'>): void {
     this.#server = server;
   }
 
@@ -39,7 +39,7 @@ export class RevocationChecker {
     this.#lists += 1n;
     const records = this.#mirror.under(REVOCATIONS_PREFIX).flatMap((text) => decodeRevocation(text) ?? []);
     if (this.#revocations.replace(this.#lists, records).length > 0) {
-      this.#server?.cut((peer) => this.#isRevoked(peer), 'revoked');
+      this.#server?.terminate((peer) => this.#isRevoked(peer), 'revoked');
     }
   }
 

@@ -1,16 +1,16 @@
 import type { AuditLog } from '@xylem/trust/audit';
 import {
   TRUST_KEY,
-  behind,
+  findRotationBlockers,
   decodeTrust,
   encodeRecord,
   needsNewRoot,
-  stepBack,
-  stepForward,
-  unchanged,
-  makeRoot,
+  rollBackRotation,
+  advanceRotation,
+  compareUnchanged,
+  createRootCa,
 } from '@xylem/trust/pki';
-import type { Behind, TrustRecord } from '@xylem/trust/pki';
+import type { RotationBlockers, TrustRecord } from '@xylem/trust/pki';
 import { runAudited } from '../state/audited-change.ts';
 import { LoginStore } from '../state/login-records.ts';
 import type { IdentityStore } from './identities.ts';
@@ -29,7 +29,7 @@ export interface CaRotationDeps {
 export interface RotationState {
   readonly trust: TrustRecord;
   /** The identities that would lose access if the rotation advanced now. */
-  readonly behind: Behind;
+  readonly behind: RotationBlockers;
 }
 
 const MAX_LISTED = 5;
@@ -54,8 +54,8 @@ export class CaRotation {
     const left = await this.#behind(read.record, direction);
     const count = left.members.length + left.users.length;
     if (count > 0 && !force) throw tooEarly(left);
-    const made = direction === 'forward' && needsNewRoot(read.record) ? await makeRoot(domain) : undefined;
-    const next = direction === 'forward' ? stepForward(read.record, made) : stepBack(read.record);
+    const made = direction === 'forward' && needsNewRoot(read.record) ? await createRootCa(domain) : undefined;
+    const next = direction === 'forward' ? advanceRotation(read.record, made) : rollBackRotation(read.record);
     if (next === undefined) throw new RegistryRequestError('invalid', 'no CA rotation is in progress', '');
     const line = {
       kind: 'authority.rotated',
@@ -64,7 +64,7 @@ export class CaRotation {
       details: { generation: next.generation, forced: force && count > 0, behind: count },
     } as const;
     const put = { type: 'put' as const, key: TRUST_KEY, value: encodeRecord(next), lease: 0n };
-    const commit = (): Promise<boolean> => store.commit({ compares: [unchanged(read)], steps: [put] });
+    const commit = (): Promise<boolean> => store.commit({ compares: [compareUnchanged(read)], steps: [put] });
     if (!(await runAudited(audit, line, commit)))
       throw new RegistryRequestError(
         'unavailable',
@@ -86,14 +86,14 @@ export class CaRotation {
     return { ...read, record };
   }
 
-  async #behind(trust: TrustRecord, direction: 'forward' | 'back'): Promise<Behind> {
+  async #behind(trust: TrustRecord, direction: 'forward' | 'back'): Promise<RotationBlockers> {
     const { store, identities, now } = this.#deps;
     const members = (await identities.list()).filter(({ identity }) => !identity.startsWith('user/'));
-    return behind(trust, [...members, ...(await new LoginStore(store).all())], direction, now());
+    return findRotationBlockers(trust, [...members, ...(await new LoginStore(store).all())], direction, now());
   }
 }
 
-function tooEarly({ members, users, usersUntilMs }: Behind): RegistryRequestError {
+function tooEarly({ members, users, usersUntilMs }: RotationBlockers): RegistryRequestError {
   if (members.length === 0) {
     const until = new Date(usersUntilMs).toISOString();
     const remedy = `wait until ${until}, when their certificates have expired, or use --force, which requires them to log in again`;

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { makePrivateKey, requestFor } from '@xylem/trust/pki';
+import { generatePrivateKey, createCsr } from '@xylem/trust/pki';
 import type { JoinToken } from '@xylem/trust/pki';
 import { makeToken } from '../testing/enrolment.ts';
 import { codeOf, post, sendRaw } from '../testing/raw-enrolment.ts';
@@ -13,7 +13,7 @@ const fixture = await createRegistryFixture();
 const relayed = (client: string): RawOptions => ({ line: `PROXY TCP4 ${client} ${client} 1 1\r\n` });
 
 async function join(registry: TestRegistry, token: JoinToken, name: string, options: RawOptions): Promise<string> {
-  const body = { secret: token.secret.reveal(), role: 'agent', name, request: requestFor(makePrivateKey()).request };
+  const body = { secret: token.secret.reveal(), role: 'agent', name, request: createCsr(generatePrivateKey()).request };
   const answer = await sendRaw(registry, post('/v1/join', JSON.stringify(body)), options);
   return answer.status === 200 ? 'joined' : codeOf(answer);
 }

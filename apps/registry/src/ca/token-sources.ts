@@ -1,5 +1,5 @@
 import { BlockList, isIP } from 'node:net';
-import { plainAddress } from '@xylem/service';
+import { unmapIpv4Address } from '@xylem/service';
 import type { TokenRecord } from '@xylem/trust/pki';
 import { RegistryRequestError } from '../state/request-error.ts';
 
@@ -47,11 +47,15 @@ export function checkTokenSource(
   }
   if (isWithin(sources.ranges, client)) return undefined;
   const remedy = 'join from an allowed network, or create a token with another --source';
-  return new RegistryRequestError('token-mismatch', `the token may not be used from ${plainAddress(client)}`, remedy);
+  return new RegistryRequestError(
+    'token-mismatch',
+    `the token may not be used from ${unmapIpv4Address(client)}`,
+    remedy,
+  );
 }
 
 function isWithin(ranges: readonly string[], address: string): boolean {
-  const plain = plainAddress(address);
+  const plain = unmapIpv4Address(address);
   const list = new BlockList();
   for (const { network, bits } of ranges.flatMap((range) => parseRange(range) ?? [])) {
     list.addSubnet(network, bits, getAddressFamily(network));

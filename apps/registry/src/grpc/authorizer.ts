@@ -5,7 +5,7 @@ import type { Identity } from '@xylem/trust/pki';
 import { StatusError } from '@xylem/grpc';
 import type { StreamPeer } from '@xylem/connection';
 import type { SessionIdentity } from '@xylem/control';
-import { RateQuota, upgradeRequired } from '@xylem/base';
+import { RateQuota, upgradeRequiredMessage } from '@xylem/base';
 import { formatIdentityPath } from '../ca/enrolments.ts';
 import { ADMIN_PREFIX } from '../ca/own-identity.ts';
 
@@ -86,7 +86,7 @@ export class RegistryAuthorizer {
   /** Authorizes a Session stream. Only a root proxy may open one, under the name in its certificate. */
   session(peer: StreamPeer): SessionIdentity {
     // Newer root proxies replace a format 1 certificate before connecting. Their hello messages look the same.
-    if (isFormat1Certificate(peer.certificate)) return { kind: 'denied', detail: upgradeRequired('root proxy') };
+    if (isFormat1Certificate(peer.certificate)) return { kind: 'denied', detail: upgradeRequiredMessage('root proxy') };
     try {
       return { kind: 'proxy', proxy: this.proxy('/xylem.registry.v1.RegistryService/Session', peer) };
     } catch (error) {

@@ -2,7 +2,7 @@ import type {
   RecordedClaim,
   Member,
   RegistryRefusal,
-  View,
+  MembershipAndClaims,
   ViewDelta,
   SessionReply,
   SessionRequest,
@@ -105,7 +105,7 @@ function released(request: number, code: registry.ReleaseCode): NonNullable<regi
   return { $case: 'releaseResult', value: { request: BigInt(request), code } };
 }
 
-function viewToWire({ revision, members, claims }: View, statement: string): registry.View {
+function viewToWire({ revision, members, claims }: MembershipAndClaims, statement: string): registry.View {
   return { revision, members: members.map(memberToWire), claims: [...claims], statement };
 }
 

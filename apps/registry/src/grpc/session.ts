@@ -1,7 +1,7 @@
 import { status as Status } from '@grpc/grpc-js';
 import { handleStream } from '@xylem/grpc';
 import type { MessageStream, MethodBinding } from '@xylem/grpc';
-import type { CloseReason, SessionReply, RegistryRunner, SessionPort } from '@xylem/control';
+import type { CloseReason, SessionReply, RegistryRunner, SessionTransport } from '@xylem/control';
 import { RegistryService } from '@xylem/wire/registry';
 import type { registry } from '@xylem/wire/registry';
 import { ATTRIBUTE, SPAN } from '@xylem/service';
@@ -47,7 +47,7 @@ export function sessionHandler(deps: SessionHandlerDeps): MethodBinding {
 }
 
 /** Writes the replica's replies to the stream and, after the welcome, security updates as well. */
-class StreamPort implements SessionPort {
+class StreamPort implements SessionTransport {
   readonly #stream: SessionStream;
   readonly #deps: SessionHandlerDeps;
   readonly #onFlowing: () => void;

@@ -1,4 +1,4 @@
-import { messageOf } from '@xylem/base';
+import { errorMessage } from '@xylem/base';
 import { EVENT } from '@xylem/service';
 import type { Telemetry } from '@xylem/service';
 import type { RecordStore } from '@xylem/store';
@@ -47,7 +47,7 @@ export class RegistryMaintenance {
     await this.#monitor.start();
     // If this fails, the restore notice stays in the store and the next start retries.
     await auditRestore(records, audit).catch((error: unknown) => {
-      telemetry.log.warn(EVENT.auditFailed, { detail: `cannot record the restore: ${messageOf(error)}` });
+      telemetry.log.warn(EVENT.auditFailed, { detail: `cannot record the restore: ${errorMessage(error)}` });
     });
     this.#schedule?.start();
   }

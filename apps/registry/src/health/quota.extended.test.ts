@@ -2,10 +2,10 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { etcdctl, startEtcd } from '@xylem/testkit';
 import {
-  makePrivateKey,
-  readIdentityFolder,
+  generatePrivateKey,
+  readIdentityDirectory,
   RENEW_PATH,
-  requestFor,
+  createCsr,
   signRequest,
   verifySignedRequest,
 } from '@xylem/trust/pki';
@@ -22,12 +22,12 @@ test('an etcd with a quota of 16 MiB survives 50,000 renewals', { timeout: 30 * 
   t.after(() => etcd.dispose());
   const registry = await startRegistryWithCa(t, 'r1', connectToEtcd(etcd.endpoint));
   const { enrolments, keyring } = registry.authority;
-  const requests = [requestFor(makePrivateKey()), requestFor(makePrivateKey())].map(({ request }) => request);
+  const requests = [createCsr(generatePrivateKey()), createCsr(generatePrivateKey())].map(({ request }) => request);
   const agent = async (name: string): Promise<number> => {
     const { directory } = await enrol(t, registry, await makeToken(registry), { role: 'agent', name });
     const first = verifySignedRequest(
       RENEW_PATH,
-      signRequest(RENEW_PATH, readIdentityFolder(directory).material, ''),
+      signRequest(RENEW_PATH, readIdentityDirectory(directory).material, ''),
       keyring.issuer.ca,
       DOMAIN,
     );

@@ -1,4 +1,4 @@
-import { messageOf } from '@xylem/base';
+import { errorMessage } from '@xylem/base';
 import { EVENT, METRIC } from '@xylem/service';
 import type { Telemetry } from '@xylem/service';
 import type { StoreCondition, StoreMaintenance } from '@xylem/store';
@@ -79,7 +79,7 @@ export class StoreMonitor {
       this.#sizeBytes = await this.#maintenance.sizeBytes();
       this.#maintenanceFailure = undefined;
     } catch (error) {
-      const detail = messageOf(error);
+      const detail = errorMessage(error);
       if (this.#maintenanceFailure === undefined && !this.#closed) {
         const remedy = 'if this persists, run etcd with --auto-compaction-retention=5m and set store.compact to false';
         log.warn(EVENT.storeMaintenanceFailed, { detail, remedy });

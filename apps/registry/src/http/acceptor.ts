@@ -1,6 +1,6 @@
 import type { Socket } from 'node:net';
-import { Gate, RateQuota } from '@xylem/base';
-import { addressGroup } from '@xylem/service';
+import { PreAuthLimiter, RateQuota } from '@xylem/base';
+import { addressLimitKey } from '@xylem/service';
 
 /** Global TLS handshake limit. It uses about 10 % of a CPU, so that a flood cannot starve root proxy sessions. */
 const HANDSHAKES = { perSecond: 100, burst: 100 } as const;
@@ -18,14 +18,14 @@ interface PendingConnection {
  */
 export class FairAcceptor {
   readonly #rate = new RateQuota(HANDSHAKES, 1);
-  readonly #gate = new Gate(MAX_CONNECTIONS);
+  readonly #gate = new PreAuthLimiter(MAX_CONNECTIONS);
   readonly #open = new Set<Socket>();
   readonly #waiting = new Map<string, PendingConnection[]>();
   #timer: NodeJS.Timeout | undefined;
 
   /** Counts a new connection from the remote `address` against the connection limit. */
   arrive(socket: Socket, address: string): void {
-    const leave = this.#gate.enter(addressGroup(address), () => socket.destroy());
+    const leave = this.#gate.acquire(addressLimitKey(address), () => socket.destroy());
     this.#open.add(socket);
     socket.once('close', () => {
       leave();
@@ -39,7 +39,7 @@ export class FairAcceptor {
    * @param address The client IP address.
    */
   wait(socket: Socket, address: string, enter: () => void): void {
-    const source = addressGroup(address);
+    const source = addressLimitKey(address);
     const line = this.#waiting.get(source) ?? [];
     this.#waiting.set(source, line);
     line.push({ socket, enter });

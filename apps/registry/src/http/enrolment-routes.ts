@@ -1,6 +1,6 @@
 import * as z from 'zod';
-import { RENEW_PATH, trustedIntermediate, verifySignedRequest } from '@xylem/trust/pki';
-import { isName, upgradeRequired } from '@xylem/base';
+import { RENEW_PATH, findTrustedIntermediate, verifySignedRequest } from '@xylem/trust/pki';
+import { isName, upgradeRequiredMessage } from '@xylem/base';
 import type { EnrolmentResult } from '../ca/enrolments.ts';
 import type { CaService } from '../ca/ca-service.ts';
 import type { JoinOrigin } from '../ca/token-sources.ts';
@@ -84,10 +84,10 @@ export function enrolmentRoutes({ domain, caService, port }: EnrolmentRouteDeps)
       path: RENEW_PATH,
       handle: async ({ body, address }) => {
         if (format1RenewBody.safeParse(body).success) {
-          throw new EnrolmentHttpError(503, 'upgrade-required', upgradeRequired('service'), '');
+          throw new EnrolmentHttpError(503, 'upgrade-required', upgradeRequiredMessage('service'), '');
         }
         const input = parseBody(renewBody, body, RENEW_SHAPE);
-        const intermediate = trustedIntermediate(input.certificate, keyring.issuer.ca);
+        const intermediate = findTrustedIntermediate(input.certificate, keyring.issuer.ca);
         const presented = verifySignedRequest(RENEW_PATH, input, intermediate ?? keyring.issuer.ca, domain);
         if (presented.kind === 'problem')
           throw new EnrolmentHttpError(401, 'certificate-refused', presented.detail, 'join again with a new token');

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import type { TestContext } from 'node:test';
-import { CertificateIssuer, makeRoot } from '@xylem/trust/pki';
+import { CertificateIssuer, createRootCa } from '@xylem/trust/pki';
 import { post, sendRaw } from '../testing/raw-enrolment.ts';
 import type { RawResponse } from '../testing/raw-enrolment.ts';
 import { EnrolmentHandler } from './request-handler.ts';
@@ -16,7 +16,7 @@ interface Bench {
 }
 
 async function listen(t: TestContext, change: Partial<EnrolmentHandlerOptions> = {}): Promise<Bench> {
-  const authority = new CertificateIssuer({ domain: 'xylem.internal', root: await makeRoot('xylem.internal') });
+  const authority = new CertificateIssuer({ domain: 'xylem.internal', root: await createRootCa('xylem.internal') });
   const { ca, cert, key } = await authority.issue({ kind: 'registry', registry: 'r1' }, 3_600_000);
   const served: unknown[] = [];
   const errors: unknown[] = [];

@@ -4,9 +4,9 @@ import { createServer as createDoor } from 'node:net';
 import type { Server as Door, Socket } from 'node:net';
 import { TLSSocket, createSecureContext } from 'node:tls';
 import type { SecureContext } from 'node:tls';
-import { messageOf } from '@xylem/base';
+import { errorMessage } from '@xylem/base';
 import { parseHostPort } from '@xylem/net';
-import { plainAddress } from '@xylem/service';
+import { unmapIpv4Address } from '@xylem/service';
 import type { JoinOrigin } from '../ca/token-sources.ts';
 import { RESPONSE_TIMEOUT_MS } from './request-handler.ts';
 import type { EnrolmentHandler } from './request-handler.ts';
@@ -70,7 +70,7 @@ export class EnrolmentListener {
     try {
       await promise;
     } catch (error) {
-      const detail = messageOf(error);
+      const detail = errorMessage(error);
       throw new Error(`cannot listen on ${address}: ${detail}; choose another enrol.listen`, { cause: error });
     }
     this.#tcpServer.off('error', reject);
@@ -81,7 +81,7 @@ export class EnrolmentListener {
 
   /** Queues a connection only after its first bytes, which may be a PROXY header. Idle ones use no handshake quota. */
   #accepted(socket: Socket): void {
-    const peerAddress = plainAddress(socket.remoteAddress ?? '');
+    const peerAddress = unmapIpv4Address(socket.remoteAddress ?? '');
     const deadline = setTimeout(() => socket.destroy(), REQUEST_MS + RESPONSE_TIMEOUT_MS + GRACE_MS);
     socket.once('close', () => clearTimeout(deadline));
     socket.on('error', () => socket.destroy());

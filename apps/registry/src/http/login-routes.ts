@@ -8,11 +8,11 @@ import {
   PASSKEY_PATH,
   PASSKEYS_PATH,
   PUBLISH_PATH,
-  publishWish,
+  publishRequestSchema,
 } from '@xylem/trust/tokens';
 import type { AccessToken, StatementVerifier, VerifiedStatement } from '@xylem/trust/tokens';
 import { SSH_PATH, isUserName, verifySignedRequest } from '@xylem/trust/pki';
-import type { ShownCertificate, SignedRequest } from '@xylem/trust/pki';
+import type { PresentedCertificate, SignedRequest } from '@xylem/trust/pki';
 import * as z from 'zod';
 import type { PublicationService } from '../access/publications.ts';
 import type { RouteRequest } from './request-handler.ts';
@@ -289,7 +289,7 @@ function publishRoute(deps: LoginRouteDeps): EnrolmentRoute {
     handle: async ({ body }) => {
       const input = parseBody(publishBody, body, PUBLISH_SHAPE);
       const user = requireUser(deps, verifyRequestCertificate(deps, PUBLISH_PATH, input));
-      return deps.publications.answer(user, parseBody(publishWish, JSON.parse(input.request), PUBLISH_SHAPE));
+      return deps.publications.answer(user, parseBody(publishRequestSchema, JSON.parse(input.request), PUBLISH_SHAPE));
     },
   };
 }
@@ -298,14 +298,14 @@ function verifyRequestCertificate(
   { trust, domain }: LoginRouteDeps,
   path: string,
   input: SignedRequest,
-): ShownCertificate {
+): PresentedCertificate {
   const presented = verifySignedRequest(path, input, trust(), domain);
   if (presented.kind === 'problem') throw new EnrolmentHttpError(401, 'certificate-refused', presented.detail, LOG_IN);
   return presented;
 }
 
 /** Returns the certificate's user name. Throws an EnrolmentHttpError unless it belongs to a valid user login. */
-function requireUser({ refusal }: LoginRouteDeps, presented: ShownCertificate): string {
+function requireUser({ refusal }: LoginRouteDeps, presented: PresentedCertificate): string {
   const { identity, issuedAtMs, notAfterMs } = presented;
   if (identity.kind !== 'user')
     throw new EnrolmentHttpError(400, 'invalid', 'this request requires a user certificate', '');

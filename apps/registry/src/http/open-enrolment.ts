@@ -1,6 +1,6 @@
-import { EVENT, METRIC, plainAddress } from '@xylem/service';
+import { EVENT, METRIC, unmapIpv4Address } from '@xylem/service';
 import type { Telemetry } from '@xylem/service';
-import { upgradeRequired } from '@xylem/base';
+import { upgradeRequiredMessage } from '@xylem/base';
 import { parseHostPort } from '@xylem/net';
 import type { RegistryRunner } from '@xylem/control';
 import type { CaService } from '../ca/ca-service.ts';
@@ -48,7 +48,7 @@ export function openEnrolment({
     onAnswer: (path, code, address) => {
       requests.add({ path, code });
       if (code === 'upgrade-required') {
-        telemetry.log.warn(EVENT.upgradeRequired, { address, detail: upgradeRequired('service') });
+        telemetry.log.warn(EVENT.upgradeRequired, { address, detail: upgradeRequiredMessage('service') });
       }
       if (code !== 'ok') telemetry.log.info(EVENT.enrolmentRefused, { path, code, address });
     },
@@ -62,5 +62,5 @@ export function openEnrolment({
 }
 
 function parseHost(address: string): string {
-  return plainAddress(parseHostPort(address)?.host ?? '');
+  return unmapIpv4Address(parseHostPort(address)?.host ?? '');
 }

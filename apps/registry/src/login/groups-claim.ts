@@ -1,4 +1,4 @@
-import { GROUP_NAME_RULE, normalizeGroupName, plainText } from '@xylem/base';
+import { GROUP_NAME_RULE, normalizeGroupName, toPrintableAscii } from '@xylem/base';
 
 /** The user's groups, or why they are unknown: one ASCII line that quotes nothing from the token. */
 export type ClaimedGroups = { readonly groups: readonly string[] } | { readonly problem: string };
@@ -15,7 +15,7 @@ const MAX_GROUPS = 256;
  */
 export function readGroupsClaim(claims: Claims, name: string, isRequired: boolean): ClaimedGroups {
   const unknown = (cause: string): ClaimedGroups => ({
-    problem: `your groups are unknown: claim "${plainText(name, 64)}" ${cause}`,
+    problem: `your groups are unknown: claim "${toPrintableAscii(name, 64)}" ${cause}`,
   });
   const value = claimAt(claims, name) ?? undefined;
   // OpenID Connect Core 5.6.2. Entra ID sends one of these instead of a long list ("overage").

@@ -8,15 +8,15 @@ import type { TestContext } from 'node:test';
 import {
   REVOCATIONS_PREFIX,
   decodeRevocation,
-  loginOf,
+  loginRevocationName,
   EnrolmentError,
   memoryTlsSource,
   signRequest,
   Secret,
-  askForSshCertificate,
+  requestSshCertificate,
   fileTlsSource,
-  makePrivateKey,
-  requestFor,
+  generatePrivateKey,
+  createCsr,
 } from '@xylem/trust/pki';
 import {
   APPROVE_PASSKEY_PATH,
@@ -24,14 +24,14 @@ import {
   approvePasskey,
   LOGINS_PATH,
   LOGIN_PATH,
-  Seal,
+  CookieCipher,
   StatementVerifier,
   logIn,
   logOut,
-  shownRoot,
-  trustByPin,
-  userPinOf,
-  waysToLogIn,
+  fetchUnverifiedRoot,
+  fetchPinnedRoot,
+  formatCaPin,
+  fetchLoginMethods,
 } from '@xylem/trust/tokens';
 import type { LoginProof, StoredLogin } from '@xylem/trust/tokens';
 import { GrpcChannel } from '@xylem/grpc';
@@ -85,7 +85,7 @@ function addresses({ registry }: Bench): readonly [{ readonly host: string; read
 
 async function enter(t: TestContext, bench: Bench, proof: LoginProof): Promise<StoredLogin & { directory: string }> {
   const directory = join(await createTempDir(t), 'me');
-  const trust = await trustByPin(addresses(bench), DOMAIN, bench.pin);
+  const trust = await fetchPinnedRoot(addresses(bench), DOMAIN, bench.pin);
   return { ...(await logIn({ directory, addresses: addresses(bench), domain: DOMAIN, trust, proof })), directory };
 }
 
@@ -108,7 +108,7 @@ describe('a login with a password', () => {
     const login = await enter(t, bench, password('correct horse'));
     assert.equal(login.user, 'alice');
     assert.equal(login.facts.identity, 'user/alice');
-    assert.equal(userPinOf(login.material.ca), bench.pin);
+    assert.equal(formatCaPin(login.material.ca), bench.pin);
     const path = join(login.directory, 'access-token');
     assert.equal(statSync(path).mode & 0o777, 0o600);
     const verifier = new StatementVerifier({ domain: DOMAIN, trust: () => login.material.ca });
@@ -143,7 +143,7 @@ describe('a login with a password', () => {
       await assert.rejects(enter(t, bench, password('wrong')), isRefused('login-refused'));
     }
     await enter(t, bench, password('correct horse'));
-    const { request } = requestFor(makePrivateKey());
+    const { request } = createCsr(generatePrivateKey());
     let refused = 0;
     while (refused < 3) {
       await assert.rejects(enter(t, bench, password('wrong')), (error: EnrolmentError) => {
@@ -164,7 +164,7 @@ describe('a login with a password', () => {
   it('A35: limits guesses across networks, except those where the user is already logged in', async (t) => {
     const bench = await openBench(t);
     await enter(t, bench, password('correct horse'));
-    const { request } = requestFor(makePrivateKey());
+    const { request } = createCsr(generatePrivateKey());
     const from = async (network: number, secret: string): Promise<number> => {
       const body = JSON.stringify({ user: 'alice', password: secret, request });
       return (await sendRaw(bench.registry, post(LOGIN_PATH, body), { from: `127.0.1.${network}` })).status;
@@ -191,7 +191,7 @@ describe('a login with a password', () => {
     const ended = await store.list(REVOCATIONS_PREFIX, decodeRevocation);
     assert.deepEqual(
       ended.map(({ record }) => record?.identity),
-      [loginOf('user/alice', facts.issuedAtMs)],
+      [loginRevocationName('user/alice', facts.issuedAtMs)],
     );
     assert.deepEqual(await logOut(one.directory), { kind: 'nobody' });
     await bench.registry.kill();
@@ -222,11 +222,14 @@ describe('a login with a password', () => {
 
   it('lists the available login methods, and presents the root certificate before it is trusted', async (t) => {
     const bench = await openBench(t);
-    const trust = await shownRoot(addresses(bench), DOMAIN);
-    assert.equal(userPinOf(trust), bench.pin);
-    assert.deepEqual(await waysToLogIn(addresses(bench), DOMAIN, trust), { password: true });
+    const trust = await fetchUnverifiedRoot(addresses(bench), DOMAIN);
+    assert.equal(formatCaPin(trust), bench.pin);
+    assert.deepEqual(await fetchLoginMethods(addresses(bench), DOMAIN, trust), { password: true });
     const other = `sha256:${'0'.repeat(64)}`;
-    await assert.rejects(trustByPin(addresses(bench), DOMAIN, other), /root certificate does not match the given pin/);
+    await assert.rejects(
+      fetchPinnedRoot(addresses(bench), DOMAIN, other),
+      /root certificate does not match the given pin/,
+    );
   });
 });
 
@@ -289,8 +292,8 @@ describe('a login with an ID token', () => {
 
   it('issues the same credentials as a password login, and makes its groups available to the policy', async (t) => {
     const { bench, provider, token } = await openSso(t);
-    const trust = await shownRoot(addresses(bench), DOMAIN);
-    const ways = await waysToLogIn(addresses(bench), DOMAIN, trust);
+    const trust = await fetchUnverifiedRoot(addresses(bench), DOMAIN);
+    const ways = await fetchLoginMethods(addresses(bench), DOMAIN, trust);
     assert.deepEqual(ways.oidc, { issuer: provider.issuer, clientId: 'xylem', scopes: ['openid', 'email'] });
     const login = await enter(t, bench, token());
     assert.equal(login.user, 'carol@example.com');
@@ -362,27 +365,27 @@ describe('a certificate for an SSH server', () => {
     const bench = await openBench(t);
     await bench.admin.unary(AdminService.setPolicy, { yaml: policy, expectedVersion: 0n, checkOnly: false }, 5_000);
     const { directory } = await enter(t, bench, password('correct horse'));
-    const web = await askForSshCertificate(directory, 'web.berlin:22');
+    const web = await requestSshCertificate(directory, 'web.berlin:22');
     assert.deepEqual(web.logins, ['alice']);
     assert.match(web.certificate, /^ecdsa-sha2-nistp256-cert-v01@openssh\.com \S+ alice@web\.berlin$/);
-    const db = await askForSshCertificate(directory, 'db.berlin:22');
+    const db = await requestSshCertificate(directory, 'db.berlin:22');
     assert.deepEqual(db.logins, ['alice', 'postgres']);
     assert.notDeepEqual(db.authorities, web.authorities, 'a certificate for one node is good at no other');
-    const denied = await askForSshCertificate(directory, 'vault.berlin:22');
+    const denied = await requestSshCertificate(directory, 'vault.berlin:22');
     assert.deepEqual([denied.certificate, denied.logins], ['', []]);
     assert.match(denied.denial, /vault\.berlin:22/);
 
     await bench.admin.unary(AdminService.revoke, { identity: 'user/alice', reason: 'gone' }, 5_000);
-    await assert.rejects(askForSshCertificate(directory, 'web.berlin:22'), isRefused('revoked'));
+    await assert.rejects(requestSshCertificate(directory, 'web.berlin:22'), isRefused('revoked'));
   });
 
   it('is not issued to an agent, which receives only the CA keys for its leaf cluster', async (t) => {
     const { registry } = await openBench(t);
     const { directory } = await enrol(t, registry, await makeToken(registry));
-    const { certificate, logins, authorities } = await askForSshCertificate(directory, 'web.berlin:22');
+    const { certificate, logins, authorities } = await requestSshCertificate(directory, 'web.berlin:22');
     assert.deepEqual([certificate, logins], ['', []]);
     assert.match(authorities.join(), /^ssh-ed25519 \S+ xylem-web\.berlin$/);
-    await assert.rejects(askForSshCertificate(directory, 'web.tokyo:22'), isRefused('invalid'));
+    await assert.rejects(requestSshCertificate(directory, 'web.tokyo:22'), isRefused('invalid'));
   });
 });
 
@@ -424,8 +427,8 @@ describe('adding a passkey', () => {
   it('A39: requires approval by the user, which a root proxy cannot give with a relayed login', async (t) => {
     const bench = await openBench(t, { root: `${ROOT}:443` });
     const relay = await openRelay(t, bench);
-    const key = makePrivateKey();
-    const { request } = requestFor(key);
+    const key = generatePrivateKey();
+    const { request } = createCsr(key);
     const { accessToken, certificate } = await relay(LOGIN_PATH, { user: 'Alice', password: ALICE.password, request });
     const { question } = await relay(PASSKEYS_PATH, { accessToken });
     const add = { name: 'phone', response: registration(question.challenge) };
@@ -485,7 +488,7 @@ describe('a login with a passkey', () => {
       changedBy: '',
       changedAtMs: 0,
     };
-    const seal = new Seal(Buffer.alloc(32, 'k'));
+    const seal = new CookieCipher(Buffer.alloc(32, 'k'));
     const passkeys = new PasskeyService({ ...({} as PasskeyServiceDeps), keys: { seal }, page: 'root.example' });
     const verifyAssertion = async (challenge: string): Promise<boolean> => {
       const clientFields = { type: 'webauthn.get', challenge, origin: 'https://root.example', crossOrigin: false };
@@ -506,6 +509,6 @@ describe('a login with a passkey', () => {
       });
     };
     assert.equal(await verifyAssertion(passkeys.question()?.challenge ?? ''), true);
-    assert.equal(await verifyAssertion(seal.close(String(Date.now() + 86_400_000), 'passkey')), false);
+    assert.equal(await verifyAssertion(seal.encrypt(String(Date.now() + 86_400_000), 'passkey')), false);
   });
 });

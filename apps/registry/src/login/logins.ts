@@ -1,11 +1,19 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { AuthenticationResponseJSON } from '@simplewebauthn/server';
 import type { AuditLog } from '@xylem/trust/audit';
-import { decodeRevocation, encodeRecord, loginId, loginOf, revocationKey, unchanged, Secret } from '@xylem/trust/pki';
-import type { Read } from '@xylem/trust/pki';
+import {
+  decodeRevocation,
+  encodeRecord,
+  loginId,
+  loginRevocationName,
+  revocationKey,
+  compareUnchanged,
+  Secret,
+} from '@xylem/trust/pki';
+import type { VersionedRecord } from '@xylem/trust/pki';
 import type { AccessToken, StatementSigner } from '@xylem/trust/tokens';
 import { RateQuota } from '@xylem/base';
-import { addressGroup } from '@xylem/service';
+import { addressLimitKey } from '@xylem/service';
 import type { PasswordHasher } from '../access/passwords.ts';
 import { runAudited } from '../state/audited-change.ts';
 import { isSignedBy } from '../access/ssh-key.ts';
@@ -169,7 +177,7 @@ export class LoginService {
     const token = this.#accessToken(user, Date.now(), 'ssh-key');
     // Fail if the key is removed or the user is disabled concurrently.
     const isHeld = read.record.sshKeys.some((line) => extractSshKey(line) === key);
-    if (!isHeld || !(await store.commit({ compares: [unchanged(read)], steps: [] }))) {
+    if (!isHeld || !(await store.commit({ compares: [compareUnchanged(read)], steps: [] }))) {
       throw this.#refused(user, address, 'changed meanwhile', problem);
     }
     const details = { address, by: 'ssh-key' };
@@ -185,13 +193,13 @@ export class LoginService {
 
   #takePermit(user: string, address: string, device?: string): void {
     // Count attempts per network, so that an attacker elsewhere cannot exhaust the user's quota.
-    this.#take(this.#rate, device ?? `user/${user} ${addressGroup(address)}`, user, address);
+    this.#take(this.#rate, device ?? `user/${user} ${addressLimitKey(address)}`, user, address);
   }
 
   /** Whether the user has a login from this network. */
   async #hasLoginFrom(user: string, address: string): Promise<boolean> {
     const logins = await this.#deps.loginStore.of(user);
-    return logins.some((login) => addressGroup(login.address) === addressGroup(address));
+    return logins.some((login) => addressLimitKey(login.address) === addressLimitKey(address));
   }
 
   #take(quota: RateQuota, of: string, user: string, address: string): void {
@@ -216,7 +224,7 @@ export class LoginService {
 
   /** Issues credentials. The transaction checks that the record is unchanged, in case the user was just disabled. */
   async #issueCredentials(
-    read: Read<UserRecord>,
+    read: VersionedRecord<UserRecord>,
     record: UserRecord,
     request: string,
     address: string,
@@ -242,7 +250,7 @@ export class LoginService {
   async end(name: string, issuedAtMs: number, notAfterMs: number, address: string): Promise<void> {
     const { store, audit, loginStore } = this.#deps;
     const user = `user/${name}`;
-    const login = loginOf(user, issuedAtMs);
+    const login = loginRevocationName(user, issuedAtMs);
     const value = encodeRecord({ identity: login, beforeMs: issuedAtMs + 1, reason: 'logged out' });
     // Add a margin, because the access token expires slightly after the certificate.
     const ttlMs = Math.max(0, notAfterMs - Date.now()) + MAX_SKEW_MS;

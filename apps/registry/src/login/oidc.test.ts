@@ -3,7 +3,7 @@ import { createServer } from 'node:http';
 import { before, describe, it } from 'node:test';
 import type { TestContext } from 'node:test';
 import { loginNonce } from '@xylem/trust/tokens';
-import { makePrivateKey, requestFor, requestedKeyFingerprint } from '@xylem/trust/pki';
+import { generatePrivateKey, createCsr, csrKeyFingerprint } from '@xylem/trust/pki';
 import { SignJWT, exportJWK, exportSPKI, generateKeyPair } from 'jose';
 import type { CryptoKey, JWK, JWTPayload } from 'jose';
 import { OidcVerifier } from './oidc.ts';
@@ -50,8 +50,8 @@ describe('an ID token', { timeout: 30_000 }, () => {
   let request = '';
   let nonce = '';
   before(async () => {
-    ({ request } = requestFor(makePrivateKey()));
-    nonce = loginNonce(await requestedKeyFingerprint(request), SALT);
+    ({ request } = createCsr(generatePrivateKey()));
+    nonce = loginNonce(await csrKeyFingerprint(request), SALT);
   });
 
   async function open(t: TestContext, change: Partial<OidcSettings> = {}) {
@@ -165,7 +165,7 @@ describe('an ID token', { timeout: 30_000 }, () => {
   it('is valid only for one key and salt', async (t) => {
     const { verifier, sign } = await open(t);
     const token = await sign({});
-    const other = requestFor(makePrivateKey());
+    const other = createCsr(generatePrivateKey());
     assert.equal((await verifier.verify(token, SALT, other.request)).kind, 'refused');
     assert.equal((await verifier.verify(token, 't'.repeat(43), request)).kind, 'refused');
     assert.equal((await verifier.verify(token, SALT, 'no request')).kind, 'refused');

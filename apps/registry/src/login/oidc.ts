@@ -1,5 +1,5 @@
 import { USER_NAME_RULE, normalizeUserName } from '@xylem/base';
-import { RequestError, requestedKeyFingerprint } from '@xylem/trust/pki';
+import { CsrError, csrKeyFingerprint } from '@xylem/trust/pki';
 import { loginNonce } from '@xylem/trust/tokens';
 import { errors, jwtVerify } from 'jose';
 import type { JWTPayload } from 'jose';
@@ -81,7 +81,7 @@ export class OidcVerifier {
         maxTokenAge: MAX_AGE_S,
         requiredClaims: ['sub', 'exp', 'iat', 'nonce'],
       });
-      const problem = this.#checkBinding(payload, loginNonce(await requestedKeyFingerprint(request), salt));
+      const problem = this.#checkBinding(payload, loginNonce(await csrKeyFingerprint(request), salt));
       return problem === undefined ? this.#readIdentity(payload, issuer) : refused(problem);
     } catch (error) {
       return classifyError(error);
@@ -133,7 +133,7 @@ function checkClaimVerified(payload: JWTPayload, userClaim: string): string | un
 /** Converts a verification error to a result that names the failed check without revealing the token's contents. */
 function classifyError(error: unknown): IdTokenResult {
   if (error instanceof OidcProviderError) return unavailable(error.message);
-  if (error instanceof RequestError) return refused(error.message);
+  if (error instanceof CsrError) return refused(error.message);
   if (error instanceof errors.JWKSTimeout) return unavailable('the OpenID provider did not respond');
   // jose throws a generic JOSEError for a non-200 or non-JSON response, and fetch a TypeError for a network failure.
   if (

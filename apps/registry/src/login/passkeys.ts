@@ -48,7 +48,7 @@ export class PasskeyService {
   /** Creates a challenge. Returns undefined if the web UI has no host name, which WebAuthn requires. */
   question(): PasskeyChallenge | undefined {
     if (!DOMAIN.test(this.#rpId)) return undefined;
-    return { challenge: this.#deps.keys.seal.close(String(Date.now()), PURPOSE), rpId: this.#rpId };
+    return { challenge: this.#deps.keys.seal.encrypt(String(Date.now()), PURPOSE), rpId: this.#rpId };
   }
 
   /** Returns the user name claimed in the response, without verifying it. */
@@ -138,7 +138,7 @@ export class PasskeyService {
 
   /** Validates a challenge. Root proxies also hold the sealing key, so future-dated challenges are rejected too. */
   #isValidChallenge(challenge: string): boolean {
-    const madeAt = Number(this.#deps.keys.seal.open(challenge, PURPOSE) ?? 0);
+    const madeAt = Number(this.#deps.keys.seal.decrypt(challenge, PURPOSE) ?? 0);
     return Math.abs(Date.now() - madeAt) < CHALLENGE_TTL_MS;
   }
 }

@@ -3,7 +3,7 @@ import { readFileSync } from 'node:fs';
 import { before, describe, it } from 'node:test';
 import type { Incarnation, InstanceNonce, ProxyId } from '@xylem/base';
 import type { Member } from '@xylem/control';
-import { CertificateIssuer, makeRoot } from '@xylem/trust/pki';
+import { CertificateIssuer, createRootCa } from '@xylem/trust/pki';
 import { StatementSigner, StatementVerifier } from '@xylem/trust/tokens';
 import { MembershipSigner } from './attestor.ts';
 
@@ -36,7 +36,7 @@ describe('a signed member list', () => {
   let verifier: StatementVerifier;
 
   before(async () => {
-    authority = new CertificateIssuer({ domain: DOMAIN, root: await makeRoot(DOMAIN) });
+    authority = new CertificateIssuer({ domain: DOMAIN, root: await createRootCa(DOMAIN) });
     verifier = new StatementVerifier({ domain: DOMAIN, trust: () => authority.ca });
   });
 

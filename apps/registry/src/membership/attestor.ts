@@ -1,5 +1,5 @@
-import { messageOf } from '@xylem/base';
-import { canonicalText, normalise } from '@xylem/control';
+import { errorMessage } from '@xylem/base';
+import { serializeProxyRecords, normaliseProxyRecords } from '@xylem/control';
 import type { Member, RegistryRunner } from '@xylem/control';
 import { membershipDigest } from '@xylem/trust/tokens';
 import type { StatementSigner } from '@xylem/trust/tokens';
@@ -20,8 +20,8 @@ export class MembershipSigner {
 
   /** Returns the signed member list, or an empty string if signing fails. Agents then keep their current list. */
   attest(revision: bigint, members: readonly Member[]): string {
-    const proxies = normalise(members.map(({ record }) => record));
-    const sha256 = membershipDigest(canonicalText(proxies));
+    const proxies = normaliseProxyRecords(members.map(({ record }) => record));
+    const sha256 = membershipDigest(serializeProxyRecords(proxies));
     const last = this.#last;
     if (last?.sha256 === sha256 && last.revision === revision) {
       return last.statement;
@@ -31,7 +31,7 @@ export class MembershipSigner {
       this.#last = { revision, sha256, statement };
       return statement;
     } catch (error) {
-      this.#onProblem(messageOf(error));
+      this.#onProblem(errorMessage(error));
       return '';
     }
   }

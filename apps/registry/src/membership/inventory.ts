@@ -1,4 +1,4 @@
-import { IDENTITIES_PREFIX, ROSTER_PREFIX, decodeIdentity, identityKey, rosterKey } from '@xylem/trust/pki';
+import { IDENTITIES_PREFIX, INVENTORY_PREFIX, decodeIdentity, identityKey, inventoryKey } from '@xylem/trust/pki';
 import type { IdentityRecord } from '@xylem/trust/pki';
 import { isName } from '@xylem/base';
 import type { access } from '@xylem/wire/access';
@@ -44,7 +44,7 @@ export class AgentInventory {
     for (let at = 0; at < due.length; at += BATCH) {
       const steps = due.slice(at, at + BATCH).map((entry) => ({
         type: 'put' as const,
-        key: rosterKey(formatAgentIdentity(entry)),
+        key: inventoryKey(formatAgentIdentity(entry)),
         value: JSON.stringify(entry),
         lease: 0n,
       }));
@@ -62,7 +62,7 @@ export class AgentInventory {
       const identity = decodeIdentity(text);
       if (identity !== undefined && identity.revoked === undefined) identities.set(identity.identity, identity);
     }
-    const agents = mirror.under(ROSTER_PREFIX).flatMap((text) => {
+    const agents = mirror.under(INVENTORY_PREFIX).flatMap((text) => {
       const entry = decode(text);
       if (entry === undefined) return [];
       const issuedAtMs = identities.get(formatAgentIdentity(entry))?.issuedAtMs ?? 0;
@@ -82,9 +82,9 @@ export class AgentInventory {
     const identity = formatAgentIdentity(reported);
     const joined = mirror.get(identityKey(identity));
     if (joined === undefined || decodeIdentity(joined)?.revoked !== undefined) return undefined;
-    const text = mirror.get(rosterKey(identity));
+    const text = mirror.get(inventoryKey(identity));
     const known = text === undefined ? undefined : decode(text);
-    if (known === undefined && mirror.under(ROSTER_PREFIX).length >= MAX_AGENTS) return undefined;
+    if (known === undefined && mirror.under(INVENTORY_PREFIX).length >= MAX_AGENTS) return undefined;
     const absentMs = Number(reported.absentMs);
     const nodes = reported.nodes
       .filter(({ name }) => isName(name))

@@ -1,5 +1,5 @@
 import { randomUUID } from 'node:crypto';
-import { PREFIX, PREFIX_END, RegistryCore, RegistryRunner } from '@xylem/control';
+import { MEMBERSHIP_PREFIX, MEMBERSHIP_PREFIX_END, RegistryCore, RegistryRunner } from '@xylem/control';
 import type { RegistryConfig } from '@xylem/control';
 import { SYSTEM_CLOCK } from '@xylem/service';
 import type { RecordStore } from '@xylem/store';
@@ -14,7 +14,7 @@ export function startReplica(
   observer: ReplicaObserver,
 ): RegistryRunner {
   const client = store.connect({
-    watched: { start: PREFIX, end: PREFIX_END },
+    watched: { start: MEMBERSHIP_PREFIX, end: MEMBERSHIP_PREFIX_END },
     now: () => SYSTEM_CLOCK.now(),
     onNews: (news) => {
       if (news.type === 'watchLost') observer.watchLost(news.detail);

@@ -1,6 +1,6 @@
 import { mkdirSync, mkdtempSync, renameSync, rmSync } from 'node:fs';
 import { basename, join, resolve } from 'node:path';
-import { messageOf } from '@xylem/base';
+import { errorMessage } from '@xylem/base';
 import { OperatingError } from '@xylem/service';
 import type { RecordStore } from '@xylem/store';
 import { syncDirectory, writeKeyFile } from '@xylem/trust/pki';
@@ -31,7 +31,7 @@ export function backUpFormat1(dataDir: string, store: RecordStore, records: read
   } catch (error) {
     if (draft !== undefined) rmSync(draft, { recursive: true, force: true });
     throw new OperatingError(
-      `cannot migrate the store from format 1: writing a backup to ${dataDir} failed (${messageOf(error)}); ` +
+      `cannot migrate the store from format 1: writing a backup to ${dataDir} failed (${errorMessage(error)}); ` +
         'the store was not changed; free disk space or correct the permissions',
       { cause: error },
     );

@@ -11,14 +11,14 @@ import {
   TOKENS_PREFIX,
   USERS_PREFIX,
 } from '@xylem/trust/pki';
-import type { PlanStep } from '@xylem/trust/pki';
+import type { TransactionStep } from '@xylem/trust/pki';
 import { decodePolicyRecord } from '../state/policy-record.ts';
 import { decodeUser } from '../state/user-record.ts';
 
 export type StoredRecord = Omit<KeyValue, 'createRevision'>;
 
 /** Returns the change that a record needs, or undefined when it needs none. Applied to its own result, it returns undefined. */
-export type RecordConversion = (record: StoredRecord) => PlanStep | undefined;
+export type RecordConversion = (record: StoredRecord) => TransactionStep | undefined;
 
 export const REGISTRY_IDENTITIES_PREFIX = `${IDENTITIES_PREFIX}registry/`;
 const INTERMEDIATES_PREFIX = `${AUTHORITY_PREFIX}intermediates/`;

@@ -1,7 +1,7 @@
 import { createPrivateKey, X509Certificate } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { messageOf } from '@xylem/base';
+import { errorMessage } from '@xylem/base';
 import { OperatingError } from '@xylem/service';
 import { decodeTrust } from '@xylem/trust/pki';
 import type { TrustRecord, TrustRoot } from '@xylem/trust/pki';
@@ -52,7 +52,7 @@ function readRootKey({ fingerprint, pem }: Format1Trust['roots'][number], author
     return key.export({ type: 'pkcs8', format: 'pem' }).toString();
   } catch (error) {
     throw new OperatingError(
-      `cannot migrate the store from format 1: the CA key ${path} is unusable (${messageOf(error)}); the store was not changed; ` +
+      `cannot migrate the store from format 1: the CA key ${path} is unusable (${errorMessage(error)}); the store was not changed; ` +
         'first upgrade the registry that has this file, or copy the file here, or set authority.dir',
       { cause: error },
     );

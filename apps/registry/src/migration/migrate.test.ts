@@ -106,7 +106,7 @@ for (const kind of STORES) {
         addresses: () => addresses,
         joinCommand: '',
       },
-      onNews: () => undefined,
+      onEvent: () => undefined,
     });
     keeper.close();
     assert.equal(isFormat1Certificate(keeper.current().cert), false);

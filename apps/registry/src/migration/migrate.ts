@@ -2,8 +2,15 @@ import { EVENT, OperatingError } from '@xylem/service';
 import type { Log } from '@xylem/service';
 import { STORE_FORMAT } from '@xylem/store';
 import type { RecordStore } from '@xylem/store';
-import { AUTHORITY_PREFIX, decodeIdentity, decodeTrust, encodeRecord, TRUST_KEY, unchanged } from '@xylem/trust/pki';
-import type { PlanStep } from '@xylem/trust/pki';
+import {
+  AUTHORITY_PREFIX,
+  decodeIdentity,
+  decodeTrust,
+  encodeRecord,
+  TRUST_KEY,
+  compareUnchanged,
+} from '@xylem/trust/pki';
+import type { TransactionStep } from '@xylem/trust/pki';
 import type { RegistryStore } from '../state/registry-store.ts';
 import { backUpFormat1 } from './format-1-backup.ts';
 import { addRevoked, isUnreadable, REGISTRY_IDENTITIES_PREFIX, retireFormat1 } from './format-1-records.ts';
@@ -52,7 +59,7 @@ export async function migrateStore(options: MigrationOptions): Promise<void> {
   const backup = await validateAndBackUp(options);
   const revocations = await convertAll(records, addRevoked);
   const put = { type: 'put', key: TRUST_KEY, value: encodeRecord(trust), lease: 0n } as const;
-  if (!(await records.commit({ compares: [unchanged(read)], steps: [put] }))) return migrateStore(options);
+  if (!(await records.commit({ compares: [compareUnchanged(read)], steps: [put] }))) return migrateStore(options);
   await convertAll(records, retireFormat1);
   options.log.info(EVENT.storeMigrated, { from: 1, to: STORE_FORMAT, backup, revocations });
 }
@@ -90,7 +97,7 @@ async function convertAll(records: RegistryStore, convert: RecordConversion): Pr
     if (changes.length === 0) return converted;
     while (changes.length > 0) {
       const batch = changes.splice(0, BATCH);
-      const steps: PlanStep[] = batch.map(({ step }) => step);
+      const steps: TransactionStep[] = batch.map(({ step }) => step);
       if (await records.commit({ compares: batch.map(({ compare }) => compare), steps })) converted += batch.length;
     }
   }

@@ -1,11 +1,11 @@
 import { OperatingError } from '@xylem/service';
 import { checkStoreFormat, FORMAT_KEY, STORE_FORMAT, StoreFormatError } from '@xylem/store';
-import { unchanged } from '@xylem/trust/pki';
-import type { Read } from '@xylem/trust/pki';
+import { compareUnchanged } from '@xylem/trust/pki';
+import type { VersionedRecord } from '@xylem/trust/pki';
 import type { RegistryStore } from '../state/registry-store.ts';
 
 /** Reads the store's format stamp, if it has one. Rejects with an OperatingError when this release cannot use the store. */
-export async function readStamp(store: RegistryStore, storeName: string): Promise<Read<number>> {
+export async function readStamp(store: RegistryStore, storeName: string): Promise<VersionedRecord<number>> {
   const read = await store.read(FORMAT_KEY, (text) => text);
   try {
     return { ...read, record: checkStoreFormat(read.record, storeName) };
@@ -19,5 +19,5 @@ export async function writeStamp(store: RegistryStore, storeName: string): Promi
   const stamp = await readStamp(store, storeName);
   if (stamp.record === STORE_FORMAT) return;
   const put = { type: 'put', key: FORMAT_KEY, value: String(STORE_FORMAT), lease: 0n } as const;
-  if (!(await store.commit({ compares: [unchanged(stamp)], steps: [put] }))) await writeStamp(store, storeName);
+  if (!(await store.commit({ compares: [compareUnchanged(stamp)], steps: [put] }))) await writeStamp(store, storeName);
 }

@@ -1,5 +1,5 @@
 import { LOGINS_PREFIX } from '@xylem/trust/pki';
-import type { Follower } from '@xylem/trust/pki';
+import type { CertificateHolder } from '@xylem/trust/pki';
 import * as z from 'zod';
 import type { RegistryStore } from './registry-store.ts';
 
@@ -44,7 +44,7 @@ export class LoginStore {
   }
 
   /** Returns the logins of all users. Rejects with a StoreDownError. */
-  async all(): Promise<readonly Follower[]> {
+  async all(): Promise<readonly CertificateHolder[]> {
     const reads = await this.#store.list(LOGINS_PREFIX, decode);
     return reads.flatMap(({ key, record }) => {
       const [user = ''] = key.slice(LOGINS_PREFIX.length).split('/');

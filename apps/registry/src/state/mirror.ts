@@ -1,5 +1,5 @@
-import { messageOf } from '@xylem/base';
-import type { KeyValue, StoreNews } from '@xylem/store/types';
+import { errorMessage } from '@xylem/base';
+import type { KeyValue, StoreNotification } from '@xylem/store/types';
 
 export interface StoreMirrorDeps {
   /** Lists all records, together with the store revision of the listing. */
@@ -73,7 +73,7 @@ export class StoreMirror {
   }
 
   /** Applies an event from the store watch. */
-  handleWatchEvent(event: StoreNews): void {
+  handleWatchEvent(event: StoreNotification): void {
     if (this.#closed || !('watch' in event) || event.watch !== this.#watch) return;
     switch (event.type) {
       case 'watchOpened':
@@ -112,7 +112,7 @@ export class StoreMirror {
       this.#deps.openWatch(this.#watch, revision + 1n);
       this.#notify();
     } catch (error) {
-      this.#scheduleReload(messageOf(error));
+      this.#scheduleReload(errorMessage(error));
     }
   }
 

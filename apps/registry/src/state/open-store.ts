@@ -1,9 +1,14 @@
-import { messageOf } from '@xylem/base';
+import { errorMessage } from '@xylem/base';
 import { readTextFile } from '@xylem/trust/pki';
 import { OperatingError } from '@xylem/service';
-import { openEmbeddedStore, openEtcdStore, openToStrangers, takeOverEmbeddedStore } from '@xylem/store';
+import {
+  openEmbeddedStore,
+  openEtcdStore,
+  findUnauthenticatedEndpoints,
+  migrateEmbeddedStoreToEtcd,
+} from '@xylem/store';
 import type { EtcdTls, RecordStore } from '@xylem/store';
-import { dataDirOf } from '../config.ts';
+import { getRegistryDataDir } from '../config.ts';
 import type { RegistrySettings } from '../config.ts';
 
 type EtcdSettings = Extract<RegistrySettings['store'], { readonly kind: 'etcd' }>;
@@ -16,8 +21,8 @@ export async function openStore(settings: RegistrySettings): Promise<RecordStore
   const { store } = settings;
   if (store.kind === 'embedded') return openEmbeddedStore({ dataDir: store.dataDir });
   const etcd = await loadEtcdOptions(store);
-  await takeOverEmbeddedStore(dataDirOf(settings), etcd).catch((error: unknown) => {
-    throw new OperatingError(`store: ${messageOf(error)}`, { cause: error });
+  await migrateEmbeddedStoreToEtcd(getRegistryDataDir(settings), etcd).catch((error: unknown) => {
+    throw new OperatingError(`store: ${errorMessage(error)}`, { cause: error });
   });
   return openEtcdStore(etcd);
 }
@@ -27,7 +32,7 @@ export async function loadEtcdOptions(store: EtcdSettings): Promise<Parameters<t
   const { endpoints, tls } = store;
   const etcd = { endpoints, tls: tls && readTls(tls) };
   if (!store.anyEtcdClientBecomesAdministrator) {
-    const unguarded = await openToStrangers(etcd);
+    const unguarded = await findUnauthenticatedEndpoints(etcd);
     if (unguarded.length > 0) {
       throw new OperatingError(
         `store.endpoints: etcd at ${unguarded.join(', ')} accepts clients without a certificate, so any client could become an ` +

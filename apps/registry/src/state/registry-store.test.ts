@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { IDENTITIES_PREFIX, decodeIdentity, encodeRecord, identityKey } from '@xylem/trust/pki';
-import type { IdentityRecord, Read } from '@xylem/trust/pki';
+import type { IdentityRecord, VersionedRecord } from '@xylem/trust/pki';
 import { startEtcd } from '@xylem/testkit';
 import { STORES, connectToEtcd } from '../testing/world.ts';
 import { openRegistryStore, RecordError, StoreDownError } from './registry-store.ts';
@@ -27,14 +27,14 @@ function record(identity: string, change: Partial<IdentityRecord> = {}): Identit
   };
 }
 
-function write(store: RegistryStore, before: Read<unknown>, value: IdentityRecord): Promise<boolean> {
+function write(store: RegistryStore, before: VersionedRecord<unknown>, value: IdentityRecord): Promise<boolean> {
   return store.commit({
     compares: [{ key: before.key, modRevision: before.modRevision }],
     steps: [{ type: 'put', key: before.key, value: encodeRecord(value), lease: 0n }],
   });
 }
 
-function read(store: RegistryStore, identity: string): Promise<Read<IdentityRecord>> {
+function read(store: RegistryStore, identity: string): Promise<VersionedRecord<IdentityRecord>> {
   return store.read(identityKey(identity), decodeIdentity);
 }
 

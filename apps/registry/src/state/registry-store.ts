@@ -1,6 +1,6 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { AUTHORITY_PREFIX, AUTHORITY_PREFIX_END, endOfPrefix } from '@xylem/trust/pki';
-import type { Plan, PlanStep, Read } from '@xylem/trust/pki';
+import type { TransactionPlan, TransactionStep, VersionedRecord } from '@xylem/trust/pki';
 import type { KeyValue, StoreOperation, StoreResult, TxnStep } from '@xylem/store/types';
 import type { RecordStore, StoreClient } from '@xylem/store';
 import { StoreMirror } from './mirror.ts';
@@ -32,16 +32,16 @@ export type RecordDecoder<Record> = (text: string) => Record | undefined;
  */
 export interface RegistryStore {
   /** Reads one record. Rejects with a StoreDownError, or with a RecordError if the value is invalid. */
-  read<Record>(key: string, decode: RecordDecoder<Record>): Promise<Read<Record>>;
+  read<Record>(key: string, decode: RecordDecoder<Record>): Promise<VersionedRecord<Record>>;
   /** Returns the records under a prefix that ends in `/`, in key order. Invalid records are skipped. */
-  list<Record>(prefix: string, decode: RecordDecoder<Record>): Promise<readonly Read<Record>[]>;
+  list<Record>(prefix: string, decode: RecordDecoder<Record>): Promise<readonly VersionedRecord<Record>[]>;
   /** Iterates over the keys under a prefix that sort after `prefix + after`, reading from the store on demand. */
   scan(prefix: string, after: string): AsyncIterable<KeyValue>;
   /**
    * Commits a transaction. Resolves with false if a compared key has changed, in which case the caller should read
    * again. Rejects with a StoreDownError if the outcome cannot be determined.
    */
-  commit(plan: Plan): Promise<boolean>;
+  commit(plan: TransactionPlan): Promise<boolean>;
   /** A watched copy that may lag slightly. Use it for data pushed to clients, never as the basis of a write. */
   readonly mirror: StoreMirror;
   /** Cancels the watch and all operations. Safe to call more than once. */
@@ -82,7 +82,7 @@ class Store implements RegistryStore {
     });
   }
 
-  async read<Record>(key: string, decode: RecordDecoder<Record>): Promise<Read<Record>> {
+  async read<Record>(key: string, decode: RecordDecoder<Record>): Promise<VersionedRecord<Record>> {
     const found = await this.#get(key);
     if (found === undefined) return { key, record: undefined, modRevision: 0n, lease: 0n };
     const record = decode(found.value);
@@ -90,7 +90,7 @@ class Store implements RegistryStore {
     return { key, record, modRevision: found.modRevision, lease: found.lease };
   }
 
-  async list<Record>(prefix: string, decode: RecordDecoder<Record>): Promise<readonly Read<Record>[]> {
+  async list<Record>(prefix: string, decode: RecordDecoder<Record>): Promise<readonly VersionedRecord<Record>[]> {
     const { kvs } = await this.#listRange(prefix, endOfPrefix(prefix));
     return kvs.flatMap(({ key, value, modRevision, lease }) => {
       const record = decode(value);
@@ -102,7 +102,7 @@ class Store implements RegistryStore {
     for await (const { kvs } of this.#pages(`${prefix}${after}\0`, endOfPrefix(prefix))) yield* kvs;
   }
 
-  async commit(plan: Plan): Promise<boolean> {
+  async commit(plan: TransactionPlan): Promise<boolean> {
     const success: TxnStep[] = [];
     for (const step of plan.steps) success.push(await this.#step(step));
     const compares = plan.compares.map(({ key, modRevision }) => ({
@@ -141,7 +141,7 @@ class Store implements RegistryStore {
     return true;
   }
 
-  async #step(step: PlanStep): Promise<TxnStep> {
+  async #step(step: TransactionStep): Promise<TxnStep> {
     switch (step.type) {
       case 'delete':
       case 'put':

@@ -1,8 +1,8 @@
-import type { RefusalCode } from '@xylem/trust/pki';
+import type { EnrolmentRejectionCode } from '@xylem/trust/pki';
 
 /** Error codes of the admin API and the enrolment API. See "Enrolment" in docs/reference/protocol.md. */
 export type RegistryErrorCode =
-  | RefusalCode
+  | EnrolmentRejectionCode
   | 'certificate-refused'
   | 'unavailable'
   | 'behind'

@@ -2,8 +2,8 @@ import assert from 'node:assert/strict';
 import { join } from 'node:path';
 import type { TestContext } from 'node:test';
 import { GrpcChannel } from '@xylem/grpc';
-import { joinByToken, parseJoinToken, readIdentityFolder, memoryTlsSource } from '@xylem/trust/pki';
-import type { EnrolmentAddress, JoinAs, JoinToken, StoredIdentity } from '@xylem/trust/pki';
+import { joinByToken, parseJoinToken, readIdentityDirectory, memoryTlsSource } from '@xylem/trust/pki';
+import type { EnrolmentAddress, JoinIdentity, JoinToken, StoredIdentity } from '@xylem/trust/pki';
 import type { JoinTokenOptions } from '../ca/join-tokens.ts';
 import { createTempDir } from './world.ts';
 import type { TestRegistry } from './world.ts';
@@ -31,7 +31,7 @@ export async function enrol(
   t: TestContext,
   registry: TestRegistry,
   token: JoinToken,
-  as: JoinAs = { role: 'agent', name: 'a1' },
+  as: JoinIdentity = { role: 'agent', name: 'a1' },
 ): Promise<EnrolmentResult> {
   const directory = join(await createTempDir(t), 'identity');
   const stored = await joinByToken({
@@ -46,7 +46,7 @@ export async function enrol(
 
 /** Opens a channel with the administrator credentials in a registry's data directory. It is closed after the test. */
 export function adminChannel(t: TestContext, registry: TestRegistry, dataDir: string): GrpcChannel {
-  const { material } = readIdentityFolder(join(dataDir, 'admin'));
+  const { material } = readIdentityDirectory(join(dataDir, 'admin'));
   const channel = new GrpcChannel({
     address: `127.0.0.1:${registry.port}`,
     tls: memoryTlsSource(material),

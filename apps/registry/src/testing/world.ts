@@ -2,7 +2,7 @@ import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { TestContext } from 'node:test';
-import { CertificateIssuer, makeRoot, memoryTlsSource } from '@xylem/trust/pki';
+import { CertificateIssuer, createRootCa, memoryTlsSource } from '@xylem/trust/pki';
 import type { Identity, RootKey, TlsSource } from '@xylem/trust/pki';
 import { startTelemetry } from '@xylem/service';
 import type { Telemetry } from '@xylem/service';
@@ -121,7 +121,7 @@ function collect(id: string, lines: string[]): Promise<Telemetry> {
 }
 
 export async function createRegistryFixture(): Promise<RegistryFixture> {
-  return new RegistryFixture(await makeRoot(DOMAIN));
+  return new RegistryFixture(await createRootCa(DOMAIN));
 }
 
 /** Creates a temporary directory that is removed after the test. */

@@ -2,14 +2,14 @@ import { parsePort, unescapeUserName } from '@xylem/base';
 import type { Target } from '@xylem/base';
 import {
   readCanonicalPolicy,
-  decide,
-  decideSomePort,
-  denialText,
+  evaluatePolicy,
+  evaluatePolicyForAnyPort,
+  formatDenial,
   isAdmin,
-  isOpenWay,
+  permitsConnection,
   mayPublish,
 } from '@xylem/trust/policy';
-import type { DialQuestion, Policy } from '@xylem/trust/policy';
+import type { PolicyQuery, Policy } from '@xylem/trust/policy';
 import type { registry as wire } from '@xylem/wire/registry';
 
 /** Name prefix of a registry's built-in administrator, as in `admin@r1`. It is reserved and appears in no policy. */
@@ -106,13 +106,17 @@ export class DialAuthorizer {
     const question = this.#questionOf(dial);
     // Only the root proxy with the tunnel can resolve the port. It checks the policy again afterwards.
     const isLater = dial.port === 0;
-    const decision = isLater ? decideSomePort(this.#policy, question) : decide(this.#policy, question);
-    return isOpenWay(decision, isLater || dial.isRecorded === true) ? undefined : denialText(decision, question);
+    const decision = isLater
+      ? evaluatePolicyForAnyPort(this.#policy, question)
+      : evaluatePolicy(this.#policy, question);
+    return permitsConnection(decision, isLater || dial.isRecorded === true)
+      ? undefined
+      : formatDenial(decision, question);
   }
 
   /** Reports whether the policy requires session recording for the target. */
   mustRecord(dial: DialAccessRequest): boolean {
-    return decide(this.#policy, this.#questionOf(dial)).recordedBy !== undefined;
+    return evaluatePolicy(this.#policy, this.#questionOf(dial)).recordedBy !== undefined;
   }
 
   /** Reports whether the user may reach the target, with or without recording. */
@@ -137,7 +141,7 @@ export class DialAuthorizer {
     return mayPublish(this.#policy, this.#questionOf(dial), parsePort(dial.at) ?? dial.at);
   }
 
-  #questionOf({ user, leaf, node, port }: DialAccessRequest): DialQuestion {
+  #questionOf({ user, leaf, node, port }: DialAccessRequest): PolicyQuery {
     return { user, groups: this.#groups.get(user) ?? [], leaf, node, port };
   }
 }

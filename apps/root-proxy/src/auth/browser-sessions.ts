@@ -1,7 +1,7 @@
 import { createPublicKey, randomBytes, verify } from 'node:crypto';
 import type { IncomingMessage } from 'node:http';
 import type { registry as wire } from '@xylem/wire/registry';
-import { Seal } from '@xylem/trust/tokens';
+import { CookieCipher } from '@xylem/trust/tokens';
 import { readBearerToken, splitCookies } from './cookies.ts';
 
 /** Proof from a browser that it has signed in on another root proxy. */
@@ -22,8 +22,8 @@ const ANSWER_MS = 30_000;
  */
 export class BrowserSessions {
   readonly #proxy: string;
-  readonly #own = new Seal(randomBytes(32));
-  #shared: { readonly page: string; readonly keySet: string; readonly seal: Seal } | undefined;
+  readonly #own = new CookieCipher(randomBytes(32));
+  #shared: { readonly page: string; readonly keySet: string; readonly seal: CookieCipher } | undefined;
 
   constructor(proxy: string) {
     this.#proxy = proxy;
@@ -31,7 +31,7 @@ export class BrowserSessions {
 
   /** Installs the keys received from a registry. */
   updateKeys(keys: wire.BrowserKeys | undefined): void {
-    this.#shared = keys && { page: keys.page, keySet: keys.keySet, seal: new Seal(keys.sealingKey) };
+    this.#shared = keys && { page: keys.page, keySet: keys.keySet, seal: new CookieCipher(keys.sealingKey) };
   }
 
   /** The host:port of the web UI, or empty until a registry has sent it. */
@@ -45,18 +45,18 @@ export class BrowserSessions {
   }
 
   /** The seal that all root proxies share, or undefined until a registry has sent its key. */
-  get seal(): Seal | undefined {
+  get seal(): CookieCipher | undefined {
     return this.#shared?.seal;
   }
 
   /** Returns the cookie value for an access token. */
   cookieFor(token: string): string {
-    return this.#own.close(token, 'cookie');
+    return this.#own.encrypt(token, 'cookie');
   }
 
   /** Returns the access token of a request, from its Authorization header or its session cookie. */
   readToken(headers: IncomingMessage['headers']): string | undefined {
-    return readBearerToken(headers) ?? this.#own.open(splitCookies(headers).own, 'cookie');
+    return readBearerToken(headers) ?? this.#own.decrypt(splitCookies(headers).own, 'cookie');
   }
 
   /**
@@ -65,11 +65,11 @@ export class BrowserSessions {
    * @param key Base64 SubjectPublicKeyInfo of a P-256 key, or empty if the browser has none.
    */
   passFor(token: string, key: string): string {
-    return key === '' ? '' : (this.#shared?.seal.close(`${key} ${token}`, 'pass') ?? '');
+    return key === '' ? '' : (this.#shared?.seal.encrypt(`${key} ${token}`, 'pass') ?? '');
   }
 
   challenge(): string {
-    return this.#own.close(String(Date.now()), 'challenge');
+    return this.#own.encrypt(String(Date.now()), 'challenge');
   }
 
   /** Verifies the proof and returns the browser's access token and key, or undefined if it is invalid. */
@@ -78,8 +78,8 @@ export class BrowserSessions {
     pass,
     signature,
   }: BrowserKeyProof): { readonly token: string; readonly key: string } | undefined {
-    const madeAt = Number(this.#own.open(challenge, 'challenge') ?? 0);
-    const [key = '', token = ''] = this.#shared?.seal.open(pass, 'pass')?.split(' ') ?? [];
+    const madeAt = Number(this.#own.decrypt(challenge, 'challenge') ?? 0);
+    const [key = '', token = ''] = this.#shared?.seal.decrypt(pass, 'pass')?.split(' ') ?? [];
     if (Date.now() - madeAt > ANSWER_MS || token === '') return undefined;
     const text = Buffer.from(`xylem-browser\n${this.#proxy}\n${challenge}`);
     return isSigned(text, key, signature) ? { token, key } : undefined;

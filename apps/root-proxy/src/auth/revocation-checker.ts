@@ -1,6 +1,6 @@
-import { plainText, printable } from '@xylem/base';
+import { toPrintableAscii, escapeUnprintable } from '@xylem/base';
 import type { AuditLog } from '@xylem/trust/audit';
-import { Revocations, BACKDATE_MS } from '@xylem/trust/pki';
+import { RevocationSet, BACKDATE_MS } from '@xylem/trust/pki';
 import type { RevocationRecord } from '@xylem/trust/pki';
 import type { StreamPeer } from '@xylem/connection';
 import type { registry as wire } from '@xylem/wire/registry';
@@ -9,7 +9,7 @@ export type RevocationSubject = Pick<StreamPeer, 'uris' | 'notBeforeMs' | 'addre
 
 /** Checks identities against the latest revocation list, which is retained while no registry is reachable. */
 export class RevocationChecker {
-  readonly #revocations = new Revocations();
+  readonly #revocations = new RevocationSet();
   readonly #self: string;
   readonly #prefix: string;
   readonly #audit: Pick<AuditLog, 'record'>;
@@ -25,7 +25,7 @@ export class RevocationChecker {
     const records = revocations.map(({ identity, beforeMs, reason }) => ({
       identity,
       beforeMs: Number(beforeMs),
-      reason: printable(reason.slice(0, MAX_REASON)),
+      reason: escapeUnprintable(reason.slice(0, MAX_REASON)),
     }));
     return this.#revocations.replace(revision, records);
   }
@@ -69,7 +69,7 @@ export class RevocationChecker {
 
 export function formatRevocationMessage({ identity, reason }: RevocationRecord): string {
   // The text is also sent in HTTP headers, which take ASCII only.
-  return reason === '' ? `${identity} was revoked` : `${identity} was revoked: ${plainText(reason)}`;
+  return reason === '' ? `${identity} was revoked` : `${identity} was revoked: ${toPrintableAscii(reason)}`;
 }
 
 const MAX_REASON = 128;

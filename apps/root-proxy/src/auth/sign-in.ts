@@ -1,7 +1,7 @@
 import { randomBytes } from 'node:crypto';
-import { LOGIN_PATH, LOGOUT_PATH, loginNonce, PASSKEY_PATH, SignOn } from '@xylem/trust/tokens';
-import { makePrivateKey, requestedKeyFingerprint, requestFor } from '@xylem/trust/pki';
-import type { WaysIn } from '@xylem/trust/pki';
+import { LOGIN_PATH, LOGOUT_PATH, loginNonce, PASSKEY_PATH, SingleSignOnFlow } from '@xylem/trust/tokens';
+import { generatePrivateKey, csrKeyFingerprint, createCsr } from '@xylem/trust/pki';
+import type { LoginMethods } from '@xylem/trust/pki';
 import type { registry as wire } from '@xylem/wire/registry';
 import * as z from 'zod';
 import { now } from '../clock.ts';
@@ -39,7 +39,7 @@ export interface SignInFailure {
 
 /** A single sign-on attempt that is waiting for the OpenID provider's redirect. */
 interface Leaving {
-  readonly signOn: SignOn;
+  readonly signOn: SingleSignOnFlow;
   readonly salt: string;
   /** A PKCS #10 request for a throwaway key. Browsers use only the access token. */
   readonly request: string;
@@ -70,9 +70,9 @@ export class WebSignIn {
   }
 
   /** Fetches the available sign-in methods from the registry. */
-  async ways(): Promise<WaysIn> {
+  async ways(): Promise<LoginMethods> {
     const { body } = await this.#deps.logIn({ path: LOGIN_PATH, body: '', address: '' });
-    return JSON.parse(body) as WaysIn;
+    return JSON.parse(body) as LoginMethods;
   }
 
   async withPassword(user: string, password: string, from: SignInClient): Promise<SignInSuccess | SignInFailure> {
@@ -93,11 +93,16 @@ export class WebSignIn {
     const { oidc: ways } = await this.ways();
     if (ways === undefined) return undefined;
     const [request, salt] = [newRequest(), randomBytes(SECRET_BYTES).toString('base64url')];
-    const nonce = loginNonce(await requestedKeyFingerprint(request), salt);
+    const nonce = loginNonce(await csrKeyFingerprint(request), salt);
     const code = randomBytes(SECRET_BYTES).toString('base64url');
-    const signOn = await SignOn.start({ ways, nonce, redirect, state: `${this.#deps.proxy}.${code}` }).catch(() => {
-      throw new HttpStatusError(503, 'The OpenID provider is not responding. Sign in another way, or try again later.');
-    });
+    const signOn = await SingleSignOnFlow.start({ ways, nonce, redirect, state: `${this.#deps.proxy}.${code}` }).catch(
+      () => {
+        throw new HttpStatusError(
+          503,
+          'The OpenID provider is not responding. Sign in another way, or try again later.',
+        );
+      },
+    );
     this.#leaving.add(network, code, { signOn, salt, request });
     return signOn.address;
   }
@@ -175,7 +180,7 @@ class Waiting<Value> {
 }
 
 function newRequest(): string {
-  return requestFor(makePrivateKey()).request;
+  return createCsr(generatePrivateKey()).request;
 }
 
 /** Returns the code that follows the root proxy's name. */

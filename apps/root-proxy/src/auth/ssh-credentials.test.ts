@@ -3,8 +3,8 @@ import { createPublicKey } from 'node:crypto';
 import { once } from 'node:events';
 import { duplexPair } from 'node:stream';
 import { test } from 'node:test';
-import { Connection, SocketSide } from '@xylem/connection';
-import { SshNodeAuthority, CertificateIssuer, makeRoot, signHostKey } from '@xylem/trust/pki';
+import { Connection, SocketEndpoint } from '@xylem/connection';
+import { SshNodeAuthority, CertificateIssuer, createRootCa, signHostKey } from '@xylem/trust/pki';
 import { SshCredentialProvider } from './ssh-credentials.ts';
 
 const DOMAIN = 'xylem.internal';
@@ -31,7 +31,7 @@ test('a login has a key of its own, and the certificate of a registry for it', a
 });
 
 test('the host key is told before the server speaks, and a connection without one is reset', async () => {
-  const authority = new CertificateIssuer({ domain: DOMAIN, root: await makeRoot(DOMAIN) });
+  const authority = new CertificateIssuer({ domain: DOMAIN, root: await createRootCa(DOMAIN) });
   const { ca, cert, key } = await authority.issue({ kind: 'agent', leaf: 'berlin', agent: 'a1' }, 60_000);
   const logins = new SshCredentialProvider({
     domain: DOMAIN,
@@ -43,8 +43,8 @@ test('the host key is told before the server speaks, and a connection without on
     const [[user, ssh], [node, server]] = [duplexPair(), duplexPair()];
     const told: string[] = [];
     const take = (hostKey: Buffer): void => void told.push(hostKey.toString());
-    const nodeSide = logins.server(new SocketSide(node), { who: undefined, signature }, TARGET, take);
-    const connection = new Connection(new SocketSide(user), nodeSide);
+    const nodeSide = logins.server(new SocketEndpoint(node), { who: undefined, signature }, TARGET, take);
+    const connection = new Connection(new SocketEndpoint(user), nodeSide);
     server.write(first);
     return { ssh, told, connection };
   };

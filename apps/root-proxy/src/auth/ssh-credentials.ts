@@ -1,8 +1,8 @@
 import { generateKeyPairSync } from 'node:crypto';
 import type { KeyObject } from 'node:crypto';
 import type { Target } from '@xylem/base';
-import { HeadedSide } from '@xylem/connection';
-import type { Side } from '@xylem/connection';
+import { PreambleEndpoint } from '@xylem/connection';
+import type { Endpoint } from '@xylem/connection';
 import { verifyHostKey } from '@xylem/trust/pki';
 import type { carry } from '@xylem/wire';
 import type { registry as wire } from '@xylem/wire/registry';
@@ -53,9 +53,9 @@ export class SshCredentialProvider {
    *
    * @param take Called with the expected host key before any data from the server is delivered.
    */
-  server(node: Side, { signature }: carry.UserRequest, target: Target, take: (hostKey: Buffer) => void): Side {
+  server(node: Endpoint, { signature }: carry.UserRequest, target: Target, take: (hostKey: Buffer) => void): Endpoint {
     const { domain, trust } = this.#deps;
-    return new HeadedSide(node, (message) => {
+    return new PreambleEndpoint(node, (message) => {
       const dial = { ...target, nonce: signature?.nonce ?? new Uint8Array() };
       const key = verifyHostKey(message, trust(), domain, dial);
       if (typeof key === 'string') return key;

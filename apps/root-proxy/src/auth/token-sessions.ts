@@ -1,9 +1,9 @@
 import { generateKeyPairSync } from 'node:crypto';
 import { status as Status } from '@grpc/grpc-js';
 import { StatusError } from '@xylem/grpc';
-import { isUnsigned, publishedLogin, signDial, StatementVerifier, unsignedDial } from '@xylem/trust/tokens';
-import type { VerifierOptions, WantedDial } from '@xylem/trust/tokens';
-import { addressOf } from '@xylem/base';
+import { isUnsigned, publicationLoginId, signDial, StatementVerifier, unsignedDial } from '@xylem/trust/tokens';
+import type { VerifierOptions, SignedDialFields } from '@xylem/trust/tokens';
+import { formatTarget } from '@xylem/base';
 import type { carry } from '@xylem/wire';
 import type { registry as wire } from '@xylem/wire/registry';
 import { StatementCache } from './statement-cache.ts';
@@ -31,14 +31,14 @@ export interface AuthenticatedUser {
   /** Signed identity assertion for a web app, or empty if no app is being accessed. */
   readonly assertion: string;
   /** Creates the credentials for one immediate dial. */
-  readonly ask: (target: Pick<WantedDial, 'port'>) => carry.UserRequest;
+  readonly ask: (target: Pick<SignedDialFields, 'port'>) => carry.UserRequest;
   /**
    * Creates credentials for a later dial, after checking the token again. Resolves to a failure if that check fails.
    */
   readonly reauthorize: ReauthorizeDial;
 }
 
-export type ReauthorizeDial = (target: Omit<WantedDial, 'user'>) => Promise<carry.UserRequest | TokenAuthFailure>;
+export type ReauthorizeDial = (target: Omit<SignedDialFields, 'user'>) => Promise<carry.UserRequest | TokenAuthFailure>;
 
 export interface TokenAuthFailure {
   readonly kind: 'refused';
@@ -50,7 +50,7 @@ export interface TokenAuthFailure {
   readonly detail: string;
 }
 
-export interface AuthorizedPublishedDial extends WantedDial {
+export interface AuthorizedPublishedDial extends SignedDialFields {
   readonly login: string;
   readonly userRequest: carry.UserRequest;
   readonly reauthorize: ReauthorizeDial;
@@ -119,17 +119,17 @@ export class TokenSessions {
   /** Authorises a dial to a published target. Rejects if no registry allows it. */
   async visit({ at, user, leaf, node, port }: PublishedDial): Promise<AuthorizedPublishedDial> {
     const dial = { user, leaf, node, port };
-    const ask = async (target: Omit<WantedDial, 'user'>): Promise<carry.UserRequest> => {
+    const ask = async (target: Omit<SignedDialFields, 'user'>): Promise<carry.UserRequest> => {
       // The cache key includes the target, because what is published at an address can change at any time.
-      const kept = await this.#statements.obtain(`  ${at} ${user} ${addressOf(dial)}`, SESSION_IDLE_MS);
+      const kept = await this.#statements.obtain(`  ${at} ${user} ${formatTarget(dial)}`, SESSION_IDLE_MS);
       return this.#ask(kept.trim(), target);
     };
     const reauthorize: ReauthorizeDial = (target) =>
       ask(target).catch((error: unknown) => refused('unavailable', String(error)));
-    return { ...dial, login: publishedLogin(at), userRequest: await ask(dial), reauthorize };
+    return { ...dial, login: publicationLoginId(at), userRequest: await ask(dial), reauthorize };
   }
 
-  #ask(session: string, { port }: Pick<WantedDial, 'port'>): carry.UserRequest {
+  #ask(session: string, { port }: Pick<SignedDialFields, 'port'>): carry.UserRequest {
     return { who: { $case: 'session', value: session }, signature: unsignedDial(this.#deps.proxy, port) };
   }
 
@@ -137,7 +137,7 @@ export class TokenSessions {
    * Returns the credentials to send to the next hop. An agent trusts this proxy's own lane, so only dials to a peer
    * are signed.
    */
-  requestFor(userRequest: carry.UserRequest, dial: WantedDial, nextHop: 'tunnel' | 'peer'): carry.UserRequest {
+  requestFor(userRequest: carry.UserRequest, dial: SignedDialFields, nextHop: 'tunnel' | 'peer'): carry.UserRequest {
     const { signature } = userRequest;
     if (signature === undefined || !isUnsigned(signature)) return userRequest;
     if (nextHop === 'tunnel') return userRequest;

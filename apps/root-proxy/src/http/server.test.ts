@@ -6,7 +6,7 @@ import { promisify } from 'node:util';
 import { createServer } from 'node:net';
 import type { Server, Socket } from 'node:net';
 import { after, before, beforeEach, test } from 'node:test';
-import { bind, farAddressOf } from '@xylem/net';
+import { bindServer, formatRemoteAddress } from '@xylem/net';
 import { extractHost } from '../net/listen.ts';
 import { peek } from '../net/peek.ts';
 import { Credentials } from '../testing/credentials.ts';
@@ -46,7 +46,7 @@ before(async () => {
     headTimeoutMs: 400,
   });
   tcp = createServer({ allowHalfOpen: true }, (socket) => void serve(socket));
-  port = await bind(tcp, '127.0.0.1:0', 'listen', () => undefined);
+  port = await bindServer(tcp, '127.0.0.1:0', 'listen', () => undefined);
 });
 beforeEach(() => {
   for (const { rawSocket } of requests.splice(0)) rawSocket.destroy();
@@ -61,7 +61,7 @@ async function serve(socket: Socket): Promise<void> {
   const look = (bytes: Buffer) => ({ kind: 'seen', value: bytes[0] === 0x16 ? 'tls' : 'plaintext' }) as const;
   const first = await peek(socket, { deadlineMs: 5_000, maxBytes: 1 }, look);
   if (first.kind === 'seen') {
-    server.accept({ socket, source: elsewhere ?? farAddressOf(socket), leave: () => undefined }, first.value);
+    server.accept({ socket, source: elsewhere ?? formatRemoteAddress(socket), leave: () => undefined }, first.value);
   }
 }
 

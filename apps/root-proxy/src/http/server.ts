@@ -4,11 +4,11 @@ import type { Socket } from 'node:net';
 import type { Duplex } from 'node:stream';
 import { createServer as createTlsServer } from 'node:tls';
 import type { Server as TlsServer, TlsOptions, TLSSocket } from 'node:tls';
-import { Gate } from '@xylem/base';
+import { PreAuthLimiter } from '@xylem/base';
 import type { Target } from '@xylem/base';
-import { Pacer, STARTS } from '@xylem/connection';
+import { FairScheduler, START_BUDGET } from '@xylem/connection';
 import type { TlsSource } from '@xylem/trust/pki';
-import { connectionKey, farAddressOf } from '@xylem/net';
+import { connectionKey, formatRemoteAddress } from '@xylem/net';
 import { clientNetworkKey, extractHost, isLoopback } from '../net/listen.ts';
 import { peek } from '../net/peek.ts';
 import type { PeekLimits } from '../net/peek.ts';
@@ -85,9 +85,9 @@ export class ProxyHttpServer {
   readonly #waiting = new Map<string, WaitingClient>();
   /** Client address of each connection that has made a web request. */
   readonly #browsers = new WeakMap<Duplex, string>();
-  readonly #places = new Gate(MAX_BROWSERS);
+  readonly #places = new PreAuthLimiter(MAX_BROWSERS);
   readonly #unanswered = new WeakMap<Duplex, number>();
-  readonly #starts = new Pacer(STARTS);
+  readonly #starts = new FairScheduler(START_BUDGET);
 
   constructor(options: ProxyHttpServerOptions) {
     this.#options = options;
@@ -231,7 +231,7 @@ export class ProxyHttpServer {
     this.#browsers.set(socket, client.source);
     socket.once(
       'close',
-      this.#places.enter(clientNetworkKey(client.source), () => socket.destroy()),
+      this.#places.acquire(clientNetworkKey(client.source), () => socket.destroy()),
     );
     return client.source;
   }
@@ -252,7 +252,7 @@ export class ProxyHttpServer {
   }
 
   #handshakeFailed(error: Error, socket: TLSSocket): void {
-    const source = this.#waiting.get(connectionKey(socket))?.source ?? farAddressOf(socket);
+    const source = this.#waiting.get(connectionKey(socket))?.source ?? formatRemoteAddress(socket);
     this.#options.onRefused(source, 'handshake', error.message);
     socket.destroy();
   }

@@ -1,8 +1,8 @@
-import { Pacer, STARTS, LANE_PROTOCOL } from '@xylem/connection';
-import { destinationOf } from '@xylem/control';
+import { FairScheduler, START_BUDGET, LANE_PROTOCOL } from '@xylem/connection';
+import { routeByServerName } from '@xylem/control';
 import { MAX_CLIENT_HELLO_BYTES, peekClientHello } from '@xylem/net';
 import type { ClientHello } from '@xylem/net';
-import type { ProxyId, Gate } from '@xylem/base';
+import type { ProxyId, PreAuthLimiter } from '@xylem/base';
 import type { MtlsAcceptor } from './mtls-acceptor.ts';
 import type { ProxyHttpServer } from '../http/server.ts';
 import type { EnrolmentRelay } from '../peers/enrolment-relay.ts';
@@ -23,7 +23,7 @@ export interface PublicPortDemuxDeps {
   /** Name of this root proxy. */
   readonly proxy: ProxyId;
   readonly domain: string;
-  readonly gate: Gate;
+  readonly gate: PreAuthLimiter;
   /** Networks of balancers that send the PROXY protocol. */
   readonly balancers: readonly string[];
   /** Serves gRPC connections and lanes from agents and users. */
@@ -69,7 +69,7 @@ type FirstBytes =
 export class PublicPortDemux {
   readonly #deps: PublicPortDemuxDeps;
   readonly #ports: TcpListener[] = [];
-  readonly #starts = new Pacer(STARTS);
+  readonly #starts = new FairScheduler(START_BUDGET);
 
   constructor(deps: PublicPortDemuxDeps) {
     this.#deps = deps;
@@ -119,7 +119,7 @@ export class PublicPortDemux {
     const { socket, source, leave } = arrival;
     const { proxy: self, domain, isMember, relays, handshakes } = this.#deps;
     if (hello.protocols.includes(ACME_PROTOCOL)) return this.#enrol(arrival);
-    const destination = destinationOf(hello.name, self, domain, isMember);
+    const destination = routeByServerName(hello.name, self, domain, isMember);
     switch (destination.kind) {
       case 'proxy':
         // Relaying can cost a handshake with the peer before the client has authenticated, so it is rate limited.

@@ -2,7 +2,7 @@ import { Socket } from 'node:net';
 import { isProxyId } from '@xylem/base';
 import type { ProxyId } from '@xylem/base';
 import { Lane, HTTP2_PROTOCOL, LANE_PROTOCOL, TlsServer } from '@xylem/connection';
-import type { Secured, StreamPeer } from '@xylem/connection';
+import type { SecuredConnection, StreamPeer } from '@xylem/connection';
 import type { GrpcServer } from '@xylem/grpc';
 import type { TlsSource } from '@xylem/trust/pki';
 import type { ProxyHttpServer } from '../http/server.ts';
@@ -49,7 +49,7 @@ export class MtlsAcceptor {
    */
   async accept(arrival: IncomingConnection, port: PortName, via?: ProxyId): Promise<void> {
     const { domain, servers, lanes, tunnelServer, peers, recorder } = this.#deps;
-    let secured: Secured;
+    let secured: SecuredConnection;
     try {
       secured = await this.#tls.accept(arrival.socket, arrival.source);
     } catch (cause) {
@@ -83,7 +83,9 @@ export class MtlsAcceptor {
   /** Ends the gRPC connections and lanes of these peers. Returns how many there were. */
   cut(matches: (peer: StreamPeer) => boolean, detail: string): number {
     const { servers, lanes } = this.#deps;
-    return servers.public.cut(matches, detail) + servers.peer.cut(matches, detail) + lanes.cut(matches, detail);
+    return (
+      servers.public.terminate(matches, detail) + servers.peer.terminate(matches, detail) + lanes.cut(matches, detail)
+    );
   }
 
   /** Closes all accepted connections immediately. */

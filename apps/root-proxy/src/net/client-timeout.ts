@@ -3,7 +3,7 @@
  * retransmits for 15 minutes, and Node cannot set TCP_USER_TIMEOUT. The socket table shows those retransmissions.
  */
 import type { Socket } from 'node:net';
-import { parseSocketRows, PeerTimeoutError, readSocketTable, tableAddress } from '@xylem/connection';
+import { parseSocketRows, PeerTimeoutError, readSocketTable, formatSocketTableAddress } from '@xylem/connection';
 import type { SocketRow } from '@xylem/connection';
 
 /** Default of `limits.clientTimeoutMs`. */
@@ -71,7 +71,7 @@ function rowOf(socket: Socket, rows: ReadonlyMap<number, readonly SocketRow[]>):
   const { remoteAddress, remotePort = 0 } = socket;
   const candidates = rows.get(remotePort);
   if (candidates === undefined || remoteAddress === undefined || socket.localAddress === undefined) return undefined;
-  const local = tableAddress(socket.localAddress, socket.localPort ?? 0);
-  const remote = tableAddress(remoteAddress, remotePort);
+  const local = formatSocketTableAddress(socket.localAddress, socket.localPort ?? 0);
+  const remote = formatSocketTableAddress(remoteAddress, remotePort);
   return candidates.find((row) => row.local === local && row.remote === remote);
 }

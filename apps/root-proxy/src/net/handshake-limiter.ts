@@ -1,5 +1,5 @@
 import type { Duplex } from 'node:stream';
-import { HandshakeAdmission } from '@xylem/control';
+import { HandshakeRateLimiter } from '@xylem/control';
 import { now } from '../clock.ts';
 import { clientNetworkKey } from './listen.ts';
 
@@ -33,7 +33,7 @@ interface Waiting {
  * round-robin, so a flood from one network delays only that network.
  */
 export class HandshakeLimiter {
-  readonly #admission: HandshakeAdmission;
+  readonly #admission: HandshakeRateLimiter;
   /** Queues by client network, in serving order. Each queue is oldest first. */
   readonly #waiting = new Map<string, Waiting[]>();
   readonly #load: (() => number) | undefined;
@@ -43,7 +43,7 @@ export class HandshakeLimiter {
 
   /** @param load Returns the process utilisation since the last call. If set, spare CPU time raises the rate. */
   constructor(handshakesPerSecond: number, load?: () => number) {
-    this.#admission = new HandshakeAdmission({ handshakesPerSecond, maxWaitMs: MAX_WAIT_MS }, now());
+    this.#admission = new HandshakeRateLimiter({ handshakesPerSecond, maxWaitMs: MAX_WAIT_MS }, now());
     this.#load = load;
   }
 

@@ -2,13 +2,13 @@ import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { connect, createServer } from 'node:net';
 import { test } from 'node:test';
-import { bind } from '@xylem/net';
+import { bindServer } from '@xylem/net';
 import { clientNetworkKey } from './listen.ts';
 
 test('a connection that cannot be accepted is told of, and the port goes on', async (t) => {
   const server = createServer((socket) => socket.end('hello'));
   const told: string[] = [];
-  const port = await bind(server, '127.0.0.1:0', 'tunnel.listen', (detail) => told.push(detail));
+  const port = await bindServer(server, '127.0.0.1:0', 'tunnel.listen', (detail) => told.push(detail));
   t.after(() => server.close());
   // What Node emits when accept() fails: without a listener it would end the process.
   server.emit('error', Object.assign(new Error('accept ENOBUFS'), { code: 'ENOBUFS', syscall: 'accept' }));
@@ -19,10 +19,10 @@ test('a connection that cannot be accepted is told of, and the port goes on', as
 
 test('a taken port is refused in one line that names the key and the remedy', async (t) => {
   const first = createServer();
-  const port = await bind(first, '127.0.0.1:0', 'tunnel.listen', () => undefined);
+  const port = await bindServer(first, '127.0.0.1:0', 'tunnel.listen', () => undefined);
   t.after(() => first.close());
   await assert.rejects(
-    bind(createServer(), `127.0.0.1:${port}`, 'tunnel.listen', () => undefined),
+    bindServer(createServer(), `127.0.0.1:${port}`, 'tunnel.listen', () => undefined),
     new RegExp(`^Error: tunnel\\.listen: 127\\.0\\.0\\.1:${port} is taken by another process`),
   );
 });

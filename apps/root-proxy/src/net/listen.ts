@@ -1,7 +1,7 @@
 import { createServer } from 'node:net';
 import type { Server } from 'node:net';
-import { bind, parseHostPort, formatHostPort } from '@xylem/net';
-import { addressGroup } from '@xylem/service';
+import { bindServer, parseHostPort, formatHostPort } from '@xylem/net';
+import { addressLimitKey } from '@xylem/service';
 
 /** Binds several servers to one port. The kernel distributes connections among them. */
 export async function bindAll(
@@ -15,12 +15,12 @@ export async function bindAll(
   if (isShared && wanted !== 0) {
     // Bind exclusively first, to detect another process of the same user that already shares the port.
     const alone = createServer();
-    await bind(alone, address, key, onAcceptFailed);
+    await bindServer(alone, address, key, onAcceptFailed);
     stopListening(alone);
   }
   let [at, port] = [address, wanted];
   for (const server of servers) {
-    port = await bind(server, at, key, onAcceptFailed, isShared);
+    port = await bindServer(server, at, key, onAcceptFailed, isShared);
     at = formatHostPort({ host, port });
   }
   return port;
@@ -38,7 +38,7 @@ export function extractHost(source: string): string {
 
 /** Returns the network key under which per-client limits count a `host:port` address. */
 export function clientNetworkKey(source: string): string {
-  return addressGroup(extractHost(source));
+  return addressLimitKey(extractHost(source));
 }
 
 /** 127.0.0.0/8, ::1, and the former in its IPv6-mapped form, as Node writes them. */

@@ -6,7 +6,7 @@ import { test } from 'node:test';
 import type { TestContext } from 'node:test';
 import { setImmediate } from 'node:timers/promises';
 import { RawClient } from '../testing/raw-client.ts';
-import { Gate } from '@xylem/base';
+import { PreAuthLimiter } from '@xylem/base';
 import { joinStreams, TcpListener } from './tcp-listener.ts';
 import type { IncomingConnection } from './tcp-listener.ts';
 
@@ -22,7 +22,7 @@ async function listening(t: TestContext, balancers: readonly string[], places = 
   let wake = (): void => undefined;
   const port = new TcpListener({
     key: 'listen',
-    gate: new Gate(places),
+    gate: new PreAuthLimiter(places),
     balancers,
     onArrival: (arrival) => {
       arrivals.push(arrival);
@@ -110,7 +110,7 @@ test('accepts several connections in one turn of the event loop', { skip: proces
   };
   const port = new TcpListener({
     key: 'listen',
-    gate: new Gate(100),
+    gate: new PreAuthLimiter(100),
     balancers: [],
     onArrival,
     refused: () => undefined,
@@ -131,7 +131,7 @@ test('a port that another one has is refused', async (t) => {
   const { port } = await listening(t, []);
   const second = new TcpListener({
     key: 'listen',
-    gate: new Gate(1),
+    gate: new PreAuthLimiter(1),
     balancers: [],
     onArrival: () => undefined,
     refused: () => undefined,

@@ -1,8 +1,8 @@
 import { BlockList, createServer, isIPv6 } from 'node:net';
 import type { Server, Socket } from 'node:net';
 import type { Duplex } from 'node:stream';
-import type { Gate } from '@xylem/base';
-import { farAddressOf } from '@xylem/net';
+import type { PreAuthLimiter } from '@xylem/base';
+import { formatRemoteAddress } from '@xylem/net';
 import { CLIENT_TIMEOUT_MS, enforceClientTimeout } from './client-timeout.ts';
 import { bindAll, clientNetworkKey, stopListening } from './listen.ts';
 import { peek } from './peek.ts';
@@ -20,7 +20,7 @@ export interface IncomingConnection {
 export interface TcpListenerOptions {
   /** The configuration key of the address, for error messages. */
   readonly key: string;
-  readonly gate: Gate;
+  readonly gate: PreAuthLimiter;
   /** Networks (CIDR) of balancers, which begin each connection with a PROXY header. */
   readonly balancers: readonly string[];
   /** `limits.clientTimeoutMs` */
@@ -76,9 +76,9 @@ export class TcpListener {
     const { remoteAddress = '' } = socket;
     const behindBalancer =
       balancers.length > 0 && remoteAddress !== '' && this.#balancers.check(remoteAddress, familyOf(remoteAddress));
-    const source = behindBalancer ? await this.#clientOf(socket) : farAddressOf(socket);
+    const source = behindBalancer ? await this.#clientOf(socket) : formatRemoteAddress(socket);
     if (source === undefined || socket.destroyed) return;
-    const leave = gate.enter(clientNetworkKey(source), () => {
+    const leave = gate.acquire(clientNetworkKey(source), () => {
       refused(source, 'limit', 'too many unauthenticated connections; closed the oldest one from this network');
       socket.destroy();
     });
@@ -90,7 +90,7 @@ export class TcpListener {
    * Returns the client address from the PROXY header. If there is no header, closes the socket and returns undefined.
    */
   async #clientOf(socket: Socket): Promise<string | undefined> {
-    const balancer = farAddressOf(socket);
+    const balancer = formatRemoteAddress(socket);
     const header = await peek(socket, HEADER_LIMITS, readProxyHeader);
     if (header.kind === 'seen') {
       socket.read(header.value.length);

@@ -1,8 +1,8 @@
 import { connect, isIP } from 'node:net';
 import type { Socket } from 'node:net';
-import { Connection, SocketSide } from '@xylem/connection';
+import { Connection, SocketEndpoint } from '@xylem/connection';
 import { parseHostPort } from '@xylem/net';
-import { Gate } from '@xylem/base';
+import { PreAuthLimiter } from '@xylem/base';
 import type { ProxyRecorder } from '../telemetry/recorder.ts';
 import { clientNetworkKey } from '../net/listen.ts';
 import type { EnrolmentRelayResult } from '../telemetry/events.ts';
@@ -22,7 +22,7 @@ const UNREACHABLE: EnrolmentRelayResult = { kind: 'reset', detail: 'no registry 
 export class EnrolmentRelay {
   readonly #recorder: Pick<ProxyRecorder, 'enrolmentRelayed'>;
   readonly #open = new Set<Socket>();
-  readonly #gate = new Gate(MAX_OPEN);
+  readonly #gate = new PreAuthLimiter(MAX_OPEN);
 
   constructor(recorder: Pick<ProxyRecorder, 'enrolmentRelayed'>) {
     this.#recorder = recorder;
@@ -30,7 +30,7 @@ export class EnrolmentRelay {
 
   /** Takes ownership of an unread socket and resolves when the relay ends. Never rejects. */
   async relay(socket: Socket, addresses: readonly string[], source: string): Promise<void> {
-    const leave = this.#gate.enter(clientNetworkKey(source), () => socket.destroy());
+    const leave = this.#gate.acquire(clientNetworkKey(source), () => socket.destroy());
     this.#open.add(socket);
     socket.once('close', () => {
       leave();
@@ -40,7 +40,7 @@ export class EnrolmentRelay {
       const registry = await reach(address);
       if (registry === undefined) continue;
       registry.write(sourceLine(source));
-      const carried = new Connection(new SocketSide(socket), new SocketSide(registry));
+      const carried = new Connection(new SocketEndpoint(socket), new SocketEndpoint(registry));
       return this.#recorder.enrolmentRelayed(source, address, await carried.closed);
     }
     socket.destroy();

@@ -1,6 +1,6 @@
 import type { MethodDefinition } from '@grpc/grpc-js';
-import { messageOf } from '@xylem/base';
-import { IdleLanes, openLane } from '@xylem/connection';
+import { errorMessage } from '@xylem/base';
+import { IdleLanePool, openLane } from '@xylem/connection';
 import type { Lane } from '@xylem/connection';
 import { GrpcChannel } from '@xylem/grpc';
 import type { TlsSource } from '@xylem/trust/pki';
@@ -40,7 +40,7 @@ const CHECK = { intervalMs: 2_500, deadlineMs: 3_000, failures: 2 } as const;
 export class Peer {
   readonly at: PeerAddress;
   readonly #deps: PeerDeps;
-  readonly #idle = new IdleLanes();
+  readonly #idle = new IdleLanePool();
   /** Open lanes that end at the peer or are relayed by it. */
   readonly #lanes = new Set<Lane>();
   #channel: GrpcChannel | undefined;
@@ -168,7 +168,7 @@ export class Peer {
     try {
       await channel.connect();
     } catch (error) {
-      return this.#failed(messageOf(error));
+      return this.#failed(errorMessage(error));
     }
     if (this.#closed) return channel.close();
     if (channel.peer !== undefined && this.#deps.revoked.isRevoked(channel.peer)) {

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { connect, createServer } from 'node:net';
 import type { Socket } from 'node:net';
 import { afterEach, beforeEach, test } from 'node:test';
-import { bind } from '@xylem/net';
+import { bindServer } from '@xylem/net';
 import type { Lane } from '@xylem/connection';
 import { handleUnary } from '@xylem/grpc';
 import { LaneServer } from '@xylem/testkit';
@@ -97,7 +97,9 @@ test('the lanes of a peer that is frozen fail, also after it has left the member
   });
   t.after(() => sockets.forEach((socket) => socket.destroy()));
   t.after(() => line.close());
-  peers.replace([{ proxy: 'p2', address: `127.0.0.1:${await bind(line, '127.0.0.1:0', 'line', () => undefined)}` }]);
+  peers.replace([
+    { proxy: 'p2', address: `127.0.0.1:${await bindServer(line, '127.0.0.1:0', 'line', () => undefined)}` },
+  ]);
   const lane = await peers.get('p2')?.takeLane(WAIT_MS);
   assert.ok(lane !== undefined);
   for (const socket of sockets) socket.unpipe().pause();

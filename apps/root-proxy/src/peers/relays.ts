@@ -1,5 +1,5 @@
 import type { Socket } from 'node:net';
-import { Connection, SocketSide } from '@xylem/connection';
+import { Connection, SocketEndpoint } from '@xylem/connection';
 import type { ProxyRecorder } from '../telemetry/recorder.ts';
 import type { PeerPool } from './peers.ts';
 import { rejectWithTlsAlert } from '../net/handshake-limiter.ts';
@@ -57,7 +57,7 @@ export class PeerRelays {
     }
     this.#recorder.relayStarted(proxy, source);
     lane.send({ $case: 'relay', value: { source, lane: isLane, page: false } });
-    const carried = new Connection(new SocketSide(socket), new SocketSide(lane.release()));
+    const carried = new Connection(new SocketEndpoint(socket), new SocketEndpoint(lane.release()));
     this.#open.add(carried);
     if (!isLane) this.#tunnels += 1;
     const end = await carried.closed;

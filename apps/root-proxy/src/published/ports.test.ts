@@ -6,17 +6,17 @@ import type { Server, Socket } from 'node:net';
 import { duplexPair } from 'node:stream';
 import { test } from 'node:test';
 import type { TestContext } from 'node:test';
-import { Connection, Lane, LastingSide } from '@xylem/connection';
-import type { Side, SideListener } from '@xylem/connection';
+import { Connection, Lane, ResumableEndpoint } from '@xylem/connection';
+import type { Endpoint, EndpointListener } from '@xylem/connection';
 import { freeAddress } from '@xylem/testkit';
 import type { RouterDialRequest } from '../routing/types.ts';
 import { PublishedPorts } from './ports.ts';
 import type { OpenConnection } from '../routing/router.ts';
 
 /** A node that says everything back. */
-class Echo implements Side {
-  #listener: SideListener | undefined;
-  start(listener: SideListener): void {
+class Echo implements Endpoint {
+  #listener: EndpointListener | undefined;
+  start(listener: EndpointListener): void {
     this.#listener = listener;
   }
   write(pieces: readonly Buffer[]): boolean {
@@ -48,9 +48,9 @@ async function published(t: TestContext, suffix: '' | '/udp', maxClients: number
         sources.push(source);
         const [near, far] = duplexPair();
         const lane = new Lane(near);
-        void new Connection(new LastingSide(new Lane(far)), new Echo()).closed;
+        void new Connection(new ResumableEndpoint(new Lane(far)), new Echo()).closed;
         const connection = {
-          carry: (side: Side) => new Connection(side, new LastingSide(lane)),
+          carry: (side: Endpoint) => new Connection(side, new ResumableEndpoint(lane)),
         } as OpenConnection;
         return { answer: Promise.resolve({ outcome: 'connected', via: [], connection }), abandon: () => undefined };
       },

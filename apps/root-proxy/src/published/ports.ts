@@ -1,10 +1,10 @@
 import { isDeepStrictEqual } from 'node:util';
-import { messageOf, isUdp, numberOf, parsePort, Gate } from '@xylem/base';
-import { DatagramPort, SocketSide } from '@xylem/connection';
-import type { Side } from '@xylem/connection';
+import { errorMessage, isUdp, portNumber, parsePort, PreAuthLimiter } from '@xylem/base';
+import { DatagramPort, SocketEndpoint } from '@xylem/connection';
+import type { Endpoint } from '@xylem/connection';
 import { formatHostPort } from '@xylem/net';
-import { addressGroup } from '@xylem/service';
-import { publishedLogin } from '@xylem/trust/tokens';
+import { addressLimitKey } from '@xylem/service';
+import { publicationLoginId } from '@xylem/trust/tokens';
 import type { DialRouter } from '../routing/router.ts';
 import { NotConnectedError, dialInProcess } from '../routing/in-process.ts';
 import type { PublishedDial } from '../auth/authorizer.ts';
@@ -42,13 +42,13 @@ interface OpenPort {
 /** Listens on published ports and forwards their connections to nodes, for clients that do not run Xylem. */
 export class PublishedPorts {
   readonly #deps: PublishedPortsDeps;
-  readonly #visitors: Gate;
+  readonly #visitors: PreAuthLimiter;
   readonly #open = new Map<string, OpenPort>();
   #closed = false;
 
   constructor(deps: PublishedPortsDeps) {
     this.#deps = deps;
-    this.#visitors = new Gate(deps.maxClients ?? MAX_CLIENTS);
+    this.#visitors = new PreAuthLimiter(deps.maxClients ?? MAX_CLIENTS);
   }
 
   /** Opens newly published ports, and closes unpublished ones along with their connections. */
@@ -58,7 +58,7 @@ export class PublishedPorts {
       if (isDeepStrictEqual(published.get(at), one)) continue;
       close();
       this.#open.delete(at);
-      this.#deps.dials.closeAllFor('login', publishedLogin(at), 'the port is no longer published');
+      this.#deps.dials.closeAllFor('login', publicationLoginId(at), 'the port is no longer published');
     }
     for (const [at, one] of published) {
       if (!this.#open.has(at)) this.#start(at, one, this.#deps.failed);
@@ -76,7 +76,7 @@ export class PublishedPorts {
     opening.then(
       () => this.#deps.opened(one),
       (error: unknown) => {
-        failed(one, messageOf(error));
+        failed(one, errorMessage(error));
         setTimeout(retry, this.#deps.retryMs ?? RETRY_MS).unref();
       },
     );
@@ -97,7 +97,7 @@ export class PublishedPorts {
       balancers,
       refused,
       clientTimeoutMs,
-      onArrival: ({ socket, source }) => void this.#carry(one, source, new SocketSide(socket)),
+      onArrival: ({ socket, source }) => void this.#carry(one, source, new SocketEndpoint(socket)),
     });
     return [{ one, close: () => port.close() }, port.listen(formatHostPort({ host, port: number }))];
   }
@@ -105,7 +105,7 @@ export class PublishedPorts {
   #udp(one: PublishedDial, port: number): [OpenPort, Promise<unknown>] {
     const open: Parameters<typeof DatagramPort.listen>[2] = (from, flow) =>
       void this.#carry(one, formatHostPort({ host: from.address, port: from.port }), flow);
-    const opened = DatagramPort.listen(this.#deps.host, numberOf(port), open, addressGroup);
+    const opened = DatagramPort.listen(this.#deps.host, portNumber(port), open, addressLimitKey);
     const close = (): void =>
       void opened.then(
         (bound) => bound.close(),
@@ -114,7 +114,7 @@ export class PublishedPorts {
     return [{ one, close }, opened];
   }
 
-  async #carry(one: PublishedDial, source: string, client: Side): Promise<void> {
+  async #carry(one: PublishedDial, source: string, client: Endpoint): Promise<void> {
     const { dials, sessions, refused } = this.#deps;
     try {
       const order = await sessions.visit(one);

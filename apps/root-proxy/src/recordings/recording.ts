@@ -1,6 +1,6 @@
 import type { FileHandle } from 'node:fs/promises';
 import { StringDecoder } from 'node:string_decoder';
-import { messageOf } from '@xylem/base';
+import { errorMessage } from '@xylem/base';
 import { now } from '../clock.ts';
 
 export interface RecordingDeps {
@@ -91,7 +91,7 @@ export class Recording {
     this.#waiting += `${JSON.stringify(line)}\n`;
     this.#writing ??= this.#write().catch((error: unknown) => {
       this.#endedAt = now();
-      const detail = messageOf(error);
+      const detail = errorMessage(error);
       this.#fail(`This session must be recorded, but recording failed: ${detail}.`);
     });
   }

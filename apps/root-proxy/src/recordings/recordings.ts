@@ -1,7 +1,7 @@
 import { randomBytes } from 'node:crypto';
 import { mkdir, open, readdir, rm } from 'node:fs/promises';
 import { join } from 'node:path';
-import { messageOf } from '@xylem/base';
+import { errorMessage } from '@xylem/base';
 import type { KeptRecording } from '@xylem/web';
 import * as z from 'zod';
 import { Recording } from './recording.ts';
@@ -215,7 +215,7 @@ async function readEntry(path: string): Promise<Kept | undefined> {
 }
 
 function unwritable(error: unknown): never {
-  const detail = messageOf(error);
+  const detail = errorMessage(error);
   throw new Error(`Sessions on this node must be recorded, but this root proxy cannot record: ${detail}`, {
     cause: error,
   });

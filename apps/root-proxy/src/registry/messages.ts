@@ -1,14 +1,14 @@
 import { isName, isProxyId } from '@xylem/base';
 import type { AgentId, FencingToken, Incarnation, InstanceNonce, LeafId, ProxyId } from '@xylem/base';
 import type {
-  ClaimAnswer,
+  ClaimResponse,
   ClaimKey,
   RecordedClaim,
   Member,
   MemberClaim,
   SessionReply,
   RegistryRefusal,
-  View,
+  MembershipAndClaims,
   ViewDelta,
 } from '@xylem/control';
 import { tunnel } from '@xylem/wire';
@@ -58,7 +58,7 @@ export function parseSessionReply(kind: wire.SessionResponse['kind']): SessionRe
   }
 }
 
-function acquired({ request, code, token, holder }: wire.AcquireResult): ClaimAnswer {
+function acquired({ request, code, token, holder }: wire.AcquireResult): ClaimResponse {
   const number = Number(request);
   switch (code) {
     case AcquireCode.ACQUIRE_CODE_GRANTED:
@@ -78,12 +78,12 @@ function recordOf(claim: wire.Claim | undefined): RecordedClaim | undefined {
   return { agent: agent as AgentId, nonce, incarnation: incarnation as Incarnation, token: token as FencingToken };
 }
 
-function released({ request, code }: wire.ReleaseResult): ClaimAnswer {
+function released({ request, code }: wire.ReleaseResult): ClaimResponse {
   const done = code === ReleaseCode.RELEASE_CODE_DONE;
   return { type: done ? 'claimReleased' : 'releaseUnknown', request: Number(request) };
 }
 
-function viewOf(view: wire.View): View {
+function viewOf(view: wire.View): MembershipAndClaims {
   return {
     revision: view.revision,
     members: view.members.flatMap(memberOf),

@@ -1,6 +1,6 @@
 import type { MethodDefinition } from '@grpc/grpc-js';
-import type { Hello, ProxySession, SessionRequest } from '@xylem/control';
-import { messageOf } from '@xylem/base';
+import type { RegistryHello, ProxySession, SessionRequest } from '@xylem/control';
+import { errorMessage } from '@xylem/base';
 import { GrpcChannel } from '@xylem/grpc';
 import type { MessageStream } from '@xylem/grpc';
 import type { TlsSource } from '@xylem/trust/pki';
@@ -99,11 +99,11 @@ export class RegistrySession implements ProxySession {
   }
 
   /** Connects and reads until the session ends. Resolves to the reason, or to undefined after `close`. */
-  async run(hello: Hello, received: (message: wire.SessionResponse) => void): Promise<string | undefined> {
+  async run(hello: RegistryHello, received: (message: wire.SessionResponse) => void): Promise<string | undefined> {
     try {
       await this.#channel.connect();
     } catch (error) {
-      return this.#ended(messageOf(error));
+      return this.#ended(errorMessage(error));
     }
     if (this.#over) return undefined;
     const stream: MessageStream<wire.SessionRequest, wire.SessionResponse> = this.#channel.stream(

@@ -1,4 +1,4 @@
-import type { Gate, OpenGate } from '@xylem/connection';
+import type { ReadThrottle, ReadThrottleFactory } from '@xylem/connection';
 import { now } from '../clock.ts';
 
 const MS_PER_SECOND = 1_000;
@@ -69,7 +69,7 @@ export class ByteRates {
    *
    * @param user undefined when another root proxy counts the user.
    */
-  limit(user: string | undefined, leaf: string, inner: OpenGate): OpenGate {
+  limit(user: string | undefined, leaf: string, inner: ReadThrottleFactory): ReadThrottleFactory {
     const buckets: Bucket[] = [];
     if (this.#users !== undefined && user !== undefined) buckets.push({ rate: this.#users, key: user });
     if (this.#leaves !== undefined) buckets.push({ rate: this.#leaves, key: leaf });
@@ -78,9 +78,9 @@ export class ByteRates {
 }
 
 /** One direction of one connection. It reads while neither a bucket nor the inner gate holds it. */
-class LimitedGate implements Gate {
+class LimitedGate implements ReadThrottle {
   readonly #buckets: readonly Bucket[];
-  readonly #inner: Gate;
+  readonly #inner: ReadThrottle;
   readonly #go: () => void;
   readonly #now: () => number;
   /** Starts at 0, or a stream of short connections would never wait. */
@@ -88,7 +88,7 @@ class LimitedGate implements Gate {
   #pause: { readonly since: number; readonly by: ByteRate; readonly timer: NodeJS.Timeout } | undefined;
   #isInnerHeld = false;
 
-  constructor(buckets: readonly Bucket[], inner: OpenGate, go: () => void, clock: () => number) {
+  constructor(buckets: readonly Bucket[], inner: ReadThrottleFactory, go: () => void, clock: () => number) {
     this.#buckets = buckets;
     this.#go = go;
     this.#now = clock;

@@ -1,7 +1,7 @@
 import { duplexPair } from 'node:stream';
 import type { Duplex } from 'node:stream';
-import { SocketSide } from '@xylem/connection';
-import type { DialOutcome, Side } from '@xylem/connection';
+import { SocketEndpoint } from '@xylem/connection';
+import type { DialOutcome, Endpoint } from '@xylem/connection';
 import type { DialRouter, OpenConnection } from './router.ts';
 import type { RouterDialRequest } from './types.ts';
 
@@ -30,10 +30,10 @@ export async function dialInProcess(
  *
  * @param node The node side of the connection.
  */
-export function toDuplexStream(connection: OpenConnection, node?: Side): Duplex {
+export function toDuplexStream(connection: OpenConnection, node?: Endpoint): Duplex {
   const [near, far] = duplexPair();
   near.once('close', () => far.destroy());
   far.once('close', () => near.destroy());
-  connection.carry(new SocketSide(near), node);
+  connection.carry(new SocketEndpoint(near), node);
   return far;
 }

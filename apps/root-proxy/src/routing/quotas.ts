@@ -1,4 +1,4 @@
-import { publishedLogin } from '@xylem/trust/tokens';
+import { publicationLoginId } from '@xylem/trust/tokens';
 import { CountQuota, RateQuota } from '@xylem/base';
 import { ByteRates } from './byte-rates.ts';
 import type { ByteLimit } from './byte-rates.ts';
@@ -66,7 +66,7 @@ export class DialQuotas {
  */
 export function userQuotaKey({ hops, login, user }: RouterDialRequest): string | undefined {
   if (hops > 0) return undefined;
-  return login?.startsWith(publishedLogin('')) === true ? login : `user ${user}`;
+  return login?.startsWith(publicationLoginId('')) === true ? login : `user ${user}`;
 }
 
 interface Place {
@@ -91,16 +91,16 @@ class Share {
 
   /** Returns the delay in milliseconds before the dial may start, or an error message if it is over the limit. */
   enter(key: string, now: number): number | string {
-    if (this.#count.enter(key).kind === 'refused') {
+    if (this.#count.acquire(key).kind === 'refused') {
       return `has ${this.#limits.connections} connections open on this root proxy, which is the limit; close some and try again`;
     }
     const answer = this.#rate.take(key, now, MAX_WAIT_MS);
     if (answer.kind === 'granted') return answer.waitMs;
-    this.#count.leave(key);
+    this.#count.release(key);
     return `exceeded the rate limit of ${this.#limits.dialsPerSecond} dials per second; try again in ${answer.retryAfterMs} ms`;
   }
 
   leave(key: string): void {
-    this.#count.leave(key);
+    this.#count.release(key);
   }
 }

@@ -2,9 +2,26 @@ import { randomUUID } from 'node:crypto';
 import { setTimeout as delay } from 'node:timers/promises';
 import type { AuditLog } from '@xylem/trust/audit';
 import type { ProxyRunner } from '@xylem/control';
-import { outcomeFromWire, Pacer, READS, STARTS, Connection, notResumed, UsersEnd } from '@xylem/connection';
-import type { ConnectionEnd, DialOutcome, Lane, OpenGate, ResetReason, Resume, Resumed, Side } from '@xylem/connection';
-import { plainText, isName, assert } from '@xylem/base';
+import {
+  outcomeFromWire,
+  FairScheduler,
+  READ_BUDGET,
+  START_BUDGET,
+  Connection,
+  classifyResumeFailure,
+  ResumableClientEndpoint,
+} from '@xylem/connection';
+import type {
+  ConnectionResult,
+  DialOutcome,
+  Lane,
+  ReadThrottleFactory,
+  ResetReason,
+  ResumeFunction,
+  ResumeResult,
+  Endpoint,
+} from '@xylem/connection';
+import { toPrintableAscii, isName, assert } from '@xylem/base';
 import { ATTRIBUTE } from '@xylem/service';
 import type { SpanHandle, Tracing } from '@xylem/service';
 import type { carry } from '@xylem/wire';
@@ -146,8 +163,8 @@ export class DialRouter {
   readonly #limits: DialRouterLimits;
   readonly #recorder: ProxyRecorder;
   /** Schedules reads fairly across leaf clusters. */
-  readonly #reads = new Pacer(READS);
-  readonly #starts = new Pacer(STARTS);
+  readonly #reads = new FairScheduler(READ_BUDGET);
+  readonly #starts = new FairScheduler(START_BUDGET);
   readonly #pending = new Map<string, PendingDial>();
   /** Leaf clusters seen so far, least recently seen first. */
   readonly #knownLeaves = new Set<string>();
@@ -233,7 +250,7 @@ export class DialRouter {
   }
 
   /** Paces the reads of one connection: fair turns of the event loop, and the byte-rate limits. */
-  createReadThrottle(request: RouterDialRequest): OpenGate {
+  createReadThrottle(request: RouterDialRequest): ReadThrottleFactory {
     return this.#limits.quotas.bytes.limit(userQuotaKey(request), request.leaf, (go) =>
       this.#reads.gate(request.leaf, go),
     );
@@ -431,7 +448,7 @@ export class DialRouter {
   }
 
   /** Releases the resources of a connection and records its end. Called once for every connection. */
-  closed(open: OpenConnection, end: ConnectionEnd): void {
+  closed(open: OpenConnection, end: ConnectionResult): void {
     const { id, request, releaseQuota: leave } = open.dial;
     const { upBytes, downBytes, ageMs } = open.snapshot();
     leave();
@@ -504,7 +521,7 @@ export class DialRouter {
       pending.lane = undefined;
       this.#releaseLane(route, lane);
     }
-    return { outcome, detail: outcome === 'connected' ? '' : plainText(response.detail) };
+    return { outcome, detail: outcome === 'connected' ? '' : toPrintableAscii(response.detail) };
   }
 
   #acquireLane(route: LaneRoute, withinMs: number): Promise<Lane | undefined> {
@@ -584,13 +601,13 @@ export class OpenConnection {
   }
 
   /** Returns a resumable node side, for a connection that terminates on this root proxy. Call it at most once. */
-  usersEnd(): Side {
+  usersEnd(): Endpoint {
     this.#isUsersEnd = true;
-    return new UsersEnd(this.lane, (from) => this.#resume(from));
+    return new ResumableClientEndpoint(this.lane, (from) => this.#resume(from));
   }
 
   /** Forwards bytes between the two sides until both have closed. */
-  carry(user: Side, node: Side = this.usersEnd()): Connection {
+  carry(user: Endpoint, node: Endpoint = this.usersEnd()): Connection {
     const { request } = this.dial;
     const carried = new Connection(user, node, this.#router.createReadThrottle(request));
     carried.owner = request.user;
@@ -621,7 +638,7 @@ export class OpenConnection {
   }
 
   /** Resumes the connection over another route to the same agent. */
-  async #resume({ attempt, receivedBytes }: Parameters<Resume>[0]): Promise<Resumed> {
+  async #resume({ attempt, receivedBytes }: Parameters<ResumeFunction>[0]): Promise<ResumeResult> {
     const router = this.#router;
     if (router.aborted !== undefined) return { kind: 'over', ...router.aborted };
     const { request, agent } = this.dial;
@@ -640,7 +657,7 @@ export class OpenConnection {
     }
     const resume = { connection, agent, attempt, receivedBytes: BigInt(receivedBytes) };
     const answer = await router.dial({ ...request, userRequest: renewed, resume, timeoutMs: RESUME_MS }).answer;
-    if (answer.outcome !== 'connected') return notResumed(answer.outcome, answer.detail);
+    if (answer.outcome !== 'connected') return classifyResumeFailure(answer.outcome, answer.detail);
     router.transferRoute(this, answer.connection);
     return { kind: 'connected', lane: this.lane, receivedBytes: Number(answer.connection.dial.receivedBytes ?? 0n) };
   }

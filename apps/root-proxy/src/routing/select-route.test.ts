@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import type { Holder } from '@xylem/control';
+import type { ClaimingProxy } from '@xylem/control';
 import type { Tunnel } from '../tunnels/tunnel.ts';
 import { selectRoute } from './select-route.ts';
 import type { RouteCandidates, RouteAttempts } from './select-route.ts';
@@ -23,13 +23,17 @@ function tunnel(agent: string, changes: Partial<Tunnel> = {}, nodes = NODES): Tu
   } as unknown as Tunnel;
 }
 
-function holder(proxy: string, isReady = true): Holder {
+function holder(proxy: string, isReady = true): ClaimingProxy {
   return { proxy, isReady };
 }
 
 /** Where a dial goes: an agent, another root proxy, or why nowhere. */
 function way(
-  { tunnels = [], others = [], isKnown = true }: Partial<RouteCandidates> & { readonly others?: readonly Holder[] },
+  {
+    tunnels = [],
+    others = [],
+    isKnown = true,
+  }: Partial<RouteCandidates> & { readonly others?: readonly ClaimingProxy[] },
   changes: Partial<Parameters<typeof selectRoute>[0]> = {},
   tried: RouteAttempts = { peers: new Set(), unlisted: undefined },
 ): string {

@@ -1,6 +1,6 @@
 import type { DialOutcome } from '@xylem/connection';
-import { isUdp, portName } from '@xylem/base';
-import type { Holder } from '@xylem/control';
+import { isUdp, formatPort } from '@xylem/base';
+import type { ClaimingProxy } from '@xylem/control';
 import type { Tunnel } from '../tunnels/tunnel.ts';
 import type { RouterDialRequest } from './types.ts';
 
@@ -22,7 +22,7 @@ export interface RouteCandidates {
   /** Tunnels on this root proxy. */
   readonly tunnels: readonly Tunnel[];
   /** Returns the other root proxies that hold a claim for the leaf cluster. */
-  readonly holders: () => readonly Holder[];
+  readonly holders: () => readonly ClaimingProxy[];
   /** Whether the leaf cluster has been seen before. */
   readonly isKnown: boolean;
 }
@@ -120,12 +120,12 @@ function explainMissingNode(tunnels: readonly Tunnel[], { leaf, node, port }: Ro
     `${node}.${leaf}`,
     [...new Set(listed)]
       .sort((a, b) => a - b)
-      .map(portName)
+      .map(formatPort)
       .join(', '),
   ];
   if (!tunnels.some((tunnel) => offeredPorts(tunnel, node) !== undefined))
     return noRoute('no-such-node', `leaf cluster ${leaf} offers no node ${node} now`);
-  if (port !== 0) return noRoute('no-such-node', `node ${name} has no port ${portName(port)}, only: ${names}`);
+  if (port !== 0) return noRoute('no-such-node', `node ${name} has no port ${formatPort(port)}, only: ${names}`);
   return noRoute('invalid', `specify a port of node ${name}, one of: ${names}`);
 }
 

@@ -1,6 +1,6 @@
-import { USERS_MISTAKES } from '@xylem/connection';
+import { USER_ERROR_OUTCOMES } from '@xylem/connection';
 import type { DialOutcome } from '@xylem/connection';
-import { numberOf } from '@xylem/base';
+import { portNumber } from '@xylem/base';
 import { ATTRIBUTE, SPAN } from '@xylem/service';
 import type { SpanHandle, Tracing } from '@xylem/service';
 import { extractHost } from '../net/listen.ts';
@@ -15,7 +15,7 @@ export function startDialSpan(
     traceparent,
     attributes: {
       [ATTRIBUTE.serverAddress]: `${node}.${leaf}`,
-      [ATTRIBUTE.serverPort]: numberOf(port),
+      [ATTRIBUTE.serverPort]: portNumber(port),
       [ATTRIBUTE.leaf]: leaf,
       [ATTRIBUTE.user]: user,
       ...(hops === 0 ? { [ATTRIBUTE.clientAddress]: extractHost(source) } : {}),
@@ -25,7 +25,7 @@ export function startDialSpan(
 
 /** Ends the span of a dial. User errors and cancellations do not mark the span as failed. */
 export function endDialSpan(span: SpanHandle, outcome: DialOutcome | 'cancelled', detail: string): void {
-  if (outcome === 'cancelled' || USERS_MISTAKES.has(outcome)) span.setAttribute(ATTRIBUTE.errorType, outcome);
+  if (outcome === 'cancelled' || USER_ERROR_OUTCOMES.has(outcome)) span.setAttribute(ATTRIBUTE.errorType, outcome);
   else if (outcome !== 'connected') span.fail(outcome, detail);
   span.end();
 }

@@ -1,5 +1,5 @@
-import { messageOf } from '@xylem/base';
-import { mergeAnswers, searchAudit } from '@xylem/trust/audit';
+import { errorMessage } from '@xylem/base';
+import { mergeAuditResults, searchAudit } from '@xylem/trust/audit';
 import { PeerService } from '@xylem/wire/peer';
 import type { access } from '@xylem/wire/access';
 import { RegistryService } from '@xylem/wire/registry';
@@ -36,7 +36,7 @@ export class ClusterAuditSearch {
     const here = searchAudit(proxy, file, asked);
     const registry = link.unary(RegistryService.searchAudit, asked, SERVICE_MS);
     const answers = [orSilent(proxy, here), orSilent(`the registry of ${proxy}`, registry)];
-    return mergeAnswers(await Promise.all(answers), asked.enough);
+    return mergeAuditResults(await Promise.all(answers), asked.enough);
   }
 
   /** Searches the whole cluster. Never rejects. */
@@ -46,13 +46,13 @@ export class ClusterAuditSearch {
       const answer = peers.get(name)?.unary(PeerService.searchAudit, asked, PEER_MS);
       return answer === undefined ? [] : [orSilent(name, answer)];
     });
-    return mergeAnswers(await Promise.all([this.own(asked), ...others]), asked.enough);
+    return mergeAuditResults(await Promise.all([this.own(asked), ...others]), asked.enough);
   }
 }
 
 async function orSilent(name: string, answer: Promise<Answer>): Promise<Answer> {
   return answer.catch((error: unknown) => {
-    const why = messageOf(error);
+    const why = errorMessage(error);
     return { lines: [], sinceMs: 0n, silent: [`${name} does not answer: ${why}`] };
   });
 }

@@ -3,7 +3,7 @@ import { duplexPair } from 'node:stream';
 import { test } from 'node:test';
 import { setImmediate } from 'node:timers/promises';
 import { Lane } from '@xylem/connection';
-import type { Secured } from '@xylem/connection';
+import type { SecuredConnection } from '@xylem/connection';
 import { retainedHeapBytes } from '@xylem/testkit';
 import type { DialRouter } from '../routing/router.ts';
 import { ProxyLaneServer, readOpenRequest, serveDial } from './lane-server.ts';
@@ -52,7 +52,7 @@ test('signs of life go to users, and never to a root proxy, whose lane may turn 
   t.after(() => lanes.close());
   const [user, proxy] = ['user/alice', 'proxy/p2'].map((name) => {
     const [near, far] = duplexPair();
-    const peer = { uris: [`spiffe://${DOMAIN}/${name}`], address: 'test' } as unknown as Secured['peer'];
+    const peer = { uris: [`spiffe://${DOMAIN}/${name}`], address: 'test' } as unknown as SecuredConnection['peer'];
     void lanes.serve(new Lane(near), peer, false);
     return far;
   });

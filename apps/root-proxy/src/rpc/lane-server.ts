@@ -2,12 +2,12 @@ import type { Duplex } from 'node:stream';
 import { isDeepStrictEqual } from 'node:util';
 import { setImmediate as turnOver } from 'node:timers/promises';
 import { Lane, outcomeToWire } from '@xylem/connection';
-import type { DialOutcome, LaneMessage, Requester, Secured, StreamPeer } from '@xylem/connection';
+import type { DialOutcome, LaneMessage, DialTransport, SecuredConnection, StreamPeer } from '@xylem/connection';
 import { isName, isPort } from '@xylem/base';
-import { SessionLife } from '@xylem/grpc';
-import type { LifetimeOptions } from '@xylem/grpc';
+import { SessionLifetime } from '@xylem/grpc';
+import type { SessionLifetimeOptions } from '@xylem/grpc';
 import { isUnsigned } from '@xylem/trust/tokens';
-import { pemOfDer, readOwnUris } from '@xylem/trust/pki';
+import { derToPem, readUriSansFromPem } from '@xylem/trust/pki';
 import type { Identity } from '@xylem/trust/pki';
 import { carry } from '@xylem/wire';
 import type { DialRouter, DialHandle, RoutedDialResult } from '../routing/router.ts';
@@ -23,7 +23,7 @@ export interface ProxyLaneServerDeps {
   readonly dials: DialRouter;
   readonly lanePool: AgentLanePool;
   readonly revoked: RevocationChecker;
-  readonly lifetime: LifetimeOptions;
+  readonly lifetime: SessionLifetimeOptions;
   /** `limits.clientTimeoutMs` */
   readonly clientTimeoutMs?: number | undefined;
 }
@@ -38,7 +38,7 @@ export interface RelayedStream {
 interface ServedLane {
   readonly peer: StreamPeer;
   readonly kind: 'agent' | 'user' | 'proxy';
-  readonly life: SessionLife;
+  readonly life: SessionLifetime;
 }
 
 /** Idle timeout. The other end normally closes an unused lane much earlier. */
@@ -80,7 +80,7 @@ export function identifyDialSigner(
   const signer = userRequest.who?.$case === 'certificate' ? userRequest.who.value.certificates[0] : undefined;
   const isOwn = signer !== undefined && certificate !== undefined && Buffer.compare(signer, certificate) === 0;
   // Accept a renewed certificate of the same user.
-  if (!isOwn && (signer === undefined || !isDeepStrictEqual(readOwnUris(pemOfDer(signer)), uris))) {
+  if (!isOwn && (signer === undefined || !isDeepStrictEqual(readUriSansFromPem(derToPem(signer)), uris))) {
     return {
       refused: 'denied',
       detail: 'the dial is signed by a different user than the one who opened the connection',
@@ -102,7 +102,7 @@ export class ProxyLaneServer {
   }
 
   /** Takes ownership of a lane. Returns its stream if the peer turns the lane into a relay. */
-  async serve(lane: Lane, peer: Secured['peer'], isRelayed: boolean): Promise<RelayedStream | undefined> {
+  async serve(lane: Lane, peer: SecuredConnection['peer'], isRelayed: boolean): Promise<RelayedStream | undefined> {
     const { guard, revoked, lanePool } = this.#deps;
     const refusal = revoked.refusal(peer);
     const holder = refusal === undefined ? authoriseLane(peer, guard) : ({ kind: 'problem', detail: refusal } as const);
@@ -162,13 +162,13 @@ export class ProxyLaneServer {
     for (const lane of this.#served.keys()) lane.fail('shutdown', 'the root proxy is shutting down');
   }
 
-  #keep(lane: Lane, peer: Secured['peer'], kind: ServedLane['kind']): void {
+  #keep(lane: Lane, peer: SecuredConnection['peer'], kind: ServedLane['kind']): void {
     const ending = {
       retire: () => undefined,
       // After the user logs in again, the connection resumes on another lane.
       destroy: (isExpired: boolean) => lane.fail(isExpired ? 'tunnel-lost' : 'denied', peer.ending ?? ''),
     };
-    const life = new SessionLife(peer, ending, { ...this.#deps.lifetime, endsWithCertificate: kind === 'user' });
+    const life = new SessionLifetime(peer, ending, { ...this.#deps.lifetime, endsWithCertificate: kind === 'user' });
     this.#served.set(lane, { peer, kind, life });
     if (kind === 'user') this.#beats ??= setInterval(() => this.#beat(), BEAT_MS).unref();
     void lane.closed.then(() => {
@@ -222,7 +222,10 @@ function identifyForwardedCaller(
 export type ValidOpenRequest = carry.Open & { readonly target: carry.Target };
 
 /** Validates an open request. If it is invalid, sends the error to the requester and returns undefined. */
-export function readOpenRequest(requester: Requester, message: LaneMessage | undefined): ValidOpenRequest | undefined {
+export function readOpenRequest(
+  requester: DialTransport,
+  message: LaneMessage | undefined,
+): ValidOpenRequest | undefined {
   const open = message?.$case === 'open' ? validateOpenRequest(message.value) : 'the first message must be open';
   if (typeof open !== 'string') return open;
   answer(requester, 'invalid', open);
@@ -231,7 +234,7 @@ export function readOpenRequest(requester: Requester, message: LaneMessage | und
 
 /** Dials and starts forwarding. Returns false if the dial failed, which is reported, or the requester disconnected. */
 export async function serveDial(
-  requester: Requester,
+  requester: DialTransport,
   open: ValidOpenRequest,
   asker: DialCaller | DialRejection,
   dials: Pick<DialRouter, 'dial'>,
@@ -258,7 +261,7 @@ export async function serveDial(
 }
 
 function answer(
-  to: Requester,
+  to: DialTransport,
   outcome: DialOutcome,
   detail: string,
   via: readonly string[] = [],
@@ -268,7 +271,7 @@ function answer(
 }
 
 /** Waits for the dial's result. Resolves to undefined if the requester disconnects first. */
-async function answerWhileOpen(requester: Requester, dial: DialHandle): Promise<RoutedDialResult | undefined> {
+async function answerWhileOpen(requester: DialTransport, dial: DialHandle): Promise<RoutedDialResult | undefined> {
   const { promise, resolve } = Promise.withResolvers<RoutedDialResult | undefined>();
   requester.onClosed = () => resolve(undefined);
   if (!requester.isOpen) resolve(undefined);

@@ -1,10 +1,10 @@
 import { status as Status } from '@grpc/grpc-js';
-import { messageOf } from '@xylem/base';
-import { Pacer, STARTS } from '@xylem/connection';
+import { errorMessage } from '@xylem/base';
+import { FairScheduler, START_BUDGET } from '@xylem/connection';
 import type { RegistryView, RootTunnelStatus } from '@xylem/control';
 import { StatusError } from '@xylem/grpc';
 import type { AuditLog } from '@xylem/trust/audit';
-import type { IdentityKeeper } from '@xylem/trust/pki';
+import type { AutoRenewingIdentity } from '@xylem/trust/pki';
 import { tunnel } from '@xylem/wire';
 import type { tunnel as wire } from '@xylem/wire';
 import { access } from '@xylem/wire/access';
@@ -31,7 +31,7 @@ export interface DeploymentOverviewDeps {
   readonly link: RegistryChannel;
   readonly peers: PeerPool;
   readonly audit: Pick<AuditLog, 'healthy'>;
-  readonly tls: Pick<IdentityKeeper, 'notAfterMs'>;
+  readonly tls: Pick<AutoRenewingIdentity, 'notAfterMs'>;
 }
 
 /** Collects the status of this root proxy and its peers, for the matrix of agents and proxies. */
@@ -40,7 +40,7 @@ export class DeploymentOverview {
   /** The fan-out in progress, which concurrent callers share. */
   #asking: Promise<readonly access.ProxyStatus[]> | undefined;
   /** Limits how many responses are sent per event loop iteration. */
-  readonly #answers = new Pacer(STARTS);
+  readonly #answers = new FairScheduler(START_BUDGET);
 
   constructor(ports: DeploymentOverviewDeps) {
     this.#ports = ports;
@@ -170,7 +170,7 @@ export class DeploymentOverview {
         .view()
         ?.members()
         .find((member) => member.record.id === name)?.record;
-      const detail = messageOf(error);
+      const detail = errorMessage(error);
       const proxy = record === undefined ? unknownProxy(name) : proxyToWire(record);
       return { ...access.ProxyStatus.fromPartial({ detail }), proxy };
     }

@@ -3,7 +3,7 @@ import { FrameStream } from '@xylem/connection';
 import { parseHostPort } from '@xylem/net';
 import { handleDuplex, handleStream, handleUnary, StatusError } from '@xylem/grpc';
 import type { MethodBinding } from '@xylem/grpc';
-import { RateQuota, upgradeRequired } from '@xylem/base';
+import { RateQuota, upgradeRequiredMessage } from '@xylem/base';
 import { RenewalService, TunnelService, isFormat1Open } from '@xylem/wire';
 import type { enrolment, tunnel } from '@xylem/wire';
 import { AccessService } from '@xylem/wire/access';
@@ -100,7 +100,7 @@ function accessServices(ports: RpcServiceDeps): readonly MethodBinding[] {
       const open = readOpenRequest(requester, first);
       if (open === undefined) return requester.close();
       if (first?.$case === 'open' && isFormat1Open(first.value)) {
-        const detail = upgradeRequired('client');
+        const detail = upgradeRequiredMessage('client');
         guard.denied({ actor: `user/${user}`, subject: AccessService.dial.path, source: peer.address, detail });
         await serveDial(requester, open, { refused: 'denied', detail }, dials);
         return requester.close();

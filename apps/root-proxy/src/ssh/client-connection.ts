@@ -1,8 +1,8 @@
 import { addAbortListener } from 'node:events';
 import type { Duplex } from 'node:stream';
-import { addressOf, messageOf, parseTarget } from '@xylem/base';
+import { formatTarget, errorMessage, parseTarget } from '@xylem/base';
 import type { Target } from '@xylem/base';
-import { SocketSide } from '@xylem/connection';
+import { SocketEndpoint } from '@xylem/connection';
 import { RegistryService } from '@xylem/wire/registry';
 import type {
   AuthContext,
@@ -79,7 +79,7 @@ export class SshClientConnection {
     this.#timer = setTimeout(() => this.end(), LOGIN_MS);
     connection.on('error', ignore);
     connection.on('authentication', (asked) => {
-      this.#authenticate(asked).catch((error: unknown) => this.#refuse(asked, messageOf(error)));
+      this.#authenticate(asked).catch((error: unknown) => this.#refuse(asked, errorMessage(error)));
     });
     connection.on('session', (accept, reject) => {
       if (this.#sessions >= MAX_SESSIONS) return reject();
@@ -122,7 +122,7 @@ export class SshClientConnection {
     const { audit, source } = this.#deps;
     const { username, cause } = this.#refusal;
     const target = targetOf(username.slice(username.lastIndexOf('@') + 1));
-    const subject = target === undefined ? 'the SSH gateway' : addressOf(target);
+    const subject = target === undefined ? 'the SSH gateway' : formatTarget(target);
     audit.record({
       kind: 'user.ssh-refused',
       actor: 'anonymous',
@@ -206,7 +206,7 @@ export class SshClientConnection {
     const named = OWN_NAMES.has(host) ? this.#target : targetOf(host);
     if (named === undefined) throw new Error(NO_NODE);
     const connection = await this.#deps.nodes.dial({ ...named, port }, await this.#principal());
-    const carried = connection.carry(new SocketSide(withBackpressure(allowHalfOpen(accept()), this.#deps.socket)));
+    const carried = connection.carry(new SocketEndpoint(withBackpressure(allowHalfOpen(accept()), this.#deps.socket)));
     const end = addAbortListener(this.#gone.signal, () => carried.abort('peer-reset', 'the SSH client disconnected'));
     void carried.closed.then(() => end[Symbol.dispose]());
   }

@@ -1,5 +1,5 @@
 import { sshString } from '@xylem/trust/pki';
-import { messageOf, Gate } from '@xylem/base';
+import { errorMessage, PreAuthLimiter } from '@xylem/base';
 import { RegistryService } from '@xylem/wire/registry';
 import type { KexAlgorithm } from 'ssh2';
 import { CLIENT_TIMEOUT_MS } from '../net/client-timeout.ts';
@@ -44,7 +44,7 @@ export class SshGateway {
   readonly #deps: SshGatewayDeps;
   readonly #clients = new Set<SshClientConnection>();
   /** Limits the number of authenticated clients. */
-  readonly #places = new Gate(MAX_USERS);
+  readonly #places = new PreAuthLimiter(MAX_USERS);
 
   constructor(deps: SshGatewayDeps) {
     this.#deps = deps;
@@ -68,7 +68,7 @@ export class SshGateway {
         let free: (() => void) | undefined;
         const entered = (user: string): void => {
           leave();
-          free ??= this.#places.enter(user, end);
+          free ??= this.#places.acquire(user, end);
         };
         limitSshPeer(connection, socket);
         // ssh2 only half-closes, and then waits for a client that is no longer there.
@@ -89,10 +89,10 @@ export class SshGateway {
       socket.once('end', () => socket.end());
       server.injectSocket(socket);
     } catch (error) {
-      refused(source, 'unreachable', messageOf(error));
+      refused(source, 'unreachable', errorMessage(error));
       socket
         .resume()
-        .end(farewell(`root proxy ${proxy} cannot log you in: ${messageOf(error)}; try again, or use xylem ssh`));
+        .end(farewell(`root proxy ${proxy} cannot log you in: ${errorMessage(error)}; try again, or use xylem ssh`));
       setTimeout(() => socket.destroy(), LINGER_MS);
     }
   }

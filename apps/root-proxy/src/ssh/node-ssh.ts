@@ -1,5 +1,5 @@
 import type { Duplex } from 'node:stream';
-import { messageOf } from '@xylem/base';
+import { errorMessage } from '@xylem/base';
 import type { Target } from '@xylem/base';
 import type { AuditLog } from '@xylem/trust/audit';
 import type { carry } from '@xylem/wire';
@@ -148,7 +148,7 @@ export class NodeSshClient {
         return ask(name, problem);
       });
     } catch (error) {
-      if (!isAudited) audit(messageOf(error));
+      if (!isAudited) audit(errorMessage(error));
       throw error;
     }
   }

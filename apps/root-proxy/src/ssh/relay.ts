@@ -1,7 +1,7 @@
 import { addAbortListener, once } from 'node:events';
 import type { Duplex, Writable } from 'node:stream';
 import type { ClientChannel, PseudoTtyInfo, ServerChannel, Session } from 'ssh2';
-import { messageOf } from '@xylem/base';
+import { errorMessage } from '@xylem/base';
 import type { Recording } from '../recordings/recording.ts';
 import { withBackpressure } from './limits.ts';
 import type { NodeLogin } from './node-ssh.ts';
@@ -62,7 +62,7 @@ export function relaySession(
       void join(outer, inner).then((exit) => (isOver ? undefined : finish(outer, exit)));
       for (const stream of [inner, inner.stderr]) closeWhenStalled(stream, user, () => abort(outer, end));
     } catch (error) {
-      fail(outer, messageOf(error));
+      fail(outer, errorMessage(error));
       // The client may never close its end.
       isOver = true;
     }

@@ -1,10 +1,10 @@
-import { MEMORY_BYTES } from '@xylem/connection';
-import { Gate } from '@xylem/base';
+import { AVAILABLE_MEMORY_BYTES } from '@xylem/connection';
+import { PreAuthLimiter } from '@xylem/base';
 import type { Readable } from 'node:stream';
 
 /** Memory that a stalled session can hold, including buffers. */
 const SESSION_BYTES = 16 * 1_048_576;
-const stalled = new Gate(Math.ceil(MEMORY_BYTES / SESSION_BYTES));
+const stalled = new PreAuthLimiter(Math.ceil(AVAILABLE_MEMORY_BYTES / SESSION_BYTES));
 
 /**
  * Limits the sessions whose clients have stopped reading. At the limit, the user with the most loses the oldest one.
@@ -23,6 +23,6 @@ export function closeWhenStalled(node: Readable, user: string, end: () => void):
     flows?.();
     flows = undefined;
   };
-  node.on('pause', () => (flows ??= stalled.enter(user, drop)));
+  node.on('pause', () => (flows ??= stalled.acquire(user, drop)));
   node.on('resume', leave).on('close', leave);
 }

@@ -1,5 +1,5 @@
 import type { Target } from '@xylem/base';
-import type { ConnectionEnd } from '@xylem/connection';
+import type { ConnectionResult } from '@xylem/connection';
 import type { carry } from '@xylem/wire';
 
 /** The attributes of a tunnel that appear in logs and spans. */
@@ -64,7 +64,7 @@ export interface DeniedRequest {
 }
 
 /** How a relayed enrolment connection ended. */
-export type EnrolmentRelayResult = Pick<ConnectionEnd, 'kind' | 'detail' | 'lostSide'>;
+export type EnrolmentRelayResult = Pick<ConnectionResult, 'kind' | 'detail' | 'lostSide'>;
 
 /** Why an incoming connection was closed before it was served. Used as a metric label. */
 export type ConnectionRejectionCause =

@@ -1,10 +1,10 @@
-import { messageOf, addressOf, portName } from '@xylem/base';
-import type { ClaimAnswer, RecordRequest, ReleaseRequest } from '@xylem/control';
+import { errorMessage, formatTarget, formatPort } from '@xylem/base';
+import type { ClaimResponse, RecordRequest, ReleaseRequest } from '@xylem/control';
 import type { AuditLog } from '@xylem/trust/audit';
 import type { ServerFault } from '@xylem/grpc';
 import { ATTRIBUTE, EVENT, SPAN } from '@xylem/service';
 import type { SpanHandle, Telemetry, Tracing } from '@xylem/service';
-import type { ConnectionEnd, DialOutcome } from '@xylem/connection';
+import type { ConnectionResult, DialOutcome } from '@xylem/connection';
 import type { KeptRecording } from '@xylem/web';
 import { now } from '../clock.ts';
 import { createProxyCounters, PLANE_OF_PORT } from './counters.ts';
@@ -142,7 +142,7 @@ export class ProxyRecorder {
     return type === 'recordClaim' ? (this.#claiming.get(leaf)?.traceparent ?? '') : '';
   }
 
-  claimAnswered(answer: ClaimAnswer): void {
+  claimAnswered(answer: ClaimResponse): void {
     const order = this.#claimRequests.get(answer.request);
     if (order === undefined) return;
     const { leaf, sentAt } = order;
@@ -186,7 +186,7 @@ export class ProxyRecorder {
     this.#auditDial(order, outcome, { connection, outcome, detail, way: formatRoute(way), source: order.source, by });
   }
 
-  connectionClosed(order: DialSummary, connection: string, summary: ConnectionEnd, durationMs: number): void {
+  connectionClosed(order: DialSummary, connection: string, summary: ConnectionResult, durationMs: number): void {
     const { kind, reason, detail, upBytes, downBytes } = summary;
     if (order.hops === 0) this.#usersConnectionClosed(order, summary, durationMs);
     this.#telemetry.log.info(EVENT.connectionClosed, {
@@ -202,14 +202,14 @@ export class ProxyRecorder {
     this.#audit.record({
       kind: 'dial.closed',
       actor: formatActor(order),
-      subject: addressOf(order),
+      subject: formatTarget(order),
       // Browsers and the connection pool of web apps close with a reset; that is not a failure.
       outcome: kind === 'clean' || (summary.lostSide === 'user' && reason === 'peer-reset') ? 'done' : 'failed',
       details: { connection, reason: reason ?? kind, upBytes, downBytes },
     });
   }
 
-  #usersConnectionClosed({ traceparent }: DialSummary, end: ConnectionEnd, durationMs: number): void {
+  #usersConnectionClosed({ traceparent }: DialSummary, end: ConnectionResult, durationMs: number): void {
     const { reason, detail, lostSide, upBytes, downBytes } = end;
     this.#counters.ends.add(lostSide === 'user' ? 'user-left' : (reason ?? 'clean'));
     const attributes = { [ATTRIBUTE.upBytes]: upBytes, [ATTRIBUTE.downBytes]: downBytes };
@@ -226,7 +226,7 @@ export class ProxyRecorder {
     this.#audit.record({
       kind: denied ? 'dial.denied' : 'dial.allowed',
       actor: isProven ? formatActor(order) : order.source,
-      subject: addressOf(order),
+      subject: formatTarget(order),
       outcome: denied ? 'denied' : outcome === 'connected' ? 'done' : 'failed',
       details,
     });
@@ -272,7 +272,7 @@ export class ProxyRecorder {
     this.#telemetry.log.info(EVENT.tunnelRelayed, { source, proxy });
   }
 
-  relayEnded(proxy: string, source: string, end: ConnectionEnd): void {
+  relayEnded(proxy: string, source: string, end: ConnectionResult): void {
     const { kind, reason, detail, upBytes, downBytes } = end;
     this.#telemetry.log.debug(EVENT.tunnelRelayed, {
       source,
@@ -354,7 +354,7 @@ export class ProxyRecorder {
   // ---- servers -----------------------------------------------------------------------------------------------------
 
   fault(plane: 'public' | 'peer', { kind, where, cause }: ServerFault): void {
-    const detail = messageOf(cause);
+    const detail = errorMessage(cause);
     if (kind === 'handler') {
       this.#telemetry.log.error(EVENT.internalError, { plane, where, error: cause });
       return;
@@ -393,7 +393,7 @@ function tunnelFields(tunnel: TunnelSummary): {
 
 function dialFields({ leaf, node, port, user, traceparent }: DialSummary): Readonly<Record<string, unknown>> {
   const traceId = /^00-([0-9a-f]{32})-/.exec(traceparent)?.[1];
-  return { leaf, node, port: portName(port), user, ...(traceId === undefined ? {} : { trace_id: traceId }) };
+  return { leaf, node, port: formatPort(port), user, ...(traceId === undefined ? {} : { trace_id: traceId }) };
 }
 
 function formatActor({ user }: DialSummary): string {

@@ -1,10 +1,10 @@
 import { join } from 'node:path';
 import {
   CertificateIssuer,
-  makeRoot,
-  derOfPem,
+  createRootCa,
+  pemToDer,
   describeIdentity,
-  installIssued,
+  installIssuedCertificate,
   memoryTlsSource,
 } from '@xylem/trust/pki';
 import type { Identity, RootKey, TlsMaterial, TlsSource } from '@xylem/trust/pki';
@@ -25,7 +25,7 @@ export class Credentials {
   }
 
   static async create(): Promise<Credentials> {
-    return new Credentials(await makeRoot(DOMAIN));
+    return new Credentials(await createRootCa(DOMAIN));
   }
 
   async material(identity: Identity): Promise<TlsMaterial> {
@@ -35,7 +35,7 @@ export class Credentials {
 
   /** DER of a new certificate. */
   async chain(identity: Identity): Promise<readonly Uint8Array[]> {
-    return derOfPem((await this.material(identity)).cert);
+    return pemToDer((await this.material(identity)).cert);
   }
 
   async source(identity: Identity): Promise<TlsSource> {
@@ -50,7 +50,7 @@ export class Credentials {
   async install(identity: Identity, folder: string): Promise<{ readonly dir: string }> {
     const dir = this.folderOf(identity, folder);
     const enrol = [{ host: '127.0.0.1', port: 1 }];
-    installIssued(dir, identity, await this.authority.issue(identity, this.ttlMs), {
+    installIssuedCertificate(dir, identity, await this.authority.issue(identity, this.ttlMs), {
       domain: DOMAIN,
       trustGeneration: 1,
       enrol,

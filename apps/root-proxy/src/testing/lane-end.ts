@@ -1,11 +1,11 @@
 import { EventEmitter, once } from 'node:events';
-import { LastingSide } from '@xylem/connection';
-import type { Lane, ResetReason, SideListener } from '@xylem/connection';
+import { ResumableEndpoint } from '@xylem/connection';
+import type { Lane, ResetReason, EndpointListener } from '@xylem/connection';
 
 /** One end of a connection on a lane: says what a test wants, and remembers all it hears. */
-export class LaneEnd implements SideListener {
+export class LaneEnd implements EndpointListener {
   readonly lane: Lane;
-  readonly #side: LastingSide;
+  readonly #side: ResumableEndpoint;
   /** Resolves with `ended` when the other end has sent everything, or with the reason when the connection is reset. */
   readonly over: Promise<ResetReason | 'ended'>;
   readonly #over: (how: ResetReason | 'ended') => void;
@@ -17,7 +17,7 @@ export class LaneEnd implements SideListener {
     this.over = promise;
     this.#over = resolve;
     this.lane = lane;
-    this.#side = new LastingSide(lane);
+    this.#side = new ResumableEndpoint(lane);
     this.#side.start(this);
   }
 

@@ -1,6 +1,6 @@
 import { PassThrough } from 'node:stream';
 import { outcomeToWire, openLane } from '@xylem/connection';
-import type { DialOutcome, Lane, MutualTlsWay } from '@xylem/connection';
+import type { DialOutcome, Lane, MutualTlsOptions } from '@xylem/connection';
 import { GrpcChannel } from '@xylem/grpc';
 import type { MessageStream } from '@xylem/grpc';
 import { TunnelService } from '@xylem/wire';
@@ -24,13 +24,13 @@ export class ScriptedAgent {
   /** Whether it opens the lanes that the root proxy wants. */
   opensLanes = true;
   answersPings = true;
-  readonly #options: MutualTlsWay;
+  readonly #options: MutualTlsOptions;
   readonly #heard = new PassThrough({ objectMode: true });
   readonly #answers: AsyncIterator<Answer> = this.#heard[Symbol.asyncIterator]();
   readonly #asked = new PassThrough({ objectMode: true });
   readonly #dials: AsyncIterator<AskedDial> = this.#asked[Symbol.asyncIterator]();
 
-  private constructor(channel: GrpcChannel, options: MutualTlsWay) {
+  private constructor(channel: GrpcChannel, options: MutualTlsOptions) {
     this.channel = channel;
     this.#options = options;
     this.stream = channel.stream(TunnelService.attach);

@@ -4,7 +4,7 @@ import { openLane } from '@xylem/connection';
 import type { Lane } from '@xylem/connection';
 import { GrpcChannel } from '@xylem/grpc';
 import type { MessageStream } from '@xylem/grpc';
-import { askForDial } from '@xylem/trust/tokens';
+import { createSignedDialRequest } from '@xylem/trust/tokens';
 import { memoryTlsSource } from '@xylem/trust/pki';
 import type { TlsMaterial } from '@xylem/trust/pki';
 import { AccessService } from '@xylem/wire/access';
@@ -34,7 +34,7 @@ export async function laneTo(t: TestContext, port: number, own: TlsMaterial, ser
 
 /** What `xylem connect` sends for a dial. */
 export function signed(own: TlsMaterial, entry: string, target: carry.Target = WEB): carry.UserRequest {
-  const asked = askForDial(own, DOMAIN, entry, target);
+  const asked = createSignedDialRequest(own, DOMAIN, entry, target);
   assert.ok(typeof asked !== 'string');
   return asked;
 }

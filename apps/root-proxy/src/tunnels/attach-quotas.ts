@@ -28,7 +28,7 @@ export class AttachQuotas {
     if (own.kind === 'refused') return tooOften(`agent ${name}`, own.retryAfterMs);
     const all = this.#leaves.take(leaf, now);
     if (all.kind === 'refused') return tooOften(`leaf cluster ${leaf}`, all.retryAfterMs);
-    if (this.#tunnels.enter(name).kind === 'granted') return undefined;
+    if (this.#tunnels.acquire(name).kind === 'granted') return undefined;
     return {
       detail: `agent ${name} has ${TUNNELS_PER_AGENT} tunnels on this root proxy, which is the limit`,
       retryAfterMs: 10_000,
@@ -46,7 +46,7 @@ export class AttachQuotas {
   }
 
   left(leaf: string, agent: string): void {
-    this.#tunnels.leave(`${leaf}/${agent}`);
+    this.#tunnels.release(`${leaf}/${agent}`);
   }
 }
 

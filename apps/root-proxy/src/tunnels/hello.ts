@@ -1,4 +1,11 @@
-import { plainText, isName, isPort, MAX_NODES_PER_AGENT, MAX_PORTS_PER_NODE, upgradeRequired } from '@xylem/base';
+import {
+  toPrintableAscii,
+  isName,
+  isPort,
+  MAX_NODES_PER_AGENT,
+  MAX_PORTS_PER_NODE,
+  upgradeRequiredMessage,
+} from '@xylem/base';
 import type { AgentId, InstanceNonce, LeafId, TunnelId } from '@xylem/base';
 import type { Identity } from '@xylem/trust/pki';
 import { carry } from '@xylem/wire';
@@ -49,7 +56,7 @@ export function checkHello(
   identity: Extract<Identity, { kind: 'agent' }>,
   self: string,
 ): HelloCheck {
-  if (hello.maxVersion === 1) return refuse(carry.Reason.REASON_VERSION, upgradeRequired('agent'));
+  if (hello.maxVersion === 1) return refuse(carry.Reason.REASON_VERSION, upgradeRequiredMessage('agent'));
   const version = Math.min(hello.maxVersion, PROTOCOL.highest);
   if (version < hello.minVersion || version < PROTOCOL.lowest) {
     const detail = `the agent speaks versions ${hello.minVersion} to ${hello.maxVersion}, this root proxy ${PROTOCOL.lowest} to ${PROTOCOL.highest}`;
@@ -114,7 +121,7 @@ function accepted(hello: wire.AgentHello, version: number, nodes: readonly wire.
     tunnel: tunnelName(hello, hello.tunnelId),
     replaces: hello.replacesTunnelId === '' ? undefined : tunnelName(hello, hello.replacesTunnelId),
     nodes,
-    software: plainText(hello.software, MAX_TEXT),
+    software: toPrintableAscii(hello.software, MAX_TEXT),
     traceparent: hello.traceparent.length > MAX_TRACEPARENT ? '' : hello.traceparent,
     clockAheadMs: hello.clockMs === 0n ? 0 : Math.min(Number(hello.clockMs) - Date.now(), MAX_AHEAD_MS),
   };

@@ -1,10 +1,10 @@
-import { IdleLanes } from '@xylem/connection';
+import { IdleLanePool } from '@xylem/connection';
 import type { Lane } from '@xylem/connection';
 import type { Tunnel } from './tunnel.ts';
 
 interface Agent {
   tunnels: number;
-  readonly idle: IdleLanes;
+  readonly idle: IdleLanePool;
   /** Dials that are waiting for a lane, oldest first. */
   readonly waiting: Set<(lane: Lane) => void>;
 }
@@ -21,7 +21,7 @@ export class AgentLanePool {
 
   tunnelOpened(tunnel: Tunnel): void {
     const name = agentOf(tunnel);
-    const agent = this.#agents.get(name) ?? { tunnels: 0, idle: new IdleLanes(), waiting: new Set() };
+    const agent = this.#agents.get(name) ?? { tunnels: 0, idle: new IdleLanePool(), waiting: new Set() };
     agent.tunnels += 1;
     this.#agents.set(name, agent);
   }
@@ -41,7 +41,7 @@ export class AgentLanePool {
     const agent = this.#agents.get(agentOf(tunnel));
     if (agent === undefined) return undefined;
     for (let lane = agent.idle.take(); lane !== undefined; lane = agent.idle.take()) {
-      if (!lane.hasUnasked) return lane;
+      if (!lane.hasPendingMessage) return lane;
       lane.fail('protocol-error', 'unexpected message from the agent on an idle lane');
     }
     tunnel.send({ $case: 'laneWanted', value: {} });

@@ -1,9 +1,9 @@
 import type { Socket } from 'node:net';
 import { setTimeout as pause } from 'node:timers/promises';
-import { plainText, isName } from '@xylem/base';
+import { toPrintableAscii, isName } from '@xylem/base';
 import type { ProxyId } from '@xylem/base';
-import { Liveness, Pings } from '@xylem/control';
-import type { LivenessConfig, PingHost, ProxyRecord, Snapshot } from '@xylem/control';
+import { Liveness, PingRunner } from '@xylem/control';
+import type { LivenessConfig, PingHost, ProxyRecord, MembershipSnapshot } from '@xylem/control';
 import type { MessageStream } from '@xylem/grpc';
 import type { StreamPeer } from '@xylem/connection';
 import { SYSTEM_CLOCK, SYSTEM_RANDOM } from '@xylem/service';
@@ -53,7 +53,7 @@ export class Tunnel implements PingHost {
   readonly clock: AgentClock;
   readonly #stream: ControlStream;
   readonly #observer: TunnelObserver;
-  readonly #pings: Pings;
+  readonly #pings: PingRunner;
   /** The most recently sent PING. */
   #ping = { nonce: 0n, sentAt: 0 };
   /** Several PINGs can be outstanding, because every open web terminal sends its own. */
@@ -80,7 +80,7 @@ export class Tunnel implements PingHost {
     this.connection = connection;
     this.clock = new AgentClock(hello.clockAheadMs);
     this.#observer = observer;
-    this.#pings = new Pings(new Liveness(liveness, SYSTEM_RANDOM, now()), SYSTEM_CLOCK, this);
+    this.#pings = new PingRunner(new Liveness(liveness, SYSTEM_RANDOM, now()), SYSTEM_CLOCK, this);
   }
 
   /** The agent's hello, with its latest node list. */
@@ -165,7 +165,7 @@ export class Tunnel implements PingHost {
     }
     if (this.#ended) return;
     const end = await this.#stream.closed;
-    const detail = end.kind === 'ended' ? 'the agent ended the stream without GOODBYE' : plainText(end.detail);
+    const detail = end.kind === 'ended' ? 'the agent ended the stream without GOODBYE' : toPrintableAscii(end.detail);
     this.#end({ graceful: false, cause: 'lost', detail });
   }
 
@@ -192,7 +192,7 @@ export class Tunnel implements PingHost {
       case 'drain':
         return this.#observer.leaving(this);
       case 'goodbye':
-        return this.#end({ graceful: true, cause: 'goodbye', detail: plainText(message.value.detail) });
+        return this.#end({ graceful: true, cause: 'goodbye', detail: toPrintableAscii(message.value.detail) });
       case 'hello':
         return this.#observer.rejected(this, 'duplicate hello message');
       case undefined:
@@ -237,7 +237,7 @@ export class Tunnel implements PingHost {
 const { ProxyState } = wire;
 
 /** Converts a membership snapshot to the gossip message that is sent to agents. */
-export function gossipToWire({ revision, proxies, statement = '' }: Snapshot): wire.DiscoveryRequest {
+export function gossipToWire({ revision, proxies, statement = '' }: MembershipSnapshot): wire.DiscoveryRequest {
   return { revision, proxies: proxies.map(proxyToWire), statement };
 }
 
@@ -260,7 +260,7 @@ function readPool({ entries, dialsTotal, wastedDials }: wire.PoolReport): wire.P
       .map(({ proxy, state, why, via }) => ({
         proxy,
         state,
-        why: plainText(why, MAX_WHY),
+        why: toPrintableAscii(why, MAX_WHY),
         via: isName(via) ? via : '',
       })),
     dialsTotal,

@@ -2,7 +2,7 @@ import { signal } from '@preact/signals';
 import type { Signal } from '@preact/signals';
 import type { ComponentChildren } from 'preact';
 import { useEffect } from 'preact/hooks';
-import { messageOf } from '@xylem/base';
+import { errorMessage } from '@xylem/base';
 import { LoadingIndicator } from '../ui/screen.tsx';
 
 /** Caches the last response of a request, so that a reopened tab renders immediately. */
@@ -32,7 +32,7 @@ export class Query<Value> {
       await act();
       this.problem.value = '';
     } catch (error) {
-      this.problem.value = messageOf(error);
+      this.problem.value = errorMessage(error);
       if (isThrown) throw error;
     }
   }

@@ -1,4 +1,4 @@
-import { duration } from '@xylem/status';
+import { formatApproximateDuration } from '@xylem/status';
 import { AdminService } from '@xylem/wire/admin';
 import type { admin } from '@xylem/wire/admin';
 import { call } from '../calls.ts';
@@ -34,7 +34,8 @@ function Phase({ authority: { domain, phase, roots, behind } }: { readonly autho
       <ul>
         {roots.map(({ fingerprint, state, notAfterMs }) => (
           <li key={fingerprint}>
-            <code>{fingerprint.slice(0, 16)}</code> {state}, expires in {duration(Number(notAfterMs) - Date.now())}
+            <code>{fingerprint.slice(0, 16)}</code> {state}, expires in{' '}
+            {formatApproximateDuration(Number(notAfterMs) - Date.now())}
           </li>
         ))}
       </ul>

@@ -1,5 +1,5 @@
 import { signal } from '@preact/signals';
-import { duration } from '@xylem/status';
+import { formatApproximateDuration } from '@xylem/status';
 import { AdminService, admin, fetchAllPages } from '@xylem/wire/admin';
 import { call } from '../calls.ts';
 import { proxyNames } from '../live.ts';
@@ -69,7 +69,11 @@ function Identity({ record: { identity, state, detail, notAfterMs } }: { readonl
     <tr>
       <th scope="row">{identity}</th>
       <td>{state === 'active' ? <span class="dim">active</span> : <State mood="bad">{`${state} ${detail}`}</State>}</td>
-      <td class="dim extra">{leftMs > 0 ? `expires in ${duration(leftMs)}` : `expired ${duration(-leftMs)} ago`}</td>
+      <td class="dim extra">
+        {leftMs > 0
+          ? `expires in ${formatApproximateDuration(leftMs)}`
+          : `expired ${formatApproximateDuration(-leftMs)} ago`}
+      </td>
       <td>{state === 'active' && <ConfirmButton confirmation={confirmation} name={identity} act={revoke} />}</td>
     </tr>
   );
@@ -92,7 +96,7 @@ function Tokens({ open }: { readonly open: readonly admin.Token[] }) {
             <b>{fingerprint}</b>
             <span class="ports">
               {`${ROLES[role] ?? ''} ${[leaf, name].filter((part) => part !== '').join('/')}, by ${createdBy.replace(/^user\//, '')}, `}
-              {`expires in ${duration(Math.max(0, Number(expiresAtMs) - Date.now()))}`}
+              {`expires in ${formatApproximateDuration(Math.max(0, Number(expiresAtMs) - Date.now()))}`}
             </span>
             <ConfirmButton
               confirmation={{

@@ -1,6 +1,6 @@
 import { signal, useSignal } from '@preact/signals';
-import { messageOf, normalizeUserName, parseTarget } from '@xylem/base';
-import { duration } from '@xylem/status';
+import { errorMessage, normalizeUserName, parseTarget } from '@xylem/base';
+import { formatApproximateDuration } from '@xylem/status';
 import { AdminService } from '@xylem/wire/admin';
 import type { admin } from '@xylem/wire/admin';
 import { call } from '../calls.ts';
@@ -107,7 +107,7 @@ function Editor({ known: { inForce, versions } }: { readonly known: Known }) {
         >
           {versions.map(({ version, setBy, setAtMs }) => (
             <option key={version} value={String(version)}>
-              {`Version ${version}, ${setBy.replace(/^user\//, '')}, ${duration(Date.now() - Number(setAtMs))} ago`}
+              {`Version ${version}, ${setBy.replace(/^user\//, '')}, ${formatApproximateDuration(Date.now() - Number(setAtMs))} ago`}
             </option>
           ))}
         </select>
@@ -138,7 +138,7 @@ function AccessCheck() {
     const { node, leaf, port } = parsed.target;
     const name = normalizeUserName(user.value) ?? user.value;
     const question = { user: name, node, leaf, port: port === 0 ? SSH_PORT : port, groups: [] };
-    verdict.value = await call(AdminService.checkPolicy, question).catch((error: unknown) => messageOf(error));
+    verdict.value = await call(AdminService.checkPolicy, question).catch((error: unknown) => errorMessage(error));
   };
   return (
     <form

@@ -1,6 +1,6 @@
 import { useSignal } from '@preact/signals';
 import type { Signal } from '@preact/signals';
-import { messageOf, normalizeUserName, parseGroupList } from '@xylem/base';
+import { errorMessage, normalizeUserName, parseGroupList } from '@xylem/base';
 import { AdminService } from '@xylem/wire/admin';
 import type { admin } from '@xylem/wire/admin';
 import { call } from '../calls.ts';
@@ -65,7 +65,7 @@ export function UserDialog({ draft, users, warnings }: DialogProps) {
         class="fields"
         onSubmit={(event) => {
           event.preventDefault();
-          save().catch((error: unknown) => (users.problem.value = messageOf(error)));
+          save().catch((error: unknown) => (users.problem.value = errorMessage(error)));
         }}
       >
         <Fields known={known} password={password} set={(change) => (draft.value = { ...known, ...change })} />

@@ -1,6 +1,6 @@
 import { signal, useSignal } from '@preact/signals';
 import type { Signal } from '@preact/signals';
-import { messageOf } from '@xylem/base';
+import { errorMessage } from '@xylem/base';
 import type { access } from '@xylem/wire/access';
 import { useEffect } from 'preact/hooks';
 import { Empty, Screen, LoadingIndicator } from '../ui/screen.tsx';
@@ -41,7 +41,7 @@ export function AuditScreen() {
       if (isCurrent()) found.value = { ...answer, lines: [...(older?.lines ?? []), ...answer.lines] };
       problem.value = '';
     } catch (error) {
-      problem.value = messageOf(error);
+      problem.value = errorMessage(error);
     }
   };
   useEffect(() => {
@@ -163,7 +163,7 @@ function ExportButton({ words, problem }: { readonly words: readonly string[]; r
       link.click();
       URL.revokeObjectURL(link.href);
     } catch (error) {
-      problem.value = messageOf(error);
+      problem.value = errorMessage(error);
     }
     count.value = undefined;
   };

@@ -1,6 +1,6 @@
-import { addressOf, messageOf } from '@xylem/base';
+import { formatTarget, errorMessage } from '@xylem/base';
 import { signal, useSignal, useSignalEffect } from '@preact/signals';
-import { duration } from '@xylem/status';
+import { formatApproximateDuration } from '@xylem/status';
 import { AccessService } from '@xylem/wire/access';
 import type { access } from '@xylem/wire/access';
 import { call } from '../calls.ts';
@@ -71,7 +71,7 @@ function about({ user, source, target }: LiveConnection): string {
 }
 
 function targetOf(target: LiveConnection['target']): string {
-  return target === undefined ? '' : addressOf(target);
+  return target === undefined ? '' : formatTarget(target);
 }
 
 const HEADINGS = [
@@ -102,7 +102,7 @@ function Row({ connection, rate }: { readonly connection: LiveConnection; readon
     ],
   };
   const end = async (): Promise<void> => {
-    problem.value = await call(AccessService.endConnection, { id }).then(() => '', messageOf);
+    problem.value = await call(AccessService.endConnection, { id }).then(() => '', errorMessage);
   };
   return (
     <tr>
@@ -111,7 +111,7 @@ function Row({ connection, rate }: { readonly connection: LiveConnection; readon
       <td class="dim extra">
         {source} at {proxy}
       </td>
-      <td class="extra">{duration(Number(ageMs))}</td>
+      <td class="extra">{formatApproximateDuration(Number(ageMs))}</td>
       <td class="extra">{formatSize(Number(upBytes))}</td>
       <td class="extra">{formatSize(Number(downBytes))}</td>
       <td>{rate < 1 ? <span class="dim">idle</span> : `${formatSize(rate)}/s`}</td>

@@ -1,6 +1,6 @@
 import { useSignal } from '@preact/signals';
 import { useEffect } from 'preact/hooks';
-import { messageOf } from '@xylem/base';
+import { errorMessage } from '@xylem/base';
 import { apiRequest, sessionUrl } from '../session.ts';
 import { Dialog } from '../ui/dialog.tsx';
 
@@ -25,7 +25,7 @@ export function Preview({ name, url, onClose }: PreviewProps) {
         note.value =
           read === undefined ? 'This is not a text file.' : read.isWhole ? '' : 'Only the beginning is shown.';
       },
-      (error: unknown) => (note.value = messageOf(error)),
+      (error: unknown) => (note.value = errorMessage(error)),
     );
     return () => gone.abort();
   }, [url]);

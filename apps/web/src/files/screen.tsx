@@ -1,5 +1,5 @@
 import { signal, useSignal } from '@preact/signals';
-import { messageOf, printable } from '@xylem/base';
+import { errorMessage, escapeUnprintable } from '@xylem/base';
 import { useEffect, useRef } from 'preact/hooks';
 import { formatSize } from '../connections/rates.ts';
 import { sessionUrl, apiRequest, RequestFailedError, session } from '../session.ts';
@@ -129,7 +129,7 @@ function Breadcrumbs({ at }: { readonly at: RemoteDirectory }) {
       {names.map((name, index) => (
         <>
           <i>/</i>
-          <a href={linkTo({ ...at, folder: `/${names.slice(0, index + 1).join('/')}` })}>{printable(name)}</a>
+          <a href={linkTo({ ...at, folder: `/${names.slice(0, index + 1).join('/')}` })}>{escapeUnprintable(name)}</a>
         </>
       ))}
     </h1>
@@ -190,7 +190,7 @@ function Entries({ at, listing: { entries, isCut } }: { readonly at: RemoteDirec
       </Table>
       {read.value !== '' && (
         <Preview
-          name={printable(read.value)}
+          name={escapeUnprintable(read.value)}
           url={fileApiUrl(at, 'file', join(at.folder, read.value))}
           onClose={() => (read.value = '')}
         />
@@ -209,7 +209,7 @@ interface RowProps {
 function Row({ at, entry, onRead }: RowProps) {
   const { name, kind, bytes, modifiedMs } = entry;
   const path = join(at.folder, name);
-  const text = printable(name);
+  const text = escapeUnprintable(name);
   const file = sessionUrl(fileApiUrl(at, kind === 'folder' ? 'archive' : 'file', path));
   const dragOut = ({ dataTransfer }: DragEvent): void => {
     const saved = kind === 'folder' ? `${text}.zip` : text;
@@ -277,7 +277,7 @@ async function open(at: RemoteDirectory, login = lastLogin(at.address), proof?: 
     const isGone = error instanceof RequestFailedError && error.status === GATEWAY_FAILED;
     // The root proxy in the URL is gone, but the session's root proxy can reach the node too.
     if (isGone && own !== at.proxy) return navigate(linkTo({ ...at, proxy: own }));
-    shown.value = { kind: 'failed', detail: messageOf(error) };
+    shown.value = { kind: 'failed', detail: errorMessage(error) };
   }
 }
 

@@ -1,4 +1,4 @@
-import { duration } from '@xylem/status';
+import { formatApproximateDuration } from '@xylem/status';
 import { useEffect } from 'preact/hooks';
 import { formatSize } from '../connections/rates.ts';
 import { screen } from '../route.ts';
@@ -44,5 +44,5 @@ function stateOf({ files, done, bytes, sent, moved, movingSinceMs, isWaiting }: 
   const which = files === 1 ? 'Sending' : `Sending ${done + 1} of ${files}`;
   const rate = (moved * MS_PER_SECOND) / (performance.now() - movingSinceMs);
   if (moved === 0) return `${which}: ${formatSize(bytes)}`;
-  return `${which}: ${formatSize(sent)} of ${formatSize(bytes)}, ${formatSize(rate)}/s, ${duration(((bytes - sent) / rate) * MS_PER_SECOND)} left`;
+  return `${which}: ${formatSize(sent)} of ${formatSize(bytes)}, ${formatSize(rate)}/s, ${formatApproximateDuration(((bytes - sent) / rate) * MS_PER_SECOND)} left`;
 }

@@ -1,5 +1,5 @@
 import { signal } from '@preact/signals';
-import { messageOf } from '@xylem/base';
+import { errorMessage } from '@xylem/base';
 import { apiRequest, RequestFailedError } from '../session.ts';
 import type { UploadState } from './messages.ts';
 import { join, fileApiUrl } from './place.ts';
@@ -101,7 +101,7 @@ async function sendOne(
       there = undefined;
       change(({ sent }) => ({ sent: sent - known }));
       const isPassing = error instanceof RequestFailedError && PASSING.includes(error.status);
-      const detail = `${name}: ${messageOf(error)}`;
+      const detail = `${name}: ${errorMessage(error)}`;
       if (!isPassing) return change(({ problems }) => ({ problems: [...problems, detail] }));
       change(() => ({ isWaiting: true, moved: 0, movingSinceMs: performance.now() + RETRY_MS }));
       await new Promise((resolve) => setTimeout(resolve, RETRY_MS));

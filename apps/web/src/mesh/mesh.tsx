@@ -1,6 +1,6 @@
 import { signal } from '@preact/signals';
-import { duration } from '@xylem/status';
-import type { AgentRow, Cell, LeafRows, Matrix, ProxyColumn, CellState } from '@xylem/status';
+import { formatApproximateDuration } from '@xylem/status';
+import type { AgentRow, MatrixCell, LeafRows, StatusMatrix, ProxyColumn, CellState } from '@xylem/status';
 import { matrix, sites } from '../live.ts';
 import type { Site } from '../sites/sites.ts';
 import { Empty, Screen, LoadingIndicator } from '../ui/screen.tsx';
@@ -24,7 +24,7 @@ function awaySites(): readonly Site[] {
   return sites.value?.filter(({ absence }) => absence !== undefined) ?? [];
 }
 
-function Whole({ matrix: { complete, leaves, proxies } }: { readonly matrix: Matrix }) {
+function Whole({ matrix: { complete, leaves, proxies } }: { readonly matrix: StatusMatrix }) {
   const away = awaySites();
   const [first] = away;
   if (complete && first === undefined) return <State mood="good">Every site is connected to every root proxy</State>;
@@ -39,7 +39,7 @@ function Whole({ matrix: { complete, leaves, proxies } }: { readonly matrix: Mat
   return <State mood="partly">{gaps === 1 ? 'One tunnel is missing' : `${gaps} tunnels are missing`}</State>;
 }
 
-function Grid({ matrix: { leaves, proxies } }: { readonly matrix: Matrix }) {
+function Grid({ matrix: { leaves, proxies } }: { readonly matrix: StatusMatrix }) {
   const away = awaySites();
   if (leaves.length + away.length === 0) {
     return (
@@ -114,7 +114,7 @@ function Row({ leaf, row }: { readonly leaf: LeafRows; readonly row: AgentRow })
   );
 }
 
-function CellButton({ name, cell }: { readonly name: string; readonly cell: Cell }) {
+function CellButton({ name, cell }: { readonly name: string; readonly cell: MatrixCell }) {
   const { word, mood } = LOOK[cell.state];
   const isChosen = chosen.value === name;
   return (
@@ -125,7 +125,9 @@ function CellButton({ name, cell }: { readonly name: string; readonly cell: Cell
       onClick={() => (chosen.value = isChosen ? '' : name)}
     >
       <State mood={mood}>{word}</State>
-      <small>{cell.via === '' ? (cell.ageMs > 0 ? duration(cell.ageMs) : ' ') : `via ${cell.via}`}</small>
+      <small>
+        {cell.via === '' ? (cell.ageMs > 0 ? formatApproximateDuration(cell.ageMs) : ' ') : `via ${cell.via}`}
+      </small>
     </button>
   );
 }
@@ -182,9 +184,9 @@ const LOOK: Readonly<Record<CellState, { readonly word: string; readonly mood: S
 };
 
 /** Describes an agent's state at one root proxy, one sentence per fact. */
-function describeCell({ leaf, unclaimed }: LeafRows, cell: Cell): readonly string[] {
+function describeCell({ leaf, unclaimed }: LeafRows, cell: MatrixCell): readonly string[] {
   const { agent, proxy, via, why, openConnections, ageMs, state } = cell;
-  const since = ageMs > 0 ? ` for ${duration(ageMs)}` : '';
+  const since = ageMs > 0 ? ` for ${formatApproximateDuration(ageMs)}` : '';
   return [
     meaning(state, agent, proxy, leaf, since),
     via === ''

@@ -1,6 +1,6 @@
 import { useSignal } from '@preact/signals';
 import { useEffect } from 'preact/hooks';
-import { messageOf } from '@xylem/base';
+import { errorMessage } from '@xylem/base';
 import { path } from '../route.ts';
 import { apiRequest } from '../session.ts';
 import { Logo } from '../ui/logo.tsx';
@@ -16,7 +16,7 @@ export function OpenScreen() {
   useEffect(() => {
     document.title = `${host} · Xylem`;
     open(host, decodeURIComponent(location.hash.slice(1))).catch((error: unknown) => {
-      problem.value = messageOf(error);
+      problem.value = errorMessage(error);
     });
   }, [host]);
   return (

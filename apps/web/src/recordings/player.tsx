@@ -1,6 +1,6 @@
 import { useSignal } from '@preact/signals';
 import { useEffect, useRef } from 'preact/hooks';
-import { messageOf } from '@xylem/base';
+import { errorMessage } from '@xylem/base';
 import { apiRequest, sessionUrl } from '../session.ts';
 import { Icon } from '../ui/icon.tsx';
 import type { Playback } from './playback.ts';
@@ -36,7 +36,7 @@ export function Player({ recording, from }: PlayerProps) {
       playback.value.seek(from);
       playback.value.play();
     };
-    start().catch((error: unknown) => (note.value = messageOf(error)));
+    start().catch((error: unknown) => (note.value = errorMessage(error)));
     return () => {
       gone.abort();
       playback.value?.close();

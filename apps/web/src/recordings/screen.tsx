@@ -1,5 +1,5 @@
 import { useSignalEffect } from '@preact/signals';
-import { duration } from '@xylem/status';
+import { formatApproximateDuration } from '@xylem/status';
 import { formatSize } from '../connections/rates.ts';
 import { matrix } from '../live.ts';
 import { path } from '../route.ts';
@@ -112,7 +112,7 @@ function Row({ recording, lines }: RowProps) {
         </th>
         <td>{user}</td>
         <td>{new Date(startedAtMs).toLocaleString(undefined, { dateStyle: 'medium', timeStyle: 'short' })}</td>
-        <td>{isRunning ? 'still open' : duration(durationMs)}</td>
+        <td>{isRunning ? 'still open' : formatApproximateDuration(durationMs)}</td>
         <td>{formatSize(bytes)}</td>
         <td class="dim">{proxy}</td>
       </tr>

@@ -1,6 +1,6 @@
 import { useSignal, signal } from '@preact/signals';
 import { useEffect } from 'preact/hooks';
-import { messageOf } from '@xylem/base';
+import { errorMessage } from '@xylem/base';
 import { startSingleSignOn, signInError, signIn, fetchSignInMethods } from '../session.ts';
 import type { SignInMethods } from '../session.ts';
 import { Logo } from '../ui/logo.tsx';
@@ -16,7 +16,7 @@ export function SignInScreen() {
     try {
       await signIn({ user: said('user').trim(), password: said('password') });
     } catch (error) {
-      signInError.value = messageOf(error);
+      signInError.value = errorMessage(error);
       form.querySelector<HTMLInputElement>('[name=password]')?.select();
     } finally {
       isBusy.value = false;

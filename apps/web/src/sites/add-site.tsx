@@ -1,5 +1,5 @@
 import { useSignal } from '@preact/signals';
-import { messageOf } from '@xylem/base';
+import { errorMessage } from '@xylem/base';
 import { AdminService, admin } from '@xylem/wire/admin';
 import { useEffect } from 'preact/hooks';
 import { call } from '../calls.ts';
@@ -25,7 +25,7 @@ export function AddSiteDialog({ onClose }: { readonly onClose: () => void }) {
       const wish = { role: admin.Role.ROLE_AGENT, leaf: name.value, name: '', ttlSeconds: TTL_SECONDS };
       line.value = (await call(AdminService.addToken, wish)).token;
     } catch (error) {
-      problem.value = messageOf(error);
+      problem.value = errorMessage(error);
     }
   };
   if (line.value !== '') return <Line site={name.value} line={line.value} onClose={onClose} />;

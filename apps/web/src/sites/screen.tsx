@@ -1,4 +1,4 @@
-import { portName } from '@xylem/base';
+import { formatPort } from '@xylem/base';
 import { signal, useSignal } from '@preact/signals';
 import { linkToFiles } from '../files/place.ts';
 import { sites } from '../live.ts';
@@ -139,7 +139,7 @@ function NodeRow({ site, node, isAway }: NodeProps) {
       <span class="ports">
         {node.ports.map((port) => (
           <span key={port} class="port">
-            {portName(port)} <i>{wellKnownService(port)}</i>
+            {formatPort(port)} <i>{wellKnownService(port)}</i>
           </span>
         ))}
       </span>
@@ -218,7 +218,7 @@ function ReachDialog({ site, node, onClose }: ReachProps) {
     <Dialog title={`Reach ${host}`} onClose={onClose}>
       <p class="dim">On a machine where you have run xylem login:</p>
       {node.ports.map((port) => (
-        <Copyable key={port} label={`the line for port ${portName(port)}`} text={lineFor(host, port)} />
+        <Copyable key={port} label={`the line for port ${formatPort(port)}`} text={lineFor(host, port)} />
       ))}
       {node.ports.includes(SSH_PORT) && (
         <>
@@ -234,5 +234,5 @@ function ReachDialog({ site, node, onClose }: ReachProps) {
 }
 
 function lineFor(host: string, port: number): string {
-  return wellKnownService(port) === 'ssh' ? `xylem ssh ${host}` : `xylem forward ${host}:${portName(port)}`;
+  return wellKnownService(port) === 'ssh' ? `xylem ssh ${host}` : `xylem forward ${host}:${formatPort(port)}`;
 }

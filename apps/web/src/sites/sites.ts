@@ -1,5 +1,5 @@
-import { buildMatrix, duration } from '@xylem/status';
-import { portName, udpPort } from '@xylem/base';
+import { buildMatrix, formatApproximateDuration } from '@xylem/status';
+import { formatPort, udpPort } from '@xylem/base';
 import type { access } from '@xylem/wire/access';
 
 export interface SiteNode {
@@ -56,7 +56,7 @@ export function buildSites(status: access.GetStatusResponse): readonly Site[] {
 /** Builds the entry for an offline site, which stays in the list. */
 function absentSite(name: string, agents: readonly access.KnownAgent[], proxies: number): Site {
   const [last] = agents.toSorted((a, b) => Number(a.absentMs - b.absentMs));
-  const time = duration(Number(last?.absentMs ?? 0n));
+  const time = formatApproximateDuration(Number(last?.absentMs ?? 0n));
   const { lastProxy = '', detail = '', agent = '' } = last ?? {};
   const absence =
     lastProxy === ''
@@ -96,7 +96,7 @@ export function filterSites(sites: readonly Site[], text: string): readonly Site
       const about = [
         site.name,
         node.name,
-        ...node.ports.flatMap((port) => [String(portName(port)), wellKnownService(port)]),
+        ...node.ports.flatMap((port) => [String(formatPort(port)), wellKnownService(port)]),
       ];
       return words.every((word) => about.some((part) => part.includes(word)));
     });

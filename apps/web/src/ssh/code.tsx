@@ -1,6 +1,6 @@
 import { useSignal } from '@preact/signals';
 import { useEffect } from 'preact/hooks';
-import { messageOf } from '@xylem/base';
+import { errorMessage } from '@xylem/base';
 import { path } from '../route.ts';
 import { apiRequest, session } from '../session.ts';
 import { Copyable } from '../ui/copy.tsx';
@@ -14,7 +14,7 @@ export function SshCodeScreen() {
   useEffect(() => {
     apiRequest('POST', `/at/${encodeURIComponent(proxy)}/api/link`)
       .then(async (answer) => (code.value = ((await answer.json()) as { readonly link: string }).link))
-      .catch((error: unknown) => (problem.value = messageOf(error)));
+      .catch((error: unknown) => (problem.value = errorMessage(error)));
   }, [proxy]);
   return (
     <Screen title="Sign in to SSH">

@@ -5,7 +5,7 @@
  *   probe      0xffff requests an immediate 0xfffe reply, which CongestionWindow uses to measure the round-trip time
  */
 import type { ResetReason } from '../outcome.ts';
-import type { Side, SideListener } from '../endpoint.ts';
+import type { Endpoint, EndpointListener } from '../endpoint.ts';
 import { CongestionWindow } from './congestion-window.ts';
 
 const LENGTH_BYTES = 2;
@@ -27,10 +27,10 @@ export interface DatagramPeer {
   readonly closed: () => void;
 }
 
-export class DatagramSide implements Side {
+export class DatagramEndpoint implements Endpoint {
   readonly #peer: DatagramPeer;
   readonly #window = new CongestionWindow();
-  #listener: SideListener | undefined;
+  #listener: EndpointListener | undefined;
   /** Datagrams that arrived before `start`, during a pause, or while the window was full. */
   #queue: Buffer[] = [];
   #queuedBytes = 0;
@@ -74,7 +74,7 @@ export class DatagramSide implements Side {
     listener?.lost('peer-reset', detail);
   }
 
-  start(listener: SideListener): void {
+  start(listener: EndpointListener): void {
     this.#listener = listener;
     if (this.#over) return queueMicrotask(() => this.#flushAndEnd(listener));
     this.#sendQueued();
@@ -154,7 +154,7 @@ export class DatagramSide implements Side {
     this.#isSending = false;
   }
 
-  #flushAndEnd(listener: SideListener): void {
+  #flushAndEnd(listener: EndpointListener): void {
     for (const datagram of this.#queue.splice(0)) frame(datagram, listener);
     listener.ended();
   }
@@ -190,7 +190,7 @@ export class DatagramSide implements Side {
   }
 }
 
-function frame(datagram: Buffer, listener: SideListener): void {
+function frame(datagram: Buffer, listener: EndpointListener): void {
   listener.read(encodeLength(datagram.length));
   if (datagram.length > 0) listener.read(datagram);
 }

@@ -2,16 +2,16 @@ import { createSocket } from 'node:dgram';
 import type { RemoteInfo, Socket } from 'node:dgram';
 import { once } from 'node:events';
 import { isIPv6 } from 'node:net';
-import type { DatagramSide } from './datagram-endpoint.ts';
-import { Flows } from './flows.ts';
+import type { DatagramEndpoint } from './datagram-endpoint.ts';
+import { UdpFlowTable } from './flows.ts';
 
 /** Kernel buffer for datagrams that arrive while the process is busy. Linux caps it at `net.core.rmem_max`. */
 const RECEIVE_BUFFER_BYTES = 1_048_576;
 
-type Open = (from: RemoteInfo, flow: DatagramSide) => void;
+type Open = (from: RemoteInfo, flow: DatagramEndpoint) => void;
 
 /** Creates an unbound UDP socket of the same address family as `host`. */
-export function udpSocket(host: string): Socket {
+export function createUdpSocket(host: string): Socket {
   return createSocket({ type: isIPv6(host) ? 'udp6' : 'udp4', recvBufferSize: RECEIVE_BUFFER_BYTES });
 }
 
@@ -21,7 +21,7 @@ export class DatagramPort {
   /** Datagrams received so far. */
   received = 0;
   readonly #socket: Socket;
-  readonly #flows = new Flows();
+  readonly #flows = new UdpFlowTable();
 
   private constructor(socket: Socket, open: Open, sourceOf: (address: string) => string) {
     this.#socket = socket;
@@ -46,7 +46,7 @@ export class DatagramPort {
     open: Open,
     sourceOf = (address: string): string => address,
   ): Promise<DatagramPort> {
-    const socket = udpSocket(host);
+    const socket = createUdpSocket(host);
     try {
       socket.bind(port, host);
       await once(socket, 'listening');

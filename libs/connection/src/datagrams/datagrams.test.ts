@@ -5,21 +5,21 @@ import { duplexPair } from 'node:stream';
 import { test } from 'node:test';
 import { Connection } from '../connection.ts';
 import { Lane } from '../lane.ts';
-import { LastingSide } from '../resumable/resumable-endpoint.ts';
+import { ResumableEndpoint } from '../resumable/resumable-endpoint.ts';
 import { DatagramPort } from './datagram-port.ts';
-import { DatagramSide } from './datagram-endpoint.ts';
-import { Flows } from './flows.ts';
+import { DatagramEndpoint } from './datagram-endpoint.ts';
+import { UdpFlowTable } from './flows.ts';
 import { CongestionWindow } from './congestion-window.ts';
 
 /** Creates an endpoint and records the datagrams that it delivers. */
-function side(): { readonly side: DatagramSide; readonly sent: Buffer[]; readonly closed: Promise<void> } {
+function side(): { readonly side: DatagramEndpoint; readonly sent: Buffer[]; readonly closed: Promise<void> } {
   const sent: Buffer[] = [];
   const { promise: closed, resolve } = Promise.withResolvers<void>();
-  return { side: new DatagramSide({ send: (datagram) => sent.push(datagram), closed: resolve }), sent, closed };
+  return { side: new DatagramEndpoint({ send: (datagram) => sent.push(datagram), closed: resolve }), sent, closed };
 }
 
 /** Pipes one endpoint's output to the other in chunks of this size. */
-function joined(from: DatagramSide, to: DatagramSide, size: number, ended = (): unknown => to.end()): void {
+function joined(from: DatagramEndpoint, to: DatagramEndpoint, size: number, ended = (): unknown => to.end()): void {
   from.start({
     read: (piece) => {
       for (let at = 0; at < piece.length; at += size) to.write([piece.subarray(at, at + size)]);
@@ -91,8 +91,8 @@ test('a finished flow closes cleanly at both ends and frees the lane', async () 
   const [near, far] = [side(), side()];
   const free = lane.done();
   const [user, node] = [
-    new Connection(near.side, new LastingSide(lane)),
-    new Connection(new LastingSide(farLane), far.side),
+    new Connection(near.side, new ResumableEndpoint(lane)),
+    new Connection(new ResumableEndpoint(farLane), far.side),
   ];
   near.side.receive(Buffer.from('ping'));
   while (far.sent.length === 0) await new Promise((resolve) => setImmediate(resolve));
@@ -119,9 +119,9 @@ test('datagrams received during a pause are delivered afterwards, and the oldest
 
 test('replies keep a flow alive without further requests', (context) => {
   context.mock.timers.enable({ apis: ['setTimeout'] });
-  const flows = new Flows();
+  const flows = new UdpFlowTable();
   const ended: string[] = [];
-  let stream: DatagramSide | undefined;
+  let stream: DatagramEndpoint | undefined;
   flows.receive('client', Buffer.from('?'), ignore, (flow) => {
     stream = flow;
     joined(flow, side().side, 100, () => ended.push('over'));
@@ -142,7 +142,7 @@ test('a flow expires soon after a single exchange, and later after several', (co
     [1, 3, 5_000],
     [2, 3, 120_000],
   ] as const) {
-    const flows = new Flows();
+    const flows = new UdpFlowTable();
     const ended: string[] = [];
     const ask = (): void =>
       flows.receive(
@@ -193,7 +193,7 @@ test('datagrams are dropped rather than queued on a slow link, and a fast link i
 });
 
 test('each address has its own flow, and the least recently used is evicted at the limit', async () => {
-  const flows: DatagramSide[] = [];
+  const flows: DatagramEndpoint[] = [];
   const port = await DatagramPort.listen('127.0.0.1', 0, (_from, flow) => flows.push(flow));
   const clients = [createSocket('udp4'), createSocket('udp4')];
   for (const [index, client] of clients.entries()) {
@@ -238,7 +238,7 @@ test('failing to bind a port that is in use leaks no socket', async () => {
 });
 
 test('A47: a source with thousands of flows cannot evict the idle flows of other sources', () => {
-  const flows = new Flows();
+  const flows = new UdpFlowTable();
   const open = (name: string): void =>
     flows.receive(name, Buffer.from('?'), ignore, (flow) => joined(flow, side().side, 100));
   open('honest 1');

@@ -1,5 +1,5 @@
-import { Gate } from '@xylem/base';
-import { DatagramSide } from './datagram-endpoint.ts';
+import { PreAuthLimiter } from '@xylem/base';
+import { DatagramEndpoint } from './datagram-endpoint.ts';
 import type { DatagramPeer } from './datagram-endpoint.ts';
 
 /** Maximum number of flows. Beyond this, the source with the most flows loses its least recently used one. */
@@ -8,7 +8,7 @@ const MAX_FLOWS = 1_024;
 const IDLE_TIMEOUT_MS = { unanswered: 30_000, answered: 5_000, talk: 120_000 } as const;
 
 interface Flow {
-  readonly endpoint: DatagramSide;
+  readonly endpoint: DatagramEndpoint;
   state: keyof typeof IDLE_TIMEOUT_MS;
   quiet: NodeJS.Timeout;
   /** Releases the flow's slot in the limiter. */
@@ -16,9 +16,9 @@ interface Flow {
 }
 
 /** The flows of one UDP socket, by name. */
-export class Flows {
+export class UdpFlowTable {
   readonly #flows = new Map<string, Flow>();
-  readonly #places = new Gate(MAX_FLOWS);
+  readonly #places = new PreAuthLimiter(MAX_FLOWS);
 
   /**
    * Delivers a datagram to the named flow, creating the flow if necessary.
@@ -27,13 +27,13 @@ export class Flows {
    * @param send Sends a reply to the source.
    * @param open Called with a new flow, which queues datagrams until it is started.
    */
-  receive(name: string, datagram: Buffer, send: DatagramPeer['send'], open: (flow: DatagramSide) => void): void {
+  receive(name: string, datagram: Buffer, send: DatagramPeer['send'], open: (flow: DatagramEndpoint) => void): void {
     const known = this.#flows.get(name);
     const flow = known ?? this.#make(name, send);
     if (known !== undefined) prolong(known, 'talk');
     flow.leave();
     const [source = ''] = name.split(' ', 1);
-    flow.leave = this.#places.enter(source, () => flow.endpoint.fail('evicted because there are too many UDP flows'));
+    flow.leave = this.#places.acquire(source, () => flow.endpoint.fail('evicted because there are too many UDP flows'));
     flow.endpoint.receive(datagram);
     if (known === undefined) open(flow.endpoint);
   }
@@ -47,7 +47,7 @@ export class Flows {
   }
 
   #make(name: string, send: DatagramPeer['send']): Flow {
-    const endpoint = new DatagramSide({
+    const endpoint = new DatagramEndpoint({
       send: (datagram) => {
         prolong(flow, flow.state === 'talk' ? 'talk' : 'answered');
         send(datagram);
@@ -75,6 +75,6 @@ function prolong(flow: Flow, state: Flow['state']): void {
   flow.quiet = endLater(flow.endpoint, state);
 }
 
-function endLater(endpoint: DatagramSide, state: Flow['state']): NodeJS.Timeout {
+function endLater(endpoint: DatagramEndpoint, state: Flow['state']): NodeJS.Timeout {
   return setTimeout(() => endpoint.finish(), IDLE_TIMEOUT_MS[state]);
 }

@@ -2,27 +2,27 @@ import { setTimeout as delay } from 'node:timers/promises';
 import type { Lane, LaneMessage } from '../lane.ts';
 import { outcomeFromWire, reasonFromWire } from '../outcome.ts';
 import type { DialOutcome, ResetReason } from '../outcome.ts';
-import { plainText } from '@xylem/base';
-import type { Side } from '../endpoint.ts';
+import { toPrintableAscii } from '@xylem/base';
+import type { Endpoint } from '../endpoint.ts';
 import { RESUME_TIMEOUT_MS } from './resumable-connections.ts';
-import { LastingSide } from './resumable-endpoint.ts';
+import { ResumableEndpoint } from './resumable-endpoint.ts';
 
 const INITIAL_BACKOFF_MS = 50;
 const MAX_BACKOFF_MS = 2_000;
 
 /** The result of one attempt to resume a connection on a new lane. */
-export type Resumed =
-  | { readonly kind: 'connected'; readonly lane: Side; readonly receivedBytes: number }
+export type ResumeResult =
+  | { readonly kind: 'connected'; readonly lane: Endpoint; readonly receivedBytes: number }
   /** A temporary failure; a later attempt may succeed. */
   | { readonly kind: 'no-way'; readonly detail: string }
   | { readonly kind: 'over'; readonly reason: ResetReason; readonly detail: string };
 
 /** Sends a resume request to the agent that holds the connection. Never rejects. */
-export type Resume = (from: ReturnType<LastingSide['detach']>) => Promise<Resumed>;
+export type ResumeFunction = (from: ReturnType<ResumableEndpoint['detach']>) => Promise<ResumeResult>;
 
 /** The client's end of a resumable connection. After losing its lane, it tries to resume for two minutes. */
-export class UsersEnd extends LastingSide {
-  constructor(lane: Side, resume: Resume) {
+export class ResumableClientEndpoint extends ResumableEndpoint {
+  constructor(lane: Endpoint, resume: ResumeFunction) {
     super(lane, (detail) => void resumeWithBackoff(this, resume, detail));
   }
 
@@ -33,11 +33,11 @@ export class UsersEnd extends LastingSide {
   }
 }
 
-async function resumeWithBackoff(endpoint: LastingSide, resume: Resume, lostBy: string): Promise<void> {
+async function resumeWithBackoff(endpoint: ResumableEndpoint, resume: ResumeFunction, lostBy: string): Promise<void> {
   const giveUpAt = performance.now() + RESUME_TIMEOUT_MS;
   for (let pauseMs = INITIAL_BACKOFF_MS; ; pauseMs = Math.min(2 * pauseMs, MAX_BACKOFF_MS)) {
     const found = await resume(endpoint.detach());
-    if (found.kind === 'connected') return endpoint.goOn(found.lane, found.receivedBytes);
+    if (found.kind === 'connected') return endpoint.attach(found.lane, found.receivedBytes);
     if (found.kind === 'over') return endpoint.abort(found.reason, found.detail);
     // A reset connection counts against no quota, so try only briefly to notify the agent, which otherwise times out.
     if (endpoint.isReset && pauseMs === MAX_BACKOFF_MS) return;
@@ -52,20 +52,20 @@ async function resumeWithBackoff(endpoint: LastingSide, resume: Resume, lostBy: 
 }
 
 /** Interprets the response to an `open` message that has `resume` set. */
-export function readResumed(lane: Lane, answer: LaneMessage | undefined): Resumed {
+export function parseResumeResponse(lane: Lane, answer: LaneMessage | undefined): ResumeResult {
   if (answer?.$case === 'reset') {
-    const [reason, detail] = [reasonFromWire(answer.value.reason), plainText(answer.value.detail)];
+    const [reason, detail] = [reasonFromWire(answer.value.reason), toPrintableAscii(answer.value.detail)];
     return reason === 'denied' ? { kind: 'over', reason, detail } : { kind: 'no-way', detail };
   }
   if (answer?.$case !== 'outcome') return { kind: 'no-way', detail: 'timed out waiting for a response' };
   const { code, receivedBytes = 0n } = answer.value;
   const outcome = outcomeFromWire(code) ?? 'invalid';
   if (outcome === 'connected') return { kind: 'connected', lane, receivedBytes: Number(receivedBytes) };
-  return notResumed(outcome, plainText(answer.value.detail));
+  return classifyResumeFailure(outcome, toPrintableAscii(answer.value.detail));
 }
 
 /** Classifies a failed resume attempt as permanent or temporary. */
-export function notResumed(outcome: Exclude<DialOutcome, 'connected'>, detail: string): Resumed {
+export function classifyResumeFailure(outcome: Exclude<DialOutcome, 'connected'>, detail: string): ResumeResult {
   switch (outcome) {
     case 'denied':
       return { kind: 'over', reason: 'denied', detail };

@@ -1,4 +1,4 @@
-import { MEMORY_BYTES } from '../stalled.ts';
+import { AVAILABLE_MEMORY_BYTES } from '../stalled.ts';
 
 /** Memory overhead of each buffered chunk. */
 const CHUNK_OVERHEAD_BYTES = 256;
@@ -6,7 +6,7 @@ const CHUNK_OVERHEAD_BYTES = 256;
 const MAX_UNACKED_BYTES = 8 * 1_048_576;
 /** The reduced limit that applies once all connections together exceed PROCESS_BUFFER_BYTES. */
 const REDUCED_UNACKED_BYTES = 524_288;
-const PROCESS_BUFFER_BYTES = Math.min(256 * 1_048_576, MEMORY_BYTES / 8);
+const PROCESS_BUFFER_BYTES = Math.min(256 * 1_048_576, AVAILABLE_MEMORY_BYTES / 8);
 /** Received bytes that trigger an early acknowledgement: half the smallest buffer, allowing for chunk overhead. */
 const EARLY_ACK_BYTES = REDUCED_UNACKED_BYTES / 2;
 

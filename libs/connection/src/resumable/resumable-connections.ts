@@ -1,6 +1,6 @@
-import type { Side } from '../endpoint.ts';
+import type { Endpoint } from '../endpoint.ts';
 import type { Instant } from '@xylem/base';
-import { LastingSide } from './resumable-endpoint.ts';
+import { ResumableEndpoint } from './resumable-endpoint.ts';
 import type { ReplayBuffer } from './replay-buffer.ts';
 
 /** How long a connection that has lost its lane can be resumed. */
@@ -16,13 +16,13 @@ const SWEEP_MS = 5_000;
 interface ResumableEntry {
   /** The only principal allowed to resume the connection. */
   readonly owner: string;
-  readonly side: LastingSide;
+  readonly side: ResumableEndpoint;
   /** Deadline for resuming, while the connection is detached. */
   until: Instant;
 }
 
 export interface TakeOverResult {
-  readonly side: LastingSide;
+  readonly side: ResumableEndpoint;
   /** Bytes that the agent has received. */
   readonly receivedBytes: number;
 }
@@ -34,7 +34,7 @@ export interface ResumableConnectionsOptions {
 }
 
 /** The agent's table of resumable connections, keyed by the ID of the signed dial that opened each one. */
-export class LastingConnections {
+export class ResumableConnections {
   readonly #all = new Map<string, ResumableEntry>();
   readonly #waiting = new Map<string, ResumableEntry>();
   /** IDs of detached connections by owner, oldest first. */
@@ -54,8 +54,8 @@ export class LastingConnections {
   }
 
   /** Registers a new connection. `id` must not be in use. */
-  begin(id: string, owner: string, lane: Side): LastingSide {
-    const side = new LastingSide(lane, () => this.#wait(id, entry, RESUME_TIMEOUT_MS), this.#ledger?.());
+  begin(id: string, owner: string, lane: Endpoint): ResumableEndpoint {
+    const side = new ResumableEndpoint(lane, () => this.#wait(id, entry, RESUME_TIMEOUT_MS), this.#ledger?.());
     const entry: ResumableEntry = { owner, side, until: 0 };
     this.#all.set(id, entry);
     return side;
@@ -74,7 +74,7 @@ export class LastingConnections {
   }
 
   /** Removes a finished connection. One that the node or the agent reset is retained briefly. */
-  over(id: string): void {
+  finish(id: string): void {
     const entry = this.#all.get(id);
     if (entry?.side.isReset !== true) return this.#forget(id);
     this.#retainedResets.add(id);

@@ -1,5 +1,5 @@
 import type { ResetReason } from '../outcome.ts';
-import type { Side, SideListener } from '../endpoint.ts';
+import type { Endpoint, EndpointListener } from '../endpoint.ts';
 import { ReplayBuffer } from './replay-buffer.ts';
 
 /** Maximum delay before received bytes are acknowledged. */
@@ -10,7 +10,7 @@ const BULK_CONFIRM_MS = 5;
 const CHUNKS_PER_WRITE = 4;
 
 /** Endpoints that have received data since their last acknowledgement. */
-const pendingAcks = new Set<LastingSide>();
+const pendingAcks = new Set<ResumableEndpoint>();
 let timer: NodeJS.Timeout | undefined;
 
 /**
@@ -20,19 +20,19 @@ let timer: NodeJS.Timeout | undefined;
  * The client initiates this by calling `detach` and then `attach`. The agent responds with `takeOver` and then
  * `attach`.
  */
-export class LastingSide implements Side, SideListener {
+export class ResumableEndpoint implements Endpoint, EndpointListener {
   /** Called when the lane is lost but the connection can still be resumed. */
   readonly #onDetached: (detail: string) => void;
   readonly #buffer: ReplayBuffer;
   /** The current lane, or undefined while detached. */
-  #lane: Side | undefined;
+  #lane: Endpoint | undefined;
   /** Data waiting to be retransmitted on the current lane, subject to backpressure. */
   #missing: Buffer[] = [];
   /** Per-lane state: the peer's `end` was received; it still needs acknowledging; the local `end` was acknowledged. */
   #hasPeerEnd = false;
   #needsEndAck = false;
   #isEndAcked = false;
-  #listener: SideListener | undefined;
+  #listener: EndpointListener | undefined;
   #isPaused = false;
   #isLaneFull = false;
   /** Whether `write` has returned false, so that the listener is waiting for `drained`. */
@@ -41,7 +41,7 @@ export class LastingSide implements Side, SideListener {
   #reset: { readonly reason: ResetReason; readonly detail: string } | undefined;
 
   /** @param onDetached Called when the lane is lost. By default, the connection is aborted. */
-  constructor(lane: Side, onDetached?: (detail: string) => void, ledger = new ReplayBuffer()) {
+  constructor(lane: Endpoint, onDetached?: (detail: string) => void, ledger = new ReplayBuffer()) {
     this.#lane = lane;
     this.#onDetached = onDetached ?? ((detail) => this.abort('tunnel-lost', detail));
     this.#buffer = ledger;
@@ -52,7 +52,7 @@ export class LastingSide implements Side, SideListener {
     return this.#reset !== undefined;
   }
 
-  start(listener: SideListener): void {
+  start(listener: EndpointListener): void {
     this.#listener = listener;
     if (this.#lane !== undefined) this.#readFrom(this.#lane);
   }
@@ -111,7 +111,7 @@ export class LastingSide implements Side, SideListener {
   }
 
   /** Resumes on `lane`, retransmitting everything after the `receivedBytes` that the peer already has. */
-  goOn(lane: Side, receivedBytes: number): void {
+  attach(lane: Endpoint, receivedBytes: number): void {
     const missing = this.#buffer.missing(receivedBytes);
     this.#lane = lane;
     if (missing === undefined)
@@ -185,7 +185,7 @@ export class LastingSide implements Side, SideListener {
     else if (!this.isReset) this.#onDetached(detail);
   }
 
-  #readFrom(lane: Side): void {
+  #readFrom(lane: Endpoint): void {
     this.#hasPeerEnd = false;
     this.#needsEndAck = false;
     this.#isEndAcked = false;
@@ -198,7 +198,7 @@ export class LastingSide implements Side, SideListener {
   }
 
   /** Retransmits missing data, followed by any pending reset or end of stream. */
-  #sendMissing(lane: Side): void {
+  #sendMissing(lane: Endpoint): void {
     while (this.#missing.length > 0 && !this.#isLaneFull) {
       const pieces = this.#missing.splice(0, CHUNKS_PER_WRITE);
       const bytes = pieces.reduce((total, { length }) => total + length, 0);
@@ -238,7 +238,7 @@ export class LastingSide implements Side, SideListener {
   }
 }
 
-function confirmSoon(endpoint: LastingSide): void {
+function confirmSoon(endpoint: ResumableEndpoint): void {
   pendingAcks.add(endpoint);
   timer ??= setTimeout(confirmAll, CONFIRM_MS).unref();
 }

@@ -2,9 +2,9 @@ import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { PRODUCTION, runResumeModel } from '../testing/resume-model.ts';
 import type { Parts } from '../testing/resume-model.ts';
-import type { SideListener } from '../endpoint.ts';
-import { LastingConnections } from './resumable-connections.ts';
-import { LastingSide } from './resumable-endpoint.ts';
+import type { EndpointListener } from '../endpoint.ts';
+import { ResumableConnections } from './resumable-connections.ts';
+import { ResumableEndpoint } from './resumable-endpoint.ts';
 import { ReplayBuffer } from './replay-buffer.ts';
 
 const SEEDS = 500;
@@ -16,8 +16,8 @@ test('under any lane failures, a connection delivers every byte exactly once or 
 test('a one-megabyte burst is acknowledged promptly with a single message', ({ mock }) => {
   mock.timers.enable({ apis: ['setTimeout'] });
   const confirmed: number[] = [];
-  let lane: SideListener | undefined;
-  const side = new LastingSide({
+  let lane: EndpointListener | undefined;
+  const side = new ResumableEndpoint({
     ...NO_LANE,
     start: (listener) => void (lane = listener),
     confirm: (bytes) => void confirmed.push(bytes),
@@ -109,8 +109,8 @@ const MISTAKES: Readonly<Record<string, { readonly parts: Partial<Parts>; readon
   },
   'accepts a resume request from another user': {
     parts: {
-      Connections: class extends LastingConnections {
-        override takeOver(id: string, _owner: string, attempt: number): ReturnType<LastingConnections['takeOver']> {
+      Connections: class extends ResumableConnections {
+        override takeOver(id: string, _owner: string, attempt: number): ReturnType<ResumableConnections['takeOver']> {
           return super.takeOver(id, 'user/alice', attempt);
         }
       },
@@ -119,7 +119,7 @@ const MISTAKES: Readonly<Record<string, { readonly parts: Partial<Parts>; readon
   },
   'waits forever for the user to resume': {
     parts: {
-      Connections: class extends LastingConnections {
+      Connections: class extends ResumableConnections {
         override sweep(): void {
           // Never times out.
         }
@@ -129,8 +129,8 @@ const MISTAKES: Readonly<Record<string, { readonly parts: Partial<Parts>; readon
   },
   'discards a reset connection before its final data is delivered': {
     parts: {
-      Connections: class extends LastingConnections {
-        override over(): void {
+      Connections: class extends ResumableConnections {
+        override finish(): void {
           this.begin('nonce', 'nobody', { ...NO_LANE });
         }
       },
@@ -144,13 +144,13 @@ const NO_LANE = { start: nothing, write: () => true, end: nothing, reset: nothin
 
 test('A49: a user who resumes repeatedly without reading is sent only what each lane can buffer', () => {
   const [most, kept] = [1_048_576, 64];
-  const side = new LastingSide({ ...NO_LANE }, nothing);
+  const side = new ResumableEndpoint({ ...NO_LANE }, nothing);
   for (let piece = 0; piece < kept; piece += 1) side.write([Buffer.alloc(65_536)], 65_536);
   for (let attempt = 1; attempt <= 3; attempt += 1) {
     let sentBytes = 0;
     const write = (_: readonly Buffer[], bytes: number): boolean => (sentBytes += bytes) <= most;
     assert.equal(side.takeOver(attempt), 0);
-    side.goOn({ ...NO_LANE, write }, 0);
+    side.attach({ ...NO_LANE, write }, 0);
     assert.ok(sentBytes > most && sentBytes < 1.5 * most, `${sentBytes}`);
   }
 });

@@ -1,16 +1,16 @@
-import { LastingConnections } from '../resumable/resumable-connections.ts';
-import { LastingSide } from '../resumable/resumable-endpoint.ts';
+import { ResumableConnections } from '../resumable/resumable-connections.ts';
+import { ResumableEndpoint } from '../resumable/resumable-endpoint.ts';
 import { ReplayBuffer } from '../resumable/replay-buffer.ts';
 import type { ResetReason } from '../outcome.ts';
-import type { Side, SideListener } from '../endpoint.ts';
+import type { Endpoint, EndpointListener } from '../endpoint.ts';
 
 /** Factories for the components of both ends, which tests replace to inject bugs. */
 export interface Parts {
   readonly Ledger: typeof ReplayBuffer;
-  readonly Connections: typeof LastingConnections;
+  readonly Connections: typeof ResumableConnections;
 }
 
-export const PRODUCTION: Parts = { Ledger: ReplayBuffer, Connections: LastingConnections };
+export const PRODUCTION: Parts = { Ledger: ReplayBuffer, Connections: ResumableConnections };
 
 type Message =
   | { readonly kind: 'payload'; readonly bytes: Buffer }
@@ -25,11 +25,11 @@ const ID = 'nonce';
 const GIVEN_UP_MS = 130_000;
 
 /** One end of a simulated lane, with the messages in flight to it. */
-class WireEnd implements Side {
+class WireEnd implements Endpoint {
   readonly #say: (violation: string) => void;
   far: WireEnd | undefined;
   arriving: Message[] = [];
-  listener: SideListener | undefined;
+  listener: EndpointListener | undefined;
   isPaused = false;
   /** Whether the lane has failed. Messages in flight may still arrive before the failure is reported. */
   isCut = false;
@@ -50,7 +50,7 @@ class WireEnd implements Side {
     return this.listener !== undefined && !this.#isOver && (this.isCut || (this.arriving.length > 0 && !this.isPaused));
   }
 
-  start(listener: SideListener): void {
+  start(listener: EndpointListener): void {
     this.listener = listener;
   }
 
@@ -116,7 +116,7 @@ class WireEnd implements Side {
     }
   }
 
-  #lose(listener: SideListener, reason: ResetReason, detail: string): void {
+  #lose(listener: EndpointListener, reason: ResetReason, detail: string): void {
     this.#isOver = true;
     listener.lost(reason, detail);
   }
@@ -137,8 +137,8 @@ class WireEnd implements Side {
 }
 
 /** A simulated application that writes numbered bytes and verifies those it receives. */
-class Program implements SideListener {
-  readonly side: Side;
+class Program implements EndpointListener {
+  readonly side: Endpoint;
   readonly #name: string;
   readonly #total: number;
   readonly #say: (violation: string) => void;
@@ -150,7 +150,7 @@ class Program implements SideListener {
   lostBy: ResetReason | undefined;
   isHeldBack = false;
 
-  constructor(name: string, side: Side, total: number, say: (violation: string) => void) {
+  constructor(name: string, side: Endpoint, total: number, say: (violation: string) => void) {
     this.#name = name;
     this.side = side;
     this.#total = total;
@@ -259,7 +259,7 @@ export function runResumeModel(seed: number, { Ledger: Account, Connections }: P
   let isApart = false;
   let lastAttempt = 0;
   let current: Asked | undefined;
-  const userSide = new LastingSide(first[0], () => (isApart = true), account());
+  const userSide = new ResumableEndpoint(first[0], () => (isApart = true), account());
   const user = new Program('the user', userSide, upBytes, say);
   const node = new Program('the node', agent.begin(ID, OWNER, first[1]), downBytes, say);
   userSide.start(user);
@@ -286,11 +286,11 @@ export function runResumeModel(seed: number, { Ledger: Account, Connections }: P
     if (owner !== OWNER) say('another user resumed the connection');
     if (attempt <= lastAttempt) say('a stale attempt resumed the connection');
     lastAttempt = attempt;
-    taken.side.goOn(lane[1], receivedBytes);
+    taken.side.attach(lane[1], receivedBytes);
     // The response may be lost or arrive too late.
     if (!isCurrent || random(5) === 0) return lane.forEach((end) => (end.isCut = true));
     isApart = false;
-    userSide.goOn(lane[0], taken.receivedBytes);
+    userSide.attach(lane[0], taken.receivedBytes);
   };
   const step = (isCalm: boolean): void => {
     const news = ends.filter((end) => end.hasNews);
@@ -312,10 +312,10 @@ export function runResumeModel(seed: number, { Ledger: Account, Connections }: P
         isNodeReset = true;
         node.lostBy = 'peer-reset';
         node.side.reset('peer-reset', 'by the node');
-        agent.over(ID);
+        agent.finish(ID);
       } else node.writeSome(1 + random(3_000));
     } else if (dice < 50) userSide.confirm();
-    else if (dice < 55 && !node.isOver) (node.side as LastingSide).confirm();
+    else if (dice < 55 && !node.isOver) (node.side as ResumableEndpoint).confirm();
     else if (dice < 58) userSide[random(2) === 0 || isCalm ? 'resume' : 'pause']();
     else if (dice < 61) node.side[random(2) === 0 || isCalm ? 'resume' : 'pause']();
     else news[random(Math.max(1, news.length))]?.deliver();

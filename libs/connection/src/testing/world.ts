@@ -1,11 +1,11 @@
 import { connect, createServer } from 'node:net';
 import type { Server, Socket } from 'node:net';
 import { Connection } from '../connection.ts';
-import type { ConnectionEnd } from '../connection.ts';
-import type { OpenGate } from '../read-throttle.ts';
+import type { ConnectionResult } from '../connection.ts';
+import type { ReadThrottleFactory } from '../read-throttle.ts';
 import { Lane } from '../lane.ts';
-import { LastingSide } from '../resumable/resumable-endpoint.ts';
-import { SocketSide } from '../socket-endpoint.ts';
+import { ResumableEndpoint } from '../resumable/resumable-endpoint.ts';
+import { SocketEndpoint } from '../socket-endpoint.ts';
 
 /** A complete data path on loopback: user, root proxy, optional second root proxy, leaf agent and node. */
 export interface World {
@@ -26,7 +26,7 @@ export interface Dialled {
   readonly atAgent: Connection;
   /** The connection at the second root proxy, if there is one. */
   readonly hop: Connection | undefined;
-  readonly ends: Promise<readonly ConnectionEnd[]>;
+  readonly ends: Promise<readonly ConnectionResult[]>;
 }
 
 export interface WorldOptions {
@@ -35,7 +35,7 @@ export interface WorldOptions {
   /** Changes the bytes of the agent's lanes, from the first payload on. */
   readonly tamper?: (bytes: Buffer) => Buffer;
   /** Throttles all reads at the root proxies. By default, reads are not throttled. */
-  readonly gate?: OpenGate;
+  readonly gate?: ReadThrottleFactory;
 }
 
 const PATIENCE_MS = 5_000;
@@ -94,7 +94,7 @@ export async function makeWorld(options: WorldOptions = {}): Promise<World> {
     const [userAtProxy, node] = await Promise.all([doors.user.take(), doors.node.take()]);
     const [agentEnd, proxyEnd] = await lane('agent');
     agentEnd.send({ $case: 'outcome', value: { code: 1, detail: '', via: [] } });
-    const atAgent = new Connection(new LastingSide(agentEnd), new SocketSide(nodeAtAgent));
+    const atAgent = new Connection(new ResumableEndpoint(agentEnd), new SocketEndpoint(nodeAtAgent));
     const outcome = await proxyEnd.next(PATIENCE_MS);
     if (outcome?.$case !== 'outcome') throw new Error(`no outcome but ${outcome?.$case}`);
     let towardsNode = proxyEnd;
@@ -105,7 +105,7 @@ export async function makeWorld(options: WorldOptions = {}): Promise<World> {
       hop = new Connection(between[1], proxyEnd, gate);
       towardsNode = between[0];
     }
-    const atProxy = new Connection(new SocketSide(userAtProxy), new LastingSide(towardsNode), gate);
+    const atProxy = new Connection(new SocketEndpoint(userAtProxy), new ResumableEndpoint(towardsNode), gate);
     const ends = Promise.all([atProxy.closed, atAgent.closed, ...(hop === undefined ? [] : [hop.closed])]).then(
       (all) => {
         idle.agent.set(agentEnd, proxyEnd);

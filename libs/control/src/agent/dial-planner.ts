@@ -1,4 +1,4 @@
-import { earliest, fullJitterMs, spreadMs } from '@xylem/base';
+import { earliest, fullJitterMs, randomDelayMs } from '@xylem/base';
 import type { DialId, ProxyId, TunnelId, Instant } from '@xylem/base';
 import { DialPermits, type DiscoveryDial, type DialPurpose } from './dial-permits.ts';
 import type { LeafDiscoveryContext } from './context.ts';
@@ -218,7 +218,7 @@ export class DialPlanner {
     const asked = reason === 'duplicate-id' ? DUPLICATE_ID_WAIT_MS : Math.min(retryAfterMs, MAX_ASKED_WAIT_MS);
     const own = this.#jitter(attempts - 1, site);
     if (!(asked > own)) return { until: now + own, asked: false };
-    const wait = spreadMs(asked, 2 * asked, random, `asked:${site}`);
+    const wait = randomDelayMs(asked, 2 * asked, random, `asked:${site}`);
     return { until: now + wait, asked: wait > config.backoffMaxMs };
   }
 
@@ -235,10 +235,10 @@ export class DialPlanner {
   /** Schedules a redial after a working tunnel was lost. The delay is shorter if it was the last tunnel. */
   tunnelLost(entry: ProxyPoolEntry, now: Instant): void {
     const { pool, random } = this.#context;
-    const until = now + spreadMs(0, LOSS_JITTER_MS, random, `lost:${entry.proxy}`);
+    const until = now + randomDelayMs(0, LOSS_JITTER_MS, random, `lost:${entry.proxy}`);
     pool.move(entry, { kind: 'backoff', until, asked: false, why: 'the tunnel was lost' });
     if (pool.connected === 0)
-      this.#probe = { attempts: 0, dueAt: now + spreadMs(0, LAST_TUNNEL_JITTER_MS, random, 'lost') };
+      this.#probe = { attempts: 0, dueAt: now + randomDelayMs(0, LAST_TUNNEL_JITTER_MS, random, 'lost') };
   }
 
   /** Handles the first tunnel after an outage: cancels the probe and ends the backoff of waiting entries. */
@@ -267,7 +267,7 @@ export class DialPlanner {
 
   /** Delays the next probe after a root proxy reports a duplicate agent ID. */
   duplicateReported(now: Instant): void {
-    const wait = spreadMs(DUPLICATE_ID_WAIT_MS, 2 * DUPLICATE_ID_WAIT_MS, this.#context.random, 'duplicate');
+    const wait = randomDelayMs(DUPLICATE_ID_WAIT_MS, 2 * DUPLICATE_ID_WAIT_MS, this.#context.random, 'duplicate');
     this.#probe.dueAt = now + wait;
   }
 
@@ -288,6 +288,6 @@ export class DialPlanner {
 
   #nextSilence(now: Instant): Instant {
     const { config, random } = this.#context;
-    return now + spreadMs(config.probeIntervalMs, 2 * config.probeIntervalMs, random, 'silence');
+    return now + randomDelayMs(config.probeIntervalMs, 2 * config.probeIntervalMs, random, 'silence');
   }
 }

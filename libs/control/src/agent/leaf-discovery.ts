@@ -1,5 +1,5 @@
-import { assert, unreachable, spreadMs, Deadlines, Queue } from '@xylem/base';
-import type { Snapshot } from '../shared/gossip.ts';
+import { assert, unreachable, randomDelayMs, Deadlines, Queue } from '@xylem/base';
+import type { MembershipSnapshot } from '../shared/gossip.ts';
 import type { DialId, ProxyId, TunnelId, Instant, Random } from '@xylem/base';
 import { TunnelAssigner } from './attachments.ts';
 import { ClaimResponseHandler } from './claim-responses.ts';
@@ -156,7 +156,7 @@ export class LeafDiscovery {
 
   // ---- gossip ------------------------------------------------------------------------------------------------------
 
-  #gossip(from: TunnelId, snapshot: Snapshot, now: Instant): void {
+  #gossip(from: TunnelId, snapshot: MembershipSnapshot, now: Instant): void {
     const tunnel = this.#tunnel(from);
     const outcome = this.#context.membership.receive(snapshot, now);
     if (outcome === 'invalid') return;
@@ -169,7 +169,7 @@ export class LeafDiscovery {
    * Learns the incarnation of a root proxy that was unregistered at the handshake from its own entry in its gossip. On a
    * standby tunnel this is the only source, and without it no snapshot could ever supersede that handshake.
    */
-  #hearSender(tunnel: PoolTunnel, { proxies }: Snapshot, now: Instant): void {
+  #hearSender(tunnel: PoolTunnel, { proxies }: MembershipSnapshot, now: Instant): void {
     if (tunnel.incarnation !== 0n || tunnel.role === 'closing') return;
     const sender = proxies.find(({ id }) => id === tunnel.proxy);
     if (sender !== undefined) this.#claims.named(tunnel, sender.incarnation, now);
@@ -184,7 +184,7 @@ export class LeafDiscovery {
     if (entry.phase.kind === 'retiring') return;
     const deadlineMs = Math.min(Math.max(0, event.deadlineMs), MAX_DRAIN_MS);
     const marginMs = Math.min(DRAIN_MARGIN_MS, deadlineMs / 5);
-    const waitMs = spreadMs(0, Math.min(Math.max(0, event.spreadMs), deadlineMs), random, `drain:${entry.proxy}`);
+    const waitMs = randomDelayMs(0, Math.min(Math.max(0, event.spreadMs), deadlineMs), random, `drain:${entry.proxy}`);
     pool.move(entry, {
       kind: 'retiring',
       tunnel: tunnel.id,

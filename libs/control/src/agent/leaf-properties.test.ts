@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
-import type { Snapshot, ProxyRecord } from '../shared/gossip.ts';
+import type { MembershipSnapshot, ProxyRecord } from '../shared/gossip.ts';
 import type { AgentId, DialId, FencingToken, Incarnation, LeafId, ProxyId, TunnelId } from '@xylem/base';
 import { seededRandom } from '../testing/random.ts';
 import { defaultLeafConfig } from './types.ts';
@@ -170,7 +170,7 @@ function proxyName(value: number): ProxyId {
 }
 
 /** Builds a snapshot from a generated value, so that gossip arrives in arbitrary order. */
-function gossip(value: number): Snapshot {
+function gossip(value: number): MembershipSnapshot {
   const revision = BigInt(1 + (value % 37));
   const proxies: ProxyRecord[] = [];
   for (let index = 0; index < 6; index += 1) {

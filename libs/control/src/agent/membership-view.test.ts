@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
-import type { Snapshot } from '../shared/gossip.ts';
-import { compareSnapshots, MAX_PROXIES, normalise } from '../shared/gossip-view.ts';
+import type { MembershipSnapshot } from '../shared/gossip.ts';
+import { compareSnapshots, MAX_PROXIES, normaliseProxyRecords } from '../shared/gossip-view.ts';
 import type { Incarnation, ProxyId } from '@xylem/base';
 import { MembershipView } from './membership-view.ts';
 
@@ -10,7 +10,7 @@ const EXPIRY = 180_000;
 const A = 'a' as ProxyId;
 const B = 'b' as ProxyId;
 
-function snapshot(revision: bigint, ids: readonly string[]): Snapshot {
+function snapshot(revision: bigint, ids: readonly string[]): MembershipSnapshot {
   const proxies = ids.map((id) => ({
     id: id as ProxyId,
     incarnation: 1n as Incarnation,
@@ -72,7 +72,7 @@ test('handshake records are bounded and evicted oldest first', () => {
 
 const tricky = fc.constantFrom(0n, 1n, 2n, 3n, 2n ** 63n, 2n ** 64n - 1n);
 /** Uses a small value range, so that equal revisions and duplicate IDs occur. */
-const snapshots: fc.Arbitrary<Snapshot> = fc.record({
+const snapshots: fc.Arbitrary<MembershipSnapshot> = fc.record({
   revision: tricky,
   proxies: fc.array(
     fc.record({
@@ -88,14 +88,14 @@ test('any order, repetition or subset that includes the newest snapshot gives th
   const input = fc
     .array(snapshots, { minLength: 1, maxLength: 8 })
     .chain((messages) => fc.tuple(fc.constant(messages), fc.shuffledSubarray([...messages, ...messages]), fc.nat()));
-  const known = (messages: readonly Snapshot[]): unknown => {
+  const known = (messages: readonly MembershipSnapshot[]): unknown => {
     const knowledge = new MembershipView(EXPIRY);
     for (const message of messages) knowledge.receive(message, 0);
     return [knowledge.revision, knowledge.records(0).map((id) => knowledge.verdict(id, 0))];
   };
   fc.assert(
     fc.property(input, ([messages, shuffled, where]) => {
-      const normal = messages.map(({ revision, proxies }) => ({ revision, proxies: normalise(proxies) }));
+      const normal = messages.map(({ revision, proxies }) => ({ revision, proxies: normaliseProxyRecords(proxies) }));
       const greatest = normal.reduce((a, b) => (compareSnapshots(a, b) >= 0 ? a : b));
       assert.deepEqual(known(shuffled.toSpliced(where % (shuffled.length + 1), 0, greatest)), known(messages));
     }),

@@ -1,6 +1,6 @@
 import { earliest } from '@xylem/base';
-import type { ProxyRecord, Snapshot } from '../shared/gossip.ts';
-import { checkSnapshot, compareSnapshots, MAX_PROXIES, normalise } from '../shared/gossip-view.ts';
+import type { ProxyRecord, MembershipSnapshot } from '../shared/gossip.ts';
+import { checkSnapshot, compareSnapshots, MAX_PROXIES, normaliseProxyRecords } from '../shared/gossip-view.ts';
 import type { Incarnation, ProxyId, Instant } from '@xylem/base';
 
 /** Membership status of one root proxy at a point in time. */
@@ -32,7 +32,7 @@ const UNKNOWN: MembershipStatus = { kind: 'expired', incarnation: 0n as Incarnat
 export class MembershipView {
   readonly #expiryMs: number;
   /** Newest snapshot received. */
-  #head: Snapshot | undefined;
+  #head: MembershipSnapshot | undefined;
   #members: ReadonlyMap<ProxyId, ProxyRecord> = new Map();
   /** Root proxies known from handshakes that the newest snapshot does not cover, oldest first. */
   readonly #handshakes = new Map<ProxyId, HandshakeRecord>();
@@ -49,9 +49,9 @@ export class MembershipView {
   }
 
   /** Applies a snapshot and returns how it compares with the newest one. `invalid` and `older` change nothing. */
-  receive(message: Snapshot, now: Instant): 'advanced' | 'confirmed' | 'older' | 'invalid' {
+  receive(message: MembershipSnapshot, now: Instant): 'advanced' | 'confirmed' | 'older' | 'invalid' {
     if (checkSnapshot(message) !== undefined) return 'invalid';
-    const snapshot = { ...message, proxies: normalise(message.proxies) };
+    const snapshot = { ...message, proxies: normaliseProxyRecords(message.proxies) };
     // An expired snapshot does not block lower revisions, so the agent can follow a root cluster that was rebuilt.
     const order = this.#head === undefined || !this.#headIsFresh(now) ? 1 : compareSnapshots(snapshot, this.#head);
     if (order < 0) return 'older';

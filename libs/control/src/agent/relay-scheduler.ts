@@ -1,4 +1,4 @@
-import { fullJitterMs, spreadMs } from '@xylem/base';
+import { fullJitterMs, randomDelayMs } from '@xylem/base';
 import type { Instant } from '@xylem/base';
 import type { LeafDiscoveryContext } from './context.ts';
 import type { ProxyPoolEntry } from './pool.ts';
@@ -25,7 +25,7 @@ export class RelayScheduler {
     const { random } = this.#context;
     const attempts = entry.upgrade === undefined ? 0 : Math.min(entry.upgrade.attempts + 1, MAX_DOUBLINGS);
     const wait = DIRECT_RETRY_MS * 2 ** attempts;
-    entry.upgrade = { at: now + spreadMs(wait, 2 * wait, random, `direct:${entry.proxy}`), attempts };
+    entry.upgrade = { at: now + randomDelayMs(wait, 2 * wait, random, `direct:${entry.proxy}`), attempts };
   }
 
   /** Returns the earliest scheduled upgrade, or undefined if there is none. */
@@ -45,7 +45,10 @@ export class RelayScheduler {
     if (relay === 'stays' || !placed) {
       entry.reroute = undefined;
     } else if (relay === 'leaves') {
-      entry.reroute ??= { at: now + spreadMs(0, REROUTE_SPREAD_MS, random, `reroute:${entry.proxy}`), attempts: 0 };
+      entry.reroute ??= {
+        at: now + randomDelayMs(0, REROUTE_SPREAD_MS, random, `reroute:${entry.proxy}`),
+        attempts: 0,
+      };
     }
   }
 

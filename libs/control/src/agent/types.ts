@@ -1,4 +1,4 @@
-import type { Snapshot } from '../shared/gossip.ts';
+import type { MembershipSnapshot } from '../shared/gossip.ts';
 import type { RootCloseReason } from '../proxy/types.ts';
 import type { AgentId, DialId, FencingToken, Incarnation, LeafId, ProxyId, TunnelId, Instant } from '@xylem/base';
 
@@ -22,7 +22,7 @@ export type LeafEvent =
       /** Minimum retry delay that the peer requested, or 0 if it requested none. */
       readonly retryAfterMs: number;
     }
-  | { readonly type: 'gossipReceived'; readonly tunnel: TunnelId; readonly snapshot: Snapshot }
+  | { readonly type: 'gossipReceived'; readonly tunnel: TunnelId; readonly snapshot: MembershipSnapshot }
   /** The claim was granted, either initially or by promotion from standby. */
   | { readonly type: 'claimGranted'; readonly tunnel: TunnelId }
   /** The claim was written to the store and has a fencing token. */

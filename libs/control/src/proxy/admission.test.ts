@@ -1,11 +1,11 @@
 import assert from 'node:assert/strict';
 import { suite, test } from 'node:test';
 import fc from 'fast-check';
-import { HandshakeAdmission } from './admission.ts';
+import { HandshakeRateLimiter } from './admission.ts';
 
 /** Returns the handshake start time for each arrival, or undefined for those that are shed. */
 function begins(arrivals: readonly number[], handshakesPerSecond: number, maxWaitMs: number): (number | undefined)[] {
-  const admission = new HandshakeAdmission({ handshakesPerSecond, maxWaitMs }, 0);
+  const admission = new HandshakeRateLimiter({ handshakesPerSecond, maxWaitMs }, 0);
   return arrivals.map((at) => {
     const wait = admission.arrive(at);
     return wait === undefined ? undefined : at + wait;
@@ -48,14 +48,14 @@ suite('admission of handshakes', () => {
   });
 
   test('sheds connections while the queue is full and accepts them again later', () => {
-    const admission = new HandshakeAdmission({ handshakesPerSecond: 10, maxWaitMs: 500 }, 0);
+    const admission = new HandshakeRateLimiter({ handshakesPerSecond: 10, maxWaitMs: 500 }, 0);
     const waits = Array.from({ length: 8 }, () => admission.arrive(0));
     assert.deepEqual(waits, [0, 125, 250, 375, 500, undefined, undefined, undefined]);
     assert.equal(admission.arrive(1_000), 0);
   });
 
   test('frees a slot for each handshake that started early', () => {
-    const admission = new HandshakeAdmission({ handshakesPerSecond: 10, maxWaitMs: 500 }, 0);
+    const admission = new HandshakeRateLimiter({ handshakesPerSecond: 10, maxWaitMs: 500 }, 0);
     for (let count = 0; count < 6; count += 1) admission.arrive(0);
     assert.equal(admission.arrive(0), undefined);
     admission.hurried();
@@ -64,7 +64,7 @@ suite('admission of handshakes', () => {
   });
 
   test('rejects an invalid rate or wait and names the option', () => {
-    assert.throws(() => new HandshakeAdmission({ handshakesPerSecond: 0, maxWaitMs: 1 }, 0), /handshakesPerSecond/);
-    assert.throws(() => new HandshakeAdmission({ handshakesPerSecond: 1, maxWaitMs: -1 }, 0), /maxWaitMs/);
+    assert.throws(() => new HandshakeRateLimiter({ handshakesPerSecond: 0, maxWaitMs: 1 }, 0), /handshakesPerSecond/);
+    assert.throws(() => new HandshakeRateLimiter({ handshakesPerSecond: 1, maxWaitMs: -1 }, 0), /maxWaitMs/);
   });
 });

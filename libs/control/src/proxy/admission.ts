@@ -17,7 +17,7 @@ const BURST_PART = 0.2;
  * Each connection is immediately assigned a delay, which is never extended. If the delay would be too long, the
  * connection is shed, and the agent backs off as after any failed dial. This class reads no clock.
  */
-export class HandshakeAdmission {
+export class HandshakeRateLimiter {
   readonly #config: HandshakeRateLimitConfig;
   readonly #intervalMs: number;
   readonly #burst: number;

@@ -6,7 +6,7 @@
  * that is applied later still appears in the registry's view and is released from there. Results of abandoned requests
  * (after a lost session or a new incarnation) are ignored.
  */
-import { assert, spreadMs } from '@xylem/base';
+import { assert, randomDelayMs } from '@xylem/base';
 import type { Deadlines, AgentId, FencingToken, Incarnation, LeafId, TunnelId, Instant, Random } from '@xylem/base';
 import type { ClaimKey, MemberClaim } from './registry-types.ts';
 import type { RecordedClaim, RootEffect } from './types.ts';
@@ -312,7 +312,7 @@ export class ClaimRecorder {
   #retryLater(entry: Entry, now: Instant): void {
     this.#ready.delete(entry);
     const wait = RETRY_MS * 2 ** Math.min(entry.attempts - 1, MAX_DOUBLINGS);
-    const at = now + spreadMs(wait / 2, wait, this.#deps.random, `record:${entry.leaf}`);
+    const at = now + randomDelayMs(wait / 2, wait, this.#deps.random, `record:${entry.leaf}`);
     this.#deps.deadlines.set(`record:${entry.leaf}`, at);
   }
 

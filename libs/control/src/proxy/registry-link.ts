@@ -1,4 +1,4 @@
-import { assert, unreachable, fullJitterMs, spreadMs, Deadlines, Queue } from '@xylem/base';
+import { assert, unreachable, fullJitterMs, randomDelayMs, Deadlines, Queue } from '@xylem/base';
 import type { Incarnation, Instant, Random } from '@xylem/base';
 import type {
   ClaimKey,
@@ -7,7 +7,7 @@ import type {
   LinkEvent,
   RegistryLinkStatus,
   RegistryRefusal,
-  View,
+  MembershipAndClaims,
   ViewDelta,
 } from './registry-types.ts';
 import { RegistryView } from './registry-view.ts';
@@ -230,7 +230,7 @@ export class RegistryLink {
     const round = Math.floor(this.#attempts / length);
     this.#attempts += 1;
     const own = fullJitterMs(round, BACKOFF, this.#random, 'registry-backoff');
-    const asked = minWaitMs === 0 ? 0 : spreadMs(minWaitMs, 2 * minWaitMs, this.#random, 'registry-problem');
+    const asked = minWaitMs === 0 ? 0 : randomDelayMs(minWaitMs, 2 * minWaitMs, this.#random, 'registry-problem');
     this.#deadlines.set('connect', now + Math.max(own, asked));
   }
 
@@ -241,7 +241,7 @@ export class RegistryLink {
     this.#lastSequence += 1n;
     this.#effects.push({ type: 'sendHeartbeat', session: this.#state.session, sequence: this.#lastSequence });
     const { heartbeatIntervalMs: interval } = this.#state;
-    this.#deadlines.set('heartbeat', now + spreadMs(0.9 * interval, 1.1 * interval, this.#random, 'heartbeat'));
+    this.#deadlines.set('heartbeat', now + randomDelayMs(0.9 * interval, 1.1 * interval, this.#random, 'heartbeat'));
   }
 
   /** Returns the heartbeat timeout. Half the lease TTL leaves the other half for resuming at another replica. */
@@ -256,7 +256,7 @@ export class RegistryLink {
 
   // ---- views -------------------------------------------------------------------------------------------------------
 
-  #viewReceived(view: View, now: Instant): void {
+  #viewReceived(view: MembershipAndClaims, now: Instant): void {
     if (this.#state.kind !== 'connected') return;
     try {
       this.#chain = new RegistryView(view);

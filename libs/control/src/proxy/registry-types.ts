@@ -1,5 +1,5 @@
 /** Events and effects of RegistryLink. They mirror the messages in proto/xylem/registry/v1. */
-import type { ProxyRecord, Snapshot, Statement } from '../shared/gossip.ts';
+import type { ProxyRecord, MembershipSnapshot, Statement } from '../shared/gossip.ts';
 import type { AgentId, FencingToken, Incarnation, InstanceNonce, LeafId, ProxyId } from '@xylem/base';
 
 /** A registered root proxy. */
@@ -27,7 +27,7 @@ export interface MemberClaim extends ClaimKey {
 }
 
 /** The exact membership and claims as of `revision`. */
-export interface View {
+export interface MembershipAndClaims {
   readonly revision: bigint;
   readonly members: readonly Member[];
   readonly claims: readonly MemberClaim[];
@@ -60,7 +60,7 @@ export type RegistryReply =
   | { readonly type: 'refused'; readonly code: RegistryRefusal; readonly detail: string }
   | { readonly type: 'heartbeatAcked'; readonly sequence: bigint }
   | { readonly type: 'evicted'; readonly detail: string }
-  | { readonly type: 'viewReceived'; readonly view: View }
+  | { readonly type: 'viewReceived'; readonly view: MembershipAndClaims }
   | { readonly type: 'viewDeltaReceived'; readonly delta: ViewDelta }
   | { readonly type: 'drainAnswered'; readonly recorded: boolean }
   | { readonly type: 'left' };
@@ -97,7 +97,7 @@ export type LinkEffect =
   /** The session was lost. Forward to RootDiscovery as `registryLost`. */
   | { readonly type: 'reportLost' }
   /** The membership changed. Forward to RootDiscovery as `membershipChanged`. */
-  | { readonly type: 'reportMembership'; readonly snapshot: Snapshot }
+  | { readonly type: 'reportMembership'; readonly snapshot: MembershipSnapshot }
   /**
    * The recorded claims of any root proxy changed. Forward to RootDiscovery as `claimsObserved`. If `complete` is true,
    * `claims` is the full set; otherwise it holds only the changes.

@@ -1,10 +1,10 @@
-import type { Snapshot, Statement } from '../shared/gossip.ts';
-import { canonicalText, MAX_PROXIES, normalise } from '../shared/gossip-view.ts';
+import type { MembershipSnapshot, Statement } from '../shared/gossip.ts';
+import { serializeProxyRecords, MAX_PROXIES, normaliseProxyRecords } from '../shared/gossip-view.ts';
 import type { LeafId, ProxyId } from '@xylem/base';
-import type { ClaimKey, Member, MemberClaim, View, ViewDelta } from './registry-types.ts';
+import type { ClaimKey, Member, MemberClaim, MembershipAndClaims, ViewDelta } from './registry-types.ts';
 
 /** A root proxy that has a recorded claim of a leaf cluster. */
-export interface Holder {
+export interface ClaimingProxy {
   readonly proxy: string;
   /** False while that root proxy drains. */
   readonly isReady: boolean;
@@ -24,7 +24,7 @@ export class RegistryView {
   #signed: { readonly revision: bigint; readonly statement: Statement } | undefined;
 
   /** Throws RangeError if the view exceeds the size limits. */
-  constructor(view: View) {
+  constructor(view: MembershipAndClaims) {
     this.#revision = view.revision;
     this.#sign(view.revision, view.statement);
     for (const member of view.members) this.#members.set(member.record.id, member);
@@ -65,7 +65,7 @@ export class RegistryView {
     return claims.sort((a, b) => (a.proxy < b.proxy ? -1 : 1));
   }
 
-  holdersOf(leaf: string, except: string): readonly Holder[] {
+  holdersOf(leaf: string, except: string): readonly ClaimingProxy[] {
     return this.claimsOf(leaf as LeafId).flatMap(({ proxy }) => {
       const member = proxy === except ? undefined : this.member(proxy);
       return member === undefined ? [] : { proxy, isReady: member.record.state === 'ready' };
@@ -83,14 +83,14 @@ export class RegistryView {
   }
 
   /** Returns the membership as a gossip snapshot. */
-  snapshot(): Snapshot {
-    const proxies = normalise([...this.#members.values()].map((member) => member.record));
+  snapshot(): MembershipSnapshot {
+    const proxies = normaliseProxyRecords([...this.#members.values()].map((member) => member.record));
     return { revision: this.#revision, proxies, ...this.#signed };
   }
 
   /** Serializes the membership and its statement, without the claims, for detecting changes. */
   membershipText(): string {
-    return `${canonicalText(this.snapshot().proxies)}\n${this.#signed?.statement ?? ''}`;
+    return `${serializeProxyRecords(this.snapshot().proxies)}\n${this.#signed?.statement ?? ''}`;
   }
 
   #sign(revision: bigint, statement: Statement | undefined): void {

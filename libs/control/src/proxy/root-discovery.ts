@@ -1,6 +1,6 @@
-import { assert, unreachable, spreadMs, Deadlines, Queue, roundDown } from '@xylem/base';
-import type { Snapshot } from '../shared/gossip.ts';
-import { canonicalText, normalise } from '../shared/gossip-view.ts';
+import { assert, unreachable, randomDelayMs, Deadlines, Queue, roundDown } from '@xylem/base';
+import type { MembershipSnapshot } from '../shared/gossip.ts';
+import { serializeProxyRecords, normaliseProxyRecords } from '../shared/gossip-view.ts';
 import type { InstanceNonce, LeafId, TunnelId, Instant, Random } from '@xylem/base';
 import { ClaimRecorder, type RecordOutcome } from './claim-recorder.ts';
 import { ClaimTable } from './claim-table.ts';
@@ -42,7 +42,7 @@ export class RootDiscovery {
   readonly #claims = new ClaimTable();
   readonly #recorder: ClaimRecorder;
   readonly #challenges = new Map<string, Challenge>();
-  #membership: Snapshot | undefined;
+  #membership: MembershipSnapshot | undefined;
   #draining: 'no' | 'announced' | 'done' = 'no';
   #now: Instant;
 
@@ -324,26 +324,31 @@ export class RootDiscovery {
 
   #sendSnapshot(tunnel: RootTunnel, now: Instant): void {
     if (tunnel.phase.kind === 'closing') return;
-    const wait = spreadMs(0.75 * GOSSIP_INTERVAL_MS, 1.25 * GOSSIP_INTERVAL_MS, this.#random, `gossip:${tunnel.id}`);
+    const wait = randomDelayMs(
+      0.75 * GOSSIP_INTERVAL_MS,
+      1.25 * GOSSIP_INTERVAL_MS,
+      this.#random,
+      `gossip:${tunnel.id}`,
+    );
     this.#deadlines.set(`gossip:${tunnel.id}`, roundDown(now + wait, GOSSIP_STEP_MS));
     if (this.#membership === undefined) return;
     this.#effects.push({ type: 'sendGossip', tunnel: tunnel.id, snapshot: this.#membership });
   }
 
-  #membershipChanged(snapshot: Snapshot, now: Instant): void {
+  #membershipChanged(snapshot: MembershipSnapshot, now: Instant): void {
     const before = this.#membership;
     if (before !== undefined && snapshot.revision < before.revision) return;
-    const after: Snapshot = { ...snapshot, proxies: normalise(snapshot.proxies) };
+    const after: MembershipSnapshot = { ...snapshot, proxies: normaliseProxyRecords(snapshot.proxies) };
     if (snapshot.revision === before?.revision) return this.#signedAnew(after);
     this.#membership = after;
     for (const tunnel of this.#tunnels.sorted()) this.#sendSnapshot(tunnel, now);
   }
 
   /** Stores a refreshed statement for an unchanged member list. It is sent with the next periodic gossip. */
-  #signedAnew(snapshot: Snapshot): void {
+  #signedAnew(snapshot: MembershipSnapshot): void {
     const before = this.#membership;
     if (before === undefined || snapshot.statement === undefined) return;
-    if (canonicalText(before.proxies) === canonicalText(snapshot.proxies)) this.#membership = snapshot;
+    if (serializeProxyRecords(before.proxies) === serializeProxyRecords(snapshot.proxies)) this.#membership = snapshot;
   }
 
   // ---- drain, timeouts, status -------------------------------------------------------------------------------------

@@ -1,11 +1,11 @@
 import { assert, Driver } from '@xylem/base';
 import type { Clock, Incarnation, TunnelId } from '@xylem/base';
 import type { FenceMark } from '../agent/dial-fence.ts';
-import type { Hello, SessionReply, SessionRequest } from '../registry/types.ts';
+import type { RegistryHello, SessionReply, SessionRequest } from '../registry/types.ts';
 import type { RegistryLink } from './registry-link.ts';
 import type { LinkEffect, LinkEvent } from './registry-types.ts';
 import type { RootDiscovery } from './root-discovery.ts';
-import type { ClaimAnswer, RootEffect, RootEvent } from './types.ts';
+import type { ClaimResponse, RootEffect, RootEvent } from './types.ts';
 
 /** Range of registry protocol versions that this build supports. */
 const VERSIONS = { minVersion: 1, maxVersion: 1 } as const;
@@ -23,7 +23,7 @@ export interface TunnelHost {
 /** Performs a root proxy's registry I/O. Implemented by apps/root-proxy and libs/simulator. */
 export interface SessionHost {
   /** Connects and sends the hello. The host then passes `session` to the runner's `received` and `sessionEnded`. */
-  openSession(session: number, registry: string, hello: Hello): ProxySession;
+  openSession(session: number, registry: string, hello: RegistryHello): ProxySession;
   registered(incarnation: Incarnation): void;
   registryLost(): void;
   /** Called when leaving has finished. `isClean` is true if the registry removed this root proxy's records. */
@@ -36,7 +36,7 @@ export interface ProxySession {
 }
 
 /** Names and addresses under which a root proxy registers. */
-export type Introduction = Omit<Hello, keyof typeof VERSIONS | 'incarnation' | 'newestRevision'>;
+export type ProxyRegistrationInfo = Omit<RegistryHello, keyof typeof VERSIONS | 'incarnation' | 'newestRevision'>;
 
 /** Runs RootDiscovery and RegistryLink together, passing claims to the registry and membership back from it. */
 export class ProxyRunner {
@@ -62,7 +62,7 @@ export class ProxyRunner {
   }
 
   /** Starts maintaining a registry session. */
-  register(self: Introduction, host: SessionHost): void {
+  register(self: ProxyRegistrationInfo, host: SessionHost): void {
     this.#linkDriver = new Driver(this.link, this.#clock, (effect) => this.#performForLink(effect, self, host));
     this.#linkDriver.start();
   }
@@ -80,7 +80,7 @@ export class ProxyRunner {
 
   received(session: number, reply: SessionReply): void {
     if (this.#session?.number !== session) return;
-    if (isClaimAnswer(reply)) return this.feed(reply);
+    if (isClaimResponse(reply)) return this.feed(reply);
     this.#linkDriver?.feed({ ...reply, session });
     if (reply.type === 'refused') this.#closeSession();
   }
@@ -120,7 +120,7 @@ export class ProxyRunner {
     }
   }
 
-  #performForLink(effect: LinkEffect, self: Introduction, host: SessionHost): void {
+  #performForLink(effect: LinkEffect, self: ProxyRegistrationInfo, host: SessionHost): void {
     switch (effect.type) {
       case 'openSession': {
         const { session, registry, incarnation } = effect;
@@ -166,6 +166,6 @@ export class ProxyRunner {
   }
 }
 
-export function isClaimAnswer(reply: SessionReply): reply is ClaimAnswer {
+export function isClaimResponse(reply: SessionReply): reply is ClaimResponse {
   return 'request' in reply;
 }

@@ -1,4 +1,4 @@
-import type { Snapshot } from '../shared/gossip.ts';
+import type { MembershipSnapshot } from '../shared/gossip.ts';
 import type { ClaimRecord } from '../registry/records.ts';
 import type { AgentId, FencingToken, Incarnation, InstanceNonce, LeafId, ProxyId, TunnelId } from '@xylem/base';
 import type { ClaimKey, MemberClaim } from './registry-types.ts';
@@ -50,13 +50,13 @@ export type RootEvent =
       readonly complete: boolean;
     }
   /** The registry's newest exact membership. */
-  | { readonly type: 'membershipChanged'; readonly snapshot: Snapshot }
+  | { readonly type: 'membershipChanged'; readonly snapshot: MembershipSnapshot }
   /** This root proxy is shutting down. It announces the drain first and closes tunnels at the deadline. */
   | { readonly type: 'drainRequested'; readonly spreadMs: number; readonly deadlineMs: number }
   | { readonly type: 'timeout' };
 
 /** A registry's response to `recordClaim` or `releaseClaim`. */
-export type ClaimAnswer = Extract<
+export type ClaimResponse = Extract<
   RootEvent,
   { readonly type: 'claimRecorded' | 'claimRefused' | 'claimUnknown' | 'claimReleased' | 'releaseUnknown' }
 >;
@@ -77,7 +77,7 @@ export type RootEffect =
       readonly incarnation: Incarnation;
     }
   | { readonly type: 'reportHeld'; readonly tunnel: TunnelId; readonly holder: AgentId }
-  | { readonly type: 'sendGossip'; readonly tunnel: TunnelId; readonly snapshot: Snapshot }
+  | { readonly type: 'sendGossip'; readonly tunnel: TunnelId; readonly snapshot: MembershipSnapshot }
   /** Ping this tunnel to check that its agent is alive. The host reports `challengeAnswered` or `tunnelClosed`. */
   | { readonly type: 'challengeTunnel'; readonly tunnel: TunnelId }
   /** Send Refused or GOODBYE with the reason, then close. */

@@ -3,7 +3,7 @@ import { test } from 'node:test';
 import type { ProxyId } from '@xylem/base';
 import fc from 'fast-check';
 import type { KeyValue, StoreEvent } from '@xylem/store/types';
-import type { ClaimKey, View, ViewDelta } from '../proxy/registry-types.ts';
+import type { ClaimKey, MembershipAndClaims, ViewDelta } from '../proxy/registry-types.ts';
 import { ClusterView } from './cluster-view.ts';
 
 const MEMBER = JSON.stringify({
@@ -52,9 +52,11 @@ function revisionOf(event: StoreEvent): bigint {
 const key = (claim: { readonly leaf: string; readonly proxy: string }): string => `${claim.leaf}/${claim.proxy}`;
 
 /** Returns the receiver's state after applying the delta. */
-function applied(view: View, delta: ViewDelta): View {
+function applied(view: MembershipAndClaims, delta: ViewDelta): MembershipAndClaims {
   assert.deepEqual(view.revision, delta.from);
-  const members = new Map<string, View['members'][number]>(view.members.map((member) => [member.record.id, member]));
+  const members = new Map<string, MembershipAndClaims['members'][number]>(
+    view.members.map((member) => [member.record.id, member]),
+  );
   for (const gone of delta.removedMembers) members.delete(gone);
   for (const member of delta.members) members.set(member.record.id, member);
   const claims = new Map(view.claims.map((claim) => [key(claim), claim]));

@@ -1,6 +1,6 @@
 import type { FencingToken, Incarnation, LeafId, ProxyId } from '@xylem/base';
 import type { KeyValue, StoreEvent } from '@xylem/store/types';
-import type { ClaimKey, Member, MemberClaim, View, ViewDelta } from '../proxy/registry-types.ts';
+import type { ClaimKey, Member, MemberClaim, MembershipAndClaims, ViewDelta } from '../proxy/registry-types.ts';
 import { claimKey, parseKey, decodeClaim, decodeMember } from './records.ts';
 import type { MemberRecord } from './records.ts';
 
@@ -94,7 +94,7 @@ export class ClusterView {
   }
 
   /** Returns the full view, labelled with `revision`, the last revision at which members or claims changed. */
-  full(revision: bigint): View {
+  full(revision: bigint): MembershipAndClaims {
     return { revision, members: this.members(), claims: [...this.#claims].sort(byKey).map(([, claim]) => claim) };
   }
 

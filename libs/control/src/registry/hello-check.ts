@@ -3,7 +3,7 @@ import type { InstanceNonce, ProxyId } from '@xylem/base';
 import type { RegistryRefusal } from '../proxy/registry-types.ts';
 import { isInstanceNonce } from './records.ts';
 import { isAddress } from './types.ts';
-import type { Hello, SessionIdentity } from './types.ts';
+import type { RegistryHello, SessionIdentity } from './types.ts';
 
 /** Session protocol version that this registry supports. */
 const PROTOCOL_VERSION = 1;
@@ -11,7 +11,7 @@ const PROTOCOL_VERSION = 1;
 const SOFTWARE = /^[\x20-\x7e]{0,128}$/;
 
 /** A validated and authorized hello. */
-export interface CheckedHello extends Omit<Hello, 'proxy' | 'instanceNonce'> {
+export interface CheckedHello extends Omit<RegistryHello, 'proxy' | 'instanceNonce'> {
   readonly proxy: ProxyId;
   readonly instanceNonce: InstanceNonce;
 }
@@ -23,7 +23,7 @@ export interface HelloProblem {
 }
 
 /** Validates and authorizes a hello. The version is checked first, because the other fields depend on it. */
-export function checkHello(hello: Hello, identity: SessionIdentity): CheckedHello | HelloProblem {
+export function checkHello(hello: RegistryHello, identity: SessionIdentity): CheckedHello | HelloProblem {
   const { proxy, instanceNonce, peerAddress, tunnelAddress, software, minVersion, maxVersion } = hello;
   if (minVersion > PROTOCOL_VERSION || maxVersion < PROTOCOL_VERSION) {
     const detail = `this registry supports protocol version ${PROTOCOL_VERSION}, but the root proxy supports ${minVersion} to ${maxVersion}`;

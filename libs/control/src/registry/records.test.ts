@@ -7,8 +7,8 @@ import {
   claimKey,
   memberKey,
   parseKey,
-  PREFIX,
-  PREFIX_END,
+  MEMBERSHIP_PREFIX,
+  MEMBERSHIP_PREFIX_END,
   decodeClaim,
   decodeMember,
   encodeRecord,
@@ -32,7 +32,8 @@ test('keys round-trip and are under the watched prefix', () => {
           kind: 'claim',
           claim: { leaf, proxy: id },
         });
-        for (const key of [memberKey(id), claimKey({ leaf, proxy: id })]) assert.ok(key >= PREFIX && key < PREFIX_END);
+        for (const key of [memberKey(id), claimKey({ leaf, proxy: id })])
+          assert.ok(key >= MEMBERSHIP_PREFIX && key < MEMBERSHIP_PREFIX_END);
       },
     ),
   );
@@ -42,7 +43,7 @@ test('any other key is foreign', () => {
   for (const key of [
     '',
     '/',
-    PREFIX,
+    MEMBERSHIP_PREFIX,
     '/xylem/v1/proxies/',
     '/xylem/v1/proxies/P',
     '/xylem/v1/proxies/a/b',
@@ -55,7 +56,9 @@ test('any other key is foreign', () => {
     assert.deepEqual(parseKey(key), { kind: 'foreign' }, key);
   }
   fc.assert(
-    fc.property(fc.string({ unit: 'binary' }), (text) => assert.doesNotThrow(() => parseKey(`${PREFIX}${text}`))),
+    fc.property(fc.string({ unit: 'binary' }), (text) =>
+      assert.doesNotThrow(() => parseKey(`${MEMBERSHIP_PREFIX}${text}`)),
+    ),
   );
 });
 

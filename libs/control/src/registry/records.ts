@@ -79,16 +79,16 @@ function pickStrings<Name extends string>(value: unknown, names: readonly Name[]
 }
 
 /** Key prefix of all member and claim records. A single watch covers it, so all changes are totally ordered. */
-export const PREFIX = '/xylem/v1/';
+export const MEMBERSHIP_PREFIX = '/xylem/v1/';
 /** First key after the prefix. */
-export const PREFIX_END = '/xylem/v10';
+export const MEMBERSHIP_PREFIX_END = '/xylem/v10';
 
 export function memberKey(proxy: string): string {
-  return `${PREFIX}proxies/${proxy}`;
+  return `${MEMBERSHIP_PREFIX}proxies/${proxy}`;
 }
 
 export function claimKey({ leaf, proxy }: ClaimKey): string {
-  return `${PREFIX}claims/${leaf}/${proxy}`;
+  return `${MEMBERSHIP_PREFIX}claims/${leaf}/${proxy}`;
 }
 
 export type ParsedKey =
@@ -98,7 +98,7 @@ export type ParsedKey =
   | { readonly kind: 'foreign' };
 
 export function parseKey(key: string): ParsedKey {
-  const [area, ...names] = key.startsWith(PREFIX) ? key.slice(PREFIX.length).split('/') : [];
+  const [area, ...names] = key.startsWith(MEMBERSHIP_PREFIX) ? key.slice(MEMBERSHIP_PREFIX.length).split('/') : [];
   if (area === 'proxies') {
     const [proxy = '', ...rest] = names;
     if (isProxyName(proxy) && rest.length === 0) return { kind: 'member', proxy: proxy as ProxyId };

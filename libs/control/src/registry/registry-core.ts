@@ -10,7 +10,14 @@ import { ProxyRegistrar } from './registration.ts';
 import { MemberRequestHandler } from './requests.ts';
 import { MemberSessionTable } from './session.ts';
 import type { MemberSession } from './session.ts';
-import type { Hello, RegistryConfig, RegistryEffect, RegistryEvent, RegistryStatus, SessionRequest } from './types.ts';
+import type {
+  RegistryHello,
+  RegistryConfig,
+  RegistryEffect,
+  RegistryEvent,
+  RegistryStatus,
+  SessionRequest,
+} from './types.ts';
 import { ViewFeed } from './view-feed.ts';
 import { WatchCursor } from './watch-cursor.ts';
 
@@ -174,7 +181,7 @@ export class RegistryCore {
     }
   }
 
-  #hello(session: MemberSession, hello: Hello): void {
+  #hello(session: MemberSession, hello: RegistryHello): void {
     if (session.state.kind !== 'opened') return this.#sessions.refuse(session, 'invalid', 'unexpected second hello');
     const checked = checkHello(hello, session.identity);
     if ('code' in checked) return this.#sessions.refuse(session, checked.code, checked.detail);

@@ -15,7 +15,7 @@ import type {
 } from './types.ts';
 
 /** The registry's end of a session. */
-export interface SessionPort {
+export interface SessionTransport {
   /**
    * Sends a message. `statement` signs the member list that results from a view or delta, and is otherwise empty.
    * Returns false on backpressure, in which case the host must call the runner's `flowing` when it clears.
@@ -50,7 +50,7 @@ export class RegistryRunner {
   readonly #core: RegistryCore;
   readonly #clock: Clock;
   readonly #host: RegistryHost;
-  readonly #ports = new Map<SessionId, SessionPort>();
+  readonly #ports = new Map<SessionId, SessionTransport>();
   readonly #driver: Driver<RegistryEvent, RegistryEffect>;
   #wasReady = false;
   #sessions = 0;
@@ -72,7 +72,7 @@ export class RegistryRunner {
   }
 
   /** Opens a session. The host then calls `received` for each message and `closed` when the stream closes. */
-  open(peer: SessionPeer, port: SessionPort): SessionId {
+  open(peer: SessionPeer, port: SessionTransport): SessionId {
     this.#sessions += 1;
     const session = `${this.#sessions}`;
     this.#ports.set(session, port);

@@ -1,6 +1,6 @@
 import type { ProxyId } from '@xylem/base';
-import type { LeaseId, StoreNews, StoreOperation, StoreOutcome } from '@xylem/store/types';
-import type { ClaimAnswer } from '../proxy/types.ts';
+import type { LeaseId, StoreNotification, StoreOperation, StoreOutcome } from '@xylem/store/types';
+import type { ClaimResponse } from '../proxy/types.ts';
 import type { RegistryRefusal, RegistryReply } from '../proxy/registry-types.ts';
 
 /** Identity of a session's peer, from its verified certificate. */
@@ -11,14 +11,14 @@ export type SessionIdentity =
 
 /** An unvalidated message from a root proxy, as defined in xylem.registry.v1. */
 export type SessionRequest =
-  | ({ readonly type: 'hello' } & Hello)
+  | ({ readonly type: 'hello' } & RegistryHello)
   | { readonly type: 'heartbeat'; readonly sequence: bigint }
   | RecordRequest
   | ReleaseRequest
   | { readonly type: 'drain' }
   | { readonly type: 'leave' };
 
-export interface Hello {
+export interface RegistryHello {
   readonly minVersion: number;
   readonly maxVersion: number;
   readonly proxy: string;
@@ -50,7 +50,7 @@ export interface ReleaseRequest {
 }
 
 /** A message to a root proxy. `refused`, `evicted` and `left` each end the session. */
-export type SessionReply = RegistryReply | ClaimAnswer;
+export type SessionReply = RegistryReply | ClaimResponse;
 
 /** Input to RegistryCore. The host reports each occurrence as exactly one event. */
 export type RegistryEvent =
@@ -71,7 +71,7 @@ export type RegistryEvent =
   | { readonly type: 'sessionClosed'; readonly session: SessionId }
   /** The outcome of a `request` effect. Each request gets exactly one. */
   | { readonly type: 'storeReplied'; readonly operation: number; readonly outcome: StoreOutcome }
-  | StoreNews
+  | StoreNotification
   /** The member list must be signed again. Every up-to-date session receives an empty delta with the new statement. */
   | { readonly type: 'attestationDue' }
   /** The process is shutting down, so sessions must move to other replicas. */

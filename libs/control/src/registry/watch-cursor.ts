@@ -1,5 +1,5 @@
 import type { KeyValue, StoreEvent } from '@xylem/store/types';
-import { PREFIX, PREFIX_END } from './records.ts';
+import { MEMBERSHIP_PREFIX, MEMBERSHIP_PREFIX_END } from './records.ts';
 import type { Reactor } from './reactor.ts';
 
 export interface WatchConsumer {
@@ -97,7 +97,7 @@ export class WatchCursor {
     this.#lists += 1;
     this.#state = { kind: 'listing', revision: 0n, kvs: [] };
     this.#step += 1;
-    this.#page(PREFIX);
+    this.#page(MEMBERSHIP_PREFIX);
   }
 
   #page(from: string): void {
@@ -105,7 +105,7 @@ export class WatchCursor {
     const { revision } = this.#state;
     const step = this.#step;
     const limit = this.#reactor.config.listPageSize;
-    this.#reactor.request({ type: 'range', key: from, end: PREFIX_END, revision, limit }, (outcome) => {
+    this.#reactor.request({ type: 'range', key: from, end: MEMBERSHIP_PREFIX_END, revision, limit }, (outcome) => {
       if (step !== this.#step || this.#state.kind !== 'listing') return;
       if (outcome.status !== 'done' || outcome.result.type !== 'range') return this.#pause(() => this.#list());
       this.#state.kvs.push(...outcome.result.kvs);

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import type { ProxyRecord, Snapshot } from './gossip.ts';
-import { canonicalText, checkSnapshot, MAX_PROXIES, normalise } from './gossip-view.ts';
+import type { ProxyRecord, MembershipSnapshot } from './gossip.ts';
+import { serializeProxyRecords, checkSnapshot, MAX_PROXIES, normaliseProxyRecords } from './gossip-view.ts';
 import type { Incarnation, ProxyId } from '@xylem/base';
 
 const UINT64_MAX = 2n ** 64n - 1n;
@@ -10,14 +10,14 @@ function record(id: string, incarnation: bigint): ProxyRecord {
   return { id: id as ProxyId, incarnation: incarnation as Incarnation, state: 'ready' };
 }
 
-function snapshotOf(proxies: readonly ProxyRecord[], revision = 1n): Snapshot {
+function snapshotOf(proxies: readonly ProxyRecord[], revision = 1n): MembershipSnapshot {
   return { revision, proxies };
 }
 
 test('a proxy named twice in one message counts once, whatever the order', () => {
   const twice = [record('a', 3n), record('a', 9n), record('b', 1n)];
-  assert.deepEqual(normalise(twice), normalise(twice.toReversed()));
-  assert.equal(canonicalText(normalise(twice)).split(' ').length, 2);
+  assert.deepEqual(normaliseProxyRecords(twice), normaliseProxyRecords(twice.toReversed()));
+  assert.equal(serializeProxyRecords(normaliseProxyRecords(twice)).split(' ').length, 2);
 });
 
 for (const [what, message] of [

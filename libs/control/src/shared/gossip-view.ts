@@ -2,7 +2,7 @@
  * Orders gossip snapshots by revision and then by canonical text. Because this is a total order, keeping the greatest
  * snapshot is commutative, associative and idempotent for any input, including malicious input.
  */
-import type { ProxyRecord, Snapshot } from './gossip.ts';
+import type { ProxyRecord, MembershipSnapshot } from './gossip.ts';
 import { isProxyName } from '@xylem/base';
 import type { ProxyId } from '@xylem/base';
 
@@ -19,12 +19,12 @@ function recordText(record: ProxyRecord): string {
 }
 
 /** Serializes a normalised member list deterministically. The text breaks ties between equal revisions. */
-export function canonicalText(proxies: readonly ProxyRecord[]): string {
+export function serializeProxyRecords(proxies: readonly ProxyRecord[]): string {
   return proxies.map(recordText).join(' ');
 }
 
 /** Sorts records by ID and removes duplicates, keeping the record with the greatest canonical text for each ID. */
-export function normalise(records: readonly ProxyRecord[]): readonly ProxyRecord[] {
+export function normaliseProxyRecords(records: readonly ProxyRecord[]): readonly ProxyRecord[] {
   const byId = new Map<ProxyId, ProxyRecord>();
   for (const record of records) {
     const other = byId.get(record.id);
@@ -33,13 +33,13 @@ export function normalise(records: readonly ProxyRecord[]): readonly ProxyRecord
   return [...byId.values()].sort((a, b) => compareText(a.id, b.id));
 }
 
-export function compareSnapshots(a: Snapshot, b: Snapshot): number {
+export function compareSnapshots(a: MembershipSnapshot, b: MembershipSnapshot): number {
   if (a.revision !== b.revision) return a.revision < b.revision ? -1 : 1;
-  return compareText(canonicalText(a.proxies), canonicalText(b.proxies));
+  return compareText(serializeProxyRecords(a.proxies), serializeProxyRecords(b.proxies));
 }
 
 /** Validates a snapshot's format and limits, but not its signature. Returns an error message if it is invalid. */
-export function checkSnapshot({ revision, proxies }: Snapshot): string | undefined {
+export function checkSnapshot({ revision, proxies }: MembershipSnapshot): string | undefined {
   if (proxies.length > MAX_PROXIES) return `more than ${MAX_PROXIES} root proxies in one message`;
   if (!isUint64(revision)) return 'revision is not an unsigned 64-bit number';
   for (const { id, incarnation, state } of proxies) {

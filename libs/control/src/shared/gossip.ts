@@ -19,7 +19,7 @@ export type Statement = string;
  * The exact root proxy membership at `revision`, which root proxies gossip to agents. Snapshots may be lost, duplicated,
  * delayed or reordered in transit.
  */
-export interface Snapshot {
+export interface MembershipSnapshot {
   /** Store revision, which orders snapshots. */
   readonly revision: bigint;
   readonly proxies: readonly ProxyRecord[];

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
 import { fixedRandom, seededRandom } from '../testing/random.ts';
-import { Liveness, quietDeadAfterMs, type LivenessEffect } from './liveness.ts';
+import { Liveness, idleDeadAfterMs, type LivenessEffect } from './liveness.ts';
 
 const CONFIG = { intervalMs: 5_000, deadAfterMs: 10_000 };
 
@@ -152,7 +152,7 @@ test('detects a dead peer on an idle tunnel within the idle timeout', () => {
   fire(liveness);
   const death = fire(liveness);
   assert.equal(death.effects.at(-1)?.type, 'declareDead');
-  assert.ok(death.at <= 10 + quietDeadAfterMs(CONFIG), `dead at ${death.at}`);
+  assert.ok(death.at <= 10 + idleDeadAfterMs(CONFIG), `dead at ${death.at}`);
 });
 
 test('rejects a zero interval', () => {

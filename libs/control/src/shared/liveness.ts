@@ -27,7 +27,7 @@ export interface LivenessConfig {
 }
 
 /** Returns the time without a message after which the peer of an idle tunnel is declared dead. */
-export function quietDeadAfterMs({ intervalMs, deadAfterMs }: LivenessConfig): number {
+export function idleDeadAfterMs({ intervalMs, deadAfterMs }: LivenessConfig): number {
   return (QUIET - 1) * intervalMs + deadAfterMs;
 }
 

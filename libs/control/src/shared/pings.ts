@@ -12,7 +12,7 @@ export interface PingHost {
 }
 
 /** Runs Liveness for one end of a tunnel, and answers the other end's PINGs. */
-export class Pings {
+export class PingRunner {
   readonly #host: PingHost;
   readonly #driver: Driver<LivenessEvent, LivenessEffect>;
   #isUsed = false;

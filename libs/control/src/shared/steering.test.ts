@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { ProxyId } from '@xylem/base';
-import { destinationOf } from './steering.ts';
+import { routeByServerName } from './steering.ts';
 import type { Destination } from './steering.ts';
 
 const OWN = 'p1' as ProxyId;
@@ -9,7 +9,7 @@ const OWN = 'p1' as ProxyId;
 const MEMBERS: ReadonlySet<string> = new Set(['p1', 'p2', 'registry']);
 
 function of(name: string | undefined): Destination {
-  return destinationOf(name, OWN, 'xylem.internal', (proxy) => MEMBERS.has(proxy));
+  return routeByServerName(name, OWN, 'xylem.internal', (proxy) => MEMBERS.has(proxy));
 }
 
 test('routes to the named member, and otherwise locally', () => {

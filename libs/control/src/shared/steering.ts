@@ -18,7 +18,7 @@ export type Destination =
  * Routes a connection by its TLS server name. An unknown name is served locally, so the agent gets an immediate
  * certificate mismatch. Closing the socket instead would look like a lost connection.
  */
-export function destinationOf(
+export function routeByServerName(
   name: string | undefined,
   self: ProxyId,
   domain: string,
@@ -26,7 +26,7 @@ export function destinationOf(
 ): Destination {
   if (name === undefined) return { kind: 'here' };
   if (isEnrolmentServerName(name, domain)) return { kind: 'enrolment' };
-  const proxy = proxyOfServerName(name, domain);
+  const proxy = parseProxyServerName(name, domain);
   return proxy === undefined || proxy === self || !isMember(proxy) ? { kind: 'here' } : { kind: 'proxy', proxy };
 }
 
@@ -34,7 +34,7 @@ export function destinationOf(
  * Returns the root proxy ID in a server name, or undefined for the bare domain and for names outside it. Case and a
  * trailing dot are ignored (RFC 6066 section 3, RFC 4343).
  */
-export function proxyOfServerName(name: string, domain: string): ProxyId | undefined {
+export function parseProxyServerName(name: string, domain: string): ProxyId | undefined {
   const label = labelBelow(name, domain);
   return label !== undefined && isProxyName(label) ? (label as ProxyId) : undefined;
 }

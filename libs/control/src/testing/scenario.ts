@@ -4,7 +4,7 @@ import type { DialFailure, LeafEffect, LeafEvent } from '../agent/types.ts';
 import { defaultRootConfig } from '../proxy/types.ts';
 import { RootDiscovery } from '../proxy/root-discovery.ts';
 import type { RootCloseReason, RootEffect, RootEvent } from '../proxy/types.ts';
-import type { ProxyRecord, Snapshot } from '../shared/gossip.ts';
+import type { ProxyRecord, MembershipSnapshot } from '../shared/gossip.ts';
 import type { AgentId, DialId, FencingToken, Incarnation, InstanceNonce, LeafId, ProxyId, TunnelId } from '@xylem/base';
 import { fixedRandom } from './random.ts';
 
@@ -87,11 +87,11 @@ function parseRecord(text: string): ProxyRecord {
   };
 }
 
-function parseSnapshot(revision: string, records: readonly string[]): Snapshot {
+function parseSnapshot(revision: string, records: readonly string[]): MembershipSnapshot {
   return { revision: BigInt(revision), proxies: records.map(parseRecord) };
 }
 
-function showSnapshot({ revision, proxies }: Snapshot): string {
+function showSnapshot({ revision, proxies }: MembershipSnapshot): string {
   const show = (record: ProxyRecord): string =>
     `${record.id}@${record.incarnation}${record.state === 'draining' ? '!' : ''}`;
   return `${revision} ${proxies.map(show).join(' ')}`;

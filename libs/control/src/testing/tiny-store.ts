@@ -7,7 +7,7 @@ import type {
   TxnOperation,
   TxnStep,
 } from '@xylem/store/types';
-import { PREFIX } from '../registry/records.ts';
+import { MEMBERSHIP_PREFIX } from '../registry/records.ts';
 
 const ABSENT = { createRevision: 0n, modRevision: 0n, value: undefined };
 
@@ -95,7 +95,7 @@ export class TinyStore {
     this.revision = revision;
     this.events.push({
       revision,
-      events: events.filter((event) => (event.type === 'put' ? event.kv.key : event.key).startsWith(PREFIX)),
+      events: events.filter((event) => (event.type === 'put' ? event.kv.key : event.key).startsWith(MEMBERSHIP_PREFIX)),
     });
     return found;
   }

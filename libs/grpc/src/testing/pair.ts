@@ -1,5 +1,5 @@
 import type { TestContext } from 'node:test';
-import type { GrpcChannelOptions, ServerFault, ServerOptions } from '../api.ts';
+import type { GrpcChannelOptions, ServerFault, GrpcServerOptions } from '../api.ts';
 import { GrpcChannel } from '../channel.ts';
 import { GrpcServer } from '../server.ts';
 import { makeAuthority, sourceOf } from './certificates.ts';
@@ -34,7 +34,7 @@ export interface ServerUnderTest {
 }
 
 /** Listens on loopback until the test ends. */
-export async function startServer(t: TestContext, options: ServerOptions): Promise<ServerUnderTest> {
+export async function startServer(t: TestContext, options: GrpcServerOptions): Promise<ServerUnderTest> {
   const faults: ServerFault[] = [];
   const firstFault = Promise.withResolvers<ServerFault>();
   const onError = (fault: ServerFault): void => {

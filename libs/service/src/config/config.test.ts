@@ -8,7 +8,7 @@ import * as z from 'zod';
 import { parseHostPort } from '@xylem/net';
 import { commonKeys, identityKeys } from './common.ts';
 import { loadConfig } from './config.ts';
-import type { ConfigOutcome } from './config.ts';
+import type { ConfigResult } from './config.ts';
 import { durationMs, listenAddress, name, readableFile } from './schemas.ts';
 
 const directory = mkdtempSync(join(tmpdir(), 'xylem-config-'));
@@ -32,7 +32,7 @@ const schema = z.strictObject({
 });
 const spec = { service: 'xylem-test', version: '1.2.3', summary: 'a test', schema };
 
-function load(argv: string[], env: Record<string, string> = {}, file?: string): ConfigOutcome<z.output<typeof schema>> {
+function load(argv: string[], env: Record<string, string> = {}, file?: string): ConfigResult<z.output<typeof schema>> {
   const readFile = (path: string): string => {
     if (file !== undefined) return file;
     throw Object.assign(new Error(`no ${path}`), { code: 'ENOENT' });
@@ -40,7 +40,7 @@ function load(argv: string[], env: Record<string, string> = {}, file?: string): 
   return loadConfig(spec, { argv: file === undefined ? argv : ['--config', 'test.yaml', ...argv], env, readFile });
 }
 
-function problems(outcome: ConfigOutcome<unknown>): string[] {
+function problems(outcome: ConfigResult<unknown>): string[] {
   assert.equal(outcome.kind, 'invalid');
   return outcome.kind === 'invalid'
     ? outcome.problems.map(({ key, detail, source }) => `${key}|${detail}|${source}`)

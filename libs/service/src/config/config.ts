@@ -35,7 +35,7 @@ export interface ConfigInput {
   readonly readFile?: (path: string) => string;
 }
 
-export type ConfigOutcome<Config> =
+export type ConfigResult<Config> =
   | {
       readonly kind: 'loaded';
       readonly config: Config;
@@ -63,7 +63,7 @@ export const MAX_CONFIG_BYTES = 16 * 1_048_576;
 export function loadConfig<Schema extends z.ZodType>(
   spec: ConfigSpec<Schema>,
   input: ConfigInput,
-): ConfigOutcome<z.output<Schema>> {
+): ConfigResult<z.output<Schema>> {
   const keys = listConfigKeys(spec);
   const flags = readFlags(input.argv, keys);
   const current = keys.filter(({ status }) => status === 'current');

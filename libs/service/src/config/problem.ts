@@ -1,4 +1,4 @@
-import { printable } from '@xylem/base';
+import { escapeUnprintable } from '@xylem/base';
 
 /** A configuration error. All problems are reported together. */
 export interface ConfigProblem {
@@ -18,7 +18,7 @@ export function formatProblems(service: string, problems: readonly ConfigProblem
   const width = Math.max(...sorted.map((problem) => problem.key.length));
   const heading = `${service}: ${sorted.length} ${sorted.length === 1 ? 'problem' : 'problems'} in the configuration`;
   const lines = sorted.map(({ key, source, detail }) => {
-    return `  ${printable(key).padEnd(width)}  ${printable(detail)}${source === '' ? '' : ` (${printable(source)})`}`;
+    return `  ${escapeUnprintable(key).padEnd(width)}  ${escapeUnprintable(detail)}${source === '' ? '' : ` (${escapeUnprintable(source)})`}`;
   });
   return [heading, ...lines, `Try: ${service} --help`, ''].join('\n');
 }

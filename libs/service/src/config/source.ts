@@ -1,5 +1,5 @@
 import { parseArgs } from 'node:util';
-import { printable } from '@xylem/base';
+import { escapeUnprintable } from '@xylem/base';
 import type { ConfigLayer } from './layer.ts';
 import type { ConfigKey } from './key.ts';
 import { findClosestName } from './problem.ts';
@@ -195,5 +195,5 @@ function isBoolean(key: ConfigKey): boolean {
 function unknownName(name: string, source: string, candidates: readonly string[]): ConfigProblem {
   const meant = findClosestName(name, candidates);
   const remedy = meant === undefined ? 'remove it' : `did you mean ${meant}?`;
-  return { key: printable(name), source, detail: `unknown key; ${remedy}` };
+  return { key: escapeUnprintable(name), source, detail: `unknown key; ${remedy}` };
 }

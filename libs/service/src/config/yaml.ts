@@ -1,4 +1,4 @@
-import { messageOf } from '@xylem/base';
+import { errorMessage } from '@xylem/base';
 import { LineCounter, isMap, isScalar, parseDocument, visit } from 'yaml';
 import type { Document, Pair } from 'yaml';
 
@@ -43,7 +43,7 @@ export function readYamlDocument(text: string): YamlDocument {
       },
     };
   } catch (error) {
-    return { ok: false, errors: [{ position: '', message: messageOf(error) }] };
+    return { ok: false, errors: [{ position: '', message: errorMessage(error) }] };
   }
 }
 

@@ -15,8 +15,8 @@ describe('telemetry of credentials', () => {
     });
     const hooks = credentialHooks(telemetry);
     hooks.observe({ notAfterMs: () => Date.now() + 5_000, facts: () => ({ generation: 7 }), isAlarmed: () => true });
-    hooks.onNews({ kind: 'renewed', facts: { identity: 'proxy/p1', generation: 7, notAfterMs: 0 } });
-    hooks.onNews({ kind: 'renewal-refused', detail: 'revoked; join again' });
+    hooks.onEvent({ kind: 'renewed', facts: { identity: 'proxy/p1', generation: 7, notAfterMs: 0 } });
+    hooks.onEvent({ kind: 'renewal-refused', detail: 'revoked; join again' });
     const shown = lines.map((line) => JSON.parse(line) as Record<string, unknown>);
     assert.deepEqual(
       shown.map(({ level, event }) => `${String(level)} ${String(event)}`),

@@ -45,12 +45,12 @@ const RENEWAL_RESULTS: Partial<Record<CredentialReport['kind'], string>> = {
 
 /** Returns hooks that log credential events and, once `observe` is called, export credential metrics. */
 export function credentialHooks({ log, metrics }: Pick<Telemetry, 'log' | 'metrics'>): {
-  readonly onNews: (report: CredentialReport) => void;
+  readonly onEvent: (report: CredentialReport) => void;
   readonly observe: (credentials: ObservedCredentials) => void;
 } {
   const renewals = metrics.counterBy(METRIC.identityRenewals, Object.values(RENEWAL_RESULTS));
   return {
-    onNews(report) {
+    onEvent(report) {
       const [level, event] = LINES[report.kind];
       const { facts, detail, remainingMs } = report;
       log[level](event, {

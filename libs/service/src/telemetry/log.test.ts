@@ -5,7 +5,7 @@ import fc from 'fast-check';
 import { createLog } from './log.ts';
 import type { Log } from './log.ts';
 import { EVENT } from './names.ts';
-import { inWords } from './text-format.ts';
+import { formatLogLine } from './text-format.ts';
 
 function capture(level: 'debug' | 'info' | 'warn' = 'info'): { readonly log: Log; readonly lines: string[] } {
   const lines: string[] = [];
@@ -102,7 +102,7 @@ describe('log', () => {
       tookMs: 5.04,
       leaf: 'berlin',
     });
-    const text = stripVTControlCharacters(inWords(lines[0] ?? ''));
+    const text = stripVTControlCharacters(formatLogLine(lines[0] ?? ''));
     assert.match(
       text,
       /^\d\d:\d\d:\d\d r1 WARN tunnel closed: it stopped; \\u\{1b\}\[2J; look there \(took 5 ms, leaf berlin\)\n$/,

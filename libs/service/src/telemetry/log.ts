@@ -4,7 +4,7 @@ import type { DestinationStream, Logger } from 'pino';
 import { RateQuota } from '@xylem/base';
 import { EVENT } from './names.ts';
 import type { EventName } from './names.ts';
-import { inWords } from './text-format.ts';
+import { formatLogLine } from './text-format.ts';
 import type { LogFormat } from './text-format.ts';
 
 export type LogLevel = 'debug' | 'info' | 'warn' | 'error';
@@ -86,7 +86,7 @@ function standardOutput(format: LogFormat = isatty(STDOUT) ? 'text' : 'json'): D
   process.once('exit', flush);
   return {
     write(line) {
-      waiting += format === 'json' ? line : inWords(line);
+      waiting += format === 'json' ? line : formatLogLine(line);
       if (waiting.length > FLUSH_CHARACTERS) flush();
       else timer ??= setTimeout(flush, FLUSH_INTERVAL_MS).unref();
     },

@@ -40,7 +40,7 @@ const MESSAGES: Readonly<Record<string, string>> = {
  *
  *   15:04:05 berlin/a1 ERROR cannot reach any root proxy: cannot connect to 10.0.0.1:7200 (attempts 10)
  */
-export function inWords(line: string): string {
+export function formatLogLine(line: string): string {
   const parsed: unknown = JSON.parse(line);
   const entry: Readonly<Record<string, unknown>> = typeof parsed === 'object' && parsed !== null ? { ...parsed } : {};
   const { time, level, instance, event, detail, remedy } = entry;

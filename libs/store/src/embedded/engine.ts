@@ -1,5 +1,5 @@
 import { randomBytes } from 'node:crypto';
-import { messageOf } from '@xylem/base';
+import { errorMessage } from '@xylem/base';
 import type { LeaseId, StoreOperation, StoreOutcome } from '../types.ts';
 import { MvccStore } from '../mvcc/store.ts';
 import type { MvccChange, MvccConfig } from '../mvcc/store.ts';
@@ -145,7 +145,7 @@ export class EmbeddedEngine {
       this.#durableRevision = this.store.revision;
     } catch (error) {
       this.#failing = true;
-      this.#lastError = messageOf(error);
+      this.#lastError = errorMessage(error);
       this.#retry = setTimeout(() => this.#schedule(), RETRY_MS);
     }
   }

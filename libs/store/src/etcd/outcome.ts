@@ -1,5 +1,5 @@
 import { status } from '@grpc/grpc-js';
-import { messageOf } from '@xylem/base';
+import { errorMessage } from '@xylem/base';
 import type { StoreOutcome } from '../types.ts';
 
 type Failure = Exclude<StoreOutcome, { readonly status: 'done' }>;
@@ -14,7 +14,7 @@ const MAX_DETAIL_LENGTH = 200;
  * executed.
  */
 export function classifyEtcdError(error: unknown, endpoint: string): Failure {
-  const text = messageOf(error);
+  const text = errorMessage(error);
   const [, code, detail = text] = GRPC_MESSAGE.exec(text) ?? [];
   const shown = `${endpoint}: ${oneLine(detail)}`;
   // etcd3 rewrites this error and drops its status code.

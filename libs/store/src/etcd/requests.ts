@@ -1,4 +1,4 @@
-import { messageOf } from '@xylem/base';
+import { errorMessage } from '@xylem/base';
 import type { Etcd3, IOptions } from 'etcd3';
 import type { StoreOperation, StoreOutcome, StoreResult, StoreHeader } from '../types.ts';
 import { CHANNEL_OPTIONS, EndpointRing, isSecure } from './endpoints.ts';
@@ -47,7 +47,7 @@ export class StoreRequests {
       if (operation.type === 'range' && this.#pageKeys > 1) {
         // The page may have been too large for the message limit or for the deadline.
         this.#pageKeys = Math.ceil(Math.min(this.#pageKeys, Math.max(1, operation.limit)) / 4);
-        if (operation.limit > 1 && messageOf(error).includes('message larger than max'))
+        if (operation.limit > 1 && errorMessage(error).includes('message larger than max'))
           return this.run(operation, timeoutMs);
       }
       const failure = classifyEtcdError(error, current.url);

@@ -112,7 +112,7 @@ const PROBE_TIMEOUT_MS = 1_000;
 const ANY_KEY = { type: 'range', key: '/', end: '0', revision: 0n, limit: 1 } as const;
 
 /** Returns the endpoints that allow reads without a client certificate. Unreachable endpoints are not included. */
-export async function openToStrangers({ endpoints, tls }: EtcdOptions): Promise<readonly string[]> {
+export async function findUnauthenticatedEndpoints({ endpoints, tls }: EtcdOptions): Promise<readonly string[]> {
   const probes = parseEndpoints(endpoints).map(async (endpoint) => {
     const anonymous = new StoreRequests([endpoint], tls && { ca: tls.ca });
     const { status } = await anonymous.run(ANY_KEY, PROBE_TIMEOUT_MS);

@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import type { StoreEvent, StoreOutcome, StoreResult, TxnStep, StoreNews } from '../types.ts';
+import type { StoreEvent, StoreOutcome, StoreResult, TxnStep, StoreNotification } from '../types.ts';
 import { openEtcdStore } from '../etcd/store.ts';
 import type { RecordStore, StoreClient } from '../record-store.ts';
 
@@ -9,7 +9,7 @@ const REQUEST_MS = 2_000;
 /** A store client whose events can be waited for. */
 export class Recorder {
   readonly store: StoreClient;
-  readonly events: StoreNews[] = [];
+  readonly events: StoreNotification[] = [];
   readonly #waiting = new Set<() => void>();
 
   constructor(store: RecordStore) {
@@ -29,7 +29,7 @@ export class Recorder {
   }
 
   /** Resolves with the first past or future event that `find` matches. */
-  async until<T>(what: string, find: (event: StoreNews) => T | undefined): Promise<T> {
+  async until<T>(what: string, find: (event: StoreNotification) => T | undefined): Promise<T> {
     const deadline = performance.now() + DEADLINE_MS;
     for (;;) {
       for (const event of this.events) {

@@ -19,7 +19,7 @@ import type { AuditLogOptions } from './log.ts';
 import { formatAuditLine } from './line.ts';
 import { AuditError } from './types.ts';
 import type { AuditEntry, AuditLog } from './types.ts';
-import { mergeAnswers, searchAudit } from './search.ts';
+import { mergeAuditResults, searchAudit } from './search.ts';
 
 let folder = '';
 let path = '';
@@ -227,8 +227,8 @@ test('merges results from several services without gaps or duplicates', async ()
     { lines: [a, c], sinceMs: 20n, silent: ['r1 is away'] },
     { lines: [b, c, d], sinceMs: 0n, silent: ['r1 is away'] },
   ];
-  assert.deepEqual(mergeAnswers(answers, 9), { lines: [a, b, c], sinceMs: 20n, silent: ['r1 is away'] });
-  assert.deepEqual(mergeAnswers(answers, 2), { lines: [a, b], sinceMs: 30n, silent: ['r1 is away'] });
+  assert.deepEqual(mergeAuditResults(answers, 9), { lines: [a, b, c], sinceMs: 20n, silent: ['r1 is away'] });
+  assert.deepEqual(mergeAuditResults(answers, 2), { lines: [a, b], sinceMs: 30n, silent: ['r1 is away'] });
 });
 
 test('A52: repeated denials of one actor are counted and do not displace other entries', async () => {

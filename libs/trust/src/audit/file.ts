@@ -2,7 +2,7 @@ import { constants } from 'node:fs';
 import { open, readdir, rename, rm, stat } from 'node:fs/promises';
 import type { FileHandle } from 'node:fs/promises';
 import { basename, dirname, join } from 'node:path';
-import { messageOf } from '@xylem/base';
+import { errorMessage } from '@xylem/base';
 import { chainLine, FIRST_HEAD, readChainTail, UnchainedRun } from './chain.ts';
 import type { ChainHead, ChainTail } from './chain.ts';
 import { AuditError } from './types.ts';
@@ -46,7 +46,7 @@ export class AuditFile {
       return file;
     } catch (error) {
       await handle?.close();
-      const detail = messageOf(error);
+      const detail = errorMessage(error);
       throw new AuditError(
         `cannot open the audit file ${path}: ${detail}; make its directory writable for this service`,
         {

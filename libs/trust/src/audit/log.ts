@@ -1,4 +1,4 @@
-import { messageOf, RateQuota } from '@xylem/base';
+import { errorMessage, RateQuota } from '@xylem/base';
 import { withFormat1Kinds } from './aliases.ts';
 import type { ChainHead } from './chain.ts';
 import { AuditFile } from './file.ts';
@@ -258,7 +258,7 @@ class FileAuditLog implements AuditLog {
 
 function toAuditError(cause: unknown, what: string): AuditError {
   if (cause instanceof AuditError) return cause;
-  const detail = messageOf(cause);
+  const detail = errorMessage(cause);
   return new AuditError(`${what}: ${detail}; free disk space or repair the disk`, { cause });
 }
 

@@ -46,7 +46,7 @@ export async function searchAudit(
 }
 
 /** Merges the search results of several services, removing duplicates that arrived over different routes. */
-export function mergeAnswers(responses: readonly SearchResponse[], enough: number): SearchResponse {
+export function mergeAuditResults(responses: readonly SearchResponse[], enough: number): SearchResponse {
   const silent = [...new Set(responses.flatMap((response) => response.silent))];
   const sinceMs = Math.max(0, ...responses.map((response) => Number(response.sinceMs)));
   const all = [...new Set(responses.flatMap(({ lines }) => lines))]

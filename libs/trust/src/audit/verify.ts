@@ -1,4 +1,4 @@
-import { messageOf } from '@xylem/base';
+import { errorMessage } from '@xylem/base';
 import { computeChainHash, FIRST_HEAD, parseChainedLine, readLines, UnchainedRun } from './chain.ts';
 import type { ChainedLine, ChainHead } from './chain.ts';
 import { AuditError } from './types.ts';
@@ -49,7 +49,7 @@ export async function verifyAudit(paths: readonly string[], expected?: string): 
         verifier.check(last, text);
       }
     } catch (error) {
-      throw new AuditError(`cannot read ${path}: ${messageOf(error)}`, { cause: error });
+      throw new AuditError(`cannot read ${path}: ${errorMessage(error)}`, { cause: error });
     }
   }
   return verifier.report(last);

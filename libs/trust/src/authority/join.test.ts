@@ -1,11 +1,11 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
-import { decideJoin, identityToJoin, joinPlan } from './join.ts';
-import type { Grant, JoinAsk, Refusal } from './join.ts';
+import { decideJoin, resolveJoinIdentity, planJoin } from './join.ts';
+import type { CertificateGrant, TokenJoinRequest, EnrolmentRejection } from './join.ts';
 import { tokenKey } from './store-keys.ts';
 import { encodeRecord } from './records.ts';
-import { revokePlan } from './renew.ts';
+import { planRevocation } from './renew.ts';
 import { FakeRecordStore } from '../testing/records.ts';
 import type { TokenRecord } from './types.ts';
 
@@ -20,7 +20,7 @@ const TOKEN: TokenRecord = {
   createdBy: 'user/admin@r1',
   used: undefined,
 };
-const ASK: JoinAsk = { role: 'agent', leaf: undefined, name: 'a1', key: 'k1' };
+const ASK: TokenJoinRequest = { role: 'agent', leaf: undefined, name: 'a1', key: 'k1' };
 const FACTS = { issuedAtMs: NOW, notAfterMs: NOW + HOUR_MS, root: 'root', trust: 1, address: '10.0.0.1' };
 
 function withToken(change: Partial<TokenRecord> = {}): FakeRecordStore {
@@ -29,23 +29,27 @@ function withToken(change: Partial<TokenRecord> = {}): FakeRecordStore {
   return records;
 }
 
-function decide(records: FakeRecordStore, ask: JoinAsk, nowMs = NOW): Grant | Refusal {
+function decide(records: FakeRecordStore, ask: TokenJoinRequest, nowMs = NOW): CertificateGrant | EnrolmentRejection {
   const token = records.token(TOKEN.hash);
-  const name = token.record === undefined ? undefined : identityToJoin(token.record, ask);
+  const name = token.record === undefined ? undefined : resolveJoinIdentity(token.record, ask);
   const identity = name === undefined ? undefined : records.identity(name);
   return decideJoin(ask, token, identity, nowMs);
 }
 
 /** Reads, decides and commits a join. Returns the result or the reason for rejection. */
-function join(records: FakeRecordStore, ask: JoinAsk, nowMs = NOW): Grant | Refusal | 'conflict' {
+function join(
+  records: FakeRecordStore,
+  ask: TokenJoinRequest,
+  nowMs = NOW,
+): CertificateGrant | EnrolmentRejection | 'conflict' {
   const decision = decide(records, ask, nowMs);
   if (decision.kind === 'refused') return decision;
   const token = records.token(TOKEN.hash);
-  const plan = joinPlan(decision, token, records.identity(decision.identity), { ...FACTS, key: ask.key });
+  const plan = planJoin(decision, token, records.identity(decision.identity), { ...FACTS, key: ask.key });
   return records.commit(plan) ? decision : 'conflict';
 }
 
-function codeOf(decision: Grant | Refusal | 'conflict'): string {
+function codeOf(decision: CertificateGrant | EnrolmentRejection | 'conflict'): string {
   return decision === 'conflict' ? decision : decision.kind === 'refused' ? decision.code : 'granted';
 }
 
@@ -110,7 +114,7 @@ test('a revoked identity can rejoin only with a token bound to its name', () => 
   const records = withToken();
   join(records, ASK);
   const name = 'leaf/berlin/agent/a1';
-  assert.ok(records.commit(revokePlan(name, records.identity(name), 'lost', NOW + 1, HOUR_MS)));
+  assert.ok(records.commit(planRevocation(name, records.identity(name), 'lost', NOW + 1, HOUR_MS)));
   assert.equal(records.revocation(name)?.beforeMs, NOW + 1);
   assert.equal(codeOf(join(records, ASK)), 'token-refused', 'the answer that was given is not given again');
   const again = { ...ASK, key: 'k2' };
@@ -131,7 +135,7 @@ test('A4: exactly one of any number of interleaved uses of a token succeeds', ()
       const records = withToken();
       // Each use reads, decides and writes; the reads of all of them may come before the writes of any.
       const running = wishes.map(({ name, key }) => stepsOf(records, { ...ASK, name, key }));
-      const granted: Grant[] = [];
+      const granted: CertificateGrant[] = [];
       while (running.length > 0) {
         const chance = chances.next().value;
         const index = (typeof chance === 'number' ? chance : 0) % running.length;
@@ -149,11 +153,14 @@ test('A4: exactly one of any number of interleaved uses of a token succeeds', ()
 });
 
 /** Mirrors the registry: records may change between the read and the commit. */
-function* stepsOf(records: FakeRecordStore, ask: JoinAsk): Generator<void, Grant | Refusal> {
+function* stepsOf(
+  records: FakeRecordStore,
+  ask: TokenJoinRequest,
+): Generator<void, CertificateGrant | EnrolmentRejection> {
   for (;;) {
     const token = records.token(TOKEN.hash);
     yield;
-    const name = token.record === undefined ? undefined : identityToJoin(token.record, ask);
+    const name = token.record === undefined ? undefined : resolveJoinIdentity(token.record, ask);
     const identity = name === undefined ? undefined : records.identity(name);
     yield;
     const decision = decideJoin(ask, token, identity, NOW);
@@ -161,6 +168,6 @@ function* stepsOf(records: FakeRecordStore, ask: JoinAsk): Generator<void, Grant
       assert.equal(decision.kind, 'refused');
       return decision;
     }
-    if (records.commit(joinPlan(decision, token, identity, { ...FACTS, key: ask.key }))) return decision;
+    if (records.commit(planJoin(decision, token, identity, { ...FACTS, key: ask.key }))) return decision;
   }
 }

@@ -1,10 +1,10 @@
 import { identityKey } from './store-keys.ts';
-import { unchanged, encodeRecord } from './records.ts';
-import type { Plan, Read } from './records.ts';
+import { compareUnchanged, encodeRecord } from './records.ts';
+import type { TransactionPlan, VersionedRecord } from './records.ts';
 import type { IdentityRecord, JoinRole, TokenRecord } from './types.ts';
 
 /** Error codes of the enrolment protocol (docs/reference/protocol.md, "Enrolment"). */
-export type RefusalCode =
+export type EnrolmentRejectionCode =
   | 'invalid'
   | 'token-refused'
   | 'token-mismatch'
@@ -14,16 +14,16 @@ export type RefusalCode =
   | 'name-taken';
 
 /** A rejected certificate request. `detail` and `remedy` never echo unvalidated client input. */
-export interface Refusal {
+export interface EnrolmentRejection {
   readonly kind: 'refused';
-  readonly code: RefusalCode;
+  readonly code: EnrolmentRejectionCode;
   readonly detail: string;
   /** Suggested fix, or empty if there is none. */
   readonly remedy: string;
 }
 
 /** A request to join with a token. Its names have already been validated. */
-export interface JoinAsk {
+export interface TokenJoinRequest {
   readonly role: JoinRole;
   /** The agent's leaf cluster. Defaults to that of the token. */
   readonly leaf: string | undefined;
@@ -32,7 +32,7 @@ export interface JoinAsk {
   readonly key: string;
 }
 
-export interface Grant {
+export interface CertificateGrant {
   readonly kind: 'granted';
   readonly identity: string;
   readonly generation: number;
@@ -41,7 +41,7 @@ export interface Grant {
 }
 
 /** Describes the certificate issued for a grant. */
-export interface IssuedFacts {
+export interface IssuanceDetails {
   readonly key: string;
   readonly issuedAtMs: number;
   readonly notAfterMs: number;
@@ -57,7 +57,7 @@ const RESERVED_PROXIES: ReadonlySet<string> = new Set(['enrol', 'registry', 'joi
 const TOKEN_REMEDY = 'create a new token: xylem tokens add';
 
 /** Returns the identity that a join would create, or undefined if the request does not match the token. */
-export function identityToJoin(token: TokenRecord, request: JoinAsk): string | undefined {
+export function resolveJoinIdentity(token: TokenRecord, request: TokenJoinRequest): string | undefined {
   if (token.role !== request.role) return undefined;
   if (token.name !== '' && token.name !== request.name) return undefined;
   if (request.leaf !== undefined && request.leaf !== token.leaf) return undefined;
@@ -71,14 +71,14 @@ export function identityToJoin(token: TokenRecord, request: JoinAsk): string | u
  * @param identity The stored record of the identity that the join would create.
  */
 export function decideJoin(
-  request: JoinAsk,
-  token: Read<TokenRecord>,
-  identity: Read<IdentityRecord> | undefined,
+  request: TokenJoinRequest,
+  token: VersionedRecord<TokenRecord>,
+  identity: VersionedRecord<IdentityRecord> | undefined,
   nowMs: number,
-): Grant | Refusal {
+): CertificateGrant | EnrolmentRejection {
   const { record: stored } = token;
   if (stored === undefined || nowMs >= stored.expiresAtMs) return tokenRefused();
-  const name = identityToJoin(stored, request);
+  const name = resolveJoinIdentity(stored, request);
   // A used token presented with another key gets the generic error, which reveals nothing about the token.
   if (stored.used !== undefined && (stored.used.key !== request.key || stored.used.identity !== name))
     return tokenRefused();
@@ -104,12 +104,12 @@ export function decideJoin(
 }
 
 /** Builds the transaction that stores the new identity and marks the token as used. */
-export function joinPlan(
-  grant: Grant,
-  token: Read<TokenRecord>,
-  identity: Read<IdentityRecord>,
-  issued: IssuedFacts,
-): Plan {
+export function planJoin(
+  grant: CertificateGrant,
+  token: VersionedRecord<TokenRecord>,
+  identity: VersionedRecord<IdentityRecord>,
+  issued: IssuanceDetails,
+): TransactionPlan {
   const { record } = token;
   if (record === undefined) throw new Error('assertion failed: join granted without a token');
   const used: TokenRecord = { ...record, used: { identity: grant.identity, key: issued.key } };
@@ -121,7 +121,7 @@ export function joinPlan(
     ...issued,
   };
   return {
-    compares: [unchanged(token), unchanged(identity)],
+    compares: [compareUnchanged(token), compareUnchanged(identity)],
     steps: [
       { type: 'put', key: token.key, value: encodeRecord(used), lease: token.lease },
       { type: 'put', key: identityKey(grant.identity), value: encodeRecord(joined), lease: 0n },
@@ -130,17 +130,21 @@ export function joinPlan(
 }
 
 /** Grants a retried join, unless the identity has since been renewed, replaced or revoked. */
-function decideRetry(identity: string, request: JoinAsk, record: IdentityRecord | undefined): Grant | Refusal {
+function decideRetry(
+  identity: string,
+  request: TokenJoinRequest,
+  record: IdentityRecord | undefined,
+): CertificateGrant | EnrolmentRejection {
   if (record === undefined || record.key !== request.key || record.previousKey !== '' || record.revoked !== undefined)
     return tokenRefused();
   return { kind: 'granted', identity, generation: record.generation, repeat: true };
 }
 
 /** Returns the same error for unknown, used and expired tokens, so that guessing reveals nothing. */
-function tokenRefused(): Refusal {
+function tokenRefused(): EnrolmentRejection {
   return rejectEnrolment('token-refused', 'the token is unknown, used or expired', TOKEN_REMEDY);
 }
 
-export function rejectEnrolment(code: RefusalCode, detail: string, remedy: string): Refusal {
+export function rejectEnrolment(code: EnrolmentRejectionCode, detail: string, remedy: string): EnrolmentRejection {
   return { kind: 'refused', code, detail, remedy };
 }

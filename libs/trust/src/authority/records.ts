@@ -9,7 +9,7 @@ import type {
   TrustRecord,
   TrustRoot,
 } from './types.ts';
-import { loginOf } from './store-keys.ts';
+import { loginRevocationName } from './store-keys.ts';
 
 // Records are stored as JSON. Decoders validate the fields they need and ignore the rest, so that an older replica can
 // read a newer one's records. They return undefined for invalid input.
@@ -154,7 +154,7 @@ function decodeIdentityRevocation(value: unknown): IdentityRevocation | undefine
  * The revocation list last received from a registry. It stays in effect while no registry is reachable. A lookup
  * compares a certificate's issue time with the revocation time, so it needs no I/O or clock.
  */
-export class Revocations {
+export class RevocationSet {
   #revision = -1n;
   #records: ReadonlyMap<string, RevocationRecord> = new Map();
 
@@ -178,7 +178,7 @@ export class Revocations {
   find(identity: string, issuedAtMs: number): RevocationRecord | undefined {
     const record = this.#records.get(identity);
     if (record !== undefined && issuedAtMs < record.beforeMs) return record;
-    return this.#records.get(loginOf(identity, issuedAtMs));
+    return this.#records.get(loginRevocationName(identity, issuedAtMs));
   }
 
   get size(): number {
@@ -187,7 +187,7 @@ export class Revocations {
 }
 
 /** The result of a linearizable read. An absent record has revision 0n. */
-export interface Read<Record> {
+export interface VersionedRecord<Record> {
   readonly key: string;
   readonly record: Record | undefined;
   readonly modRevision: bigint;
@@ -196,18 +196,21 @@ export interface Read<Record> {
 }
 
 /** An atomic transaction whose steps apply only if every compared key still has the revision that was read. */
-export interface Plan {
+export interface TransactionPlan {
   readonly compares: readonly { readonly key: string; readonly modRevision: bigint }[];
-  readonly steps: readonly PlanStep[];
+  readonly steps: readonly TransactionStep[];
 }
 
-export type PlanStep =
+export type TransactionStep =
   /** Writes a key under its existing lease, or under none if `lease` is 0n. */
   | { readonly type: 'put'; readonly key: string; readonly value: string; readonly lease: bigint }
   /** Writes a key under a new lease that expires after `ttlMs`. */
   | { readonly type: 'putFor'; readonly key: string; readonly value: string; readonly ttlMs: number }
   | { readonly type: 'delete'; readonly key: string };
 
-export function unchanged(read: Read<unknown>): { readonly key: string; readonly modRevision: bigint } {
+export function compareUnchanged(read: VersionedRecord<unknown>): {
+  readonly key: string;
+  readonly modRevision: bigint;
+} {
   return { key: read.key, modRevision: read.modRevision };
 }

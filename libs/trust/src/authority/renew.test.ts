@@ -3,7 +3,7 @@ import { test } from 'node:test';
 import fc from 'fast-check';
 import { identityKey, revocationKey } from './store-keys.ts';
 import { decodeRevocation, encodeRecord } from './records.ts';
-import { decideRenewal, renewalPlan, revokePlan } from './renew.ts';
+import { decideRenewal, planRenewal, planRevocation } from './renew.ts';
 import { FakeRecordStore } from '../testing/records.ts';
 import type { IdentityRecord } from './types.ts';
 
@@ -54,7 +54,7 @@ function renew(records: FakeRecordStore, holder: Holder, key: string, nowMs: num
   );
   if (decision.kind === 'refused') return decision.code;
   const facts = { key, issuedAtMs: nowMs, notAfterMs: nowMs + HOUR_MS, root: 'root', trust: 1, address: '10.0.0.1' };
-  assert.ok(records.commit(renewalPlan(decision, identity, holder.key, facts)));
+  assert.ok(records.commit(planRenewal(decision, identity, holder.key, facts)));
   if (!lost) Object.assign(holder, { key, issuedAtMs: nowMs, generation: decision.generation });
   return `generation ${decision.generation}`;
 }
@@ -94,7 +94,7 @@ test('an expired certificate renews within the grace period unless it was revoke
   assert.equal(renew(records, { ...holder }, 'k2', NOW + HOUR_MS + ABSENCE_MS + 1), 'absent');
   assert.equal(renew(records, holder, 'k2', NOW + HOUR_MS + ABSENCE_MS), 'generation 2');
   const gone = joined();
-  assert.ok(gone.records.commit(revokePlan(NAME, gone.records.identity(NAME), 'lost', NOW + 1, HOUR_MS)));
+  assert.ok(gone.records.commit(planRevocation(NAME, gone.records.identity(NAME), 'lost', NOW + 1, HOUR_MS)));
   const lapsed = { type: 'delete' as const, key: revocationKey(NAME) };
   assert.ok(gone.records.commit({ compares: [], steps: [lapsed] }));
   assert.equal(renew(gone.records, gone.holder, 'k2', NOW + 10 * DAY_MS), 'revoked');
@@ -105,7 +105,7 @@ test('a revocation covers the newest certificate despite a fast clock or a longe
   const identity = records.identity(NAME);
   assert.ok(identity.record !== undefined);
   const ahead = { ...identity.record, issuedAtMs: NOW + 30_000, notAfterMs: NOW + 5 * HOUR_MS };
-  const plan = revokePlan(NAME, { ...identity, record: ahead }, 'lost', NOW, HOUR_MS);
+  const plan = planRevocation(NAME, { ...identity, record: ahead }, 'lost', NOW, HOUR_MS);
   const step = plan.steps.find(({ key }) => key === revocationKey(NAME));
   assert.ok(step?.type === 'putFor');
   assert.equal(decodeRevocation(step.value)?.beforeMs, NOW + 30_001);

@@ -1,8 +1,8 @@
 import { rejectEnrolment } from './join.ts';
-import type { Grant, IssuedFacts, Refusal } from './join.ts';
-import { identityKey, revocationKey, rosterKey } from './store-keys.ts';
-import { unchanged, encodeRecord } from './records.ts';
-import type { Plan, Read } from './records.ts';
+import type { CertificateGrant, IssuanceDetails, EnrolmentRejection } from './join.ts';
+import { identityKey, revocationKey, inventoryKey } from './store-keys.ts';
+import { compareUnchanged, encodeRecord } from './records.ts';
+import type { TransactionPlan, VersionedRecord } from './records.ts';
 import type { IdentityRecord, RevocationRecord } from './types.ts';
 
 /** A request to renew a certificate. */
@@ -30,11 +30,11 @@ const REJOIN = 'create a token for this name (xylem tokens add --name) and join 
  */
 export function decideRenewal(
   request: CertificateRenewalRequest,
-  identity: Read<IdentityRecord>,
+  identity: VersionedRecord<IdentityRecord>,
   revocation: RevocationRecord | undefined,
   nowMs: number,
   gracePeriodMs: number,
-): Grant | Refusal {
+): CertificateGrant | EnrolmentRejection {
   const { record } = identity;
   const { presented } = request;
   if (record?.revoked !== undefined || (revocation !== undefined && presented.issuedAtMs < revocation.beforeMs)) {
@@ -66,12 +66,12 @@ export function decideRenewal(
   return granted(request, known + 1, false);
 }
 
-export function renewalPlan(
-  grant: Grant,
-  identity: Read<IdentityRecord>,
+export function planRenewal(
+  grant: CertificateGrant,
+  identity: VersionedRecord<IdentityRecord>,
   presentedKey: string,
-  issued: IssuedFacts,
-): Plan {
+  issued: IssuanceDetails,
+): TransactionPlan {
   const record: IdentityRecord = {
     identity: grant.identity,
     generation: grant.generation,
@@ -80,7 +80,7 @@ export function renewalPlan(
     ...issued,
   };
   return {
-    compares: [unchanged(identity)],
+    compares: [compareUnchanged(identity)],
     steps: [{ type: 'put', key: identity.key, value: encodeRecord(record), lease: 0n }],
   };
 }
@@ -91,13 +91,13 @@ export function renewalPlan(
  *
  * @param retentionMs Maximum certificate lifetime. The revocation is distributed for at least this long.
  */
-export function revokePlan(
+export function planRevocation(
   name: string,
-  identity: Read<IdentityRecord>,
+  identity: VersionedRecord<IdentityRecord>,
   reason: string,
   nowMs: number,
   retentionMs: number,
-): Plan {
+): TransactionPlan {
   const record = identity.record ?? neverJoined(name, nowMs);
   // The replica that issued the newest certificate may have had a fast clock or a longer configured lifetime.
   const beforeMs = Math.max(nowMs, record.key === '' ? 0 : record.issuedAtMs + 1);
@@ -105,11 +105,11 @@ export function revokePlan(
   const revocation: RevocationRecord = { identity: name, beforeMs, reason };
   const revoked: IdentityRecord = { ...record, revoked: { atMs: nowMs, reason } };
   return {
-    compares: [unchanged(identity)],
+    compares: [compareUnchanged(identity)],
     steps: [
       { type: 'put', key: identityKey(name), value: encodeRecord(revoked), lease: 0n },
       { type: 'putFor', key: revocationKey(name), value: encodeRecord(revocation), ttlMs },
-      { type: 'delete', key: rosterKey(name) },
+      { type: 'delete', key: inventoryKey(name) },
     ],
   };
 }
@@ -119,6 +119,6 @@ function neverJoined(identity: string, nowMs: number): IdentityRecord {
   return { identity, generation: 0, issuedAtMs: nowMs, notAfterMs: nowMs, ...none };
 }
 
-function granted(request: CertificateRenewalRequest, generation: number, repeat: boolean): Grant {
+function granted(request: CertificateRenewalRequest, generation: number, repeat: boolean): CertificateGrant {
   return { kind: 'granted', identity: request.identity, generation, repeat };
 }

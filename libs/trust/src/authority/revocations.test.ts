@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
-import { loginOf } from './store-keys.ts';
-import { Revocations } from './records.ts';
+import { loginRevocationName } from './store-keys.ts';
+import { RevocationSet } from './records.ts';
 import type { RevocationRecord } from './types.ts';
 
 function revoked(identity: string, beforeMs: number): RevocationRecord {
@@ -10,7 +10,7 @@ function revoked(identity: string, beforeMs: number): RevocationRecord {
 }
 
 test('revokes certificates issued before the revocation, but not later ones', () => {
-  const revocations = new Revocations();
+  const revocations = new RevocationSet();
   revocations.replace(1n, [revoked('user/alice', 1_000)]);
   assert.equal(revocations.find('user/alice', 999)?.reason, 'key lost');
   assert.equal(revocations.find('user/alice', 1_000), undefined);
@@ -18,7 +18,7 @@ test('revokes certificates issued before the revocation, but not later ones', ()
 });
 
 test('ignores an older list, and a newer list can lift a revocation', () => {
-  const revocations = new Revocations();
+  const revocations = new RevocationSet();
   revocations.replace(5n, [revoked('user/alice', 1_000)]);
   assert.deepEqual(revocations.replace(4n, []), []);
   assert.notEqual(revocations.find('user/alice', 0), undefined);
@@ -27,7 +27,7 @@ test('ignores an older list, and a newer list can lift a revocation', () => {
 });
 
 test('reports each revocation once, and again when its time advances', () => {
-  const revocations = new Revocations();
+  const revocations = new RevocationSet();
   const first = [revoked('user/bob', 1), revoked('user/alice', 1_000)];
   assert.deepEqual(
     revocations.replace(1n, first).map(({ identity }) => identity),
@@ -44,8 +44,8 @@ test('the highest revision wins regardless of arrival order', () => {
   const list = fc.record({ revision: fc.nat(9), records: fc.array(record, { maxLength: 4 }) });
   fc.assert(
     fc.property(fc.array(list, { minLength: 1 }), fc.nat(9), (lists, issuedAtMs) => {
-      const revocations = new Revocations();
-      const expected = new Revocations();
+      const revocations = new RevocationSet();
+      const expected = new RevocationSet();
       let last = lists[0];
       for (const next of lists) {
         const records = next.records.map((entry) => ({ ...entry, reason: '' }));
@@ -60,10 +60,10 @@ test('the highest revision wins regardless of arrival order', () => {
 });
 
 test('A36: revoking one login leaves the other logins of the user valid', () => {
-  const revocations = new Revocations();
+  const revocations = new RevocationSet();
   const issuedAtMs = 1_790_000_000_700;
   revocations.replace(1n, [
-    { identity: loginOf('user/alice', issuedAtMs), beforeMs: issuedAtMs + 1, reason: 'logged out' },
+    { identity: loginRevocationName('user/alice', issuedAtMs), beforeMs: issuedAtMs + 1, reason: 'logged out' },
   ]);
   // Certificate issue times have a resolution of one second.
   assert.notEqual(revocations.find('user/alice', 1_790_000_000_000), undefined);

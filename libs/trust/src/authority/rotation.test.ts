@@ -4,11 +4,11 @@ import fc from 'fast-check';
 import { decodeTrust, encodeRecord } from './records.ts';
 import {
   activeRoot,
-  behind,
-  firstTrust,
+  findRotationBlockers,
+  createInitialTrust,
   needsNewRoot,
-  stepBack,
-  stepForward,
+  rollBackRotation,
+  advanceRotation,
   trustPem,
   trustedRoots,
 } from './rotation.ts';
@@ -47,17 +47,17 @@ function record(
   };
 }
 
-function members(...args: Parameters<typeof behind>): readonly string[] {
-  const { members: those, users } = behind(...args);
+function members(...args: Parameters<typeof findRotationBlockers>): readonly string[] {
+  const { members: those, users } = findRotationBlockers(...args);
   assert.deepEqual(users, []);
   return those;
 }
 
 test('trusts the new root before it signs, and removes the old root last', () => {
-  const steady = firstTrust(root('A'));
-  const trusted = stepForward(steady, root('B'));
-  const signing = stepForward(trusted, undefined);
-  const done = stepForward(signing, undefined);
+  const steady = createInitialTrust(root('A'));
+  const trusted = advanceRotation(steady, root('B'));
+  const signing = advanceRotation(trusted, undefined);
+  const done = advanceRotation(signing, undefined);
   const seen = [steady, trusted, signing, done].map((trust) => [
     trust.phase,
     trust.generation,
@@ -75,9 +75,9 @@ test('trusts the new root before it signs, and removes the old root last', () =>
 });
 
 test('can be rolled back in every phase but the last', () => {
-  const signing = stepForward(stepForward(firstTrust(root('A')), root('B')), undefined);
+  const signing = advanceRotation(advanceRotation(createInitialTrust(root('A')), root('B')), undefined);
   const back = [signing];
-  for (let last = stepBack(signing); last !== undefined; last = stepBack(last)) back.push(last);
+  for (let last = rollBackRotation(signing); last !== undefined; last = rollBackRotation(last)) back.push(last);
   const seen = back.map((trust) => [trust.phase, trust.generation, names(trust).join('')]);
   assert.deepEqual(seen, [
     ['signing', 3, 'BA'],
@@ -87,28 +87,28 @@ test('can be rolled back in every phase but the last', () => {
 });
 
 test('lists the identities that a step would lock out, sorted', () => {
-  const trusted = stepForward(firstTrust(root('A')), root('B'));
+  const trusted = advanceRotation(createInitialTrust(root('A')), root('B'));
   const fleet = [record('proxy/p2', 'A', 1), record('proxy/p1', 'A', 1), record('registry/r1', 'A', 2)];
   assert.deepEqual(members(trusted, fleet, 'forward', NOW), ['proxy/p1', 'proxy/p2']);
   assert.deepEqual(members(trusted, fleet, 'back', NOW), []);
-  const signing = stepForward(trusted, undefined);
+  const signing = advanceRotation(trusted, undefined);
   const moved = [record('proxy/p1', 'B', 3), record('proxy/p2', 'A', 3), record('registry/r1', 'B', 2)];
   assert.deepEqual(members(signing, moved, 'forward', NOW), ['proxy/p2', 'registry/r1']);
   assert.deepEqual(members(signing, moved, 'back', NOW), []);
-  const undone = stepBack(signing);
+  const undone = rollBackRotation(signing);
   assert.ok(undone !== undefined);
   assert.deepEqual(members(undone, moved, 'back', NOW), ['proxy/p1', 'registry/r1']);
 });
 
 test('expired and revoked certificates do not block a step', () => {
-  const trusted = stepForward(firstTrust(root('A')), root('B'));
+  const trusted = advanceRotation(createInitialTrust(root('A')), root('B'));
   const revoked = { atMs: NOW, reason: '' };
   const gone = [record('proxy/p1', 'A', 1, { notAfterMs: NOW - HOUR_MS }), record('proxy/p2', 'A', 1, { revoked })];
   assert.deepEqual(members(trusted, gone, 'forward', NOW), []);
 });
 
 test('lists users separately, with the latest expiry of their outdated certificates', () => {
-  const trusted = stepForward(firstTrust(root('A')), root('B'));
+  const trusted = advanceRotation(createInitialTrust(root('A')), root('B'));
   const fleet = [
     record('proxy/p1', 'A', 1),
     record('user/bob', 'A', 1, { notAfterMs: NOW + 5 * HOUR_MS }),
@@ -117,17 +117,17 @@ test('lists users separately, with the latest expiry of their outdated certifica
     record('user/carol', 'A', 2),
     record('user/carol', 'A', 1, { notAfterMs: NOW - HOUR_MS }),
   ];
-  const left = behind(trusted, fleet, 'forward', NOW);
+  const left = findRotationBlockers(trusted, fleet, 'forward', NOW);
   assert.deepEqual([left.members, left.users], [['proxy/p1'], ['user/alice', 'user/bob']]);
   assert.equal(left.usersUntilMs, NOW + 5 * HOUR_MS + 60_000);
-  assert.deepEqual(behind(trusted, fleet, 'forward', left.usersUntilMs).users, []);
+  assert.deepEqual(findRotationBlockers(trusted, fleet, 'forward', left.usersUntilMs).users, []);
 });
 
 test('no sequence of steps locks out an identity that keeps renewing', () => {
   const move = fc.constantFrom('forward', 'back', 'renew', 'renew-all');
   fc.assert(
     fc.property(fc.array(fc.tuple(move, fc.nat(3)), { maxLength: 60 }), (moves) => {
-      let trust = firstTrust(root('r0'));
+      let trust = createInitialTrust(root('r0'));
       let made = 0;
       const fleet = ['a', 'b', 'c', 'd'].map((name) => ({
         record: record(name, 'r0', 1),
@@ -146,7 +146,7 @@ test('no sequence of steps locks out an identity that keeps renewing', () => {
           const records = fleet.map((member) => member.record);
           if (members(trust, records, kind, NOW).length > 0) continue;
           if (kind === 'forward' && needsNewRoot(trust)) made += 1;
-          const next = kind === 'forward' ? stepForward(trust, root(`r${made}`)) : stepBack(trust);
+          const next = kind === 'forward' ? advanceRotation(trust, root(`r${made}`)) : rollBackRotation(trust);
           if (next !== undefined) {
             assert.ok(next.generation >= trust.generation);
             trust = next;

@@ -8,7 +8,7 @@ const USER_PREFIX = 'user/';
 export type NewRoot = Omit<TrustRoot, 'state'>;
 
 /** Returns the initial trust record of a new domain. */
-export function firstTrust(root: NewRoot): TrustRecord {
+export function createInitialTrust(root: NewRoot): TrustRecord {
   return { phase: 'steady', generation: 1, roots: [{ ...root, state: 'active' }] };
 }
 
@@ -37,7 +37,7 @@ export function needsNewRoot(trust: TrustRecord): boolean {
 }
 
 /** Advances the rotation by one phase. Starting a rotation requires the new root as the second argument. */
-export function stepForward(trust: TrustRecord, newRoot: NewRoot | undefined): TrustRecord {
+export function advanceRotation(trust: TrustRecord, newRoot: NewRoot | undefined): TrustRecord {
   const active = activeRoot(trust);
   switch (trust.phase) {
     case 'steady': {
@@ -52,7 +52,7 @@ export function stepForward(trust: TrustRecord, newRoot: NewRoot | undefined): T
 }
 
 /** Rolls the rotation back by one phase. Returns undefined if no rotation is in progress. */
-export function stepBack(trust: TrustRecord): TrustRecord | undefined {
+export function rollBackRotation(trust: TrustRecord): TrustRecord | undefined {
   const active = activeRoot(trust);
   switch (trust.phase) {
     case 'steady':
@@ -65,10 +65,10 @@ export function stepBack(trust: TrustRecord): TrustRecord | undefined {
 }
 
 /** The fields of an issued certificate that affect rotation. A user has one certificate per login. */
-export type Follower = Pick<IdentityRecord, 'identity' | 'root' | 'trust' | 'notAfterMs' | 'revoked'>;
+export type CertificateHolder = Pick<IdentityRecord, 'identity' | 'root' | 'trust' | 'notAfterMs' | 'revoked'>;
 
 /** The identities that a rotation step would lock out. */
-export interface Behind {
+export interface RotationBlockers {
   /** Agents and root proxies, sorted. Those that are running renew within half a certificate lifetime. */
   readonly members: readonly string[];
   /** Users, sorted. They catch up only when they next log in. */
@@ -81,14 +81,14 @@ export interface Behind {
  * Finds the identities that a rotation step would lock out: those whose certificate predates the current trust bundle
  * or chains to a root that the step removes. Expired and revoked certificates are ignored.
  */
-export function behind(
+export function findRotationBlockers(
   trust: TrustRecord,
-  holders: readonly Follower[],
+  holders: readonly CertificateHolder[],
   direction: 'forward' | 'back',
   nowMs: number,
-): Behind {
+): RotationBlockers {
   const { fingerprint } = activeRoot(trust);
-  const isBehind = ({ root, trust: knownGeneration }: Follower): boolean => {
+  const isBehind = ({ root, trust: knownGeneration }: CertificateHolder): boolean => {
     const foreign = root !== fingerprint;
     switch (trust.phase) {
       case 'steady':
@@ -102,7 +102,7 @@ export function behind(
   const left = holders.filter(
     (one) => one.revoked === undefined && one.notAfterMs > nowMs - CLOCK_TOLERANCE_MS && isBehind(one),
   );
-  const isUser = ({ identity }: Follower): boolean => identity.startsWith(USER_PREFIX);
+  const isUser = ({ identity }: CertificateHolder): boolean => identity.startsWith(USER_PREFIX);
   const users = left.filter(isUser);
   const names = (those: typeof left): readonly string[] => [...new Set(those.map(({ identity }) => identity))].sort();
   return {

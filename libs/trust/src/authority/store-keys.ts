@@ -17,10 +17,10 @@ export const USERS_PREFIX = `${AUTHORITY_PREFIX}users/`;
 /** Active logins, stored by user so that users can list their own. */
 export const LOGINS_PREFIX = `${AUTHORITY_PREFIX}logins/`;
 /** Inventory of agents that have connected, by identity. */
-export const ROSTER_PREFIX = `${AUTHORITY_PREFIX}roster/`;
+export const INVENTORY_PREFIX = `${AUTHORITY_PREFIX}roster/`;
 
 /** The web UI's TLS certificate and the state needed to obtain it. */
-export const PAGE_CERTIFICATE_PREFIX = `${AUTHORITY_PREFIX}page-certificate/`;
+export const WEB_CERTIFICATE_PREFIX = `${AUTHORITY_PREFIX}page-certificate/`;
 
 /** @param hash SHA-256 of the token's secret, lower-case hex. */
 export function tokenKey(hash: string): string {
@@ -31,8 +31,8 @@ export function identityKey(identity: string): string {
   return `${IDENTITIES_PREFIX}${identity}`;
 }
 
-export function rosterKey(identity: string): string {
-  return `${ROSTER_PREFIX}${identity}`;
+export function inventoryKey(identity: string): string {
+  return `${INVENTORY_PREFIX}${identity}`;
 }
 
 export function revocationKey(identity: string): string {
@@ -45,7 +45,7 @@ export function loginId(user: string, issuedAtMs: number): string {
 }
 
 /** Returns the name under which a single login of a user identity, such as `user/alice`, is revoked. */
-export function loginOf(identity: string, issuedAtMs: number): string {
+export function loginRevocationName(identity: string, issuedAtMs: number): string {
   return `login/${loginId(identity.slice(identity.indexOf('/') + 1), issuedAtMs)}`;
 }
 

@@ -1,5 +1,5 @@
 import { X509Certificate } from 'node:crypto';
-import { derOfPem } from './pem.ts';
+import { pemToDer } from './pem.ts';
 
 /** Format 1 issued every certificate through an intermediate CA with this name. Later formats sign with the root. */
 const INTERMEDIATE_NAME = 'CN=Xylem intermediate CA of ';
@@ -14,12 +14,12 @@ export function isFormat1Certificate(certificate: string | Uint8Array | undefine
 }
 
 /** Returns the intermediate CA of a format 1 chain if a root in `trustPem` signed it, as PEM. */
-export function trustedIntermediate(chainPem: string, trustPem: string): string | undefined {
-  const [leaf, der] = derOfPem(chainPem);
+export function findTrustedIntermediate(chainPem: string, trustPem: string): string | undefined {
+  const [leaf, der] = pemToDer(chainPem);
   if (der === undefined || !isFormat1Certificate(leaf)) return undefined;
   try {
     const intermediate = new X509Certificate(der);
-    const roots = derOfPem(trustPem).map((root) => new X509Certificate(root));
+    const roots = pemToDer(trustPem).map((root) => new X509Certificate(root));
     const isTrusted = roots.some((root) => intermediate.checkIssued(root) && intermediate.verify(root.publicKey));
     return isTrusted && intermediate.ca ? intermediate.toString() : undefined;
   } catch {

@@ -7,7 +7,7 @@ import { connect, createServer } from 'node:tls';
 import type { TLSSocket } from 'node:tls';
 import { Pkcs10CertificateRequestGenerator } from '@peculiar/x509';
 import { CertificateIssuer } from './issuer.ts';
-import { makeRoot } from './root.ts';
+import { createRootCa } from './root.ts';
 import type { IssuedCertificate } from './issuer.ts';
 
 const DOMAIN = 'xylem.internal';
@@ -56,7 +56,7 @@ async function handshake(server: IssuedCertificate, client: IssuedCertificate, s
 describe('certificate issuer', () => {
   let authority: CertificateIssuer;
   before(async () => {
-    authority = new CertificateIssuer({ domain: DOMAIN, root: await makeRoot(DOMAIN) });
+    authority = new CertificateIssuer({ domain: DOMAIN, root: await createRootCa(DOMAIN) });
   });
 
   it('gives each kind exactly the names and usages of its role', async () => {
@@ -96,7 +96,7 @@ describe('certificate issuer', () => {
   });
 
   it('rejects a certificate from another CA', async () => {
-    const other = new CertificateIssuer({ domain: DOMAIN, root: await makeRoot(DOMAIN) });
+    const other = new CertificateIssuer({ domain: DOMAIN, root: await createRootCa(DOMAIN) });
     const proxy = await authority.issue({ kind: 'proxy', proxy: 'p1' }, HOUR_MS);
     const stranger = {
       ...(await other.issue({ kind: 'agent', leaf: 'berlin', agent: 'a1' }, HOUR_MS)),
@@ -107,7 +107,7 @@ describe('certificate issuer', () => {
 
   it('backdates certificates and expires them on time, never later than the root', async () => {
     const now = Date.UTC(2026, 0, 1);
-    const root = await makeRoot(DOMAIN, now, HOUR_MS);
+    const root = await createRootCa(DOMAIN, now, HOUR_MS);
     const short = new CertificateIssuer({ domain: DOMAIN, root, now: () => now });
     const issued = await short.issue({ kind: 'proxy', proxy: 'p1' }, HOUR_MS / 2);
     assert.equal(issued.notAfterMs, now + HOUR_MS / 2);

@@ -2,8 +2,8 @@ import { createPrivateKey } from 'node:crypto';
 import type { KeyObject } from 'node:crypto';
 import { identityUri } from './identity.ts';
 import type { Identity } from './identity.ts';
-import { keyFingerprint, makePrivateKey, derivePublicKey } from './keys.ts';
-import { pemOfDer } from './pem.ts';
+import { keyFingerprint, generatePrivateKey, derivePublicKey } from './keys.ts';
+import { derToPem } from './pem.ts';
 import type { RootKey } from './root.ts';
 import type { CaSigner } from './x509.ts';
 import type { Secret } from '../credentials/secret.ts';
@@ -60,7 +60,7 @@ export class CertificateIssuer {
 
   /** Generates a key and issues a certificate for it. Rejects with a RangeError if the identity is invalid. */
   async issue(identity: Identity, ttlMs: number): Promise<IssuedCertificate> {
-    const key = makePrivateKey();
+    const key = generatePrivateKey();
     return { ...(await this.#signKey(identity, derivePublicKey(key), ttlMs)), key };
   }
 
@@ -84,7 +84,7 @@ export class CertificateIssuer {
     const certificate = await makeIdentityCertificate(identity, this.domain, publicKey, lifetime, signer);
     const der = new Uint8Array(certificate.rawData);
     return {
-      cert: pemOfDer(der),
+      cert: derToPem(der),
       ca: this.ca,
       issuedAtMs,
       notAfterMs: certificate.notAfter.getTime(),

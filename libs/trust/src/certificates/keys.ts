@@ -12,7 +12,7 @@ export interface KeyWithCsr {
 }
 
 /** A certificate request that cannot be signed. */
-export class RequestError extends Error {
+export class CsrError extends Error {
   constructor(message: string, options?: ErrorOptions) {
     super(`certificate request: ${message}`, options);
     this.name = 'RequestError';
@@ -28,7 +28,7 @@ const SEQUENCE = 0x30;
 const BIT_STRING = 0x03;
 
 /** Generates a P-256 private key, as PKCS #8 PEM. */
-export function makePrivateKey(): Secret<string> {
+export function generatePrivateKey(): Secret<string> {
   const { privateKey } = generateKeyPairSync('ec', { namedCurve: 'P-256' });
   return new Secret(privateKey.export({ type: 'pkcs8', format: 'pem' }).toString());
 }
@@ -37,9 +37,9 @@ export function makePrivateKey(): Secret<string> {
  * Creates a CSR for a key, and throws unless it is P-256. Encodes the DER directly, so that agents need not load
  * `x509.ts`.
  */
-export function requestFor(key: Secret<string>): KeyWithCsr {
+export function createCsr(key: Secret<string>): KeyWithCsr {
   const publicKey = derivePublicKey(key);
-  if (!isP256(publicKey)) throw new RequestError('needs an ECDSA P-256 key');
+  if (!isP256(publicKey)) throw new CsrError('needs an ECDSA P-256 key');
   const signed = encodeDerElement(SEQUENCE, VERSION, NO_SUBJECT, exportSpki(publicKey), NO_ATTRIBUTES);
   const signature = encodeDerElement(BIT_STRING, Buffer.of(0), sign('sha256', signed, key.reveal()));
   return {
@@ -56,7 +56,7 @@ function encodeDerElement(tag: number, ...parts: readonly Buffer[]): Buffer {
 }
 
 /** Returns the fingerprint of a CSR's key. Rejects if the CSR is malformed, not self-signed or not P-256. */
-export async function requestedKeyFingerprint(request: string): Promise<string> {
+export async function csrKeyFingerprint(request: string): Promise<string> {
   const { readCsrPublicKey } = await import('./x509.ts');
   return keyFingerprint(await readCsrPublicKey(request));
 }

@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
-import { formatJoinToken, makeJoinToken, parseJoinToken, pinOf } from '../joining/join-token.ts';
-import { derOfPem, pemOfDer } from './pem.ts';
+import { formatJoinToken, generateJoinToken, parseJoinToken, computeRootPin } from '../joining/join-token.ts';
+import { pemToDer, derToPem } from './pem.ts';
 
 const der = fc.uint8Array({ minLength: 1, maxLength: 3_000 });
 
@@ -10,8 +10,8 @@ test('PEM certificates round-trip regardless of the text between them', () => {
   const between = fc.string().filter((text) => !text.includes('-----'));
   fc.assert(
     fc.property(fc.array(fc.tuple(der, between), { maxLength: 5 }), (blocks) => {
-      const text = blocks.map(([bytes, noise]) => `${noise}\n${pemOfDer(bytes)}`).join('');
-      const read = derOfPem(text).map((bytes) => bytes.toString('hex'));
+      const text = blocks.map(([bytes, noise]) => `${noise}\n${derToPem(bytes)}`).join('');
+      const read = pemToDer(text).map((bytes) => bytes.toString('hex'));
       assert.deepEqual(
         read,
         blocks.map(([bytes]) => Buffer.from(bytes).toString('hex')),
@@ -25,7 +25,7 @@ test('PEM parsing never throws', () => {
     fc.string({ unit: 'binary' }),
     fc.constantFrom('-----BEGIN CERTIFICATE-----', '-----END CERTIFICATE-----', 'QUJD', '\r\n', '='.repeat(500)),
   );
-  fc.assert(fc.property(fc.array(piece, { maxLength: 30 }), (pieces) => void derOfPem(pieces.join(''))));
+  fc.assert(fc.property(fc.array(piece, { maxLength: 30 }), (pieces) => void pemToDer(pieces.join(''))));
 });
 
 test('a modified token parses as a different token or not at all', () => {
@@ -33,7 +33,7 @@ test('a modified token parses as a different token or not at all', () => {
   const edit = fc.tuple(fc.nat(400), fc.nat(2), fc.string({ maxLength: 3, unit: 'binary' }));
   fc.assert(
     fc.property(pins, edit, (roots, [at, cut, put]) => {
-      const text = formatJoinToken(makeJoinToken(roots.map(pinOf))).reveal();
+      const text = formatJoinToken(generateJoinToken(roots.map(computeRootPin))).reveal();
       const place = at % text.length;
       const changed = text.slice(0, place) + put + text.slice(place + cut);
       const read = parseJoinToken(changed);

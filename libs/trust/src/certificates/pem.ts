@@ -2,12 +2,12 @@ const CERTIFICATE = /-----BEGIN CERTIFICATE-----([A-Za-z0-9+/=\s]+)-----END CERT
 const LINE_LENGTH = 64;
 
 /** Returns the DER of each certificate in a PEM text, in order. Other blocks and surrounding text are ignored. */
-export function derOfPem(text: string): readonly Buffer[] {
+export function pemToDer(text: string): readonly Buffer[] {
   return [...text.matchAll(CERTIFICATE)].map(([, body = '']) => Buffer.from(body, 'base64'));
 }
 
 /** Encodes DER certificates as concatenated PEM blocks. */
-export function pemOfDer(...certificates: readonly Uint8Array[]): string {
+export function derToPem(...certificates: readonly Uint8Array[]): string {
   return certificates.map((der) => pemBlock('CERTIFICATE', der)).join('');
 }
 

@@ -1,6 +1,6 @@
 import { isDomain } from './identity.ts';
 import { certificateFingerprint } from './keys.ts';
-import { pemOfDer } from './pem.ts';
+import { derToPem } from './pem.ts';
 
 /** A root CA certificate and its private key. Anyone with a copy can issue certificates for the trust domain. */
 export interface RootKey {
@@ -19,7 +19,7 @@ const DAY_MS = 24 * 60 * 60_000;
 const ROOT_TTL_MS = 3_650 * DAY_MS;
 
 /** Creates a root CA with a new key. Throws a RangeError if the domain is invalid. */
-export async function makeRoot(domain: string, nowMs = Date.now(), ttlMs = ROOT_TTL_MS): Promise<RootKey> {
+export async function createRootCa(domain: string, nowMs = Date.now(), ttlMs = ROOT_TTL_MS): Promise<RootKey> {
   if (!isDomain(domain)) throw new RangeError(`domain ${JSON.stringify(domain)} is not a lower-case DNS name`);
   const { exportPrivateKey, generateKeyPair, makeRootCertificate, computeValidity } = await import('./x509.ts');
   const keys = await generateKeyPair();
@@ -27,7 +27,7 @@ export async function makeRoot(domain: string, nowMs = Date.now(), ttlMs = ROOT_
   const der = new Uint8Array(certificate.rawData);
   return {
     fingerprint: certificateFingerprint(der),
-    pem: pemOfDer(der),
+    pem: derToPem(der),
     key: exportPrivateKey(keys.privateKey),
     notAfterMs: certificate.notAfter.getTime(),
   };

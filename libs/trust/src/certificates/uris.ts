@@ -4,7 +4,7 @@ import type { X509Certificate } from 'node:crypto';
  * Returns the URI SANs of an end-entity certificate. Returns none if they are malformed, or for a CA certificate, which
  * TLS would also accept from a client.
  */
-export function urisOf(certificate: X509Certificate): readonly string[] {
+export function readUriSans(certificate: X509Certificate): readonly string[] {
   if (certificate.ca) return [];
   try {
     return parseUriSans(certificate.subjectAltName ?? '');

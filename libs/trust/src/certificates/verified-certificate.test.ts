@@ -8,10 +8,10 @@ import type { JsonGeneralNames, X509Certificate } from '@peculiar/x509';
 import { generateKeyPair, makeIdentityCertificate, computeValidity } from './x509.ts';
 import type { CaSigner } from './x509.ts';
 import type { Identity, IdentityProblem } from './identity.ts';
-import { pemOfDer } from './pem.ts';
+import { derToPem } from './pem.ts';
 import { forge, forgeRoot } from '../testing/forged.ts';
 import type { ForgeOptions } from '../testing/forged.ts';
-import { readOwnUris, readVerifiedCertificate, verifyCertificate } from './verified-certificate.ts';
+import { readUriSansFromPem, readVerifiedCertificate, verifyCertificate } from './verified-certificate.ts';
 
 const DOMAIN = 'xylem.internal';
 const HOUR_MS = 3_600_000;
@@ -39,13 +39,13 @@ describe('a certificate presented outside a handshake', () => {
   let trust: string;
   before(async () => {
     root = await forgeRoot();
-    trust = pemOfDer(derOf(root.certificate));
+    trust = derToPem(derOf(root.certificate));
   });
   const shown = async (wish: ForgeOptions = {}): Promise<Uint8Array> => (await forge(root, wish)).der;
 
   it('yields its identity if any trusted root signed it', async () => {
     assert.deepEqual(identityIn(await shown(), trust, NOW, CLIENT), AGENT);
-    const other = pemOfDer(derOf((await forgeRoot()).certificate));
+    const other = derToPem(derOf((await forgeRoot()).certificate));
     assert.deepEqual(identityIn(await shown(), `${other}${trust}`, NOW, CLIENT), AGENT);
   });
 
@@ -53,7 +53,7 @@ describe('a certificate presented outside a handshake', () => {
     const der = await shown();
     for (const [at, byte] of der.entries()) {
       const broken = der.with(at, byte ^ 0x20);
-      assert.doesNotThrow(() => readOwnUris(pemOfDer(broken)), `byte ${at}`);
+      assert.doesNotThrow(() => readUriSansFromPem(derToPem(broken)), `byte ${at}`);
       assert.doesNotThrow(() => readVerifiedCertificate(broken, NOW, CLIENT), `byte ${at}`);
     }
   });
@@ -61,14 +61,14 @@ describe('a certificate presented outside a handshake', () => {
   it('A1: is rejected if it is malformed or signed by an untrusted root', async () => {
     const der = await shown();
     const nowhere = /is not signed by a trusted root CA/;
-    assert.match(problemWith(der, pemOfDer(derOf((await forgeRoot()).certificate))), nowhere);
+    assert.match(problemWith(der, derToPem(derOf((await forgeRoot()).certificate))), nowhere);
     assert.match(problemWith(der, ''), nowhere);
     const changed = Buffer.from(der);
     changed[changed.length - 3] = (changed[changed.length - 3] ?? 0) ^ 1;
     assert.match(problemWith(changed, trust), nowhere);
     assert.match(problemWith(undefined, trust), /no certificate/);
     assert.match(problemWith(Buffer.from('nonsense'), trust), /not valid X\.509/);
-    assert.match(problemWith(Buffer.from(pemOfDer(der)), trust), /not valid X\.509/);
+    assert.match(problemWith(Buffer.from(derToPem(der)), trust), /not valid X\.509/);
     assert.match(problemWith(Buffer.concat([der, Buffer.alloc(1)]), trust), /not valid X\.509/);
     assert.match(problemWith(Buffer.alloc(9_000), trust), /not valid X\.509/);
   });
@@ -101,7 +101,7 @@ describe('a certificate presented outside a handshake', () => {
     );
     const { der } = await forge({ certificate: leaf, privateKey: keys.privateKey });
     assert.match(problemWith(der, trust), /is not signed by a trusted root/);
-    assert.match(problemWith(der, pemOfDer(derOf(leaf))), /is not signed by a trusted root/);
+    assert.match(problemWith(der, derToPem(derOf(leaf))), /is not signed by a trusted root/);
   });
 
   it('A1: is rejected if it lacks the required key usage', async () => {

@@ -3,8 +3,8 @@ import type { KeyObject } from 'node:crypto';
 import { parseIdentity } from './identity.ts';
 import type { Identity, IdentityProblem } from './identity.ts';
 import { isP256 } from './keys.ts';
-import { derOfPem } from './pem.ts';
-import { urisOf } from './uris.ts';
+import { pemToDer } from './pem.ts';
+import { readUriSans } from './uris.ts';
 
 /** Certificates are backdated by this much, to tolerate peers with slow clocks. */
 export const BACKDATE_MS = 5 * 60_000;
@@ -69,11 +69,11 @@ export function readVerifiedCertificate(
  * Returns the URI SANs of this process's own certificate (PEM), ignoring its validity period. CA certificates are
  * rejected.
  */
-export function readOwnUris(pem: string): readonly string[] | IdentityProblem {
-  const [der] = derOfPem(pem);
+export function readUriSansFromPem(pem: string): readonly string[] | IdentityProblem {
+  const [der] = pemToDer(pem);
   const certificate = der === undefined ? undefined : readCertificate(der);
   if (certificate === undefined) return problem('the certificate is not valid X.509');
-  return certificate.x509.ca ? problem(CA_IS_NOT_AN_IDENTITY) : urisOf(certificate.x509);
+  return certificate.x509.ca ? problem(CA_IS_NOT_AN_IDENTITY) : readUriSans(certificate.x509);
 }
 
 /** Returns the public keys of the trusted roots. */
@@ -111,7 +111,7 @@ let parsedRoots: { readonly pem: string; readonly roots: readonly Certificate[] 
 /** Parses the trusted roots. The last result is cached, because every dial uses the same bundle. */
 function parseRoots(trustPem: string): readonly Certificate[] {
   if (parsedRoots?.pem !== trustPem) {
-    parsedRoots = { pem: trustPem, roots: derOfPem(trustPem).flatMap((der) => readCertificate(der) ?? []) };
+    parsedRoots = { pem: trustPem, roots: pemToDer(trustPem).flatMap((der) => readCertificate(der) ?? []) };
   }
   return parsedRoots.roots;
 }
@@ -135,7 +135,7 @@ function checkCertificate(
   if (!isP256(publicKey)) return problem('the certificate key is not ECDSA P-256');
   if (x509.ca) return problem(CA_IS_NOT_AN_IDENTITY);
   if (!usages.includes(USAGES[eku])) return problem(`the certificate is not valid for ${eku} authentication`);
-  const identity = parseIdentity(urisOf(x509), domain);
+  const identity = parseIdentity(readUriSans(x509), domain);
   if (identity.kind === 'problem') return identity;
   return { kind: 'verified', identity, issuedAtMs: notBeforeMs + BACKDATE_MS, notAfterMs, publicKey };
 }

@@ -20,7 +20,7 @@ import {
 import type { JsonGeneralNames } from '@peculiar/x509';
 import { identityUri } from './identity.ts';
 import type { Identity } from './identity.ts';
-import { isP256, RequestError, exportSpki } from './keys.ts';
+import { isP256, CsrError, exportSpki } from './keys.ts';
 import type { RootKey } from './root.ts';
 import { BACKDATE_MS } from './verified-certificate.ts';
 
@@ -57,11 +57,11 @@ export async function readCsrPublicKey(text: string): Promise<KeyObject> {
     request = new Pkcs10CertificateRequest(PemConverter.decodeFirst(text));
     key = createPublicKey({ key: Buffer.from(request.publicKey.rawData), format: 'der', type: 'spki' });
   } catch (error) {
-    throw new RequestError('is not PKCS #10 in PEM', { cause: error });
+    throw new CsrError('is not PKCS #10 in PEM', { cause: error });
   }
-  if (!isP256(key)) throw new RequestError('does not carry an ECDSA P-256 key');
+  if (!isP256(key)) throw new CsrError('does not carry an ECDSA P-256 key');
   const proven = await request.verify(webcrypto).catch(() => false);
-  if (!proven) throw new RequestError('is not signed by the key it carries');
+  if (!proven) throw new CsrError('is not signed by the key it carries');
   return key;
 }
 

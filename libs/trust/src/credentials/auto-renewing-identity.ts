@@ -1,8 +1,8 @@
-import { messageOf } from '@xylem/base';
+import { errorMessage } from '@xylem/base';
 import { assertSameIdentity } from '../joining/enrolment.ts';
 import type { RenewalTransport } from '../joining/enrolment.ts';
 import { EnrolmentError } from '../joining/enrolment-error.ts';
-import { readIdentityFacts, readIdentityFolder } from './identity-directory.ts';
+import { readIdentityMetadata, readIdentityDirectory } from './identity-directory.ts';
 import type { EnrolmentAddress, IdentityMetadata, StoredIdentity } from './identity-directory.ts';
 import { Renewer } from './renewer.ts';
 import type { TlsMaterial } from './tls-material.ts';
@@ -72,7 +72,7 @@ const POLL_INTERVAL_MS = 2_000;
  * Renews a joined identity automatically and serves as its service's TlsSource. The constructor throws a KeyFileError
  * if the directory is unusable.
  */
-export class IdentityKeeper implements TlsSource {
+export class AutoRenewingIdentity implements TlsSource {
   readonly #options: AutoRenewingIdentityOptions;
   readonly #listeners = new Set<(material: TlsMaterial) => void>();
   readonly #renewer: Renewer;
@@ -93,7 +93,7 @@ export class IdentityKeeper implements TlsSource {
   constructor(options: AutoRenewingIdentityOptions) {
     this.#options = options;
     this.#renewer = options.renewer ?? new Renewer(options.directory);
-    this.#stored = this.#renewer.unsaved?.current ?? readIdentityFolder(options.directory);
+    this.#stored = this.#renewer.unsaved?.current ?? readIdentityDirectory(options.directory);
     this.#reportUnsaved();
     this.#state = this.#begin();
     this.#poll();
@@ -250,7 +250,7 @@ export class IdentityKeeper implements TlsSource {
 
   #failed(error: unknown): void {
     const { onEvent } = this.#options;
-    const text = messageOf(error);
+    const text = errorMessage(error);
     const detail = error instanceof EnrolmentError && error.remedy !== '' ? `${text}; ${error.remedy}` : text;
     this.#state.failure = detail;
     if (error instanceof EnrolmentError && error.final) {
@@ -272,17 +272,17 @@ export class IdentityKeeper implements TlsSource {
   #pollDirectory(): void {
     const { directory, onEvent } = this.#options;
     try {
-      const facts = readIdentityFacts(directory);
+      const facts = readIdentityMetadata(directory);
       const { facts: known, material } = this.#renewer.unsaved?.onDisk ?? this.#stored;
       if (facts === undefined || sameVersion(facts, known)) return;
-      const found = readIdentityFolder(directory);
+      const found = readIdentityDirectory(directory);
       assertSameIdentity(directory, found.facts, known);
       this.#lastProblem = '';
       if (found.material.cert === material.cert || found.material.cert === this.#stored.material.cert) return;
       this.#renewer.discard();
       this.#stored = found;
     } catch (error) {
-      const detail = messageOf(error);
+      const detail = errorMessage(error);
       if (detail !== this.#lastProblem) onEvent({ kind: 'folder-broken', detail });
       this.#lastProblem = detail;
       return;

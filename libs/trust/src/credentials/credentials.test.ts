@@ -6,10 +6,10 @@ import { after, afterEach, before, describe, it } from 'node:test';
 import { openCredentials } from './credentials.ts';
 import type { CredentialEvent, CredentialOptions } from './credentials.ts';
 import { joinByToken } from '../joining/enrolment.ts';
-import { installIdentity, readIdentityFolder } from './identity-directory.ts';
+import { installIdentity, readIdentityDirectory } from './identity-directory.ts';
 import type { EnrolmentAddress } from './identity-directory.ts';
 import type { Identity } from '../certificates/identity.ts';
-import type { IdentityKeeper } from './auto-renewing-identity.ts';
+import type { AutoRenewingIdentity } from './auto-renewing-identity.ts';
 import { formatJoinToken } from '../joining/join-token.ts';
 import { DOMAIN, FakeEnrolmentServer } from '../testing/fake-enrolment-server.ts';
 
@@ -18,7 +18,7 @@ const PATIENCE_MS = 10_000;
 
 describe('credentials of a service', { timeout: 60_000 }, () => {
   const root = mkdtempSync(join(tmpdir(), 'xylem-credentials-'));
-  const opened: IdentityKeeper[] = [];
+  const opened: AutoRenewingIdentity[] = [];
   let registry: FakeEnrolmentServer;
   let serial = 0;
   let news: CredentialEvent[] = [];
@@ -28,13 +28,13 @@ describe('credentials of a service', { timeout: 60_000 }, () => {
   const open = async (
     directory: string,
     changed: Partial<CredentialOptions> & { readonly tokenFile?: string } = {},
-  ): Promise<IdentityKeeper> => {
+  ): Promise<AutoRenewingIdentity> => {
     const { tokenFile, ...rest } = changed;
     const credentials = await openCredentials({
       domain: DOMAIN,
       identity: AGENT,
       folder: { directory, tokenFile, addresses: () => [registry.address], joinCommand: 'xylem join' },
-      onNews: (item) => {
+      onEvent: (item) => {
         news.push(item);
         heard?.(item);
       },
@@ -204,7 +204,7 @@ describe('credentials of a service', { timeout: 60_000 }, () => {
 
   it('recover automatically when the certificate expired during downtime', async () => {
     const directory = await joined();
-    const { facts, material } = readIdentityFolder(directory);
+    const { facts, material } = readIdentityDirectory(directory);
     installIdentity(directory, { facts: { ...facts, notAfterMs: Date.now() - 1 }, material });
     registry.seen.length = 0;
     const answers = [503, 503];
@@ -240,7 +240,7 @@ describe('credentials of a service', { timeout: 60_000 }, () => {
     const as = { role: 'agent', leaf: 'berlin', name: 'a1' } as const;
     await joinByToken({ directory, addresses: [registry.address], domain: DOMAIN, token: registry.token(), as });
     await replaced;
-    assert.deepEqual(credentials.current(), readIdentityFolder(directory).material);
+    assert.deepEqual(credentials.current(), readIdentityDirectory(directory).material);
   });
 
   it('retain their identity when another identity joins in the same directory', async () => {
@@ -257,7 +257,7 @@ describe('credentials of a service', { timeout: 60_000 }, () => {
       registry.seen.filter(({ path, client }) => path === '/v1/renew' && client.endsWith('/a2')),
       [],
     );
-    assert.notEqual(other.current().cert, readIdentityFolder(directory).material.cert);
+    assert.notEqual(other.current().cert, readIdentityDirectory(directory).material.cert);
   });
 
   it('retry at another address when one registry rejects their certificate', async () => {

@@ -1,18 +1,18 @@
 import { existsSync } from 'node:fs';
 import { joinByToken } from '../joining/enrolment.ts';
-import type { JoinAs } from '../joining/enrolment.ts';
+import type { JoinIdentity } from '../joining/enrolment.ts';
 import { EnrolmentError } from '../joining/enrolment-error.ts';
-import { hasIdentity, readIdentityFolder } from './identity-directory.ts';
+import { hasIdentity, readIdentityDirectory } from './identity-directory.ts';
 import type { EnrolmentAddress, StoredIdentity } from './identity-directory.ts';
 import { isFormat1Certificate } from '../certificates/format-1.ts';
 import { describeIdentity, parseIdentity } from '../certificates/identity.ts';
 import type { Identity } from '../certificates/identity.ts';
-import { IdentityKeeper } from './auto-renewing-identity.ts';
+import { AutoRenewingIdentity } from './auto-renewing-identity.ts';
 import type { IdentityEvent } from './auto-renewing-identity.ts';
 import { parseJoinToken } from '../joining/join-token.ts';
 import { KeyFileError, readSecret } from './key-file.ts';
 import { Renewer } from './renewer.ts';
-import { readOwnUris } from '../certificates/verified-certificate.ts';
+import { readUriSansFromPem } from '../certificates/verified-certificate.ts';
 
 /** Events of a service's credentials: the identity events, plus the outcome of joining. */
 export type CredentialEvent =
@@ -38,7 +38,7 @@ export interface CredentialOptions {
   /** The identity that the configuration expects. */
   readonly identity: Identity;
   readonly folder: CredentialDirectory;
-  readonly onNews: (event: CredentialEvent) => void;
+  readonly onEvent: (event: CredentialEvent) => void;
 }
 
 /** Credentials could not be obtained. The one-line message gives the cause and the remedy. */
@@ -61,15 +61,15 @@ const RETRY = { minMs: 500, growth: 1.5, maxMs: 10_000 } as const;
  * Opens a service's credentials, joining first if necessary and retrying until a registry responds. Rejects with a
  * CredentialError or KeyFileError on a permanent failure, or if the files belong to another identity.
  */
-export async function openCredentials(options: CredentialOptions): Promise<IdentityKeeper> {
+export async function openCredentials(options: CredentialOptions): Promise<AutoRenewingIdentity> {
   const { folder } = options;
   const renewer = new Renewer(folder.directory);
   await joinIfNeeded(options, renewer);
-  const renewing = new IdentityKeeper({
+  const renewing = new AutoRenewingIdentity({
     renewer,
     directory: folder.directory,
     addresses: folder.addresses,
-    onEvent: options.onNews,
+    onEvent: options.onEvent,
   });
   const problem = describeMismatch(renewing.current().cert, options, `identity.dir: ${folder.directory} holds`);
   if (problem !== undefined) {
@@ -85,7 +85,7 @@ function describeMismatch(
   { domain, identity: wanted }: CredentialOptions,
   subject: string,
 ): string | undefined {
-  const uris = readOwnUris(cert);
+  const uris = readUriSansFromPem(cert);
   const found = 'kind' in uris ? uris : parseIdentity(uris, domain);
   if (found.kind === 'problem') return `${subject} a certificate that cannot be used: ${found.detail}`;
   const [is, should] = [describeIdentity(found), describeIdentity(wanted)];
@@ -117,28 +117,28 @@ async function joinIfNeeded(options: CredentialOptions, renewer: Renewer): Promi
   for (let failures = 0; ; failures += 1) {
     try {
       const { facts } = await joinByToken({ ...join, addresses: folder.addresses() });
-      return options.onNews({ kind: 'joined', facts });
+      return options.onEvent({ kind: 'joined', facts });
     } catch (error) {
       const detail = joinFailure(error, what);
-      options.onNews({ kind: 'join-failed', detail });
+      options.onEvent({ kind: 'join-failed', detail });
     }
     await backOff(failures);
   }
 }
 
 /** Renews an identity that expired while the service was down, with retries. Returns false on permanent rejection. */
-async function renewExpired({ onNews, folder }: CredentialOptions, renewer: Renewer): Promise<boolean> {
+async function renewExpired({ onEvent, folder }: CredentialOptions, renewer: Renewer): Promise<boolean> {
   for (let failures = 0; ; failures += 1) {
     try {
       const { facts } = await renewer.renew(folder.addresses());
-      onNews({ kind: 'renewed', facts });
+      onEvent({ kind: 'renewed', facts });
       return true;
     } catch (error) {
       if (!(error instanceof EnrolmentError)) throw error;
       const detail = error.remedy === '' ? error.message : `${error.message}; ${error.remedy}`;
-      const isFormat1 = !error.final && isFormat1Certificate(readIdentityFolder(folder.directory).material.cert);
+      const isFormat1 = !error.final && isFormat1Certificate(readIdentityDirectory(folder.directory).material.cert);
       const hint = isFormat1 ? '; this identity is from format 1: upgrade the registry first' : '';
-      onNews({ kind: error.final ? 'renewal-refused' : 'renewal-failed', detail: `${detail}${hint}` });
+      onEvent({ kind: error.final ? 'renewal-refused' : 'renewal-failed', detail: `${detail}${hint}` });
       if (error.final) return false;
     }
     await backOff(failures);
@@ -148,7 +148,7 @@ async function renewExpired({ onNews, folder }: CredentialOptions, renewer: Rene
 /** Why the identity in the directory is unusable without a renewal, or 'none' without an identity; undefined when it is usable. */
 function describeUnusableIdentity(directory: string): string | undefined {
   if (!hasIdentity(directory)) return 'none';
-  const { facts, material } = readIdentityFolder(directory);
+  const { facts, material } = readIdentityDirectory(directory);
   if (Date.now() >= facts.notAfterMs) return `expired at ${new Date(facts.notAfterMs).toISOString()}`;
   // Peers verify signed statements against the root alone, without the intermediate CA of format 1.
   return isFormat1Certificate(material.cert) ? 'is from format 1 and the registry refused to renew it' : undefined;
@@ -162,7 +162,7 @@ function joinFailure(error: unknown, what: string): string {
   return detail;
 }
 
-function joinAs(identity: Identity): JoinAs {
+function joinAs(identity: Identity): JoinIdentity {
   switch (identity.kind) {
     case 'agent':
       return { role: 'agent', leaf: identity.leaf, name: identity.agent };

@@ -1,15 +1,15 @@
 import { describeIdentity, parseIdentity } from '../certificates/identity.ts';
 import type { Identity } from '../certificates/identity.ts';
-import { derOfPem } from '../certificates/pem.ts';
-import { readOwnUris, verifyCertificate } from '../certificates/verified-certificate.ts';
+import { pemToDer } from '../certificates/pem.ts';
+import { readUriSansFromPem, verifyCertificate } from '../certificates/verified-certificate.ts';
 import { CredentialError } from './credentials.ts';
-import type { IdentityKeeper } from './auto-renewing-identity.ts';
+import type { AutoRenewingIdentity } from './auto-renewing-identity.ts';
 import type { TlsFiles, TlsMaterial } from './tls-material.ts';
 import { fileTlsSource } from './tls-source.ts';
 
 /** The certificate of a running service, whether it joined by token or reads PEM files. */
 export type ServiceCredentials = Pick<
-  IdentityKeeper,
+  AutoRenewingIdentity,
   'current' | 'onChange' | 'notAfterMs' | 'trustChanged' | 'renewThrough' | 'close'
 >;
 
@@ -59,7 +59,7 @@ function identityProblem(
   { cert }: TlsMaterial,
   { files, domain, identity }: FileCredentialOptions,
 ): string | undefined {
-  const uris = readOwnUris(cert);
+  const uris = readUriSansFromPem(cert);
   const found = 'kind' in uris ? uris : parseIdentity(uris, domain);
   if (found.kind === 'problem') return `tls.cert: ${files.cert} is unusable: ${found.detail}`;
   const [actual, expected] = [describeIdentity(found), describeIdentity(identity)];
@@ -72,7 +72,7 @@ function trustProblem(
   { files, domain, identity }: FileCredentialOptions,
 ): string | undefined {
   const eku = identity.kind === 'agent' ? 'client' : 'server';
-  const verdict = verifyCertificate(derOfPem(cert)[0], ca, Date.now(), { domain, eku });
+  const verdict = verifyCertificate(pemToDer(cert)[0], ca, Date.now(), { domain, eku });
   if (verdict.kind !== 'problem') return undefined;
   return `tls.cert: ${files.cert}: ${verdict.detail}; use a valid ECDSA P-256 certificate, and list its issuing CA (also an intermediate one) in ${files.ca}`;
 }

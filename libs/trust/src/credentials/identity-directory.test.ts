@@ -6,14 +6,14 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
 import { CertificateIssuer } from '../certificates/issuer.ts';
-import { makeRoot } from '../certificates/root.ts';
-import { requestFor } from '../certificates/keys.ts';
+import { createRootCa } from '../certificates/root.ts';
+import { createCsr } from '../certificates/keys.ts';
 import {
   hasIdentity,
   installIdentity,
   getOrCreateNextKey,
-  readIdentityFacts,
-  readIdentityFolder,
+  readIdentityMetadata,
+  readIdentityDirectory,
 } from './identity-directory.ts';
 import type { StoredIdentity } from './identity-directory.ts';
 import { fileTlsSource } from './tls-source.ts';
@@ -29,7 +29,7 @@ describe('identity directory', { timeout: 60_000 }, () => {
   const folder = (): string => join(root, `f${(serial += 1)}`);
 
   before(async () => {
-    authority = new CertificateIssuer({ domain: DOMAIN, root: await makeRoot(DOMAIN) });
+    authority = new CertificateIssuer({ domain: DOMAIN, root: await createRootCa(DOMAIN) });
     for (let generation = 1; generation <= VERSIONS; generation += 1) versions.push(await version(generation));
   });
   after(() => rmSync(root, { recursive: true }));
@@ -53,11 +53,11 @@ describe('identity directory', { timeout: 60_000 }, () => {
   it('holds nothing at first, then the newest version and the one before it', () => {
     const directory = folder();
     assert.equal(hasIdentity(directory), false);
-    assert.equal(readIdentityFacts(directory), undefined);
-    assert.throws(() => readIdentityFolder(directory), /f1: holds no identity; join or log in first/);
+    assert.equal(readIdentityMetadata(directory), undefined);
+    assert.throws(() => readIdentityDirectory(directory), /f1: holds no identity; join or log in first/);
     for (const each of versions) installIdentity(directory, each);
-    assert.deepEqual(readIdentityFolder(directory), versions.at(-1));
-    assert.equal(readIdentityFacts(directory)?.generation, VERSIONS);
+    assert.deepEqual(readIdentityDirectory(directory), versions.at(-1));
+    assert.equal(readIdentityMetadata(directory)?.generation, VERSIONS);
     assert.equal(readdirSync(directory).filter((name) => name.startsWith('v')).length, 2);
     assert.deepEqual(
       readdirSync(directory).filter((name) => name.includes('tmp')),
@@ -99,7 +99,7 @@ describe('identity directory', { timeout: 60_000 }, () => {
     installIdentity(directory, first);
     const key = await getOrCreateNextKey(directory);
     assert.equal((await getOrCreateNextKey(directory)).reveal(), key.reveal());
-    const { request } = requestFor(key);
+    const { request } = createCsr(key);
     const { cert, ca } = await authority.sign({ kind: 'proxy', proxy: 'p1' }, request, 3_600_000);
     installIdentity(directory, { ...second, material: { ca, cert, key: key.reveal() } });
     assert.notEqual((await getOrCreateNextKey(directory)).reveal(), key.reveal());
@@ -132,6 +132,6 @@ describe('identity directory', { timeout: 60_000 }, () => {
     writeFileSync(join(directory, 'next-key.pem'), 'half a k', { mode: 0o600 });
     await assert.rejects(getOrCreateNextKey(directory), /next-key\.pem: is not a private key; remove it/);
     writeFileSync(join(directory, 'identity.json'), '{');
-    assert.throws(() => readIdentityFolder(directory), /identity\.json: is not a valid identity file; .*join again/);
+    assert.throws(() => readIdentityDirectory(directory), /identity\.json: is not a valid identity file; .*join again/);
   });
 });

@@ -2,10 +2,10 @@ import { randomBytes } from 'node:crypto';
 import type { KeyObject } from 'node:crypto';
 import { existsSync, lstatSync, readdirSync, readlinkSync, renameSync, rmSync, statSync, symlinkSync } from 'node:fs';
 import { join } from 'node:path';
-import { messageOf } from '@xylem/base';
+import { errorMessage } from '@xylem/base';
 import type { HttpProxy } from '@xylem/net';
 import * as z from 'zod';
-import { makePrivateKey, derivePublicKey } from '../certificates/keys.ts';
+import { generatePrivateKey, derivePublicKey } from '../certificates/keys.ts';
 import { identityUri } from '../certificates/identity.ts';
 import type { Identity } from '../certificates/identity.ts';
 import type { IssuedCertificate } from '../certificates/issuer.ts';
@@ -75,7 +75,7 @@ export function hasIdentity(directory: string): boolean {
 }
 
 /** Reads the active version of an identity. Throws a KeyFileError if it is missing or unusable. */
-export function readIdentityFolder(directory: string): StoredIdentity {
+export function readIdentityDirectory(directory: string): StoredIdentity {
   if (!hasIdentity(directory)) {
     throw new KeyFileError(directory, 'holds no identity; join or log in first');
   }
@@ -92,7 +92,7 @@ function readVersion(version: string): StoredIdentity {
 }
 
 /** Reads the active identity's metadata without its key. Returns undefined if the directory has no identity. */
-export function readIdentityFacts(directory: string): IdentityMetadata | undefined {
+export function readIdentityMetadata(directory: string): IdentityMetadata | undefined {
   if (!hasIdentity(directory)) return undefined;
   const current = (): string => readlinkSync(join(directory, CURRENT));
   return readStable(current, () => readMetadata(join(directory, current(), METADATA_FILE)));
@@ -142,7 +142,7 @@ export function installIdentity(directory: string, { facts: known, material }: S
 }
 
 /** Like `installIdentity`, for a certificate issued locally rather than through enrolment. */
-export function installIssued(
+export function installIssuedCertificate(
   directory: string,
   identity: Identity,
   { ca, cert, key, issuedAtMs, notAfterMs }: IssuedCertificate,
@@ -156,7 +156,7 @@ export function installIssued(
 }
 
 /** Deletes all versions of the identity and any pending key. Returns whether anything was deleted. */
-export function forgetIdentity(directory: string): boolean {
+export function deleteIdentity(directory: string): boolean {
   const names = new Set<string>([CURRENT, NEXT_KEY, ...FILES]);
   const found = (existsSync(directory) ? readdirSync(directory) : []).filter(
     (name) => names.has(name) || VERSION.test(name) || name.endsWith('.tmp'),
@@ -177,10 +177,10 @@ export interface RenewalStart {
  */
 export async function beginRenewal(directory: string): Promise<RenewalStart> {
   for (let attempt = 1; ; attempt += 1) {
-    const stored = readIdentityFolder(directory);
+    const stored = readIdentityDirectory(directory);
     const key = await getOrCreateNextKey(directory);
     // If another process renewed in between, the key may belong to a later version.
-    const isActive = readIdentityFolder(directory).material.cert === stored.material.cert;
+    const isActive = readIdentityDirectory(directory).material.cert === stored.material.cert;
     if (isActive || attempt === START_ATTEMPTS) return { stored, key };
   }
 }
@@ -195,7 +195,7 @@ export async function getOrCreateNextKey(directory: string): Promise<Secret<stri
     const pending = readKeyIfExists(path);
     if (pending !== undefined && !isCurrentKey(directory, pending, path)) return pending;
     if (pending !== undefined) deleteNextKey(directory, pending.reveal());
-    const generated = makePrivateKey();
+    const generated = generatePrivateKey();
     if (createKeyFile(path, generated.reveal())) return generated;
   }
   throw new KeyFileError(path, 'keeps changing; is another process using this directory?');
@@ -240,7 +240,7 @@ function link(directory: string, target: string, name: string): void {
     symlinkSync(target, temporary);
     renameSync(temporary, path);
   } catch (error) {
-    const detail = messageOf(error);
+    const detail = errorMessage(error);
     throw new KeyFileError(path, `cannot be created: ${detail}`, { cause: error });
   }
 }

@@ -13,7 +13,7 @@ import {
 import type { Stats } from 'node:fs';
 import { dirname } from 'node:path';
 import { randomUUID } from 'node:crypto';
-import { decodeText, messageOf } from '@xylem/base';
+import { decodeText, errorMessage } from '@xylem/base';
 import { expandHome } from '../files/home.ts';
 import { readTextFileWithStats, TextFileError } from '../files/read-text.ts';
 import { isMountedSecret } from './mounted-secret.ts';
@@ -239,6 +239,6 @@ async function readAll(input: AsyncIterable<unknown>, what: string): Promise<str
   try {
     return decodeText(Buffer.concat(chunks));
   } catch (error) {
-    throw new KeyFileError('standard input', `cannot be read: ${messageOf(error)}`, { cause: error });
+    throw new KeyFileError('standard input', `cannot be read: ${errorMessage(error)}`, { cause: error });
   }
 }

@@ -8,7 +8,7 @@ import { join } from 'node:path';
 import { test } from 'node:test';
 import { setTimeout as pause } from 'node:timers/promises';
 import { joinByToken, renewIdentity } from '../joining/enrolment.ts';
-import { readIdentityFolder } from './identity-directory.ts';
+import { readIdentityDirectory } from './identity-directory.ts';
 import { countCopies } from '../testing/copy-counter.ts';
 import { DOMAIN, FakeEnrolmentServer } from '../testing/fake-enrolment-server.ts';
 
@@ -56,7 +56,7 @@ test(
         await pause((longestMs * kill) / KILLS);
         child.kill('SIGKILL');
         await ended;
-        readIdentityFolder(directory);
+        readIdentityDirectory(directory);
       }
       await renewIdentity(directory, addresses);
       assert.equal(copied(), 0);

@@ -7,7 +7,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { joinByToken, renewIdentity } from '../joining/enrolment.ts';
-import { readIdentityFolder } from './identity-directory.ts';
+import { readIdentityDirectory } from './identity-directory.ts';
 import { countCopies } from '../testing/copy-counter.ts';
 import { withCrashingDisk } from '../testing/crashing-disk.ts';
 import { DOMAIN, FakeEnrolmentServer } from '../testing/fake-enrolment-server.ts';
@@ -41,7 +41,7 @@ test(
         );
         assert.deepEqual(results, ['renewed', 'renewed']);
         assert.equal(copied(), 0, `round ${round}`);
-        readIdentityFolder(directory);
+        readIdentityDirectory(directory);
       }
     } finally {
       for (const child of children) child.kill();
@@ -64,7 +64,7 @@ test(
       const copied = countCopies(registry);
       let changes = 0;
       for (; await withCrashingDisk(changes, () => renewIdentity(directory, addresses)); changes += 1) {
-        readIdentityFolder(directory);
+        readIdentityDirectory(directory);
         await renewIdentity(directory, addresses);
         assert.equal(copied(), 0, `after ${changes} changes`);
         assert.deepEqual(

@@ -8,8 +8,8 @@ import { test } from 'node:test';
 import type { TestContext } from 'node:test';
 import { joinByToken } from '../joining/enrolment.ts';
 import { DOMAIN, FakeEnrolmentServer } from '../testing/fake-enrolment-server.ts';
-import { readIdentityFolder } from './identity-directory.ts';
-import { IdentityKeeper } from './auto-renewing-identity.ts';
+import { readIdentityDirectory } from './identity-directory.ts';
+import { AutoRenewingIdentity } from './auto-renewing-identity.ts';
 import { Renewer } from './renewer.ts';
 
 /** An agent that has joined a registry which, like the real one, accepts only the newest key or a repetition. */
@@ -56,7 +56,7 @@ const FAULTS = [
 for (const { name, code, onlyIn } of FAULTS) {
   test(`with ${name}, renewals continue and a restart succeeds after any number of them`, async (t) => {
     const { directory, state, addresses } = await joined(t);
-    const onDisk = readIdentityFolder(directory).material.cert;
+    const onDisk = readIdentityDirectory(directory).material.cert;
     Object.assign(state, { code, onlyIn });
     const certificates = new Set([onDisk]);
     for (const renewals of [1, 2, 3, 4]) {
@@ -64,7 +64,7 @@ for (const { name, code, onlyIn } of FAULTS) {
       for (let n = 0; n < renewals; n += 1) certificates.add((await restarted.renew(addresses)).material.cert);
     }
     assert.deepEqual([certificates.size, state.refused], [11, 0]);
-    assert.equal(readIdentityFolder(directory).material.cert, onDisk);
+    assert.equal(readIdentityDirectory(directory).material.cert, onDisk);
     assert.equal(readdirSync(directory).filter((entry) => entry.startsWith('v')).length, 1);
   });
 
@@ -79,7 +79,7 @@ for (const { name, code, onlyIn } of FAULTS) {
       const restarted = new Renewer(directory);
       await restarted.renew(addresses);
       const { material } = await restarted.renew(addresses);
-      assert.equal(readIdentityFolder(directory).material.cert, material.cert);
+      assert.equal(readIdentityDirectory(directory).material.cert, material.cert);
       assert.ok(!used.has(registry.seen.at(-1)?.requestedKey ?? ''));
     });
   }
@@ -101,10 +101,10 @@ test('an identity is not saved while the answer to its renewal is missing', asyn
 
 test('a running service reports an unsaved certificate, uses it, and saves it when there is room', async (t) => {
   const { directory, state, addresses } = await joined(t, 3_000);
-  const onDisk = readIdentityFolder(directory).material.cert;
+  const onDisk = readIdentityDirectory(directory).material.cert;
   state.code = 'ENOSPC';
   const events = new EventEmitter();
-  const keeper = new IdentityKeeper({
+  const keeper = new AutoRenewingIdentity({
     directory,
     addresses: () => addresses,
     onEvent: (news) => events.emit(news.kind, news),
@@ -116,5 +116,5 @@ test('a running service reports an unsaved certificate, uses it, and saves it wh
   assert.notEqual(keeper.current().cert, onDisk);
   state.code = '';
   await once(events, 'saved');
-  assert.equal(readIdentityFolder(directory).material.cert, keeper.current().cert);
+  assert.equal(readIdentityDirectory(directory).material.cert, keeper.current().cert);
 });

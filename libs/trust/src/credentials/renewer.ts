@@ -1,11 +1,11 @@
 import { createPrivateKey } from 'node:crypto';
-import { messageOf } from '@xylem/base';
-import { derivedKey } from '../certificates/derived-key.ts';
+import { errorMessage } from '@xylem/base';
+import { deriveP256Key } from '../certificates/derived-key.ts';
 import { derivePublicKey } from '../certificates/keys.ts';
 import { assertSameIdentity, requestRenewal } from '../joining/enrolment.ts';
 import type { RenewalTransport } from '../joining/enrolment.ts';
 import { EnrolmentError } from '../joining/enrolment-error.ts';
-import { beginRenewal, installIdentity, readIdentityFolder } from './identity-directory.ts';
+import { beginRenewal, installIdentity, readIdentityDirectory } from './identity-directory.ts';
 import type { EnrolmentAddress, IdentityMetadata, StoredIdentity } from './identity-directory.ts';
 import { Secret } from './secret.ts';
 
@@ -65,7 +65,7 @@ export class Renewer {
     try {
       installIdentity(this.#directory, unsaved.current);
     } catch (error) {
-      this.#unsaved = { ...unsaved, cause: messageOf(error) };
+      this.#unsaved = { ...unsaved, cause: errorMessage(error) };
       return false;
     }
     this.#unsaved = undefined;
@@ -89,7 +89,7 @@ export class Renewer {
   ): Promise<UnsavedIdentity> {
     const { stored, key } = await beginRenewal(this.#directory).catch((error: unknown) => {
       if (!isUnwritable(error)) throw error;
-      const onDisk = readIdentityFolder(this.#directory);
+      const onDisk = readIdentityDirectory(this.#directory);
       return { stored: onDisk, key: fallbackKey(onDisk) };
     });
     assertSameIdentity(this.#directory, stored.facts, expected ?? stored.facts);
@@ -111,7 +111,7 @@ type RenewFunction = (stored: StoredIdentity, key: Secret<string>) => Promise<St
 
 function fallbackKey({ material }: StoredIdentity): Secret<string> {
   const { d = '' } = createPrivateKey(material.key).export({ format: 'jwk' });
-  const key = derivedKey(Buffer.from(d, 'base64url'), 'xylem-renewal-without-disk');
+  const key = deriveP256Key(Buffer.from(d, 'base64url'), 'xylem-renewal-without-disk');
   return new Secret(key.export({ type: 'pkcs8', format: 'pem' }).toString());
 }
 

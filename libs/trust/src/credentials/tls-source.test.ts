@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, before, beforeEach, describe, it } from 'node:test';
 import { CertificateIssuer } from '../certificates/issuer.ts';
-import { makeRoot } from '../certificates/root.ts';
+import { createRootCa } from '../certificates/root.ts';
 import type { IssuedCertificate } from '../certificates/issuer.ts';
 import { writeCertificateFile, writeKeyFile } from './key-file.ts';
 import { fileTlsSource, memoryTlsSource } from './tls-source.ts';
@@ -20,7 +20,7 @@ describe('tls source', () => {
   const directory = mkdtempSync(join(tmpdir(), 'xylem-tls-'));
   const files = { ca: join(directory, 'ca.pem'), cert: join(directory, 'cert.pem'), key: join(directory, 'key.pem') };
   before(async () => {
-    authority = new CertificateIssuer({ domain: 'xylem.internal', root: await makeRoot('xylem.internal') });
+    authority = new CertificateIssuer({ domain: 'xylem.internal', root: await createRootCa('xylem.internal') });
     first = await authority.issue(IDENTITY, TTL_MS);
     second = await authority.issue(IDENTITY, 2 * TTL_MS);
   });

@@ -1,6 +1,6 @@
 import { closeSync, fstatSync, openSync, readSync } from 'node:fs';
 import type { Stats } from 'node:fs';
-import { decodeText, messageOf } from '@xylem/base';
+import { decodeText, errorMessage } from '@xylem/base';
 import { expandHome } from './home.ts';
 
 const DEFAULT_MAX_BYTES = 1_048_576;
@@ -17,7 +17,7 @@ export class TextFileError extends Error {
 
   constructor(path: string, cause: unknown) {
     const code = getErrorCode(cause);
-    const reason = REASONS.get(code) ?? messageOf(cause);
+    const reason = REASONS.get(code) ?? errorMessage(cause);
     super(`${path === '-' ? 'standard input' : path} cannot be read: ${reason}`, { cause });
     this.reason = reason;
     this.code = code;

@@ -9,8 +9,8 @@ import type { CaSigner } from '../certificates/x509.ts';
 import { connectVerified } from './enrolment-connection.ts';
 import { EnrolmentError } from './enrolment-error.ts';
 import type { EnrolmentAddress } from '../credentials/identity-directory.ts';
-import { shownRoot } from '../users/login.ts';
-import { pemOfDer } from '../certificates/pem.ts';
+import { fetchUnverifiedRoot } from '../users/login.ts';
+import { derToPem } from '../certificates/pem.ts';
 import { DOMAIN } from '../testing/fake-enrolment-server.ts';
 import { forge, forgeRoot } from '../testing/forged.ts';
 import type { ForgeOptions } from '../testing/forged.ts';
@@ -31,7 +31,7 @@ describe('the server at an enrolment address', { timeout: 30_000 }, () => {
   let trust: string;
   before(async () => {
     anchor = await forgeRoot();
-    trust = pemOfDer(new Uint8Array(anchor.certificate.rawData));
+    trust = derToPem(new Uint8Array(anchor.certificate.rawData));
   });
   const closers: (() => void)[] = [];
   after(() => closers.forEach((close) => close()));
@@ -43,7 +43,7 @@ describe('the server at an enrolment address', { timeout: 30_000 }, () => {
       usages: [...SERVER.usages],
       ...wish,
     });
-    const server = createServer({ cert: `${pemOfDer(der)}${trust}`, key, minVersion: 'TLSv1.3' });
+    const server = createServer({ cert: `${derToPem(der)}${trust}`, key, minVersion: 'TLSv1.3' });
     server.on('tlsClientError', () => undefined);
     await new Promise<void>((ready) => server.listen(0, '127.0.0.1', ready));
     closers.push(() => server.close());
@@ -55,7 +55,7 @@ describe('the server at an enrolment address', { timeout: 30_000 }, () => {
   it('is accepted with a registry certificate', async () => {
     const address = await shows({});
     (await connectVerified(address, DOMAIN, trust)).destroy();
-    assert.equal(await shownRoot([address], DOMAIN), trust);
+    assert.equal(await fetchUnverifiedRoot([address], DOMAIN), trust);
   });
 
   for (const [who, wish, text] of REFUSED) {
@@ -67,7 +67,7 @@ describe('the server at an enrolment address', { timeout: 30_000 }, () => {
         return error.stage === 'tls';
       };
       await assert.rejects(connectVerified(address, DOMAIN, trust), isRefused);
-      await assert.rejects(shownRoot([address], DOMAIN), isRefused);
+      await assert.rejects(fetchUnverifiedRoot([address], DOMAIN), isRefused);
     });
   }
 });

@@ -4,7 +4,7 @@ import { ConnectError, formatHostPort, openTls, SERVER_CLOSED } from '@xylem/net
 import { EnrolmentError } from './enrolment-error.ts';
 import type { EnrolmentAddress } from '../credentials/identity-directory.ts';
 import { describeIdentity } from '../certificates/identity.ts';
-import { pinOf } from './join-token.ts';
+import { computeRootPin } from './join-token.ts';
 import { readVerifiedCertificate } from '../certificates/verified-certificate.ts';
 
 /** Combined timeout for DNS, TCP and TLS, after which the next address is tried. */
@@ -51,7 +51,7 @@ export async function fetchRoot(target: EnrolmentAddress, domain: string, pinned
     if (problem !== undefined) throw problem;
     const root = presented?.issuerCertificate;
     if (root === undefined) throw new EnrolmentError('the server presented no root certificate', { stage: 'tls' });
-    if (pinned === undefined || pinned.pins.includes(pinOf(root.raw))) return root.toString();
+    if (pinned === undefined || pinned.pins.includes(computeRootPin(root.raw))) return root.toString();
     const { which, remedy } = PIN_MISMATCH[pinned.by];
     throw new EnrolmentError(`the registry's root certificate does not match ${which}`, {
       stage: 'tls',

@@ -52,7 +52,7 @@ export type EnrolmentResponse = z.output<typeof granted>;
 export type LoginResponseBody = z.output<typeof loggedIn>;
 
 /** The login methods that a registry offers. */
-export type WaysIn = z.output<typeof waysIn>;
+export type LoginMethods = z.output<typeof waysIn>;
 
 /** Schemas of successful (HTTP 200) responses. */
 export const ENROLMENT_RESPONSE_SCHEMAS = { granted, loggedIn, waysIn, done: z.object({}) } as const;

@@ -6,14 +6,14 @@ import { join } from 'node:path';
 import { X509Certificate } from 'node:crypto';
 import { after, afterEach, before, describe, it } from 'node:test';
 import { CertificateIssuer } from '../certificates/issuer.ts';
-import { makeRoot } from '../certificates/root.ts';
+import { createRootCa } from '../certificates/root.ts';
 import { joinByToken, renewIdentity } from './enrolment.ts';
-import type { JoinAs, JoinOptions } from './enrolment.ts';
+import type { JoinIdentity, JoinOptions } from './enrolment.ts';
 import { EnrolmentError } from './enrolment-error.ts';
-import { readIdentityFolder } from '../credentials/identity-directory.ts';
+import { readIdentityDirectory } from '../credentials/identity-directory.ts';
 import { DOMAIN, FakeEnrolmentServer } from '../testing/fake-enrolment-server.ts';
 
-const AGENT: JoinAs = { role: 'agent', name: 'a1' };
+const AGENT: JoinIdentity = { role: 'agent', name: 'a1' };
 
 describe('enrolment', { timeout: 60_000 }, () => {
   const root = mkdtempSync(join(tmpdir(), 'xylem-enrol-'));
@@ -49,7 +49,7 @@ describe('enrolment', { timeout: 60_000 }, () => {
     const directory = folder();
     const stored = await joinByToken(options(directory));
     assert.equal(stored.facts.identity, 'leaf/berlin/agent/a1');
-    assert.partialDeepStrictEqual(stored, readIdentityFolder(directory));
+    assert.partialDeepStrictEqual(stored, readIdentityDirectory(directory));
     const own = new X509Certificate(readFileSync(join(directory, 'cert.pem')));
     assert.equal(own.subjectAltName, `URI:spiffe://${DOMAIN}/leaf/berlin/agent/a1`);
     assert.equal(readFileSync(join(directory, 'ca.pem'), 'utf8'), registry.authority.ca);
@@ -66,7 +66,7 @@ describe('enrolment', { timeout: 60_000 }, () => {
     const renewed = await renewIdentity(directory, joined.facts.enrol);
     assert.equal(renewed.facts.generation, joined.facts.generation + 1);
     assert.notEqual(renewed.material.key, joined.material.key);
-    assert.deepEqual(readIdentityFolder(directory), renewed);
+    assert.deepEqual(readIdentityDirectory(directory), renewed);
     const seen = registry.seen.at(-1);
     assert.deepEqual([seen?.path, seen?.body.generation], ['/v1/renew', 1]);
     assert.equal(seen?.client, `spiffe://${DOMAIN}/leaf/berlin/agent/a1`);
@@ -81,7 +81,7 @@ describe('enrolment', { timeout: 60_000 }, () => {
     const joined = await joinByToken(options(directory, { token }));
     registry.reply = () => 'destroy';
     await assert.rejects(renewIdentity(directory, joined.facts.enrol), { stage: 'http' });
-    assert.partialDeepStrictEqual(joined, readIdentityFolder(directory));
+    assert.partialDeepStrictEqual(joined, readIdentityDirectory(directory));
     registry.reply = undefined;
     await renewIdentity(directory, joined.facts.enrol);
     const keys = registry.seen.map(({ body }) => keyIn(body.request));
@@ -89,14 +89,14 @@ describe('enrolment', { timeout: 60_000 }, () => {
   });
 
   it('sends the token only to a registry that matches the pin', async () => {
-    const other = new CertificateIssuer({ domain: DOMAIN, root: await makeRoot(DOMAIN) });
+    const other = new CertificateIssuer({ domain: DOMAIN, root: await createRootCa(DOMAIN) });
     const impostor = await FakeEnrolmentServer.start({ authority: other });
     const proxy = await FakeEnrolmentServer.start({
       as: { kind: 'proxy', proxy: 'p1' },
       authority: registry.authority,
     });
     const elsewhere = await FakeEnrolmentServer.start({
-      authority: new CertificateIssuer({ domain: 'other.internal', root: await makeRoot('other.internal') }),
+      authority: new CertificateIssuer({ domain: 'other.internal', root: await createRootCa('other.internal') }),
     });
     try {
       await assert.rejects(joinByToken(options(folder(), { addresses: [impostor.address] })), {
@@ -154,7 +154,7 @@ describe('enrolment', { timeout: 60_000 }, () => {
   it('keeps the current identity when the response is invalid', async () => {
     const directory = folder();
     const joined = await joinByToken(options(directory));
-    const stranger = new CertificateIssuer({ domain: DOMAIN, root: await makeRoot(DOMAIN) });
+    const stranger = new CertificateIssuer({ domain: DOMAIN, root: await createRootCa(DOMAIN) });
     const foreign = (await registry.authority.issue({ kind: 'agent', leaf: 'berlin', agent: 'a1' }, 60_000)).cert;
     const broken: readonly (readonly [Record<string, unknown>, RegExp])[] = [
       [{ certificate: foreign }, /the certificate is for another key/],
@@ -173,7 +173,7 @@ describe('enrolment', { timeout: 60_000 }, () => {
         return true;
       });
     }
-    assert.partialDeepStrictEqual(joined, readIdentityFolder(directory));
+    assert.partialDeepStrictEqual(joined, readIdentityDirectory(directory));
   });
 
   it('rejects a certificate for an identity other than the requested one', async () => {

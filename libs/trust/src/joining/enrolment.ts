@@ -8,7 +8,7 @@ import {
   prepareIdentityDirectory,
 } from '../credentials/identity-directory.ts';
 import type { EnrolmentAddress, IdentityMetadata, StoredIdentity } from '../credentials/identity-directory.ts';
-import { derivePublicKey, requestFor } from '../certificates/keys.ts';
+import { derivePublicKey, createCsr } from '../certificates/keys.ts';
 import type { KeyWithCsr } from '../certificates/keys.ts';
 import { connectVerified, fetchRoot } from './enrolment-connection.ts';
 import { EnrolmentError } from './enrolment-error.ts';
@@ -20,14 +20,14 @@ import { KeyFileError } from '../credentials/key-file.ts';
 import type { Secret } from '../credentials/secret.ts';
 import { signRequest } from './signed-request.ts';
 import type { JoinToken } from './join-token.ts';
-import { derOfPem } from '../certificates/pem.ts';
+import { pemToDer } from '../certificates/pem.ts';
 import { verifyCertificate } from '../certificates/verified-certificate.ts';
 
 /** HTTP path for certificate renewal. */
 export const RENEW_PATH = '/v1/renew';
 
 /** The identity requested in a join. An agent's leaf cluster defaults to that of the token. */
-export type JoinAs =
+export type JoinIdentity =
   | { readonly role: 'agent'; readonly leaf?: string; readonly name: string }
   | { readonly role: 'proxy'; readonly name: string };
 
@@ -38,7 +38,7 @@ export interface JoinOptions {
   readonly addresses: readonly EnrolmentAddress[];
   readonly domain: string;
   readonly token: JoinToken;
-  readonly as: JoinAs;
+  readonly as: JoinIdentity;
 }
 
 /** The new identity and, for a root proxy, the registry's gRPC port on the enrolment host. */
@@ -53,7 +53,7 @@ export interface JoinByTokenResult extends StoredIdentity {
 export async function joinByToken(options: JoinOptions): Promise<JoinByTokenResult> {
   const { directory, addresses, domain, token, as } = options;
   prepareIdentityDirectory(directory);
-  const csr = requestFor(await getOrCreateNextKey(directory));
+  const csr = createCsr(await getOrCreateNextKey(directory));
   const body = { secret: token.secret.reveal(), ...as, request: csr.request };
   const granted = await tryEachAddress(addresses, async (address) => {
     const ca = await fetchRoot(address, domain, { pins: token.pins, by: 'token' });
@@ -96,7 +96,7 @@ export async function requestRenewal(
   addresses: readonly EnrolmentAddress[],
   transport?: RenewalTransport,
 ): Promise<StoredIdentity> {
-  const csr = requestFor(key);
+  const csr = createCsr(key);
   const body = { generation: facts.generation, ...signRequest(RENEW_PATH, material, csr.request) };
   const granted =
     (transport === undefined ? undefined : await renewOverTransport(transport, body)) ??
@@ -184,7 +184,7 @@ async function requestCertificate(
 /** Validates an issued certificate before it replaces the stored one, and returns its identity. */
 export function verifyIssuedCertificate(granted: EnrolmentResponse, csr: KeyWithCsr, domain: string): Identity {
   if (granted.domain !== domain) throw invalidResponse(`it is for the domain ${JSON.stringify(granted.domain)}`);
-  const [der] = derOfPem(granted.certificate);
+  const [der] = pemToDer(granted.certificate);
   const verified = verifyCertificate(der, granted.trust, Date.now(), { domain, eku: 'client' });
   if (verified.kind === 'problem') throw invalidResponse(verified.detail);
   if (!verified.publicKey.equals(derivePublicKey(csr.key))) throw invalidResponse('the certificate is for another key');
@@ -194,7 +194,7 @@ export function verifyIssuedCertificate(granted: EnrolmentResponse, csr: KeyWith
   return verified.identity;
 }
 
-function matchesRequest(identity: Identity, as: JoinAs): boolean {
+function matchesRequest(identity: Identity, as: JoinIdentity): boolean {
   switch (identity.kind) {
     case 'agent':
       return as.role === 'agent' && identity.agent === as.name && identity.leaf === (as.leaf ?? identity.leaf);

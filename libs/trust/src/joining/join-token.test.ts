@@ -2,20 +2,20 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { inspect } from 'node:util';
 import {
-  joinLineText,
-  parseJoinLine,
+  formatFullJoinToken,
+  parseFullJoinToken,
   joinTokenHash,
   formatJoinToken,
-  makeJoinToken,
+  generateJoinToken,
   parseJoinToken,
-  pinOf,
+  computeRootPin,
 } from './join-token.ts';
 
-const PIN = pinOf(Buffer.from('a root'));
+const PIN = computeRootPin(Buffer.from('a root'));
 
 describe('join token', () => {
   it('round-trips with all its pins', () => {
-    const made = makeJoinToken([PIN, pinOf(Buffer.from('the next root'))]);
+    const made = generateJoinToken([PIN, computeRootPin(Buffer.from('the next root'))]);
     const read = parseJoinToken(` ${formatJoinToken(made).reveal()}\n`);
     assert.ok(read !== undefined);
     assert.equal(read.secret.reveal(), made.secret.reveal());
@@ -24,13 +24,13 @@ describe('join token', () => {
   });
 
   it('is unique and redacted when printed', () => {
-    const [one, two] = [makeJoinToken([PIN]), makeJoinToken([PIN])];
+    const [one, two] = [generateJoinToken([PIN]), generateJoinToken([PIN])];
     assert.notEqual(one.secret.reveal(), two.secret.reveal());
     assert.ok(!`${inspect(one)}${JSON.stringify(one)}${String(formatJoinToken(one))}`.includes(one.secret.reveal()));
   });
 
   it('is rejected when a character is missing, added or invalid', () => {
-    const text = formatJoinToken(makeJoinToken([PIN])).reveal();
+    const text = formatJoinToken(generateJoinToken([PIN])).reveal();
     const broken = [
       '',
       text.slice(1),
@@ -49,19 +49,19 @@ describe('join token', () => {
   });
 
   it('needs a pin', () => {
-    assert.throws(() => makeJoinToken([]), RangeError);
+    assert.throws(() => generateJoinToken([]), RangeError);
   });
 });
 
 describe('full join token', () => {
-  const token = makeJoinToken([PIN]);
+  const token = generateJoinToken([PIN]);
 
   it('round-trips, even after a terminal has wrapped it', () => {
     for (const address of [undefined, { host: 'root.example', port: 7200 }, { host: '2001:db8::5', port: 443 }]) {
       for (const domain of ['xylem.internal', 'other.example']) {
-        const text = joinLineText({ token, role: 'agent', address, domain }).reveal();
+        const text = formatFullJoinToken({ token, role: 'agent', address, domain }).reveal();
         assert.match(text, /^[\w.,:@/-]+$/);
-        const read = parseJoinLine(`${text.slice(0, 50)}\r\n  ${text.slice(50)}\n`);
+        const read = parseFullJoinToken(`${text.slice(0, 50)}\r\n  ${text.slice(50)}\n`);
         assert.deepEqual([read?.role, read?.address, read?.domain], ['agent', address, domain]);
         assert.equal(read?.token.secret.reveal(), token.secret.reveal());
         assert.equal(parseJoinToken(text)?.secret.reveal(), token.secret.reveal());
@@ -70,14 +70,14 @@ describe('full join token', () => {
   });
 
   it('is rejected when a component is missing or invalid', () => {
-    const text = joinLineText({ token, role: 'proxy', address: { host: 'a', port: 1 }, domain: 'b' }).reveal();
+    const text = formatFullJoinToken({ token, role: 'proxy', address: { host: 'a', port: 1 }, domain: 'b' }).reveal();
     for (const each of [
       text.slice(5),
       text.slice(0, 90),
       text.replace('proxy', 'king'),
       text.replace(':1/', ':70000/'),
     ]) {
-      assert.equal(parseJoinLine(each), undefined, each);
+      assert.equal(parseFullJoinToken(each), undefined, each);
     }
   });
 });

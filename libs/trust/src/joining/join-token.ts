@@ -18,7 +18,7 @@ const TOKEN = new RegExp(`^${PREFIX}\\.(${PART})\\.(${PART}(?:,${PART}){0,${MAX_
 const SECRET_BYTES = 32;
 
 /** Generates a token with the given root CA pins. Throws a RangeError unless there are 1 to 4. */
-export function makeJoinToken(pins: readonly string[]): JoinToken {
+export function generateJoinToken(pins: readonly string[]): JoinToken {
   if (pins.length === 0 || pins.length > MAX_PINS) throw new RangeError(`a token carries 1 to ${MAX_PINS} pins`);
   return { secret: new Secret(randomBytes(SECRET_BYTES).toString('base64url')), pins };
 }
@@ -42,12 +42,12 @@ export function joinTokenHash(secret: string): string {
 }
 
 /** Returns the pin of a root certificate: SHA-256 of its DER, in base64url. */
-export function pinOf(der: Uint8Array): string {
+export function computeRootPin(der: Uint8Array): string {
   return createHash('sha256').update(der).digest('base64url');
 }
 
 /** A join token as users paste it, with its role, enrolment address and domain. */
-export interface JoinLine {
+export interface FullJoinToken {
   readonly token: JoinToken;
   readonly role: 'agent' | 'proxy';
   /** Undefined if the registry has no public address configured. */
@@ -59,14 +59,14 @@ const DEFAULT_DOMAIN = 'xylem.internal';
 const LINE = /^([^/]+)\/(agent|proxy)(?:@([A-Za-z0-9._:-]+):(\d{1,5}))?(?:\/([a-z0-9.-]+))?$/;
 
 /** Serializes a full join token as one word that needs no shell quoting. IPv6 addresses therefore have no brackets. */
-export function joinLineText({ token, role, address, domain }: JoinLine): Secret<string> {
+export function formatFullJoinToken({ token, role, address, domain }: FullJoinToken): Secret<string> {
   const at = address === undefined ? '' : `@${address.host}:${address.port}`;
   const within = domain === DEFAULT_DOMAIN ? '' : `/${domain}`;
   return new Secret(`${formatJoinToken(token).reveal()}/${role}${at}${within}`);
 }
 
 /** Parses a full join token, ignoring quotes and line wrapping. Returns undefined if it is invalid or incomplete. */
-export function parseJoinLine(text: string): JoinLine | undefined {
+export function parseFullJoinToken(text: string): FullJoinToken | undefined {
   const [, secret = '', role, host, digits, domain = DEFAULT_DOMAIN] =
     LINE.exec(withoutQuotes(text).replace(/\s+/g, '')) ?? [];
   const token = parseJoinToken(secret);
@@ -81,6 +81,6 @@ function withoutQuotes(text: string): string {
   return text.replace(/["'`‘’‚“”„«»]/g, '');
 }
 
-function isRole(text: string | undefined): text is JoinLine['role'] {
+function isRole(text: string | undefined): text is FullJoinToken['role'] {
   return text === 'agent' || text === 'proxy';
 }

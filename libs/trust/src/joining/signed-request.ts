@@ -1,7 +1,7 @@
 import { X509Certificate, createPrivateKey, sign, verify } from 'node:crypto';
 import { keyFingerprint } from '../certificates/keys.ts';
 import type { IdentityProblem } from '../certificates/identity.ts';
-import { derOfPem } from '../certificates/pem.ts';
+import { pemToDer } from '../certificates/pem.ts';
 import type { TlsMaterial } from '../credentials/tls-material.ts';
 import { verifyCertificate } from '../certificates/verified-certificate.ts';
 import type { VerifiedCertificate } from '../certificates/verified-certificate.ts';
@@ -17,7 +17,7 @@ export interface SignedRequest {
 }
 
 /** An authentic certificate whose holder proved possession of the key. It may have expired. */
-export interface ShownCertificate extends VerifiedCertificate {
+export interface PresentedCertificate extends VerifiedCertificate {
   /** SHA-256 of its public key, lower-case hex. */
   readonly key: string;
 }
@@ -44,8 +44,8 @@ export function verifySignedRequest(
   trust: string,
   domain: string,
   nowMs = Date.now(),
-): ShownCertificate | IdentityProblem {
-  const [der] = derOfPem(certificate);
+): PresentedCertificate | IdentityProblem {
+  const [der] = pemToDer(certificate);
   const verified = verifyCertificate(der, trust, Math.min(nowMs, readExpiry(der)), { domain, eku: 'client' });
   if (verified.kind === 'problem') return verified;
   const { publicKey } = verified;

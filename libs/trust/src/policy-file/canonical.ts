@@ -1,6 +1,6 @@
 import { escapeUserName } from '@xylem/base';
 import type { Policy } from '../policy/types.ts';
-import { formatAppTarget, placeText, formatSubject, formatTargetPattern } from './grammar.ts';
+import { formatAppTarget, formatPublishLocation, formatSubject, formatTargetPattern } from './grammar.ts';
 
 /**
  * Serializes a policy as canonical JSON for comparing, signing and hashing. The result is independent of the source's
@@ -23,7 +23,7 @@ export function canonicalPolicy(policy: Policy): string {
       leaves: sorted(leaves),
       nodes: sorted(targets.map(formatTargetPattern)),
       ...(logins === undefined ? {} : { logins: sorted(logins) }),
-      ...(publish === undefined ? {} : { publish: sorted(publish.map(placeText)) }),
+      ...(publish === undefined ? {} : { publish: sorted(publish.map(formatPublishLocation)) }),
     })),
   });
 }

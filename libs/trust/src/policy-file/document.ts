@@ -1,4 +1,4 @@
-import { printable } from '@xylem/base';
+import { escapeUnprintable } from '@xylem/base';
 import { isAlias, isMap, isScalar, isSeq, LineCounter, parseAllDocuments } from 'yaml';
 import type { Pair } from 'yaml';
 import { quoteUntrusted } from './grammar.ts';
@@ -116,7 +116,7 @@ export class PolicyDocument {
   /** Reports anchors, aliases and tags. They are not allowed, because they hide what a policy means. */
   #refuseExtras(node: unknown): void {
     if (isAlias(node)) {
-      const text = printable(`*${node.source}`);
+      const text = escapeUnprintable(`*${node.source}`);
       this.#reportAt(
         node,
         `an unquoted ${text} is a YAML alias, which a policy cannot use; for a pattern, quote it: '${text}'`,

@@ -10,7 +10,7 @@ import {
   unescapeUserName,
 } from '@xylem/base';
 import { normalizePorts, formatPortSpec } from '../policy/ports.ts';
-import type { Pattern, Place, PortSpec, Subject, TargetPattern } from '../policy/types.ts';
+import type { Pattern, PublishLocation, PortSpec, Subject, TargetPattern } from '../policy/types.ts';
 
 /** A parsed value, or a one-line error message that includes the remedy. */
 export type PolicyParseResult<Value> =
@@ -126,7 +126,7 @@ export function parseLogin(text: string): PolicyParseResult<string> {
 }
 
 /** Parses a publish location: ports (`25565`, `20000-20099`, `5353/udp`) or a host pattern (`*.apps.example`). */
-export function parsePublishLocation(text: string): PolicyParseResult<Place> {
+export function parsePublishLocation(text: string): PolicyParseResult<PublishLocation> {
   const range = parsePortRange(text);
   if (range !== undefined) return success(range);
   const host = lowerCase(text);
@@ -137,7 +137,7 @@ export function parsePublishLocation(text: string): PolicyParseResult<Place> {
 }
 
 /** Formats a publish location as it is written in a policy. */
-export function placeText(place: Place): string {
+export function formatPublishLocation(place: PublishLocation): string {
   return typeof place === 'string' ? place : formatPortRange(place);
 }
 

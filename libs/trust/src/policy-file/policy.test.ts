@@ -1,10 +1,10 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { decide, mayPublish } from '../policy/decide.ts';
+import { evaluatePolicy, mayPublish } from '../policy/decide.ts';
 import { parsePort } from '@xylem/base';
 import fc from 'fast-check';
 import { canonicalPolicy } from './canonical.ts';
-import { problemText, readCanonicalPolicy, readPolicy } from './read-policy.ts';
+import { formatPolicyProblem, readCanonicalPolicy, readPolicy } from './read-policy.ts';
 import { POLICY_LIMITS } from './schema.ts';
 
 const EXAMPLE = `groups:
@@ -28,7 +28,7 @@ rules:
 function problemsOf(text: string): readonly string[] {
   const outcome = readPolicy(text);
   assert.equal(outcome.ok, false, 'the policy was taken');
-  return outcome.problems.map(problemText);
+  return outcome.problems.map(formatPolicyProblem);
 }
 
 function warningsOf(text: string, users: string[] = ['alice'], groups: string[] = []): readonly string[] {
@@ -90,7 +90,7 @@ describe('a policy document', () => {
       const outcome = readPolicy(text);
       assert.ok(outcome.ok, text);
       const question = { user: 'alice', groups: [], leaf: 'berlin', node: 'web', port: 80 };
-      assert.equal(decide(outcome.policy, question).allowed, false);
+      assert.equal(evaluatePolicy(outcome.policy, question).allowed, false);
     }
   });
 
@@ -116,7 +116,7 @@ rules:
 `);
     assert.ok(outcome.ok);
     const allowed = (user: string, node: string): boolean =>
-      decide(outcome.policy, { user, groups: [], leaf: 'berlin', node, port: 80 }).allowed;
+      evaluatePolicy(outcome.policy, { user, groups: [], leaf: 'berlin', node, port: 80 }).allowed;
     assert.deepEqual(
       [allowed('alice', 'web'), allowed('alice', 'vault'), allowed('bob', 'web'), allowed('anonymous', 'web')],
       [true, false, false, false],

@@ -81,7 +81,7 @@ export function readCanonicalPolicy(text: string): Policy | undefined {
 }
 
 /** Formats an error as `line 4, column 9: ...`. */
-export function problemText({ line, column, message }: PolicyProblem): string {
+export function formatPolicyProblem({ line, column, message }: PolicyProblem): string {
   return `line ${line}, column ${column}: ${message}`;
 }
 

@@ -2,11 +2,11 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { udpPort } from '@xylem/base';
 import fc from 'fast-check';
-import { decide, decideSomePort } from '../policy/decide.ts';
+import { evaluatePolicy, evaluatePolicyForAnyPort } from '../policy/decide.ts';
 import { firstPortOutside } from '../policy/ports.ts';
 import type { Policy } from '../policy/types.ts';
 import { canonicalPolicy } from './canonical.ts';
-import { problemText, readCanonicalPolicy, readNewPolicy, readPolicy } from './read-policy.ts';
+import { formatPolicyProblem, readCanonicalPolicy, readNewPolicy, readPolicy } from './read-policy.ts';
 
 const ALLOW_ALL = "{name: all, allow: [everyone], leaves: ['*'], nodes: ['*']}";
 
@@ -22,11 +22,11 @@ function distributed(text: string): Policy {
 function problemsOf(text: string): string {
   const outcome = readNewPolicy(text);
   assert.ok(!outcome.ok, 'the policy was accepted');
-  return outcome.problems.map(problemText).join('\n');
+  return outcome.problems.map(formatPolicyProblem).join('\n');
 }
 
 function allows(policy: Policy, port: number, user = 'alice', groups: string[] = []): boolean {
-  return decide(policy, { user, groups, leaf: 'berlin', node: 'db', port }).allowed;
+  return evaluatePolicy(policy, { user, groups, leaf: 'berlin', node: 'db', port }).allowed;
 }
 
 describe('an unquoted port list', () => {
@@ -73,7 +73,8 @@ describe('ports in a rule', () => {
   it('leave a node reachable only if deny ranges leave a port', () => {
     const reachable = (denied: string): boolean => {
       const text = `rules: [${ALLOW_ALL}, {name: r, deny: [alice], leaves: [berlin], nodes: ['db:${denied}']}]`;
-      return decideSomePort(distributed(text), { user: 'alice', groups: [], leaf: 'berlin', node: 'db' }).allowed;
+      return evaluatePolicyForAnyPort(distributed(text), { user: 'alice', groups: [], leaf: 'berlin', node: 'db' })
+        .allowed;
     };
     assert.equal(reachable('1-99,100,90-65535'), false);
     assert.equal(reachable('1-99,101-65535'), true);

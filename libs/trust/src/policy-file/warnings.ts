@@ -37,7 +37,7 @@ export function findPolicyWarnings(
 }
 
 /** Where the policy names each user, such as `admins`, `group dba` or `rule databases`. */
-export function mentionsOfUsers(policy: Policy): ReadonlyMap<string, readonly string[]> {
+export function findUserMentions(policy: Policy): ReadonlyMap<string, readonly string[]> {
   const mentions = new Map<string, string[]>();
   const note = (users: readonly string[], where: string): void => {
     for (const user of new Set(users)) {
@@ -55,7 +55,7 @@ export function mentionsOfUsers(policy: Policy): ReadonlyMap<string, readonly st
 }
 
 function removedUserWarnings(policy: Policy, removed: ReadonlySet<string>): readonly string[] {
-  return [...mentionsOfUsers(policy)]
+  return [...findUserMentions(policy)]
     .filter(([user]) => removed.has(user))
     .map(
       ([user, places]) =>

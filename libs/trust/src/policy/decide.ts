@@ -4,7 +4,7 @@ import { matchesSubject, resolvePrincipals, listSubjectKeys } from './principals
 import type { Principals } from './principals.ts';
 import { explainAllow, explainDeny, explainClosestRule, explainNoMatch } from './reason.ts';
 import { findCandidateRules } from './rule-index.ts';
-import type { Decision, DialQuestion, Policy, PortSpec, Rule, TargetPattern, Place } from './types.ts';
+import type { PolicyDecision, PolicyQuery, Policy, PortSpec, Rule, TargetPattern, PublishLocation } from './types.ts';
 
 const TCP_PORTS = [{ from: 1, to: 65_535 }];
 /** Placeholder in a rule's `logins` for the requesting user's name. */
@@ -17,7 +17,7 @@ const OWN_NAME = '{user}';
  * The function is pure. It examines only the rules indexed under the leaf cluster or under the user, whichever are
  * fewer. The reason may need all rules, so it is computed lazily.
  */
-export function decide(policy: Policy, query: DialQuestion): Decision {
+export function evaluatePolicy(policy: Policy, query: PolicyQuery): PolicyDecision {
   const principals = resolvePrincipals(policy, query.user, query.groups);
   let denying: Rule | undefined;
   let allowing: Rule | undefined;
@@ -36,7 +36,7 @@ export function decide(policy: Policy, query: DialQuestion): Decision {
  * Like `decide`, for a node whose port is not yet known: allows the dial if any port would be allowed. It costs about
  * one decision, however many ports the policy lists.
  */
-export function decideSomePort(policy: Policy, query: Omit<DialQuestion, 'port'>): Decision {
+export function evaluatePolicyForAnyPort(policy: Policy, query: Omit<PolicyQuery, 'port'>): PolicyDecision {
   const principals = resolvePrincipals(policy, query.user, query.groups);
   const rules = findCandidateRules(policy, listSubjectKeys(principals), query.leaf).filter((rule) =>
     matchesUserAndLeaf(rule, principals, query),
@@ -46,14 +46,14 @@ export function decideSomePort(policy: Policy, query: Omit<DialQuestion, 'port'>
   const port = denied === 'every' ? undefined : firstPortOutside(allowed === 'every' ? TCP_PORTS : allowed, denied);
   // If no port is allowed, test an unlisted one, so that a deny rule is reported only if it covers every port.
   const listed = [denied, allowed].flatMap((ports) => (ports === 'every' ? [] : ports));
-  return decide(policy, { ...query, port: port ?? firstPortOutside(TCP_PORTS, listed) ?? 1 });
+  return evaluatePolicy(policy, { ...query, port: port ?? firstPortOutside(TCP_PORTS, listed) ?? 1 });
 }
 
 /**
  * Returns the SSH logins granted by all rules that allow the dial, the user's own name first. Empty if it is denied.
  */
-export function loginsFor(policy: Policy, query: DialQuestion): readonly string[] {
-  if (!decide(policy, query).allowed) return [];
+export function allowedSshLogins(policy: Policy, query: PolicyQuery): readonly string[] {
+  if (!evaluatePolicy(policy, query).allowed) return [];
   const logins = rulesFor(policy, query)
     .filter((rule) => rule.effect === 'allow')
     .flatMap((rule) => rule.logins ?? [OWN_NAME])
@@ -63,7 +63,7 @@ export function loginsFor(policy: Policy, query: DialQuestion): readonly string[
 }
 
 /** Returns the rules that match a dial. */
-function rulesFor(policy: Policy, query: DialQuestion): readonly Rule[] {
+function rulesFor(policy: Policy, query: PolicyQuery): readonly Rule[] {
   const principals = resolvePrincipals(policy, query.user, query.groups);
   return findCandidateRules(policy, listSubjectKeys(principals), query.leaf)
     .filter((rule) => matchesUserAndLeaf(rule, principals, query))
@@ -73,9 +73,9 @@ function rulesFor(policy: Policy, query: DialQuestion): readonly Rule[] {
 function buildDecision(
   policy: Policy,
   principals: Principals,
-  query: DialQuestion,
+  query: PolicyQuery,
   { denying, allowing, recording }: Readonly<Record<'denying' | 'allowing' | 'recording', Rule | undefined>>,
-): Decision {
+): PolicyDecision {
   if (denying !== undefined) {
     return {
       allowed: false,
@@ -107,14 +107,14 @@ function buildDecision(
   };
 }
 
-function matchesUserAndLeaf(rule: Rule, principals: Principals, { leaf }: Pick<DialQuestion, 'leaf'>): boolean {
+function matchesUserAndLeaf(rule: Rule, principals: Principals, { leaf }: Pick<PolicyQuery, 'leaf'>): boolean {
   return (
     rule.leaves.some((pattern) => matchesPattern(pattern, leaf)) &&
     rule.subjects.some((subject) => matchesSubject(subject, principals))
   );
 }
 
-function matchingTargets({ targets }: Rule, { node }: Pick<DialQuestion, 'node'>): readonly TargetPattern[] {
+function matchingTargets({ targets }: Rule, { node }: Pick<PolicyQuery, 'node'>): readonly TargetPattern[] {
   return targets.filter((target) => matchesPattern(target.node, node));
 }
 
@@ -126,7 +126,7 @@ function hasPort(port: number): (target: TargetPattern) => boolean {
 function collectPorts(
   rules: readonly Rule[],
   effect: Rule['effect'],
-  query: Pick<DialQuestion, 'node'>,
+  query: Pick<PolicyQuery, 'node'>,
 ): readonly PortSpec[] | 'every' {
   const ports = new Set<PortSpec>();
   for (const rule of rules) {
@@ -147,20 +147,20 @@ function firstByName(found: Rule | undefined, rule: Rule): Rule {
  * Whether the user may publish the target at a port or host name of the root cluster. A rule that allows the dial must
  * list that location. Targets that require recording, and the host names of apps, cannot be published.
  */
-export function mayPublish(policy: Policy, query: DialQuestion, at: number | string): boolean {
+export function mayPublish(policy: Policy, query: PolicyQuery, at: number | string): boolean {
   const isTaken = typeof at === 'string' && policy.apps?.has(at) === true;
-  return !isTaken && placesFor(policy, query).some((place) => isAt(place, at));
+  return !isTaken && allowedPublishLocations(policy, query).some((place) => matchesPublishLocation(place, at));
 }
 
 /** Returns the locations at which the user may publish the target. */
-export function placesFor(policy: Policy, query: DialQuestion): readonly Place[] {
-  const { allowed, recordedBy } = decide(policy, query);
+export function allowedPublishLocations(policy: Policy, query: PolicyQuery): readonly PublishLocation[] {
+  const { allowed, recordedBy } = evaluatePolicy(policy, query);
   if (!allowed || recordedBy !== undefined) return [];
   return rulesFor(policy, query).flatMap(({ effect, publish = [] }) => (effect === 'allow' ? publish : []));
 }
 
 /** Whether a port or host name matches a publish location. */
-export function isAt(place: Place, at: number | string): boolean {
+export function matchesPublishLocation(place: PublishLocation, at: number | string): boolean {
   if (typeof place === 'string') return typeof at === 'string' && matchesPattern(place, at);
   return typeof at === 'number' && place.from <= at && at <= place.to;
 }

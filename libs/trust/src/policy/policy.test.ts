@@ -1,12 +1,12 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import fc from 'fast-check';
-import { decide, decideSomePort } from './decide.ts';
-import { denialText, isOpenWay } from './reason.ts';
+import { evaluatePolicy, evaluatePolicyForAnyPort } from './decide.ts';
+import { formatDenial, permitsConnection } from './reason.ts';
 import { isAdmin, resolvePrincipals } from './principals.ts';
 import { matchesPattern } from './pattern.ts';
-import { sliceFor, withMembers } from './rule-index.ts';
-import type { DialQuestion, Policy, Rule, Subject } from './types.ts';
+import { slicePolicyForLeaf, mergeGroupMembers } from './rule-index.ts';
+import type { PolicyQuery, Policy, Rule, Subject } from './types.ts';
 import { policies, questions } from '../testing/arbitraries.ts';
 
 const EMPTY: Policy = { groups: new Map(), admins: [], rules: [], cutOpenConnections: true };
@@ -34,15 +34,15 @@ const VAULT: Rule = {
 };
 const POLICY: Policy = { ...EMPTY, groups: new Map([['dba', ['alice', 'bob']]]), rules: [DATABASES, VAULT] };
 
-const QUESTION: DialQuestion = { user: 'alice', groups: [], leaf: 'berlin', node: 'db-1', port: 5432 };
+const QUESTION: PolicyQuery = { user: 'alice', groups: [], leaf: 'berlin', node: 'db-1', port: 5432 };
 
-function reasonFor(changes: Partial<DialQuestion>, policy: Policy = POLICY): string {
-  return decide(policy, { ...QUESTION, ...changes }).reason;
+function reasonFor(changes: Partial<PolicyQuery>, policy: Policy = POLICY): string {
+  return evaluatePolicy(policy, { ...QUESTION, ...changes }).reason;
 }
 
 describe('reasons', () => {
   it('name the allow rule and the matching subject', () => {
-    assert.deepEqual(decide(POLICY, QUESTION), {
+    assert.deepEqual(evaluatePolicy(POLICY, QUESTION), {
       allowed: true,
       rule: 'databases',
       recordedBy: undefined,
@@ -57,7 +57,7 @@ describe('reasons', () => {
   it('name the deny rule and the allow rule that it overrides', () => {
     const open: Rule = { ...DATABASES, name: 'all', targets: [{ node: '*', ports: undefined }] };
     const policy = { ...POLICY, rules: [open, VAULT] };
-    assert.deepEqual(decide(policy, { ...QUESTION, node: 'vault' }), {
+    assert.deepEqual(evaluatePolicy(policy, { ...QUESTION, node: 'vault' }), {
       allowed: false,
       rule: 'never-the-vault',
       recordedBy: undefined,
@@ -100,21 +100,21 @@ describe('a record rule', () => {
   const policy = { ...POLICY, rules: [WATCHED, DATABASES] };
 
   it('permits only recorded sessions, and explains how to open one', () => {
-    const decision = decide(policy, QUESTION);
+    const decision = evaluatePolicy(policy, QUESTION);
     assert.deepEqual([decision.allowed, decision.recordedBy], [true, 'watched']);
-    assert.deepEqual([isOpenWay(decision, true), isOpenWay(decision, false)], [true, false]);
+    assert.deepEqual([permitsConnection(decision, true), permitsConnection(decision, false)], [true, false]);
     assert.match(
       decision.reason,
       /but rule watched requires a recorded session: use the web terminal, or ssh -t db-1\.berlin@HOST/,
     );
     assert.match(
-      denialText(decision, QUESTION),
+      formatDenial(decision, QUESTION),
       /rule watched .* use the web terminal, or ssh -t db-1\.berlin@HOST -p PORT,/,
     );
   });
 
   it('allows nothing', () => {
-    assert.equal(decide({ ...policy, rules: [WATCHED] }, QUESTION).allowed, false);
+    assert.equal(evaluatePolicy({ ...policy, rules: [WATCHED] }, QUESTION).allowed, false);
   });
 });
 
@@ -124,7 +124,7 @@ describe('a node whose port is not known yet', () => {
       fc.property(policies, questions, (policy, question) => {
         // All ports that these policies do not mention behave alike.
         const some = [22, 80, 443, 5432, 9].some((port) => naive(policy, { ...question, port }));
-        assert.equal(decideSomePort(policy, question).allowed, some);
+        assert.equal(evaluatePolicyForAnyPort(policy, question).allowed, some);
       }),
       { numRuns: 2_000 },
     );
@@ -140,15 +140,15 @@ describe('a node whose port is not known yet', () => {
       targets: [{ node: 'db-1', ports: ports.map((port) => 1 + index * 256 + port) }],
     }));
     const policy = { ...EMPTY, rules };
-    assert.equal(decideSomePort(policy, QUESTION).allowed, true);
+    assert.equal(evaluatePolicyForAnyPort(policy, QUESTION).allowed, true);
     const denied: Rule = { ...VAULT, name: 'all', targets: [{ node: '*', ports: undefined }] };
-    const decision = decideSomePort({ ...policy, rules: [...rules, denied] }, QUESTION);
+    const decision = evaluatePolicyForAnyPort({ ...policy, rules: [...rules, denied] }, QUESTION);
     assert.deepEqual([decision.allowed, decision.rule], [false, 'all']);
   });
 });
 
 /** A naive reference implementation of the policy semantics. */
-function naive(policy: Policy, question: DialQuestion): boolean {
+function naive(policy: Policy, question: PolicyQuery): boolean {
   const speaksOf = (subject: Subject): boolean => {
     if (subject.kind === 'everyone') return true;
     if (subject.kind === 'user') return subject.user === question.user;
@@ -178,7 +178,7 @@ describe('any policy', () => {
     let allowed = 0;
     fc.assert(
       fc.property(policies, questions, (policy, question) => {
-        const decision = decide(policy, question);
+        const decision = evaluatePolicy(policy, question);
         if (decision.allowed) allowed += 1;
         assert.equal(decision.allowed, naive(policy, question), decision.reason);
         assert.equal(decision.reason.includes('\n'), false);
@@ -194,7 +194,7 @@ describe('any policy', () => {
     );
     fc.assert(
       fc.property(shuffled, questions, ({ policy, rules }, question) => {
-        assert.deepEqual(decide({ ...policy, rules }, question), decide(policy, question));
+        assert.deepEqual(evaluatePolicy({ ...policy, rules }, question), evaluatePolicy(policy, question));
       }),
       RUNS,
     );
@@ -203,13 +203,13 @@ describe('any policy', () => {
   it('never loses a permission when an allow rule is added or a deny rule is removed', () => {
     fc.assert(
       fc.property(policies, policies, questions, (policy, other, question) => {
-        const before = decide(policy, question).allowed;
+        const before = evaluatePolicy(policy, question).allowed;
         const allows = other.rules.filter((rule) => rule.effect === 'allow');
         const more = allows.map((rule) => ({ ...rule, name: `x${rule.name}` }));
         const fewer = policy.rules.filter((rule) => rule.effect === 'allow');
         if (!before) return;
-        assert.equal(decide({ ...policy, rules: [...policy.rules, ...more] }, question).allowed, true);
-        assert.equal(decide({ ...policy, rules: fewer }, question).allowed, true);
+        assert.equal(evaluatePolicy({ ...policy, rules: [...policy.rules, ...more] }, question).allowed, true);
+        assert.equal(evaluatePolicy({ ...policy, rules: fewer }, question).allowed, true);
       }),
       RUNS,
     );
@@ -221,7 +221,7 @@ describe('any policy', () => {
         const denies = policy.rules.map((rule) => ({ ...rule, effect: 'allow' as const }));
         for (const rule of policy.rules.filter(({ effect }) => effect === 'deny')) {
           const alone = { ...policy, rules: denies.filter(({ name }) => name === rule.name) };
-          if (decide(alone, question).allowed) assert.equal(decide(policy, question).allowed, false);
+          if (evaluatePolicy(alone, question).allowed) assert.equal(evaluatePolicy(policy, question).allowed, false);
         }
       }),
       RUNS,
@@ -231,10 +231,10 @@ describe('any policy', () => {
   it('is decided for one leaf cluster by its slice, which denies elsewhere', () => {
     fc.assert(
       fc.property(policies, questions, (policy, question) => {
-        const { reason: _ofWhole, ...whole } = decide(policy, question);
-        const { reason: _ofSlice, ...own } = decide(sliceFor(policy, question.leaf), question);
+        const { reason: _ofWhole, ...whole } = evaluatePolicy(policy, question);
+        const { reason: _ofSlice, ...own } = evaluatePolicy(slicePolicyForLeaf(policy, question.leaf), question);
         assert.deepEqual(own, whole);
-        assert.equal(decide(sliceFor(policy, 'elsewhere'), question).allowed, false);
+        assert.equal(evaluatePolicy(slicePolicyForLeaf(policy, 'elsewhere'), question).allowed, false);
       }),
       RUNS,
     );
@@ -243,8 +243,8 @@ describe('any policy', () => {
   it('makes the same decisions after external groups are merged in', () => {
     fc.assert(
       fc.property(policies, questions, (policy, question) => {
-        const complete = withMembers(policy, new Map([[question.user, question.groups]]));
-        assert.deepEqual(decide(complete, { ...question, groups: [] }), decide(policy, question));
+        const complete = mergeGroupMembers(policy, new Map([[question.user, question.groups]]));
+        assert.deepEqual(evaluatePolicy(complete, { ...question, groups: [] }), evaluatePolicy(policy, question));
       }),
       RUNS,
     );

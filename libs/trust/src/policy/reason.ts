@@ -1,13 +1,13 @@
 import { matchesPattern } from './pattern.ts';
-import { addressOf, portName } from '@xylem/base';
+import { formatTarget, formatPort } from '@xylem/base';
 import { includesPort, formatPortSpec } from './ports.ts';
 import { matchesSubject } from './principals.ts';
 import type { Principals } from './principals.ts';
 import { subjectKey } from './rule-index.ts';
-import type { DialQuestion, Rule, TargetPattern, Decision } from './types.ts';
+import type { PolicyQuery, Rule, TargetPattern, PolicyDecision } from './types.ts';
 
 /** Describes how to open a recorded session. Root proxies accept SSH on the web UI's port. */
-function describeRecordedAccess({ node, leaf }: Pick<DialQuestion, 'node' | 'leaf'>): string {
+function describeRecordedAccess({ node, leaf }: Pick<PolicyQuery, 'node' | 'leaf'>): string {
   return `the web terminal, or ssh -t ${node}.${leaf}@HOST -p PORT, with the host and port of the web UI`;
 }
 
@@ -19,9 +19,9 @@ export function explainAllow(
   rule: Rule,
   recording: Rule | undefined,
   principals: Principals,
-  query: DialQuestion,
+  query: PolicyQuery,
 ): string {
-  const allowed = `rule ${rule.name} allows ${subjectText(rule, principals)} to reach ${addressOf(query)}`;
+  const allowed = `rule ${rule.name} allows ${subjectText(rule, principals)} to reach ${formatTarget(query)}`;
   if (recording === undefined) return allowed;
   return `${allowed}, but rule ${recording.name} requires a recorded session: use ${describeRecordedAccess(query)}`;
 }
@@ -31,16 +31,16 @@ export function explainDeny(
   rule: Rule,
   allowing: Rule | undefined,
   principals: Principals,
-  query: DialQuestion,
+  query: PolicyQuery,
 ): string {
-  const denied = `rule ${rule.name} denies ${subjectText(rule, principals)} access to ${addressOf(query)}`;
+  const denied = `rule ${rule.name} denies ${subjectText(rule, principals)} access to ${formatTarget(query)}`;
   return allowing === undefined ? denied : `${denied}; it overrides rule ${allowing.name}, which allows it`;
 }
 
 /** Explains a denial when no rule comes close to matching. */
-export function explainNoMatch(rules: readonly Rule[], principals: Principals, query: DialQuestion): string {
+export function explainNoMatch(rules: readonly Rule[], principals: Principals, query: PolicyQuery): string {
   if (!rules.some((rule) => rule.effect === 'allow')) return 'the policy has no allow rules, so all access is denied';
-  return `no rule allows ${formatUser(principals)} to reach ${addressOf(query)}`;
+  return `no rule allows ${formatUser(principals)} to reach ${formatTarget(query)}`;
 }
 
 /** A partial match of an allow rule. */
@@ -59,7 +59,7 @@ interface PartialMatch {
 export function explainClosestRule(
   rules: readonly Rule[],
   principals: Principals,
-  query: DialQuestion,
+  query: PolicyQuery,
 ): string | undefined {
   let nearest: PartialMatch | undefined;
   for (const rule of rules) {
@@ -72,7 +72,7 @@ export function explainClosestRule(
   return nearest === undefined ? undefined : formatPartialMatch(nearest, principals, query);
 }
 
-function scorePartialMatch(rule: Rule, principals: Principals, query: DialQuestion): PartialMatch | undefined {
+function scorePartialMatch(rule: Rule, principals: Principals, query: PolicyQuery): PartialMatch | undefined {
   const who = rule.subjects.some((subject) => matchesSubject(subject, principals));
   const leaf = rule.leaves.some((pattern) => matchesPattern(pattern, query.leaf));
   const targets = rule.targets.filter((target) => matchesPattern(target.node, query.node));
@@ -83,21 +83,21 @@ function scorePartialMatch(rule: Rule, principals: Principals, query: DialQuesti
   return { rule, who, leaf, node, score: (who ? 4 : 0) + (leaf ? 2 : 0) + (node ? 1 : 0) + (port ? 1 : 0) };
 }
 
-function formatPartialMatch(miss: PartialMatch, principals: Principals, query: DialQuestion): string {
+function formatPartialMatch(miss: PartialMatch, principals: Principals, query: PolicyQuery): string {
   const { rule } = miss;
   const allows = `rule ${rule.name} allows`;
   if (!miss.who) {
     const subjects = listed(rule.subjects.map(subjectKey));
-    return `${allows} ${addressOf(query)}, but only to ${subjects}, not to ${formatUser(principals)}`;
+    return `${allows} ${formatTarget(query)}, but only to ${subjects}, not to ${formatUser(principals)}`;
   }
   const who = subjectText(rule, principals);
   if (!miss.leaf) {
-    return `${allows} ${who} ${query.node}:${portName(query.port)}, but only in ${listed(rule.leaves)}, not in ${query.leaf}`;
+    return `${allows} ${who} ${query.node}:${formatPort(query.port)}, but only in ${listed(rule.leaves)}, not in ${query.leaf}`;
   }
   const onLeaf = `${allows} ${who} on ${query.leaf}, but only`;
   if (!miss.node) return `${onLeaf} ${listed(rule.targets.map(targetName))}, not ${query.node}`;
   const near = rule.targets.filter((target) => matchesPattern(target.node, query.node)).map(portsName);
-  return `${onLeaf} ${listed(near)}, not port ${portName(query.port)}`;
+  return `${onLeaf} ${listed(near)}, not port ${formatPort(query.port)}`;
 }
 
 /** Returns the rule's most specific subject that matches: the user, then a group, then everyone. */
@@ -133,7 +133,7 @@ function listed(items: readonly string[], separator = ', '): string {
  *
  * @param isRecorded Whether the connection is a shell session that a root proxy records.
  */
-export function isOpenWay({ allowed, recordedBy }: Decision, isRecorded: boolean): boolean {
+export function permitsConnection({ allowed, recordedBy }: PolicyDecision, isRecorded: boolean): boolean {
   return allowed && (isRecorded || recordedBy === undefined);
 }
 
@@ -141,12 +141,12 @@ export function isOpenWay({ allowed, recordedBy }: Decision, isRecorded: boolean
  * Returns the denial message for the user: the deny rule, if any, and the remedy. It reveals neither what others may
  * access nor whether the node exists. `Decision.reason` has those details, for administrators.
  */
-export function denialText(
-  { allowed, rule, recordedBy }: Decision,
-  query: Pick<DialQuestion, 'user' | 'leaf' | 'node' | 'port'>,
+export function formatDenial(
+  { allowed, rule, recordedBy }: PolicyDecision,
+  query: Pick<PolicyQuery, 'user' | 'leaf' | 'node' | 'port'>,
 ): string {
   const { user } = query;
-  const target = addressOf(query);
+  const target = formatTarget(query);
   if (allowed && recordedBy !== undefined)
     return `shells on ${target} are recorded (rule ${recordedBy} of the policy), and this connection cannot be recorded: use ${describeRecordedAccess(query)}`;
   if (rule !== undefined)

@@ -84,7 +84,7 @@ function append<Value>(lists: Map<string, Value[]>, key: string, value: Value): 
  * Returns the subset of a policy that a leaf cluster's agents need. It makes the same decisions for that leaf cluster,
  * denies everything else, and reveals neither other leaf clusters nor the administrators.
  */
-export function sliceFor(policy: Policy, leaf: string): Policy {
+export function slicePolicyForLeaf(policy: Policy, leaf: string): Policy {
   const rules = findLeafRules(policy, leaf).map((rule) => ({ ...rule, leaves: [leaf] }));
   const named = new Set<string>();
   for (const rule of rules) for (const subject of rule.subjects) if (subject.kind === 'group') named.add(subject.group);
@@ -97,7 +97,7 @@ export function sliceFor(policy: Policy, leaf: string): Policy {
  *
  * @param groupsByUser Memberships from the registry's user records.
  */
-export function withMembers(policy: Policy, groupsByUser: ReadonlyMap<string, readonly string[]>): Policy {
+export function mergeGroupMembers(policy: Policy, groupsByUser: ReadonlyMap<string, readonly string[]>): Policy {
   const groups = new Map<string, Set<string>>();
   for (const [group, members] of policy.groups) groups.set(group, new Set(members));
   for (const [user, memberships] of groupsByUser) {

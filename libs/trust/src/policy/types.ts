@@ -19,7 +19,7 @@ export interface TargetPattern {
 }
 
 /** Where a service may be published on the root cluster: a range of encoded ports, or a host name pattern. */
-export type Place = Pattern | { readonly from: number; readonly to: number };
+export type PublishLocation = Pattern | { readonly from: number; readonly to: number };
 
 export interface Rule {
   /** Unique in the policy; named in decisions, audit lines and messages. */
@@ -35,7 +35,7 @@ export interface Rule {
   /** Accounts that the subjects may log in to with an SSH certificate. Defaults to `{user}`, the user's own name. */
   readonly logins?: readonly string[];
   /** Where the subjects may publish the allowed targets. If absent, they may not publish. */
-  readonly publish?: readonly Place[];
+  readonly publish?: readonly PublishLocation[];
 }
 
 /** Who may dial what. Whatever no rule allows is denied. */
@@ -51,13 +51,13 @@ export interface Policy {
   readonly cutOpenConnections: boolean;
 }
 
-export interface DialQuestion extends Target {
+export interface PolicyQuery extends Target {
   readonly user: string;
   /** Groups from outside the policy: the registry's user records or single sign-on. */
   readonly groups: readonly string[];
 }
 
-export interface Decision {
+export interface PolicyDecision {
   readonly allowed: boolean;
   /** The rule that decided; undefined when none matched. */
   readonly rule: string | undefined;

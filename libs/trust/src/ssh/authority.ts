@@ -2,10 +2,10 @@ import { createPrivateKey, createPublicKey, randomBytes, sign } from 'node:crypt
 import type { KeyObject } from 'node:crypto';
 import * as z from 'zod';
 import { sshKeyFields, sshKeyLine, sshPublicKey, sshString } from './wire.ts';
-import { derivedKey, derivedSecret } from '../certificates/derived-key.ts';
+import { deriveP256Key, deriveSecret } from '../certificates/derived-key.ts';
 import { sendSignedRequest } from '../joining/enrolment.ts';
 import type { HttpProxyResolver } from '../joining/enrolment.ts';
-import { readIdentityFolder } from '../credentials/identity-directory.ts';
+import { readIdentityDirectory } from '../credentials/identity-directory.ts';
 
 /** The contents of an SSH user certificate. */
 export interface SshCertificateOptions {
@@ -28,7 +28,7 @@ const EXTENSIONS = ['X11-forwarding', 'agent-forwarding', 'port-forwarding', 'pt
 
 /** Derives the P-256 host key (SEC 1 PEM) that all root proxies present to plain SSH clients. */
 export function sshGatewayKey(secret: Uint8Array): string {
-  return derivedKey(secret, 'xylem-ssh-gateway').export({ type: 'sec1', format: 'pem' }).toString();
+  return deriveP256Key(secret, 'xylem-ssh-gateway').export({ type: 'sec1', format: 'pem' }).toString();
 }
 
 /**
@@ -41,7 +41,7 @@ export class SshNodeAuthority {
 
   /** @param node The node's full name, such as `web.berlin`. */
   constructor(secret: Uint8Array, node: string) {
-    const seed = derivedSecret(secret, `xylem-ssh-node ${node}`);
+    const seed = deriveSecret(secret, `xylem-ssh-node ${node}`);
     this.#key = createPrivateKey({ key: Buffer.concat([ED25519_HEADER, seed]), format: 'der', type: 'pkcs8' });
     this.#name = node;
   }
@@ -95,7 +95,7 @@ const responseSchema = z.object({
 });
 
 /** The registry's response to an SSH certificate request for one node. */
-export type SshLogin = z.output<typeof responseSchema>;
+export type SshCertificateResponse = z.output<typeof responseSchema>;
 
 /**
  * Requests an SSH certificate for the login key in `directory`. Rejects with an EnrolmentError, or with a KeyFileError
@@ -103,10 +103,10 @@ export type SshLogin = z.output<typeof responseSchema>;
  *
  * @param target The SSH server, such as `web.berlin:22`.
  */
-export async function askForSshCertificate(
+export async function requestSshCertificate(
   directory: string,
   target: string,
   proxyFor: HttpProxyResolver = () => undefined,
-): Promise<SshLogin> {
-  return sendSignedRequest(readIdentityFolder(directory), SSH_PATH, target, responseSchema, proxyFor);
+): Promise<SshCertificateResponse> {
+  return sendSignedRequest(readIdentityDirectory(directory), SSH_PATH, target, responseSchema, proxyFor);
 }

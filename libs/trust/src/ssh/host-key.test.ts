@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { CertificateIssuer } from '../certificates/issuer.ts';
-import { makeRoot } from '../certificates/root.ts';
+import { createRootCa } from '../certificates/root.ts';
 import type { Identity } from '../certificates/identity.ts';
 import { signHostKey, verifyHostKey } from './host-key.ts';
 
@@ -10,7 +10,7 @@ const KEY = Buffer.from('\0\0\0\x0bssh-ed25519', 'latin1');
 const DIAL = { leaf: 'berlin', node: 'web', port: 22, nonce: Buffer.alloc(16, 1) };
 
 test('A37: a host key is valid only if an agent of that leaf cluster signed it for this dial', async () => {
-  const authority = new CertificateIssuer({ domain: DOMAIN, root: await makeRoot(DOMAIN) });
+  const authority = new CertificateIssuer({ domain: DOMAIN, root: await createRootCa(DOMAIN) });
   const said = async (identity: Identity, dial = DIAL): Promise<Buffer> => {
     const { ca, cert, key } = await authority.issue(identity, 3_600_000);
     return signHostKey({ ca, cert, key: key.reveal() }, KEY, dial).subarray(4);

@@ -1,7 +1,7 @@
 import { createPrivateKey, sign, verify } from 'node:crypto';
 import type { Target } from '@xylem/base';
 import { carry } from '@xylem/wire';
-import { derOfPem } from '../certificates/pem.ts';
+import { pemToDer } from '../certificates/pem.ts';
 import type { TlsMaterial } from '../credentials/tls-material.ts';
 import { verifyCertificate } from '../certificates/verified-certificate.ts';
 
@@ -19,7 +19,7 @@ export interface AttestedDial extends Target {
 export function signHostKey(own: TlsMaterial, key: Uint8Array, dial: AttestedDial): Buffer {
   const message = carry.SshHostKey.encode({
     key: Buffer.from(key),
-    certificate: { certificates: [...derOfPem(own.cert)] },
+    certificate: { certificates: [...pemToDer(own.cert)] },
     signature: sign('sha256', signedText(key, dial), createPrivateKey(own.key)),
   }).finish();
   const length = Buffer.alloc(4);

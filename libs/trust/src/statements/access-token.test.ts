@@ -3,13 +3,13 @@ import { describe, it } from 'node:test';
 import { StatementSigner } from './signer.ts';
 import { StatementVerifier } from './verifier.ts';
 import { CertificateIssuer } from '../certificates/issuer.ts';
-import { makeRoot } from '../certificates/root.ts';
+import { createRootCa } from '../certificates/root.ts';
 
 const DOMAIN = 'xylem.internal';
 const HOUR_MS = 3_600_000;
 const TOKEN = { user: 'alice@example.com', domain: DOMAIN, login: '0123456789abcdef' };
 
-const authority = new CertificateIssuer({ domain: DOMAIN, root: await makeRoot(DOMAIN) });
+const authority = new CertificateIssuer({ domain: DOMAIN, root: await createRootCa(DOMAIN) });
 
 function verifierAt(nowMs: number): StatementVerifier {
   return new StatementVerifier({ domain: DOMAIN, trust: () => authority.ca, now: () => nowMs });

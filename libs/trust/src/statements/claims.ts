@@ -6,7 +6,7 @@ import { isName } from '@xylem/base';
 import { canonicalPolicy } from '../policy-file/canonical.ts';
 import { readCanonicalPolicy } from '../policy-file/read-policy.ts';
 import { POLICY_LIMITS } from '../policy-file/schema.ts';
-import type { AccessToken, LeafPolicy, MembershipStatement, Session } from './types.ts';
+import type { AccessToken, LeafPolicy, MembershipStatement, SessionStatement } from './types.ts';
 
 /** The issue and expiry times of a statement, in Unix seconds (RFC 7519, 4.1). */
 export interface StatementTimes {
@@ -122,7 +122,7 @@ const sessionClaims = z
       loginAtMs: claims.auth_time * MS_PER_SECOND,
       key: Buffer.from(claims.key, 'base64'),
       ...(claims.only === undefined ? {} : { only: claims.only }),
-    } satisfies Session,
+    } satisfies SessionStatement,
   }));
 
 /** Schemas that parse JWT claims into statement content. Any missing, malformed or unknown claim is an error. */
@@ -146,7 +146,7 @@ export const CLAIM_ENCODERS = {
     policy: deflateRawSync(canonicalPolicy(policy)).toString('base64'),
     revoked: [...revoked],
   }),
-  session: ({ user, proxy, login, loginAtMs, key, only }: Session) => ({
+  session: ({ user, proxy, login, loginAtMs, key, only }: SessionStatement) => ({
     sub: `user/${user}`,
     aud: `proxy/${proxy}`,
     jti: login,

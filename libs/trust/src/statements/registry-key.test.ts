@@ -2,9 +2,9 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { Identity } from '../certificates/identity.ts';
 import { CertificateIssuer } from '../certificates/issuer.ts';
-import { makeRoot } from '../certificates/root.ts';
+import { createRootCa } from '../certificates/root.ts';
 import { membershipDigest } from './digest.ts';
-import { registryKeyOf } from './registry-key.ts';
+import { loadRegistrySigningKey } from './registry-key.ts';
 import type { StatementKey } from './registry-key.ts';
 import { StatementSigner } from './signer.ts';
 import { StatementVerifier } from './verifier.ts';
@@ -13,11 +13,11 @@ import type { VerifierOptions } from './verifier.ts';
 const DOMAIN = 'xylem.internal';
 const HOUR_MS = 3_600_000;
 const REGISTRY: Identity = { kind: 'registry', registry: 'r1' };
-const ca = new CertificateIssuer({ domain: DOMAIN, root: await makeRoot(DOMAIN) });
+const ca = new CertificateIssuer({ domain: DOMAIN, root: await createRootCa(DOMAIN) });
 
 async function keyOf(identity: Identity, issuer = ca): Promise<StatementKey> {
   const issued = await issuer.issue(identity, HOUR_MS);
-  return registryKeyOf({ ...issued, key: issued.key.reveal() });
+  return loadRegistrySigningKey({ ...issued, key: issued.key.reveal() });
 }
 
 async function verdictOn(key: StatementKey, options: Partial<VerifierOptions> = {}): Promise<string> {
@@ -44,7 +44,7 @@ test('no other identity can sign statements', async () => {
 });
 
 test('the registry certificate must be trusted, unexpired and match the signing key', async () => {
-  const otherCa = new CertificateIssuer({ domain: DOMAIN, root: await makeRoot(DOMAIN) });
+  const otherCa = new CertificateIssuer({ domain: DOMAIN, root: await createRootCa(DOMAIN) });
   const [key, otherKey] = [await keyOf(REGISTRY), await keyOf(REGISTRY, otherCa)];
   assert.match(await verdictOn(otherKey), /^invalid signer/);
   assert.match(await verdictOn(key, { now: () => Date.now() + 2 * HOUR_MS }), /^invalid signer.*expired/);

@@ -1,6 +1,6 @@
 import { createPrivateKey } from 'node:crypto';
 import type { KeyObject } from 'node:crypto';
-import { derOfPem } from '../certificates/pem.ts';
+import { pemToDer } from '../certificates/pem.ts';
 import { verifyCertificate } from '../certificates/verified-certificate.ts';
 import type { TlsMaterial } from '../credentials/tls-material.ts';
 
@@ -15,8 +15,8 @@ export interface StatementKey {
 }
 
 /** The statement key of a registry with this certificate. */
-export function registryKeyOf({ cert, key }: TlsMaterial): StatementKey {
-  return { signingKey: createPrivateKey(key), x5c: [derOfPem(cert)[0]?.toString('base64') ?? ''] };
+export function loadRegistrySigningKey({ cert, key }: TlsMaterial): StatementKey {
+  return { signingKey: createPrivateKey(key), x5c: [pemToDer(cert)[0]?.toString('base64') ?? ''] };
 }
 
 /** The public key in `x5c` if it is a valid registry certificate of the domain, otherwise the reason why not. */

@@ -2,9 +2,9 @@ import assert from 'node:assert/strict';
 import { createPublicKey, generateKeyPairSync } from 'node:crypto';
 import { test } from 'node:test';
 import fc from 'fast-check';
-import { askForDial, isSignedDial, signDial, unsignedDial } from './signed-dial.ts';
+import { createSignedDialRequest, verifyDialSignature, signDial, unsignedDial } from './signed-dial.ts';
 import { CertificateIssuer } from '../certificates/issuer.ts';
-import { makeRoot } from '../certificates/root.ts';
+import { createRootCa } from '../certificates/root.ts';
 
 const DOMAIN = 'xylem.internal';
 const HOUR_MS = 3_600_000;
@@ -13,9 +13,9 @@ const { privateKey, publicKey } = generateKeyPairSync('ec', { namedCurve: 'P-256
 
 test('a dial signature is valid only for its user, root proxy, node and port', () => {
   const signature = signDial(privateKey, unsignedDial('p1', 80), DIAL);
-  assert.equal(isSignedDial(signature, publicKey, DIAL), true);
+  assert.equal(verifyDialSignature(signature, publicKey, DIAL), true);
   for (const changes of [{ user: 'bob' }, { leaf: 'tokyo' }, { node: 'db' }, { port: 443 }]) {
-    assert.equal(isSignedDial(signature, publicKey, { ...DIAL, ...changes }), false, JSON.stringify(changes));
+    assert.equal(verifyDialSignature(signature, publicKey, { ...DIAL, ...changes }), false, JSON.stringify(changes));
   }
   const others = [
     { entry: 'p2' },
@@ -26,15 +26,19 @@ test('a dial signature is valid only for its user, root proxy, node and port', (
     { signature: Buffer.alloc(0) },
   ];
   for (const changes of others) {
-    assert.equal(isSignedDial({ ...signature, ...changes }, publicKey, DIAL), false, Object.keys(changes).join());
+    assert.equal(
+      verifyDialSignature({ ...signature, ...changes }, publicKey, DIAL),
+      false,
+      Object.keys(changes).join(),
+    );
   }
   const { publicKey: stranger } = generateKeyPairSync('ec', { namedCurve: 'P-256' });
-  assert.equal(isSignedDial(signature, stranger, DIAL), false);
+  assert.equal(verifyDialSignature(signature, stranger, DIAL), false);
 });
 
 test('a signature without a port is valid for the only port of the node', () => {
   const signature = signDial(privateKey, unsignedDial('p1', 0), DIAL);
-  assert.equal(isSignedDial(signature, publicKey, DIAL), true);
+  assert.equal(verifyDialSignature(signature, publicKey, DIAL), true);
 });
 
 test('arbitrary signature bytes are rejected without throwing', () => {
@@ -46,18 +50,18 @@ test('arbitrary signature bytes are rejected without throwing', () => {
     nonce: fc.constant(Buffer.alloc(16)),
     signature: bytes,
   });
-  fc.assert(fc.property(shown, (signature) => !isSignedDial(signature, publicKey, DIAL)));
+  fc.assert(fc.property(shown, (signature) => !verifyDialSignature(signature, publicKey, DIAL)));
 });
 
 test('only a user certificate can sign dials', async () => {
-  const authority = new CertificateIssuer({ domain: DOMAIN, root: await makeRoot(DOMAIN) });
+  const authority = new CertificateIssuer({ domain: DOMAIN, root: await createRootCa(DOMAIN) });
   const alice = await authority.issue({ kind: 'user', user: 'alice' }, HOUR_MS);
-  const asked = askForDial({ ...alice, key: alice.key.reveal() }, DOMAIN, 'p1', DIAL);
+  const asked = createSignedDialRequest({ ...alice, key: alice.key.reveal() }, DOMAIN, 'p1', DIAL);
   assert.ok(typeof asked !== 'string' && asked.signature !== undefined);
   assert.equal(asked.who?.$case, 'certificate');
-  assert.equal(isSignedDial(asked.signature, createPublicKey(alice.cert), DIAL), true);
+  assert.equal(verifyDialSignature(asked.signature, createPublicKey(alice.cert), DIAL), true);
   const proxy = await authority.issue({ kind: 'proxy', proxy: 'p1' }, HOUR_MS);
-  const refused = askForDial({ ...proxy, key: proxy.key.reveal() }, DOMAIN, 'p1', DIAL);
+  const refused = createSignedDialRequest({ ...proxy, key: proxy.key.reveal() }, DOMAIN, 'p1', DIAL);
   assert.ok(typeof refused === 'string');
   assert.match(refused, /expected a user certificate/);
 });

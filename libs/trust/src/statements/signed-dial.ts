@@ -3,22 +3,22 @@ import type { KeyObject } from 'node:crypto';
 import type { Target } from '@xylem/base';
 import type { carry } from '@xylem/wire';
 import { parseIdentity } from '../certificates/identity.ts';
-import { derOfPem } from '../certificates/pem.ts';
+import { pemToDer } from '../certificates/pem.ts';
 import type { TlsMaterial } from '../credentials/tls-material.ts';
-import { readOwnUris } from '../certificates/verified-certificate.ts';
+import { readUriSansFromPem } from '../certificates/verified-certificate.ts';
 
 /** Identifies a resume attempt: the nonce of the connection's original dial, and the attempt number. */
 type ResumedDial = Pick<carry.Resume, 'connection' | 'attempt'>;
 
 /** A dial that a user requests. */
-export interface WantedDial extends Target {
+export interface SignedDialFields extends Target {
   readonly user: string;
   /** Set if the dial resumes an existing connection. */
   readonly resumes?: ResumedDial | undefined;
 }
 
 /** How long a dial signature is valid. Verifiers also allow CLOCK_TOLERANCE_MS of skew in each direction. */
-export const SIGNED_DIAL_MS = 30_000;
+export const DIAL_SIGNATURE_TTL_MS = 30_000;
 const NONCE_BYTES = 16;
 
 /** The empty signature, used when a root proxy dials over its own lane with its own session. */
@@ -42,7 +42,7 @@ export function isUnsigned({ signature }: carry.DialSignature): boolean {
  *
  * @param key The P-256 key of the user's certificate or session.
  */
-export function signDial(key: KeyObject, unsigned: carry.DialSignature, dial: WantedDial): carry.DialSignature {
+export function signDial(key: KeyObject, unsigned: carry.DialSignature, dial: SignedDialFields): carry.DialSignature {
   return { ...unsigned, signature: sign('sha256', signedText(unsigned, dial), key) };
 }
 
@@ -51,7 +51,7 @@ export function signDial(key: KeyObject, unsigned: carry.DialSignature, dial: Wa
  *
  * @param dial The resolved dial. A signature with port 0 is valid for the node's only port.
  */
-export function isSignedDial(signature: carry.DialSignature, key: KeyObject, dial: WantedDial): boolean {
+export function verifyDialSignature(signature: carry.DialSignature, key: KeyObject, dial: SignedDialFields): boolean {
   if (signature.nonce.length !== NONCE_BYTES) return false;
   if (signature.port !== 0 && signature.port !== dial.port) return false;
   return verify('sha256', signedText(signature, dial), key, signature.signature);
@@ -60,7 +60,7 @@ export function isSignedDial(signature: carry.DialSignature, key: KeyObject, dia
 /** Builds the signed bytes (docs/reference/protocol.md). Names contain no newlines, so fields cannot collide. */
 function signedText(
   { entry, port, signedAtMs, nonce }: Omit<carry.DialSignature, 'signature'>,
-  { user, leaf, node, resumes }: WantedDial,
+  { user, leaf, node, resumes }: SignedDialFields,
 ): Buffer {
   const lines = ['xylem-dial-1', user, entry, leaf, node, port, signedAtMs, nonce.toString('hex')];
   if (resumes !== undefined) lines.push(resumes.connection.toString('hex'), resumes.attempt);
@@ -82,11 +82,11 @@ const signers = new WeakMap<TlsMaterial, Signer>();
  * Builds the certificates and signature that a client sends with a dial. Returns a one-line error message if the
  * certificate cannot sign dials.
  */
-export function askForDial(
+export function createSignedDialRequest(
   own: TlsMaterial,
   domain: string,
   entry: string,
-  target: Omit<WantedDial, 'user'>,
+  target: Omit<SignedDialFields, 'user'>,
 ): carry.UserRequest | string {
   const known = signers.get(own);
   const signer = known?.domain === domain ? known : readSigner(own, domain);
@@ -101,11 +101,11 @@ export function askForDial(
 
 /** Parses a user's credentials. Returns an error message if they are not a user's. */
 function readSigner(own: TlsMaterial, domain: string): Signer | string {
-  const uris = readOwnUris(own.cert);
+  const uris = readUriSansFromPem(own.cert);
   const identity = 'kind' in uris ? uris : parseIdentity(uris, domain);
   if (identity.kind === 'problem') return identity.detail;
   if (identity.kind !== 'user') return `expected a user certificate, but its identity type is ${identity.kind}`;
   const key = createPrivateKey(own.key);
   if (key.asymmetricKeyDetails?.namedCurve !== 'prime256v1') return "the certificate's key is not ECDSA P-256";
-  return { domain, user: identity.user, key, certificates: [...derOfPem(own.cert)] };
+  return { domain, user: identity.user, key, certificates: [...pemToDer(own.cert)] };
 }

@@ -9,7 +9,7 @@ import {
   MAX_STATEMENT_CHARACTERS,
   STATEMENT_TYPE,
 } from './types.ts';
-import type { AccessToken, LeafPolicy, MembershipStatement, Session, StatementKind } from './types.ts';
+import type { AccessToken, LeafPolicy, MembershipStatement, SessionStatement, StatementKind } from './types.ts';
 
 export interface SignerOptions {
   /** Returns the current signing key, which changes when the root is rotated. */
@@ -40,7 +40,7 @@ export class StatementSigner {
   }
 
   /** @param lifetimeMs At most 15 minutes. */
-  session(session: Session, lifetimeMs: number): string {
+  session(session: SessionStatement, lifetimeMs: number): string {
     return this.#sign('session', CLAIM_ENCODERS.session(session), checkLifetime(lifetimeMs, MAX_SESSION_LIFETIME_MS));
   }
 

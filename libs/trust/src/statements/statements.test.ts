@@ -4,15 +4,15 @@ import { before, describe, it } from 'node:test';
 import type { Policy } from '../policy/types.ts';
 import { CompactSign } from 'jose';
 import { CertificateIssuer } from '../certificates/issuer.ts';
-import { makeRoot } from '../certificates/root.ts';
+import { createRootCa } from '../certificates/root.ts';
 import { membershipDigest } from './digest.ts';
 import { StatementError, StatementSigner } from './signer.ts';
 import { StatementVerifier } from './verifier.ts';
-import type { LeafPolicy, Session } from './types.ts';
+import type { LeafPolicy, SessionStatement } from './types.ts';
 
 const DOMAIN = 'xylem.internal';
 const HOUR_MS = 3_600_000;
-const SESSION: Session = {
+const SESSION: SessionStatement = {
   user: 'alice',
   proxy: 'p1',
   login: '0123456789abcdef',
@@ -63,7 +63,7 @@ async function forged(header: Record<string, unknown>, claims: unknown, key = au
 }
 
 before(async () => {
-  authority = new CertificateIssuer({ domain: DOMAIN, root: await makeRoot(DOMAIN) });
+  authority = new CertificateIssuer({ domain: DOMAIN, root: await createRootCa(DOMAIN) });
   nowMs = Date.now();
   trust = authority.ca;
 });
@@ -111,7 +111,7 @@ describe('a statement is rejected', () => {
   });
 
   it('when no trusted root signed it', async () => {
-    const other = new CertificateIssuer({ domain: DOMAIN, root: await makeRoot(DOMAIN) });
+    const other = new CertificateIssuer({ domain: DOMAIN, root: await createRootCa(DOMAIN) });
     assert.match(await refusalOf(signerOf(other).session(SESSION, 30_000)), /not signed by a trusted root CA/);
     const { privateKey } = generateKeyPairSync('ec', { namedCurve: 'P-256' });
     assert.match(await refusalOf(await forged({}, {}, privateKey)), /not signed by a trusted root CA/);
@@ -121,7 +121,7 @@ describe('a statement is rejected', () => {
     const text = signerOf(authority).membership({ revision: 2n, sha256: membershipDigest('') }, HOUR_MS);
     const using = verifier();
     assert.equal((await using.membership(text)).kind, 'verified');
-    trust = new CertificateIssuer({ domain: DOMAIN, root: await makeRoot(DOMAIN) }).ca;
+    trust = new CertificateIssuer({ domain: DOMAIN, root: await createRootCa(DOMAIN) }).ca;
     assert.equal((await using.membership(text)).kind, 'refused');
     trust = authority.ca;
     assert.equal((await using.membership(text)).kind, 'verified');
@@ -218,6 +218,6 @@ it('a signer refuses to create a statement that verifiers would reject', async (
 it('a signer switches to the next root', async () => {
   let current = authority;
   const signer = new StatementSigner({ issuer: () => current, now });
-  current = new CertificateIssuer({ domain: DOMAIN, root: await makeRoot(DOMAIN) });
+  current = new CertificateIssuer({ domain: DOMAIN, root: await createRootCa(DOMAIN) });
   assert.match(await refusalOf(signer.session(SESSION, 30_000)), /not signed by a trusted root CA/);
 });

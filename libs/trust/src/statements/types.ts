@@ -63,7 +63,7 @@ export interface AccessToken {
 }
 
 /** Authorizes a root proxy to sign dials with its own key on behalf of a connected user who cannot sign. */
-export interface Session {
+export interface SessionStatement {
   readonly user: string;
   readonly proxy: string;
   /** Login ID of the access token that the user presented. */

@@ -9,7 +9,7 @@ interface CacheEntry {
 }
 
 /** Caches certificate verification, which takes about a millisecond per certificate. */
-export class VerifiedCertificates {
+export class VerifiedCertificateCache {
   readonly #purpose: CertificatePurpose;
   readonly #known: BoundedMap<string, CacheEntry>;
 

@@ -18,7 +18,7 @@ import type {
   LeafPolicy,
   MembershipStatement,
   RefusedStatement,
-  Session,
+  SessionStatement,
   StatementKind,
   VerifiedStatement,
 } from './types.ts';
@@ -71,7 +71,7 @@ const BAD_HEADER = 'its header is not exactly alg ES256 and typ';
  */
 export class StatementVerifier {
   readonly #options: VerifierOptions;
-  readonly #session: Kind<Session> = {
+  readonly #session: Kind<SessionStatement> = {
     name: 'session',
     maxLifetimeMs: MAX_SESSION_LIFETIME_MS,
     parse: (claims) => CLAIM_SCHEMAS.session.safeParse(claims).data,
@@ -101,7 +101,7 @@ export class StatementVerifier {
     this.#options = options;
   }
 
-  session(text: string): Promise<VerifiedStatement<Session> | RefusedStatement> {
+  session(text: string): Promise<VerifiedStatement<SessionStatement> | RefusedStatement> {
     return this.#verify(this.#session, text);
   }
 

@@ -1,5 +1,5 @@
 import fc from 'fast-check';
-import type { DialQuestion, Policy, Rule, Subject, TargetPattern } from '../policy/types.ts';
+import type { PolicyQuery, Policy, Rule, Subject, TargetPattern } from '../policy/types.ts';
 
 // Use few names, so that generated rules often match generated queries.
 const user = fc.constantFrom('alice', 'bob', 'carol');
@@ -35,7 +35,7 @@ export const policies: fc.Arbitrary<Policy> = fc.record({
 });
 
 /** Generates dial queries that use the same names as the policies. */
-export const questions: fc.Arbitrary<DialQuestion> = fc.record({
+export const questions: fc.Arbitrary<PolicyQuery> = fc.record({
   user,
   groups: fc.uniqueArray(group, { maxLength: 2 }),
   leaf,

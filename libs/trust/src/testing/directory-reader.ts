@@ -1,5 +1,5 @@
-import { messageOf } from '@xylem/base';
-import { readIdentityFolder } from '../credentials/identity-directory.ts';
+import { errorMessage } from '@xylem/base';
+import { readIdentityDirectory } from '../credentials/identity-directory.ts';
 import { fileTlsSource } from '../credentials/tls-source.ts';
 import { join } from 'node:path';
 
@@ -12,11 +12,11 @@ let reads = 0;
 
 function read(): void {
   try {
-    generations.add(readIdentityFolder(directory).facts.generation);
+    generations.add(readIdentityDirectory(directory).facts.generation);
     fileTlsSource(files).close();
     reads += 1;
   } catch (error) {
-    problems.push(messageOf(error));
+    problems.push(errorMessage(error));
   }
 }
 

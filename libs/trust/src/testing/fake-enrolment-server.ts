@@ -3,16 +3,16 @@ import type { IncomingMessage, Server } from 'node:http';
 import { text } from 'node:stream/consumers';
 import * as z from 'zod';
 import { CertificateIssuer } from '../certificates/issuer.ts';
-import { makeRoot } from '../certificates/root.ts';
-import { requestedKeyFingerprint } from '../certificates/keys.ts';
+import { createRootCa } from '../certificates/root.ts';
+import { csrKeyFingerprint } from '../certificates/keys.ts';
 import type { EnrolmentAddress } from '../credentials/identity-directory.ts';
 import { identityUri } from '../certificates/identity.ts';
 import type { Identity } from '../certificates/identity.ts';
-import { makeJoinToken, pinOf } from '../joining/join-token.ts';
+import { generateJoinToken, computeRootPin } from '../joining/join-token.ts';
 import type { JoinToken } from '../joining/join-token.ts';
-import { derOfPem } from '../certificates/pem.ts';
+import { pemToDer } from '../certificates/pem.ts';
 import { verifySignedRequest } from '../joining/signed-request.ts';
-import type { ShownCertificate } from '../joining/signed-request.ts';
+import type { PresentedCertificate } from '../joining/signed-request.ts';
 
 export const DOMAIN = 'xylem.internal';
 
@@ -68,7 +68,7 @@ export class FakeEnrolmentServer {
     as = { kind: 'registry', registry: 'r1' },
     authority,
   }: Options = {}): Promise<FakeEnrolmentServer> {
-    const made = authority ?? new CertificateIssuer({ domain: DOMAIN, root: await makeRoot(DOMAIN) });
+    const made = authority ?? new CertificateIssuer({ domain: DOMAIN, root: await createRootCa(DOMAIN) });
     const own = await made.issue(as, 3_600_000);
     const server = createServer(
       {
@@ -97,7 +97,7 @@ export class FakeEnrolmentServer {
   }
 
   token(): JoinToken {
-    return makeJoinToken(derOfPem(this.authority.ca).map((der) => pinOf(der)));
+    return generateJoinToken(pemToDer(this.authority.ca).map((der) => computeRootPin(der)));
   }
 
   close(): void {
@@ -110,7 +110,7 @@ export class FakeEnrolmentServer {
     const shown = this.#shown(request.url ?? '', asked);
     const client = shown === undefined ? '' : identityUri(shown.identity, DOMAIN);
     const shownKey = shown?.key ?? '';
-    const requestedKey = await requestedKeyFingerprint(asked.request);
+    const requestedKey = await csrKeyFingerprint(asked.request);
     this.seen.push({ path: request.url ?? '', body: asked, client, shownKey, requestedKey });
     const granted = await this.#grant(asked, client);
     return this.reply?.(granted) ?? { status: 200, json: granted };
@@ -119,7 +119,7 @@ export class FakeEnrolmentServer {
   #shown(
     path: string,
     { certificate = '', request, signature = '' }: ReceivedEnrolmentRequest['body'],
-  ): ShownCertificate | undefined {
+  ): PresentedCertificate | undefined {
     const shown = verifySignedRequest(path, { certificate, request, signature }, this.authority.ca, DOMAIN);
     return shown.kind === 'verified' ? shown : undefined;
   }

@@ -1,6 +1,6 @@
 import { decodeIdentity, decodeRevocation, decodeToken } from '../authority/records.ts';
 import { identityKey, revocationKey, tokenKey } from '../authority/store-keys.ts';
-import type { Plan, Read } from '../authority/records.ts';
+import type { TransactionPlan, VersionedRecord } from '../authority/records.ts';
 import type { IdentityRecord, RevocationRecord, TokenRecord } from '../authority/types.ts';
 
 /** A minimal in-memory store with revisions and atomic transactions. */
@@ -8,11 +8,11 @@ export class FakeRecordStore {
   readonly #kvs = new Map<string, { readonly value: string; readonly modRevision: bigint; readonly lease: bigint }>();
   #revision = 1n;
 
-  token(hash: string): Read<TokenRecord> {
+  token(hash: string): VersionedRecord<TokenRecord> {
     return this.#read(tokenKey(hash), decodeToken);
   }
 
-  identity(name: string): Read<IdentityRecord> {
+  identity(name: string): VersionedRecord<IdentityRecord> {
     return this.#read(identityKey(name), decodeIdentity);
   }
 
@@ -21,7 +21,7 @@ export class FakeRecordStore {
   }
 
   /** Applies a transaction. Returns whether its comparisons held. */
-  commit(plan: Plan): boolean {
+  commit(plan: TransactionPlan): boolean {
     const holds = plan.compares.every(
       ({ key, modRevision }) => (this.#kvs.get(key)?.modRevision ?? 0n) === modRevision,
     );
@@ -50,7 +50,7 @@ export class FakeRecordStore {
     };
   }
 
-  #read<R>(key: string, decode: (text: string) => R | undefined): Read<R> {
+  #read<R>(key: string, decode: (text: string) => R | undefined): VersionedRecord<R> {
     const kv = this.#kvs.get(key);
     if (kv === undefined) return { key, record: undefined, modRevision: 0n, lease: 0n };
     return { key, record: decode(kv.value), modRevision: kv.modRevision, lease: kv.lease };

@@ -1,9 +1,9 @@
 import { renewIdentity } from '../joining/enrolment.ts';
-import { readIdentityFolder } from '../credentials/identity-directory.ts';
+import { readIdentityDirectory } from '../credentials/identity-directory.ts';
 
 /** Child process that renews the identity in a directory once per message and reports the outcome. */
 const [, , directory = ''] = process.argv;
-const { enrol } = readIdentityFolder(directory).facts;
+const { enrol } = readIdentityDirectory(directory).facts;
 process.on('message', () => {
   void renewIdentity(directory, enrol).then(
     () => process.send?.('renewed'),

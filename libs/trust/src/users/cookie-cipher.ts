@@ -10,7 +10,7 @@ const MAX_BYTES = 8_192;
 /**
  * Encrypts and authenticates cookie values with AES-256-GCM. A value can be decrypted only for its original purpose.
  */
-export class Seal {
+export class CookieCipher {
   readonly #key: Uint8Array;
 
   /** @param key 32 bytes. */
@@ -19,7 +19,7 @@ export class Seal {
   }
 
   /** Compresses and encrypts text as base64url. Compression matters because browsers drop cookies over 4 KB. */
-  close(text: string, purpose: string): string {
+  encrypt(text: string, purpose: string): string {
     const nonce = randomBytes(NONCE_BYTES);
     const cipher = createCipheriv(CIPHER, this.#key, nonce).setAAD(Buffer.from(purpose));
     const ciphertext = Buffer.concat([cipher.update(deflateRawSync(text)), cipher.final()]);
@@ -27,7 +27,7 @@ export class Seal {
   }
 
   /** Decrypts a value. Returns undefined if it was altered, or encrypted with another key or purpose. */
-  open(sealed: string, purpose: string): string | undefined {
+  decrypt(sealed: string, purpose: string): string | undefined {
     const bytes = Buffer.from(sealed, 'base64url');
     if (bytes.length <= NONCE_BYTES + TAG_BYTES) return undefined;
     const tagEnd = NONCE_BYTES + TAG_BYTES;

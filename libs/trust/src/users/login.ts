@@ -2,12 +2,12 @@ import { createHash, randomBytes } from 'node:crypto';
 import { rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { certificateFingerprint, keyFingerprint } from '../certificates/keys.ts';
-import { derivePublicKey, requestFor } from '../certificates/keys.ts';
+import { derivePublicKey, createCsr } from '../certificates/keys.ts';
 import type { KeyWithCsr } from '../certificates/keys.ts';
 import { connectVerified, fetchRoot } from '../joining/enrolment-connection.ts';
 import { EnrolmentError } from '../joining/enrolment-error.ts';
 import { ENROLMENT_RESPONSE_SCHEMAS, sendEnrolmentRequest } from '../joining/enrolment-exchange.ts';
-import type { LoginResponseBody, WaysIn } from '../joining/enrolment-exchange.ts';
+import type { LoginResponseBody, LoginMethods } from '../joining/enrolment-exchange.ts';
 import {
   sendSignedRequest,
   verifyIssuedCertificate,
@@ -16,15 +16,15 @@ import {
 } from '../joining/enrolment.ts';
 import type { HttpProxyResolver } from '../joining/enrolment.ts';
 import {
-  forgetIdentity,
+  deleteIdentity,
   hasIdentity,
   getOrCreateNextKey,
   prepareIdentityDirectory,
-  readIdentityFolder,
+  readIdentityDirectory,
 } from '../credentials/identity-directory.ts';
 import type { EnrolmentAddress, StoredIdentity } from '../credentials/identity-directory.ts';
 import { KeyFileError, writeKeyFile } from '../credentials/key-file.ts';
-import { derOfPem } from '../certificates/pem.ts';
+import { pemToDer } from '../certificates/pem.ts';
 import type { Secret } from '../credentials/secret.ts';
 import { signRequest } from '../joining/signed-request.ts';
 
@@ -43,7 +43,7 @@ export interface LoginOptions {
   /** Addresses of registries or of load balancers for root proxies, tried in order. */
   readonly addresses: readonly EnrolmentAddress[];
   readonly domain: string;
-  /** PEM of the roots that are trusted; see `trustByPin`. */
+  /** PEM of the roots that are trusted; see `fetchPinnedRoot`. */
   readonly trust: string;
   readonly proof: LoginProof;
 }
@@ -68,13 +68,13 @@ export const LOGINS_PATH = '/v1/logins';
 const PIN = /^\s*(?:sha-?256:)?((?:[0-9a-f]{2}[: ]?){31}[0-9a-f]{2})\s*$/i;
 
 /** Formats the pin of a root certificate for display: `sha256:` followed by the fingerprint in hex. */
-export function userPinOf(rootPem: string): string {
-  const [der] = derOfPem(rootPem);
+export function formatCaPin(rootPem: string): string {
+  const [der] = pemToDer(rootPem);
   return der === undefined ? '' : `sha256:${certificateFingerprint(der)}`;
 }
 
 /** Whether `text` is a well-formed CA pin. */
-export function isUserPin(text: string): boolean {
+export function isCaPin(text: string): boolean {
   return PIN.test(text);
 }
 
@@ -83,19 +83,23 @@ export function isUserPin(text: string): boolean {
  *
  * @param pin The expected pin, as `sha256:<hex>`.
  */
-export function trustByPin(addresses: readonly EnrolmentAddress[], domain: string, pin: string): Promise<string> {
+export function fetchPinnedRoot(addresses: readonly EnrolmentAddress[], domain: string, pin: string): Promise<string> {
   const [, hex = ''] = PIN.exec(pin) ?? [];
   const pins = [Buffer.from(hex.replace(/[: ]/g, ''), 'hex').toString('base64url')];
   return tryEachAddress(addresses, (address) => fetchRoot(address, domain, { pins, by: 'person' }));
 }
 
 /** Fetches the root certificate (PEM) without verifying it. The user must confirm its pin before it is trusted. */
-export function shownRoot(addresses: readonly EnrolmentAddress[], domain: string): Promise<string> {
+export function fetchUnverifiedRoot(addresses: readonly EnrolmentAddress[], domain: string): Promise<string> {
   return tryEachAddress(addresses, (address) => fetchRoot(address, domain, undefined));
 }
 
 /** Fetches the login methods that the registry offers. Rejects with an EnrolmentError. */
-export function waysToLogIn(addresses: readonly EnrolmentAddress[], domain: string, trust: string): Promise<WaysIn> {
+export function fetchLoginMethods(
+  addresses: readonly EnrolmentAddress[],
+  domain: string,
+  trust: string,
+): Promise<LoginMethods> {
   return tryEachAddress(addresses, async (address) => {
     const socket = await connectVerified(address, domain, trust);
     return sendEnrolmentRequest(socket, LOGIN_PATH, `enrol.${domain}`, undefined, ENROLMENT_RESPONSE_SCHEMAS.waysIn);
@@ -109,7 +113,7 @@ export function waysToLogIn(addresses: readonly EnrolmentAddress[], domain: stri
 export async function logIn(options: LoginOptions): Promise<StoredLogin> {
   const { directory, addresses, domain, trust } = options;
   prepareIdentityDirectory(directory);
-  const csr = requestFor(await getOrCreateNextKey(directory));
+  const csr = createCsr(await getOrCreateNextKey(directory));
   const { path, body } = await buildLoginRequest(options.proof, csr, directory);
   const answer = await tryEachAddress(addresses, async (address) => {
     const socket = await connectVerified(address, domain, trust);
@@ -131,14 +135,14 @@ export async function logOut(directory: string, proxyFor: HttpProxyResolver = ()
   const stored = readLogin(directory);
   const unconfirmed = stored === undefined ? undefined : await endLogin(stored, proxyFor);
   rmSync(join(directory, ACCESS_TOKEN_FILE), { force: true });
-  const wasThere = forgetIdentity(directory);
+  const wasThere = deleteIdentity(directory);
   return unconfirmed ?? { kind: wasThere ? 'ended' : 'nobody' };
 }
 
 /** Returns the stored login, or undefined if it is missing or unusable. */
 function readLogin(directory: string): StoredIdentity | undefined {
   try {
-    return hasIdentity(directory) ? readIdentityFolder(directory) : undefined;
+    return hasIdentity(directory) ? readIdentityDirectory(directory) : undefined;
   } catch (error) {
     if (error instanceof KeyFileError) return undefined;
     throw error;
@@ -188,7 +192,7 @@ async function buildLoginRequest(
 /** Returns proof that this device has logged in before, or an empty object if it has not. */
 function buildDeviceProof(directory: string, request: string): object {
   if (!hasIdentity(directory)) return {};
-  const { certificate, signature } = signRequest(LOGIN_PATH, readIdentityFolder(directory).material, request);
+  const { certificate, signature } = signRequest(LOGIN_PATH, readIdentityDirectory(directory).material, request);
   return { device: { certificate, signature } };
 }
 

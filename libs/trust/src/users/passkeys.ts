@@ -1,5 +1,5 @@
 import * as z from 'zod';
-import { readIdentityFolder } from '../credentials/identity-directory.ts';
+import { readIdentityDirectory } from '../credentials/identity-directory.ts';
 import { sendSignedRequest } from '../joining/enrolment.ts';
 import type { HttpProxyResolver } from '../joining/enrolment.ts';
 
@@ -17,5 +17,5 @@ export async function approvePasskey(
   code: string,
   proxyFor: HttpProxyResolver = () => undefined,
 ): Promise<z.output<typeof responseSchema>> {
-  return sendSignedRequest(readIdentityFolder(directory), APPROVE_PASSKEY_PATH, code, responseSchema, proxyFor);
+  return sendSignedRequest(readIdentityDirectory(directory), APPROVE_PASSKEY_PATH, code, responseSchema, proxyFor);
 }

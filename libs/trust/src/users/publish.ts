@@ -1,24 +1,24 @@
 import * as z from 'zod';
 import { sendSignedRequest } from '../joining/enrolment.ts';
 import type { HttpProxyResolver } from '../joining/enrolment.ts';
-import { readIdentityFolder } from '../credentials/identity-directory.ts';
+import { readIdentityDirectory } from '../credentials/identity-directory.ts';
 
 /** HTTP path for listing and changing published services. */
 export const PUBLISH_PATH = '/v1/publish';
 
 /** Returns the login ID used for connections to the service published at `at`. */
-export function publishedLogin(at: string): string {
+export function publicationLoginId(at: string): string {
   return `published ${at}`;
 }
 
 /** A request to publish a service, unpublish one, or only list them. It is signed as JSON. */
-export const publishWish = z.union([
+export const publishRequestSchema = z.union([
   /** `at` is `25565`, `5353/udp`, `demo.apps.example`, or empty for a free port. `to` is the target to publish. */
   z.strictObject({ at: z.string().max(100), to: z.string().max(200) }),
   z.strictObject({ remove: z.string().max(100) }),
   z.strictObject({}),
 ]);
-export type PublishWish = z.output<typeof publishWish>;
+export type PublishRequest = z.output<typeof publishRequestSchema>;
 
 const line = z.string().regex(/^[\x20-\x7e]{0,300}$/);
 const responseSchema = z.object({
@@ -29,19 +29,19 @@ const responseSchema = z.object({
   /** The user's published services. Administrators get those of all users. */
   published: z.array(z.object({ at: line, to: line, user: line })),
 });
-export type PublishAnswer = z.output<typeof responseSchema>;
+export type PublishResponse = z.output<typeof responseSchema>;
 
 /**
  * Sends a publish request, signed with the login in `directory`. Rejects with an EnrolmentError, or with a KeyFileError
  * if the user is not logged in.
  */
-export async function askToPublish(
+export async function sendPublishRequest(
   directory: string,
-  request: PublishWish,
+  request: PublishRequest,
   proxyFor: HttpProxyResolver = () => undefined,
-): Promise<PublishAnswer> {
+): Promise<PublishResponse> {
   return sendSignedRequest(
-    readIdentityFolder(directory),
+    readIdentityDirectory(directory),
     PUBLISH_PATH,
     JSON.stringify(request),
     responseSchema,

@@ -1,9 +1,9 @@
 import type { Configuration } from 'openid-client';
-import type { WaysIn } from '../joining/enrolment-exchange.ts';
+import type { LoginMethods } from '../joining/enrolment-exchange.ts';
 import { Secret } from '../credentials/secret.ts';
 
 export interface SingleSignOnOptions {
-  readonly ways: NonNullable<WaysIn['oidc']>;
+  readonly ways: NonNullable<LoginMethods['oidc']>;
   /** Binds the ID token to the key of the login. */
   readonly nonce: string;
   /** The OAuth redirect URI. */
@@ -12,7 +12,7 @@ export interface SingleSignOnOptions {
 }
 
 /** One OIDC single sign-on attempt, using the authorization code flow with PKCE. */
-export class SignOn {
+export class SingleSignOnFlow {
   /** The authorization URL. It is not secret, because the returned code is useless without the PKCE verifier. */
   readonly address: string;
   readonly #config: Configuration;
@@ -29,7 +29,7 @@ export class SignOn {
   }
 
   /** Discovers the provider and starts the flow. Rejects if discovery fails. */
-  static async start(options: SingleSignOnOptions): Promise<SignOn> {
+  static async start(options: SingleSignOnOptions): Promise<SingleSignOnFlow> {
     const { ways, nonce, redirect, state } = options;
     // Load the library lazily, because most processes never use single sign-on.
     const oidc = await import('openid-client');
@@ -49,7 +49,7 @@ export class SignOn {
       code_challenge: await oidc.calculatePKCECodeChallenge(verifier),
       code_challenge_method: 'S256',
     });
-    return new SignOn(href, config, verifier, options);
+    return new SingleSignOnFlow(href, config, verifier, options);
   }
 
   /**

@@ -6,7 +6,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
 import { freeAddress } from '@xylem/testkit';
-import { CertificateIssuer, makeRoot } from '@xylem/trust/pki';
+import { CertificateIssuer, createRootCa } from '@xylem/trust/pki';
 import type { Identity } from '@xylem/trust/pki';
 import { runCommand, runXylem } from '../../testing/run.ts';
 import type { Ended } from '../../testing/run.ts';
@@ -21,7 +21,7 @@ const REGISTRY: Identity = { kind: 'registry', registry: 'r1' };
 const folder = mkdtempSync(join(tmpdir(), 'xylem-external-ca-'));
 const services = new ServiceProcesses(folder);
 const node = createServer((socket) => socket.on('error', () => undefined).end('hello'));
-const ca = new CertificateIssuer({ domain: DOMAIN, root: await makeRoot(DOMAIN) });
+const ca = new CertificateIssuer({ domain: DOMAIN, root: await createRootCa(DOMAIN) });
 const [listen, enrol, root, nodeAddress] = [
   await freeAddress(),
   await freeAddress(),
@@ -130,7 +130,7 @@ test('broken files leave the old certificate in use, and a renewed one signs the
 
 test('a registry refuses to start with the certificate of another name or an unlisted CA', async () => {
   const config = { id: 'r1', listen: '127.0.0.1:0', store: { kind: 'embedded', dataDir: join(folder, 'other') } };
-  const otherCa = new CertificateIssuer({ domain: DOMAIN, root: await makeRoot(DOMAIN) });
+  const otherCa = new CertificateIssuer({ domain: DOMAIN, root: await createRootCa(DOMAIN) });
   await assert.rejects(
     services.start('registry', { ...config, tls: await issue('r2', { kind: 'registry', registry: 'r2' }) }),
     /status 2: .*belongs to registry r2, but the configuration says registry r1/s,

@@ -6,9 +6,9 @@ import {
   EnrolmentError,
   KeyFileError,
   joinByToken,
-  parseJoinLine,
+  parseFullJoinToken,
   parseJoinToken,
-  readIdentityFacts,
+  readIdentityMetadata,
 } from '@xylem/trust/pki';
 import type { EnrolmentAddress, StoredIdentity } from '@xylem/trust/pki';
 import { proxyTo } from '../../client/root-proxy-client.ts';
@@ -50,7 +50,7 @@ export async function joinService(role: Role, flags: LegacyJoinFlags, note: (tex
     const remedy = 'tokens start with xylem-join. and come from xylem tokens add';
     throw new CommandError(STATUS.usage, `${source} does not contain a join token; ${remedy}`);
   }
-  const domain = flags.domain ?? parseJoinLine(text)?.domain ?? DEFAULT_DOMAIN;
+  const domain = flags.domain ?? parseFullJoinToken(text)?.domain ?? DEFAULT_DOMAIN;
   try {
     assertDirectoryIsOwn(directory, role, name);
     return joinedText(await joinByToken({ directory, addresses, domain, token, as: { role, name } }), directory);
@@ -83,7 +83,7 @@ function readAddress(text: string): EnrolmentAddress {
 
 /** Protects another identity's key, before the token is spent. */
 function assertDirectoryIsOwn(directory: string, role: Role, name: string): void {
-  const existing = readIdentityFacts(directory)?.identity;
+  const existing = readIdentityMetadata(directory)?.identity;
   if (existing === undefined) return;
   if (existing.startsWith(role === 'agent' ? 'leaf/' : 'proxy/') && existing.endsWith(`/${name}`)) return;
   const remedy = 'choose another directory with --identity-dir, or remove this one';

@@ -1,4 +1,4 @@
-import type { Matrix } from '@xylem/status';
+import type { StatusMatrix } from '@xylem/status';
 import type { access } from '@xylem/wire/access';
 
 interface DialCounts {
@@ -9,7 +9,7 @@ interface DialCounts {
 const NO_DIALS: DialCounts = { dials: 0, wastedDials: 0 };
 
 /** Adds the fields that `status --json` had in format 1: `stamp`, and each agent's `dials` and `wastedDials`. */
-export function withFormat1Fields(matrix: Matrix, response: access.GetStatusResponse): object {
+export function withFormat1Fields(matrix: StatusMatrix, response: access.GetStatusResponse): object {
   const counts = new Map<string, DialCounts>();
   for (const { leaf, agent, pool } of response.proxies.flatMap(({ tunnels }) => tunnels)) {
     // An agent reports over each tunnel at different times. The counters only grow, so the largest is the newest.

@@ -1,11 +1,11 @@
-import { hasIdentity, joinByToken, parseJoinLine } from '@xylem/trust/pki';
+import { hasIdentity, joinByToken, parseFullJoinToken } from '@xylem/trust/pki';
 import { start as startRegistry } from '@xylem/registry';
 import { loadRegistryConfig } from '@xylem/registry/config';
 import type { RegistrySettings } from '@xylem/registry/config';
 import { readConfig } from '@xylem/root-proxy/config';
 import type { ProxyConfig } from '@xylem/root-proxy/config';
 import { parseHostPort } from '@xylem/net';
-import type { ConfigOutcome, RunningService } from '@xylem/service';
+import type { ConfigResult, RunningService } from '@xylem/service';
 import { AdminService, admin } from '@xylem/wire/admin';
 import { withRegistry } from '../../client/admin-client.ts';
 import type { AdminFlags } from '../../client/admin-client.ts';
@@ -23,7 +23,7 @@ export interface ServerSettings {
 const TOKEN_TTL_S = 60;
 
 /** Loads the registry and root proxy configuration files with the services' own loaders. */
-export function loadServer(files: ServerFiles): ConfigOutcome<ServerSettings> {
+export function loadServer(files: ServerFiles): ConfigResult<ServerSettings> {
   const registry = loadRegistryConfig({ argv: ['--config', files.registry], env: {} });
   if (registry.kind !== 'loaded') return registry;
   const proxy = readConfig({ argv: ['--config', files.proxy], env: {} });
@@ -83,7 +83,7 @@ async function joinProxy(settings: ServerSettings, files: ServerFiles): Promise<
     const request = { role: admin.Role.ROLE_PROXY, leaf: '', name, ttlSeconds: TOKEN_TTL_S };
     return channel.unary(AdminService.addToken, request, deadlineMs);
   });
-  const token = parseJoinLine(text)?.token;
+  const token = parseFullJoinToken(text)?.token;
   const port = parseHostPort(enrol.listen)?.port;
   if (token === undefined || port === undefined) {
     throw new CommandError(STATUS.internal, 'the registry returned no valid join token for the built-in root proxy');

@@ -1,5 +1,5 @@
 import { setTimeout as sleep } from 'node:timers/promises';
-import { messageOf } from '@xylem/base';
+import { errorMessage } from '@xylem/base';
 import { start as startProxy } from '@xylem/root-proxy';
 import type { ProxyConfig } from '@xylem/root-proxy/config';
 import type { RunningService } from '@xylem/service';
@@ -49,7 +49,7 @@ export async function runOwnProxy({ config, isRevoked, enrol, note }: OwnProxyDe
       // The registry closes the session of a revoked root proxy.
       if (proxy?.status().registry.state === 'connected') continue;
       const isRecovered = await recover().catch((error: unknown) => {
-        note(`root proxy ${config.id} is not registered and could not be restored: ${messageOf(error)}; retrying\n`);
+        note(`root proxy ${config.id} is not registered and could not be restored: ${errorMessage(error)}; retrying\n`);
         return false;
       });
       if (!isRecovered) await pause(RETRY_MS);

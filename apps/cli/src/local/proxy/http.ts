@@ -2,8 +2,8 @@ import { createServer, request as ask } from 'node:http';
 import type { IncomingMessage, RequestOptions, Server, ServerResponse } from 'node:http';
 import type { Socket } from 'node:net';
 import { pipeline } from 'node:stream/promises';
-import { messageOf, addressOf } from '@xylem/base';
-import { failWhenCut, KeptConnections, OF_CONNECTION } from '@xylem/connection';
+import { errorMessage, formatTarget } from '@xylem/base';
+import { failOnTruncation, HttpConnectionPool, HOP_BY_HOP_HEADERS } from '@xylem/connection';
 import { CommandError, STATUS } from '../../terminal/exit.ts';
 import { isProxyPasswordValid, isUntrustedOrigin, readProxyPassword } from './access.ts';
 import type { ProxyAccess } from './access.ts';
@@ -19,7 +19,7 @@ const ASK_PASSWORD = ['Proxy-Authenticate', 'Basic realm="xylem proxy"'] as cons
  */
 export function httpProxy(deps: LocalProxyDeps): Server {
   const { failed } = deps;
-  const agent = new KeptConnections();
+  const agent = new HttpConnectionPool();
   const serve = (request: IncomingMessage, response: ServerResponse): void => {
     const { url = '' } = request;
     const served = url.startsWith('http://')
@@ -51,14 +51,14 @@ async function connect(request: IncomingMessage, socket: Socket, head: Buffer, d
   const lane = await deps.dialler.dial(target);
   socket.write('HTTP/1.1 200 Connection established\r\n\r\n');
   if (head.length > 0) socket.unshift(head);
-  forwardCheckedConnection(socket, lane, addressOf(target), { ...deps, by: 'CONNECT' });
+  forwardCheckedConnection(socket, lane, formatTarget(target), { ...deps, by: 'CONNECT' });
 }
 
 /** Forwards a plain HTTP request to the node and streams the response back. */
 async function forwardRequest(
   request: IncomingMessage,
   response: ServerResponse,
-  agent: KeptConnections,
+  agent: HttpConnectionPool,
   { access, leaves, dialler }: LocalProxyDeps,
 ): Promise<void> {
   assertPassword(request, access);
@@ -73,7 +73,7 @@ async function forwardRequest(
   if (expectsContinue(request)) headers.push('Expect', '100-continue');
   const { method } = request;
   const path = `${wanted.pathname}${wanted.search}`;
-  const way = { name: addressOf(target), dial: () => dialler.open(target) };
+  const way = { name: formatTarget(target), dial: () => dialler.open(target) };
   const options = { agent, way, method, path, headers };
   const answer = await sendRequest(request, response, options);
   response.writeHead(answer.statusCode ?? 502, answer.statusMessage, endToEndHeaders(answer.rawHeaders));
@@ -90,7 +90,7 @@ async function sendRequest(
   for (;;) {
     const { promise, resolve, reject } = Promise.withResolvers<IncomingMessage>();
     const asked = ask(options).on('error', reject);
-    asked.once('response', (answer) => resolve(failWhenCut(asked, answer)));
+    asked.once('response', (answer) => resolve(failOnTruncation(asked, answer)));
     let isBodyHeld = expectsContinue(request);
     asked.once('continue', () => {
       isBodyHeld = false;
@@ -158,7 +158,7 @@ function endToEndHeaders(rawHeaders: readonly string[], ...others: readonly stri
   }
   return rawHeaders.filter((_, index) => {
     const name = rawHeaders[index - (index % 2)]?.toLowerCase() ?? '';
-    return !OF_CONNECTION.has(name) && !named.has(name);
+    return !HOP_BY_HOP_HEADERS.has(name) && !named.has(name);
   });
 }
 
@@ -170,7 +170,7 @@ const HTTP_STATUS: ReadonlyMap<number, number> = new Map([
 ]);
 
 function errorResponse(error: unknown) {
-  const text = `xylem: ${messageOf(error)}\n`;
+  const text = `xylem: ${errorMessage(error)}\n`;
   const status = error instanceof CommandError ? (HTTP_STATUS.get(error.status) ?? 502) : 502;
   const headers = { 'Content-Type': 'text/plain; charset=utf-8', 'Content-Length': Buffer.byteLength(text) };
   if (!(error instanceof PasswordError)) return { status, headers, text };

@@ -1,5 +1,5 @@
 import type { Socket } from 'node:net';
-import type { Side } from '@xylem/connection';
+import type { Endpoint } from '@xylem/connection';
 import type { Dialler } from '../../client/dialler.ts';
 import { CommandError, STATUS } from '../../terminal/exit.ts';
 import { isUntrustedOrigin } from './access.ts';
@@ -33,7 +33,7 @@ export function untrustedOriginError(origin: string, node: string): CommandError
  */
 export function forwardCheckedConnection(
   socket: Socket,
-  side: Side,
+  side: Endpoint,
   node: string,
   deps: LocalProxyDeps & { readonly by: 'CONNECT' | 'SOCKS' },
 ): void {

@@ -1,9 +1,9 @@
 import { once } from 'node:events';
 import type { Socket } from 'node:net';
-import { addressOf, udpPort } from '@xylem/base';
+import { formatTarget, udpPort } from '@xylem/base';
 import type { RemoteInfo, Socket as UdpSocket } from 'node:dgram';
-import { Flows, udpSocket } from '@xylem/connection';
-import type { DatagramSide } from '@xylem/connection';
+import { UdpFlowTable, createUdpSocket } from '@xylem/connection';
+import type { DatagramEndpoint } from '@xylem/connection';
 import { CommandError, STATUS } from '../../terminal/exit.ts';
 import { LOOPBACK } from '../local-port.ts';
 import { isProxyPasswordValid } from './access.ts';
@@ -55,7 +55,7 @@ export async function serveSocks(socket: Socket, deps: LocalProxyDeps): Promise<
     const target = await resolveProxyTarget(`${host.toString('latin1')}:${port}`, deps.leaves);
     const lane = await deps.dialler.dial(target);
     socket.write(reply(REPLY.done));
-    forwardCheckedConnection(socket, lane, addressOf(target), { ...deps, by: 'SOCKS' });
+    forwardCheckedConnection(socket, lane, formatTarget(target), { ...deps, by: 'SOCKS' });
   } catch (error) {
     socket.end(reply(replyTo(error)));
     throw error;
@@ -126,10 +126,10 @@ const NAMED = Buffer.from([0, 0, 0, 3]);
  * @returns The loopback UDP port that the client must send to.
  */
 async function associate(socket: Socket, deps: LocalProxyDeps): Promise<number> {
-  const udp = udpSocket(LOOPBACK);
+  const udp = createUdpSocket(LOOPBACK);
   udp.bind(0, LOOPBACK);
   await once(udp, 'listening');
-  const flows = new Flows();
+  const flows = new UdpFlowTable();
   udp.on('message', (datagram, from) => receive(udp, flows, datagram, from, deps));
   udp.on('error', () => undefined);
   socket.once('end', () => socket.end());
@@ -141,7 +141,7 @@ async function associate(socket: Socket, deps: LocalProxyDeps): Promise<number> 
   return udp.address().port;
 }
 
-function receive(udp: UdpSocket, flows: Flows, datagram: Buffer, from: RemoteInfo, deps: LocalProxyDeps): void {
+function receive(udp: UdpSocket, flows: UdpFlowTable, datagram: Buffer, from: RemoteInfo, deps: LocalProxyDeps): void {
   const start = NAMED.length + 1;
   const end = start + (datagram[NAMED.length] ?? 0) + 2;
   // Drop fragments, and datagrams addressed by IP instead of by name.
@@ -149,7 +149,7 @@ function receive(udp: UdpSocket, flows: Flows, datagram: Buffer, from: RemoteInf
   const [head, host] = [datagram.subarray(0, end), datagram.toString('latin1', start, end - 2)];
   const address = `${host}:${datagram.readUInt16BE(end - 2)}`;
   const answer = (sent: Buffer): void => udp.send([head, sent], from.port, from.address, () => undefined);
-  const open = async (flow: DatagramSide): Promise<void> => {
+  const open = async (flow: DatagramEndpoint): Promise<void> => {
     try {
       const rejection = await deps.access.users.checkSender(from.address, from.port);
       if (rejection !== undefined) throw new Error(`dropped a datagram: ${rejection}`);

@@ -1,4 +1,4 @@
-import { parseTarget, printable } from '@xylem/base';
+import { parseTarget, escapeUnprintable } from '@xylem/base';
 import type { Target } from '@xylem/base';
 import { CommandError, STATUS } from '../../terminal/exit.ts';
 import type { SiteCache } from './site-cache.ts';
@@ -12,6 +12,6 @@ export async function resolveProxyTarget(authority: string, leaves: SiteCache): 
   const known = [...(await leaves.all())].map((leaf) => `*.${leaf}`).join(', ') || 'none available';
   throw new CommandError(
     STATUS.noHost,
-    `${printable(authority)} is not a node; this proxy only connects to nodes (${known}); use its /proxy.pac to bypass it for other hosts`,
+    `${escapeUnprintable(authority)} is not a node; this proxy only connects to nodes (${known}); use its /proxy.pac to bypass it for other hosts`,
   );
 }

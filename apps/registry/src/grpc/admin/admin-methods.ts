@@ -1,9 +1,9 @@
 import { normalizeGroupName, normalizeUserName } from '@xylem/base';
 import type { AuditLog } from '@xylem/trust/audit';
 import { IDENTITIES_PREFIX, TOKENS_PREFIX, USERS_PREFIX, decodeIdentity, decodeToken } from '@xylem/trust/pki';
-import type { IdentityRecord, JoinRole, Behind, TokenRecord } from '@xylem/trust/pki';
+import type { IdentityRecord, JoinRole, RotationBlockers, TokenRecord } from '@xylem/trust/pki';
 import type { MethodBinding } from '@xylem/grpc';
-import { userPinOf } from '@xylem/trust/tokens';
+import { formatCaPin } from '@xylem/trust/tokens';
 import { format1TokenSources } from '@xylem/wire';
 import { AdminService, admin } from '@xylem/wire/admin';
 import type { AccessServices } from '../../access/open-access.ts';
@@ -42,7 +42,7 @@ export function adminMethods(deps: AdminMethodDeps): readonly MethodBinding[] {
   const { store, tokens, keyring } = caService;
   const now = (): number => Date.now();
   const identities = new IdentityStore({ domain, store, audit, longestTtlMs, now });
-  const pin = (): string => userPinOf(keyring.rootPem);
+  const pin = (): string => formatCaPin(keyring.rootPem);
   const rotation = new CaRotation({ domain, store, identities, audit, now });
   return [
     ...identityMethods(authorizer, store, identities, access.users),
@@ -235,7 +235,7 @@ function behindToWire({
   members,
   users,
   usersUntilMs,
-}: Behind): Pick<admin.RotateAuthorityResponse, 'behind' | 'usersUntilMs'> {
+}: RotationBlockers): Pick<admin.RotateAuthorityResponse, 'behind' | 'usersUntilMs'> {
   return { behind: [...members, ...users], usersUntilMs: BigInt(usersUntilMs) };
 }
 

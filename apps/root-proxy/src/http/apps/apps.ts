@@ -5,8 +5,8 @@ import type { Duplex } from 'node:stream';
 import { pipeline } from 'node:stream/promises';
 import { parsePort } from '@xylem/base';
 import type { Target } from '@xylem/base';
-import { failWhenCut, KeptConnections } from '@xylem/connection';
-import type { Way } from '@xylem/connection';
+import { failOnTruncation, HttpConnectionPool } from '@xylem/connection';
+import type { HttpRoute } from '@xylem/connection';
 import type { DialRouter } from '../../routing/router.ts';
 import { NotConnectedError, dialInProcess, toDuplexStream } from '../../routing/in-process.ts';
 import { rejectionForOutcome } from '../connect/responses.ts';
@@ -70,7 +70,7 @@ const GRACE_MS = 30_000;
 /** A reverse proxy for web apps on nodes. Each app has its own host name. */
 export class WebAppProxy {
   readonly #deps: WebAppProxyDeps;
-  readonly #connections = new KeptConnections();
+  readonly #connections = new HttpConnectionPool();
 
   constructor(deps: WebAppProxyDeps) {
     this.#deps = deps;
@@ -100,7 +100,7 @@ export class WebAppProxy {
   passFor(host: string, token: string): string {
     const { browsers, gate } = this.#deps;
     if (browsers.seal === undefined || !gate.apps.has(host)) throw new HttpStatusError(404, 'App not found.');
-    return browsers.seal.close(`${Date.now()} ${token}`, `pass ${host}`);
+    return browsers.seal.encrypt(`${Date.now()} ${token}`, `pass ${host}`);
   }
 
   /** Serves one request. Never rejects. `source` is the client address as host:port. */
@@ -176,7 +176,7 @@ export class WebAppProxy {
     if (shown.kind === 'malformed') throw new HttpStatusError(401, shown.problem);
     const isByCookie = shown.kind === 'none';
     const token = isByCookie
-      ? this.#deps.browsers.seal?.open(splitCookies(request.headers).own, `cookie ${host}`)
+      ? this.#deps.browsers.seal?.decrypt(splitCookies(request.headers).own, `cookie ${host}`)
       : shown.token;
     if (token === undefined) throw this.#signInFirst(visit);
     if (isByCookie && isFromElsewhere(visit)) {
@@ -220,13 +220,18 @@ export class WebAppProxy {
       throw new HttpStatusError(403, 'This address can only be opened from the sign-in page.');
     }
     const form = new URLSearchParams((await readBody(request, MAX_FORM_BYTES)).toString('utf8'));
-    const [madeAt = '', token = ''] = seal?.open(form.get('pass') ?? '', `pass ${host}`)?.split(' ') ?? [];
+    const [madeAt = '', token = ''] = seal?.decrypt(form.get('pass') ?? '', `pass ${host}`)?.split(' ') ?? [];
     if (seal === undefined || token === '' || Date.now() - Number(madeAt) > PASS_MS) throw this.#signInFirst(visit);
     const entered = await this.#deps.sessions.enter(token, host);
     if (entered.kind === 'refused') throw new HttpStatusError(entered.cause === 'token' ? 401 : 503, entered.detail);
     const path = form.get('path') ?? '/';
     const { href } = new URL(`${scheme}://${request.headers.host}${path.startsWith('/') ? path : '/'}`);
-    const cookie = formatSessionCookie(seal.close(token, `cookie ${host}`), entered.notAfterMs, request.headers, 'Lax');
+    const cookie = formatSessionCookie(
+      seal.encrypt(token, `cookie ${host}`),
+      entered.notAfterMs,
+      request.headers,
+      'Lax',
+    );
     // Use Refresh, because the form's CSP also applies to redirects and the app may redirect anywhere.
     response.writeHead(200, { Refresh: `0; url=${href}`, 'Set-Cookie': cookie, 'Cache-Control': 'no-store' }).end();
   }
@@ -254,7 +259,7 @@ export class WebAppProxy {
     const { dials } = this.#deps;
     const { name, notAfterMs, order } = user;
     const traceparent = String(request.headers['traceparent'] ?? '');
-    const dial: Way['dial'] = async () => {
+    const dial: HttpRoute['dial'] = async () => {
       const stream = toDuplexStream(await dialInProcess(dials, { ...(await order()), source, traceparent }));
       if (notAfterMs !== undefined) closeAtLoginExpiry(stream, undefined, notAfterMs + GRACE_MS);
       return stream;
@@ -297,7 +302,7 @@ function refusedOf(error: unknown): HttpStatusError {
 /** Sends the request with `start`. Resolves to a non-upgrade response, and rejects if none arrives. */
 function answerOf(asked: ClientRequest, start: (fail: (error: Error) => void) => void): Promise<IncomingMessage> {
   return new Promise((resolve, reject) => {
-    asked.once('response', (answer) => resolve(failWhenCut(asked, answer)));
+    asked.once('response', (answer) => resolve(failOnTruncation(asked, answer)));
     asked.on('error', reject);
     start(reject);
   });

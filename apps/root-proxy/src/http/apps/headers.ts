@@ -1,5 +1,5 @@
 import type { IncomingHttpHeaders, IncomingMessage, OutgoingHttpHeaders } from 'node:http';
-import { OF_CONNECTION } from '@xylem/connection';
+import { HOP_BY_HOP_HEADERS } from '@xylem/connection';
 import { isSessionCookie, splitCookies } from '../../auth/cookies.ts';
 
 /** Headers that only the root proxy may set. Some apps treat `_` as `-`. */
@@ -38,7 +38,7 @@ export function buildAppRequestHeaders(
 ): OutgoingHttpHeaders {
   const named = namedByConnection(headers);
   const passed = Object.entries(headers).filter(
-    ([name]) => !OF_CONNECTION.has(name) && !named.has(name) && !OF_PROXY.test(name) && name !== 'cookie',
+    ([name]) => !HOP_BY_HOP_HEADERS.has(name) && !named.has(name) && !OF_PROXY.test(name) && name !== 'cookie',
   );
   const { others } = splitCookies(headers);
   return {
@@ -62,7 +62,7 @@ export function buildBrowserResponseHeaders({
   for (let index = 0; index + 1 < rawHeaders.length; index += 2) {
     const [name = '', value = ''] = rawHeaders.slice(index, index + 2);
     const key = name.toLowerCase();
-    if (OF_CONNECTION.has(key) || named.has(key) || OF_SITE.has(key)) continue;
+    if (HOP_BY_HOP_HEADERS.has(key) || named.has(key) || OF_SITE.has(key)) continue;
     const kept = key === 'set-cookie' ? ownCookie(value) : value;
     if (kept !== undefined) passed.push(name, kept);
   }

@@ -1,4 +1,4 @@
-import { SocketSide } from '@xylem/connection';
+import { SocketEndpoint } from '@xylem/connection';
 import type { DialRouter, OpenConnection, RoutedDialResult } from '../../routing/router.ts';
 import type { ProxyRecorder } from '../../telemetry/recorder.ts';
 import type { AuthenticatedUser, TokenSessions } from '../../auth/token-sessions.ts';
@@ -103,7 +103,7 @@ export class ConnectHandler {
   #carry(request: HttpConnectRequest, connection: OpenConnection, via: readonly string[]): void {
     const { socket, rawSocket } = request;
     socket.write(renderConnected(via));
-    connection.carry(new SocketSide(socket, rawSocket));
+    connection.carry(new SocketEndpoint(socket, rawSocket));
   }
 
   #refuse(request: HttpConnectRequest, user: string, refusal: ConnectRejection): void {

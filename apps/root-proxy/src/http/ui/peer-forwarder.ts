@@ -2,7 +2,7 @@ import { request as askHttp } from 'node:http';
 import type { ClientRequest, IncomingMessage, ServerResponse } from 'node:http';
 import type { Duplex } from 'node:stream';
 import { pipeline } from 'node:stream/promises';
-import { KeptConnections } from '@xylem/connection';
+import { HttpConnectionPool } from '@xylem/connection';
 import { RateQuota } from '@xylem/base';
 import { hasBody } from '../apps/headers.ts';
 import type { PeerPool } from '../../peers/peers.ts';
@@ -30,7 +30,7 @@ export interface ForwardingTarget {
 export class PeerHttpForwarder {
   readonly #peers: Pick<PeerPool, 'takeLane'>;
   readonly #lanes = new RateQuota(LANES, MAX_NETWORKS);
-  readonly #connections = new KeptConnections();
+  readonly #connections = new HttpConnectionPool();
 
   constructor(peers: Pick<PeerPool, 'takeLane'>) {
     this.#peers = peers;

@@ -1,4 +1,4 @@
-import { messageOf } from '@xylem/base';
+import { errorMessage } from '@xylem/base';
 import type { Target } from '@xylem/base';
 import type { FilesLogin } from '@xylem/web';
 import { LoginNameRequiredError } from '../../../ssh/node-ssh.ts';
@@ -56,7 +56,7 @@ export class SftpSessionPool {
     } catch (error) {
       if (error instanceof LoginNameRequiredError) return { kind: 'login', login: '', problem: '' };
       if (question !== undefined) return question;
-      throw error instanceof HttpStatusError ? error : new HttpStatusError(409, messageOf(error));
+      throw error instanceof HttpStatusError ? error : new HttpStatusError(409, errorMessage(error));
     }
   }
 

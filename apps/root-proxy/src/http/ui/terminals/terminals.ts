@@ -1,4 +1,4 @@
-import { messageOf } from '@xylem/base';
+import { errorMessage } from '@xylem/base';
 import type { Target } from '@xylem/base';
 import type { KeptShell } from '@xylem/web';
 import type { Client, ClientChannel } from 'ssh2';
@@ -57,7 +57,7 @@ export class Terminals {
       shell.show(viewer, start);
     } catch (error) {
       if (error instanceof LoginNameRequiredError) viewer.say({ kind: 'login', login: '', problem: '' });
-      viewer.end({ kind: 'ended', detail: messageOf(error) });
+      viewer.end({ kind: 'ended', detail: errorMessage(error) });
     }
   }
 
