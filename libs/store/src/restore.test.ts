@@ -24,9 +24,9 @@ interface Place {
 }
 
 async function directory(t: TestContext): Promise<string> {
-  const directory = await temporaryDirectory();
-  t.after(() => directory.remove());
-  return directory.path;
+  const scratch = await temporaryDirectory();
+  t.after(() => scratch.remove());
+  return scratch.path;
 }
 
 async function embedded(t: TestContext): Promise<Place> {
