@@ -8,6 +8,13 @@ import { jsonFields } from './json-fields.ts';
 import { Site } from './site.ts';
 
 const DENIED = 77;
+/** Also protects the fields that were added since the last release. */
+const SNAPSHOT_FIELDS = readFileSync(
+  new URL('../../../../tools/compatibility/json-fields.txt', import.meta.url),
+  'utf8',
+)
+  .trim()
+  .split('\n');
 
 function policy(format: number, port: string): string {
   return `admins: [alice]
@@ -114,7 +121,7 @@ for (const release of readReleases()) {
       if (etcd === undefined) {
         const fields = new Set(await jsonFields(site, release.format));
         assert.deepEqual(
-          releasedFields.filter((field) => !fields.has(field)),
+          [...releasedFields, ...(release.format === 1 ? [] : SNAPSHOT_FIELDS)].filter((field) => !fields.has(field)),
           [],
           'JSON fields were lost',
         );
