@@ -11,7 +11,7 @@ import { live } from './live.ts';
 
 const say = (line: string): void => void process.stdout.write(`${line}\n`);
 
-/** Starts a deployment, shows or checks it, and ends it. Resolves with the exit status. */
+/** Starts a deployment, runs the live demo or the check, and stops it. Resolves with the exit status. */
 export async function demo(config: DemoConfig): Promise<number> {
   const temporary = config.check && config.dir === undefined;
   const directory = temporary
@@ -64,10 +64,10 @@ async function show(deployment: Deployment, tools: HostTools): Promise<void> {
   await live(deployment, tools, process.cwd(), say);
 }
 
-/** A signal to the whole process group comes twice: by itself, and from the launcher. */
+/** A signal sent to the process group arrives twice: once directly and once forwarded by the launcher. */
 const REPEAT_MS = 200;
 
-/** Resolves at the first signal; the second ends this process, and thereby all others. */
+/** Resolves on the first signal. A second signal exits this process, which stops all of its children. */
 function trapSignals(deployment: Deployment): Promise<'interrupted'> {
   const { promise, resolve: stop } = Promise.withResolvers<'interrupted'>();
   let firstAt: number | undefined;
@@ -85,8 +85,8 @@ function trapSignals(deployment: Deployment): Promise<'interrupted'> {
 }
 
 /**
- * One demo per folder: a second one would replace the certificates of the first. Returns the way to release the folder.
- * The lock of a demo that was killed is taken over.
+ * Locks the directory so that a second demo cannot overwrite the certificates of the first. A stale lock is taken
+ * over. Returns a function that releases the lock.
  */
 export function lockDirectory(directory: string): () => void {
   makePrivateDirectory(directory);

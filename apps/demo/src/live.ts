@@ -11,7 +11,7 @@ import { TRAFFIC } from './check/steps.ts';
 
 const RESTART_DELAY_MS = 3_000;
 
-/** What root proxies and the registry log, as far as the terminal shows it, besides every error. The log files have everything. */
+/** Root proxy and registry events to print in addition to errors. The log files contain all events. */
 const OF_ROOT: ReadonlySet<string> = new Set([
   EVENT.connectionOpened,
   EVENT.connectionClosed,
@@ -22,8 +22,8 @@ const OF_ROOT: ReadonlySet<string> = new Set([
 const OF_AGENTS: ReadonlySet<string> = new Set([EVENT.claimLost, EVENT.standbyPromoted, EVENT.meshCompleted]);
 
 /**
- * Puts some traffic through the deployment, shows who holds which claim and what to type, and from then on what happens. Root proxies and agents
- * that are killed are started again. Rejects with a ServiceFailure when a part is lost that the demo cannot do without.
+ * Sends sample traffic, prints the current claims and example commands, then streams events. Restarts root proxies and
+ * agents that are killed. Rejects with a ServiceFailure if an essential component exits.
  */
 export async function live(
   deployment: Deployment,
@@ -60,7 +60,7 @@ function hintLines(deployment: Deployment, directory: string): string[] {
   return [styleText('bold', `Type in another terminal, in ${directory}`), ...formatColumns(rows)];
 }
 
-/** Rejects when a part ends that is not started again. */
+/** Rejects when a component that cannot be restarted exits. */
 function supervise(deployment: Deployment): Promise<never> {
   const { promise, reject } = Promise.withResolvers<never>();
   const proxies = [...deployment.proxies.values()].map(({ id, service }) => ({
@@ -79,7 +79,7 @@ function supervise(deployment: Deployment): Promise<never> {
   return promise;
 }
 
-/** Starts a part again that was killed, as a supervisor does. A part that ended in order stays away. */
+/** Restarts a component whenever it is killed. A component that exits cleanly is not restarted. */
 async function startAgain(deployment: Deployment, first: Service, start: () => Promise<Service>): Promise<void> {
   for (let service = first; ;) {
     const exit = await service.exited;
@@ -102,7 +102,7 @@ function note(text: string): void {
   process.stdout.write(`${new Date().toTimeString().slice(0, 8)} ${text}\n`);
 }
 
-/** Lines to paste into another terminal, with what they do. */
+/** Returns example commands to run in another terminal, with their descriptions. */
 function hints(deployment: Deployment, directory: string): readonly (readonly [string, string])[] {
   const here = (path: string): string => {
     const short = relative(directory, path);

@@ -1,3 +1,4 @@
+/** Entry point of `npm start`. Starts a local deployment, then runs it interactively or checks it end to end. */
 import { errorMessage } from '@xylem/base';
 import { EXIT } from '@xylem/service';
 import { readConfig } from './config.ts';

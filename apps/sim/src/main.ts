@@ -1,4 +1,7 @@
-/** `npm run sim`: one seed with its trace, or many on every core. Exit 0: all promises kept; 1: one broken; 2: bad usage. */
+/**
+ * `npm run sim` runs the deterministic fault simulation, either for one seed with a trace or for many seeds in
+ * parallel. It exits with 0 if all invariants hold, 1 if one is violated, and 2 on a usage error.
+ */
 import { readConfig } from './config.ts';
 import { plantAll, runMany, runOne } from './runs.ts';
 

@@ -2,11 +2,11 @@ import { formatTraceLine, PLANTED_BUGS, simulate } from '@xylem/simulator';
 import type { SimConfig } from './config.ts';
 import { inWorkers } from './workers.ts';
 
-/** So many seeds have to show every planted bug. */
+/** Every injected bug must be detected within this many seeds. */
 const PLANTED_SEEDS = 2_000;
 const SHOWN_SEEDS = 10;
 
-/** One seed. False when a promise broke. */
+/** Runs one seed. Returns false if an invariant is violated. */
 export function runOne({ seed, trace: keepTrace }: SimConfig): boolean {
   const { balancer, faults, violation, convergedMs, trace } = simulate({ seed, keepTrace });
   for (const line of trace) console.log(formatTraceLine(line));
@@ -17,7 +17,7 @@ export function runOne({ seed, trace: keepTrace }: SimConfig): boolean {
   return violation === undefined;
 }
 
-/** Many seeds on every core. False when a promise broke. */
+/** Runs many seeds in parallel. Returns false if an invariant is violated. */
 export async function runMany({ seed: first, seeds }: SimConfig): Promise<boolean> {
   const started = performance.now();
   const runs = await inWorkers(Array.from({ length: seeds }, (_, index) => ({ seed: first + index })));
@@ -31,7 +31,7 @@ export async function runMany({ seed: first, seeds }: SimConfig): Promise<boolea
   return broken.length === 0;
 }
 
-/** Plants every bug. False when one is missed. */
+/** Injects each known bug in turn. Returns false if the simulation fails to detect one. */
 export async function plantAll(): Promise<boolean> {
   const names = Object.keys(PLANTED_BUGS);
   const runs = await inWorkers(names.map((planted) => ({ planted, seeds: PLANTED_SEEDS })));

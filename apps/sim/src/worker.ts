@@ -2,7 +2,7 @@ import { parentPort } from 'node:worker_threads';
 import { catchBug, simulate } from '@xylem/simulator';
 import type { Job, Result } from './workers.ts';
 
-/** One seed in this many is run twice, and both runs must be the same to the last step. */
+/** One in this many seeds is run twice to check that the simulation is deterministic. */
 const TWICE_EVERY = 20;
 
 parentPort?.on('message', (jobs: readonly Job[]) => parentPort?.postMessage(jobs.map(run)));

@@ -2,11 +2,11 @@ import { availableParallelism } from 'node:os';
 import { Worker } from 'node:worker_threads';
 import type { RunReport } from '@xylem/simulator';
 
-/** One seed, or one planted bug to be looked for in the seeds from 1 on. */
+/** A seed to run, or an injected bug to search for starting at seed 1. */
 export type Job = { readonly seed: number } | { readonly planted: string; readonly seeds: number };
 export type Result = Pick<RunReport, 'seed' | 'violation' | 'convergedMs'>;
 
-/** Deals the jobs out to one worker for each core. Resolves with the results in order of the jobs; rejects when a worker dies. */
+/** Runs the jobs on one worker per core. Resolves with the results in job order, or rejects if a worker crashes. */
 export async function inWorkers(jobs: readonly Job[]): Promise<readonly Result[]> {
   const hands = Math.min(availableParallelism(), jobs.length);
   const dealt = Array.from({ length: hands }, (_, hand) => jobs.filter((_job, index) => index % hands === hand));

@@ -10,14 +10,14 @@ import { DOMAIN } from './layout.ts';
 const DEADLINE_MS = 15_000;
 const TOKEN_TTL_S = 60;
 
-/** The registry's own administrator: `xylem tokens add` and `xylem users add` without a process for each. */
+/** Registry admin client. It does the work of `xylem tokens add` and `xylem users add` without spawning a process. */
 export class Administrator {
-  /** PEM of the deployment's roots. */
+  /** The deployment's root CA certificates, in PEM format. */
   readonly trust: string;
   readonly #tls: FileTlsSource;
   readonly #channel: GrpcChannel;
 
-  /** @param directory `admin` in the data directory of a registry that is ready. */
+  /** @param directory The `admin` subdirectory of a running registry's data directory. */
   constructor(directory: string, registry: string) {
     const [ca, cert, key] = [join(directory, 'ca.pem'), join(directory, 'cert.pem'), join(directory, 'key.pem')];
     this.trust = readFileSync(ca, 'utf8');
@@ -40,7 +40,7 @@ export class Administrator {
     return line.token;
   }
 
-  /** @param sshKey File of the user's private key for the SSH gateway; the public one lies beside it. */
+  /** @param sshKey Path of the user's private key for the SSH gateway. The public key must be next to it. */
   async addUser(name: string, password: Secret<string>, sshKey: string | undefined): Promise<void> {
     const lines = sshKey === undefined ? [] : [readFileSync(`${sshKey}.pub`, 'utf8').trim()];
     const wish = { name, groups: [], keepGroups: false, disabled: false, replace: false };

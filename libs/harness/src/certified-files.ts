@@ -8,20 +8,20 @@ import { putRoot } from '@xylem/testkit';
 import { Files } from './files.ts';
 import type { PartFolder } from './files.ts';
 
-/** Folder of the registry. */
+/** Name of the registry's directory. */
 export const REGISTRY = 'registry';
 const TTL_MS = 24 * 3_600_000;
 
-/** Where the registry keeps its embedded store. @param root Folder of the deployment. */
+/** Returns the path of the registry's embedded store, given the deployment's directory. */
 export function storeOf(root: string): string {
   return join(root, REGISTRY, 'store');
 }
 
-/** Files of a deployment whose certificates this process hands out, from the root of its registry. */
+/** Writes the files of a deployment, issuing certificates directly from the registry's root CA. */
 export class CertifiedFiles extends Files {
   readonly #authority: CertificateIssuer;
   readonly #domain: string;
-  /** host:port where the registry enrols. */
+  /** The registry's enrolment address, as host:port. */
   readonly enrol: string;
 
   private constructor(root: string, authority: CertificateIssuer, domain: string, enrol: string) {
@@ -31,7 +31,7 @@ export class CertifiedFiles extends Files {
     this.enrol = enrol;
   }
 
-  /** @param etcd Endpoints of the store that the registry is to have; undefined: an embedded one, in `storeOf(root)`. */
+  /** @param etcd The registry's etcd endpoints. If undefined, it uses an embedded store in `storeOf(root)`. */
   static async create(
     root: string,
     domain: string,
@@ -43,7 +43,7 @@ export class CertifiedFiles extends Files {
     return new CertifiedFiles(root, new CertificateIssuer({ domain, root: key }), domain, enrol);
   }
 
-  /** A part with a certificate of its own. */
+  /** Creates a component's directory and issues a certificate for it. */
   async certified(name: string, identity: Identity, ttlMs = TTL_MS): Promise<PartFolder> {
     const folder = this.part(name);
     const issued = await this.#authority.issue(identity, ttlMs);
@@ -52,7 +52,7 @@ export class CertifiedFiles extends Files {
     return folder;
   }
 
-  /** A file with the certificates of many agents, each of a leaf cluster of its own: `leaf-7/a1`. */
+  /** Writes a file with certificates for many agents, each in its own leaf cluster, such as `leaf-7/a1`. */
   async agents(first: number, count: number): Promise<string> {
     const agents: object[] = [];
     for (let index = first; index < first + count; index += 1) {
@@ -63,7 +63,7 @@ export class CertifiedFiles extends Files {
     return this.writeText(`agents-${first}.json`, JSON.stringify(agents));
   }
 
-  /** A user with what `xylem login` leaves behind; answers with the access token as well. */
+  /** Writes the credentials that `xylem login` would store. Returns their directory and the access token. */
   async user(name: string, domain: string): Promise<{ readonly folder: PartFolder; readonly accessToken: string }> {
     const folder = await this.certified(name, { kind: 'user', user: name });
     const signer = new StatementSigner({ issuer: () => this.#authority });

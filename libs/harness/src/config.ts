@@ -2,20 +2,20 @@ import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { REPOSITORY } from './layout.ts';
 
-/** Programs of the machine that the demo uses where they are there. */
+/** Optional host programs that the demo uses if they are installed. */
 export interface HostTools {
   readonly sshd: string | undefined;
   readonly ssh: string | undefined;
   readonly sshKeygen: string | undefined;
 }
 
-/** sbin is not in every user's PATH, but that is where sshd lives. */
+/** sshd is installed in sbin, which is not in every user's PATH. */
 const EXTRA_FOLDERS = ['/usr/sbin', '/usr/local/sbin', '/sbin'];
 
 export function findTools(): HostTools {
   const folders = [...(process.env['PATH'] ?? '').split(':'), ...EXTRA_FOLDERS];
   const find = (name: string): string | undefined => {
-    // sshd insists on being started by its absolute path.
+    // sshd must be started by its absolute path.
     return folders
       .filter((folder) => folder.startsWith('/'))
       .map((folder) => `${folder}/${name}`)
@@ -26,7 +26,7 @@ export function findTools(): HostTools {
 
 export type Command = readonly [program: string, ...args: string[]];
 
-/** How `xylem` is started, whose subcommands are the services: the executable that a whole test run makes, or what the checkout holds. */
+/** Returns the command that runs `xylem`: the executable built for a full test run, or else the source checkout. */
 export function xylemCommand(): Command {
   const executable = process.env['SHIPPED_XYLEM'];
   return executable === undefined
@@ -34,12 +34,12 @@ export function xylemCommand(): Command {
     : [executable];
 }
 
-/** A service that ends with the process that starts it. */
+/** Returns the command for a service that exits when its parent process does. */
 export function serviceCommand(service: string, configFile: string, xylem = xylemCommand()): Command {
   return [...xylem, service, '--config', configFile, '--exit-on-stdin-end'];
 }
 
-/** The environment for children: this one's without anything that configures Xylem itself. */
+/** Returns the environment for child processes, with Xylem's configuration variables removed. */
 export function childEnvironment(): NodeJS.ProcessEnv {
   return Object.fromEntries(Object.entries(process.env).filter(([name]) => !name.startsWith('XYLEM_')));
 }

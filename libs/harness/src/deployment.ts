@@ -22,74 +22,74 @@ import { waitPrinted, waitReady } from './readiness.ts';
 
 export interface DeploymentOptions {
   readonly directory: string;
-  /** Take well-known ports where they are free. */
+  /** Whether to use the default ports if they are free. */
   readonly preferDefaults: boolean;
   readonly tools: HostTools;
   /** Where services send their traces. */
   readonly otlpEndpoint?: string | undefined;
-  /** A part is ready, during `start`. */
+  /** Called during `start` when a component becomes ready. */
   readonly onReady?: (name: string) => void;
 }
 
-/** A root proxy: a process that comes and goes, with addresses that stay. */
+/** A root proxy. Its addresses stay the same when its process restarts. */
 export interface ProxyPart {
   readonly id: string;
   readonly service: Service;
   readonly addresses: ProxyAddresses;
 }
 
-/** A leaf agent, and the way to start it again after its end. */
+/** A leaf agent and a function that restarts it. */
 export interface AgentPart {
   readonly service: Service;
   readonly start: () => Promise<Service>;
 }
 
 export interface ProxyAddresses {
-  /** For agents and users. */
+  /** Address that agents and users connect to. */
   readonly public: string;
   readonly peer: string;
   readonly ops: string;
 }
 
-/** Each ends in a moment by itself; on a machine that is busy with other things it takes seconds to be given that moment. */
+/** Services normally stop quickly, but can take several seconds on a busy machine. */
 const STOP_DEADLINE_MS = 15_000;
 const LINK_MS = 5_000;
 const PASSWORD_BYTES = 12;
-/** A demo may run for as long before its user has to log in again. */
+/** How long a demo can run before its user must log in again. */
 const USER_TTL_MS = 7 * 24 * 3_600_000;
 
-/** A whole deployment as real processes on this machine: starts it, changes it, ends it. */
+/** Starts, modifies and stops a complete deployment of real processes on this machine. */
 export class Deployment {
-  /** Live and dying root proxies by id. */
+  /** Running and stopping root proxies, keyed by ID. */
   readonly proxies = new Map<string, ProxyPart>();
   readonly agents: AgentPart[] = [];
-  /** Gets every line that a part logs from now on. */
+  /** Called with each line that a component logs. */
   onLine: ((line: LogLine) => void) | undefined;
-  /** The balancer's address: where agents and users go. */
+  /** Address of the load balancer, which agents and users connect to. */
   readonly door: string;
   readonly nodes: Nodes;
-  /** Folder of the identity that people use. */
+  /** Directory that holds the demo user's credentials. */
   readonly user: PartFolder;
-  /** `xylem` with all its settings, as a script. */
+  /** Path of a script that runs `xylem` with this deployment's settings. */
   readonly xylem: string;
-  /** The user's, for the page. */
+  /** Path of the file with the user's web UI password. */
   readonly passwordFile: string;
-  /** For `curl -K`: the front door, and the user's access token. */
+  /** Path of a `curl -K` file with the HTTP CONNECT proxy address and the user's access token. */
   readonly curlConfig: string;
-  /** For `ssh -F`; undefined without OpenSSH. */
+  /** Path of an `ssh -F` configuration file, or undefined if OpenSSH is not installed. */
   readonly sshConfig: string | undefined;
-  /** The user's key for the SSH gateway; undefined without OpenSSH. */
+  /** Path of the user's key for the SSH gateway, or undefined if OpenSSH is not installed. */
   readonly sshKey: string | undefined;
   readonly #options: DeploymentOptions;
   readonly #files: Files;
   readonly #ports: Ports;
   readonly #services = new Set<Service>();
   readonly #proxyParts = new Map<string, { readonly folder: PartFolder; readonly addresses: ProxyAddresses }>();
-  /** Root proxies and agents. */
+  /** Root proxies and agents, which are stopped before the other services. */
   readonly #leaving: Service[] = [];
   readonly #registry: { readonly listen: string; readonly enrol: string };
   #administrator: Administrator | undefined;
-  /** Access token of the user, from the time on when the registry is ready. */
+  /** The user's access token. It is set once the registry is ready. */
   #login: Promise<string> | undefined;
   #balancer: Service | undefined;
   #stopping = false;
@@ -116,7 +116,7 @@ export class Deployment {
     this.sshKey = nodes.userKey;
   }
 
-  /** Chooses addresses and writes what clients need; starts nothing. */
+  /** Allocates addresses and writes the client configuration without starting any process. */
   static async prepare(options: DeploymentOptions): Promise<Deployment> {
     const files = new Files(options.directory);
     const ports = new Ports(options.preferDefaults);
@@ -129,7 +129,7 @@ export class Deployment {
     return new Deployment(options, files, ports, door, registry, nodes);
   }
 
-  /** Starts everything; resolves when every service says that it is ready. Rejects with a ServiceFailure. */
+  /** Starts all services and waits until they are ready. Rejects with a ServiceFailure if one fails to start. */
   async start(): Promise<void> {
     await Promise.all([this.#startNodes(), this.#startBalancer(), this.#startRegistry()]);
     this.#login = this.#logIn();
@@ -137,7 +137,7 @@ export class Deployment {
     await Promise.all(AGENTS.map((agent, index) => this.#startAgent(agent.leaf, agent.agent, index)));
   }
 
-  /** The page's address with a way in that works once, for whoever reads this terminal. Resolves with undefined when no root proxy gives one. */
+  /** Returns a single-use sign-in link for the web UI, or undefined if no root proxy issues one. */
   async pageLink(): Promise<string | undefined> {
     try {
       const headers = { authorization: `Bearer ${await this.#login}` };
@@ -149,7 +149,7 @@ export class Deployment {
     }
   }
 
-  /** Starts a root proxy, new or again, and puts it behind the balancer. */
+  /** Starts or restarts a root proxy and adds it to the load balancer. */
   async startProxy(id: string): Promise<ProxyPart> {
     const { folder, addresses } = this.#proxyParts.get(id) ?? (await this.#prepareProxy(id));
     this.#proxyParts.set(id, { folder, addresses });
@@ -169,26 +169,26 @@ export class Deployment {
     return part;
   }
 
-  /** Announces the end of a root proxy: the balancer sends it nothing more, open connections finish. */
+  /** Drains a root proxy. It gets no new connections from the load balancer, and open ones can finish. */
   drainProxy(part: ProxyPart): void {
     this.proxies.delete(part.id);
     this.#tellBalancer();
     part.service.kill('SIGTERM');
   }
 
-  /** The id of a root proxy that was never used here. */
+  /** Returns a root proxy ID that this deployment has not used yet. */
   newProxyId(): string {
     let number = FIRST_PROXIES.length + 1;
     while (this.#proxyParts.has(`p${number}`)) number += 1;
     return `p${number}`;
   }
 
-  /** Every process that was started, in the order of its start. */
+  /** Returns every process that was started, in start order. */
   services(): readonly Service[] {
     return [...this.#services];
   }
 
-  /** The front door by a name: browsers keep passkeys for names alone. */
+  /** The web UI's address. It uses a host name because browsers do not allow passkeys for IP addresses. */
   get page(): { readonly host: string; readonly port: number } {
     return { host: 'localhost', port: parseHostPort(this.door)?.port ?? 0 };
   }
@@ -197,12 +197,12 @@ export class Deployment {
     return this.#stopping;
   }
 
-  /** Ends everything; resolves with the processes that had to be killed. Idempotent. */
+  /** Stops all processes and returns the names of those that had to be killed. It is safe to call more than once. */
   async stop(): Promise<readonly string[]> {
     this.#stopping = true;
     this.#administrator?.close();
     const killed: string[] = [];
-    // Root proxies say goodbye to agents and registry: those who are told go last.
+    // Stop root proxies and agents first, because they need the other services to shut down gracefully.
     for (const group of [this.#leaving, [...this.#services]]) {
       const running = group.filter((service) => service.exit === undefined);
       const exits = await Promise.all(running.map((service) => service.stop(STOP_DEADLINE_MS)));
@@ -240,7 +240,8 @@ export class Deployment {
   async #startRegistry(): Promise<void> {
     const folder = this.#files.part('registry');
     const { listen, enrol } = this.#registry;
-    // Members of the last demo would be waited for until their leases lapse. Its authority stays, so that the host key of the SSH gateway does.
+    // Members from the previous run would delay startup until their leases expire. The CA is preserved so that the
+    // SSH gateway's host key stays the same.
     const store = join(folder.path, 'store');
     const root = await rootIn({ dataDir: store });
     rmSync(store, { recursive: true, force: true });
@@ -274,7 +275,7 @@ export class Deployment {
     const directory = this.user.path;
     await logIn({
       directory,
-      // Later commands come through the front door, which leads nowhere yet.
+      // Later commands use the load balancer, which has no backends yet.
       addresses: [this.door, this.#registry.enrol].flatMap((text) => parseHostPort(text) ?? []),
       domain: DOMAIN,
       trust: administrator.trust,
@@ -288,7 +289,7 @@ export class Deployment {
     return accessToken;
   }
 
-  /** As `xylem join` does. A service that joins by itself takes longer to start. */
+  /** Enrols a service as `xylem join` does. This is faster than letting the service enrol itself at startup. */
   async #join(directory: string, address: string, as: JoinIdentity): Promise<void> {
     const token = await this.#administrate().token(as);
     const addresses = [parseHostPort(address)].filter((parsed) => parsed !== undefined);
@@ -369,7 +370,7 @@ export class Deployment {
   }
 }
 
-/** client.yaml, and a script that runs `xylem` with it from anywhere. */
+/** Writes client.yaml and a script that runs `xylem` with it from any directory. */
 function writeClient(files: Files, door: string, user: PartFolder): string {
   files.writeConfig(user, { root: [door], identityDir: user.path, domain: DOMAIN, user: USER });
   const quoted = xylemCommand()

@@ -3,7 +3,7 @@ import { join } from 'node:path';
 import { deleteIdentity, makePrivateDirectory } from '@xylem/trust/pki';
 import { stringify } from 'yaml';
 
-/** Files of one part of the deployment: a folder with config.yaml, ca.pem, cert.pem and key.pem, and a log beside it. */
+/** A component's files: a directory with config.yaml, ca.pem, cert.pem and key.pem, and a log file next to it. */
 export interface PartFolder {
   readonly path: string;
   readonly tls: { readonly ca: string; readonly cert: string; readonly key: string };
@@ -11,7 +11,7 @@ export interface PartFolder {
   readonly log: string;
 }
 
-/** Writes the deployment's files. Everything is below one private folder. */
+/** Writes the deployment's files under one private directory. */
 export class Files {
   readonly root: string;
   readonly #seen = new Set<string>();
@@ -21,13 +21,13 @@ export class Files {
     this.root = root;
   }
 
-  /** The folder of a part, without log and identity of an earlier deployment. */
+  /** Prepares a component's directory, removing the log and credentials left by an earlier deployment. */
   part(name: string): PartFolder {
     const path = join(this.root, name);
     mkdirSync(path, { recursive: true, mode: 0o700 });
-    // Not in the folder, whose changes the part looks at.
+    // The log is outside the directory because the component watches the directory for changes.
     const log = `${path}.log`;
-    // A process that is started again goes on with its own.
+    // A restarted process keeps its log and credentials.
     if (!this.#seen.has(name)) {
       rmSync(log, { force: true });
       deleteIdentity(path);

@@ -1,3 +1,7 @@
+/**
+ * Runs Xylem deployments as real local processes for the demo, the benchmarks and the end-to-end tests. It also
+ * provides the clients that send traffic through a deployment and the helpers that inspect its logs and status.
+ */
 export { ConnectRefused, connectRequest, openConnect } from './clients/connect.ts';
 export { EchoConnection } from './clients/echo.ts';
 export { logInAt } from './clients/login.ts';

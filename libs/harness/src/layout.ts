@@ -1,7 +1,7 @@
 import { userInfo } from 'node:os';
 import { fileURLToPath } from 'node:url';
 
-/** What the demo consists of. */
+/** Domain of the demo deployment. */
 export const DOMAIN = 'xylem.internal';
 export const FIRST_PROXIES = ['p1', 'p2', 'p3'] as const;
 export const AGENTS = [
@@ -12,7 +12,7 @@ export const AGENTS = [
 export const LEAVES = ['berlin', 'tokyo'] as const;
 export type Leaf = (typeof LEAVES)[number];
 
-/** Whom the demo is for. */
+/** Name of the demo user. */
 export const USER = 'you';
 
 /** Every user may dial and publish everything, and log in as the system user that the demo's SSH server runs as. */
@@ -36,10 +36,10 @@ rules:
 export const HTTP_PORT = 80;
 export const ECHO_PORT = 7;
 export const SSH_PORT = 22;
-/** In the list of node web, but nothing listens there. */
+/** A port that is configured for the `web` node but has no listener. */
 export const CLOSED_PORT = 81;
 
-/** Preferred loopback ports; a free one is taken where another process has it. */
+/** Preferred loopback ports. A free port is used instead if one is taken. */
 export const PORT = {
   registry: 7100,
   registryEnrol: 7101,
@@ -51,13 +51,13 @@ export const PORT = {
   nodeBase: 7400,
 } as const;
 
-/** Short, so that a drained proxy is seen to leave. */
+/** Drain timings are short so that the user can watch a drained proxy exit. */
 export const DRAIN = { spreadMs: 300, deadlineMs: 20_000 } as const;
 
-/** The checkout that this app is part of. */
+/** Root directory of the repository. */
 export const REPOSITORY = fileURLToPath(new URL('../../..', import.meta.url));
 
-/** A program of this app. */
+/** Returns the path of one of the harness's helper programs. */
 export function ownProgram(name: string): string {
   return fileURLToPath(new URL(name, import.meta.url));
 }

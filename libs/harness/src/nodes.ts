@@ -9,20 +9,23 @@ import type { SshNode } from './ssh.ts';
 
 interface NodeProgram {
   readonly name: string;
-  /** Arguments of Node. */
+  /** Command-line arguments for Node.js. */
   readonly args: readonly string[];
-  /** Prints `service.ready` when it is. */
+  /** Whether the program logs `service.ready` once it is ready. */
   readonly announces: boolean;
 }
 
 interface LeafAddresses {
   readonly http: string;
   readonly echo: string;
-  /** Nothing listens here: what a service that is down looks like. */
+  /** An address with no listener, which simulates a service that is down. */
   readonly closed: string;
 }
 
-/** The servers behind the firewall: web and echo in each leaf cluster; in berlin an sshd as well, where OpenSSH is there, which also answers as vault. */
+/**
+ * The servers behind the firewall. Each leaf cluster has `web` and `echo`. If OpenSSH is installed, `berlin` also has
+ * an sshd, which is reachable as `vault` too.
+ */
 export class Nodes {
   readonly #addresses: ReadonlyMap<Leaf, LeafAddresses>;
   readonly #ssh: (SshNode & { readonly address: string }) | undefined;
@@ -57,12 +60,12 @@ export class Nodes {
     return this.#ssh === undefined ? [] : ['web.berlin', 'vault.berlin'];
   }
 
-  /** File of the private key that the SSH server knows. */
+  /** Path of the private key that the SSH server accepts. */
   get userKey(): string | undefined {
     return this.#ssh?.userKey;
   }
 
-  /** The SSH server takes the certificates of these authorities from now on. */
+  /** Configures the SSH server to accept certificates from these CAs. */
   trust(authorities: readonly string[]): void {
     if (this.#ssh !== undefined) writeFileSync(this.#ssh.authorities, `${authorities.join('\n')}\n`, { mode: 0o600 });
   }
@@ -78,7 +81,7 @@ export class Nodes {
     return [...programs, { name: 'berlin/sshd', args, announces: false }];
   }
 
-  /** The `nodes` of an agent's configuration. */
+  /** Returns the `nodes` section of an agent's configuration. */
   listOf(leaf: Leaf): readonly object[] {
     const addresses = this.#addresses.get(leaf);
     if (addresses === undefined) return [];

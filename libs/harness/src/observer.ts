@@ -11,7 +11,7 @@ import type { PartFolder } from './files.ts';
 const REQUEST_TIMEOUT_MS = 2_000;
 const POLL_MS = 100;
 
-/** Asks for the agent x proxy matrix, as `xylem status` does. */
+/** Fetches the status matrix of agents and root proxies, as `xylem status` does. */
 export class Observer {
   readonly #tls: ReturnType<typeof memoryTlsSource>;
   readonly #domain: string;
@@ -24,7 +24,7 @@ export class Observer {
     this.#domain = domain;
   }
 
-  /** undefined when nobody answers in time. A new connection each time, so that every root proxy is asked in turn. */
+  /** Returns the matrix, or undefined on timeout. Each call reconnects, so calls rotate through the root proxies. */
   async look(): Promise<StatusMatrix | undefined> {
     const channel = new GrpcChannel({
       address: this.#address,
@@ -42,7 +42,7 @@ export class Observer {
     }
   }
 
-  /** Looks until `wanted` holds; resolves with the matrix, or with the last one seen when the deadline passes. */
+  /** Polls until `wanted` returns true or the deadline passes, and returns the last matrix received. */
   async until(
     wanted: (matrix: StatusMatrix) => boolean,
     deadlineMs: number,
@@ -59,7 +59,7 @@ export class Observer {
   }
 }
 
-/** Every one of these root proxies is claimed by every one of these leaf clusters. */
+/** Returns a predicate that checks whether every given leaf cluster has claimed every given root proxy. */
 export function allClaimed(proxies: readonly string[], leaves: readonly string[]): (matrix: StatusMatrix) => boolean {
   return (matrix) =>
     leaves.every((leaf) => {

@@ -5,19 +5,19 @@ import { freeAddress } from '@xylem/testkit';
 const LOOPBACK = '127.0.0.1';
 
 /**
- * Hands out loopback ports: the preferred one where it is free, else any free one. The ports of one allocator differ,
- * also before their services listen.
+ * Allocates loopback ports, using the preferred port if it is free and any free port otherwise. An allocator never
+ * returns the same port twice, even if nothing is listening on it yet.
  */
 export class Ports {
   readonly #taken = new Set<number>();
   readonly #preferDefaults: boolean;
 
-  /** @param preferDefaults false: only free ports, so that two deployments never meet. */
+  /** @param preferDefaults If false, preferred ports are ignored so that concurrent deployments do not collide. */
   constructor(preferDefaults: boolean) {
     this.#preferDefaults = preferDefaults;
   }
 
-  /** host:port that nobody listens on now. */
+  /** Returns an unused address as host:port. */
   async address(preferred: number): Promise<string> {
     if (this.#preferDefaults && !this.#taken.has(preferred) && (await isFree(preferred))) {
       this.#taken.add(preferred);

@@ -6,11 +6,11 @@ import { join } from 'node:path';
 
 const DEBIAN = '/usr/lib/postgresql';
 const STARTED = /ready to accept connections/;
-/** It refuses to run as root. */
+/** User ID of `nobody`. PostgreSQL refuses to run as root. */
 const NOBODY = 65_534;
 
 export interface Postgres {
-  /** Its socket file. */
+  /** Path of the server's Unix socket. */
   readonly socket: string;
   stop(): Promise<void>;
 }
@@ -38,7 +38,7 @@ export async function startPostgres(port: number): Promise<Postgres> {
   };
 }
 
-/** Debian keeps servers of all versions outside of PATH. */
+/** Locates a PostgreSQL binary. Debian installs them in versioned directories outside PATH. */
 function program(name: string): string {
   try {
     const [newest = ''] = readdirSync(DEBIAN).toSorted((a, b) => Number(b) - Number(a));

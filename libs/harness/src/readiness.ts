@@ -6,7 +6,7 @@ const POLL_MS = 50;
 const REQUEST_TIMEOUT_MS = 1_000;
 const DEADLINE_MS = 30_000;
 
-/** Resolves when the service's /readyz answers 200. Rejects with its last log lines when it ends first, or takes too long. */
+/** Waits for /readyz to return 200. Rejects with the service's recent log lines if it exits or times out. */
 export async function waitReady(service: Service, ops: string): Promise<void> {
   const deadline = performance.now() + DEADLINE_MS;
   let last = 'nothing answered';

@@ -1,6 +1,6 @@
 import type { LogLine } from './processes/service.ts';
 
-/** A log line with the moment at which it was read, of `performance.now()`. */
+/** A log line and the `performance.now()` time at which it was read. */
 export interface RecordedLine extends LogLine {
   readonly at: number;
 }
@@ -9,10 +9,10 @@ interface Waiter {
   readonly look: () => boolean;
 }
 
-/** Every log line of a deployment, in the order of arrival, and a way to wait for one. */
+/** Records a deployment's log lines in arrival order and lets callers wait for a line. */
 export class Recorder {
   readonly lines: RecordedLine[] = [];
-  /** The same lines. Waiters look at one event after every line, and a herd of agents leaves 100,000 lines. */
+  /** Lines indexed by event. Waiters search after every new line, and a large fleet logs 100,000 lines. */
   readonly #byEvent = new Map<string, RecordedLine[]>();
   readonly #waiters = new Set<Waiter>();
 
@@ -25,13 +25,13 @@ export class Recorder {
     for (const waiter of [...this.#waiters]) if (waiter.look()) this.#waiters.delete(waiter);
   };
 
-  /** Lines of one event, of one service where it is given, since a moment. */
+  /** Returns the lines for an event, optionally filtered by service and start time. */
   events(event: string, service?: string, since = 0): readonly RecordedLine[] {
     const alike = this.#byEvent.get(event) ?? [];
     return alike.filter((line) => line.at >= since && (service === undefined || line.service === service));
   }
 
-  /** Resolves with what `find` finds, now or after a later line. Rejects after the deadline, naming what was waited for. */
+  /** Resolves with the first defined result of `find`, retrying after each line. Rejects after the deadline. */
   until<T>(what: string, find: () => T | undefined, deadlineMs: number): Promise<T> {
     return new Promise((resolve, reject) => {
       const look = (): boolean => {

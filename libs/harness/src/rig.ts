@@ -27,23 +27,23 @@ import { Recorder } from './recorder.ts';
 import type { RecordedLine } from './recorder.ts';
 
 export interface RigOptions {
-  /** etcd client URLs; none: the registry's embedded store. */
+  /** etcd client URLs. Defaults to the registry's embedded store. */
   readonly etcd?: readonly string[];
   readonly leaseTtlMs?: number;
   readonly heartbeatIntervalMs?: number;
   readonly otlpEndpoint?: string;
-  /** YAML; default: everybody may dial everything. */
+  /** Policy as YAML. The default allows every user to dial every node. */
   readonly policy?: string;
-  /** Default info. */
+  /** Defaults to `info`. */
   readonly logLevel?: 'debug' | 'warn';
-  /** More keys for the configuration of each root proxy. */
+  /** Additional configuration for each root proxy. */
   readonly proxy?: object;
 }
 
 export interface AgentChanges {
   /** host:port of the load balancer. */
   readonly root: string;
-  /** host:port of node `echo`. Default: a server of this process. */
+  /** Address of the `echo` node, as host:port. Defaults to an in-process server. */
   readonly echo?: string;
 }
 
@@ -61,13 +61,13 @@ type User = Awaited<ReturnType<CertifiedFiles['user']>>;
 const DRAIN = { spreadMs: 300, deadlineMs: 15_000 };
 
 /**
- * Services as real processes, put together by the test: one registry, root proxies and agents as they come. Their node
- * `echo`, port 7, is a server of this process.
+ * A deployment that a test assembles from real processes: one registry and any number of root proxies and agents.
+ * The `echo` node (port 7) is served in-process.
  */
 export class Rig {
   readonly recorder = new Recorder();
   readonly user: PartFolder;
-  /** That of `user`. */
+  /** Access token of `user`. */
   readonly accessToken: string;
   readonly #files: CertifiedFiles;
   readonly #ports = new Ports(false);
@@ -113,9 +113,9 @@ export class Rig {
   }
 
   /**
-   * Starts a root proxy, new or again, and waits until it is registered.
+   * Starts or restarts a root proxy and waits until it is registered.
    *
-   * @param advertise Where the others look for it; nowhere near it, agents that the balancer leads elsewhere never reach it.
+   * @param advertise Address to advertise. If it is unreachable, agents can reach the proxy only via the balancer.
    */
   async startProxy(id: string, advertise?: string): Promise<ProxyPart> {
     const { folder, addresses } = this.#proxies.get(id) ?? (await this.#prepareProxy(id, advertise));
@@ -125,7 +125,7 @@ export class Rig {
     return { id, service, addresses };
   }
 
-  /** Starts an agent; does not wait for anything. */
+  /** Starts an agent without waiting for it to become ready. */
   async startAgent(leaf: string, agent: string, changes: AgentChanges): Promise<Service> {
     return this.#start(`${leaf}/${agent}`, 'leaf-agent', await this.#prepareAgent(leaf, agent, changes));
   }
@@ -147,27 +147,27 @@ export class Rig {
     return folder;
   }
 
-  /** Starts any other program, which ends with the rest. */
+  /** Starts another program, which is stopped when the rig closes. */
   run(name: string, command: string, args: readonly string[]): Service {
     return this.#run({ name, command, args, logFile: join(this.#folder, `${name.replaceAll('/', '-')}.log`) });
   }
 
-  /** A certificate of this deployment's authority, for a test that speaks for itself, or a newer one for a service. */
+  /** Issues a certificate from the deployment's CA, for a test client or to renew a service's certificate. */
   credentials(name: string, identity: Identity, ttlMs?: number): Promise<PartFolder> {
     return this.#files.certified(name, identity, ttlMs);
   }
 
-  /** A file with the certificates of the agents `leaf-<first>/a1` and so on. */
+  /** Writes a file with certificates for `count` agents, starting at `leaf-<first>/a1`. */
   manyAgents(first: number, count: number): Promise<string> {
     return this.#files.agents(first, count);
   }
 
-  /** host:port where the registry serves administrators, who are users of the policy here. */
+  /** The registry's admin address, as host:port. The policy determines which users are administrators. */
   get registryAddress(): string {
     return this.#registryAddress;
   }
 
-  /** As `xylem publish` does for a user of the registry. Resolves with the port that leads to the node, once a root proxy has opened it. */
+  /** Publishes a node as `xylem publish` does. Resolves with the published port once a root proxy has opened it. */
   async publish(to: string): Promise<number> {
     if (this.#registry === undefined) throw new Error('start the registry before');
     const administrator = new Administrator(join(this.#registry.folder.path, 'admin'), this.#registryAddress);
@@ -181,22 +181,22 @@ export class Rig {
     return port;
   }
 
-  /** A free port of this machine, for a program of the test's own. */
+  /** Returns an unused local address for a program that the test starts. */
   freeAddress(): Promise<string> {
     return this.#ports.address(0);
   }
 
-  /** The user's access token, for programs that log in by themselves. */
+  /** Path of the file with the user's access token, for programs that authenticate on their own. */
   get loginFile(): string {
     return join(this.user.path, ACCESS_TOKEN_FILE);
   }
 
-  /** The folder of everything: configurations, certificates, logs. */
+  /** Directory that holds all configuration files, certificates and logs. */
   get folder(): string {
     return this.#folder;
   }
 
-  /** `xylem connect` to an address, through the first of these root proxies that answers. */
+  /** Runs `xylem connect` to an address through the first of these root proxies that responds. */
   connect(proxies: readonly ProxyPart[], address: string): ChildProcessByStdio<Writable, Readable, null> {
     const env = {
       ...childEnvironment(),
@@ -209,14 +209,14 @@ export class Rig {
     });
   }
 
-  /** Writes a configuration of `xylem` for the user, who looks for root proxies at these addresses. */
+  /** Writes a `xylem` client configuration with these root proxy addresses. */
   clientConfig(root: readonly string[]): string {
     const { config } = this.#files.part(`client-${root.join('-').replaceAll(/[^\d-]/g, '-')}`);
     this.#files.writeConfig({ ...this.user, config }, { root, identityDir: this.user.path, domain: DOMAIN });
     return config;
   }
 
-  /** Ends everything. */
+  /** Stops all processes and servers. */
   async close(): Promise<void> {
     await Promise.all(
       this.#services.map((service) => {

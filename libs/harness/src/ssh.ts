@@ -15,11 +15,11 @@ export interface SshNode {
   readonly configFile: string;
   readonly userKey: string;
   readonly hostKey: string;
-  /** The server takes certificates of the authorities in this file. It reads the file at each login. */
+  /** File of trusted user CAs. The server reads it on each login. */
   readonly authorities: string;
 }
 
-/** undefined when OpenSSH's server is not installed. */
+/** Prepares an sshd configuration and keys. Returns undefined if the OpenSSH server is not installed. */
 export async function prepareSshd(
   tools: HostTools,
   folder: PartFolder,
@@ -28,7 +28,7 @@ export async function prepareSshd(
 ): Promise<SshNode | undefined> {
   const { sshd, sshKeygen } = tools;
   if (sshd === undefined || sshKeygen === undefined) return undefined;
-  // As root, sshd wants this folder, which only its service unit makes.
+  // When run as root, sshd requires this directory, which is normally created by its systemd unit.
   if (process.getuid?.() === 0 && !existsSync(PRIVILEGE_SEPARATION_FOLDER)) {
     mkdirSync(PRIVILEGE_SEPARATION_FOLDER, { recursive: true, mode: 0o755 });
   }
@@ -53,7 +53,7 @@ export async function prepareSshd(
     'PasswordAuthentication no',
     'KbdInteractiveAuthentication no',
     'UsePAM no',
-    // The folder is private, but it may lie below one that is not, such as /tmp.
+    // The directory is private, but it may be inside a world-writable one such as /tmp.
     'StrictModes no',
     'AcceptEnv LANG',
     'PidFile none',

@@ -3,22 +3,22 @@ import type { NewRoot } from '@xylem/trust/pki';
 import { openEmbeddedStore, openEtcdStore } from '@xylem/store';
 import type { RecordStore } from '@xylem/store';
 
-/** A store that is open, the folder of an embedded one, or etcd. */
+/** An open store, the data directory of an embedded store, or etcd endpoints. */
 export type StorePlace = RecordStore | { readonly dataDir: string } | { readonly endpoints: readonly string[] };
 
-/** Makes this root the certificate authority of all registries on a store that has none yet. */
+/** Installs `root` as the CA for all registries that use the store. The store must not have a CA yet. */
 export async function putRoot(place: StorePlace, root: NewRoot): Promise<void> {
   await trustAt(place, root);
 }
 
-/** The root that signs for the registries on a store; undefined when none has begun there. */
+/** Returns the store's signing root CA, or undefined if no registry has initialised the store. */
 export async function rootIn(place: StorePlace): Promise<NewRoot | undefined> {
   const text = await trustAt(place);
   const trust = text === undefined ? undefined : decodeTrust(text);
   return trust === undefined ? undefined : activeRoot(trust);
 }
 
-/** What the store says of its authority; where it says nothing, `first` is put there. */
+/** Reads the store's CA record. If there is none, stores `first`. */
 async function trustAt(place: StorePlace, first?: NewRoot): Promise<string | undefined> {
   const isOpen = 'connect' in place;
   const store = isOpen ? place : 'dataDir' in place ? openEmbeddedStore(place) : openEtcdStore(place);

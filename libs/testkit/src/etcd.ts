@@ -13,39 +13,39 @@ export interface EtcdOptions {
   readonly heartbeatIntervalMs?: number;
   /** Default 100 for one etcd, 500 for a cluster, so that a busy machine does not lose its leader. */
   readonly electionTimeoutMs?: number;
-  /** Sync to the disk before answering, as in production. Default false: tests are faster, and only a power cut would tell. */
+  /** Whether to fsync before responding, as in production. Defaults to false, which makes tests faster. */
   readonly durable?: boolean;
   /** Further command-line flags, e.g. `--quota-backend-bytes=16777216`. */
   readonly flags?: readonly string[];
-  /** Paths of PEM files: clients are served with TLS. Default: without. */
+  /** Paths of the PEM files for serving clients over TLS. Defaults to plaintext. */
   readonly tls?: {
     readonly ca: string;
     readonly cert: string;
     readonly key: string;
     readonly wantsClientCertificate: boolean;
   };
-  /** How long a start may take until /health says true. Default 15_000. */
+  /** How long to wait for /health to succeed at startup. Defaults to 15,000. */
   readonly startTimeoutMs?: number;
 }
 
-/** A real etcd on 127.0.0.1 with its data in a temporary folder. It dies with this process, however this process ends. */
+/** A real etcd on 127.0.0.1 with a temporary data directory. It is killed when this process exits for any reason. */
 export interface EtcdProcess {
   /** URL, e.g. `http://127.0.0.1:40001`; the same after `restart()`. */
   readonly endpoint: string;
-  /** host:port of the same. */
+  /** The endpoint as host:port. */
   readonly address: string;
   readonly port: number;
-  /** Its data, to be copied or replaced while it is killed. */
+  /** Data directory. It can be copied or replaced while etcd is not running. */
   readonly dataDir: string;
-  /** SIGKILL; resolves when the process is gone. Idempotent. */
+  /** Sends SIGKILL and waits for the process to exit. It is safe to call more than once. */
   kill(): Promise<void>;
-  /** SIGSTOP: connections stay open and nothing answers from here on. */
+  /** Sends SIGSTOP. Connections stay open, but etcd stops responding. */
   stop(): void;
-  /** SIGCONT. */
+  /** Sends SIGCONT. */
   resume(): void;
   /** Kills it if it runs, then starts it with the same data and port and waits until it is ready. */
   restart(): Promise<void>;
-  /** Kills it and removes its folder. Idempotent. */
+  /** Kills etcd and removes its directory. It is safe to call more than once. */
   dispose(): Promise<void>;
 }
 
@@ -233,7 +233,7 @@ function flags(plan: MemberPlan, program: string): readonly string[] {
 
 let noFsync: boolean | undefined;
 
-/** The flag came during 3.4 and is not in its help. */
+/** Reports whether etcd supports disabling fsync. The flag was added in a 3.4 patch and is missing from the help. */
 function knowsNoFsync(program: string): boolean {
   noFsync ??= spawnSync(program, ['--unsafe-no-fsync', '--version'], { stdio: 'ignore' }).status === 0;
   return noFsync;
@@ -257,7 +257,7 @@ export async function etcdctl(endpoint: string, args: readonly string[], stdin =
   let stderr = '';
   child.stdout.setEncoding('utf8').on('data', (text: string) => (stdout += text));
   child.stderr.setEncoding('utf8').on('data', (text: string) => (stderr += text));
-  child.stdin.on('error', () => undefined); // it may end without reading
+  child.stdin.on('error', () => undefined); // etcdctl may exit without reading its input.
   child.stdin.end(stdin);
   let timedOut = false;
   const timer = setTimeout(() => {
@@ -275,7 +275,7 @@ export async function etcdctl(endpoint: string, args: readonly string[], stdin =
 /** etcdctl 3.4 puts the URL of a plaintext endpoint into `:authority` for `endpoint status`, which servers other than Go's refuse. */
 const PLAINTEXT = 'http://';
 
-/** Starts an etcdctl that goes on (watch, lease keep-alive); the caller ends it. It dies with this process. */
+/** Starts a long-running etcdctl command, such as a watch. It runs until it is killed or this process exits. */
 export function startEtcdctl(endpoint: string, args: readonly string[]) {
   const program = programPath('etcdctl', DEBIAN_PACKAGE.etcdctl);
   const address = endpoint.replaceAll(PLAINTEXT, '');

@@ -10,17 +10,17 @@ import { freePorts } from './ports.ts';
 import { guardChild, programPath, waitForExit } from './process.ts';
 
 /**
- * How connections are spread. `first` sends everything to the first server that is up, `source` everything from one address
- * to one server, `sni` what names `<server>.<domain>` to that server and the rest in turn.
+ * Load balancing algorithm. `first` picks the first healthy server and `source` hashes the client address. `sni`
+ * routes `<server>.<domain>` to that server and uses round robin for other names.
  */
 export type HaproxyMode = 'roundrobin' | 'leastconn' | 'source' | 'first' | 'sni';
 
 export interface HaproxyServer {
-  /** In `sni` mode the first label of the server name. */
+  /** Server name. In `sni` mode, it is matched against the first label of the TLS server name. */
   readonly name: string;
   /** host:port. */
   readonly address: string;
-  /** host:port that answers `GET /readyz`. Default: the server is up when it accepts a connection. */
+  /** Address for `GET /readyz` health checks, as host:port. Defaults to a TCP connection check. */
   readonly ops?: string;
 }
 
@@ -28,24 +28,24 @@ export interface HaproxyOptions {
   readonly mode: HaproxyMode;
   /** Needed in `sni` mode. */
   readonly domain?: string;
-  /** Address of this machine that it connects from; it sends the PROXY protocol then. */
+  /** Local source address for backend connections. Setting it also enables the PROXY protocol. */
   readonly source?: string;
   readonly servers: readonly HaproxyServer[];
 }
 
-/** A real HAProxy on 127.0.0.1 in TCP mode. It dies with this process, however this process ends. */
+/** A real HAProxy on 127.0.0.1 in TCP mode. It is killed when this process exits for any reason. */
 export interface HaproxyProcess {
-  /** host:port; the same after `setServers()`. */
+  /** Listening address, as host:port. It does not change after `setServers()`. */
   readonly address: string;
   /** Reloads as an operator would: a new worker takes the new connections, those that are open stay with the old one. */
   setServers(servers: readonly HaproxyServer[]): Promise<void>;
-  /** SIGKILL, which cuts every connection, and a new start at the same address. */
+  /** Kills HAProxy, which drops every connection, and starts it again on the same address. */
   restart(): Promise<void>;
-  /** Connections that each server got since the last reload, by its name. */
+  /** Returns the number of connections to each server since the last reload, keyed by server name. */
   sessions(): Promise<ReadonlyMap<string, number>>;
   /** Names of the servers that pass their checks. */
   healthy(): Promise<ReadonlySet<string>>;
-  /** SIGKILL to master and workers: every connection is cut. Idempotent. */
+  /** Kills the master and workers, which drops every connection. It is safe to call more than once. */
   dispose(): Promise<void>;
 }
 
@@ -106,7 +106,7 @@ class Haproxy implements HaproxyProcess {
 
   async setServers(servers: readonly HaproxyServer[]): Promise<void> {
     this.#write(servers);
-    // Not by SIGUSR2: a master that has just started loses the signal. It cuts the connection instead of answering.
+    // A newly started master can miss SIGUSR2, so use the socket. The master closes it without responding.
     await this.#ask('master', 'reload').catch(() => '');
     await this.#newWorker();
   }
@@ -127,7 +127,7 @@ class Haproxy implements HaproxyProcess {
     return new Set(up.map(({ svname = '' }) => svname));
   }
 
-  /** Rows of the statistics by the names of their columns. */
+  /** Returns the statistics rows, each keyed by column name. */
   async #servers(): Promise<readonly Readonly<Record<string, string>>[]> {
     const [header = '', ...rows] = (await this.#ask('stats', 'show stat')).split('\n');
     const columns = header.replace(/^# /, '').split(',');
@@ -153,7 +153,7 @@ class Haproxy implements HaproxyProcess {
     writeFileSync(this.#path('haproxy.cfg'), configuration(this.address, this.#path('stats'), this.#options, servers));
   }
 
-  /** Waits until a worker that was not there before answers on the statistics socket; it listens by then. */
+  /** Waits until a new worker responds on the statistics socket, which means that it is accepting connections. */
   async #newWorker(): Promise<void> {
     await this.#until('it did not take its configuration', async () => {
       const pid = /^Pid: (\d+)$/m.exec(await this.#ask('stats', 'show info'))?.[1];
@@ -176,7 +176,7 @@ class Haproxy implements HaproxyProcess {
   async #ask(socketName: 'stats' | 'master', command: string): Promise<string> {
     const socket = connect(this.#path(socketName));
     socket.setTimeout(COMMAND_TIMEOUT_MS, () => socket.destroy(new Error('HAProxy does not answer')));
-    // The end says that there are no more commands: a master would wait for them.
+    // Half-close the socket, or the master would wait for more commands.
     socket.end(`${command}\n`);
     return text(socket);
   }
@@ -195,7 +195,7 @@ function killGroup(pid: number): void {
   try {
     process.kill(-pid, 'SIGKILL');
   } catch {
-    // It has ended.
+    // The process has already exited.
   }
 }
 
@@ -212,7 +212,7 @@ defaults
   option redispatch 1
 `;
 
-/** Servers are checked, so that a dead one is passed over as soon as in a real deployment. */
+/** Builds the configuration. Health checks remove a dead server as quickly as in a real deployment. */
 function configuration(
   address: string,
   stats: string,

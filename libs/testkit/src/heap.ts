@@ -1,7 +1,7 @@
 import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
 
-/** Bytes of V8's heap that something still holds: counted after a full collection, so that garbage not collected yet is no growth. */
+/** Returns the V8 heap size in bytes after a full garbage collection, so that only reachable objects count. */
 export function retainedHeapBytes(): number {
   setFlagsFromString('--expose-gc');
   const collect: unknown = runInNewContext('globalThis.gc');

@@ -1,6 +1,6 @@
 import { randomBytes, randomInt } from 'node:crypto';
 
-/** One message that no honest peer sends: as bytes, with what is wrong about it. */
+/** An encoded message that a well-behaved peer never sends, with a description of its defect. */
 export interface HostileMessage {
   readonly what: string;
   readonly bytes: Buffer;
@@ -34,14 +34,14 @@ function text(field: number, value: string | Buffer): Buffer {
 
 const everyField = (one: (field: number) => Buffer): Buffer => Buffer.concat(FIELDS.map(one));
 
-/** A message in a message in a message, each in its first field. */
+/** Builds a message that is nested `depth` levels deep through its first field. */
 function nested(depth: number): Buffer {
   let inner: Buffer = Buffer.alloc(0);
   for (let level = 0; level < depth; level += 1) inner = text(1, inner);
   return inner;
 }
 
-/** Each kind of malformed message there is, and well-formed ones that say what nobody should believe. Deterministic. */
+/** A deterministic set of malformed messages, and of well-formed messages with invalid values. */
 export const HOSTILE_MESSAGES: readonly HostileMessage[] = [
   { what: 'nothing', bytes: Buffer.alloc(0) },
   { what: 'half a tag', bytes: Buffer.from([0x80]) },
@@ -95,7 +95,7 @@ export const HOSTILE_MESSAGES: readonly HostileMessage[] = [
   { what: 'long texts', bytes: everyField((field) => text(field, 'x'.repeat(4_000))) },
 ];
 
-/** Bytes that are nearly right: an honest message with some bytes changed, cut out, doubled or put in. */
+/** Returns a copy of a valid message with some bytes changed, removed, duplicated or inserted. */
 export function mutated(honest: Buffer): Buffer {
   let bytes: Buffer = Buffer.from(honest);
   for (let changes = randomInt(1, 6); changes > 0; changes -= 1) {

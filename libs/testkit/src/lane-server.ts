@@ -8,7 +8,7 @@ import type { GrpcServerOptions } from '@xylem/grpc';
 
 const HANDSHAKE_MS = 10_000;
 
-/** A port that takes gRPC and lanes as a root proxy's does, for stand-ins of one. */
+/** Accepts gRPC calls and lanes on one port, as a root proxy does. Tests use it to build fake root proxies. */
 export class LaneServer {
   readonly #grpc: GrpcServer;
   readonly #tls: TlsServer;
@@ -29,7 +29,7 @@ export class LaneServer {
     });
   }
 
-  /** Resolves with the port of 127.0.0.1. */
+  /** Listens on 127.0.0.1 and resolves with the port. */
   listen(port = 0): Promise<number> {
     return bindServer(this.#port, `127.0.0.1:${port}`, 'listen', () => undefined);
   }

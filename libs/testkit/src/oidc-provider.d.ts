@@ -1,4 +1,4 @@
-/** As much of the package as the tests use; it ships no types. */
+/** The package ships no types, so this declares the parts that the tests use. */
 declare module 'oidc-provider' {
   import type { IncomingMessage, ServerResponse } from 'node:http';
 

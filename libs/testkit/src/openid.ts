@@ -5,7 +5,7 @@ import { createServer } from 'node:http';
 import type { Server } from 'node:http';
 import { once } from 'node:events';
 
-/** A real OpenID provider on this machine, whose users are whatever name is typed in. */
+/** A real local OpenID provider that accepts any user name. */
 export class LocalProvider {
   readonly issuer: string;
   readonly #server: Server;
@@ -15,9 +15,9 @@ export class LocalProvider {
     this.#server = server;
   }
 
-  /** @param groups Of everybody. */
+  /** @param groups Groups that every user belongs to. */
   static async start(groups: readonly string[]): Promise<LocalProvider> {
-    // It takes half a second, and most tests that import this library need no provider.
+    // Imported lazily because loading takes half a second and most tests do not need a provider.
     const { Provider } = await import('oidc-provider');
     const server = createServer();
     server.listen(0, '127.0.0.1');
@@ -37,7 +37,7 @@ export class LocalProvider {
         },
       ],
       pkce: { required: () => true },
-      // All claims are in the ID token, as most providers have it.
+      // Put all claims in the ID token, as most providers do.
       conformIdTokenClaims: false,
       claims: { openid: ['sub'], email: ['email', 'email_verified'], groups: ['groups'] },
       cookies: { keys: ['one key of a test'] },
@@ -61,8 +61,8 @@ const FORM = /<form[^>]* action="([^"]+)"/;
 const MAX_STEPS = 12;
 
 /**
- * What a browser and a person do between the address that is printed and the page that says one may go back: follow redirects, keep
- * cookies, type a name, agree. Resolves with the last page.
+ * Simulates a browser login starting at `address`: follows redirects, stores cookies, enters the user name and gives
+ * consent. Resolves with the final page.
  */
 export async function browse(address: string, name: string): Promise<string> {
   const cookies = new Map<string, string>();

@@ -11,19 +11,22 @@ import { freeAddress } from './ports.ts';
 import { guardChild, programPath } from './process.ts';
 
 export interface PebbleOptions {
-  /** PEM: a certificate for `localhost` that signs itself, and its key. */
+  /** A self-signed certificate for `localhost` and its key, in PEM format. */
   readonly tls: { readonly cert: string; readonly key: string };
-  /** Where it checks names, in place of 443. */
+  /** Port that Pebble uses to validate challenges, instead of 443. */
   readonly checkedPort: number;
 }
 
-/** A real ACME authority: Let's Encrypt's own one for tests. It finds every name at 127.0.0.1, refuses `refused.test`, and ends with this process. */
+/**
+ * Pebble, the ACME test server from Let's Encrypt. It resolves every name to 127.0.0.1, rejects `refused.test`, and
+ * exits with this process.
+ */
 export interface Pebble {
-  /** URL of its directory. */
+  /** ACME directory URL. */
   readonly directory: string;
-  /** PEM file of what its clients have to trust. */
+  /** Path of the PEM file that ACME clients must trust. */
   readonly ca: string;
-  /** PEM of the root under which it issues. */
+  /** Root certificate of the issuing CA, in PEM format. */
   readonly root: string;
 }
 
@@ -31,7 +34,7 @@ const START_TIMEOUT_MS = 10_000;
 const POLL_MS = 50;
 const PACKAGE = 'pebble';
 
-/** Rejects when it does not answer in time. */
+/** Starts Pebble. Rejects if it does not respond in time. */
 export async function startPebble({ tls, checkedPort }: PebbleOptions): Promise<Pebble> {
   const folder = await mkdtemp(join(tmpdir(), 'xylem-pebble-'));
   const path = (name: string): string => join(folder, name);

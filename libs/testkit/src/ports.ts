@@ -4,22 +4,22 @@ import type { Server } from 'node:net';
 
 const LOOPBACK = '127.0.0.1';
 /**
- * Below the ports that the kernel gives to outgoing connections and to listeners on port 0 (from 32,768 on Linux, 49,152
- * elsewhere): nobody takes one of these by chance between choosing and binding it.
+ * The range is below the kernel's ephemeral ports (from 32,768 on Linux and 49,152 elsewhere), so a port is not taken
+ * by chance between allocation and binding.
  */
 const FIRST = 20_000;
 const BLOCKS = 240;
-/** A process takes ports by the block, and owns a block while it listens on the block's first port. */
+/** Ports are reserved in blocks. A process owns a block while it listens on the block's first port. */
 const BLOCK_PORTS = 50;
 const ATTEMPTS = 10 * BLOCKS;
 
-/** First port of our newest block, and how many of its ports are gone; none is left of the one that never was. */
+/** First port of the current block and the number of its ports in use. The initial block counts as full. */
 let block = Promise.resolve(0);
 let taken = BLOCK_PORTS;
 
 /**
- * TCP ports of 127.0.0.1 that nobody listens on, and that no other process gets from here while this one lives. Each is given
- * out once, so that no two servers are sent to the same one before either is up.
+ * Returns unused TCP ports on 127.0.0.1, reserved for the lifetime of this process. Each port is returned only once,
+ * so two servers cannot be given the same port before either is listening.
  */
 export async function freePorts(count: number): Promise<readonly number[]> {
   const ports: number[] = [];
@@ -33,7 +33,7 @@ export async function freePorts(count: number): Promise<readonly number[]> {
   return ports;
 }
 
-/** One of `freePorts`, as host:port. */
+/** Allocates one port with `freePorts` and returns it as host:port. */
 export async function freeAddress(): Promise<string> {
   const [port] = await freePorts(1);
   return `${LOOPBACK}:${port}`;
@@ -49,7 +49,7 @@ async function nextPort(): Promise<number> {
   return (await block) + offset;
 }
 
-/** Keeps listening on the first port of a block, which ends with this process at the latest. */
+/** Reserves a block by listening on its first port until this process exits. */
 async function claimBlock(): Promise<number> {
   for (let attempt = 0; attempt < ATTEMPTS; attempt += 1) {
     const first = FIRST + BLOCK_PORTS * randomInt(BLOCKS);

@@ -6,7 +6,7 @@ import { delimiter, join } from 'node:path';
 
 const SYSTEM_FOLDERS = ['/usr/local/bin', '/usr/bin', '/usr/local/sbin', '/usr/sbin', '/opt/homebrew/bin'];
 
-/** Where a program is, from PATH and then the usual folders. Throws, naming the Debian package, when it is nowhere. */
+/** Finds a program in PATH or the system directories. If it is missing, the error names its Debian package. */
 export function programPath(program: string, debianPackage: string): string {
   const folders = [...(process.env['PATH'] ?? '').split(delimiter), ...SYSTEM_FOLDERS];
   for (const folder of folders) {
@@ -23,10 +23,10 @@ export function programPath(program: string, debianPackage: string): string {
 }
 
 /**
- * Makes a child die with this process even when this process is killed with SIGKILL: a small shell waits for the end of a pipe
- * that only this process holds. `folder` is removed then, too. Neither keeps this process from ending.
+ * Ensures that a child is killed when this process exits, even by SIGKILL. A watchdog shell waits for a pipe from this
+ * process to close, then kills the child and removes `folder`. Neither process keeps this one alive.
  *
- * @param scope `group`: the child leads a process group of its own, and all of it dies.
+ * @param scope Use `group` if the child leads its own process group, to kill the whole group.
  */
 export function guardChild(child: ChildProcess, folder?: string, scope: 'process' | 'group' = 'process'): void {
   child.unref();
@@ -44,7 +44,7 @@ export function guardChild(child: ChildProcess, folder?: string, scope: 'process
   child.once('exit', () => guard.kill('SIGKILL'));
 }
 
-/** Resolves when a child has ended; at once when it already has. */
+/** Resolves when the child exits, or immediately if it already has. */
 export async function waitForExit(child: ChildProcess): Promise<void> {
   if (child.exitCode !== null || child.signalCode !== null) return;
   child.ref();
@@ -54,8 +54,8 @@ export async function waitForExit(child: ChildProcess): Promise<void> {
 const STOP_DEADLINE_MS = 5_000;
 
 /**
- * Returns once no thread of a process runs that was sent SIGSTOP: the signal takes effect in each when it is next scheduled, and
- * until then it may answer. Blocks, for that long; does nothing where there is no /proc.
+ * Blocks until every thread of a process has stopped after SIGSTOP. A thread stops only when it is next scheduled and
+ * can still respond until then. Does nothing on systems without /proc.
  */
 export function waitStopped(pid: number): void {
   const deadline = performance.now() + STOP_DEADLINE_MS;
@@ -63,14 +63,14 @@ export function waitStopped(pid: number): void {
   throw new Error(`process ${pid} still ran ${STOP_DEADLINE_MS} ms after SIGSTOP`);
 }
 
-/** `R`, `S`, `T`, ... of each thread, proc(5). */
+/** Returns the state of each thread, such as `R`, `S` or `T`. See proc(5). */
 function threadStates(pid: number): readonly string[] {
   const folder = `/proc/${pid}/task`;
   if (!existsSync(folder)) return [];
   return readdirSync(folder).map((thread) => stateOf(join(folder, thread, 'stat')));
 }
 
-/** A thread that has ended meanwhile answers as little as a stopped one. */
+/** Reads a thread's state. A thread that has exited is treated as stopped. */
 function stateOf(file: string): string {
   try {
     return readFileSync(file, 'utf8').split(') ').at(-1)?.slice(0, 1) ?? 'T';

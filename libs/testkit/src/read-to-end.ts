@@ -1,8 +1,8 @@
 import type { Readable } from 'node:stream';
 
 /**
- * Everything that a stream brings until its end. Its other direction stays open: `for await` and node:stream/consumers destroy a socket
- * that they have read to the end, since Node 24.23. Rejects when the stream fails or closes early.
+ * Reads a stream to its end and leaves the write side open. Since Node 24.23, `for await` and node:stream/consumers
+ * destroy a socket after reading it. Rejects if the stream fails or closes early.
  */
 export function readToEnd(stream: Readable): Promise<Buffer> {
   return new Promise((resolve, reject) => {

@@ -7,22 +7,22 @@ import { join } from 'node:path';
 import { freeAddress } from './ports.ts';
 import { guardChild, programPath, waitForExit } from './process.ts';
 
-/** A real OpenSSH server on 127.0.0.1 for this process's user alone. It dies with this process. */
+/** A real OpenSSH server on 127.0.0.1 that accepts only the current user. It exits with this process. */
 export interface SshdProcess {
   /** host:port. */
   readonly address: string;
-  /** Files `authorities` (TrustedUserCAKeys) and `authorized_keys` are read at each login; neither holds a key at first. */
+  /** Directory of `authorities` (TrustedUserCAKeys) and `authorized_keys`. Both start empty and are read per login. */
   readonly folder: string;
-  /** Starts again with another host key, as a server that was set up anew. */
+  /** Restarts with a new host key, simulating a reinstalled server. */
   setUpAnew(): Promise<void>;
   dispose(): Promise<void>;
 }
 
 const START_TIMEOUT_MS = 10_000;
-/** As root, sshd wants this folder, which only its service unit makes. */
+/** When run as root, sshd requires this directory, which is normally created by its systemd unit. */
 const PRIVILEGE_SEPARATION_FOLDER = '/run/sshd';
 
-/** Rejects when it does not listen in time. */
+/** Starts sshd. Rejects if it is not listening in time. */
 export async function startSshd(): Promise<SshdProcess> {
   if (process.getuid?.() === 0 && !existsSync(PRIVILEGE_SEPARATION_FOLDER)) {
     mkdirSync(PRIVILEGE_SEPARATION_FOLDER, { recursive: true, mode: 0o755 });

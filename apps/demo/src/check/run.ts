@@ -5,11 +5,11 @@ import type { HostTools, Deployment, ProxyPart, Service } from '@xylem/harness';
 import { FAULTS, TRAFFIC } from './steps.ts';
 import type { Step, StepResult, Subject } from './steps.ts';
 
-/** Of all steps. */
+/** Deadline for all steps together. */
 const DEADLINE_MS = 60_000;
 const STEP_DEADLINE_MS = 30_000;
 
-/** Puts real traffic and faults through the deployment. Resolves with whether everything worked; says what it found. */
+/** Runs the traffic and fault steps, prints the results, and resolves with whether all of them passed. */
 export async function runCheck(
   deployment: Deployment,
   tools: HostTools,
@@ -49,7 +49,7 @@ export async function runCheck(
 /**
  * Runs the steps in order and prints each result. Stops at the first failure.
  *
- * @param watch Rejects when a part ends that should not.
+ * @param watch Rejects if a component exits unexpectedly.
  */
 export async function runSteps(
   steps: readonly Step[],
@@ -79,7 +79,7 @@ function line(state: 'ok' | 'skip' | 'FAIL', name: string, figures: string): str
   return `  ${state.padEnd(STATE_WIDTH)}  ${name.padEnd(NAME_WIDTH)}  ${figures}`;
 }
 
-/** The step's result, unless it takes too long or a process ends that should not. */
+/** Returns the step's result. Rejects if the step times out or a process exits unexpectedly. */
 async function within(deadlineMs: number, step: Promise<StepResult>, watch: () => Promise<never>): Promise<StepResult> {
   const late = Promise.withResolvers<never>();
   const timer = setTimeout(
@@ -93,7 +93,7 @@ async function within(deadlineMs: number, step: Promise<StepResult>, watch: () =
   }
 }
 
-/** Rejects when a process ends by itself. */
+/** Rejects when a process exits unexpectedly. */
 function surprise(deployment: Deployment, expected: ReadonlySet<Service>): Promise<never> {
   const { promise, reject } = Promise.withResolvers<never>();
   for (const service of deployment.services()) {
@@ -104,7 +104,7 @@ function surprise(deployment: Deployment, expected: ReadonlySet<Service>): Promi
   return promise;
 }
 
-/** The last warnings and errors of everything that still runs. */
+/** Returns the most recent warnings and errors of the services that are still running. */
 function troubled(deployment: Deployment, ended: ReadonlySet<Service>): string[] {
   const running = deployment.services().filter((service) => !ended.has(service));
   return running.map((service) => service.troubles()).filter((text) => text !== '');

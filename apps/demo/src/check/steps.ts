@@ -22,19 +22,19 @@ import {
 } from '@xylem/harness';
 import type { HostTools, Deployment, ProxyPart, Observer, Transfer } from '@xylem/harness';
 
-/** What the steps work on. */
+/** Context passed to each step. */
 export interface Subject {
   readonly deployment: Deployment;
   readonly observer: Observer;
   readonly tools: HostTools;
-  /** From now on this process may end. */
+  /** Marks a root proxy as expected to exit. */
   readonly expectEnd: (part: ProxyPart) => void;
 }
 
 /** The figures that a step measured, or the reason why it could not run. */
 export type StepResult = string | { readonly skipped: string };
 
-/** One thing that must work. Rejects with the cause if it does not. */
+/** One step of the check. It rejects with the cause if it fails. */
 export interface Step {
   readonly name: string;
   readonly run: (subject: Subject) => Promise<StepResult>;
@@ -48,7 +48,7 @@ const FORGET_DEADLINE_MS = 20_000;
 const WEB = `web.berlin:${HTTP_PORT}`;
 const run = promisify(execFile);
 
-/** What people do with it. Leaves everything as it was. */
+/** Steps that exercise normal use without modifying the deployment. */
 export const TRAFFIC: readonly Step[] = [
   { name: 'every root proxy claimed', run: fullMesh },
   { name: 'HTTP through CONNECT', run: http },
@@ -65,7 +65,7 @@ export const TRAFFIC: readonly Step[] = [
   { name: 'xylem ls, xylem status', run: cli },
 ];
 
-/** To run after `TRAFFIC`. */
+/** Steps that inject faults. They must run after `TRAFFIC`. */
 export const FAULTS: readonly Step[] = [
   { name: 'root proxy drained', run: drain },
   { name: 'one killed, a new one added', run: replace },
@@ -135,7 +135,7 @@ async function cli({ deployment }: Subject): Promise<string> {
   return `${nodes.trim().split('\n').length - 1} nodes, matrix complete`;
 }
 
-/** A connection that was open before the drain works during it and ends in order; then the proxy leaves by itself. */
+/** Checks that an open connection survives a drain and closes cleanly, and that the proxy then exits. */
 async function drain({ deployment, expectEnd }: Subject): Promise<string> {
   const part = proxyOf(deployment, 'p1');
   const connection = await EchoConnection.open(part.addresses.public, `echo.berlin:${ECHO_PORT}`);
@@ -144,7 +144,7 @@ async function drain({ deployment, expectEnd }: Subject): Promise<string> {
   deployment.drainProxy(part);
   const started = performance.now();
   let survived = 0;
-  // Twice the spread: by then every agent has moved on.
+  // After twice the drain spread, every agent has moved to another proxy.
   while (performance.now() - started < 2 * DRAIN.spreadMs) {
     await connection.exchange();
     survived = performance.now() - started;

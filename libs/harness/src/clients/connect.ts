@@ -2,7 +2,7 @@ import { connect } from 'node:net';
 import type { Socket } from 'node:net';
 import { loginLines } from './login.ts';
 
-/** The front door did not answer 200. */
+/** The HTTP CONNECT proxy responded with a status other than 200. */
 export class ConnectRefused extends Error {
   readonly status: number;
 
@@ -15,7 +15,7 @@ export class ConnectRefused extends Error {
 const HEADER_LIMIT_BYTES = 8_192;
 const TIMEOUT_MS = 15_000;
 
-/** Renders a CONNECT request of the user who has logged in at this front door. */
+/** Formats a CONNECT request with the credentials of the user who is logged in to this proxy. */
 export function connectRequest(
   frontDoor: string,
   authority: string,
@@ -55,7 +55,7 @@ export function openConnect(
     };
     const closed = (): void =>
       fail(new Error(`the front door closed the connection for ${authority} without an answer`));
-    // Reads by 'readable', so that the socket is left neither flowing nor paused for whoever takes it over.
+    // Using 'readable' leaves the socket neither flowing nor paused when the caller takes it over.
     const read = (): void => {
       for (let chunk: unknown = socket.read(); chunk instanceof Buffer; chunk = socket.read()) {
         head = Buffer.concat([head, chunk]);

@@ -6,18 +6,18 @@ import { openConnect } from './connect.ts';
 const MESSAGE_BYTES = 1_024;
 const ANSWER_TIMEOUT_MS = 5_000;
 
-/** One connection to an echo node that is kept open while things happen around it. */
+/** A long-lived connection to an echo node, used to check that traffic survives faults. */
 export class EchoConnection {
   readonly #socket: Socket;
   #bytes = 0;
 
   private constructor(socket: Socket) {
     this.#socket = socket;
-    // A reset between two exchanges is seen by the next one.
+    // The next exchange reports any reset that happens while the connection is idle.
     socket.on('error', () => undefined);
   }
 
-  /** @param headers Beside those that log in. */
+  /** @param headers Headers to send in addition to the authentication header. */
   static async open(
     frontDoor: string,
     authority: string,
@@ -30,7 +30,7 @@ export class EchoConnection {
     return this.#bytes;
   }
 
-  /** Sends a message of `size` bytes and expects it back. Rejects when the connection was cut, or another message came. */
+  /** Sends `size` bytes and waits for the echo. Rejects if the connection closes or the echo differs. */
   async exchange(size = MESSAGE_BYTES): Promise<void> {
     const message = randomBytes(size);
     this.#socket.write(message);
@@ -50,12 +50,12 @@ export class EchoConnection {
     this.#bytes += message.length;
   }
 
-  /** Gives it up at once. */
+  /** Closes the connection immediately. */
   close(): void {
     this.#socket.destroy();
   }
 
-  /** Ends in order: our FIN goes out, the node's comes back. Rejects on a reset. */
+  /** Closes gracefully by sending a FIN and waiting for the node's FIN. Rejects on a reset. */
   async end(): Promise<void> {
     const ended = once(this.#socket, 'end', { signal: AbortSignal.timeout(ANSWER_TIMEOUT_MS) });
     this.#socket.end();

@@ -1,12 +1,12 @@
-/** Access tokens by the front door where they are shown. */
+/** Access tokens, keyed by HTTP CONNECT proxy address. */
 const tokens = new Map<string, string>();
 
-/** Whom connections through this front door are for from now on. */
+/** Sets the access token for future connections through this HTTP CONNECT proxy. */
 export function logInAt(frontDoor: string, accessToken: string): void {
   tokens.set(frontDoor, accessToken.trim());
 }
 
-/** Renders the access token as a header line. The text is empty when no user has logged in at this front door. */
+/** Formats the access token as a header line. Returns an empty string if no user is logged in to this proxy. */
 export function loginLines(frontDoor: string): string {
   const token = tokens.get(frontDoor);
   return token === undefined ? '' : `Proxy-Authorization: Bearer ${token}\r\n`;

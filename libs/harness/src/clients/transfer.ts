@@ -13,7 +13,7 @@ export interface Transfer {
   readonly expected: string;
 }
 
-/** The body of GET `path` from a node, through CONNECT. */
+/** Sends a GET request to a node through HTTP CONNECT and returns the response body. */
 export async function fetchText(frontDoor: string, authority: string, path: string): Promise<string> {
   return text(await get(frontDoor, authority, path));
 }
@@ -27,7 +27,7 @@ export async function download(frontDoor: string, authority: string, bytes: numb
   return { bytes, ms: performance.now() - started, sha256: hash.digest('hex'), expected: digestOf(bytes) };
 }
 
-/** Uploads `bytes`; the node answers with the digest of what arrived. */
+/** Uploads `bytes` bytes. The node responds with the digest of the data it received. */
 export async function upload(frontDoor: string, authority: string, bytes: number): Promise<Transfer> {
   const started = performance.now();
   const socket = await openConnect(frontDoor, authority);
@@ -36,7 +36,7 @@ export async function upload(frontDoor: string, authority: string, bytes: number
   const answered = new Promise<IncomingMessage>((resolve, reject) =>
     call.once('response', resolve).once('error', reject),
   );
-  // Whichever fails first tells why; the other one must not fail unheard.
+  // Await both so that the first failure is reported and the second is not an unhandled rejection.
   const [response] = await Promise.all([answered, pipeline(Readable.from(testBytes(bytes)), call)]);
   const sha256 = await text(response);
   socket.destroy();
@@ -70,8 +70,8 @@ const MULTIPLIER = 1_664_525;
 const INCREMENT = 1_013_904_223;
 
 /**
- * The same bytes on every machine, different in every chunk (a linear congruential generator, Numerical Recipes), so
- * that bytes lost, repeated or swapped change the digest.
+ * Generates deterministic test data with a linear congruential generator (from Numerical Recipes). Every chunk is
+ * different, so lost, repeated or reordered bytes change the digest.
  */
 export function* testBytes(total: number): Generator<Buffer> {
   let state = 1;

@@ -1,6 +1,6 @@
 /**
- * A TCP load balancer: strict round robin, no TLS, half-close and resets kept. A backend that refuses is passed over for
- * the next one, as a health check would do. Runs as a process of its own:
+ * A round-robin TCP load balancer that preserves half-closes and resets and does not terminate TLS. If a backend
+ * refuses a connection, the next one is tried. It runs as a separate process:
  *
  *   node balancer.ts --listen 127.0.0.1:7200
  *
@@ -14,7 +14,7 @@ import { parseArgs } from 'node:util';
 const CONNECT_TIMEOUT_MS = 1_000;
 const CONNECTION_LIMIT = 4_096;
 
-/** One listening address and the backends that its connections go to in turn. */
+/** Listens on one address and distributes connections across the backends in round-robin order. */
 export class Balancer {
   readonly #server: Server;
   #backends: readonly string[] = [];
@@ -41,7 +41,7 @@ export class Balancer {
     this.#backends = backends;
   }
 
-  /** Takes no more connections; those that are open go on. */
+  /** Stops accepting connections. Existing connections stay open. */
   close(): void {
     this.#server.close();
   }
@@ -80,7 +80,7 @@ export class Balancer {
   }
 }
 
-/** Moves bytes both ways; each end's FIN is passed on as a FIN, a reset as a reset. */
+/** Copies data in both directions, propagating FINs and resets. */
 function join(a: Socket, b: Socket): void {
   for (const [from, to] of [
     [a, b],
@@ -112,7 +112,7 @@ async function main(): Promise<void> {
   process.stdout.write('{"event":"service.ready"}\n');
   const commands = createInterface({ input: process.stdin });
   commands.on('line', (line) => balancer.setBackends(readBackends(line)));
-  // Standard input is the lifeline as well.
+  // Standard input closes when the parent process exits.
   commands.on('close', () => process.exit(0));
 }
 

@@ -1,6 +1,6 @@
 /**
- * Runs a program that does not watch its standard input, such as sshd, and ends it when ours ends:
- * `node guard.ts <program> [args...]`. Exits as the program does.
+ * Wraps a program that ignores standard input, such as sshd, and stops it when the wrapper's standard input closes.
+ * Usage: `node guard.ts <program> [args...]`. The wrapper exits when the program does.
  */
 import { spawn } from 'node:child_process';
 import { onLifelineCut } from './lifeline.ts';

@@ -1,4 +1,4 @@
-/** Calls back once when standard input ends: whoever started this process is gone. */
+/** Calls `stop` once when standard input closes, which means that the parent process has exited. */
 export function onLifelineCut(stop: () => void): void {
   let cut = false;
   const end = (): void => {

@@ -17,7 +17,7 @@ import { testBytes } from '../clients/transfer.ts';
 
 const DOWNLOAD_LIMIT_BYTES = 1_073_741_824;
 
-/** GET / : who answers. GET /bytes/<n> : n bytes. PUT /sha256 : the digest of the body. */
+/** Serves `GET /` (the server's name), `GET /bytes/<n>` (n bytes) and `PUT /sha256` (the digest of the body). */
 async function answer(name: string, request: IncomingMessage, response: ServerResponse): Promise<void> {
   const { method, url = '/' } = request;
   if (method === 'PUT' && url === '/sha256') {

@@ -14,12 +14,12 @@ export interface LogLine {
 }
 
 export interface ServiceSpec {
-  /** Shown to people: `p1`, `berlin/a1`, `registry`. */
+  /** Display name, such as `p1`, `berlin/a1` or `registry`. */
   readonly name: string;
   readonly command: string;
   readonly args: readonly string[];
   readonly env: NodeJS.ProcessEnv;
-  /** Everything it prints goes here, too. */
+  /** File that receives a copy of the process's output. */
   readonly logFile: string;
 }
 
@@ -28,7 +28,7 @@ export interface Exit {
   readonly signal: NodeJS.Signals | null;
 }
 
-/** A process did not do what it was started for; the message ends with its last log lines. */
+/** A service process failed. The message ends with its most recent log lines. */
 export class ServiceFailure extends Error {}
 
 const TAIL_LINES = 12;
@@ -37,9 +37,8 @@ const LOUD: ReadonlySet<string> = new Set(['warn', 'error', 'fatal']);
 const LINE_LENGTH_MAX = 400;
 
 /**
- * A real process of the deployment. Its standard input is a pipe from us that nothing is written to without need: when we
- * end, however we end, it closes, and the process stops by itself. It has a process group of its own, so that the
- * terminal's Ctrl-C reaches us only.
+ * A child process of the deployment. Its standard input is a pipe that closes when this process exits for any reason,
+ * which makes the child stop. It runs in its own process group, so Ctrl-C in the terminal reaches only the parent.
  */
 export class Service {
   readonly name: string;
@@ -57,7 +56,7 @@ export class Service {
     const child = spawn(spec.command, spec.args, { stdio: ['pipe', 'pipe', 'pipe'], env: spec.env, detached: true });
     this.#child = child;
     this.pid = child.pid ?? 0;
-    // A process that is gone closes its end first.
+    // Writes fail if the child has already exited.
     child.stdin.on('error', () => {});
     this.#read(child.stdout, onLine);
     this.#read(child.stderr, onLine);
@@ -82,12 +81,12 @@ export class Service {
     return this.#exit;
   }
 
-  /** One line to a process that takes commands. */
+  /** Writes a command line to the process's standard input. */
   tell(line: string): void {
     this.#child.stdin?.write(`${line}\n`);
   }
 
-  /** Its standard input ends: for a program that stops by that. */
+  /** Closes standard input, which stops programs that watch it. */
   endInput(): void {
     this.#child.stdin?.end();
   }
@@ -96,7 +95,7 @@ export class Service {
     if (this.#exit === undefined) this.#child.kill(signal);
   }
 
-  /** SIGTERM, and SIGKILL to what is left of its group after the deadline. */
+  /** Sends SIGTERM, then sends SIGKILL to the process group if the deadline passes. */
   async stop(deadlineMs: number): Promise<Exit> {
     this.kill('SIGTERM');
     const timer = setTimeout(() => this.kill('SIGKILL'), deadlineMs);
@@ -105,12 +104,12 @@ export class Service {
     return exit;
   }
 
-  /** Its last lines, indented, for a message. */
+  /** Returns the most recent log lines, indented for use in an error message. */
   tail(): string {
     return this.#tail.length === 0 ? `  ${this.name} printed nothing` : this.#indented(this.#tail);
   }
 
-  /** Its last warnings and errors, indented; empty when there were none. */
+  /** Returns the most recent warnings and errors, indented, or an empty string if there are none. */
   troubles(): string {
     return this.#indented(this.#troubles);
   }
@@ -146,7 +145,7 @@ export function describeExit({ code, signal }: Exit): string {
   return code === null ? 'could not be started' : `ended with status ${code}`;
 }
 
-/** A JSON log line, or plain text of a program that is not ours. */
+/** Parses a JSON log line, or a plain text line from a third-party program. */
 function parseLine(service: string, text: string): LogLine {
   const parsed = parseJson(text);
   if (parsed === undefined) return { service, event: '', level: 'info', fields: { text } };
