@@ -1,4 +1,4 @@
-/** `node as-shipped.ts <program> [args...]`: runs a program of the repository that starts `xylem`, with the executable that is shipped. */
+/** `node as-shipped.ts <program> [args...]` runs a repository script against the packaged `xylem` executable. */
 import { dirname, join } from 'node:path';
 
 import { runChild } from './launcher/child.mjs';

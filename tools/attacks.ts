@@ -1,6 +1,6 @@
 /**
- * `npm run attacks [-- A7 A18]`: the attacks of docs/security/tested-attacks.md, or those named, as tests; a table of results. Exit status 1 when a
- * row falls or has no case. Each file is told on stderr as it ends.
+ * `npm run attacks [-- A7 A18]` runs the tests for all or selected attacks in docs/security/tested-attacks.md and
+ * prints a table of results. It exits with 1 if an attack's tests fail or it has none. Progress goes to stderr.
  */
 import { readFileSync } from 'node:fs';
 import { availableParallelism } from 'node:os';
@@ -21,31 +21,31 @@ export interface Row {
   readonly expected: string;
 }
 
-/** What became of the cases of a row. */
+/** Test results for one row of the attack table. */
 export interface RowResult {
-  /** How many passed, by file. */
+  /** Number of passing tests in each file. */
   readonly passed: ReadonlyMap<string, number>;
   /** Name and first line of the error of each case that failed. */
   readonly failures: readonly string[];
   /** Names of the cases that did not run. */
   readonly skipped: readonly string[];
-  /** The greatest delay that somebody else's probe saw, 99th percentile in milliseconds; undefined where none was measured. */
+  /** Highest p99 latency that another user's probe saw, in milliseconds, or undefined if none was measured. */
   readonly probeMs: number | undefined;
 }
 
 const NO_CASE: RowResult = { passed: new Map(), failures: [], skipped: [], probeMs: undefined };
 
-/** The rows of the table in docs/security/tested-attacks.md. */
+/** Parses the table in docs/security/tested-attacks.md. */
 export function readRows(text: string): readonly Row[] {
   return [...text.matchAll(ROW)].map(([, id = '', attack = '', expected = '']) => ({ id, attack, expected }));
 }
 
-/** The row that a test belongs to: its name begins with the id and a colon. */
+/** Returns the attack ID from a test name that starts with the ID and a colon. */
 export function rowOf(name: string): string | undefined {
   return /^(A\d+): /.exec(name)?.[1];
 }
 
-/** Test files with cases of these rows. */
+/** Returns the test files that contain tests for these attack IDs. */
 export function casesIn(phases: readonly TestPhase[], root: string, ids: ReadonlySet<string>): readonly TestPhase[] {
   const hasCase = (file: string): boolean => idsIn(root, file).some((id) => ids.has(id));
   return phases.map((phase) => ({ ...phase, files: phase.files.filter(hasCase) }));
@@ -56,7 +56,7 @@ function idsIn(root: string, file: string): readonly string[] {
   return [...readFileSync(join(root, file), 'utf8').matchAll(/['"`](A\d+): /g)].map(([, id = '']) => id);
 }
 
-/** `root-proxy/fuzz`, `demo/attacks`: the project and the file. */
+/** Shortens a path to its project and file name, such as `root-proxy/fuzz`. */
 function shortName(file: string): string {
   return `${file.split('/')[1] ?? ''}/${basename(file, '.test.ts')}`;
 }
@@ -79,7 +79,7 @@ async function runCases(root: string, ids: ReadonlySet<string>): Promise<Readonl
   return results;
 }
 
-/** Takes one event down. Returns the row that what is told next is about. */
+/** Records a test event. Returns the row that subsequent events apply to. */
 function note(
   results: Map<string, RowResult>,
   root: string,
@@ -111,7 +111,7 @@ function note(
   return id;
 }
 
-/** What went wrong outside of any case (a hook, the file as a whole) counts against every row that the file shows. */
+/** Counts a failure outside any test, such as in a hook, against every row that the file covers. */
 function noteFile(results: Map<string, RowResult>, root: string, { file, failures }: FileReport): void {
   const outside = failures.filter(({ name }) => name === undefined || rowOf(name) === undefined);
   for (const id of new Set(outside.length === 0 ? [] : idsIn(root, file))) {
@@ -126,12 +126,12 @@ function passedIn({ passed }: RowResult): number {
   return [...passed.values()].reduce((total, count) => total + count, 0);
 }
 
-/** Withstood: a case at least, and every one of them passed. */
+/** Reports whether the row has at least one test and all of its tests passed. */
 export function isWithstood(result: RowResult): boolean {
   return result.failures.length === 0 && result.passed.size > 0;
 }
 
-/** The line of one row: id, outcome, cases, attack, evidence. */
+/** Formats a row with its ID, outcome, test count, attack and evidence. */
 export function resultLine({ id, attack }: Pick<Row, 'id' | 'attack'>, result: RowResult): string {
   const cases = passedIn(result) + result.failures.length;
   const outcome = isWithstood(result)

@@ -1,4 +1,4 @@
-/** `npm run check [-- <name>... [--fix]]`: the checks of `npm run verify` by themselves, all or the named ones. */
+/** `npm run check [-- <name>... [--fix]]` runs all or selected checks from `npm run verify`, without the tests. */
 import { dirname } from 'node:path';
 import { parseArgs } from 'node:util';
 

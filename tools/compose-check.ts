@@ -1,10 +1,10 @@
 /**
- * Proves docker-compose.yml with the lines of docs/operate/docker.md: builds it on base images made from Debian's packages, starts it, reaches
- * nodes through the root cluster that the root cluster itself cannot reach, checks the trace of such a connection, replaces every service
- * under load, and takes everything down.
+ * Tests docker-compose.yml with the commands in docs/operate/docker.md. It builds and starts the deployment on base
+ * images made from Debian packages, connects to nodes that the root cluster cannot reach directly, checks the trace of
+ * such a connection, replaces every service under load, and tears everything down.
  *
- * Needs root and Debian; installs docker.io, docker-compose and debootstrap where they are missing. An engine that is
- * already running is used; otherwise one is started with a data folder of its own and ended afterwards.
+ * Requires root on Debian, and installs docker.io, docker-compose and debootstrap if needed. It uses a running Docker
+ * engine if there is one. Otherwise it starts a temporary engine with its own data directory.
  */
 import { spawn, spawnSync, type ChildProcess } from 'node:child_process';
 import { existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
@@ -19,9 +19,9 @@ const READY_LIMIT_MS = 120_000;
 const SPANS_LIMIT_MS = 30_000;
 /** Each service may wait for its connections until its drain deadline. */
 const UPGRADE_LIMIT_MS = 8 * 60_000;
-/** How long new connections may still come to a root proxy that hangs. */
+/** How long the load balancer may keep sending new connections to an unresponsive root proxy. */
 const PAUSED_LIMIT_MS = 10_000;
-/** The port of this machine that leads to the balancer. */
+/** Host port that is mapped to the load balancer. */
 const PORT = '17200';
 
 interface Run {
@@ -36,7 +36,7 @@ const engine: { readonly home: string; env: NodeJS.ProcessEnv; daemon: ChildProc
   daemon: undefined,
 };
 
-/** In the environment, not by --env-file: documented lines have no such option. */
+/** Selects local images through the environment, because the documented commands do not use --env-file. */
 function localImages(): NodeJS.ProcessEnv {
   const lines = readFileSync(join(ROOT, 'deploy', 'local-images.env'), 'utf8')
     .trim()
@@ -59,7 +59,7 @@ function documented(page: string, heading: string): readonly string[] {
   return found;
 }
 
-/** Types lines into a terminal. */
+/** Runs commands in a shell, as a user following the documentation would. */
 function type(lines: string, limitMs: number): string {
   return demand('script', ['-qec', `set -e\n${lines}`, '/dev/null'], limitMs);
 }
@@ -92,7 +92,7 @@ function compose(args: readonly string[], limitMs?: number): string {
   return demand('docker-compose', args, limitMs);
 }
 
-/** Runs a command on the user's machine of the deployment. */
+/** Runs a command in the deployment's user container. */
 function asUser(args: readonly string[]): Run {
   return run('docker-compose', ['run', '--rm', '-T', 'user', ...args], 60_000);
 }
@@ -128,7 +128,7 @@ async function startEngine(): Promise<void> {
   const { home } = engine;
   mkdirSync(home, { recursive: true });
   const socket = `unix://${join(home, 'docker.sock')}`;
-  // A client of another origin may come first in PATH; Debian's belongs to the engine.
+  // Prefer Debian's Docker client, which matches the engine, over any other in PATH.
   engine.env = { ...engine.env, DOCKER_HOST: socket, PATH: `/usr/bin:/usr/sbin:${engine.env['PATH'] ?? ''}` };
   say('starting a Docker engine');
   engine.daemon = spawn(
@@ -152,7 +152,7 @@ async function startEngine(): Promise<void> {
   }
 }
 
-/** Asks until `check` answers; the last error tells what was missing. */
+/** Retries `check` until it succeeds. On timeout, the last error is reported. */
 async function until<T>(
   what: string,
   limitMs: number,
@@ -175,7 +175,7 @@ function expectOutput(what: string, args: readonly string[], wanted: string): vo
   say(`${what}: ${wanted}`);
 }
 
-/** The root cluster must have no way to a node of its own. */
+/** Checks that the root cluster has no direct network route to a node. */
 function expectIsolation(proxy: string, node: string): void {
   const ids = compose(['ps', '-q', node]).trim();
   const address = demand('docker', [
@@ -184,11 +184,11 @@ function expectIsolation(proxy: string, node: string): void {
     '{{range .NetworkSettings.Networks}}{{.IPAddress}}{{end}}',
     ids,
   ]).trim();
-  // The proxy's image has no program but its own: the probe comes from another one, in the proxy's network.
+  // The proxy image contains no other tools, so the probe runs in a second container on the proxy's network.
   const network = `container:${compose(['ps', '-q', proxy]).trim()}`;
   const probe = ['timeout', '3', 'bash', '-c', `: </dev/tcp/${address}/22 && echo reached || echo away`];
   const { status, stdout } = run('docker', ['run', '--rm', '--network', network, 'xylem-base/debian', ...probe]);
-  // timeout(1) ends with 124.
+  // timeout(1) exits with 124 when the command times out.
   if (status !== 124 && stdout.trim() !== 'away')
     throw new Error(
       `${proxy} must not reach ${node} (${address}) directly, but the probe ended with ${String(status)}`,
@@ -227,7 +227,7 @@ async function expectTrace(): Promise<void> {
   say(`one trace: ${names.join(' > ')}`);
 }
 
-/** What `xylem status --json` prints, as far as it matters here. */
+/** The fields of `xylem status --json` that this check reads. */
 interface Matrix {
   readonly complete: boolean;
   readonly proxies: readonly unknown[];
@@ -272,7 +272,7 @@ function seconds(since: number): string {
   return ((performance.now() - since) / 1_000).toFixed(1);
 }
 
-/** A root proxy that hangs still accepts connections, and must get none. */
+/** Checks that the load balancer avoids a paused root proxy, even though its port still accepts connections. */
 async function expectPausedAvoided(): Promise<void> {
   const p2 = compose(['ps', '-q', 'p2']).trim();
   const isAnswered = (): boolean => {
@@ -281,7 +281,7 @@ async function expectPausedAvoided(): Promise<void> {
   };
   demand('docker', ['pause', p2]);
   const paused = performance.now();
-  // Round robin: one of three connections in a row would come to it.
+  // With round robin, one of any three consecutive connections would reach the paused proxy.
   await until('a paused root proxy gets no connection', PAUSED_LIMIT_MS, () =>
     [1, 2, 3].every(isAnswered) ? true : undefined,
   );
@@ -290,8 +290,8 @@ async function expectPausedAvoided(): Promise<void> {
 }
 
 /**
- * Sessions that stay open, and new connections one after the other, by both ways to a node, until /tmp/stop is there. An agent's process holds
- * the connections to its nodes, so a session that ends with its own agent is counted apart.
+ * Keeps sessions open and repeatedly opens new connections over both routes to a node until /tmp/stop exists. An
+ * agent owns the connections to its nodes, so sessions that close when their agent exits are counted separately.
  */
 const LOAD = `
   for n in 1 2 3 4; do
@@ -322,7 +322,7 @@ async function expectUpgradeWithoutGap(): Promise<void> {
   const next = join(engine.home, 'next');
   mkdirSync(next, { recursive: true });
   writeFileSync(join(next, 'Dockerfile'), `FROM xylem/xylem\nLABEL upgraded=${String(Date.now())}\n`);
-  // Where the documented lines build, the check makes an image that differs.
+  // Where the documented commands would build an image, create a modified image instead.
   const started = performance.now();
   type(upgrade.replace('docker-compose build', `docker build -q -t xylem/xylem ${next}`), UPGRADE_LIMIT_MS);
   const took = seconds(started);
@@ -334,7 +334,7 @@ async function expectUpgradeWithoutGap(): Promise<void> {
   if (!lines.includes(', 0 failed; 4 open ones, 0 lost,')) throw new Error(`connections failed meanwhile:\n${lines}`);
 }
 
-/** Identities stay where a container goes, tokens are handed out where one is gone, and nobody has to do anything for it. */
+/** Checks that identities survive container replacement and that lost ones are re-enrolled automatically. */
 async function expectSecondStarts(): Promise<void> {
   const starts: readonly (readonly [string, () => void])[] = [
     ['up a second time', () => compose(['up', '-d'], 180_000)],
@@ -370,7 +370,7 @@ async function main(): Promise<void> {
     process.stdout.write(run('docker-compose', ['logs', '--tail=20']).stdout);
     say(error instanceof Error ? error.message : String(error));
   } finally {
-    // The engine goes on without this process.
+    // Do not let the Docker engine keep this process alive.
     engine.daemon?.unref();
     if (!process.argv.includes('--keep')) {
       run('docker-compose', ['down', '-v', '--remove-orphans', '-t', '5'], 180_000);

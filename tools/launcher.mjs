@@ -1,9 +1,9 @@
 /**
- * Runs one of this repository's programs on a Node that can run it: `node tools/launcher.mjs <program> [args...]`.
+ * Runs a repository script on the pinned Node.js version: `node tools/launcher.mjs <program> [args...]`.
  *
- * Plain JavaScript that runs on Node >= 18 with nothing installed. It fetches the pinned Node into a cache folder where the one at
- * hand is another, installs the dependencies where they are missing or stale, and then runs the program as its only child.
- * Everything it does beyond that is said on stderr, so that the program's stdout stays the program's.
+ * The launcher is plain JavaScript that needs only Node.js 18 or later. It downloads the pinned version to a cache if
+ * necessary, installs missing or outdated dependencies, and runs the script as a child process. Its own messages go to
+ * stderr so that they do not mix with the script's output.
  */
 import { existsSync } from 'node:fs';
 import { homedir } from 'node:os';
@@ -16,7 +16,7 @@ import { CannotGoOn } from './launcher/install.mjs';
 import { ensureNode } from './launcher/node-runtime.mjs';
 
 const root = dirname(dirname(fileURLToPath(import.meta.url)));
-/** Where Node keeps compiled code, which halves the start of every process. Not in /tmp, where others can write. */
+/** Node.js compile cache, which halves startup time. It is not in /tmp because other users can write there. */
 const COMPILED = join(homedir(), '.cache', 'xylem', 'compile');
 
 /** @param {readonly string[]} argv program, relative to the repository's root, and its arguments */

@@ -1,6 +1,6 @@
 /**
- * `npm run package [-- <platform>...]`: everything that is shipped, in dist/; without a platform, for all. `--executable` makes the one
- * file alone, for this machine, as images do.
+ * `npm run package [-- <platform>...]` builds the release artifacts in dist/, for all platforms by default.
+ * `--executable` builds only the executable for this machine, which is what container images need.
  */
 import { createHash } from 'node:crypto';
 import {
@@ -23,7 +23,7 @@ import { makeExecutable, PLATFORMS, type Platform } from './shipping/executable.
 import { makeInstaller, makeNpmPackage, makeSystemPackages, writeLicences, type Release } from './shipping/packages.ts';
 
 const root = dirname(import.meta.dirname);
-/** Of each file that is shipped. */
+/** Maximum size of each release artifact. */
 const MOST_BYTES = 50_000_000;
 
 function release(): Release {

@@ -1,6 +1,7 @@
 /**
- * `npm run release -- 1.2.0`: a commit with the version and its part of CHANGELOG.md, the tag v1.2.0 on it, and in dist/ the files of the
- * release with their hashes. Refuses a version that does not work together with the last release. Publishes nothing.
+ * `npm run release -- 1.2.0` commits the new version and its CHANGELOG.md section, tags it v1.2.0, and builds the
+ * artifacts and checksums in dist/. It rejects a version that is incompatible with the last release.
+ * It does not publish anything.
  */
 import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
@@ -13,9 +14,9 @@ import { run } from './shipping/run.ts';
 
 const root = dirname(import.meta.dirname);
 const CHANGELOG = join(root, 'CHANGELOG.md');
-/** Beside package.json, for git. */
+/** Git pathspecs of the files other than package.json that contain the version. */
 const NAMING = ['libs/service/src/version.ts', 'docs/operate/install.md', 'deploy/charts/*/Chart.yaml'];
-/** Parts of the repository that are no part of a release. */
+/** Commit subject prefixes for internal changes, which are left out of the changelog. */
 const INSIDE = /^(tests?|tools|docs|sim|bench|lint|comments|less)\b/;
 
 async function release(version: string): Promise<void> {
@@ -45,7 +46,7 @@ function git(...args: readonly string[]): string {
   return run(['git', ...args], 'git', root).trim();
 }
 
-/** The subjects of all commits since the last release that its users notice; the newest release comes first. */
+/** Prepends a changelog section with the subjects of the user-visible commits since the last release. */
 function writeChangelog(version: string): void {
   const last = readReleases(root).at(-1)?.ref;
   const subjects = last === undefined ? ['the first release'] : git('log', '--format=%s', `${last}..`).split('\n');
@@ -60,7 +61,7 @@ function writeChangelog(version: string): void {
   );
 }
 
-/** From now on the compatibility suite tests every commit against this release. */
+/** Adds the release to the list that the compatibility suite tests against. */
 function addToReleases(version: string): void {
   const releases = [...readReleases(root), { name: version, ref: `v${version}`, format: STORE_FORMAT }];
   writeFileSync(join(root, RELEASES_FILE), `${JSON.stringify(releases, null, 2)}\n`);

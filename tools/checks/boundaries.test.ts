@@ -4,7 +4,7 @@ import { test } from 'node:test';
 import { manifest, makeFixture } from '../testing/fixture.ts';
 import { boundaries } from './boundaries.ts';
 
-/** One way to break the order, and the line that has to report it. */
+/** A violation of the import order and the output line that must report it. */
 interface Breach {
   readonly what: string;
   readonly changes: Readonly<Record<string, string>>;

@@ -10,7 +10,7 @@ import { isCode, isTestCode, listFiles, readWorkspace, type Project, type Worksp
 const ARCHITECTURE = 'docs/internals/architecture.md';
 const PROJECT_ROW = /^\| `([\w/-]+)` \|/gm;
 
-/** A project imports only those that the table "Projects" lists before it, by their names, and declares them. */
+/** Checks that a project imports only earlier projects in the "Projects" table, by package name, and declares them. */
 export const boundaries: Check = {
   name: 'boundaries',
   purpose: `imports keep to the order of projects in ${ARCHITECTURE}`,

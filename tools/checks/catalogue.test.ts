@@ -6,7 +6,7 @@ import { test, type TestContext } from 'node:test';
 import { makeFixture, REPOSITORY } from '../testing/fixture.ts';
 import { CHECKS } from './catalogue.ts';
 
-/** What the named check, with this repository's settings, says about a workspace with one more file. */
+/** Returns the named check's output for a workspace with one extra file, using this repository's settings. */
 async function reportOn(t: TestContext, name: string, file: string, content: string): Promise<string> {
   const root = makeFixture(t, {
     'tsconfig.json': JSON.stringify({ compilerOptions: { strict: true, types: [] }, include: ['libs'] }),

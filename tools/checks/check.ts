@@ -1,9 +1,9 @@
-/** What a check found. An empty list is a pass. */
+/** A problem that a check found. A check passes if it finds none. */
 export interface Problem {
   /** Relative to the repository's root. */
   readonly file: string;
   readonly line?: number;
-  /** What is wrong and, where it is not plain, what to do. */
+  /** Describes the problem and, unless it is obvious, how to fix it. */
   readonly message: string;
 }
 
@@ -11,16 +11,16 @@ export type CheckOutcome =
   | { readonly kind: 'passed'; readonly note?: string }
   /** The check could not run. */
   | { readonly kind: 'skipped'; readonly reason: string }
-  /** `output` is shown as it is. */
+  /** The check failed. `output` is printed verbatim. */
   | { readonly kind: 'failed'; readonly output: string };
 
-/** One thing that is true of every commit. */
+/** A check that every commit must pass. */
 export interface Check {
   readonly name: string;
   /** One line for the list of checks. */
   readonly purpose: string;
   run(root: string): Promise<CheckOutcome>;
-  /** Puts right what a machine can put right. */
+  /** Fixes the problems that can be fixed automatically. */
   fix?(root: string): Promise<CheckOutcome>;
 }
 

@@ -5,18 +5,18 @@ import type { CheckOutcome } from './check.ts';
 
 export interface CommandResult {
   readonly ok: boolean;
-  /** stdout and stderr as they came. */
+  /** Interleaved stdout and stderr. */
   readonly output: string;
 }
 
 const DEADLINE_MS = 10 * 60_000;
 
-/** What ends a program that went wrong by itself; it has said nothing about what it was to look at. */
+/** Signals that indicate a crash of the tool itself rather than a failed check. */
 const CRASHES: ReadonlySet<NodeJS.Signals | null> = new Set(['SIGSEGV', 'SIGBUS', 'SIGABRT', 'SIGILL']);
 
 /**
- * Runs a program of node_modules/.bin, or of PATH, with no stdin; resolves also where it fails or is not there. One that
- * crashes is run once more.
+ * Runs a program from node_modules/.bin or PATH without stdin. Resolves even if the program fails or is missing.
+ * A program that crashes is retried once.
  */
 export async function runCommand(
   root: string,
@@ -53,7 +53,7 @@ function runOnce(root: string, command: string, args: readonly string[], cwd: st
   });
 }
 
-/** The outcome of a check that is one command. */
+/** Runs a command and converts its result to a check outcome. */
 export async function commandOutcome(root: string, command: string, args: readonly string[]): Promise<CheckOutcome> {
   const { ok, output } = await runCommand(root, command, args);
   return ok ? { kind: 'passed' } : { kind: 'failed', output: output.replaceAll(`${root}/`, '') };

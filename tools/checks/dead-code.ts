@@ -1,7 +1,7 @@
 import type { Check } from './check.ts';
 import { commandOutcome } from './command.ts';
 
-/** Nothing is exported, declared or left lying that nobody uses; knip.json says what counts as used. */
+/** Checks for unused exports, dependencies and files, as configured in knip.json. */
 export const deadCode: Check = {
   name: 'dead-code',
   purpose: 'every file, export and dependency is used',

@@ -4,14 +4,14 @@ import ts from 'typescript';
 
 /** One import, export-from or import() of a source file. */
 export interface Import {
-  /** As written. */
+  /** The module specifier as it appears in the source. */
   readonly specifier: string;
   readonly line: number;
-  /** The file it means, relative to the repository's root; undefined for packages. */
+  /** The imported file, relative to the repository root, or undefined for a package import. */
   readonly target: string | undefined;
 }
 
-/** The imports of `file`, also those inside functions. */
+/** Returns the imports of `file`, including dynamic imports. */
 export function importsOf(root: string, file: string): readonly Import[] {
   const source = ts.createSourceFile(file, readFileSync(join(root, file), 'utf8'), ts.ScriptTarget.ESNext);
   const imports: Import[] = [];
@@ -36,7 +36,7 @@ function specifierIn(node: ts.Node): ts.Node | undefined {
   return undefined;
 }
 
-/** `@xylem/grpc` of `@xylem/grpc/sub/path`. */
+/** Returns a specifier's package name, such as `@xylem/grpc` for `@xylem/grpc/sub/path`. */
 export function packageOf(specifier: string): string {
   return specifier
     .split('/')

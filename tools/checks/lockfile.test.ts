@@ -9,7 +9,7 @@ import { lockfile } from './lockfile.ts';
 const CHECKSUM = 'sha512-AAAA';
 const EMPTY = { name: 'fixture', version: '0.0.0' };
 
-/** A repository of nothing but a package.json and a lockfile with these packages. */
+/** Creates a repository that contains only a package.json and a lockfile with these packages. */
 function makeLocked(t: TestContext, packages: Readonly<Record<string, object>>, dependencies = {}): string {
   const root = mkdtempSync(join(tmpdir(), 'xylem-lockfile-'));
   t.after(() => rmSync(root, { recursive: true, force: true }));

@@ -7,7 +7,7 @@ import { runCommand } from './command.ts';
 const FILE = 'package-lock.json';
 const REGISTRY_HOST = 'registry.npmjs.org';
 
-/** The part of a lockfile's entry that is looked at. */
+/** The fields of a lockfile entry that this check reads. */
 interface LockEntry {
   readonly resolved?: string;
   readonly integrity?: string;
@@ -15,7 +15,7 @@ interface LockEntry {
   readonly optionalDependencies?: Readonly<Record<string, string>>;
 }
 
-/** `npm ci` works from a fresh clone on every platform, and takes every package from the npm registry with its checksum. */
+/** Checks that `npm ci` works on every platform and that each package comes from the npm registry with a checksum. */
 export const lockfile: Check = {
   name: 'lockfile',
   purpose: 'package-lock.json is complete for every platform and only names the npm registry',
@@ -39,7 +39,7 @@ async function checkLockfile(root: string): Promise<CheckOutcome> {
   };
 }
 
-/** Packages bring their binaries as one optional package per platform; npm leaves some out under conditions of its own. */
+/** Finds missing platform binaries. They are optional packages, which npm sometimes omits from the lockfile. */
 function missingBinaries(packages: Readonly<Record<string, LockEntry>>): readonly Problem[] {
   return Object.entries(packages).flatMap(([path, entry]) =>
     Object.keys(entry.optionalDependencies ?? {})
@@ -48,7 +48,7 @@ function missingBinaries(packages: Readonly<Record<string, LockEntry>>): readonl
   );
 }
 
-/** Is `name` found from `path` the way Node looks it up: in its own node_modules, then in each one above? */
+/** Reports whether `name` resolves from `path`, searching each enclosing node_modules as Node.js does. */
 function isLocked(packages: Readonly<Record<string, LockEntry>>, path: string, name: string): boolean {
   for (let at = path; ; at = at.slice(0, Math.max(0, at.lastIndexOf('/')))) {
     if (packages[at === '' ? `node_modules/${name}` : `${at}/node_modules/${name}`] !== undefined) return true;

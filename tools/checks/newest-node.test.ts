@@ -10,7 +10,7 @@ import { tryNewestNode } from './newest-node.ts';
 
 const PINNED = PINNED_NODE.get('linux-x64')?.version ?? '';
 
-/** A machine whose registry answers by `script`, and that has fetched Node 24.99.0: a program that ends with `status`. */
+/** Creates a host whose npm runs `script` and whose cached Node.js 24.99.0 is a stub that exits with `status`. */
 function machine(t: TestContext, script: string, status = 0): Host {
   const folder = mkdtempSync(join(tmpdir(), 'xylem-newest-'));
   t.after(() => rmSync(folder, { recursive: true, force: true }));

@@ -6,17 +6,17 @@ import { PINNED_NODE } from '../launcher/pinned.mjs';
 import type { Check, CheckOutcome } from './check.ts';
 import { runCommand } from './command.ts';
 
-/** What changes of Node have broken: certificates of TLS peers, half-closes, connections through a tunnel. */
+/** Tests for areas that Node.js updates have broken: TLS peer certificates, half-close and tunnelled connections. */
 const TELLING_TESTS = [
   '--test-name-pattern=certificate|half-close',
   'libs/grpc/src/server.test.ts',
   'apps/root-proxy/src/http/server.test.ts',
   'apps/leaf-agent/src/dial.test.ts',
 ];
-/** One try: a registry that does not answer must not hold up whoever works offline. */
+/** Disables retries so that an unreachable npm registry does not delay offline work. */
 const QUICKLY = ['--fetch-retries=0', '--fetch-timeout=10000'];
 
-/** The next Node 24 is tried before anybody has to use it. */
+/** Tests against the latest Node.js 24 release to find problems before upgrading. */
 export const newestNode: Check = {
   name: 'newest-node',
   purpose: 'the newest Node 24 passes a few telling tests',
@@ -31,7 +31,7 @@ export async function tryNewestNode(root: string, host: Host = hostAtHand()): Pr
   if (!answer.ok) return { kind: 'skipped', reason: 'the npm registry does not answer' };
   const { version, integrity } = newestOf(answer.output);
   if (version === pinned.version) return { kind: 'passed', note: `${version}, the pinned Node, is the newest` };
-  // Apart from the pinned ones, so that the newest of those stays the one to put into PATH.
+  // Use a separate cache so that this version is not mistaken for the newest pinned one and added to PATH.
   const apart = { ...host, cacheFolder: join(host.cacheFolder, 'newest') };
   let executable: string;
   try {
@@ -51,7 +51,7 @@ interface Release {
   readonly integrity: string;
 }
 
-/** npm answers with one object, or with a list where several versions match. */
+/** Parses npm's output, which is one object, or an array if several versions match, and returns the newest. */
 function newestOf(json: string): Release {
   const answer = JSON.parse(json) as NpmRelease | readonly NpmRelease[];
   const releases = [answer]

@@ -12,7 +12,7 @@ import { generated, protoBreaking, protoLint } from './proto.ts';
 
 const FILE = 'proto/xylem/carry/v1/carry.proto';
 
-/** A repository of its own with our contracts and their generated code. */
+/** Creates a temporary repository with Xylem's protobuf definitions and their generated code. */
 function makeContracts(t: TestContext): string {
   const root = mkdtempSync(join(tmpdir(), 'xylem-proto-'));
   t.after(() => rmSync(root, { recursive: true, force: true }));

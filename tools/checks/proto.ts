@@ -18,14 +18,14 @@ export const protoLint: Check = {
   run: (root) => commandOutcome(root, 'buf', ['lint', FOLDER]),
 };
 
-/** Released services and those of this commit understand each other. */
+/** Checks that the protobuf definitions are compatible with released versions. */
 export const protoBreaking: Check = {
   name: 'proto-breaking',
   purpose: 'the protocol is compatible with the last release',
   run: checkBreaking,
 };
 
-/** The committed code is what proto/ generates. */
+/** Checks that the committed generated code matches proto/. */
 export const generated: Check = {
   name: 'generate',
   purpose: 'the generated code is what proto/ says',
@@ -61,7 +61,7 @@ function git(root: string, args: readonly string[]): string | undefined {
 async function checkGenerated(root: string): Promise<CheckOutcome> {
   const scratch = mkdtempSync(join(tmpdir(), 'xylem-generate-'));
   try {
-    // The outputs in buf.gen.yaml are relative to proto/, so a folder of that depth stands in for it.
+    // Output paths in buf.gen.yaml are relative to proto/, so use a temporary directory at the same depth.
     const { ok, output } = await runCommand(root, 'buf', ['generate', '-o', join(scratch, FOLDER)], join(root, FOLDER));
     if (!ok) return { kind: 'failed', output };
     return outcomeOf(differences(join(scratch, GENERATED), join(root, GENERATED)));

@@ -1,6 +1,6 @@
 import type { Check, CheckOutcome } from './check.ts';
 
-/** Two at a time: most checks are one process that uses more than one core itself. */
+/** Concurrency is low because most checks already use several cores. */
 const CONCURRENCY = 2;
 
 /** Names of the checks that did not pass. */

@@ -5,13 +5,13 @@ import { outcomeOf, type Check, type Problem } from './check.ts';
 import { isCode, isTestCode, listFiles, readWorkspace } from './workspace.ts';
 
 const EMPTY_NAME = /(?:^|[-./])(utils?|helpers?|managers?|misc)(?=[-./])/;
-/** Oxlint sees comments in code alone. */
+/** Oxlint finds these markers only in source code, so this check covers the other files. */
 const UNFINISHED = /\b(?:TODO|FIXME)\b/;
 const MACHINE_PATH = /(?<![\w.~-])\/(?:work|root|home\/[a-z][\w-]*)\//;
-/** What is built into an image may name that image's folders. */
+/** Files that are built into a container image may refer to paths inside that image. */
 const IN_IMAGES = /^deploy\//;
 const DOUBLE_CAST = /\bas unknown as\b/;
-/** The texts that state these rules. */
+/** Files that are exempt because they describe these rules. */
 const STATES_THE_RULES = new Set([
   '.oxlintrc.json',
   'tools/checks/tidy.ts',
@@ -19,7 +19,7 @@ const STATES_THE_RULES = new Set([
   'CONTRIBUTING.md',
 ]);
 
-/** What no linter looks for; .oxlintrc.json has the other rules. */
+/** Enforces the repository rules that the linter cannot. The other rules are in .oxlintrc.json. */
 export const tidy: Check = {
   name: 'tidy',
   purpose: 'nothing unfinished, no names that say nothing, one index.ts per library',

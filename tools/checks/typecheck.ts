@@ -33,7 +33,7 @@ async function checkTypes(root: string): Promise<CheckOutcome> {
   return broken === undefined ? outcome : { kind: 'failed', output: broken.output };
 }
 
-/** Projects compile the sources of their libraries as well: those with equal options do it as one program, so once. */
+/** Groups configs with identical options, so that their shared library sources are compiled only once. */
 function sameOptions(configs: readonly Config[]): readonly (readonly Config[])[] {
   const groups = Map.groupBy(configs, ({ options }) => JSON.stringify({ ...options, configFilePath: undefined }));
   return [...groups.values()];

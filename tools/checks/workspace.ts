@@ -21,7 +21,7 @@ export interface Workspace {
   readonly rootDevDependencies: ReadonlySet<string>;
 }
 
-/** The part of a package.json that checks look at. */
+/** The package.json fields that the checks read. */
 interface PackageJson {
   readonly name?: string;
   readonly workspaces?: readonly string[];
@@ -67,7 +67,7 @@ function readPackage(root: string, folder: string): PackageJson {
   return JSON.parse(readFileSync(join(root, folder, 'package.json'), 'utf8')) as PackageJson;
 }
 
-/** Every file of the repository that somebody wrote, relative to its root, sorted. */
+/** Returns the sorted paths of all handwritten files, relative to the repository root. */
 export function listFiles(root: string): readonly string[] {
   const files = globSync('**/*', { cwd: root, exclude: NEVER_OURS, withFileTypes: true })
     .filter((entry) => entry.isFile())
@@ -79,7 +79,7 @@ export function isCode(file: string): boolean {
   return /\.(?:tsx?|mts|mjs|js)$/.test(file);
 }
 
-/** Code that never ships: tests, what tests share, benches. */
+/** Reports whether a file is a test, a test helper or a benchmark, none of which are shipped. */
 export function isTestCode(file: string): boolean {
   return file.endsWith('.test.ts') || TEST_FOLDER.test(file);
 }

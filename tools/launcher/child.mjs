@@ -2,25 +2,25 @@ import { spawn } from 'node:child_process';
 import { readFileSync } from 'node:fs';
 import { constants } from 'node:os';
 
-/** npm passes on the signals of the terminal as well; what repeats within this time is one key press. */
+/** npm also forwards terminal signals, so repeats within this interval count as one key press. */
 const REPEAT_MS = 500;
 const FORWARDED = /** @type {const} */ (['SIGINT', 'SIGTERM', 'SIGHUP', 'SIGQUIT']);
-/** What a terminal sends to every process of its foreground group by itself. */
+/** Signals that the terminal sends directly to every process in the foreground group. */
 const FROM_TERMINAL = new Set(['SIGINT', 'SIGQUIT', 'SIGHUP']);
 
 /**
- * Runs a Node program on our stdio until it ends, passing signals on so that it sees each of them once. It is stopped by SIGTERM when
- * this process is killed.
+ * Runs a Node.js program with inherited stdio and forwards signals so that it receives each one once. The program
+ * gets SIGTERM if this process is killed.
  * @param {string} executable
  * @param {readonly string[]} args
  * @param {NodeJS.ProcessEnv} env
- * @returns {Promise<number>} its exit status; 128 + the signal's number where a signal ended it
+ * @returns {Promise<number>} The exit status, or 128 plus the signal number if a signal killed the program.
  */
 export function runChild(executable, args, env) {
   return new Promise((resolve, reject) => {
     const lifeline = new URL(`lifeline.mjs?launcher=${process.pid}`, import.meta.url);
     const child = spawn(executable, [`--import=${lifeline.href}`, ...args], {
-      // The last is the lifeline: it ends with this process, however that ends.
+      // The extra pipe closes when this process exits for any reason. See lifeline.mjs.
       stdio: ['inherit', 'inherit', 'inherit', 'pipe'],
       env,
     });
@@ -40,7 +40,7 @@ export function runChild(executable, args, env) {
   });
 }
 
-/** Is our process group the one that the terminal sends its signals to? */
+/** Reports whether this process is in the terminal's foreground process group. */
 function inForegroundOfTerminal() {
   try {
     // proc(5): after the parenthesised name come state, ppid, pgrp, session, tty_nr, tpgid.

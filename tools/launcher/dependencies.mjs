@@ -8,7 +8,7 @@ const LOCK_DEADLINE_MS = 15 * 60_000;
 const LOCK_POLL_MS = 500;
 
 /**
- * Makes node_modules what package-lock.json says.
+ * Installs dependencies if node_modules does not match package-lock.json.
  * @param {string} root the repository
  * @param {NodeJS.ProcessEnv} env
  * @param {import('./install.mjs').Npm} npm
@@ -28,8 +28,8 @@ export async function ensureDependencies(root, env, npm, say) {
 }
 
 /**
- * Does npm's own record of what it installed hold everything that the lockfile asks for? npm writes the record last, so an
- * install that was interrupted does not count. Packages for other platforms are optional and may be absent.
+ * Reports whether npm's install record contains every package in the lockfile. npm writes the record last, so an
+ * interrupted install does not count. Optional packages for other platforms may be absent.
  * @param {string} root
  */
 export function isInstalled(root) {
@@ -59,10 +59,10 @@ function readPackages(file) {
 }
 
 /**
- * One install at a time in a checkout. The lock is a file with its owner's process id; a dead owner's lock is taken over.
+ * Acquires the checkout's install lock, a file that holds the owner's process ID. A stale lock is taken over.
  * @param {string} root
  * @param {(sentence: string) => void} say
- * @returns {Promise<() => void>} the way to release it
+ * @returns {Promise<() => void>} A function that releases the lock.
  */
 async function takeLock(root, say) {
   mkdirSync(join(root, '.xylem'), { recursive: true });
@@ -86,9 +86,9 @@ async function takeLock(root, say) {
 }
 
 /**
- * Linking a finished file makes the lock appear with its content; creating it in place would show it empty for a moment.
+ * Creates the lock by hard-linking a complete file, so that other processes never see it empty.
  * @param {string} file
- * @returns {boolean} false where somebody holds it
+ * @returns {boolean} False if another process holds the lock.
  */
 function createLock(file) {
   const draft = `${file}.${process.pid}`;

@@ -1,4 +1,4 @@
-/** `node tools/launcher/fetch.mjs`: the pinned Node for this platform, whatever runs this; prints its path. Images are made with it. */
+/** Downloads the pinned Node.js for this platform and prints its path. Container image builds use this script. */
 import { fetchNode, hostAtHand } from './node-runtime.mjs';
 import { PINNED_NODE } from './pinned.mjs';
 

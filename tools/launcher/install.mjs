@@ -1,6 +1,6 @@
 import { spawn } from 'node:child_process';
 
-/** Something the person has to put right; its message is the one sentence they are shown. */
+/** An error that the user must fix. Only its message is printed. */
 export class CannotGoOn extends Error {}
 
 /**
@@ -9,15 +9,15 @@ export class CannotGoOn extends Error {}
  */
 
 const COMMON_FLAGS = ['--no-audit', '--no-fund', '--no-progress', '--loglevel=error', '--no-update-notifier'];
-/** About 20 s of trying in all, instead of more than a minute. */
+/** Limits retries to about 20 s in total. The default is more than a minute. */
 const RETRY_FLAGS = ['--fetch-retries=3', '--fetch-retry-mintimeout=1000', '--fetch-retry-maxtimeout=5000'];
 const UNREACHABLE = /\b(ENOTFOUND|EAI_AGAIN|ECONNREFUSED|ECONNRESET|ENETUNREACH|EHOSTUNREACH|ETIMEDOUT|ENOTCACHED)\b/;
 
-/** After a lockfile that does not fit, npm explains its own command at length. */
+/** Matches the long usage text that npm prints when the lockfile is out of date. */
 const USAGE = /^npm error Clean install a project$[^]*(?=^npm error A complete log)/m;
 
 /**
- * The npm that started us, else the one in PATH.
+ * Returns the npm that started this process, or else the one in PATH.
  * @returns {Npm}
  */
 export function npmAtHand() {
@@ -28,7 +28,7 @@ export function npmAtHand() {
 }
 
 /**
- * Runs npm to its end, showing nothing while it succeeds.
+ * Runs npm to completion. Its output is shown only if it fails.
  * @param {Npm} npm
  * @param {readonly string[]} args
  * @param {{ readonly cwd: string, readonly env: NodeJS.ProcessEnv, readonly purpose: string }} options `purpose` completes "cannot ..."

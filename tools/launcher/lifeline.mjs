@@ -1,7 +1,7 @@
 /**
- * Imported into the program that a launcher runs, as `lifeline.mjs?launcher=<process id>`: stops the program in order when the
- * launcher is killed, which tells nobody. Descriptor 3 ends then. What the program starts in its turn inherits the import, and is
- * left alone.
+ * Stops the launched program gracefully if the launcher is killed, which it detects when file descriptor 3 closes.
+ * The launcher preloads this module as `lifeline.mjs?launcher=<process id>`. The program's own children inherit the
+ * import, but it has no effect in them.
  */
 import { Socket } from 'node:net';
 import { isMainThread } from 'node:worker_threads';

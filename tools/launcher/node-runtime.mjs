@@ -12,14 +12,14 @@ const [VERSION = ''] = VERSIONS;
 /**
  * @typedef {object} NodeRuntime
  * @property {string} executable
- * @property {readonly string[]} binFolders what goes in front of PATH
- * @property {import('./install.mjs').Npm} npm the npm that goes with it
+ * @property {readonly string[]} binFolders Directories to prepend to PATH.
+ * @property {import('./install.mjs').Npm} npm The matching npm.
  */
 
 /**
- * What the launcher finds where it runs.
+ * The environment that the launcher runs in.
  * @typedef {object} Host
- * @property {string} version of the Node that runs us
+ * @property {string} version Version of the running Node.js.
  * @property {string} platform such as `linux-x64`
  * @property {string} cacheFolder
  * @property {import('./install.mjs').Npm} npm
@@ -36,7 +36,7 @@ export function hostAtHand() {
 }
 
 /**
- * The Node at hand where it is a pinned one, else the pinned one from the cache folder, fetched on first need.
+ * Returns the running Node.js if it is a pinned version. Otherwise returns the cached one, downloading it if needed.
  * @param {(sentence: string) => void} say
  * @param {Host} [host]
  * @returns {Promise<NodeRuntime>} rejects with CannotGoOn
@@ -58,8 +58,8 @@ export async function ensureNode(say, host = hostAtHand()) {
 }
 
 /**
- * A Node of exactly this version and content, from the cache folder where it is there. It is installed into a folder of its own and
- * renamed, so that a folder under its final name is always whole and two launchers at once do no harm.
+ * Returns the given Node.js build, downloading it unless it is cached. It is installed in a temporary directory and
+ * then renamed, so a cache entry is always complete and concurrent launchers are safe.
  * @param {import('./pinned.mjs').PinnedPackage} node
  * @param {Pick<Host, 'platform' | 'cacheFolder' | 'npm'>} host
  * @param {(folder: string) => void} onFetch called before anything is fetched
@@ -101,7 +101,7 @@ function runtimeIn(folder, name) {
 }
 
 /**
- * npm checks what it installs against the lockfile's hashes.
+ * Writes a lockfile so that npm verifies the packages against their pinned hashes.
  * @param {string} folder
  * @param {readonly import('./pinned.mjs').PinnedPackage[]} packages
  */

@@ -1,6 +1,7 @@
 /**
- * What Xylem is developed, tested and shipped on, to the byte. For a newer Node: the newest version that the registry has for each
- * platform, `npm view <name>@<version> dist.integrity`, and the same version in deploy/Dockerfile and docker-compose.yml.
+ * The exact Node.js and npm builds used to develop, test and ship Xylem. To upgrade, pick the newest version for each
+ * platform, get its hash with `npm view <name>@<version> dist.integrity`, and update deploy/Dockerfile and
+ * docker-compose.yml to match.
  *
  * @typedef {{ readonly name: string, readonly version: string, readonly integrity: string }} PinnedPackage
  */
@@ -41,7 +42,7 @@ export const PINNED_NODE = new Map([
   ],
 ]);
 
-/** The npm that goes with it: Debian's own only runs on Debian's own Node. @type {PinnedPackage} */
+/** npm is pinned too, because Debian's npm runs only on Debian's Node.js. @type {PinnedPackage} */
 export const PINNED_NPM = {
   name: 'npm',
   version: '11.21.3',

@@ -5,22 +5,22 @@ import { readFileSync } from 'node:fs';
 import { basename, dirname, join } from 'node:path';
 import protobuf from 'protobufjs';
 
-/** Makes the page where there is none, and a bundle has one. */
+/** esbuild is needed only to build the web UI, which the bundle already contains. */
 const NEVER_LOADED = ['esbuild'];
-/** ssh2 does without its native parts. */
+/** Optional native modules that ssh2 works without. */
 const NATIVE = ['cpu-features', '*.node'];
 
-/** The services are programs of their own as well. */
+/** Service entry points start with a hashbang because they can also be run directly. */
 const HASHBANG = /^#!.*/;
-/** Tell classes by their names. For all files esbuild would name each new closure, which takes a twentieth of a dial. */
+/** Modules that depend on class names. Preserving names in all modules would add about 5% to the cost of a dial. */
 const KEEP_NAMES = /\/(?:ssh2\/lib\/server|asn1js\/build\/index(?:\.es)?)\.js$/;
 
-/** CommonJS texts by file name, which need Node and nothing else. `main.js` loads the others when it needs them. */
+/** Self-contained CommonJS chunks, keyed by file name. `main.js` loads the others on demand. */
 export type Program = ReadonlyMap<string, string>;
 
 /**
- * The program with every command and service, in parts: a process keeps the text of each part that it has loaded, so a leaf agent does without
- * the commands. In ASCII but for comments. Names and lines stay as they are, so that a stack trace can be read.
+ * Bundles all commands and services. A process retains the source of each chunk it loads, so splitting saves memory.
+ * The output is ASCII except for comments, and is not minified so that stack traces stay readable.
  */
 export async function bundleProgram(root: string): Promise<Program> {
   const { outputFiles } = await build({
@@ -43,7 +43,7 @@ export async function bundleProgram(root: string): Promise<Program> {
   return new Map(await Promise.all(parts));
 }
 
-/** A single executable has no loader for ES modules. */
+/** Converts a chunk to CommonJS, because a single executable application cannot load ES modules. */
 async function asCommonJs(text: string): Promise<string> {
   const { code } = await transform(text.replace(HASHBANG, ''), {
     format: 'cjs',
@@ -55,11 +55,11 @@ async function asCommonJs(text: string): Promise<string> {
   return code;
 }
 
-/** Packages that read .proto files at run time have them in the bundle instead, or do without. */
+/** Inlines or stubs out the .proto files that dependencies would read at run time. */
 const protoFiles: Plugin = {
   name: 'proto-files',
   setup(bundle) {
-    // grpc-js does so only for channelz and ORCA, which no service here offers.
+    // grpc-js loads .proto files only for channelz and ORCA, which Xylem does not use.
     bundle.onResolve({ filter: /^@grpc\/proto-loader$/ }, ({ importer }) =>
       importer.includes('/@grpc/grpc-js/') ? { external: true } : undefined,
     );
@@ -83,7 +83,7 @@ const classNames: Plugin = {
   },
 };
 
-/** The files for browsers as apps/web expects them in a bundle. */
+/** Builds the web UI assets in the form that apps/web expects in a bundle. */
 async function page(): Promise<string> {
   const files = [...(await buildPage())];
   return JSON.stringify(files.map(([path, { type, gzipped }]) => [path, type, gzipped.toString('base64')]));

@@ -1,6 +1,6 @@
 /**
- * `node compile.cjs <folder> <arguments...>`: runs the program whose parts are in the folder, and writes down beside each what V8 has compiled
- * of it until the end.
+ * `node compile.cjs <folder> <arguments...>` runs the bundled program in the given directory. On exit, it writes a V8
+ * code cache next to each chunk.
  */
 const { readdirSync, readFileSync, writeFileSync } = require('node:fs');
 const { Script } = require('node:vm');

@@ -23,17 +23,17 @@ import { run } from './run.ts';
 export const PLATFORMS = ['linux-x64', 'linux-arm64'] as const;
 export type Platform = (typeof PLATFORMS)[number];
 
-/** Node's own, for its single executable applications. */
+/** Sentinel that Node.js defines for single executable applications. */
 const FUSE = 'NODE_SEA_FUSE_fce680ab2cc467b6e072b8b5df1996b2';
-/** Puts a file into an executable. */
+/** Path of postject, which injects a resource into an executable. */
 const POSTJECT = fileURLToPath(import.meta.resolve('postject/dist/cli.js'));
-/** Runs another platform's Node where Debian's qemu-user-static is installed. */
+/** Emulators from Debian's qemu-user-static, used to run Node.js for another platform. */
 const EMULATORS: Readonly<Record<Platform, string>> = {
   'linux-x64': 'qemu-x86_64-static',
   'linux-arm64': 'qemu-aarch64-static',
 };
 
-/** Writes the pinned Node with `program` in it to `file`. @returns whether it starts from compiled code, which halves its start. */
+/** Embeds `program` in the pinned Node.js. Returns whether it includes a code cache, which halves startup time. */
 export async function makeExecutable(program: Program, platform: Platform, file: string): Promise<boolean> {
   const pinned = PINNED_NODE.get(platform);
   if (pinned === undefined) throw new Error(`no Node is pinned for ${platform}`);
@@ -61,7 +61,7 @@ export async function makeExecutable(program: Program, platform: Platform, file:
     chmodSync(made, 0o755);
     run([process.execPath, POSTJECT, made, 'NODE_SEA_BLOB', blob, '--sentinel-fuse', FUSE]);
     appendFileSync(made, bytes);
-    // Linux maps 15 MB more of a file that was written at once, as postject does. Users have a copy, too.
+    // Linux maps 15 MB more of a file written in a single call, as postject does. A copy matches what users install.
     copyFileSync(made, file);
     return isCompiled;
   } finally {
@@ -69,7 +69,7 @@ export async function makeExecutable(program: Program, platform: Platform, file:
   }
 }
 
-/** The program of the checkout as it is shipped, for this machine, until this process ends. */
+/** Builds the release executable for this machine. It is deleted when this process exits. */
 export async function temporaryExecutable(root: string): Promise<string> {
   const platform = PLATFORMS.find((each) => each === `${process.platform}-${process.arch}`);
   if (platform === undefined) throw new Error(`no executable can be made for ${process.platform}-${process.arch}`);
@@ -81,7 +81,7 @@ export async function temporaryExecutable(root: string): Promise<string> {
   return file;
 }
 
-/** The files of a folder as one, and where each begins, counted from the end. */
+/** Concatenates a directory's files and returns the data with each file's offset from the end. */
 function joined(folder: string): {
   readonly bytes: Buffer;
   readonly index: Readonly<Record<string, [number, number]>>;
@@ -97,7 +97,7 @@ function joined(folder: string): {
   return { bytes, index };
 }
 
-/** V8 only takes what the same Node has compiled. `--help` loads all commands. */
+/** Builds the code cache with the target Node.js, as V8 requires. Running `--help` loads all commands. */
 function compile(command: readonly string[], parts: string): boolean {
   try {
     run([...command, join(import.meta.dirname, 'compile.cjs'), parts, '--help']);

@@ -1,5 +1,5 @@
 #!/usr/bin/env node
-/** `xylem` of the npm package, beside the folder of its parts. Any Node can read it, so that one which is too old says so. */
+/** Entry point of the npm package. It parses on any Node.js version so that it can report one that is too old. */
 const manifest = /** @type {{ engines: { node: string } }} */ (require(`${__dirname}/package.json`));
 const has = process.versions.node.split('.').map(Number);
 const wants = manifest.engines.node.replace('>=', '').split('.').map(Number);
@@ -9,6 +9,6 @@ if ((major || minor || patch) < 0) {
   console.error(needed + '; the executable of Xylem needs none');
   process.exit(1);
 }
-// Halves the time to start, which every ssh through a ProxyCommand waits for. Not in the shared /tmp: it holds code.
+// The cache halves startup time, which delays every ssh ProxyCommand. It holds code, so it must not be in /tmp.
 require('node:module').enableCompileCache(`${require('node:os').homedir()}/.cache/xylem/compile`);
 require(`${__dirname}/program/main.js`);

@@ -18,7 +18,7 @@ after(() => rmSync(folder, { recursive: true, force: true }));
 const release = { root: REPOSITORY, version: '1.2.3', folder };
 const PROGRAM = '#!/bin/sh\necho 1.2.3\n';
 
-/** What packages hold as files, without folders. */
+/** Files that the packages must contain, excluding directories. */
 const SHIPPED = [
   '/usr/bin/xylem',
   '/usr/lib/systemd/system/xylem-leaf-agent.service',

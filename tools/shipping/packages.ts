@@ -26,11 +26,11 @@ export interface Release {
   /** The repository's root. */
   readonly root: string;
   readonly version: string;
-  /** Where the packages go. */
+  /** Output directory for the packages. */
   readonly folder: string;
 }
 
-/** Packages for Debian and its relatives, and for Fedora and its: the executable, systemd's units, the services' system users. */
+/** Builds the .deb and .rpm packages, which install the executable, systemd units and system users. */
 export function makeSystemPackages(release: Release, platform: Platform, executable: string): readonly string[] {
   const scratch = mkdtempSync(join(tmpdir(), 'xylem-packages-'));
   try {
@@ -63,7 +63,7 @@ export function writeLicences(root: string, directory: string): void {
 
 function makeRpm({ root, version, folder }: Release, architecture: string, scratch: string, files: string): string {
   const scripts = join(root, 'deploy', 'packages');
-  // rpmbuild empties and removes the folder that it packs.
+  // rpmbuild deletes the directory that it packages.
   const packed = join(scratch, 'packed');
   cpSync(files, packed, { recursive: true });
   const definitions = { _topdir: scratch, _rpmdir: scratch, release_version: version, scripts };
@@ -94,7 +94,7 @@ function makeDeb({ root, version, folder }: Release, architecture: string, files
   return file;
 }
 
-/** The program for machines that have Node: `npx <file>`. */
+/** Builds the npm package, which runs with `npx <file>` on machines that have Node.js. */
 export function makeNpmPackage({ root, version, folder }: Release, program: Program): string {
   const scratch = mkdtempSync(join(tmpdir(), 'xylem-npm-'));
   try {
@@ -111,7 +111,7 @@ export function makeNpmPackage({ root, version, folder }: Release, program: Prog
   }
 }
 
-/** install.sh, which takes nothing but what `checksums` (of sha256sum) names. */
+/** Generates install.sh, which accepts only files that match `checksums` (in sha256sum format). */
 export function makeInstaller({ root, version, folder }: Release, checksums: string): string {
   const text = readFileSync(join(root, 'deploy', 'packages', 'install.sh'), 'utf8');
   const file = join(folder, 'install.sh');

@@ -1,12 +1,12 @@
 /**
- * What a single executable runs first: `main.js` and the parts that it loads, each with what V8 has compiled of it when it was packaged. They
- * stand at the end of the file and are read, not mapped as assets of Node's would be: so only what V8 keeps of them takes memory.
+ * Entry point of the single executable. It loads `main.js` and other chunks, with their V8 code caches, from the end of
+ * the executable. They are read rather than mapped as Node.js assets, so only what V8 retains uses memory.
  */
 const { openSync, fstatSync, readSync } = require('node:fs');
 const { getAsset } = require('node:sea');
 const { Script } = require('node:vm');
 
-// Stays the same file when another version takes its place.
+// The descriptor still refers to this version if an upgrade replaces the executable.
 const executable = openSync('/proc/self/exe', 'r');
 const { size } = fstatSync(executable);
 const index = /** @type {Readonly<Record<string, readonly [fromEnd: number, length: number]>>} */ (
@@ -23,7 +23,7 @@ function read(name) {
   return Buffer.from(bytes.buffer);
 }
 
-/** @param {string} name of a part, or of a module of Node. @returns {unknown} */
+/** @param {string} name Name of a chunk or a built-in module. @returns {unknown} */
 function load(name) {
   if (!name.startsWith('./')) return require(name);
   const known = parts.get(name);
@@ -34,7 +34,7 @@ function load(name) {
   const text = read(filename);
   const cachedData = read(`${filename}.compiled`);
   const script = new Script(text.toString('latin1'), { filename, cachedData });
-  // Frees both at once.
+  // Free both buffers immediately instead of waiting for garbage collection.
   for (const { buffer } of [text, cachedData]) buffer.transfer(0);
   /** @type {(...args: readonly unknown[]) => void} */ (script.runInThisContext())(load, part, __dirname);
   return part.exports;

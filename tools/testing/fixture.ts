@@ -27,7 +27,7 @@ const SOUND: Readonly<Record<string, string>> = {
   'apps/agent/src/main.ts': "import { link } from '@fixture/link';\nlink.toFixed();\n",
 };
 
-/** The package.json of a fixture's project. */
+/** Returns the package.json text for a fixture project. */
 export function manifest(name: string, dependencies: readonly string[] = []): string {
   return JSON.stringify({
     name: `@fixture/${name}`,
@@ -38,7 +38,7 @@ export function manifest(name: string, dependencies: readonly string[] = []): st
   });
 }
 
-/** Writes the sound workspace with `changes` on top into a folder that goes away with the test, and answers with its path. */
+/** Writes the valid workspace plus `changes` to a directory that is removed after the test, and returns its path. */
 export function makeFixture(t: TestContext, changes: Readonly<Record<string, string>> = {}): string {
   const root = mkdtempSync(join(tmpdir(), 'xylem-fixture-'));
   t.after(() => rmSync(root, { recursive: true, force: true }));

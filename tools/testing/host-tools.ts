@@ -2,7 +2,7 @@ import { spawnSync } from 'node:child_process';
 import { accessSync, constants } from 'node:fs';
 import { delimiter, join } from 'node:path';
 
-/** A program that tests use, and the Debian and Homebrew package that brings it. */
+/** A program that tests need, and the Debian and Homebrew packages that provide it. */
 interface HostTool {
   readonly command: string;
   readonly debian: string;
@@ -35,7 +35,7 @@ export const HOST_TOOLS: readonly HostTool[] = [
   { command: 'pebble', debian: 'pebble', brew: 'pebble' },
 ];
 
-/** Where packages put servers that are not in everybody's PATH. */
+/** Directories where packages install servers, which may not be in PATH. */
 const USUAL_FOLDERS = [
   '/usr/local/sbin',
   '/usr/local/bin',
@@ -65,18 +65,18 @@ const APT_DEADLINE_MS = 10 * 60_000;
 
 export type HostToolsOutcome = { readonly kind: 'present' } | { readonly kind: 'missing'; readonly sentence: string };
 
-/** PATH with the usual folders of servers behind it. */
+/** Returns `path` with the usual server directories appended. */
 export function searchPath(path: string): string {
   const folders = path.split(delimiter).filter((folder) => folder !== '');
   return [...folders, ...USUAL_FOLDERS.filter((folder) => !folders.includes(folder))].join(delimiter);
 }
 
-/** The tools of `tools` that are in no folder of `path`. */
+/** Returns the tools that are not found in `path`. */
 export function missingTools(path: string, tools: readonly HostTool[] = HOST_TOOLS): readonly HostTool[] {
   return tools.filter(({ command }) => !path.split(delimiter).some((folder) => isExecutable(join(folder, command))));
 }
 
-/** Finds the servers that tests need, or installs them where apt-get may be used without asking anybody. */
+/** Finds the servers that tests need, and installs missing ones if apt-get can run without a password prompt. */
 export function ensureHostTools(path: string, say: (sentence: string) => void): HostToolsOutcome {
   const missing = missingTools(path);
   if (missing.length === 0) return { kind: 'present' };
@@ -95,7 +95,7 @@ export function ensureHostTools(path: string, say: (sentence: string) => void): 
   return still.length === 0 ? { kind: 'present' } : { kind: 'missing', sentence: whatToInstall(still) };
 }
 
-/** One sentence with the command that brings `tools`. */
+/** Returns a message with the command that installs `tools`. */
 export function whatToInstall(tools: readonly HostTool[]): string {
   const commands = tools.map((tool) => tool.command).join(', ');
   const install =
@@ -105,7 +105,7 @@ export function whatToInstall(tools: readonly HostTool[]): string {
   return `Tests need ${commands}: install with \`${install}\` and start again.`;
 }
 
-/** How to run a command as root without being asked for a password; undefined where that, or apt-get, is not there. */
+/** Returns the prefix for running a command as root without a password, or undefined if that or apt-get is missing. */
 function aptCommand(path: string): readonly [string, ...string[]] | undefined {
   const apt: HostTool = { command: 'apt-get', debian: 'apt', brew: '' };
   if (missingTools(path, [apt]).length > 0) return undefined;

@@ -4,7 +4,7 @@ import { join } from 'node:path';
 
 import type { TestPhase } from './test-files.ts';
 
-/** How many tests ended in which way, over all files. */
+/** Number of tests with each outcome, across all files. */
 export interface TestCounts {
   readonly tests: number;
   readonly suites: number;
@@ -21,9 +21,9 @@ export const NO_TESTS: TestCounts = { tests: 0, suites: 0, passed: 0, failed: 0,
 export interface TestFailure {
   /** Relative to the root. */
   readonly file: string;
-  /** Undefined where the file as a whole failed. */
+  /** Test name, or undefined if the whole file failed. */
   readonly name: string | undefined;
-  /** First line of what it failed with. */
+  /** First line of the error message. */
   readonly reason: string;
 }
 
@@ -32,7 +32,7 @@ export interface SkippedTest {
   /** Relative to the root. */
   readonly file: string;
   readonly name: string;
-  /** Empty if the test gave none. */
+  /** Reason for the skip, or an empty string if none was given. */
   readonly reason: string;
 }
 
@@ -49,9 +49,9 @@ export interface RunOptions {
   readonly root: string;
   /** Deadline of one test, unless it sets its own. */
   readonly testTimeoutMs: number;
-  /** Ends every running file. */
+  /** Aborts all running test files. */
   readonly signal: AbortSignal;
-  /** Only tests whose name matches; default: all. */
+  /** Runs only tests with a matching name. Defaults to all tests. */
   readonly only?: RegExp;
   /** Called for each file as it ends. */
   readonly onFile: (report: FileReport) => void;
@@ -62,14 +62,14 @@ interface FileEvents {
   readonly events: readonly TestEvent[];
 }
 
-/** After its last test a process has this part of its whole time for its hooks, and to end. */
+/** Fraction of the file deadline that a process gets after its last test to run hooks and exit. */
 const ENDING_PART = 0.2;
-/** After being told to end, a test process has this long. */
+/** How long a test process has to exit after it is aborted. */
 const ABORT_GRACE_MS = 5_000;
 
 /**
- * Runs the phases one after another as one run: the events of each file, whole and in the order in which files end, without
- * the per-file summaries, which go to `onFile`. Each file runs in a process of its own.
+ * Runs the phases in sequence, with each file in its own process. Yields events grouped by file, in the order in which
+ * the files finish. Per-file summaries are passed to `onFile` instead.
  */
 export async function* runPhases(phases: readonly TestPhase[], options: RunOptions): AsyncGenerator<TestEvent> {
   for (const phase of phases) {
@@ -113,14 +113,14 @@ async function runFile(file: string, deadlineMs: number, options: RunOptions): P
   return { report: reportOf(file, heard, performance.now() - startedAt), events: heard.events };
 }
 
-/** What a file's process has said so far. */
+/** Results received so far from a test file's process. */
 interface Heard {
   readonly events: TestEvent[];
-  /** Undefined until it summed up. */
+  /** Undefined until the summary is received. */
   counts: TestCounts | undefined;
 }
 
-/** @param onPending how many tests are still to end, after each that began or ended */
+/** @param onPending Called with the number of unfinished tests whenever a test is queued or completes. */
 async function listen(
   file: string,
   signal: AbortSignal,
@@ -139,7 +139,7 @@ async function listen(
       onPending(pending);
     }
     if (event.type === 'test:summary') {
-      // A summary with a file is that process's own; the one without is the run's and counts a crashed file as well.
+      // The summary without a file covers the whole run. Unlike the per-file summary, it counts a crashed file.
       if (event.data.file === undefined) heard.counts = countsOf(event.data.counts);
     } else if (!closesRun(event)) heard.events.push(event);
   }
@@ -149,7 +149,7 @@ function reportOf(file: string, { events, counts }: Heard, durationMs: number): 
   const failures = events.flatMap((event) => failureOf(file, event));
   const skips = events.flatMap((event) => skipOf(file, event));
   if (counts !== undefined) return { file, durationMs, counts, failures, skips };
-  // Its process could not even be killed, so it never summed up.
+  // The process could not be killed, so no summary was received.
   const lost: TestFailure = { file, name: undefined, reason: 'Its process did not end when it was told to.' };
   const unfinished = [...failures, lost];
   return {
@@ -161,14 +161,14 @@ function reportOf(file: string, { events, counts }: Heard, durationMs: number): 
   };
 }
 
-/** A test that is marked as still to do counts as skipped. */
+/** Returns the skipped test that an event reports, if any. Tests marked as `todo` count as skipped. */
 function skipOf(file: string, event: TestEvent): readonly SkippedTest[] {
   if (event.type !== 'test:pass' && event.type !== 'test:fail') return [];
   const reason = event.data.skip ?? event.data.todo ?? false;
   return reason === false ? [] : [{ file, name: event.data.name, reason: reason === true ? '' : reason }];
 }
 
-/** A suite fails with its tests, which are named by themselves. */
+/** Returns the failure that an event reports, if any. Suites are omitted when their failed tests are listed. */
 function failureOf(file: string, event: TestEvent): readonly TestFailure[] {
   if (event.type !== 'test:fail' || event.data.todo !== undefined) return [];
   const { error } = event.data.details;
@@ -178,13 +178,13 @@ function failureOf(file: string, event: TestEvent): readonly TestFailure[] {
   return [{ file, name, reason: message.split('\n', 1)[0] ?? '' }];
 }
 
-/** Node reports `failed` too, its types do not; every test is counted under exactly one ending. */
+/** Derives `failed` from the other counts, because Node.js reports it but its type definitions omit it. */
 function countsOf(reported: Omit<TestCounts, 'failed'>): TestCounts {
   const { tests, suites, passed, cancelled, skipped, todo } = reported;
   return { tests, suites, passed, cancelled, skipped, todo, failed: tests - passed - cancelled - skipped - todo };
 }
 
-/** Resolves when a process did not end within its grace; its events so far then have to do. */
+/** Resolves if an aborted process has not exited by the end of the grace period. */
 function killedInVain(signal: AbortSignal): Promise<void> {
   return new Promise((resolve) => {
     const afterGrace = (): void => void setTimeout(resolve, ABORT_GRACE_MS).unref();
@@ -193,7 +193,7 @@ function killedInVain(signal: AbortSignal): Promise<void> {
   });
 }
 
-/** The plan and the `tests 4`, `pass 2`, ... lines that close every run. */
+/** Reports whether an event is the plan or one of the closing lines, such as `tests 4` or `pass 2`. */
 function closesRun(event: TestEvent): boolean {
   if (event.type === 'test:plan') return event.data.nesting === 0;
   return event.type === 'test:diagnostic' && event.data.nesting === 0 && event.data.file === undefined;

@@ -36,7 +36,7 @@ export async function runTests(
 async function report(root: string, phases: readonly TestPhase[]): Promise<TestOutcome> {
   const interrupted = new AbortController();
   const onSignal = (signal: NodeJS.Signals): void => interrupted.abort(new Error(`Ended by ${signal}.`));
-  // Stays for good: a terminal or a supervisor often sends the same signal twice, and the summary is still to come.
+  // The handlers are never removed, so that a repeated signal cannot kill the process before it prints the summary.
   process.on('SIGINT', onSignal).on('SIGTERM', onSignal);
   const files: FileReport[] = [];
   const counts = () => files.reduce((sum, file) => addCounts(sum, file.counts), NO_TESTS);

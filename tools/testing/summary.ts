@@ -1,18 +1,18 @@
 import { unlistedSkips } from './allowed-skips.ts';
 import type { FileReport, TestCounts } from './run-files.ts';
 
-/** What a run of tests came to. */
+/** Result of a test run. */
 export interface TestOutcome {
   readonly counts: TestCounts;
   readonly files: readonly FileReport[];
-  /** Why not everything ran; undefined when it did. */
+  /** Reason why the run was incomplete, or undefined if every test ran. */
   readonly problem: string | undefined;
 }
 
-/** More files than this are too many to see at a glance which are slow. */
+/** The slowest files are listed when a run has more than this many files. */
 const SLOWEST_SHOWN = 15;
 
-/** Did everything that ran pass, and did anything run? */
+/** Reports whether at least one test ran and none failed. */
 export function isSuccess({ counts, problem }: TestOutcome): boolean {
   return problem === undefined && counts.passed > 0 && counts.failed === 0 && counts.cancelled === 0;
 }
@@ -25,10 +25,10 @@ export function failOnUnlistedSkips(outcome: TestOutcome): TestOutcome {
 }
 
 /**
- * The last words of a run, line by line: the slowest files of a long run, everything that failed by name once more, and a
- * last line that alone says how it ended: `PASSED: N passed, N failed, N skipped`, or the same with `FAILED:`.
+ * Returns the summary lines: the slowest files of a long run, the name of each failure, and a final line of the form
+ * `PASSED: N passed, N failed, N skipped` (or `FAILED: ...`).
  *
- * @param failedChecks undefined where no checks were run
+ * @param failedChecks Names of the failed checks, or undefined if no checks were run.
  */
 export function summaryLines(outcome: TestOutcome, failedChecks?: readonly string[]): readonly string[] {
   const inOrder = outcome.files.toSorted((a, b) => (a.file < b.file ? -1 : 1));
@@ -62,7 +62,7 @@ function slowestLines(files: readonly FileReport[]): string[] {
   return [`Slowest of ${files.length} files:`, ...rows];
 }
 
-/** What was cancelled has failed. */
+/** Formats the counts. Cancelled tests count as failed. */
 function countsLine({ passed, failed, cancelled, skipped, todo }: TestCounts): string {
   return `${passed} passed, ${failed + cancelled} failed, ${skipped + todo} skipped`;
 }

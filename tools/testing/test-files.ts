@@ -5,7 +5,7 @@ export interface TestPhase {
   readonly name: string;
   readonly files: readonly string[];
   readonly concurrency: number;
-  /** A file that is still running after this has left something open, or hangs. */
+  /** A file that runs longer than this is assumed to hang or to have leaked a handle. */
   readonly fileDeadlineMs: number;
 }
 
@@ -17,8 +17,8 @@ const UNIT = ['libs/*/src/**/*.test.ts', 'apps/!(e2e)/src/**/*.test.ts', 'tools/
 const END_TO_END = ['apps/e2e/**/*.test.ts'];
 
 /**
- * What is to be run: everything, or the files whose path contains one of `patterns`. A pattern that is a project's short
- * name (`store`) or path prefix (`libs/store`) works like any other part of a path.
+ * Selects the test files whose path contains one of `patterns`, or all files if there are none. Patterns are plain
+ * substrings, so both `store` and `libs/store` work.
  */
 export function planTests(
   root: string,
@@ -34,7 +34,7 @@ export function planTests(
     return [{ name: 'extended', files, concurrency: 1, fileDeadlineMs: 1_800_000 }];
   }
   return [
-    // Unit tests wait for half of their time.
+    // Unit tests spend about half their time waiting, so run more files than there are cores.
     { name: 'unit', files: standard(UNIT), concurrency: cores + 2, fileDeadlineMs: 300_000 },
     { name: 'end to end', files: standard(END_TO_END), concurrency: cores + 1, fileDeadlineMs: 600_000 },
   ];

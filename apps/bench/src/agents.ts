@@ -5,7 +5,7 @@ import type { ProxyPart, Service, Rig } from '@xylem/harness';
 const AGENTS_PER_PROCESS = 5_000;
 const PATIENCE_MS = 1_800_000;
 
-/** Leaf agents `leaf-0/a1`, `leaf-1/a1` and so on, in few processes. */
+/** Runs simulated leaf agents (`leaf-0/a1`, `leaf-1/a1` and so on) in a small number of processes. */
 export class Agents {
   readonly #rig: Rig;
   readonly #processes: readonly Service[];
@@ -25,7 +25,7 @@ export class Agents {
     return new Agents(rig, processes);
   }
 
-  /** Has every agent claim all of these root proxies, and keep them; resolves with the seconds that this took. */
+  /** Makes every agent claim all of these root proxies. Resolves with the elapsed time in seconds. */
   async claim(...proxies: readonly ProxyPart[]): Promise<number> {
     const since = performance.now();
     const wanted = proxies.map(({ id, addresses }) => `${id}=${addresses.public}`).join(' ');

@@ -16,10 +16,10 @@ const TABLE = 'A fleet of leaf agents';
 const KIB_PER_MIB = 1_024;
 const DIAL_PAUSE_MS = 50;
 const ADMINISTRATOR_MS = 10_000;
-/** Work is done when the services together take less than this share of a core more than before. */
+/** A change has settled once the services' total CPU usage is within this fraction of a core of the baseline. */
 const QUIET_SHARE = 0.05;
 
-/** What many idle sites cost a root proxy, what a change of policy or membership costs, and how soon all are back. */
+/** Measures the cost of many idle leaf clusters, the cost of policy and membership changes, and reconnect time. */
 export async function fleet({ rig, options, report }: BenchRun): Promise<void> {
   const { agents, restMs, seconds } = options;
   const record = (row: string, value: number): void => report.record(TABLE, row, `${agents} agents`, value);
@@ -70,13 +70,13 @@ export async function fleet({ rig, options, report }: BenchRun): Promise<void> {
   );
 }
 
-/** Returns a function that tells the processor time since then. */
+/** Returns a function that reports the CPU time, in milliseconds, that the service has used since this call. */
 function coreMs({ pid }: Service): () => number {
   const before = usageOf(pid).cpuSeconds;
   return () => (usageOf(pid).cpuSeconds - before) * 1_000;
 }
 
-/** Core-seconds that the services take for a change, until they are as quiet as before. */
+/** Returns the CPU seconds that the services spend on a change before their usage returns to the baseline. */
 async function costOf(
   services: readonly Service[],
   idleShare: number,
@@ -109,7 +109,7 @@ async function changePolicy(rig: Rig): Promise<void> {
   }
 }
 
-/** Dials a node again and again, until it is stopped. */
+/** Dials a node repeatedly until stopped. */
 class Users {
   readonly #delaysMs: number[] = [];
   #failures = 0;

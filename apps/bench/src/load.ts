@@ -5,10 +5,10 @@ import { connectRequest } from '@xylem/harness';
 
 export type Direction = 'up' | 'down';
 
-/** Where users come in on this machine. */
+/** Local endpoint that benchmark clients connect to. */
 export interface Entrance {
   readonly port: number;
-  /** What the user asks for by CONNECT; undefined: the port itself leads to the node. */
+  /** HTTP CONNECT target. If undefined, the port forwards directly to the node. */
   readonly node?: string;
 }
 
@@ -17,7 +17,7 @@ const CHUNK = Buffer.alloc(65_536, 0x78);
 const DIAL_DEADLINE_MS = 20_000;
 const TRANSFER_DEADLINE_MS = 240_000;
 
-/** A user's connection to processes/node.ts. All connections read into one buffer, so that the user's side leaves no garbage. */
+/** A client connection to processes/node.ts. All connections share one read buffer to avoid allocations. */
 export class LoadConnection {
   static readonly #buffer = Buffer.allocUnsafe(READ_BYTES);
   readonly #socket: Socket;
@@ -36,7 +36,7 @@ export class LoadConnection {
     });
   }
 
-  /** Resolves once the entrance has taken the connection, which for ssh, frp and others says nothing of the node. */
+  /** Resolves once the endpoint accepts the connection. With ssh, frp and others, the node may not be reached yet. */
   static async open({ port, node }: Entrance): Promise<LoadConnection> {
     const connection = new LoadConnection(port);
     await once(connection.#socket, 'connect', { signal: AbortSignal.timeout(DIAL_DEADLINE_MS) });
@@ -52,7 +52,7 @@ export class LoadConnection {
     return connection;
   }
 
-  /** Moves the bytes all the way to the node or from it. */
+  /** Uploads or downloads `bytes` bytes and waits until all of them have arrived. */
   async transfer(direction: Direction, bytes: number): Promise<void> {
     let left = direction === 'down' ? bytes : 1;
     const done = this.#until((chunk) => (left -= chunk.length) <= 0, TRANSFER_DEADLINE_MS);
@@ -77,7 +77,7 @@ export class LoadConnection {
     this.#socket.destroy();
   }
 
-  /** Leaves in one packet with what follows in the same turn: two small packets would wait for an acknowledgement somewhere. */
+  /** Sends the request in one packet with other writes in the same tick, which avoids a delayed-ACK stall. */
   #request(what: string, bytes: number): void {
     const request = Buffer.alloc(9);
     request.write(what, 'latin1');
@@ -94,7 +94,7 @@ export class LoadConnection {
     }
   }
 
-  /** Resolves when `enough` says so of something read; rejects when the connection ends first. */
+  /** Resolves when `enough` returns true for a received chunk. Rejects if the connection closes first. */
   #until(enough: (bytes: Buffer) => boolean, deadlineMs: number): Promise<void> {
     const { promise, resolve, reject } = Promise.withResolvers<void>();
     const fail = (): void => reject(new Error('the connection ended before its time'));

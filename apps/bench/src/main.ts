@@ -1,4 +1,7 @@
-/** `npm run bench -- <name> [options]`: measures, and keeps every sample as JSON; `report` writes docs/reference/performance.md from that. */
+/**
+ * `npm run bench -- <name> [options]` runs a benchmark and saves every sample as JSON. The `report` command generates
+ * docs/reference/performance.md from the saved results.
+ */
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { parseArgs } from 'node:util';

@@ -7,14 +7,14 @@ import type { BenchRun, Command } from './tunnels.ts';
 
 const TABLE = 'PostgreSQL: pgbench -S -c 20';
 const LOAD = ['-S', '-c', '20', '-j', '2'];
-/** A million rows. */
+/** pgbench arguments that create one million rows. */
 const FILL = ['-i', '-q', '-s', '10'];
-/** Debian's. */
+/** Where Debian installs the PostgreSQL binaries. */
 const PROGRAMS = '/usr/lib/postgresql/*/bin';
 
 const run = promisify(execFile);
 
-/** Read-only transactions: directly, through two plain relays, and through one root proxy. */
+/** Measures read-only transactions directly, through two plain relays, and through one root proxy. */
 export async function pgbench(bench: BenchRun): Promise<void> {
   const { rig, options, report } = bench;
   const programs = globSync(PROGRAMS).toSorted().at(-1);
@@ -28,7 +28,7 @@ export async function pgbench(bench: BenchRun): Promise<void> {
   await ask(database, FILL);
   const ports = new Map([['direct', database]]);
   for (const { name, entrance } of await startTunnels(bench, database, ['relay', 'xylem'])) {
-    // pgbench speaks no CONNECT: a relay does so for it, and stands before the plain relays as well.
+    // pgbench does not support HTTP CONNECT, so a relay sends it. The plain relay path gets the same extra hop.
     const port = await freePort(rig);
     const asked = entrance.node === undefined ? [] : [entrance.node, rig.loginFile];
     await startListening(rig, `${name}-door`, relayCommand(port, entrance.port, asked), port);
@@ -47,7 +47,7 @@ export async function pgbench(bench: BenchRun): Promise<void> {
   );
 }
 
-/** A new database in the rig's folder; resolves with its port. PostgreSQL refuses to run as root. */
+/** Starts a new database in the rig's directory and resolves with its port. PostgreSQL cannot run as root. */
 async function startDatabase({ rig }: BenchRun, programs: string): Promise<number> {
   const port = await freePort(rig);
   const data = join(rig.folder, 'postgres');

@@ -2,22 +2,22 @@ import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { cpus, release, totalmem, type as system } from 'node:os';
 import { join } from 'node:path';
 
-/** All samples of one bench run, as the results folder keeps them. */
+/** All samples from one benchmark run, as stored in the results directory. */
 export interface Result {
   readonly bench: string;
   readonly command: string;
   readonly date: string;
   readonly machine: string;
-  /** How it was measured, as sentences. */
+  /** Sentences that describe the method. */
   readonly about: string[];
-  /** By what took part; null: its programs were missing. */
+  /** Version of each tool that was measured, or null if it was not installed. */
   readonly versions: Record<string, string | null>;
-  /** Table, row, column: a sample for each round. */
+  /** Samples indexed by table, row and column, with one sample per round. */
   readonly tables: Record<string, Record<string, Record<string, number[]>>>;
 }
 
 const GIB = 1_073_741_824;
-/** Columns that others are compared with, the best first. */
+/** Baseline columns for comparison, in order of preference. */
 const BASELINES = ['ssh', 'relay'];
 
 export class Report {
@@ -69,12 +69,12 @@ export function loadResult(folder: string, bench: string): Result | undefined {
   }
 }
 
-/** Tables of one name become one table, whichever results they are in. */
+/** Renders the results as tables, merging tables that have the same name. */
 export function renderTables(results: readonly Result[]): string {
   const titles = new Set(results.flatMap(({ tables }) => Object.keys(tables)));
   const sections = [...titles].map((title) => {
     const found = results.flatMap(({ tables }) => Object.entries(tables[title] ?? {}));
-    // Rows of one unit stand together: `MB/s, 1 connection up`.
+    // Group rows by unit, which is the text before the comma in `MB/s, 1 connection up`.
     const rows = [...Map.groupBy(found, ([row]) => row.split(',')[0]).values()].flat();
     const columns = [...new Set(rows.flatMap(([, cells]) => Object.keys(cells)))];
     const baseline = BASELINES.find((name) => columns.includes(name));
@@ -123,7 +123,7 @@ function cell(
   return readable(median(samples)) + ratio;
 }
 
-/** Columns padded, as the formatter does it. */
+/** Renders a Markdown table with the same column padding that the formatter uses. */
 function drawTable(lines: readonly (readonly string[])[]): readonly string[] {
   const widths = (lines[0] ?? []).map((_, column) => Math.max(3, ...lines.map((line) => line[column]?.length ?? 0)));
   const drawn = lines.map((line) => `| ${line.map((text, column) => text.padEnd(widths[column] ?? 0)).join(' | ')} |`);
@@ -134,7 +134,7 @@ function median(values: readonly number[]): number {
   return quantile(values, 0.5);
 }
 
-/** The value below which a share of them lies. */
+/** Returns the value below which the fraction `share` of the values falls. */
 export function quantile(values: readonly number[], share: number): number {
   const sorted = values.toSorted((left, right) => left - right);
   return sorted[Math.min(sorted.length - 1, Math.floor(sorted.length * share))] ?? Number.NaN;

@@ -19,17 +19,17 @@ const TABLE = 'Longest pause in ms while something fails';
 const MIB = 1_048_576;
 const PROXIES = ['p1', 'p2', 'p3'] as const;
 const SHELLS = 20;
-/** Everything that fails happens while the copy runs. */
+/** The copy must run long enough to span all injected failures. */
 const COPY_SECONDS = 150;
 const CUT_MS = 20_000;
 const CALM_MS = 3_000;
 const RECOVERY_MS = 60_000;
 const LOOK_MS = 10;
-/** Some 200 MB, read at 1.3 MB a second. */
+/** About 200 MB of data, read at 1.3 MB/s. */
 const ROWS = 5_000_000;
 const READ_PAUSE_MS = 50;
 
-/** The longest time in which nothing arrived at one program. */
+/** Tracks the longest interval in which a client received no data. */
 class Flow {
   #movedAt = performance.now();
   #longestMs = 0;
@@ -54,18 +54,21 @@ class Flow {
   }
 }
 
-/** Programs that have not ended. */
+/** Child processes that are still running. */
 const children = new Set<ChildProcess>();
 
 interface Running {
   readonly flows: readonly Flow[];
   /** Rejects when a byte is wrong or missing. */
   readonly done: Promise<void>;
-  /** Ends it in order, unless it ends by itself. */
+  /** Stops the workload gracefully. It is omitted for workloads that finish on their own. */
   readonly end?: () => void;
 }
 
-/** A copy, a dump, a WebSocket and shells, while each root proxy, the balancer and the agents' line fail in turn. */
+/**
+ * Runs a file copy, a database dump, a WebSocket and SSH shells while each root proxy, the load balancer and the
+ * agents' network link fail in turn.
+ */
 export async function survive({ rig, options, report }: BenchRun): Promise<void> {
   await rig.startRegistry();
   const proxies = await Promise.all(PROXIES.map((id) => rig.startProxy(id)));
@@ -121,7 +124,7 @@ export async function survive({ rig, options, report }: BenchRun): Promise<void>
       }
     };
     const done = Promise.all(Object.values(running).map((one) => one.done));
-    // A failure ends the bench at once.
+    // A failed workload aborts the benchmark immediately.
     done.catch((error: unknown) => failed.reject(error));
     const fail = async (): Promise<void> => {
       while (!all.every(({ hasMoved }) => hasMoved)) await delay(LOOK_MS);
@@ -159,11 +162,11 @@ export async function survive({ rig, options, report }: BenchRun): Promise<void>
 interface Ssh {
   readonly key: string;
   readonly client: NodeJS.ProcessEnv;
-  /** `xylem`, for a shell. */
+  /** Shell command that runs `xylem`. */
   readonly command: string;
 }
 
-/** A key that the server takes. */
+/** Creates a user key that the SSH server accepts. */
 function userKey(folder: string, server: string): string {
   const key = join(folder, 'user_key');
   execFileSync('ssh-keygen', ['-q', '-t', 'ed25519', '-N', '', '-f', key]);
@@ -218,11 +221,11 @@ function databaseAt(port: number): readonly string[] {
   return ['-h', '127.0.0.1', '-p', `${port}`, '-U', 'app', '-d', 'postgres'];
 }
 
-/** The same dump, through Xylem and directly. */
+/** Dumps the database both through Xylem and directly, and compares the results. */
 function dump(port: number, direct: number): Running {
   const flow = new Flow();
   const ask = async (at: number, moved: () => Promise<unknown> | undefined): Promise<string> => {
-    // With keys of their own, which are for psql, two dumps would differ.
+    // By default pg_dump generates a random restrict key, which would make the two dumps differ.
     const dumping = spawn('pg_dump', [...databaseAt(at), '--restrict-key=bench'], {
       stdio: ['ignore', 'pipe', 'inherit'],
     });
@@ -265,7 +268,7 @@ function talk(port: number): Running {
   return { flows: [flow], done: done(), end: () => (isOver = true) };
 }
 
-/** Each begins when the one before has answered: an SSH server turns away clients that all come at once. */
+/** Opens shells one after another, because sshd rejects too many concurrent handshakes. */
 function shells(ssh: Ssh): Running {
   const flows = Array.from({ length: SHELLS }, () => new Flow());
   let isOver = false;

@@ -14,10 +14,10 @@ const AT_A_TIME = 8;
 const ONE_BYTE = Buffer.from('x');
 const KEYSTROKES = 100;
 const DIALS_FOR_ONE_ALONE = 5;
-/** By then every process sleeps, and no delayed acknowledgement (40 ms) is under way. */
+/** Long enough for every process to go idle and for delayed ACKs (40 ms) to be sent. */
 const PAUSE_MS = 50;
 
-/** Bytes through every tunnel, rested and warm; resident memory before and after. */
+/** Measures each tunnel's throughput after idle and when warm, and its resident memory before and after. */
 export async function throughput(run: BenchRun): Promise<void> {
   const { options, report } = run;
   const tunnels = await startTunnels(run, await startNode(run.rig), options.only);
@@ -64,12 +64,12 @@ function recordMemory({ report }: BenchRun, { name, server, client, registry }: 
   }
 }
 
-/** New connections and single keystrokes through every tunnel. */
+/** Measures connection setup and keystroke latency through each tunnel. */
 export async function latency(run: BenchRun): Promise<void> {
   const { options, report } = run;
   const node = await startNode(run.rig);
   const tunnels = await startTunnels(run, node, options.only);
-  // What runs in V8 is compiled by then: the user, the node, and some of the tunnels.
+  // Warm up the JIT compiler in the client, the node and the tunnels that run on Node.js.
   for (const entrance of [{ port: node }, ...tunnels.map((tunnel) => tunnel.entrance)]) {
     for (let index = 0; index < options.dials; index += 1) await dial(entrance);
   }
@@ -132,7 +132,7 @@ async function typeKeys({ report }: BenchRun, { name, entrance }: Tunnel): Promi
   report.record(TABLE, 'ms for a keystroke and its echo, p50', name, quantile(times, 0.5));
 }
 
-/** Milliseconds until the first byte came back from the node. */
+/** Connects and returns the time to the node's first byte, in milliseconds. */
 async function dial(entrance: Entrance): Promise<number> {
   const startedAt = performance.now();
   const connection = await LoadConnection.open(entrance);
@@ -143,7 +143,7 @@ async function dial(entrance: Entrance): Promise<number> {
   return tookMs;
 }
 
-/** Measures tunnels in turn, each after a rest of its own: while one is measured, the others rest. */
+/** Measures tunnels in turn so that each has an idle period while the others are measured. */
 class Turns {
   readonly #tunnels: readonly Tunnel[];
   readonly #restMs: number;

@@ -20,29 +20,29 @@ export interface BenchOptions {
   readonly seconds: number;
 }
 
-/** What a bench works with. The rig ends every process that was started through it. */
+/** Context for a benchmark. The rig stops every process that was started through it. */
 export interface BenchRun {
   readonly rig: Rig;
   readonly options: BenchOptions;
   readonly report: Report;
 }
 
-/** One way from the user to the node. */
+/** A tunnel under test, which connects the client to the node. */
 export interface Tunnel {
   readonly name: string;
   readonly entrance: Entrance;
-  /** Root proxy, sshd, frps, ... */
+  /** Process ID of the tunnel server, such as the root proxy, sshd or frps. */
   readonly server: number;
-  /** Leaf agent, ssh, frpc, ... */
+  /** Process ID of the tunnel client, such as the leaf agent, ssh or frpc. */
   readonly client: number;
   readonly registry?: number;
 }
 
 /** Ports of 127.0.0.1. */
 interface Ends {
-  /** Where the server takes its client. */
+  /** Port on which the server accepts the tunnel client. */
   readonly tunnel: number;
-  /** Where the server takes users. */
+  /** Port on which the server accepts user connections. */
   readonly users: number;
   readonly node: number;
 }
@@ -50,7 +50,7 @@ interface Ends {
 export type Command = readonly [program: string, ...args: readonly string[]];
 
 interface Rival {
-  /** Each prints its version. The rival takes part when all are there. */
+  /** Commands that print the versions of the required programs. The tool is measured only if all are installed. */
   readonly programs: readonly Command[];
   /** The server starts first. */
   readonly commands: (ends: Ends, files: Files) => Promise<{ readonly server: Command; readonly client: Command }>;
@@ -140,7 +140,7 @@ const RIVALS: Readonly<Record<string, Rival>> = {
       client: ['chisel', 'client', `http://127.0.0.1:${tunnel}`, `R:127.0.0.1:${users}:127.0.0.1:${node}`],
     }),
   },
-  // Not a tunnel but what two hops cost at least in Node, unencrypted. The second hop is the one that listens first.
+  // An unencrypted baseline for the minimum cost of two hops in Node.js. The second hop starts listening first.
   relay: {
     programs: [[process.execPath, '--version']],
     commands: async ({ tunnel, users, node }) => ({
@@ -164,7 +164,7 @@ export async function startNode(rig: Rig): Promise<number> {
   return port;
 }
 
-/** Starts the named tunnels to one port of this machine; says which are missing. */
+/** Starts the named tunnels to a local port and reports those that are not installed. */
 export async function startTunnels(
   { rig, report }: BenchRun,
   node: number,
@@ -183,7 +183,7 @@ export async function startTunnels(
   return tunnels;
 }
 
-/** @param asked What the relay asks a front door for, and the file with the user's access token. */
+/** @param asked The HTTP CONNECT target and the path of the user's access token file. */
 export function relayCommand(listen: number, to: number, asked: readonly string[] = []): Command {
   const program = fileURLToPath(new URL('./processes/relay.ts', import.meta.url));
   return [process.execPath, program, `${listen}`, `${to}`, ...asked];
@@ -193,7 +193,7 @@ async function startXylem(rig: Rig, node: number): Promise<Tunnel> {
   const registry = await rig.startRegistry();
   const proxy = await rig.startProxy('p1');
   const agent = await rig.startAgent('berlin', 'a1', { root: proxy.addresses.public, echo: `127.0.0.1:${node}` });
-  // Waits without a connection: the memory of processes that have carried none is measured first.
+  // Wait without connecting, because memory is first measured before any traffic has been forwarded.
   const claimed = (): unknown => rig.recorder.events(EVENT.claimRecorded, agent.name)[0];
   await rig.recorder.until(`${agent.name} has its claim`, claimed, READY_MS);
   const entrance = { port: await rig.publish(NODE) };
@@ -208,7 +208,7 @@ async function startRival(rig: Rig, files: Files, name: string, rival: Rival, no
   return { name, entrance: { port: ends.users }, server: server.pid, client: client.pid };
 }
 
-/** Resolves once the port takes connections. */
+/** Starts a program and waits until its port accepts connections. */
 export async function startListening(rig: Rig, name: string, command: Command, port: number): Promise<Service> {
   const [program, ...args] = command;
   const service = rig.run(name, program, args);
@@ -216,7 +216,7 @@ export async function startListening(rig: Rig, name: string, command: Command, p
   return service;
 }
 
-/** Resolves once connections of users are answered; rejects when the service has ended, or after some time. */
+/** Waits until a client connection gets a response. Rejects if the service exits or the wait times out. */
 export async function reached(entrance: Entrance, service: Service): Promise<void> {
   const deadline = performance.now() + READY_MS;
   for (;;) {
@@ -239,7 +239,7 @@ function portOf(address: string): number {
   return Number(address.slice(address.lastIndexOf(':') + 1));
 }
 
-/** undefined: a program is missing. */
+/** Returns the programs' version text, or undefined if one is not installed. */
 function versionOf(programs: readonly Command[]): string | undefined {
   const answers = programs.map(([program, ...args]) => spawnSync(program, args, { encoding: 'utf8' }));
   if (answers.some(({ error }) => error !== undefined)) return undefined;

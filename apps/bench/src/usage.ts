@@ -10,7 +10,7 @@ export interface Usage {
   readonly residentMib: number;
 }
 
-/** What a process and its descendants have used so far: sshd serves each connection by a process of its own. */
+/** Returns the resource usage of a process and its descendants, since sshd forks for each connection. */
 export function usageOf(root: number): Usage {
   const all = readdirSync('/proc').filter((name) => /^\d+$/.test(name));
   const processes = all
@@ -18,7 +18,7 @@ export function usageOf(root: number): Usage {
     .map(readProcess)
     .filter((found) => found !== undefined);
   const family = new Set([root]);
-  // Parents may have higher numbers than their children: look until no process is added.
+  // A parent can have a higher PID than its child, so repeat until no more descendants are found.
   for (let before = 0; before < family.size;) {
     before = family.size;
     for (const { pid, parent } of processes) if (family.has(parent)) family.add(pid);
@@ -30,8 +30,8 @@ export function usageOf(root: number): Usage {
 
 function readProcess(pid: number): (Usage & { readonly pid: number; readonly parent: number }) | undefined {
   try {
-    // proc(5), stat: the name in brackets may hold anything. After it come state, ppid, and as 11 to 14 utime, stime and the
-    // same of children that have ended.
+    // In /proc/<pid>/stat the parenthesised name can contain any character. It is followed by state, ppid and, at
+    // indexes 11 to 14, utime, stime, cutime and cstime. See proc(5).
     const text = readFileSync(`/proc/${pid}/stat`, 'latin1');
     const fields = text
       .slice(text.lastIndexOf(')') + 2)
@@ -46,6 +46,6 @@ function readProcess(pid: number): (Usage & { readonly pid: number; readonly par
       residentMib: Number(resident ?? 0) / KIB_PER_MIB,
     };
   } catch {
-    return undefined; // the process has ended
+    return undefined; // The process has exited.
   }
 }

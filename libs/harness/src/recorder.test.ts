@@ -11,6 +11,6 @@ test('waiting takes no longer after a hundred thousand lines than after ten', as
   recorder.take({ ...line, service: 'p2', event: 'service.stopped' });
   recorder.take({ ...line, event: 'service.stopped' });
   assert.equal((await awaited).service, 'p1');
-  // A tenth of a second; fifteen when each line has the waiter read all lines before it.
+  // This takes about 0.1 s, or 15 s if the waiter rescans all earlier lines after each new one.
   assert.ok(performance.now() - since < 5_000);
 });

@@ -26,7 +26,7 @@ test('a cluster of three goes on without one member', { timeout: 30_000 }, async
   try {
     await cluster.members[0]?.kill();
     const rest = cluster.endpoints.slice(1).join(',');
-    // When it was the leader, requests on their way to it are lost: etcd answers those with a time-out.
+    // If that member was the leader, requests in flight to it are lost and etcd reports a timeout.
     let answer = '';
     while (answer !== 'OK\n') answer = (await etcdctl(rest, ['--command-timeout=1s', 'put', 'a', 'b'])).stdout;
   } finally {

@@ -15,7 +15,7 @@ after(() => {
   for (const server of open) server.close();
 });
 
-/** Says its name to whoever connects, and to a TLS client by closing; HAProxy's checks are connections, too. */
+/** Starts a backend that sends its name to plain clients and disconnects TLS clients. Health checks connect too. */
 async function backend(
   name: string,
   serve: (socket: Socket) => void = (socket) => socket.end(name),
@@ -70,7 +70,7 @@ test('in sni mode a connection reaches the server that it names, any other name 
     const [host = '', port = ''] = haproxy.address.split(':');
     for (const servername of [`p2.${DOMAIN}`, `P2.${DOMAIN}`, `p1.${DOMAIN}`, `p2.${DOMAIN}`, DOMAIN, DOMAIN]) {
       const socket = tlsConnect({ host, port: Number(port), servername });
-      // Neither end of a handshake that is cut has anything else to say.
+      // The handshake is aborted, so ignore the error and wait for the socket to close.
       await new Promise<void>((resolve) => socket.on('error', () => undefined).once('close', () => resolve()));
     }
     assert.deepEqual(seen.slice(0, 4), ['p2', 'p2', 'p1', 'p2']);

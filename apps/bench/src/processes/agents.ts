@@ -1,8 +1,8 @@
 /**
- * Many leaf agents in one process, as root proxies see them: `agents.ts <domain> <certificates.json>`. Each has a leaf cluster, a certificate and
- * TLS connections of its own, attaches, answers PINGs and comes back; it carries nothing. So thousands fit beside the root proxy
- * that is measured. A line of standard input names the root proxies that each is to claim (`p1=host:port p2=host:port`);
- * `agents.claimed` follows once every agent has claimed all of them.
+ * Simulates many leaf agents in one process: `agents.ts <domain> <certificates.json>`. Each agent has its own leaf
+ * cluster, certificate and TLS connections. It attaches, responds to PINGs and reconnects, but forwards no traffic, so
+ * thousands can run next to the root proxy under test. Each line on standard input lists the root proxies to claim
+ * (`p1=host:port p2=host:port`). The process logs `agents.claimed` once every agent has claimed all of them.
  */
 import { randomUUID } from 'node:crypto';
 import { readFileSync } from 'node:fs';
@@ -17,21 +17,21 @@ import { TunnelService } from '@xylem/wire';
 import type { tunnel } from '@xylem/wire';
 
 const POLL_MS = 200;
-/** As leaf agents do: after a loss within 5 s; 6 to 12 s after a root proxy was busy. */
+/** Like real agents, these reconnect within 5 s of a disconnect, or 6 to 12 s after a root proxy was busy. */
 const LOST_MS = 5_000;
 const BUSY_MS = 6_000;
-/** As leaf agents have it. */
+/** The TLS settings that real leaf agents use. */
 const AGENT_TLS = { minVersion: 'TLSv1.3', ecdhCurve: 'X25519MLKEM768:X25519' } as const;
-/** gRPC: one byte for compression, four for the length. */
+/** The gRPC message prefix has one byte for the compression flag and four for the length. */
 const PREFIX_BYTES = 5;
 
 const [domain = '', certificates = ''] = process.argv.slice(2);
 
-/** One agent's tunnel to one root proxy, made again whenever it is lost. */
+/** One agent's tunnel to one root proxy. It reconnects whenever the connection is lost. */
 class Tunnel {
   readonly #leaf: string;
   readonly #secureContext: SecureContext;
-  /** `p1=host:port` */
+  /** The root proxy, in the form `p1=host:port`. */
   readonly #proxy: string;
   isClaimed = false;
 
@@ -106,7 +106,7 @@ function helloOf(leaf: string, wantedProxy: string): tunnel.AgentHello {
 }
 
 const identities = JSON.parse(readFileSync(certificates, 'utf8')) as { leaf: string; tls: TlsMaterial }[];
-/** By root proxy. */
+/** Tunnels, keyed by root proxy. */
 const tunnels = new Map<string, Tunnel[]>();
 
 const commands = createInterface({ input: process.stdin });
@@ -121,7 +121,7 @@ async function claim(line: string): Promise<void> {
     tunnels.set(proxy, own);
     for (const { leaf, tls } of identities) {
       own.push(new Tunnel(leaf, createSecureContext({ ...tls, ...AGENT_TLS }), proxy));
-      // Those that have started are heard, too.
+      // Yield so that tunnels that have already started can handle their I/O.
       await setImmediate();
     }
   }

@@ -1,6 +1,6 @@
 /**
- * The server at the far end of every tunnel: `node.ts <port>`. A user asks by one byte and eight that hold a number of bytes: `d` for
- * so many bytes, `u` for one byte once so many have arrived, `e` for an echo of all that follows.
+ * The target server for every tunnel: `node.ts <port>`. A request is a command byte followed by an 8-byte count.
+ * `d` downloads that many bytes, `u` uploads that many and is acknowledged with one byte, and `e` starts echoing.
  */
 import { createServer } from 'node:net';
 import type { Socket } from 'node:net';

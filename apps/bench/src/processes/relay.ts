@@ -1,6 +1,7 @@
 /**
- * A plain TCP relay, the least that a hop costs in Node: `relay.ts <listening port> <port> [node.leaf:port file]`. With a node's name
- * the second port is a front door, which the relay asks for that node by the access token in the file.
+ * A plain TCP relay that shows the minimum cost of a hop in Node.js.
+ * Usage: `relay.ts <listening port> <port> [node.leaf:port file]`. If a node is given, the second port is an HTTP
+ * CONNECT proxy, and the relay connects to the node with the access token from the file.
  */
 import { readFileSync } from 'node:fs';
 import { connect, createServer } from 'node:net';

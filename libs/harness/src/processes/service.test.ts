@@ -14,7 +14,7 @@ const LIMIT = { timeout: 15_000 };
 const GUARD = fileURLToPath(new URL('./guard.ts', import.meta.url));
 const SERVICE = new URL('./service.ts', import.meta.url).href;
 
-/** Whether a process runs; one that has ended but that nobody has collected yet does not. */
+/** Reports whether a process is running. A zombie process counts as not running. */
 function runs(pid: number): boolean {
   try {
     process.kill(pid, 0);
