@@ -67,7 +67,7 @@ describe('curl', () => {
     ['an unknown port', 'http://web.berlin:82/', 404, 'no-such-node', /82/],
     ['a node that refuses', `http://web.berlin:${CLOSED_PORT}/`, 502, 'refused', /nothing is listening on this port/],
     ['an address without a leaf cluster', 'http://berlin/', 400, 'invalid', /write <node>\.<site>:<port>/],
-    ['a name that no node can have', 'http://web_1.berlin/', 400, 'invalid', /holds "_"/],
+    ['a name that no node can have', 'http://web_1.berlin/', 400, 'invalid', /invalid character "_"/],
   ] as const) {
     test(`is told of ${what}: ${status} ${outcome}, and why in one line`, async () => {
       const args = viaDoor('-v', '-K', demo.deployment.curlConfig, url);
