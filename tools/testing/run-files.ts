@@ -161,7 +161,7 @@ function reportOf(file: string, { events, counts }: Heard, durationMs: number): 
   };
 }
 
-/** Returns the skipped test that an event reports, if any. Tests marked as `todo` count as skipped. */
+/** Returns the skipped test that an event reports, if any. Tests marked as pending count as skipped. */
 function skipOf(file: string, event: TestEvent): readonly SkippedTest[] {
   if (event.type !== 'test:pass' && event.type !== 'test:fail') return [];
   const reason = event.data.skip ?? event.data.todo ?? false;
