@@ -40,7 +40,11 @@ export class ScriptedAgent {
   async #read(): Promise<void> {
     for await (const { kind } of this.stream) {
       if (kind?.$case === 'ping' && this.answersPings) this.say({ $case: 'pong', value: kind.value });
-      if (kind?.$case === 'laneWanted' && this.opensLanes) void this.#serve(await this.lane());
+      if (kind?.$case === 'laneWanted' && this.opensLanes) {
+        // The root proxy can stop, at the end of a test, while the lane that it asked for is still connecting.
+        const lane = await this.lane().catch(() => undefined);
+        if (lane !== undefined) void this.#serve(lane);
+      }
       if (kind !== undefined) this.#heard.write(kind);
     }
     this.#heard.end();
