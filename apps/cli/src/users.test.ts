@@ -83,6 +83,28 @@ describe('users, the policy and logins', LIMIT, () => {
     assert.match(asked.err, /cannot prompt for a password without a terminal; add --password-file or --no-password/);
   });
 
+  it('A100: changing a disabled user neither enables them nor drops their other groups', async () => {
+    await administer('users', 'add', 'dora', '--group', 'web', '--group', 'old', '--no-password');
+    await administer('users', 'disable', 'dora');
+    const set = await administer('users', 'set', 'dora', '--add-group', 'db', '--remove-group', 'old', '--json');
+    const { groups, disabled, warnings } = JSON.parse(set.out);
+    assert.deepEqual([groups, disabled], [['db', 'web'], true]);
+    assert.match(warnings.join(), /dora is still disabled/);
+    const replaced = await administer('users', 'add', 'dora', '--replace', '--group', 'db');
+    assert.match(replaced.out, /dora is no longer in web; .*\n.*dora is still disabled/);
+    assert.match((await administer('users', 'ls')).out, /dora +disabled +db /);
+    const password = ['--password-file', file('dora', 'a new password\n')];
+    assert.match(
+      (await administer('users', 'set', 'dora', '--add-login', 'deploy', ...password)).out,
+      /^user dora is changed; groups: db; SSH logins: deploy; SSH keys: 0\n/,
+    );
+    assert.match((await administer('users', 'ls')).out, /dora +disabled +db +password +deploy/);
+    assert.match((await administer('users', 'set', 'dora')).err, /nothing to change/);
+    assert.match((await administer('users', 'set', 'dora', '--remove-group', 'DB')).err, /dora has no group "DB"/);
+    assert.match((await administer('users', 'set', 'nobody', '--add-group', 'db')).err, /user nobody not found/);
+    await administer('users', 'rm', 'dora');
+  });
+
   it('validates, applies, prints and versions a policy', async () => {
     const help = await xylem(['policy', '--help']);
     const rule = / {2}- name: [^]*?\n\n/.exec(help.out)?.[0] ?? '';
@@ -260,6 +282,6 @@ describe('users, the policy and logins', LIMIT, () => {
     assert.match(again.out, /warning: the policy already names sean\S+ \(rule sean\), so the new user inherits/);
     await administer('users', 'disable', name);
     const regrouped = await administer('users', 'add', name, '--replace', '--group', 'web');
-    assert.match(regrouped.out, /warning: sean\S+ was disabled and can now log in again/);
+    assert.match(regrouped.out, /warning: sean\S+ is still disabled/);
   });
 });

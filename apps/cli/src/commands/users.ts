@@ -1,4 +1,5 @@
-import { USER_NAME_RULE, formatGroupList, normalizeUserName, escapeUnprintable } from '@xylem/base';
+import { USER_NAME_RULE, formatGroupList, normalizeGroupName, normalizeUserName, escapeUnprintable } from '@xylem/base';
+import { StatusError } from '@xylem/grpc';
 import { formatApproximateDuration, formatColumns } from '@xylem/status';
 import type { Secret } from '@xylem/trust/pki';
 import { AdminService } from '@xylem/wire/admin';
@@ -15,6 +16,9 @@ import { promptSecret, canPromptSecret, readSecretInput } from '../terminal/prom
 import { readPublicKeys } from '../terminal/public-keys.ts';
 import type { Terminal } from '../terminal/terminal.ts';
 import { formatJsonOutput } from '../terminal/json.ts';
+
+/** The gRPC status code of a method that the registry lacks. */
+const UNIMPLEMENTED = 12;
 
 export interface AddUserOptions {
   readonly name: string;
@@ -50,33 +54,43 @@ function warningLines(warnings: readonly string[]): string {
   return warnings.map((warning) => `warning: ${escapeUnprintable(warning)}\n`).join('');
 }
 
+function stillDisabledWarning(name: string): string {
+  return `${name} is still disabled; to allow logins, run: xylem users enable ${name}`;
+}
+
 /** Rejects with a CommandError if the user already exists. */
 async function assertUserIsNew(registry: Registry, name: string): Promise<void> {
   if ((await fetchUser(registry, name)) === undefined) return;
-  throw new CommandError(STATUS.failed, `user ${name} already exists; use --replace to update it`);
+  throw new CommandError(STATUS.failed, `user ${name} already exists; use --replace to update it, or: xylem users set`);
 }
 
 /** Adds or updates a user. */
 export async function addUser(registry: Registry, options: AddUserOptions): Promise<AddedUser> {
   const { channel, deadlineMs } = registry;
   const { name, groups, password, sshKeys, logins, replace } = options;
+  const before = replace ? await fetchUser(registry, name) : undefined;
   const request: admin.PutUserRequest = {
     name,
     groups: [...(groups ?? [])],
     keepGroups: replace && groups === undefined,
     password: password?.reveal() ?? '',
-    disabled: false,
+    disabled: before?.disabled ?? false,
+    keepDisabled: true,
     replace,
     sshKeys: sshKeys && { lines: [...sshKeys] },
     logins: logins && { names: [...logins] },
   };
-  const wasDisabled = replace && (await fetchUser(registry, name))?.disabled === true;
   const { pin, root, warnings, logins: stored } = await channel.unary(AdminService.putUser, request, deadlineMs);
   if (logins !== undefined && stored === undefined) {
     const problem = `user ${name} was saved without the requested SSH logins, because the registry is too old for --login`;
     throw new CommandError(STATUS.failed, `${problem}; upgrade it, or list the logins in a policy rule`);
   }
-  if (wasDisabled) warnings.push(`${name} was disabled and can now log in again; to undo that: xylem users disable`);
+  const dropped = before?.groups.filter((group) => groups?.every((kept) => normalizeGroupName(kept) !== group)) ?? [];
+  if (dropped.length > 0) {
+    const remedy = 'to add a group and keep the others, use: xylem users set --add-group';
+    warnings.push(`--group replaced all groups, so ${name} is no longer in ${formatGroupList(dropped)}; ${remedy}`);
+  }
+  if (before?.disabled === true) warnings.push(stillDisabledWarning(name));
   const word = name.includes("'") ? `"${name}"` : name;
   const how = password === undefined && !replace ? '--oidc' : `--user ${word}`;
   const pinned = pin === '' ? '' : ` --pin ${escapeUnprintable(pin)}`;
@@ -102,7 +116,7 @@ function formatAddedUser(
 /** Returns the output of `xylem users ls`. */
 async function listUsers(registry: Registry, json: boolean, terminal: Terminal): Promise<string> {
   const users = await fetchUsers(registry);
-  if (json) return usersJson(users);
+  if (json) return formatJsonOutput({ users: users.map(summarizeUser) });
   if (users.length === 0) return 'there are no users; add one: xylem users add <name>\n';
   terminal.note(warningLines(users.flatMap(({ details }) => details?.warnings ?? [])));
   const rows = users.map((user) => {
@@ -149,16 +163,21 @@ function formatLastLogin({ details }: admin.User): string {
   return atMs === 0 ? 'never' : `${formatApproximateDuration(Math.max(0, Date.now() - atMs))} ago`;
 }
 
-function usersJson(users: readonly admin.User[]): string {
-  const summaries = users.map(({ name, groups, hasPassword, disabled, externalGroups, issuer, sshKeys, details }) => {
-    const more = details && {
-      ...details,
-      lastLoginMs: Number(details.lastLoginMs),
-      linkExpiresAtMs: Number(details.linkExpiresAtMs),
-    };
-    return { name, groups, hasPassword, disabled, externalGroups, issuer, sshKeys, ...more };
-  });
-  return formatJsonOutput({ users: summaries });
+function summarizeUser(user: admin.User): object {
+  const { name, groups, hasPassword, disabled, externalGroups, issuer, sshKeys, details } = user;
+  const more = details && {
+    ...details,
+    lastLoginMs: Number(details.lastLoginMs),
+    linkExpiresAtMs: Number(details.linkExpiresAtMs),
+  };
+  return { name, groups, hasPassword, disabled, externalGroups, issuer, sshKeys, ...more };
+}
+
+/** Rejects with a CommandError if the user does not exist. */
+async function requireUser(registry: Registry, name: string): Promise<admin.User> {
+  const user = await fetchUser(registry, name);
+  if (user === undefined) throw new CommandError(STATUS.noHost, `user ${name} not found; see: xylem users ls`);
+  return user;
 }
 
 /** Removes a user and returns the confirmation message. */
@@ -171,9 +190,7 @@ async function removeUser({ channel, deadlineMs }: Registry, name: string): Prom
 /** Disables or enables a user and returns the confirmation message. */
 async function setUserDisabled(registry: Registry, name: string, disabled: boolean): Promise<string> {
   const { channel, deadlineMs } = registry;
-  if ((await fetchUser(registry, name)) === undefined) {
-    throw new CommandError(STATUS.noHost, `user ${name} not found; see: xylem users ls`);
-  }
+  await requireUser(registry, name);
   const request = { name, groups: [], keepGroups: true, password: '', disabled, replace: true };
   await channel.unary(AdminService.putUser, request, deadlineMs);
   return disabled
@@ -197,6 +214,7 @@ export function addUsersCommand(program: Command, terminal: Terminal): void {
   const users = addCommandGroup(program, 'users', 'manage users');
   addInvitationCommands(users, terminal);
   addUsersAddCommand(users, terminal);
+  addUsersSetCommand(users, terminal);
   addUserLifecycleCommands(users, terminal);
 }
 
@@ -230,13 +248,100 @@ function addUsersAddCommand(users: Command, terminal: Terminal): void {
         await confirmUserChange(self, { name: known, deactivate: false, groups: [...groups] }, terminal);
       const logins = options.login === false ? [] : options.login;
       const password = await newPassword(options, known, terminal);
-      const sshKeys = options.sshKey?.flatMap(readPublicKeys);
+      const sshKeys = options.sshKey?.flatMap((file) => readPublicKeys(file));
       const user = { name: known, groups, password, sshKeys, logins, replace };
       await printFromRegistry(terminal, self, async (registry) => {
         const added = await addUser(registry, user);
         return options.json === true ? formatJsonOutput({ name: known, ...added }) : formatAddedUser(user, added);
       });
     });
+}
+
+interface SetUserFlags {
+  readonly addGroup?: string[];
+  readonly removeGroup?: string[];
+  readonly addLogin?: string[];
+  readonly removeLogin?: string[];
+  readonly addSshKey?: string[];
+  readonly removeSshKey?: string[];
+  readonly password?: boolean;
+  readonly passwordFile?: string;
+  readonly json?: boolean;
+}
+
+function addUsersSetCommand(users: Command, terminal: Terminal): void {
+  withAdminOptions(users.command('set <name>'))
+    .description("change a user's groups, SSH logins, SSH keys or password, and leave the rest alone")
+    .option('--add-group <name>', 'add the user to a group (repeatable)', append)
+    .option('--remove-group <name>', 'remove the user from a group (repeatable)', append)
+    .option('--add-login <account>', 'add an SSH account name that {user} in a rule includes (repeatable)', append)
+    .option('--remove-login <account>', 'remove an SSH account name (repeatable)', append)
+    .option('--add-ssh-key <file>', 'add a public key, such as ~/.ssh/id_ed25519.pub (repeatable)', append)
+    .option('--remove-ssh-key <file|fingerprint>', "remove a public key and end the user's logins (repeatable)", append)
+    .option('--password', "prompt for a new password, and end the user's logins")
+    .option('--password-file <file>', 'read the new password from a file with mode 0600, or - for standard input')
+    .option('--yes', LAST_ADMIN_YES_HELP)
+    .option('--json', 'print as JSON')
+    .action(async (text: string, flags: SetUserFlags, self: Command) => {
+      const name = readUserName(text);
+      const edit = readUserEdit(flags);
+      // This also verifies the administrator credentials before prompting for a password.
+      const before = await withRegistry(adminFlags(self), (registry) => requireUser(registry, name));
+      if (edit.removeGroups.length > 0) {
+        const groups = [...before.groups.filter((group) => !edit.removeGroups.includes(group)), ...edit.addGroups];
+        await confirmUserChange(self, { name, deactivate: false, groups }, terminal);
+      }
+      const password = await readChangedPassword(flags, name, terminal);
+      const request = { name, ...edit, password: password?.reveal() ?? '' };
+      await printFromRegistry(terminal, self, (registry) => updateUser(registry, request, flags.json === true));
+    });
+}
+
+/** Throws a CommandError if the flags change nothing, or if a key file is invalid. */
+function readUserEdit(flags: SetUserFlags): Omit<admin.UpdateUserRequest, 'name' | 'password'> {
+  const readGroups = (groups: readonly string[] = []): string[] =>
+    groups.map((group) => normalizeGroupName(group) ?? group);
+  const edit = {
+    addGroups: readGroups(flags.addGroup),
+    removeGroups: readGroups(flags.removeGroup),
+    addLogins: flags.addLogin ?? [],
+    removeLogins: flags.removeLogin ?? [],
+    addSshKeys: (flags.addSshKey ?? []).flatMap((file) => readPublicKeys(file, '--add-ssh-key')),
+    removeSshKeys: (flags.removeSshKey ?? []).flatMap((key) =>
+      key.startsWith('SHA256:') ? key : readPublicKeys(key, '--remove-ssh-key'),
+    ),
+  };
+  if (Object.values(edit).flat().length > 0 || (flags.password ?? flags.passwordFile) !== undefined) return edit;
+  throw new CommandError(STATUS.usage, 'nothing to change; add an option such as --add-group or --remove-group');
+}
+
+async function readChangedPassword(
+  { password, passwordFile }: SetUserFlags,
+  name: string,
+  terminal: Terminal,
+): Promise<Secret<string> | undefined> {
+  if (passwordFile !== undefined) return readSecretInput(passwordFile);
+  return password === true ? promptNewPassword(name, 'use --password-file', terminal) : undefined;
+}
+
+/** Applies an edit and returns the output of `xylem users set`. */
+async function updateUser(
+  { channel, deadlineMs }: Registry,
+  request: admin.UpdateUserRequest,
+  json: boolean,
+): Promise<string> {
+  const { name } = request;
+  const answer = await channel.unary(AdminService.updateUser, request, deadlineMs).catch((error: unknown) => {
+    if (!(error instanceof StatusError) || error.code !== UNIMPLEMENTED) throw error;
+    const remedy = `upgrade it, or replace whole lists with: xylem users add ${name} --replace`;
+    throw new CommandError(STATUS.failed, `${name} is unchanged: the registry is too old for users set; ${remedy}`);
+  });
+  const { user, warnings } = answer;
+  if (user?.disabled === true) warnings.push(stillDisabledWarning(name));
+  if (json) return formatJsonOutput({ ...(user && summarizeUser(user)), warnings });
+  const [groups, logins] = [formatGroupList(user?.groups ?? []), user?.details?.logins.join(', ')];
+  const state = `groups: ${groups || 'none'}; SSH logins: ${logins || 'none'}; SSH keys: ${user?.sshKeys.length ?? 0}`;
+  return `user ${name} is changed; ${escapeUnprintable(state)}\n${warningLines(warnings)}`;
 }
 
 function addUserLifecycleCommands(users: Command, terminal: Terminal): void {
@@ -280,12 +385,12 @@ async function newPassword(
   }
   if (passwordFile !== undefined) return readSecretInput(passwordFile);
   if (replace === true && (group ?? sshKey ?? login) !== undefined) return undefined;
-  if (!canPromptSecret()) {
-    throw new CommandError(
-      STATUS.usage,
-      'cannot prompt for a password without a terminal; add --password-file or --no-password',
-    );
-  }
+  return promptNewPassword(name, 'add --password-file or --no-password', terminal);
+}
+
+async function promptNewPassword(name: string, remedy: string, terminal: Terminal): Promise<Secret<string>> {
+  if (!canPromptSecret())
+    throw new CommandError(STATUS.usage, `cannot prompt for a password without a terminal; ${remedy}`);
   const note = (text: string): void => terminal.note(text);
   const first = await promptSecret(`password for ${name}`, note);
   const second = await promptSecret('confirm password', note);

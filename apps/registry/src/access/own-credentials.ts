@@ -1,8 +1,8 @@
-import { createHash } from 'node:crypto';
 import { RegistryRequestError } from '../state/request-error.ts';
 import { extractSshKey } from '../state/user-record.ts';
 import type { UserRecord } from '../state/user-record.ts';
 import type { PasswordHasher } from './passwords.ts';
+import { fingerprintSshKey } from './ssh-key.ts';
 import { validatePassword } from './users.ts';
 import type { UserStore } from './users.ts';
 
@@ -90,12 +90,6 @@ export class OwnCredentials {
       return { record: { ...changed, published: record.published.map((one) => ({ ...one, sinceMs })) }, steps, entry };
     });
   }
-}
-
-/** Returns the fingerprint of an `authorized_keys` line, as `ssh-keygen -l` prints it. */
-export function fingerprintSshKey(line: string): string {
-  const digest = createHash('sha256').update(extractSshKey(line), 'base64').digest('base64');
-  return `SHA256:${digest.replaceAll('=', '')}`;
 }
 
 function changedConcurrently(): RegistryRequestError {

@@ -1,7 +1,8 @@
-import { createPublicKey } from 'node:crypto';
+import { createHash, createPublicKey } from 'node:crypto';
 import { formatSshPublicKey, parseSshPublicKeys } from '@xylem/base';
 import type { ParsedKey } from 'ssh2';
 import { RegistryRequestError } from '../state/request-error.ts';
+import { extractSshKey } from '../state/user-record.ts';
 import { parseSecurityKey, verifySecurityKey } from './security-key.ts';
 
 /** The signature from SSH public key authentication (RFC 4252, section 7). */
@@ -37,6 +38,12 @@ export async function readSshKeys(lines: readonly string[], maxKeys: number): Pr
       throw new RegistryRequestError('invalid', `invalid SSH key ${index + 1} (${key.type}): ${problem}`);
     }),
   );
+}
+
+/** Returns the fingerprint of an `authorized_keys` line, as `ssh-keygen -l` prints it. */
+export function fingerprintSshKey(line: string): string {
+  const digest = createHash('sha256').update(extractSshKey(line), 'base64').digest('base64');
+  return `SHA256:${digest.replaceAll('=', '')}`;
 }
 
 async function keyProblem(type: string, body: string): Promise<string | undefined> {

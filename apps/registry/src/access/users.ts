@@ -11,8 +11,10 @@ import { runAudited } from '../state/audited-change.ts';
 import { factorKey } from '../state/factor-record.ts';
 import { sshKeyLoginKey } from '../state/last-login.ts';
 import { readSshKeys } from './ssh-key.ts';
+import { applyUserEdit, checkMayHavePassword } from './user-edit.ts';
+import type { UserEdit } from './user-edit.ts';
 import { MAX_ENCODED_GROUP_BYTES, decodeUser, encodeUser, extractSshKey } from '../state/user-record.ts';
-import type { Passkey, PublicationRecord, UserRecord } from '../state/user-record.ts';
+import type { Passkey, PasswordHash, PublicationRecord, UserRecord } from '../state/user-record.ts';
 
 export interface UserStoreDeps {
   readonly store: RegistryStore;
@@ -37,10 +39,13 @@ export interface UserUpdate {
   readonly password: string | undefined;
   /** The new keys in `authorized_keys` format, or undefined to leave them unchanged. */
   readonly sshKeys: readonly string[] | undefined;
-  readonly disabled: boolean;
+  /** Whether the user is disabled, or undefined to leave that unchanged. */
+  readonly disabled: boolean | undefined;
   /** Whether an existing user may be updated. */
   readonly replace: boolean;
 }
+
+type HashedUpdate = Omit<UserUpdate, 'password' | 'replace'> & { readonly password: PasswordHash | undefined };
 
 /** A user identity asserted by an OpenID provider. */
 export interface ExternalLogin {
@@ -87,53 +92,79 @@ export class UserStore {
 
   /** Creates or updates a user. Disabling a user revokes their credentials and closes their connections. */
   async put(update: UserUpdate, actor: string): Promise<UserRecord> {
-    const { passwords, now } = this.#deps;
-    checkUserName(update.name);
-    checkAssignableGroups(update.groups ?? []);
-    checkUserLogins(update.logins ?? []);
-    const sshKeys = update.sshKeys && (await this.checkedSshKeys(update.name, update.sshKeys));
-    const password =
-      update.password === undefined ? undefined : await passwords.hash(validatePassword(update.password));
-    return this.change(update.name, ({ record }) => {
-      if (record !== undefined && !update.replace) {
+    const { name } = update;
+    checkUserName(name);
+    const sshKeys = update.sshKeys && (await this.checkedSshKeys(name, update.sshKeys));
+    const password = await this.#hash(update.password);
+    return this.change(name, ({ record }) => {
+      if (record !== undefined && !update.replace)
         throw new RegistryRequestError(
           'exists',
-          `user ${update.name} already exists; replace the user or choose another name`,
+          `user ${name} already exists; replace the user or choose another name`,
         );
-      }
-      const passwordHash = password ?? record?.password;
-      const listed = sshKeys ?? record?.sshKeys ?? [];
-      const selfAddedKeys = record?.selfAddedKeys?.filter((key) => listed.some((line) => extractSshKey(line) === key));
-      const changed: UserRecord = {
-        ...(record ?? { createdAtMs: now() }),
-        name: update.name,
-        groups: [...new Set(update.groups ?? record?.groups ?? [])].sort(),
-        ...(passwordHash === undefined ? {} : { password: passwordHash }),
-        ...(update.logins === undefined ? {} : { logins: [...new Set(update.logins)] }),
-        invitation: password === undefined && !update.disabled ? record?.invitation : undefined,
-        // A password reset clears these, because an attacker who knew the old password may have added them.
-        ...(password === undefined ? { sshKeys: listed, selfAddedKeys } : withoutSelfAddedKeys(listed, selfAddedKeys)),
-        passkeys: password === undefined ? (record?.passkeys ?? []) : [],
-        published: password === undefined && !update.disabled ? (record?.published ?? []) : [],
-        disabled: update.disabled,
-        changedBy: actor,
-        changedAtMs: now(),
-      };
-      const details = {
-        groups: changed.groups.join(',').slice(0, 200),
-        disabled: changed.disabled,
-        password: password === undefined ? 'kept' : 'set',
-        sshKeys: changed.sshKeys.length,
-        ...(update.logins === undefined ? {} : { logins: update.logins.join(',').slice(0, 200) }),
-      };
-      // Changing the password or removing an SSH key revokes existing credentials, in case it was compromised.
-      const isKeyGone = record?.sshKeys.some((entry) => !changed.sshKeys.includes(entry)) === true;
-      const mustRevoke = changed.disabled || isKeyGone || (password !== undefined && record?.password !== undefined);
-      const credential = password === undefined ? 'an SSH key was removed' : 'the password was changed';
-      const reason = changed.disabled ? 'the user was disabled' : credential;
-      const entry = { kind: 'user.put', actor, subject: `user/${update.name}`, details } as const;
-      return { record: changed, steps: mustRevoke ? [this.revocation(update.name, reason)] : [], entry };
+      return this.#planUpdate(record, { ...update, sshKeys, password }, actor);
     });
+  }
+
+  /** Adds and removes single groups, logins and SSH keys of an existing user, so that concurrent edits all apply. */
+  async edit(edit: UserEdit, actor: string): Promise<UserRecord> {
+    const { name } = edit;
+    checkUserName(name);
+    const added = edit.sshKeys.add.length === 0 ? [] : await this.checkedSshKeys(name, edit.sshKeys.add);
+    const password = await this.#hash(edit.password);
+    return this.change(name, ({ record }) => {
+      if (record === undefined)
+        throw new RegistryRequestError('absent', `user ${name} not found`, 'see: xylem users ls');
+      if (password !== undefined) checkMayHavePassword(record);
+      const lists = applyUserEdit(record, { ...edit, sshKeys: { ...edit.sshKeys, add: added } });
+      if (lists.sshKeys.length > MAX_SSH_KEYS)
+        throw new RegistryRequestError('invalid', `a user can have at most ${MAX_SSH_KEYS} SSH keys`);
+      return this.#planUpdate(record, { name, ...lists, password, disabled: undefined }, actor);
+    });
+  }
+
+  async #hash(password: string | undefined): Promise<PasswordHash | undefined> {
+    return password === undefined ? undefined : this.#deps.passwords.hash(validatePassword(password));
+  }
+
+  #planUpdate(record: UserRecord | undefined, update: HashedUpdate, actor: string): Change {
+    const { now } = this.#deps;
+    const { name, password, disabled = record?.disabled ?? false } = update;
+    checkAssignableGroups(update.groups ?? []);
+    checkUserLogins(update.logins ?? []);
+    const passwordHash = password ?? record?.password;
+    const listed = [...(update.sshKeys ?? record?.sshKeys ?? [])];
+    const selfAddedKeys = record?.selfAddedKeys?.filter((key) => listed.some((line) => extractSshKey(line) === key));
+    const changed: UserRecord = {
+      ...(record ?? { createdAtMs: now() }),
+      name,
+      groups: [...new Set(update.groups ?? record?.groups ?? [])].sort(),
+      ...(passwordHash === undefined ? {} : { password: passwordHash }),
+      ...(update.logins === undefined ? {} : { logins: [...new Set(update.logins)] }),
+      invitation: password === undefined && !disabled ? record?.invitation : undefined,
+      // A password reset clears these, because an attacker who knew the old password may have added them.
+      ...(password === undefined ? { sshKeys: listed, selfAddedKeys } : withoutSelfAddedKeys(listed, selfAddedKeys)),
+      passkeys: password === undefined ? (record?.passkeys ?? []) : [],
+      published: password === undefined && !disabled ? (record?.published ?? []) : [],
+      disabled,
+      changedBy: actor,
+      changedAtMs: now(),
+    };
+    const details = {
+      groups: changed.groups.join(',').slice(0, 200),
+      disabled,
+      password: password === undefined ? 'kept' : 'set',
+      sshKeys: changed.sshKeys.length,
+      ...(update.logins === undefined ? {} : { logins: update.logins.join(',').slice(0, 200) }),
+    };
+    // Changing the password or removing an SSH key revokes existing credentials, in case it was compromised.
+    const keptKeys = changed.sshKeys.map(extractSshKey);
+    const isKeyGone = record?.sshKeys.some((line) => !keptKeys.includes(extractSshKey(line))) === true;
+    const mustRevoke = disabled || isKeyGone || (password !== undefined && record?.password !== undefined);
+    const credential = password === undefined ? 'an SSH key was removed' : 'the password was changed';
+    const reason = disabled ? 'the user was disabled' : credential;
+    const entry = { kind: 'user.put', actor, subject: `user/${name}`, details } as const;
+    return { record: changed, steps: mustRevoke ? [this.revocation(name, reason)] : [], entry };
   }
 
   /** Deletes a user and closes their connections. Returns false if the user does not exist. */

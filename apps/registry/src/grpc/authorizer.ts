@@ -37,6 +37,7 @@ export const REGISTRY_METHOD_ROLES = {
   '/xylem.admin.v1.AdminService/ListDevices': 'admin',
   '/xylem.admin.v1.AdminService/DecideDevice': 'admin',
   '/xylem.admin.v1.AdminService/PutUser': 'admin',
+  '/xylem.admin.v1.AdminService/UpdateUser': 'admin',
   '/xylem.admin.v1.AdminService/ListUsers': 'admin',
   '/xylem.admin.v1.AdminService/RemoveUser': 'admin',
   '/xylem.admin.v1.AdminService/InviteUser': 'admin',

@@ -9,8 +9,7 @@ import { GrpcChannel } from '@xylem/grpc';
 import { readSnapshot } from '@xylem/store';
 import { createCsr, fileTlsSource, generatePrivateKey } from '@xylem/trust/pki';
 import { ACCOUNT_PATH, INVITATION_PATH, LOGIN_PATH } from '@xylem/trust/tokens';
-import { AdminService } from '@xylem/wire/admin';
-import type { admin } from '@xylem/wire/admin';
+import { AdminService, admin } from '@xylem/wire/admin';
 import { post, sendRaw } from '../testing/raw-enrolment.ts';
 import { createTempDir, embedded, startRegistryWithCa } from '../testing/world.ts';
 
@@ -234,6 +233,32 @@ describe('administration of users', () => {
     assert.deepEqual(await loginsAt('vault'), []);
     assert.deepEqual((await bench.put({ groups: ['team', 'ops'] })).logins?.names, ['deploy', 'app']);
     await assert.rejects(bench.put({ logins: { names: ['-oProxyCommand=x'] } }), /invalid login name/);
+  });
+
+  it('applies concurrent edits of one user, and nothing of an edit that fails', async (t) => {
+    const bench = await openBench(t);
+    const account = await bench.onboard();
+    const edit = (change: Partial<admin.UpdateUserRequest>) =>
+      bench.channel.unary(
+        AdminService.updateUser,
+        admin.UpdateUserRequest.fromPartial({ name: 'carol', ...change }),
+        20_000,
+      );
+    const [first, second] = [await newSshKey(t), await newSshKey(t)];
+    await Promise.all([
+      edit({ addGroups: ['a'], addSshKeys: [first.key] }),
+      edit({ addGroups: ['b'], addSshKeys: [second.key] }),
+      edit({ addLogins: ['deploy', 'app'], removeGroups: ['team'] }),
+    ]);
+    await assert.rejects(edit({ addGroups: ['c'], removeLogins: ['root'] }), /carol has no SSH login "root"/);
+    await assert.rejects(edit({ addGroups: ['a'], removeGroups: ['a'] }), /cannot both add and remove group "a"/);
+    await assert.rejects(edit({ addLogins: ['-oProxyCommand=x'] }), /invalid login name/);
+    await assert.rejects(edit({ name: 'dave', addGroups: ['a'] }), /user dave not found/);
+    const { groups, logins, sshKeys } = await account();
+    assert.deepEqual([groups, logins, sshKeys.length], [['a', 'b'], ['deploy', 'app'], 2]);
+    assert.deepEqual((await edit({ removeSshKeys: [first.fingerprint] })).user?.sshKeys, [second.key]);
+    assert.deepEqual((await edit({ removeSshKeys: [second.key] })).user?.sshKeys, []);
+    await eventually(async () => (await account()).code === 'revoked');
   });
 
   it('warns about unused groups, missing credentials and the last administrator', async (t) => {

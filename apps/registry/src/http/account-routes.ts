@@ -9,7 +9,7 @@ import { ACCOUNT_PATH, INVITATION_PATH } from '@xylem/trust/tokens';
 import type { AccessToken, AccountSummary, VerifiedStatement } from '@xylem/trust/tokens';
 import * as z from 'zod';
 import type { AccessServices } from '../access/open-access.ts';
-import { fingerprintSshKey } from '../access/own-credentials.ts';
+import { fingerprintSshKey } from '../access/ssh-key.ts';
 import type { AccountOwner } from '../access/own-credentials.ts';
 import { isEnabledAdmin } from '../access/user-warnings.ts';
 import { EnrolmentHttpError } from '../login/http-error.ts';

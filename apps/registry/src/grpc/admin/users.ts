@@ -7,6 +7,7 @@ import type { admin } from '@xylem/wire/admin';
 import type { IssuedInvitation } from '../../access/invitations.ts';
 import { creationWarnings, removalWarnings } from '../../access/name-reuse.ts';
 import type { AccessServices } from '../../access/open-access.ts';
+import type { UserEdit } from '../../access/user-edit.ts';
 import { findLastAdminWarnings, findUserWarnings, isEnabledAdmin } from '../../access/user-warnings.ts';
 import type { UserWarningContext } from '../../access/user-warnings.ts';
 import { readLastLogin } from '../../state/last-login.ts';
@@ -33,7 +34,8 @@ export function userMethods(deps: UserMethodDeps): readonly MethodBinding[] {
   const { users, activePolicy } = access;
   return [
     adminMethod(authorizer, AdminService.putUser, async (request, actor) => {
-      const { password, disabled, replace, keepGroups, sshKeys, logins } = request;
+      const { password, replace, keepGroups, sshKeys, logins } = request;
+      const disabled = request.keepDisabled === true ? undefined : request.disabled;
       const name = normalizeName(request.name);
       const groups = keepGroups ? undefined : normalizeGroups(request.groups);
       const isNew = !replace || (await users.find(name)).record === undefined;
@@ -41,6 +43,10 @@ export function userMethods(deps: UserMethodDeps): readonly MethodBinding[] {
       const record = await users.put({ ...update, password: password === '' ? undefined : password }, actor);
       const warnings = warningsAfterChange(access, record, isNew);
       return { pin: pin(), root, warnings, logins: { names: record.logins ?? [] } };
+    }),
+    adminMethod(authorizer, AdminService.updateUser, async (request, actor) => {
+      const record = await users.edit(editFromWire(request), actor);
+      return { user: userToWire(record, store, access), warnings: warningsAfterChange(access, record, false) };
     }),
     adminMethod(authorizer, AdminService.listUsers, async (request) => {
       const toWire = (record: UserRecord): admin.User => userToWire(record, store, access);
@@ -92,6 +98,16 @@ function invitationMethods({ authorizer, access, root }: UserMethodDeps): readon
       link: toWire(await access.invitations.reset(normalizeName(name), ttlSeconds, actor), false),
     })),
   ];
+}
+
+function editFromWire(request: admin.UpdateUserRequest): UserEdit {
+  return {
+    name: normalizeName(request.name),
+    groups: { add: normalizeGroups(request.addGroups), remove: normalizeGroups(request.removeGroups) },
+    logins: { add: request.addLogins, remove: request.removeLogins },
+    sshKeys: { add: request.addSshKeys, remove: request.removeSshKeys },
+    password: request.password === '' ? undefined : request.password,
+  };
 }
 
 /** A name that cannot be normalized is passed through, so that the user store rejects it with the reason. */

@@ -263,7 +263,37 @@ export interface PutUserRequest {
     | SshKeys
     | undefined;
   /** If absent, the current logins are kept. Older registries ignore this field, so check the one in the response. */
-  logins?: UserLogins | undefined;
+  logins?:
+    | UserLogins
+    | undefined;
+  /** If true, `replace` leaves the user enabled or disabled. Older registries ignore this field and apply `disabled`. */
+  keepDisabled?: boolean | undefined;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+/** Adding a value that the user has changes nothing. Removing one that the user lacks fails the whole call. */
+export interface UpdateUserRequest {
+  name: string;
+  addGroups: string[];
+  removeGroups: string[];
+  /** As in UserLogins. */
+  addLogins: string[];
+  removeLogins: string[];
+  /** Keys in `authorized_keys` format, without options. */
+  addSshKeys: string[];
+  /** Fingerprints (`SHA256:<base64>`), or keys in `authorized_keys` format. */
+  removeSshKeys: string[];
+  /** Empty keeps the current password. */
+  password: string;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface UpdateUserResponse {
+  user?:
+    | User
+    | undefined;
+  /** One-line warnings for the administrator. */
+  warnings: string[];
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -2439,6 +2469,7 @@ function createBasePutUserRequest(): PutUserRequest {
     keepGroups: false,
     sshKeys: undefined,
     logins: undefined,
+    keepDisabled: undefined,
     _unknownFields: {},
   };
 }
@@ -2468,6 +2499,9 @@ export const PutUserRequest: MessageFns<PutUserRequest> = {
     }
     if (message.logins !== undefined) {
       UserLogins.encode(message.logins, writer.uint32(66).fork()).join();
+    }
+    if (message.keepDisabled !== undefined) {
+      writer.uint32(72).bool(message.keepDisabled);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -2557,6 +2591,14 @@ export const PutUserRequest: MessageFns<PutUserRequest> = {
             message.logins = UserLogins.decode(reader, reader.uint32());
             continue;
           }
+          case 9: {
+            if (tag !== 72) {
+              break;
+            }
+
+            message.keepDisabled = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -2594,6 +2636,255 @@ export const PutUserRequest: MessageFns<PutUserRequest> = {
     message.logins = (object.logins !== undefined && object.logins !== null)
       ? UserLogins.fromPartial(object.logins)
       : undefined;
+    message.keepDisabled = object.keepDisabled ?? undefined;
+    return message;
+  },
+};
+
+function createBaseUpdateUserRequest(): UpdateUserRequest {
+  return {
+    name: "",
+    addGroups: [],
+    removeGroups: [],
+    addLogins: [],
+    removeLogins: [],
+    addSshKeys: [],
+    removeSshKeys: [],
+    password: "",
+    _unknownFields: {},
+  };
+}
+
+export const UpdateUserRequest: MessageFns<UpdateUserRequest> = {
+  encode(message: UpdateUserRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.name !== "") {
+      writer.uint32(10).string(message.name);
+    }
+    for (const v of message.addGroups) {
+      writer.uint32(18).string(v!);
+    }
+    for (const v of message.removeGroups) {
+      writer.uint32(26).string(v!);
+    }
+    for (const v of message.addLogins) {
+      writer.uint32(34).string(v!);
+    }
+    for (const v of message.removeLogins) {
+      writer.uint32(42).string(v!);
+    }
+    for (const v of message.addSshKeys) {
+      writer.uint32(50).string(v!);
+    }
+    for (const v of message.removeSshKeys) {
+      writer.uint32(58).string(v!);
+    }
+    if (message.password !== "") {
+      writer.uint32(66).string(message.password);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): UpdateUserRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseUpdateUserRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.name = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.addGroups.push(reader.string());
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.removeGroups.push(reader.string());
+            continue;
+          }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.addLogins.push(reader.string());
+            continue;
+          }
+          case 5: {
+            if (tag !== 42) {
+              break;
+            }
+
+            message.removeLogins.push(reader.string());
+            continue;
+          }
+          case 6: {
+            if (tag !== 50) {
+              break;
+            }
+
+            message.addSshKeys.push(reader.string());
+            continue;
+          }
+          case 7: {
+            if (tag !== 58) {
+              break;
+            }
+
+            message.removeSshKeys.push(reader.string());
+            continue;
+          }
+          case 8: {
+            if (tag !== 66) {
+              break;
+            }
+
+            message.password = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        const list = message._unknownFields![tag];
+
+        if (list === undefined) {
+          message._unknownFields![tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<UpdateUserRequest>, I>>(base?: I): UpdateUserRequest {
+    return UpdateUserRequest.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<UpdateUserRequest>, I>>(object: I): UpdateUserRequest {
+    const message = createBaseUpdateUserRequest();
+    message.name = object.name ?? "";
+    message.addGroups = object.addGroups?.map((e) => e) || [];
+    message.removeGroups = object.removeGroups?.map((e) => e) || [];
+    message.addLogins = object.addLogins?.map((e) => e) || [];
+    message.removeLogins = object.removeLogins?.map((e) => e) || [];
+    message.addSshKeys = object.addSshKeys?.map((e) => e) || [];
+    message.removeSshKeys = object.removeSshKeys?.map((e) => e) || [];
+    message.password = object.password ?? "";
+    return message;
+  },
+};
+
+function createBaseUpdateUserResponse(): UpdateUserResponse {
+  return { user: undefined, warnings: [], _unknownFields: {} };
+}
+
+export const UpdateUserResponse: MessageFns<UpdateUserResponse> = {
+  encode(message: UpdateUserResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.user !== undefined) {
+      User.encode(message.user, writer.uint32(10).fork()).join();
+    }
+    for (const v of message.warnings) {
+      writer.uint32(18).string(v!);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): UpdateUserResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseUpdateUserResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.user = User.decode(reader, reader.uint32());
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.warnings.push(reader.string());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        const list = message._unknownFields![tag];
+
+        if (list === undefined) {
+          message._unknownFields![tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<UpdateUserResponse>, I>>(base?: I): UpdateUserResponse {
+    return UpdateUserResponse.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<UpdateUserResponse>, I>>(object: I): UpdateUserResponse {
+    const message = createBaseUpdateUserResponse();
+    message.user = (object.user !== undefined && object.user !== null) ? User.fromPartial(object.user) : undefined;
+    message.warnings = object.warnings?.map((e) => e) || [];
     return message;
   },
 };
@@ -7241,6 +7532,16 @@ export const AdminServiceService = {
     responseSerialize: (value: PutUserResponse): Buffer => Buffer.from(PutUserResponse.encode(value).finish()),
     responseDeserialize: (value: Buffer): PutUserResponse => PutUserResponse.decode(value),
   },
+  /** Changes some fields of an existing user in one transaction, and leaves the others alone. */
+  updateUser: {
+    path: "/xylem.admin.v1.AdminService/UpdateUser" as const,
+    requestStream: false as const,
+    responseStream: false as const,
+    requestSerialize: (value: UpdateUserRequest): Buffer => Buffer.from(UpdateUserRequest.encode(value).finish()),
+    requestDeserialize: (value: Buffer): UpdateUserRequest => UpdateUserRequest.decode(value),
+    responseSerialize: (value: UpdateUserResponse): Buffer => Buffer.from(UpdateUserResponse.encode(value).finish()),
+    responseDeserialize: (value: Buffer): UpdateUserResponse => UpdateUserResponse.decode(value),
+  },
   listUsers: {
     path: "/xylem.admin.v1.AdminService/ListUsers" as const,
     requestStream: false as const,
@@ -7473,6 +7774,8 @@ export interface AdminServiceServer extends UntypedServiceImplementation {
   /** Approves or denies a device that has not joined yet. */
   decideDevice: handleUnaryCall<DecideDeviceRequest, DecideDeviceResponse>;
   putUser: handleUnaryCall<PutUserRequest, PutUserResponse>;
+  /** Changes some fields of an existing user in one transaction, and leaves the others alone. */
+  updateUser: handleUnaryCall<UpdateUserRequest, UpdateUserResponse>;
   listUsers: handleUnaryCall<ListUsersRequest, ListUsersResponse>;
   removeUser: handleUnaryCall<RemoveUserRequest, RemoveUserResponse>;
   /** Creates a user and returns a single-use link at which they choose a password or passkey. Replaces an unused invitation. */
@@ -7632,6 +7935,22 @@ export interface AdminServiceClient extends Client {
     metadata: Metadata,
     options: Partial<CallOptions>,
     callback: (error: ServiceError | null, response: PutUserResponse) => void,
+  ): ClientUnaryCall;
+  /** Changes some fields of an existing user in one transaction, and leaves the others alone. */
+  updateUser(
+    request: UpdateUserRequest,
+    callback: (error: ServiceError | null, response: UpdateUserResponse) => void,
+  ): ClientUnaryCall;
+  updateUser(
+    request: UpdateUserRequest,
+    metadata: Metadata,
+    callback: (error: ServiceError | null, response: UpdateUserResponse) => void,
+  ): ClientUnaryCall;
+  updateUser(
+    request: UpdateUserRequest,
+    metadata: Metadata,
+    options: Partial<CallOptions>,
+    callback: (error: ServiceError | null, response: UpdateUserResponse) => void,
   ): ClientUnaryCall;
   listUsers(
     request: ListUsersRequest,
