@@ -49,7 +49,7 @@ export function reviewPolicyText(text: string, context: PolicyReviewContext, act
     labels: context.labels,
   });
   if (!outcome.ok) return { errors: outcome.problems, warnings: [], access: undefined };
-  const warnings = locatePolicyWarnings(text, outcome.warnings);
+  const warnings = locatePolicyWarnings(text, outcome.warningsWithPaths);
   if (activeText === undefined) return { errors: [], warnings, access: undefined };
   // A stored policy that cannot be read denies everything.
   const active = readPolicy(activeText);

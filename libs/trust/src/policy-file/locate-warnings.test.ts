@@ -33,18 +33,35 @@ rules:
   const known = { users: new Set(['alice']), groups: new Set<string>(), leaves: new Set(['berlin']) };
   const outcome = readPolicy(text, { ...known, removedUsers: new Set(['gone']) });
   assert.ok(outcome.ok);
-  const located = locatePolicyWarnings(text, outcome.warnings);
+  const located = locatePolicyWarnings(text, outcome.warningsWithPaths);
   const comments = text.split('\n').map((line) => line.split(' # ')[1]);
   assert.equal(located.length, comments.filter(Boolean).length);
   for (const { line, message } of located)
     assert.ok(message.includes(comments[line - 1] ?? '\n'), `line ${line}: ${message}`);
 });
 
+test('the position of a warning does not depend on the words in a name', () => {
+  const text = `admins: [alice]
+rules:
+  - name: r
+    allow:
+      - group:who is the only approver
+    leaves: [berlin]
+    nodes: [db]
+`;
+  const outcome = readPolicy(text);
+  assert.ok(outcome.ok);
+  assert.deepEqual(
+    locatePolicyWarnings(text, outcome.warningsWithPaths).map(({ line }) => line),
+    [5],
+  );
+});
+
 test('a warning about the whole policy has no line', () => {
   const outcome = readPolicy('rules: []\n');
   assert.ok(outcome.ok);
   assert.deepEqual(
-    locatePolicyWarnings('rules: []\n', outcome.warnings).map(({ line }) => line),
+    locatePolicyWarnings('rules: []\n', outcome.warningsWithPaths).map(({ line }) => line),
     [0, 0],
   );
 });

@@ -8,6 +8,8 @@ import { decodeKubernetesGroups } from './kubernetes-groups.ts';
 import { decodeNetworkRules } from './networks.ts';
 import { POLICY_LIMITS, canonicalSchema, formatSchemaIssue, policySchema } from './schema.ts';
 import { findStrayPorts, withStrayPorts } from './stray-ports.ts';
+import { pathInRule, subjectPathsInRule } from './warning-paths.ts';
+import type { PolicyWarning } from './warning-paths.ts';
 import { findPolicyWarnings } from './warnings.ts';
 import type { KnownNames } from './warnings.ts';
 
@@ -17,6 +19,8 @@ export type ReadPolicyResult =
       readonly policy: Policy;
       /** Likely mistakes that do not invalidate the policy, one line each. */
       readonly warnings: readonly string[];
+      /** The same warnings, for `locatePolicyWarnings`. */
+      readonly warningsWithPaths: readonly PolicyWarning[];
       /** The warnings about syntax whose meaning has changed. Log these when loading a stored policy. */
       readonly notices: readonly string[];
     }
@@ -65,7 +69,12 @@ function read(text: string, known: KnownNames | undefined, isNew: boolean): Read
   const strays = coverStrayPorts(parsed.data, plain);
   const { policy } = strays;
   const notices = [...anonymousNotices(plain), ...strays.notices];
-  return { ok: true, policy, warnings: findPolicyWarnings(policy, known, notices), notices };
+  const warningsWithPaths = findPolicyWarnings(policy, known, notices);
+  return { ok: true, policy, warnings: messagesOf(warningsWithPaths), warningsWithPaths, notices: messagesOf(notices) };
+}
+
+function messagesOf(warnings: readonly PolicyWarning[]): readonly string[] {
+  return warnings.map(({ message }) => message);
 }
 
 /**
@@ -152,19 +161,21 @@ function strayPortProblems(plain: YamlValue, document: PolicyDocument): readonly
   });
 }
 
-function coverStrayPorts(policy: Policy, plain: YamlValue): { policy: Policy; notices: readonly string[] } {
+function coverStrayPorts(policy: Policy, plain: YamlValue): { policy: Policy; notices: readonly PolicyWarning[] } {
   const nodes = new Map(getList(plain, 'rules').map((rule) => [getField(rule, 'name'), getList(rule, 'nodes')]));
-  const notices: string[] = [];
+  const notices: PolicyWarning[] = [];
   const rules = policy.rules.map((rule) => {
     const strays = findStrayPorts(nodes.get(rule.name) ?? []);
     const effect = rule.effect === 'allow' ? 'the port is not allowed' : 'the rule covers the port too';
-    for (const { message } of strays) notices.push(`rule ${rule.name}: ${message} (until this is fixed, ${effect})`);
+    const paths = [pathInRule(rule.name, 'nodes')];
+    for (const { message } of strays)
+      notices.push({ message: `rule ${rule.name}: ${message} (until this is fixed, ${effect})`, paths });
     return strays.length === 0 || rule.effect === 'allow' ? rule : withStrayPorts(rule, strays);
   });
   return { policy: { ...policy, rules }, notices };
 }
 
-function anonymousNotices(plain: YamlValue): readonly string[] {
+function anonymousNotices(plain: YamlValue): readonly PolicyWarning[] {
   return getList(plain, 'rules').flatMap((rule) => {
     const name = getField(rule, 'name');
     const subjects = ['allow', 'deny', 'record', 'seal'].flatMap((effect) => getList(rule, effect));
@@ -173,7 +184,8 @@ function anonymousNotices(plain: YamlValue): readonly string[] {
       !subjects.some((subject) => typeof subject === 'string' && /^anonymous$/i.test(subject))
     )
       return [];
-    return `rule ${name}: "anonymous" matches no users, because every dial now requires a login; remove it, or write "everyone" for all logged-in users`;
+    const message = `rule ${name}: "anonymous" matches no users, because every dial now requires a login; remove it, or write "everyone" for all logged-in users`;
+    return { message, paths: subjectPathsInRule(name, { spellings: ['anonymous'] }) };
   });
 }
 

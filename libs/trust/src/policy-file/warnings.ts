@@ -7,6 +7,8 @@ import { matchesPattern } from '../policy/pattern.ts';
 import { firstPortOutside } from '../policy/ports.ts';
 import type { Policy, Rule, Subject, TargetPattern } from '../policy/types.ts';
 import { formatSubject } from './grammar.ts';
+import { pathInRule, subjectPathsInRule, subjectStep } from './warning-paths.ts';
+import type { PolicyWarning, WarningPath, WarningStep } from './warning-paths.ts';
 
 /** Names known to the registry, against which a policy is checked for likely mistakes. */
 export interface KnownNames {
@@ -20,6 +22,15 @@ export interface KnownNames {
   readonly labels?: SiteLabelMap | undefined;
 }
 
+/** A part of the policy that names users or groups. */
+interface Place {
+  /** Such as `admins`, `group dba` or `rule databases`. */
+  readonly where: string;
+  readonly pathsTo: (subject: WarningStep) => readonly WarningPath[];
+}
+
+const ADMINS = listPlace('admins', ['admins']);
+
 /** Maximum number of warnings listed. The rest are only counted. */
 const MAX_WARNINGS = 50;
 /** Maximum number of rule pairs compared when looking for shadowed rules. Larger policies are checked partially. */
@@ -30,8 +41,8 @@ const MAX_LABEL_COMPARISONS = 2_000_000;
 export function findPolicyWarnings(
   policy: Policy,
   known: KnownNames | undefined,
-  notices: readonly string[],
-): readonly string[] {
+  notices: readonly PolicyWarning[],
+): readonly PolicyWarning[] {
   const warnings = [
     ...notices,
     ...generalWarnings(policy),
@@ -43,74 +54,95 @@ export function findPolicyWarnings(
     ...policy.rules.flatMap(temporaryWarnings),
   ];
   const more = warnings.length - MAX_WARNINGS;
-  return more <= 0 ? warnings : [...warnings.slice(0, MAX_WARNINGS), `and ${more} more warnings`];
+  if (more <= 0) return warnings;
+  return [...warnings.slice(0, MAX_WARNINGS), { message: `and ${more} more warnings`, paths: [] }];
 }
 
 /** Returns the places where the policy names each user, such as `admins`, `group dba` or `rule databases`. */
 export function findUserMentions(policy: Policy): ReadonlyMap<string, readonly string[]> {
-  const mentions = new Map<string, string[]>();
-  const note = (users: readonly string[], where: string): void => {
+  return new Map([...findUserPlaces(policy)].map(([user, places]) => [user, places.map(({ where }) => where)]));
+}
+
+function findUserPlaces(policy: Policy): ReadonlyMap<string, readonly Place[]> {
+  const mentions = new Map<string, Place[]>();
+  const note = (users: readonly string[], place: Place): void => {
     for (const user of new Set(users)) {
       const places = mentions.get(user) ?? [];
-      places.push(where);
+      places.push(place);
       mentions.set(user, places);
     }
   };
   const usersIn = (subjects: readonly Subject[]): readonly string[] =>
     subjects.flatMap((subject) => (subject.kind === 'user' ? [subject.user] : []));
-  note(usersIn(policy.admins), 'admins');
-  for (const [group, members] of policy.groups) note(members, `group ${group}`);
-  for (const rule of policy.rules) note(usersIn(namedSubjects(rule)), `rule ${rule.name}`);
+  note(usersIn(policy.admins), ADMINS);
+  for (const [group, members] of policy.groups) note(members, listPlace(`group ${group}`, ['groups', group]));
+  for (const rule of policy.rules) note(usersIn(namedSubjects(rule)), rulePlace(rule));
   return mentions;
+}
+
+function listPlace(where: string, list: WarningPath): Place {
+  return { where, pathsTo: (subject) => [[...list, subject], list] };
+}
+
+function rulePlace({ name }: Rule): Place {
+  return { where: `rule ${name}`, pathsTo: (subject) => subjectPathsInRule(name, subject) };
 }
 
 function namedSubjects({ subjects, requestable }: Rule): readonly Subject[] {
   return [...subjects, ...(requestable?.approvers ?? [])];
 }
 
-function temporaryWarnings(rule: Rule): readonly string[] {
-  if (hasRuleExpired(rule, Date.now()))
-    return [`rule ${rule.name} expired at ${formatExpiry(rule.untilMs ?? 0)} and has no effect`];
+function temporaryWarnings(rule: Rule): readonly PolicyWarning[] {
+  if (hasRuleExpired(rule, Date.now())) {
+    const message = `rule ${rule.name} expired at ${formatExpiry(rule.untilMs ?? 0)} and has no effect`;
+    return [{ message, paths: [pathInRule(rule.name, 'until')] }];
+  }
   const [only, ...others] = rule.requestable?.approvers ?? [];
   if (only?.kind !== 'user' || others.length > 0) return [];
   if (!rule.subjects.some((subject) => coversSubject(subject, only))) return [];
-  return [`rule ${rule.name}: ${only.user} is the only approver and cannot approve their own requests; add another`];
+  const message = `rule ${rule.name}: ${only.user} is the only approver and cannot approve their own requests; add another`;
+  return [{ message, paths: [pathInRule(rule.name, 'requestable', 'approvers')] }];
 }
 
-function removedUserWarnings(policy: Policy, removed: ReadonlySet<string>): readonly string[] {
-  return [...findUserMentions(policy)]
+function removedUserWarnings(policy: Policy, removed: ReadonlySet<string>): readonly PolicyWarning[] {
+  return [...findUserPlaces(policy)]
     .filter(([user]) => removed.has(user))
-    .map(
-      ([user, places]) =>
-        `${places.join(', ')}: user ${user} was removed; delete the name, or a new user of that name inherits these rights`,
-    );
+    .map(([user, places]) => ({
+      message: `${places.map(({ where }) => where).join(', ')}: user ${user} was removed; delete the name, or a new user of that name inherits these rights`,
+      paths: places[0]?.pathsTo(subjectStep({ kind: 'user', user })) ?? [],
+    }));
 }
 
-function generalWarnings(policy: Policy): readonly string[] {
-  const warnings: string[] = [];
+function generalWarnings(policy: Policy): readonly PolicyWarning[] {
+  const warnings: PolicyWarning[] = [];
   if (!policy.rules.some(({ effect }) => effect === 'allow'))
-    warnings.push('the policy has no allow rules, so every connection is denied');
-  if (policy.admins.length === 0)
-    warnings.push("the policy lists no admins, so only the registry's local administrator can make changes");
+    warnings.push({ message: 'the policy has no allow rules, so every connection is denied', paths: [] });
+  if (policy.admins.length === 0) {
+    const message = "the policy lists no admins, so only the registry's local administrator can make changes";
+    warnings.push({ message, paths: [['admins']] });
+  }
   for (const [group, members] of policy.groups) {
-    if (members.length === 0) warnings.push(`group ${group} is empty`);
+    if (members.length === 0) warnings.push({ message: `group ${group} is empty`, paths: [['groups', group]] });
   }
   return warnings;
 }
 
-function subjectWarnings(policy: Policy, known: KnownNames | undefined): readonly string[] {
-  const places = new Map<string, { readonly subject: Subject; readonly where: string }>();
-  const note = (subjects: readonly Subject[], where: string): void => {
+function subjectWarnings(policy: Policy, known: KnownNames | undefined): readonly PolicyWarning[] {
+  const places = new Map<string, { readonly subject: Subject; readonly place: Place }>();
+  const note = (subjects: readonly Subject[], place: Place): void => {
     for (const subject of subjects) {
       const text = formatSubject(subject);
-      if (!places.has(text)) places.set(text, { subject, where });
+      if (!places.has(text)) places.set(text, { subject, place });
     }
   };
-  note(policy.admins, 'admins');
-  for (const rule of policy.rules) note(namedSubjects(rule), `rule ${rule.name}`);
+  note(policy.admins, ADMINS);
+  for (const rule of policy.rules) note(namedSubjects(rule), rulePlace(rule));
   const users = new Set([...policy.groups.values()].flat());
   for (const user of [...(known?.users ?? []), ...(known?.removedUsers ?? [])]) users.add(user);
-  return [...places.values()].flatMap(({ subject, where }) => checkSubject(subject, where, policy, users, known) ?? []);
+  return [...places.values()].flatMap(({ subject, place }) => {
+    const message = checkSubject(subject, place.where, policy, users, known);
+    return message === undefined ? [] : { message, paths: place.pathsTo(subjectStep(subject)) };
+  });
 }
 
 function checkSubject(
@@ -144,15 +176,18 @@ function checkSubject(
 }
 
 /** Warns about unknown leaf clusters. Wildcard patterns are skipped, because they may match future ones. */
-function leafWarnings(rules: readonly Rule[], known: ReadonlySet<string>): readonly string[] {
+function leafWarnings(rules: readonly Rule[], known: ReadonlySet<string>): readonly PolicyWarning[] {
   return rules.flatMap(({ name, leaves }) => {
     const unknown = leaves.filter((leaf) => !leaf.includes('*') && !known.has(leaf));
-    return unknown.map((leaf) => `rule ${name}: no agent of site ${leaf} has joined; check the spelling`);
+    return unknown.map((leaf) => ({
+      message: `rule ${name}: no agent of site ${leaf} has joined; check the spelling`,
+      paths: [pathInRule(name, 'leaves', { spellings: [leaf] }), pathInRule(name, 'name')],
+    }));
   });
 }
 
 /** Warns about labels that no leaf cluster or node has, because a misspelt label in a deny rule denies nothing. */
-function labelWarnings(rules: readonly Rule[], sites: SiteLabelMap): readonly string[] {
+function labelWarnings(rules: readonly Rule[], sites: SiteLabelMap): readonly PolicyWarning[] {
   const all = [...sites.values()].flatMap((site) => [
     site.labels,
     ...[...site.nodes.keys()].map((node) => getNodeLabels(site, node)),
@@ -162,20 +197,22 @@ function labelWarnings(rules: readonly Rule[], sites: SiteLabelMap): readonly st
   return rules.flatMap(({ name, labels }) => {
     if (labels === undefined || distinct.some((each) => (left -= 1) < 0 || matchesLabelSelector(labels, each)))
       return [];
-    return `rule ${name}: no site or node has ${formatLabelSelector(labels)} yet; check the spelling, or see: xylem labels ls`;
+    const message = `rule ${name}: no site or node has ${formatLabelSelector(labels)} yet; check the spelling, or see: xylem labels ls`;
+    return { message, paths: [pathInRule(name, 'name')] };
   });
 }
 
 /** Warns about allow rules that a single deny rule shadows completely. */
-function shadowWarnings(rules: readonly Rule[]): readonly string[] {
+function shadowWarnings(rules: readonly Rule[]): readonly PolicyWarning[] {
   const denies = rules.filter(({ effect, untilMs }) => effect === 'deny' && untilMs === undefined);
-  const warnings: string[] = [];
+  const warnings: PolicyWarning[] = [];
   let left = MAX_COMPARISONS;
   for (const rule of rules) {
     if (rule.effect !== 'allow') continue;
     const cover = denies.find((deny) => (left -= 1) >= 0 && covers(deny, rule));
     if (cover !== undefined) {
-      warnings.push(`rule ${rule.name} can never match: rule ${cover.name} denies everything that it allows`);
+      const message = `rule ${rule.name} can never match: rule ${cover.name} denies everything that it allows`;
+      warnings.push({ message, paths: [pathInRule(rule.name, 'name')] });
     }
   }
   return warnings;
