@@ -47,6 +47,7 @@ export {
 } from './authority/records.ts';
 export type { TransactionPlan, TransactionStep, VersionedRecord } from './authority/records.ts';
 export { WORKLOAD_KEY_PREFIX, decideRenewal, planRenewal, planRevocation } from './authority/renew.ts';
+export { MAX_CREDENTIAL_LIFETIME_MS, getLatestExpiry, putRevocation } from './authority/retention.ts';
 export {
   activeRoot,
   findRotationBlockers,

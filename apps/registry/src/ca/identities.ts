@@ -9,7 +9,7 @@ export interface IdentityStoreDeps {
   readonly domain: string;
   readonly store: RegistryStore;
   readonly audit: AuditLog;
-  /** The longest certificate lifetime, and therefore how long revocations are retained. */
+  /** The longest configured certificate lifetime, which is the least time for which a revocation is kept. */
   readonly longestTtlMs: number;
   /** Returns the wall-clock time in milliseconds. */
   readonly now: () => number;

@@ -24,7 +24,7 @@ export interface FleetSweeperDeps {
   readonly audit: AuditLog;
   /** The identity of this registry, for the audit log. */
   readonly actor: string;
-  /** The longest certificate lifetime, and therefore how long revocations are retained. */
+  /** The longest configured certificate lifetime, which is the least time for which a revocation is kept. */
   readonly longestTtlMs: number;
   readonly replica: Pick<RegistryRunner, 'status' | 'claimsOf'>;
   readonly onError: (error: unknown) => void;

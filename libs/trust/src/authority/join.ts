@@ -1,6 +1,7 @@
 import { identityKey } from './store-keys.ts';
 import { compareUnchanged, encodeRecord } from './records.ts';
 import type { TransactionPlan, VersionedRecord } from './records.ts';
+import { getLatestExpiry } from './retention.ts';
 import type { IdentityRecord, JoinRole, TokenRecord } from './types.ts';
 
 /** Error codes of the enrolment protocol (docs/reference/protocol.md, "Enrolment"). */
@@ -121,6 +122,7 @@ export function planJoin(
     previousKey: '',
     revoked: undefined,
     ...issued,
+    latestExpiryMs: Math.max(issued.notAfterMs, identity.record === undefined ? 0 : getLatestExpiry(identity.record)),
   };
   return {
     compares: [compareUnchanged(token), compareUnchanged(identity)],

@@ -64,7 +64,9 @@ export function decodeIdentity(text: string): IdentityRecord | undefined {
   if (identity === undefined || key === undefined || previousKey === undefined || root === undefined) return undefined;
   if (generation === undefined || issuedAtMs === undefined || notAfterMs === undefined) return undefined;
   if (trust === undefined || revoked === 'malformed') return undefined;
-  return { identity, generation, key, previousKey, issuedAtMs, notAfterMs, root, trust, address, revoked };
+  const record = { identity, generation, key, previousKey, issuedAtMs, notAfterMs, root, trust, address, revoked };
+  const latestExpiryMs = asInteger(fields?.['latestExpiryMs']);
+  return latestExpiryMs === undefined ? record : { ...record, latestExpiryMs };
 }
 
 export function decodeRevocation(text: string): RevocationRecord | undefined {
@@ -73,7 +75,8 @@ export function decodeRevocation(text: string): RevocationRecord | undefined {
   const beforeMs = asInteger(fields?.['beforeMs']);
   const reason = asString(fields?.['reason']);
   if (identity === undefined || beforeMs === undefined || reason === undefined) return undefined;
-  return { identity, beforeMs, reason };
+  const untilMs = asInteger(fields?.['untilMs']);
+  return { identity, beforeMs, reason, ...(untilMs !== undefined && { untilMs }) };
 }
 
 export function decodeTrust(text: string): TrustRecord | undefined {

@@ -104,12 +104,12 @@ test('a revocation covers the newest certificate despite a fast clock or a longe
   const { records } = joined();
   const identity = records.identity(NAME);
   assert.ok(identity.record !== undefined);
-  const ahead = { ...identity.record, issuedAtMs: NOW + 30_000, notAfterMs: NOW + 5 * HOUR_MS };
+  const ahead = { ...identity.record, issuedAtMs: NOW + 30_000, latestExpiryMs: NOW + 5 * HOUR_MS };
   const plan = planRevocation(NAME, { ...identity, record: ahead }, 'lost', NOW, HOUR_MS);
   const step = plan.steps.find(({ key }) => key === revocationKey(NAME));
   assert.ok(step?.type === 'putFor');
   assert.equal(decodeRevocation(step.value)?.beforeMs, NOW + 30_001);
-  assert.equal(step.ttlMs, 5 * HOUR_MS);
+  assert.equal(step.ttlMs, 5 * HOUR_MS + 300_000);
 });
 
 test('renews after a restore from an older backup, and still rejects an older key', () => {

@@ -1,8 +1,9 @@
 import { rejectEnrolment } from './join.ts';
 import type { CertificateGrant, IssuanceDetails, EnrolmentRejection } from './join.ts';
-import { identityKey, revocationKey, inventoryKey } from './store-keys.ts';
+import { identityKey, inventoryKey } from './store-keys.ts';
 import { compareUnchanged, encodeRecord } from './records.ts';
 import type { TransactionPlan, VersionedRecord } from './records.ts';
+import { MAX_CREDENTIAL_LIFETIME_MS, getLatestExpiry, putRevocation } from './retention.ts';
 import type { IdentityRecord, RevocationRecord } from './types.ts';
 
 /** A request to renew a certificate. */
@@ -82,12 +83,16 @@ export function planRenewal(
   presentedKey: string,
   issued: IssuanceDetails,
 ): TransactionPlan {
+  // A key without a record was certified by a registry whose records were lost.
+  const unrecordedMs = presentedKey === '' ? 0 : issued.issuedAtMs + MAX_CREDENTIAL_LIFETIME_MS;
+  const earlierMs = identity.record === undefined ? unrecordedMs : getLatestExpiry(identity.record);
   const record: IdentityRecord = {
     identity: grant.identity,
     generation: grant.generation,
     previousKey: presentedKey,
     revoked: undefined,
     ...issued,
+    latestExpiryMs: Math.max(issued.notAfterMs, earlierMs),
   };
   return {
     compares: [compareUnchanged(identity)],
@@ -99,7 +104,7 @@ export function planRenewal(
  * Builds the transaction that revokes an identity, whether or not it has joined. Its certificates become invalid and
  * cannot be renewed, and an agent is removed from the inventory. It can rejoin with a token bound to its name.
  *
- * @param retentionMs Maximum certificate lifetime. The revocation is distributed for at least this long.
+ * @param retentionMs The least time for which the revocation is kept, even if all recorded certificates expire sooner.
  */
 export function planRevocation(
   name: string,
@@ -111,14 +116,15 @@ export function planRevocation(
   const record = identity.record ?? neverJoined(name, nowMs);
   // The replica that issued the newest certificate may have had a fast clock or a longer configured lifetime.
   const beforeMs = Math.max(nowMs, record.key === '' ? 0 : record.issuedAtMs + 1);
-  const ttlMs = Math.max(retentionMs, record.notAfterMs - nowMs);
+  // The record of a user omits SSH key logins and concurrent logins of a service account.
+  const issuedUntilMs = name.startsWith('user/') ? beforeMs + MAX_CREDENTIAL_LIFETIME_MS : getLatestExpiry(record);
   const revocation: RevocationRecord = { identity: name, beforeMs, reason };
   const revoked: IdentityRecord = { ...record, revoked: { atMs: nowMs, reason } };
   return {
     compares: [compareUnchanged(identity)],
     steps: [
       { type: 'put', key: identityKey(name), value: encodeRecord(revoked), lease: 0n },
-      { type: 'putFor', key: revocationKey(name), value: encodeRecord(revocation), ttlMs },
+      putRevocation(revocation, nowMs, Math.max(issuedUntilMs, nowMs + retentionMs)),
       { type: 'delete', key: inventoryKey(name) },
     ],
   };

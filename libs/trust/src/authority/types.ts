@@ -51,6 +51,11 @@ export interface IdentityRecord {
   readonly previousKey: string;
   readonly issuedAtMs: number;
   readonly notAfterMs: number;
+  /**
+   * When the last of the identity's certificates expires, which need not be the newest one. Absent if an earlier release
+   * wrote the record. Read it with `getLatestExpiry`.
+   */
+  readonly latestExpiryMs?: number;
   /** Fingerprint of the root that signed the newest certificate. */
   readonly root: string;
   /** Generation of the trust bundle sent with the newest certificate. */
@@ -73,6 +78,8 @@ export interface RevocationRecord {
   /** Cutoff in Unix milliseconds. */
   readonly beforeMs: number;
   readonly reason: string;
+  /** When the record expires. Absent if an earlier release wrote it, with a lifetime taken from its settings. */
+  readonly untilMs?: number;
 }
 
 /** The phase of a root CA rotation: none in progress, new root trusted, or new root signing. */
