@@ -1,6 +1,8 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { decodeSiteLabels, encodeSiteLabels } from '@xylem/trust/labels';
+import { parseJoinToken } from '@xylem/trust/pki';
+import type { JoinToken } from '@xylem/trust/pki';
 import { AdminService } from '@xylem/wire/admin';
 import { adminChannel, enrol, makeToken } from '../testing/enrolment.ts';
 import { createTempDir, embedded, startRegistryWithCa } from '../testing/world.ts';
@@ -42,4 +44,34 @@ test('tokens and administrators label a site, and removing the site removes its 
   assert.deepEqual((await list())[0]?.labels, ['a=1', 'b=1', 'c=1', 'd=1']);
   await channel.unary(AdminService.removeSite, { leaf: 'berlin', agent: '', checkOnly: false }, DEADLINE_MS);
   assert.deepEqual(await list(), []);
+});
+
+test('A116: a join token or fleet token adds a removed label again only if it was created after the removal', async (t) => {
+  const dataDir = await createTempDir(t);
+  const registry = await startRegistryWithCa(t, 'r1', await embedded(t), { dataDir });
+  const channel = adminChannel(t, registry, dataDir);
+  const list = async () =>
+    (await channel.unary(AdminService.listLabels, { pageSize: 0, pageToken: '' }, DEADLINE_MS)).sites.flatMap(
+      (site) => site.labels,
+    );
+  const labels = ['env=prod'];
+  const fleet = { leaf: 'berlin', shared: true, maxUses: 5, ttlSeconds: 3_600, sources: [], labels };
+  const makeFleetToken = async () => {
+    const request = { ...fleet, requireApproval: false, ephemeralSeconds: 0 };
+    const token = parseJoinToken((await channel.unary(AdminService.addFleetToken, request, DEADLINE_MS)).token);
+    assert.ok(token !== undefined);
+    return token;
+  };
+  let agents = 0;
+  const join = (token: JoinToken) => enrol(t, registry, token, { role: 'agent', name: `a${(agents += 1)}` });
+  for (const make of [() => makeToken(registry, { labels }), makeFleetToken]) {
+    const [first, second] = [await make(), await make()];
+    await join(first);
+    assert.deepEqual(await list(), labels);
+    await channel.unary(AdminService.updateLabels, { leaf: 'berlin', node: '', set: [], remove: ['env'] }, DEADLINE_MS);
+    await join(second);
+    assert.deepEqual(await list(), []);
+  }
+  await join(await makeToken(registry, { labels }));
+  assert.deepEqual(await list(), labels);
 });

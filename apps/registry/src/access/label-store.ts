@@ -3,9 +3,18 @@ import { isName } from '@xylem/base';
 import type { AuditLog } from '@xylem/trust/audit';
 import { NO_LABELS, changeSiteLabels, emptySiteLabels, formatLabels } from '@xylem/trust/labels';
 import type { LabelChange, SiteLabels } from '@xylem/trust/labels';
-import { rejectInvalidLabels } from '../ca/token-labels.ts';
+import { compareUnchanged } from '@xylem/trust/pki';
+import type { TransactionPlan } from '@xylem/trust/pki';
+import { combinePlans, rejectInvalidLabels } from '../ca/token-labels.ts';
 import { runAudited } from '../state/audited-change.ts';
-import { decodeLabelRecord, labelsKey, planLabelWrite } from '../state/label-record.ts';
+import {
+  decodeLabelRecord,
+  decodeLabelRemovals,
+  encodeLabelRemovals,
+  labelRemovalsKey,
+  labelsKey,
+  planLabelWrite,
+} from '../state/label-record.ts';
 import type { RegistryStore } from '../state/registry-store.ts';
 import { RegistryRequestError } from '../state/request-error.ts';
 
@@ -41,8 +50,8 @@ export class LabelStore {
       const subject = node === '' ? leaf : `${node}.${leaf}`;
       const details = { before: describe(before), after: describe(site) };
       const entry = { kind: 'labels.changed', actor, subject, details } as const;
-      if (await runAudited(this.#audit, entry, () => this.#store.commit(planLabelWrite(read, site))))
-        return { site, isChanged: true };
+      const plan = combinePlans(planLabelWrite(read, site), await this.#planRemovals(before, site));
+      if (await runAudited(this.#audit, entry, () => this.#store.commit(plan))) return { site, isChanged: true };
     }
     throw new RegistryRequestError('unavailable', 'the request conflicted with concurrent changes', 'try again');
   }
@@ -50,9 +59,23 @@ export class LabelStore {
   /** Deletes the labels of a leaf cluster and of its nodes, even if their record is invalid. */
   async removeSite(leaf: string, actor: string): Promise<void> {
     const { key, record: text } = await this.#store.read(labelsKey(leaf), (value) => value);
-    if (text === undefined) return;
+    const forget = { type: 'delete', key: labelRemovalsKey(leaf) } as const;
+    if (text === undefined) return void (await this.#store.commit({ compares: [], steps: [forget] }));
     const before = formatLabels(decodeLabelRecord(text)?.labels ?? NO_LABELS).join(',');
     const entry = { kind: 'labels.changed', actor, subject: leaf, details: { before, after: '' } } as const;
-    await runAudited(this.#audit, entry, () => this.#store.commit({ compares: [], steps: [{ type: 'delete', key }] }));
+    await runAudited(this.#audit, entry, () =>
+      this.#store.commit({ compares: [], steps: [{ type: 'delete', key }, forget] }),
+    );
+  }
+
+  /** Records the keys that a leaf cluster loses, so that the tokens and workload rules of today cannot add them again. */
+  async #planRemovals(before: SiteLabels, after: SiteLabels): Promise<TransactionPlan> {
+    const removed = Object.keys(before.labels).filter((key) => !Object.hasOwn(after.labels, key));
+    if (removed.length === 0) return { compares: [], steps: [] };
+    const read = await this.#store.read(labelRemovalsKey(before.leaf), decodeLabelRemovals);
+    const removals = new Map(read.record);
+    for (const key of removed) removals.set(key, Date.now());
+    const value = encodeLabelRemovals(removals);
+    return { compares: [compareUnchanged(read)], steps: [{ type: 'put', key: read.key, value, lease: 0n }] };
   }
 }

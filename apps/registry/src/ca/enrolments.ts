@@ -148,7 +148,7 @@ export class EnrolmentService {
         throw refusal;
       }
       const labels = decision.repeat ? undefined : record?.labels;
-      const labelling = await planTokenLabels(store, record?.leaf ?? '', labels);
+      const labelling = await planTokenLabels(store, record?.leaf ?? '', labels, record?.createdAtMs ?? 0);
       return this.#issue(
         decision,
         joinRequest.request,

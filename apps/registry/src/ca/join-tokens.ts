@@ -102,7 +102,7 @@ export class JoinTokenStore {
       createdBy: actor,
       used: undefined,
       ...restriction,
-      ...(labels && { labels }),
+      ...(labels && { labels, createdAtMs: now() }),
     };
     const fingerprint = hash.slice(0, FINGERPRINT_LENGTH);
     const line = {

@@ -1,8 +1,15 @@
 /** Applies the labels of a join token to the leaf cluster that an agent joins. */
 import { LabelError, changeSiteLabels, emptySiteLabels, getLabel } from '@xylem/trust/labels';
 import type { Labels } from '@xylem/trust/labels';
+import { compareUnchanged } from '@xylem/trust/pki';
 import type { TransactionPlan } from '@xylem/trust/pki';
-import { decodeLabelRecord, labelsKey, planLabelWrite } from '../state/label-record.ts';
+import {
+  decodeLabelRecord,
+  decodeLabelRemovals,
+  labelRemovalsKey,
+  labelsKey,
+  planLabelWrite,
+} from '../state/label-record.ts';
 import type { RegistryStore } from '../state/registry-store.ts';
 import { RegistryRequestError } from '../state/request-error.ts';
 
@@ -21,24 +28,28 @@ export function rejectInvalidLabels<Result>(read: () => Result): Result {
 
 /**
  * Returns the writes that give a leaf cluster a token's labels. Commit them in the transaction of the join, so that no
- * agent ever exists without its labels. A key that the leaf cluster already has keeps its value, so joining again does
- * not undo an administrator's change.
+ * agent ever exists without its labels. A join never undoes an administrator's change: a key that the leaf cluster
+ * already has keeps its value, and a key that was removed after the token was created stays removed.
+ *
+ * @param createdAtMs When the token or workload rule was created, or 0 if that is unknown.
  */
 export async function planTokenLabels(
   store: RegistryStore,
   leaf: string,
   labels: Labels | undefined,
+  createdAtMs: number,
 ): Promise<TransactionPlan> {
   if (labels === undefined) return NO_WRITES;
   const read = await store.read(labelsKey(leaf), decodeLabelRecord);
   const site = read.record ?? emptySiteLabels(leaf);
-  const missing = Object.entries(labels).filter(([key]) => getLabel(site.labels, key) === undefined);
+  const removals = await store.read(labelRemovalsKey(leaf), decodeLabelRemovals);
+  const missing = Object.entries(labels).filter(
+    ([key]) => getLabel(site.labels, key) === undefined && (removals.record?.get(key) ?? -1) < createdAtMs,
+  );
   if (missing.length === 0) return NO_WRITES;
   const change = { node: '', set: Object.fromEntries(missing), remove: [] };
-  return planLabelWrite(
-    read,
-    rejectInvalidLabels(() => changeSiteLabels(site, change)),
-  );
+  const changed = rejectInvalidLabels(() => changeSiteLabels(site, change));
+  return combinePlans(planLabelWrite(read, changed), { compares: [compareUnchanged(removals)], steps: [] });
 }
 
 /** Rejects if a join with these labels would not give them all to the leaf cluster. */

@@ -29,6 +29,7 @@ import {
   decodeFleetToken,
   fleetDeviceKey,
   fleetOwnerKey,
+  fleetTokenCreationKey,
   fleetTokenFingerprint,
   fleetTokenKey,
   formatDeviceIdentity,
@@ -231,11 +232,12 @@ export class FleetJoinService {
         ? owner.record !== undefined || existing !== undefined
         : existing !== undefined && existing.revoked === undefined;
     if (isTaken) throw retryLater('another device took the name first');
+    const { record: createdAtMs = 0 } = await store.read(fleetTokenCreationKey(token.hash), Number);
     const replaced = owner.record === undefined ? [] : [{ type: 'delete' as const, key: fleetDeviceKey(owner.record) }];
     return [
       planFleetWrite(read, { ...device, leaf: name.leaf, agent: name.agent, state: 'joined' as const }),
       planFleetWrite(owner, id),
-      await planTokenLabels(store, name.leaf, parseLabels(token.labels)),
+      await planTokenLabels(store, name.leaf, parseLabels(token.labels), createdAtMs),
     ].reduce(combinePlans, { compares: [], steps: replaced });
   }
 }

@@ -61,6 +61,11 @@ export function fleetTokenKey(hash: string): string {
   return `${FLEET_TOKENS_PREFIX}${hash}`;
 }
 
+/** Returns the key whose value is a token's creation time. Earlier releases refuse a token that has another field. */
+export function fleetTokenCreationKey(hash: string): string {
+  return `${AUTHORITY_PREFIX}fleet/token-creations/${hash}`;
+}
+
 export function fleetDeviceKey(id: string): string {
   return `${FLEET_DEVICES_PREFIX}${id}`;
 }

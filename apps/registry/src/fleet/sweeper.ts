@@ -5,7 +5,7 @@ import { IDENTITIES_PREFIX, compareUnchanged, decodeIdentity, identityKey, planR
 import type { TransactionStep } from '@xylem/trust/pki';
 import { combinePlans } from '../ca/token-labels.ts';
 import { describeKnownAgent } from '../membership/inventory.ts';
-import { labelsKey } from '../state/label-record.ts';
+import { labelRemovalsKey, labelsKey } from '../state/label-record.ts';
 import type { RegistryStore } from '../state/registry-store.ts';
 import {
   FLEET_DEVICES_PREFIX,
@@ -118,7 +118,8 @@ export class FleetSweeper {
     const own = active.find(({ key }) => key === identityKey(name));
     // The mirror may lag, so keep a device whose identity has been written since the mirror's revision.
     if (own !== undefined && own.modRevision > checkedRevision) return;
-    if (own !== undefined && !device.isShared && active.length === 1) keys.push(labelsKey(device.leaf));
+    if (own !== undefined && !device.isShared && active.length === 1)
+      keys.push(labelsKey(device.leaf), labelRemovalsKey(device.leaf));
     const steps = keys.map((key): TransactionStep => ({ type: 'delete', key }));
     const deletion = { compares: [compareUnchanged(read)], steps };
     if (own === undefined) return void (await store.commit(deletion));

@@ -4,7 +4,7 @@ import { formatLabels, parseLabels } from '@xylem/trust/labels';
 import { generateFleetSecret, joinTokenHash } from '@xylem/trust/pki';
 import type { Secret } from '@xylem/trust/pki';
 import type { CaService } from '../ca/ca-service.ts';
-import { checkTokenLabels, rejectInvalidLabels } from '../ca/token-labels.ts';
+import { checkTokenLabels, combinePlans, rejectInvalidLabels } from '../ca/token-labels.ts';
 import { parseSourceRanges } from '../ca/token-sources.ts';
 import { runAudited } from '../state/audited-change.ts';
 import { RegistryRequestError } from '../state/request-error.ts';
@@ -12,6 +12,7 @@ import { isSiteTemplate } from './names.ts';
 import {
   FLEET_TOKENS_PREFIX,
   decodeFleetToken,
+  fleetTokenCreationKey,
   fleetTokenFingerprint,
   fleetTokenKey,
   planFleetWrite,
@@ -69,7 +70,11 @@ export class FleetTokenStore {
     const record = { ...terms, hash, uses: 0, createdBy: actor, sources, labels };
     const details = { ...terms, role: 'agent', sources: sources.join(','), labels: labels.join(',') };
     const entry = { kind: 'token.added', actor, subject: fleetTokenFingerprint(hash), details } as const;
-    const plan = planFleetWrite(await store.read(fleetTokenKey(hash), decodeFleetToken), record);
+    const creation = { key: fleetTokenCreationKey(hash), value: String(Date.now()), ttlMs: options.ttlSeconds * 1_000 };
+    const plan = combinePlans(planFleetWrite(await store.read(fleetTokenKey(hash), decodeFleetToken), record), {
+      compares: [],
+      steps: labels.length === 0 ? [] : [{ type: 'putFor', ...creation }],
+    });
     if (!(await runAudited(this.#audit, entry, () => store.commit(plan))))
       throw new RegistryRequestError('unavailable', 'failed to store the fleet token', 'try again');
     return { text: tokens.formatToken(secret, 'agent'), record };

@@ -253,6 +253,21 @@ it("A80: a workload cannot renew its certificate, take another machine's name, o
   assert.equal((await joinAs('a1', issuer.sign(POD))).facts.identity, 'leaf/berlin/agent/a1');
 });
 
+it('A116: a label that an administrator removed stays removed when an agent renews or joins', async (t) => {
+  const { issuer, pods, call, putRule, joinAs, newDirectory } = await startRegistries(t);
+  const list = async () => (await call(AdminService.listLabels, { pageSize: 0, pageToken: '' })).sites;
+  const directory = newDirectory();
+  await joinAs('a1', issuer.sign(POD), directory);
+  await call(AdminService.updateLabels, { leaf: 'berlin', node: '', set: [], remove: ['env'] });
+  await joinAs('a1', issuer.sign(POD), directory);
+  assert.deepEqual(await list(), []);
+
+  await putRule({ ...pods, labels: ['env=prod', 'ring=canary'] });
+  await call(AdminService.updateLabels, { leaf: 'berlin', node: 'db', set: ['env=test'], remove: [] });
+  await joinAs('a2', issuer.sign(POD));
+  assert.deepEqual((await list())[0]?.labels, ['ring=canary']);
+});
+
 it('an agent waits for a fresh token, and presents a token again instead of renewing', async (t) => {
   const authority = { certificateTtlMs: 4_000, userTtlMs: 3_600_000, absenceMs: 0 };
   const { issuer, addresses, agent, joinAs, newDirectory } = await startRegistries(t, { authority });

@@ -113,7 +113,7 @@ export class WorkloadLoginService {
         authorize: async (key, existing) => {
           const use = await this.#planTokenUse(token, rule, key, input.previousKey);
           checkAgentName(existing, rule, [recordedKey, input.previousKey]);
-          return combinePlans(use, await planTokenLabels(store, rule.leaf, labels));
+          return combinePlans(use, await planTokenLabels(store, rule.leaf, labels, rule.createdAtMs));
         },
       });
     });

@@ -35,3 +35,23 @@ export function planLabelWrite(read: VersionedRecord<unknown>, site: SiteLabels)
     steps: [hasNoLabels(site) ? { type: 'delete', key } : { type: 'put', key, value, lease: 0n }],
   };
 }
+
+/** When an administrator removed each label key from a leaf cluster, in Unix milliseconds. */
+export type LabelRemovals = ReadonlyMap<string, number>;
+
+/** Removals have a record of their own, because earlier releases rewrite and delete the record of the labels. */
+export function labelRemovalsKey(leaf: string): string {
+  return `${AUTHORITY_PREFIX}label-removals/${leaf}`;
+}
+
+export function decodeLabelRemovals(value: string): LabelRemovals | undefined {
+  try {
+    return new Map(z.array(z.tuple([z.string(), z.int()])).parse(JSON.parse(value)));
+  } catch {
+    return undefined;
+  }
+}
+
+export function encodeLabelRemovals(removals: LabelRemovals): string {
+  return JSON.stringify([...removals]);
+}

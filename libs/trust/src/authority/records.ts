@@ -43,7 +43,9 @@ export function decodeToken(text: string): TokenRecord | undefined {
   if (createdBy === undefined || expiresAtMs === undefined || used === 'malformed') return undefined;
   const labels = decodeTokenLabels(restricted?.['labels']);
   if (ranges === undefined || labels === 'malformed') return undefined;
-  const token = { hash, role, leaf, name, createdBy, expiresAtMs, used, ...(labels && { labels }) };
+  const createdAtMs = asInteger(fields?.['createdAtMs']);
+  const optional = { ...(labels && { labels }), ...(createdAtMs !== undefined && { createdAtMs }) };
+  const token = { hash, role, leaf, name, createdBy, expiresAtMs, used, ...optional };
   const matchesRelay = restricted === undefined || restricted['matchesRelay'] === true;
   return ranges.length === 0 ? token : { ...token, sources: { ranges, matchesRelay } };
 }

@@ -19,6 +19,8 @@ export interface TokenRecord {
   readonly sources?: TokenSources;
   /** The trusted labels that the agent's leaf cluster receives when the agent joins. Absent if there are none. */
   readonly labels?: Labels;
+  /** Creation time in Unix milliseconds. Only a token with labels has it, and not one from an earlier release. */
+  readonly createdAtMs?: number;
   /** Set once the token is used. The record lasts until expiry, so that the client can retry after a lost response. */
   readonly used: TokenUse | undefined;
 }
