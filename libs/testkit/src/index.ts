@@ -23,7 +23,7 @@ export type { Pebble, PebbleOptions } from './pebble.ts';
 export { avoidingDefaultServerPorts, freeAddress } from './ports.ts';
 export { readToEnd } from './read-to-end.ts';
 export { putRecords } from './records.ts';
-export { readReleases, releaseCommand } from './releases.ts';
+export { findRelease, readReleases, releaseCommand } from './releases.ts';
 export type { Release } from './releases.ts';
 export { S3Mock } from './s3-mock.ts';
 export { startSeaweedFs } from './seaweedfs.ts';

@@ -9,7 +9,7 @@ export interface Release {
   readonly name: string;
   /** A commit or a tag. */
   readonly ref: string;
-  /** Format of its stored data. Services of format 2 and later work with each other. */
+  /** Format of its stored data. Services of format 2 and later work with each other, but differ in features. */
   readonly format: number;
 }
 
@@ -21,6 +21,13 @@ export const RELEASES_FILE = 'tools/compatibility/releases.json';
 /** Returns every release, oldest first. */
 export function readReleases(root: string = REPOSITORY): readonly Release[] {
   return JSON.parse(readFileSync(join(root, RELEASES_FILE), 'utf8')) as readonly Release[];
+}
+
+/** Returns the release with this name. A test of how a release treats a feature that it predates names that release. */
+export function findRelease(name: string): Release {
+  const release = readReleases().find((each) => each.name === name);
+  if (release === undefined) throw new Error(`${RELEASES_FILE} lists no release named ${name}`);
+  return release;
 }
 
 /** Returns the command that runs a release's `xylem`. The release is built once and then cached. */

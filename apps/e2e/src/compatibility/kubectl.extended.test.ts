@@ -3,7 +3,7 @@ import { text } from 'node:stream/consumers';
 import { test } from 'node:test';
 import { openConnect, xylemCommand } from '@xylem/harness';
 import { EVENT } from '@xylem/service';
-import { readReleases, releaseCommand } from '@xylem/testkit';
+import { findRelease, releaseCommand } from '@xylem/testkit';
 import { JoinedDeployment } from '../support/joined-deployment.ts';
 
 const POLICY = `rules:
@@ -11,24 +11,24 @@ const POLICY = `rules:
   - { name: kubernetes, allow: [tester], leaves: [old], kubernetesGroups: [developers] }
 `;
 
-for (const release of readReleases().filter(({ format }) => format === 2)) {
-  test(`A89: an agent of ${release.name} grants nothing for kubernetesGroups`, { timeout: 400_000 }, async (t) => {
-    const released = await releaseCommand(release);
-    const deployment = await JoinedDeployment.create({ certificateTtlMs: 3_600_000, policy: POLICY });
-    t.after(() => deployment.close());
-    await deployment.startRegistry();
-    const root = (await deployment.startProxy('p1')).addresses.public;
-    await deployment.joinAgent('old', 'a1', root);
-    deployment.program = released;
-    const nodes = [{ name: 'xylem-kubernetes', port: 443, address: deployment.echoAddress }];
-    await deployment.startAgent('old', 'a1', root, { nodes });
-    deployment.program = xylemCommand();
-    const { recorder } = deployment;
-    await recorder.until('the claim', () => recorder.events(EVENT.claimRecorded, 'old/a1')[0], 60_000);
+const release = findRelease('format 2');
 
-    assert.equal(await text((await openConnect(root, 'echo.old:7')).end('hello')), 'hello');
-    const login = ['--root', root, '--identity-dir', deployment.userDir];
-    const refused = await deployment.xylem(['connect', 'xylem-kubernetes.old:443', ...login], 'hello');
-    assert.deepEqual([refused.status, refused.out], [77, ''], refused.err);
-  });
-}
+test(`A89: an agent of ${release.name} grants nothing for kubernetesGroups`, { timeout: 400_000 }, async (t) => {
+  const released = await releaseCommand(release);
+  const deployment = await JoinedDeployment.create({ certificateTtlMs: 3_600_000, policy: POLICY });
+  t.after(() => deployment.close());
+  await deployment.startRegistry();
+  const root = (await deployment.startProxy('p1')).addresses.public;
+  await deployment.joinAgent('old', 'a1', root);
+  deployment.program = released;
+  const nodes = [{ name: 'xylem-kubernetes', port: 443, address: deployment.echoAddress }];
+  await deployment.startAgent('old', 'a1', root, { nodes });
+  deployment.program = xylemCommand();
+  const { recorder } = deployment;
+  await recorder.until('the claim', () => recorder.events(EVENT.claimRecorded, 'old/a1')[0], 60_000);
+
+  assert.equal(await text((await openConnect(root, 'echo.old:7')).end('hello')), 'hello');
+  const login = ['--root', root, '--identity-dir', deployment.userDir];
+  const refused = await deployment.xylem(['connect', 'xylem-kubernetes.old:443', ...login], 'hello');
+  assert.deepEqual([refused.status, refused.out], [77, ''], refused.err);
+});

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { openConnect, xylemCommand } from '@xylem/harness';
 import { EVENT } from '@xylem/service';
-import { readReleases, releaseCommand } from '@xylem/testkit';
+import { findRelease, releaseCommand } from '@xylem/testkit';
 import { JoinedDeployment } from '../support/joined-deployment.ts';
 
 const NODES = ['granted', 'denied', 'recorded', 'sealed', 'guarded', 'other'];
@@ -28,43 +28,43 @@ async function listReachable(root: string, site: string): Promise<readonly strin
   return (await Promise.all(attempts)).flat();
 }
 
-for (const release of readReleases().filter(({ format }) => format === 2)) {
-  test(`A71: no component of ${release.name} ignores a label rule`, { timeout: 400_000 }, async (t) => {
-    const [released, current] = [await releaseCommand(release), xylemCommand()];
-    const deployment = await JoinedDeployment.create({ certificateTtlMs: 3_600_000, policy: 'rules: []' });
-    t.after(() => deployment.close());
-    const registry = await deployment.startRegistry();
-    await deployment.xylem(['policy', 'set', '-', ...deployment.adminFlags], POLICY);
-    const tokens = await Promise.all(
-      ['new', 'old', 'late'].map((site) => deployment.token('--site', site, '--label', 'env=prod')),
-    );
-    const nodes = NODES.map((name) => ({ name, port: 7, address: deployment.echoAddress }));
-    const start = async (name: string, program: typeof current, token: string | undefined): Promise<string> => {
-      deployment.program = program;
-      const root = (await deployment.startProxy(name)).addresses.public;
-      await deployment.joinAgent(name, 'a1', root, token);
-      await deployment.startAgent(name, 'a1', root, { nodes });
-      return root;
-    };
-    const [newProxy, oldProxy] = [await start('new', current, tokens[0]), await start('old', released, tokens[1])];
-    const { recorder } = deployment;
-    for (const agent of ['new/a1', 'old/a1'])
-      await recorder.until('both claims', () => recorder.events(EVENT.claimRecorded, agent)[1], 60_000);
+const release = findRelease('format 2');
 
-    for (const site of ['new', 'old']) {
-      assert.deepEqual(await listReachable(newProxy, site), ['echo', 'granted']);
-      assert.deepEqual(await listReachable(oldProxy, site), ['echo']);
-    }
+test(`A71: no component of ${release.name} ignores a label rule`, { timeout: 400_000 }, async (t) => {
+  const [released, current] = [await releaseCommand(release), xylemCommand()];
+  const deployment = await JoinedDeployment.create({ certificateTtlMs: 3_600_000, policy: 'rules: []' });
+  t.after(() => deployment.close());
+  const registry = await deployment.startRegistry();
+  await deployment.xylem(['policy', 'set', '-', ...deployment.adminFlags], POLICY);
+  const tokens = await Promise.all(
+    ['new', 'old', 'late'].map((site) => deployment.token('--site', site, '--label', 'env=prod')),
+  );
+  const nodes = NODES.map((name) => ({ name, port: 7, address: deployment.echoAddress }));
+  const start = async (name: string, program: typeof current, token: string | undefined): Promise<string> => {
+    deployment.program = program;
+    const root = (await deployment.startProxy(name)).addresses.public;
+    await deployment.joinAgent(name, 'a1', root, token);
+    await deployment.startAgent(name, 'a1', root, { nodes });
+    return root;
+  };
+  const [newProxy, oldProxy] = [await start('new', current, tokens[0]), await start('old', released, tokens[1])];
+  const { recorder } = deployment;
+  for (const agent of ['new/a1', 'old/a1'])
+    await recorder.until('both claims', () => recorder.events(EVENT.claimRecorded, agent)[1], 60_000);
 
-    // An older registry on the same store denies all access, and does not accept a token without applying its labels.
-    await registry.stop(20_000);
-    const since = performance.now();
-    await deployment.startRegistry();
-    for (const proxy of ['new', 'old'])
-      await recorder.until('the policy', () => recorder.events(EVENT.policyChanged, proxy, since)[0], 60_000);
-    for (const root of [newProxy, oldProxy]) assert.deepEqual(await listReachable(root, 'new'), []);
-    await assert.rejects(deployment.joinAgent('late', 'a1', oldProxy, tokens[2]), /unknown, used or expired/);
-    deployment.program = current;
-    await assert.rejects(deployment.token('--site', 'late', '--label', 'env=prod'), /cannot apply --label/);
-  });
-}
+  for (const site of ['new', 'old']) {
+    assert.deepEqual(await listReachable(newProxy, site), ['echo', 'granted']);
+    assert.deepEqual(await listReachable(oldProxy, site), ['echo']);
+  }
+
+  // An older registry on the same store denies all access, and does not accept a token without applying its labels.
+  await registry.stop(20_000);
+  const since = performance.now();
+  await deployment.startRegistry();
+  for (const proxy of ['new', 'old'])
+    await recorder.until('the policy', () => recorder.events(EVENT.policyChanged, proxy, since)[0], 60_000);
+  for (const root of [newProxy, oldProxy]) assert.deepEqual(await listReachable(root, 'new'), []);
+  await assert.rejects(deployment.joinAgent('late', 'a1', oldProxy, tokens[2]), /unknown, used or expired/);
+  deployment.program = current;
+  await assert.rejects(deployment.token('--site', 'late', '--label', 'env=prod'), /cannot apply --label/);
+});

@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { test } from 'node:test';
 import { openConnect, xylemCommand } from '@xylem/harness';
 import { EVENT } from '@xylem/service';
-import { readReleases, releaseCommand } from '@xylem/testkit';
+import { findRelease, releaseCommand } from '@xylem/testkit';
 import { JoinedDeployment } from '../support/joined-deployment.ts';
 
 const SCOPE = "allow: [tester], leaves: ['*']";
@@ -30,46 +30,46 @@ async function listReachable(root: string, site: string): Promise<readonly strin
   return (await Promise.all(attempts)).flat();
 }
 
-for (const release of readReleases().filter(({ format }) => format === 2)) {
-  test(`${release.name} grants nothing from temporary rules`, { timeout: 300_000 }, async (t) => {
-    const [released, current] = [await releaseCommand(release), xylemCommand()];
-    const deployment = await JoinedDeployment.create({ certificateTtlMs: 3_600_000, policy: POLICY });
-    t.after(() => deployment.close());
-    await deployment.startRegistry();
-    const nodes = NODES.map((name) => ({ name, port: 7, address: deployment.echoAddress }));
-    const start = async (name: string, program: typeof current): Promise<string> => {
-      deployment.program = program;
-      const root = (await deployment.startProxy(name)).addresses.public;
-      await deployment.joinAgent(name, 'a1', root);
-      await deployment.startAgent(name, 'a1', root, { nodes });
-      return root;
-    };
-    const [newProxy, oldProxy] = [await start('new', current), await start('old', released)];
-    deployment.program = current;
+const release = findRelease('format 2');
 
-    const password = ['--password-file', join(deployment.directory, 'tester.password')];
-    const run = async (user: string, ...args: string[]): Promise<string> => {
-      const login = ['--identity-dir', join(deployment.directory, user), '--root', newProxy];
-      const { status, out, err } = await deployment.xylem([...args, ...login]);
-      assert.equal(status, 0, err);
-      return out;
-    };
-    const { pin } = JSON.parse((await deployment.administer('users', 'add', 'bob', '--json', ...password)).out);
-    await run('bob', 'login', '--user', 'bob', '--pin', pin, ...password);
-    const approve = async (target: string): Promise<void> => {
-      const requested = await run('tester', 'access', 'request', target, '--for', '1h', '--reason', 'x', '--no-wait');
-      await run('bob', 'access', 'approve', /\b[0-9a-f]{10}\b/.exec(requested)?.[0] ?? '');
-    };
-    await Promise.all(['approved.new', 'approved.old', 'guarded.new', 'guarded.old'].map(approve));
-    const { recorder } = deployment;
-    for (const agent of ['new/a1', 'old/a1'])
-      await recorder.until('both claims', () => recorder.events(EVENT.claimRecorded, agent)[1], 60_000);
+test(`${release.name} grants nothing from temporary rules`, { timeout: 300_000 }, async (t) => {
+  const [released, current] = [await releaseCommand(release), xylemCommand()];
+  const deployment = await JoinedDeployment.create({ certificateTtlMs: 3_600_000, policy: POLICY });
+  t.after(() => deployment.close());
+  await deployment.startRegistry();
+  const nodes = NODES.map((name) => ({ name, port: 7, address: deployment.echoAddress }));
+  const start = async (name: string, program: typeof current): Promise<string> => {
+    deployment.program = program;
+    const root = (await deployment.startProxy(name)).addresses.public;
+    await deployment.joinAgent(name, 'a1', root);
+    await deployment.startAgent(name, 'a1', root, { nodes });
+    return root;
+  };
+  const [newProxy, oldProxy] = [await start('new', current), await start('old', released)];
+  deployment.program = current;
 
-    // The user has not presented a second factor, so the approved request for `guarded` grants no access on any
-    // release.
-    assert.deepEqual(await listReachable(newProxy, 'new'), ['echo', 'visit', 'approved']);
-    assert.deepEqual(await listReachable(newProxy, 'old'), ['echo']);
-    assert.deepEqual(await listReachable(oldProxy, 'new'), ['echo']);
-    assert.deepEqual(await listReachable(oldProxy, 'old'), ['echo']);
-  });
-}
+  const password = ['--password-file', join(deployment.directory, 'tester.password')];
+  const run = async (user: string, ...args: string[]): Promise<string> => {
+    const login = ['--identity-dir', join(deployment.directory, user), '--root', newProxy];
+    const { status, out, err } = await deployment.xylem([...args, ...login]);
+    assert.equal(status, 0, err);
+    return out;
+  };
+  const { pin } = JSON.parse((await deployment.administer('users', 'add', 'bob', '--json', ...password)).out);
+  await run('bob', 'login', '--user', 'bob', '--pin', pin, ...password);
+  const approve = async (target: string): Promise<void> => {
+    const requested = await run('tester', 'access', 'request', target, '--for', '1h', '--reason', 'x', '--no-wait');
+    await run('bob', 'access', 'approve', /\b[0-9a-f]{10}\b/.exec(requested)?.[0] ?? '');
+  };
+  await Promise.all(['approved.new', 'approved.old', 'guarded.new', 'guarded.old'].map(approve));
+  const { recorder } = deployment;
+  for (const agent of ['new/a1', 'old/a1'])
+    await recorder.until('both claims', () => recorder.events(EVENT.claimRecorded, agent)[1], 60_000);
+
+  // The user has not presented a second factor, so the approved request for `guarded` grants no access on any
+  // release.
+  assert.deepEqual(await listReachable(newProxy, 'new'), ['echo', 'visit', 'approved']);
+  assert.deepEqual(await listReachable(newProxy, 'old'), ['echo']);
+  assert.deepEqual(await listReachable(oldProxy, 'new'), ['echo']);
+  assert.deepEqual(await listReachable(oldProxy, 'old'), ['echo']);
+});

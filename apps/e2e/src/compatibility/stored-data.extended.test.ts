@@ -1,0 +1,4 @@
+import { readReleases } from '@xylem/testkit';
+import { isFirstOfFormat, testStoredData } from './stored-data.ts';
+
+for (const release of readReleases()) if (!isFirstOfFormat(release)) testStoredData(release, 'etcd');

@@ -1,0 +1,141 @@
+/** A release creates a deployment, and this checkout opens it: store, identities, configuration and audit files. */
+import assert from 'node:assert/strict';
+import { readFileSync } from 'node:fs';
+import { test } from 'node:test';
+import { readReleases, releaseCommand, startEtcd } from '@xylem/testkit';
+import type { Release } from '@xylem/testkit';
+import { xylemCommand } from '@xylem/harness';
+import { jsonFields } from './json-fields.ts';
+import { CompatibilityDeployment } from './site.ts';
+
+const DENIED = 77;
+/** Also protects the fields that were added since the last release. */
+const SNAPSHOT_FIELDS = readFileSync(
+  new URL('../../../../tools/compatibility/json-fields.txt', import.meta.url),
+  'utf8',
+)
+  .trim()
+  .split('\n');
+
+function policy(format: number, port: string): string {
+  return `admins: [alice]
+rules:
+  - name: staff
+    allow: [group:dba]
+    leaves: [berlin]
+    nodes: ['*']${format === 1 ? '' : `\n    publish: [${port}]`}
+  - name: never-the-vault
+    deny: [everyone${format === 1 ? ', anonymous' : ''}]
+    leaves: ['*']
+    nodes: [vault]
+`;
+}
+
+/** Creates users, agents, a revocation, two policy versions and an unused token with the released version. */
+async function populate(site: CompatibilityDeployment, isEmbedded: boolean): Promise<{ pin: string; token: string }> {
+  const { format, addresses } = site;
+  // Format 1's embedded store always listened; this keeps it off the default port.
+  await site.start('registry', format === 1 && isEmbedded ? ['--store-listen', addresses.store] : []);
+  site.write('p1.token', await site.administer('tokens', 'add', '--role', 'proxy'));
+  await site.start('root-proxy');
+  for (const agent of ['a1', 'stolen']) {
+    await site.xylem(site.joinAgent(agent), await site.administer('tokens', 'add', '--leaf', 'berlin'));
+  }
+  await site.administer('identities', 'revoke', 'leaf/berlin/agent/stolen', '--reason', 'laptop lost');
+  const port = addresses.frontDoor.split(':')[1] ?? '';
+  await site.administer('policy', 'set', site.write('policy-1.yaml', 'admins: [alice]\nrules: []\n'));
+  await site.administer('policy', 'set', site.write('policy-2.yaml', policy(format, port)));
+  const password = ['--password-file', site.path('password')];
+  const added = await site.administer('users', 'add', 'alice', '--group', 'dba', ...password);
+  const pin = /sha256:[0-9a-f]{64}/.exec(added)?.[0] ?? assert.fail(added);
+  await site.administer('users', 'add', 'carol', '--group', 'Domain Admins', ...password);
+  await site.administer('users', 'disable', 'carol');
+  const source = format === 1 ? ['--source', '127.0.0.0/8'] : [];
+  const token = await site.administer('tokens', 'add', '--leaf', 'tokyo', '--ttl', '24h', ...source);
+  await site.start('leaf-agent');
+  await site.xylem(site.login('alice', pin));
+  if (format > 1) await site.xylem(['publish', 'web.berlin:80']);
+  return { pin, token };
+}
+
+/** What an administrator sees, as far as an upgrade must not change it. */
+async function visibleState(site: CompatibilityDeployment): Promise<object> {
+  const json = async (...args: readonly string[]) =>
+    JSON.parse(await site.administer(...args, '--json')) as Record<string, readonly Record<string, unknown>[]>;
+  const pick = (rows: readonly Record<string, unknown>[] | undefined, ...keys: readonly string[]) =>
+    (rows ?? assert.fail('the output has no such list')).map((row) => keys.map((key) => row[key]));
+  const { identities = [] } = await json('identities', 'ls');
+  return {
+    users: pick((await json('users', 'ls'))['users'], 'name', 'groups', 'hasPassword', 'disabled'),
+    agents: pick(
+      identities.filter(({ identity }) => String(identity).startsWith('leaf/')),
+      'identity',
+      'state',
+    ),
+    tokens: pick((await json('tokens', 'ls'))['tokens'], 'fingerprint', 'leaf', 'expiresAt'),
+    policies: (await json('policy', 'history'))['versions'],
+    roots: pick((await json('ca', 'status'))['roots'], 'fingerprint', 'state'),
+  };
+}
+
+/** Whether the release introduced its format. `npm test` opens the etcd store of only these, to save time. */
+export function isFirstOfFormat({ name, format }: Release): boolean {
+  return readReleases().find((release) => release.format === format)?.name === name;
+}
+
+/** Declares the test for one release and one kind of store. */
+export function testStoredData(release: Release, store: 'the embedded store' | 'etcd'): void {
+  test(`a deployment of ${release.name} on ${store} runs unchanged`, { timeout: 420_000 }, async (t) => {
+    const etcd = store === 'etcd' ? await startEtcd() : undefined;
+    const site = await CompatibilityDeployment.create(await releaseCommand(release), release.format, etcd?.endpoint);
+    t.after(async () => {
+      await site.close();
+      await etcd?.dispose();
+    });
+    const { pin, token } = await populate(site, etcd === undefined);
+    // JSON output does not depend on the store, so one of the two runs compares it.
+    const releasedFields = etcd === undefined ? await jsonFields(site, release.format) : [];
+    const before = await visibleState(site);
+    await site.stop();
+    const auditBefore = readFileSync(site.path('registry.audit'), 'utf8');
+
+    site.program = xylemCommand();
+    const isOpenEtcd = release.format === 1 && etcd !== undefined;
+    await site.start('registry', isOpenEtcd ? ['--store-any-etcd-client-becomes-administrator'] : []);
+    await site.start('root-proxy');
+    await site.start('leaf-agent');
+    assert.deepEqual(await visibleState(site), before);
+
+    if (release.format === 1) {
+      // Certificates of format 1 logins are not accepted, so users log in once more, with the same password and pin.
+      assert.match((await site.tryXylem(['connect', 'web.berlin:80'])).err, /run: xylem login/);
+      await site.xylem(site.login('alice', pin));
+    }
+    assert.equal(await site.xylem(['connect', 'web.berlin:80'], 'with the old login'), 'with the old login');
+    assert.equal((await site.tryXylem(['connect', 'vault.berlin:80'])).status, DENIED);
+    assert.equal((await site.tryXylem(site.login('carol', pin))).status, DENIED);
+    await site.xylem(site.login('alice', pin));
+    assert.equal(await site.xylem(['connect', 'web.berlin:80'], 'with a new login'), 'with a new login');
+
+    const flags = ['--agent', 'stolen', '--identity-dir', site.path('stolen'), '--ops-listen', '127.0.0.1:0'];
+    const since = performance.now();
+    const stolen = site.spawn('leaf-agent', flags);
+    const refusal = () => site.recorder.lines.find((line) => line.at > since && /revoked/.test(JSON.stringify(line)));
+    await site.recorder.until('the refusal of the revoked agent', refusal, 60_000);
+    assert.doesNotMatch(await site.xylem(['status']), /stolen.*(claimed|standby)/);
+    await stolen.stop(10_000);
+
+    if (etcd === undefined) {
+      const fields = new Set(await jsonFields(site, release.format));
+      assert.deepEqual(
+        [...releasedFields, ...(release.format === 1 ? [] : SNAPSHOT_FIELDS)].filter((field) => !fields.has(field)),
+        [],
+        'JSON fields were lost',
+      );
+    }
+    await site.xylem(site.joinAgent('t1'), token);
+    await site.stop();
+    assert.ok(readFileSync(site.path('registry.audit'), 'utf8').startsWith(auditBefore));
+    await site.xylem(['audit', 'verify', site.path('registry.audit')]);
+  });
+}
