@@ -1,11 +1,12 @@
 import assert from 'node:assert/strict';
+import { once } from 'node:events';
 import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { Socket } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import type { TestContext } from 'node:test';
-import { ConnectError } from './connect-error.ts';
+import { ConnectError, SERVER_CLOSED } from './connect-error.ts';
 import { TransportSelector, WebSocketConnectError } from './transport-selector.ts';
 import type { Transport } from './transport-selector.ts';
 
@@ -100,6 +101,31 @@ test('an agent tolerates one timeout of a root proxy that it has reached directl
   await transportsTried(selector, 'works', 'works');
   assert.equal(await transportsTried(selector, late, 'works'), 'direct');
   assert.equal(await transportsTried(selector, late, 'works'), 'direct websocket');
+});
+
+test('an attempt that lost the race to a healthy root proxy does not use up that tolerance', async () => {
+  const selector = new TransportSelector({ mode: 'auto', toleratesOverload: true });
+  const late = new ConnectError('deadline', ROOT, 'no answer');
+  await transportsTried(selector, 'works', 'works');
+  const frozen = Promise.withResolvers<Socket>();
+  const loser = selector.open(ROOT, () => frozen.promise);
+  await transportsTried(selector, 'works', 'works');
+  frozen.reject(late);
+  await assert.rejects(loser, late);
+  assert.equal(await transportsTried(selector, late, 'works'), 'direct');
+});
+
+test('a root proxy that is down behind a working load balancer does not move other dials to the WebSocket', async () => {
+  const selector = new TransportSelector({ mode: 'auto' });
+  const closed = new ConnectError('tls', ROOT, SERVER_CLOSED);
+  const tunnel = await dial(selector, 'works', 'works').opened;
+  for (let count = 0; count < 3; count += 1)
+    assert.equal(await transportsTried(selector, closed, 'works'), 'direct websocket');
+  assert.equal(selector.choice(ROOT).transport, 'direct');
+
+  await once(tunnel.destroy(), 'close');
+  await transportsTried(selector, closed, 'works');
+  assert.equal(selector.choice(ROOT).transport, 'websocket', 'nothing shows any more that direct TLS works');
 });
 
 test('reports both causes if the WebSocket was blocked, and otherwise the direct failure', async () => {

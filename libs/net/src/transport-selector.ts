@@ -1,6 +1,6 @@
 /** Chooses between the two transports to a root proxy: TLS directly on TCP, or the same TLS inside a WebSocket. */
 import type { Socket } from 'node:net';
-import { ConnectError } from './connect-error.ts';
+import { ConnectError, SERVER_CLOSED } from './connect-error.ts';
 import { formatHostPort, readHostPort } from './host-port.ts';
 import { raceConnections } from './race-connections.ts';
 import { TransportMemory } from './transport-memory.ts';
@@ -49,8 +49,11 @@ export class TransportSelector {
   readonly mode: TransportMode;
   readonly #options: TransportSelectorOptions;
   readonly #memory: TransportMemory;
-  /** The addresses whose latest dial succeeded directly. */
-  readonly #healthy = new Set<string>();
+  /** The addresses whose latest dial succeeded directly, each with the number of that dial. */
+  readonly #healthy = new Map<string, number>();
+  /** Number of open direct connections to each address. */
+  readonly #openDirect = new Map<string, number>();
+  #directDials = 0;
   #latestAddress = '';
 
   constructor(options: TransportSelectorOptions) {
@@ -82,7 +85,8 @@ export class TransportSelector {
     const fallback = this.#memory.get(address);
     const isRetry = fallback !== undefined && !isSingleUse && this.#memory.takeRetry(address);
     const prefersDirect = fallback === undefined || isRetry;
-    const isPatient = this.#options.toleratesOverload === true && this.#healthy.has(address);
+    const latestSuccess = this.#healthy.get(address);
+    const isPatient = this.#options.toleratesOverload === true && latestSuccess !== undefined;
     const progress: DialProgress = {};
     const winners = new Map<Opened, Transport>();
     const attempt = async (transport: Transport): Promise<Opened> => {
@@ -100,17 +104,36 @@ export class TransportSelector {
     const order: readonly Transport[] = prefersDirect ? ['direct', 'websocket'] : ['websocket', 'direct'];
     const silentMs = isRetry ? 0 : isPatient ? Infinity : FALLBACK_MS;
     const opened = await raceConnections(order, silentMs, attempt).catch((error: unknown) => {
-      if (isOverload(progress.direct)) this.#healthy.delete(address);
+      // An attempt that lost the race against another one to the same address says nothing about that address.
+      if (isOverload(progress.direct) && this.#healthy.get(address) === latestSuccess) this.#healthy.delete(address);
       throw selectFailure(progress, fallback === undefined) ?? error;
     });
     this.#latestAddress = address;
-    if (winners.get(opened) === 'direct') this.#useDirect(address);
-    else this.#useWebSocket(address, progress.direct);
+    if (winners.get(opened) === 'direct') this.#useDirect(address, opened);
+    else if (!this.#lacksOnlyBackend(address, progress.direct)) this.#useWebSocket(address, progress.direct);
     return opened;
   }
 
-  #useDirect(address: string): void {
-    this.#healthy.add(address);
+  /**
+   * Reports whether a direct dial failed only because one root proxy is down. A load balancer that routes by server name
+   * then closes the connection, whereas a WebSocket reaches another root proxy, which relays it. Remembering that
+   * fallback would send the connections to all other root proxies through relays as well.
+   */
+  #lacksOnlyBackend(address: string, failure: unknown): boolean {
+    return this.#openDirect.has(address) && failure instanceof ConnectError && failure.detail === SERVER_CLOSED;
+  }
+
+  #countDirect(address: string, change: 1 | -1): void {
+    const count = (this.#openDirect.get(address) ?? 0) + change;
+    if (count === 0) this.#openDirect.delete(address);
+    else this.#openDirect.set(address, count);
+  }
+
+  #useDirect(address: string, socket: Socket): void {
+    this.#directDials += 1;
+    this.#healthy.set(address, this.#directDials);
+    this.#countDirect(address, 1);
+    socket.once('close', () => this.#countDirect(address, -1));
     if (this.#memory.forget(address)) this.#options.onChange?.(address, DIRECT_WORKS);
   }
 
