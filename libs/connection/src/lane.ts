@@ -44,6 +44,9 @@ const CLOSE_TIMEOUT_MS = 1_000;
 
 export type LaneMessage = NonNullable<carry.Frame['kind']>;
 
+/** Whether a lane is in a pool, has sent an `open` message that is still unanswered, or is used in any other way. */
+export type LaneUse = 'idle' | 'requesting' | 'active';
+
 /** A transport on which a client requests a connection: a lane or a gRPC stream. */
 export interface DialTransport extends Endpoint {
   readonly isOpen: boolean;
@@ -72,6 +75,8 @@ export class PeerTimeoutError extends Error {}
 
 export class Lane implements DialTransport {
   onClosed: (() => void) | undefined;
+  /** Called after each `open` message that this end sends. */
+  onRequest: (() => void) | undefined;
   /** Resolves with the reason when the lane closes. */
   readonly closed: Promise<string>;
   /** Payload bytes of all connections that the lane has carried. */
@@ -116,6 +121,7 @@ export class Lane implements DialTransport {
   #isInitiator = false;
   /** Timer that sends the delayed final acknowledgement if no new connection starts in time. */
   #finalAckTimer: NodeJS.Timeout | undefined;
+  #use: LaneUse = 'active';
   #isClosed = false;
   #hasSent = false;
   #hasReceived = false;
@@ -152,6 +158,10 @@ export class Lane implements DialTransport {
     return !this.#isClosed;
   }
 
+  get use(): LaneUse {
+    return this.#use;
+  }
+
   /** Resolves when the connection ends cleanly and frees the lane, or when the lane closes. Call it before `start`. */
   done(): Promise<void> {
     return this.#isClosed ? Promise.resolve() : (this.#done ??= Promise.withResolvers()).promise;
@@ -180,6 +190,7 @@ export class Lane implements DialTransport {
 
   /** Resumes reading when no connection follows the last message, so that heartbeats and a close are noticed. */
   idle(): void {
+    this.#use = 'idle';
     if (this.#held && this.#message === undefined) this.#readNext();
   }
 
@@ -214,6 +225,9 @@ export class Lane implements DialTransport {
     this.#isInitiator ||= message.$case === 'open';
     this.#stream.write(Buffer.concat([encodeHeader(MESSAGE, body.length), body]));
     this.#flushFinalAck();
+    if (message.$case !== 'open') return;
+    this.#use = 'requesting';
+    this.onRequest?.();
   }
 
   /** Starts delivering a connection's payload to `listener`. */
@@ -405,6 +419,7 @@ export class Lane implements DialTransport {
     }
     if (this.#listener !== undefined) return this.#receiveInConnection(message);
     this.#held = true;
+    if (this.#use === 'requesting') this.#use = 'active';
     if (this.#awaiting === undefined) this.#message = message;
     else this.#awaiting(message);
   }

@@ -36,18 +36,29 @@ const BACKOFF = { firstMs: 100, greatestMs: 5_000 } as const;
  */
 const CHECK = { intervalMs: 2_500, deadlineMs: 3_000, failures: 2 } as const;
 
+/**
+ * A dial that is unanswered after `afterMs` prompts an extra health check. If that fails too, dials avoid the peer,
+ * while open connections wait for the verdict of the regular checks.
+ */
+const STALL = { afterMs: 500, deadlineMs: 1_000 } as const;
+
+/** A lane, or the socket of a sealed lane, on which this root proxy sends no requests. */
+type CarriedLane = Pick<Lane, 'closed' | 'fail'> & Partial<Pick<Lane, 'use' | 'onRequest'>>;
+
 /** Maintains the connection and the lanes to one other root proxy while it is a member. */
 export class Peer {
   readonly at: PeerAddress;
   readonly #deps: PeerDeps;
   readonly #idle = new IdleLanePool();
   /** Open lanes that end at the peer or are relayed by it. */
-  readonly #lanes = new Set<Pick<Lane, 'closed' | 'fail'>>();
+  readonly #lanes = new Set<CarriedLane>();
   #channel: GrpcChannel | undefined;
   #check: NodeJS.Timeout | undefined;
   /** The connection attempt in progress, which new dials wait for. Never rejects. */
   #attempt: Promise<void> = Promise.resolve();
   #retry: NodeJS.Timeout | undefined;
+  /** Set from a request on a lane until the stall check that follows it has finished. */
+  #stallCheck: NodeJS.Timeout | undefined;
   #failures = 0;
   #closed = false;
 
@@ -78,8 +89,9 @@ export class Peer {
   }
 
   /** Tracks a lane so that it fails if the peer stops responding. A frozen process does not close its sockets. */
-  carries(lane: Pick<Lane, 'closed' | 'fail'>): void {
+  carries(lane: CarriedLane): void {
     this.#lanes.add(lane);
+    lane.onRequest = () => this.#watchRequests();
     void lane.closed.then(() => this.#lanes.delete(lane));
   }
 
@@ -128,6 +140,7 @@ export class Peer {
     const channel = this.#channel;
     this.#stop();
     clearTimeout(this.#check);
+    clearTimeout(this.#stallCheck);
     this.#lose('this root proxy is shutting down');
     channel?.close();
   }
@@ -193,14 +206,27 @@ export class Peer {
   }
 
   async #probe(channel: GrpcChannel, failuresBefore: number): Promise<void> {
-    const alive = await channel.unary(health.HealthService.check, { service: '' }, CHECK.deadlineMs).then(
-      () => true,
-      () => false,
-    );
+    const alive = await responds(channel, CHECK.deadlineMs);
     if (this.#channel !== channel) return;
     const failures = alive ? 0 : failuresBefore + 1;
     if (failures >= CHECK.failures) this.cut('it stopped responding');
     else this.#checkLater(channel, failures);
+  }
+
+  #watchRequests(): void {
+    this.#stallCheck ??= setTimeout(() => void this.#checkStall(), STALL.afterMs).unref();
+  }
+
+  /** Fails the unanswered dials and the idle lanes of a peer that does not respond. No payload is on those lanes. */
+  async #checkStall(): Promise<void> {
+    const isWaiting = (): boolean => [...this.#lanes].some(({ use }) => use === 'requesting');
+    const channel = this.#channel;
+    if (channel !== undefined && isWaiting() && !(await responds(channel, STALL.deadlineMs))) {
+      const unused = [...this.#lanes].filter(({ use }) => use === 'requesting' || use === 'idle');
+      for (const lane of unused) lane.fail('tunnel-lost', `root proxy ${this.at.proxy} does not respond`);
+    }
+    this.#stallCheck = undefined;
+    if (isWaiting()) this.#watchRequests();
   }
 
   #failed(detail: string): void {
@@ -210,4 +236,11 @@ export class Peer {
     this.#failures += 1;
     this.#retry = setTimeout(() => this.#connect(), Math.random() * ceilingMs);
   }
+}
+
+function responds(channel: GrpcChannel, deadlineMs: number): Promise<boolean> {
+  return channel.unary(health.HealthService.check, { service: '' }, deadlineMs).then(
+    () => true,
+    () => false,
+  );
 }

@@ -2,11 +2,12 @@ import assert from 'node:assert/strict';
 import { connect, createServer } from 'node:net';
 import type { Socket } from 'node:net';
 import { afterEach, beforeEach, test } from 'node:test';
+import type { TestContext } from 'node:test';
 import { bindServer } from '@xylem/net';
 import type { Lane } from '@xylem/connection';
-import { handleUnary } from '@xylem/grpc';
+import { GrpcChannel, handleUnary } from '@xylem/grpc';
 import { LaneServer } from '@xylem/testkit';
-import { MAX_ANSWER_BYTES } from '@xylem/wire';
+import { carry, MAX_ANSWER_BYTES } from '@xylem/wire';
 import { access } from '@xylem/wire/access';
 import { PeerService } from '@xylem/wire/peer';
 import { Credentials, DOMAIN } from '../testing/credentials.ts';
@@ -19,12 +20,15 @@ let credentials: Credentials;
 let server: LaneServer;
 let port: number;
 let peers: PeerPool;
+/** Whether the peer leaves messages on lanes unanswered. */
+let isSilent: boolean;
 const told: string[] = [];
 
 beforeEach(async () => {
   credentials = await Credentials.create();
   await startServer(0);
   told.length = 0;
+  isSilent = false;
   peers = new PeerPool({
     self: 'p1',
     domain: DOMAIN,
@@ -45,7 +49,7 @@ afterEach(async () => {
 async function startServer(at: number): Promise<void> {
   const echo = async (lane: Lane): Promise<void> => {
     for (let message = await lane.next(WAIT_MS); message !== undefined; message = await lane.next(WAIT_MS))
-      lane.send(message);
+      if (!isSilent) lane.send(message);
   };
   const describe = handleUnary(PeerService.describe, () =>
     Promise.resolve({ status: access.ProxyStatus.fromPartial({ answered: true, detail: 'x'.repeat(2 ** 20) }) }),
@@ -87,7 +91,8 @@ test('open lanes survive when their peer leaves the membership, but no new ones 
   lane.close();
 });
 
-test('the lanes of a frozen peer fail, even after it has left the membership', async (t) => {
+/** Makes p2 a member behind a TCP relay, and returns a function that stops all traffic on the open connections. */
+async function addFreezablePeer(t: TestContext): Promise<() => void> {
   const sockets: Socket[] = [];
   const line = createServer((socket) => {
     const onward = connect(port, '127.0.0.1');
@@ -100,11 +105,43 @@ test('the lanes of a frozen peer fail, even after it has left the membership', a
   peers.replace([
     { proxy: 'p2', address: `127.0.0.1:${await bindServer(line, '127.0.0.1:0', 'line', () => undefined)}` },
   ]);
-  const lane = await peers.get('p2')?.takeLane(WAIT_MS);
-  assert.ok(lane !== undefined);
-  for (const socket of sockets) socket.unpipe().pause();
+  return () => sockets.forEach((socket) => socket.unpipe().pause());
+}
+
+async function takeLane(): Promise<Lane> {
+  return (await peers.takeLane('p2', WAIT_MS)) ?? assert.fail('no lane was opened');
+}
+
+const OPEN = { $case: 'open', value: carry.Open.fromPartial({}) } as const;
+
+test('the lanes of a frozen peer fail, even after it has left the membership', async (t) => {
+  const freeze = await addFreezablePeer(t);
+  const lane = await takeLane();
+  freeze();
   peers.replace([]);
   assert.equal(await lane.closed, 'closed locally');
+});
+
+test('a dial gives up on a frozen peer, and its idle lanes are dropped, before open connections are', async (t) => {
+  const freeze = await addFreezablePeer(t);
+  const [busy, idle, dialling] = [await takeLane(), await takeLane(), await takeLane()];
+  busy.send(OPEN);
+  assert.equal((await busy.next(WAIT_MS))?.$case, 'open');
+  peers.releaseLane('p2', idle);
+  freeze();
+  dialling.send(OPEN);
+  await dialling.closed;
+  assert.deepEqual({ busy: busy.isOpen, idle: idle.isOpen, told }, { busy: true, idle: false, told: ['connected p2'] });
+});
+
+test('a dial to a slow node keeps waiting while the peer responds', async (t) => {
+  const checks = t.mock.method(GrpcChannel.prototype, 'unary').mock;
+  peers.replace([{ proxy: 'p2', address: `127.0.0.1:${port}` }]);
+  const lane = await takeLane();
+  isSilent = true;
+  lane.send(OPEN);
+  await eventually('three health checks', () => checks.callCount() >= 3);
+  assert.deepEqual([lane.isOpen, lane.use], [true, 'requesting']);
 });
 
 test('a lane that is returned to the pool serves the next dial', async () => {
