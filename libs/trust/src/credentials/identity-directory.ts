@@ -73,6 +73,8 @@ export interface EnrolmentAddress extends Readonly<z.output<typeof address>> {
   readonly via?: HttpProxy | undefined;
   /** Chooses between direct TLS and a WebSocket. Defaults to the CLI's selector, if there is one. Never persisted. */
   readonly transport?: TransportSelector | undefined;
+  /** Replaces the timeout for DNS, TCP and TLS. Never persisted. */
+  readonly timeoutMs?: number;
 }
 
 /** Non-secret metadata about an identity, stored in identity.json. */

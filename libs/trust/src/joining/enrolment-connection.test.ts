@@ -1,12 +1,16 @@
 // This import must come first: @peculiar/x509 needs its side effect in order to load.
 import 'reflect-metadata';
 import assert from 'node:assert/strict';
+import { once } from 'node:events';
+import { createServer as createTcpServer } from 'node:net';
+import type { AddressInfo } from 'node:net';
 import { createServer } from 'node:tls';
 import { after, before, describe, it } from 'node:test';
 import { ExtendedKeyUsage } from '@peculiar/x509';
 import type { JsonGeneralName } from '@peculiar/x509';
 import type { CaSigner } from '../certificates/x509.ts';
 import { connectVerified } from './enrolment-connection.ts';
+import { tryEachAddress } from './enrolment.ts';
 import { EnrolmentError } from './enrolment-error.ts';
 import type { EnrolmentAddress } from '../credentials/identity-directory.ts';
 import { fetchUnverifiedRoot } from '../users/login.ts';
@@ -56,6 +60,21 @@ describe('the server at an enrolment address', { timeout: 30_000 }, () => {
     const address = await shows({});
     (await connectVerified(address, DOMAIN, trust)).destroy();
     assert.equal(await fetchUnverifiedRoot([address], DOMAIN), trust);
+  });
+
+  it('is passed over while it is frozen, and gets the full timeout once the others have failed', async () => {
+    const silent = createTcpServer((socket) => socket.on('error', () => undefined).resume());
+    await once(silent.listen(0, '127.0.0.1'), 'listening');
+    closers.push(() => silent.close());
+    const frozen = { host: '127.0.0.1', port: (silent.address() as AddressInfo).port };
+    const [healthy, rejected] = [await shows({}), await shows({ ca: true })];
+    const tried: string[] = [];
+    await tryEachAddress([frozen, rejected], async (address) => {
+      tried.push(`${address.port === frozen.port ? 'frozen' : 'other'} ${address.timeoutMs ?? 'full'}`);
+      // The frozen server has recovered by its second turn.
+      (await connectVerified(tried.length > 2 ? healthy : address, DOMAIN, trust)).destroy();
+    });
+    assert.deepEqual(tried, ['frozen 1000', 'other full', 'frozen full']);
   });
 
   for (const [who, wish, text] of REFUSED) {

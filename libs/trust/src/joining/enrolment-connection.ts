@@ -7,7 +7,7 @@ import { describeIdentity } from '../certificates/identity.ts';
 import { computeRootPin } from './join-token.ts';
 import { readVerifiedCertificate } from '../certificates/verified-certificate.ts';
 
-/** Combined timeout for DNS, TCP and TLS, after which the next address is tried. */
+/** Combined timeout for DNS, TCP and TLS. */
 const TIMEOUT_MS = 10_000;
 
 /** Error text for a pin mismatch, by the source of the pin. */
@@ -97,8 +97,8 @@ async function connect(
     servername: `enrol.${domain}`,
     ...options,
   } as const;
-  const { via: proxy, transport = clientTransport() } = target;
-  const route = { address: formatHostPort(target), proxy, transport, timeoutMs: TIMEOUT_MS };
+  const { via: proxy, transport = clientTransport(), timeoutMs = TIMEOUT_MS } = target;
+  const route = { address: formatHostPort(target), proxy, transport, timeoutMs };
   try {
     return await openTls(route, (socket) => startTls({ ...tls, socket }), verify);
   } catch (error) {

@@ -26,6 +26,9 @@ import { verifyCertificate } from '../certificates/verified-certificate.ts';
 /** HTTP path for certificate renewal. */
 export const RENEW_PATH = '/v1/renew';
 
+/** Time for which an address may be silent before the other addresses are tried. */
+const SILENT_MS = 1_000;
+
 /** The identity requested in a join. An agent's leaf cluster defaults to that of the token. */
 export type JoinIdentity =
   | { readonly role: 'agent'; readonly leaf?: string; readonly name: string }
@@ -140,17 +143,22 @@ export function sendSignedRequest<Answer>(
   });
 }
 
-/** Tries each address in order until one succeeds or fails permanently. */
+/**
+ * Tries each address in order until one succeeds or fails permanently. An address whose handshake is slow, such as that
+ * of a frozen root proxy, gets its full timeout only after the others have failed.
+ */
 export async function tryEachAddress<T>(
   addresses: readonly EnrolmentAddress[],
   attempt: (address: EnrolmentAddress) => Promise<T>,
 ): Promise<T> {
   let failure: unknown = new EnrolmentError('no enrolment address is configured', { stage: 'resolve' });
-  for (const address of addresses) {
+  const queue = addresses.map((address, index) => ({ address, isPatient: index === addresses.length - 1 }));
+  for (const { address, isPatient } of queue) {
     try {
-      return await attempt(address);
+      return await attempt(isPatient ? address : { ...address, timeoutMs: SILENT_MS });
     } catch (error) {
       if (!(error instanceof EnrolmentError) || error.final) throw error;
+      if (!isPatient && error.stage === 'deadline') queue.push({ address, isPatient: true });
       failure = error;
     }
   }
