@@ -143,7 +143,8 @@ export class FactorStore {
         throw new RegistryRequestError('absent', `user ${name} not found`, 'see: xylem users ls');
       return {
         record: { ...record, passkeys: [], published: [] },
-        steps: [{ type: 'delete', key: factorKey(name) }, users.revocation(name, 'the second factors were reset')],
+        steps: [{ type: 'delete', key: factorKey(name) }],
+        revocation: { reason: 'the second factors were reset' },
         entry: { kind: 'user.mfa-reset', actor, subject: `user/${name}` },
       };
     });

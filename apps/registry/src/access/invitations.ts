@@ -109,11 +109,12 @@ export class InvitationService {
         changedBy: actor,
         changedAtMs: now(),
       };
-      const steps = [
-        users.revocation(name, 'the credentials were reset'),
-        { type: 'delete', key: factorKey(name) } as const,
-      ];
-      return { record: changed, steps, entry: { kind: 'user.reset', actor, subject: `user/${name}` } };
+      return {
+        record: changed,
+        steps: [{ type: 'delete', key: factorKey(name) }],
+        revocation: { reason: 'the credentials were reset' },
+        entry: { kind: 'user.reset', actor, subject: `user/${name}` },
+      };
     });
     return { token, expiresAtMs: invitation.expiresAtMs, record };
   }

@@ -21,12 +21,14 @@ import { PublicationService } from './publications.ts';
 import { AccessWebhook } from './request-webhook.ts';
 import { AccessRequestService } from './requests.ts';
 import { ServiceAccountStore } from './service-accounts.ts';
+import { UserDirectory } from './user-directory.ts';
 import { UserStore } from './users.ts';
 import { WorkloadRuleStore } from './workload-rules.ts';
 
 /** The services that manage users, the policy and publications. */
 export interface AccessServices {
   readonly users: UserStore;
+  readonly directory: UserDirectory;
   readonly passwords: PasswordHasher;
   readonly invitations: InvitationService;
   readonly ownCredentials: OwnCredentials;
@@ -81,6 +83,7 @@ export function openAccess({
   };
   const { userTtlMs } = settings.authority;
   const users = new UserStore({ store: records, passwords, audit, now, userTtlMs, onExternalUser });
+  const directory = new UserDirectory(records, (detail) => telemetry.log.warn(EVENT.authorityFailed, { detail }));
   const onFailure = (failure: Record<string, string>): void => telemetry.log.warn(EVENT.accessWebhookFailed, failure);
   const webhook =
     settings.accessRequests?.webhook && new AccessWebhook({ ...settings.accessRequests.webhook, onFailure });
@@ -94,6 +97,7 @@ export function openAccess({
   const stopGuard = guardPasswords({ mirror: records.mirror, users, factors, activePolicy });
   return {
     users,
+    directory,
     factors,
     requests,
     publications: new PublicationService({ users, activePolicy, hosts: getWebUiHostNames(settings) }),
@@ -116,6 +120,7 @@ export function openAccess({
     close() {
       closed.abort();
       stopGuard();
+      directory.close();
       requests.close();
       webhook?.close();
       activePolicy.close();

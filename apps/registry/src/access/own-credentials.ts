@@ -83,11 +83,11 @@ export class OwnCredentials {
       const entry = { kind: 'user.credentials', actor: identity, subject: identity, details } as const;
       const changed = { ...record, ...change(record) };
       if (revocationReason === undefined) return { record: changed, steps: [], entry };
-      const steps = [this.#users.revocation(name, revocationReason)];
       // Revoking a user also disables the publications created before the revocation. To keep them working, set their
       // creation time to the next whole second.
       const sinceMs = Math.ceil(Date.now() / 1_000) * 1_000;
-      return { record: { ...changed, published: record.published.map((one) => ({ ...one, sinceMs })) }, steps, entry };
+      const published = record.published.map((one) => ({ ...one, sinceMs }));
+      return { record: { ...changed, published }, steps: [], revocation: { reason: revocationReason }, entry };
     });
   }
 }

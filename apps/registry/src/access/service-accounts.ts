@@ -127,10 +127,15 @@ export class ServiceAccountStore {
     if (read === undefined) return false;
     const { account, accountId } = read.record;
     const steps: TransactionStep[] = [{ type: 'delete', key: read.key }];
-    if (getServiceAccountId((await users.find(account)).record) === accountId)
-      steps.push(users.revocation(account, 'an API key was revoked'));
     const entry = { kind: 'api-key.revoked', actor, subject: `user/${account}`, details: { key: id } } as const;
-    return runAudited(audit, entry, () => store.commit({ compares: [], steps }));
+    if (getServiceAccountId((await users.find(account)).record) !== accountId)
+      return runAudited(audit, entry, () => store.commit({ compares: [], steps }));
+    await users.change(account, ({ record }) => {
+      if (record === undefined) throw new RegistryRequestError('conflict', `${account} was just removed`, 'try again');
+      // A new object is always written, which fails the logins that are in progress.
+      return { record: { ...record }, steps, revocation: { reason: 'an API key was revoked' }, entry };
+    });
+    return true;
   }
 
   /** Returns the stored record of a key, which may have expired, or undefined if the key is wrong. */

@@ -1,6 +1,6 @@
 import { GROUP_NAME_RULE, USER_NAME_RULE, isBasicGroupName, isGroupName } from '@xylem/base';
 import type { AuditEntry, AuditLog } from '@xylem/trust/audit';
-import { USERS_PREFIX, encodeRecord, revocationKey, compareUnchanged, userKey, isUserName } from '@xylem/trust/pki';
+import { USERS_PREFIX, userKey, isUserName } from '@xylem/trust/pki';
 import type { TransactionStep, VersionedRecord } from '@xylem/trust/pki';
 import { parseLogin } from '@xylem/trust/policy';
 import { ADMIN_PREFIX } from '../ca/own-identity.ts';
@@ -13,14 +13,17 @@ import { sshKeyLoginKey } from '../state/last-login.ts';
 import { readSshKeys } from './ssh-key.ts';
 import { applyUserEdit, checkMayHavePassword } from './user-edit.ts';
 import type { UserEdit } from './user-edit.ts';
-import { MAX_ENCODED_GROUP_BYTES, decodeUser, encodeUser, extractSshKey } from '../state/user-record.ts';
+import { beginUserTransaction } from './user-transaction.ts';
+import type { UserRevocation, UserTransaction, UserView } from './user-transaction.ts';
+import { REMOVAL_REASON } from '../state/user-state-record.ts';
+import { MAX_ENCODED_GROUP_BYTES, decodeUser, extractSshKey } from '../state/user-record.ts';
 import type { Passkey, PasswordHash, PublicationRecord, UserRecord } from '../state/user-record.ts';
 
 export interface UserStoreDeps {
   readonly store: RegistryStore;
   readonly passwords: PasswordHasher;
   readonly audit: AuditLog;
-  /** Lifetime of user credentials, and therefore how long revocations are retained. */
+  /** Lifetime of user credentials. */
   readonly userTtlMs: number;
   /** Returns the wall-clock time in milliseconds. */
   readonly now: () => number;
@@ -59,6 +62,8 @@ interface Change {
   readonly record: UserRecord;
   /** Additional writes for the same transaction. */
   readonly steps: readonly TransactionStep[];
+  /** Set if the change ends all of the user's logins. */
+  readonly revocation?: UserRevocation | undefined;
   /** The audit entry, or undefined for logins, which are audited separately. */
   readonly entry: Omit<AuditEntry, 'outcome'> | undefined;
 }
@@ -82,6 +87,11 @@ export class UserStore {
 
   find(user: string): Promise<VersionedRecord<UserRecord>> {
     return this.#deps.store.read(userKey(user), decodeUser);
+  }
+
+  /** Reads a user and their state from the store, which unlike the mirror is never stale. */
+  read(name: string): Promise<UserTransaction> {
+    return beginUserTransaction(this.#deps.store, name, this.#deps.now);
   }
 
   /** Returns all users, sorted by name. */
@@ -164,23 +174,22 @@ export class UserStore {
     const credential = password === undefined ? 'an SSH key was removed' : 'the password was changed';
     const reason = disabled ? 'the user was disabled' : credential;
     const entry = { kind: 'user.put', actor, subject: `user/${name}`, details } as const;
-    return { record: changed, steps: mustRevoke ? [this.revocation(name, reason)] : [], entry };
+    return { record: changed, steps: [], revocation: mustRevoke ? { reason } : undefined, entry };
   }
 
   /** Deletes a user and closes their connections. Returns false if the user does not exist. */
   async remove(name: string, actor: string): Promise<boolean> {
     const { store, audit } = this.#deps;
     for (let attempt = 0; attempt < MAX_ATTEMPTS; attempt += 1) {
-      const read = await this.find(name);
+      const read = await this.read(name);
       if (read.record === undefined) return false;
+      const removal = read.plan(undefined, { reason: REMOVAL_REASON });
       const steps: TransactionStep[] = [
-        { type: 'delete', key: read.key },
         { type: 'delete', key: sshKeyLoginKey(name) },
         { type: 'delete', key: factorKey(name) },
-        this.revocation(name, 'the user was removed'),
       ];
       const entry = { kind: 'user.removed', actor, subject: `user/${name}` } as const;
-      const plan = { compares: [compareUnchanged(read)], steps };
+      const plan = { ...removal, steps: [...removal.steps, ...steps] };
       if (await runAudited(audit, entry, () => store.commit(plan))) return true;
     }
     throw conflictError();
@@ -292,24 +301,16 @@ export class UserStore {
   }
 
   /** Writes the record that `decide` returns, calling it again if the user changed concurrently. */
-  async change(name: string, decide: (read: VersionedRecord<UserRecord>) => Change): Promise<UserRecord> {
+  async change(name: string, decide: (read: UserView) => Change): Promise<UserRecord> {
     const { store, audit } = this.#deps;
     for (let attempt = 0; attempt < MAX_ATTEMPTS; attempt += 1) {
-      const read = await this.find(name);
-      const { record, steps, entry } = decide(read);
-      const put: TransactionStep = { type: 'put', key: userKey(name), value: encodeUser(record), lease: 0n };
-      const plan = { compares: [compareUnchanged(read)], steps: [put, ...steps] };
-      const commit = (): Promise<boolean> => store.commit(plan);
+      const read = await this.read(name);
+      const { record, steps, revocation, entry } = decide(read);
+      const plan = read.plan(record, revocation);
+      const commit = (): Promise<boolean> => store.commit({ ...plan, steps: [...plan.steps, ...steps] });
       if (await (entry === undefined ? commit() : runAudited(audit, entry, commit))) return record;
     }
     throw conflictError();
-  }
-
-  /** Returns a write that revokes the user's existing credentials. Commit it with the change that causes it. */
-  revocation(name: string, reason: string): TransactionStep {
-    const identity = `user/${name}`;
-    const value = encodeRecord({ identity, beforeMs: this.#deps.now(), reason });
-    return { type: 'putFor', key: revocationKey(identity), value, ttlMs: this.#deps.userTtlMs };
   }
 }
 

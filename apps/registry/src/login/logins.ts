@@ -2,15 +2,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { isDeepStrictEqual } from 'node:util';
 import type { AuthenticationResponseJSON } from '@simplewebauthn/server';
 import type { AuditLog } from '@xylem/trust/audit';
-import {
-  decodeRevocation,
-  encodeRecord,
-  loginId,
-  loginRevocationName,
-  revocationKey,
-  compareUnchanged,
-  Secret,
-} from '@xylem/trust/pki';
+import { loginId, loginRevocationName, compareUnchanged, putRevocation, Secret } from '@xylem/trust/pki';
 import type { VersionedRecord } from '@xylem/trust/pki';
 import type { AccessToken, SignOnFinishRequest, SignOnStartRequest, StatementSigner } from '@xylem/trust/tokens';
 import { RateQuota } from '@xylem/base';
@@ -365,11 +357,10 @@ export class LoginService {
     const { store, audit, loginStore } = this.#deps;
     const user = `user/${name}`;
     const login = loginRevocationName(user, issuedAtMs);
-    const value = encodeRecord({ identity: login, beforeMs: issuedAtMs + 1, reason: 'logged out' });
-    // Add a margin, because the access token expires slightly after the certificate.
-    const ttlMs = Math.max(0, notAfterMs - Date.now()) + MAX_SKEW_MS;
-    const put = { type: 'putFor' as const, key: revocationKey(login), value, ttlMs };
-    const line = { kind: 'user.logout', actor: user, subject: user, details: { address } } as const;
+    const revocation = { identity: login, beforeMs: issuedAtMs + 1, reason: 'logged out' };
+    const put = putRevocation(revocation, Date.now(), notAfterMs);
+    const details = { address, issuedAtMs, notAfterMs };
+    const line = { kind: 'user.logout', actor: user, subject: user, details } as const;
     await runAudited(audit, line, () =>
       store.commit({ compares: [], steps: [put, loginStore.removal(name, issuedAtMs)] }),
     );
@@ -380,9 +371,8 @@ export class LoginService {
    * one-second precision, so credentials issued sooner would be treated as revoked.
    */
   async #waitPastRevocation(user: string): Promise<void> {
-    const { record } = await this.#deps.store.read(revocationKey(`user/${user}`), decodeRevocation);
-    if (record === undefined) return;
-    const waitMs = Math.ceil(record.beforeMs / MS_PER_SECOND) * MS_PER_SECOND - Date.now();
+    const { state } = await this.#deps.users.read(user);
+    const waitMs = Math.ceil((state?.revokedBeforeMs ?? 0) / MS_PER_SECOND) * MS_PER_SECOND - Date.now();
     if (waitMs > MAX_SKEW_MS) {
       const problem = "the registries' clocks are out of sync";
       throw new EnrolmentHttpError(503, 'unavailable', problem, 'try again', Math.ceil(waitMs / MS_PER_SECOND));

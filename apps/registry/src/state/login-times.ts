@@ -3,12 +3,13 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { BoundedMap } from '@xylem/base';
 import { AUTHORITY_PREFIX, decodeRevocation, revocationKey } from '@xylem/trust/pki';
 import type { RegistryStore } from './registry-store.ts';
+import { decodeUserState, userStateKey } from './user-state-record.ts';
 
 const PREFIX = `${AUTHORITY_PREFIX}login-times/`;
 /** How far a login may be backdated. The 256 jobs of GitHub's largest matrix fit. */
-const WINDOW_MS = 300_000;
+export const MAX_BACKDATING_MS = 300_000;
 /** A reservation outlasts the window, because the clocks of registries may differ. */
-const RESERVATION_MS = 2 * WINDOW_MS;
+const RESERVATION_MS = 2 * MAX_BACKDATING_MS;
 const MAX_REMEMBERED = 20_000;
 
 /**
@@ -29,9 +30,13 @@ export class LoginTimeAllocator {
 
   /** Returns an issue time in Unix milliseconds. Rejects with a StoreDownError. */
   async reserve(user: string): Promise<number> {
-    const { record } = await this.#store.read(revocationKey(`user/${user}`), decodeRevocation);
+    const [{ record }, { record: state }] = await Promise.all([
+      this.#store.read(revocationKey(`user/${user}`), decodeRevocation),
+      this.#store.read(userStateKey(user), decodeUserState),
+    ]);
+    const revokedBeforeMs = Math.max(record?.beforeMs ?? 0, state?.revokedBeforeMs ?? 0);
     const nowMs = Date.now();
-    const earliestMs = Math.max(nowMs - WINDOW_MS, Math.ceil((record?.beforeMs ?? 0) / 1_000) * 1_000);
+    const earliestMs = Math.max(nowMs - MAX_BACKDATING_MS, Math.ceil(revokedBeforeMs / 1_000) * 1_000);
     for (let atMs = nowMs; atMs >= earliestMs; atMs -= 1_000) if (await this.#tryReserve(user, atMs)) return atMs;
     // Sharing a second is better than failing the job. No login of the next second can have been logged out yet.
     const nextMs = (Math.floor(Date.now() / 1_000) + 1) * 1_000;

@@ -142,6 +142,7 @@ function userToWire(record: UserRecord, { mirror }: RegistryStore, access: Acces
     issuer: external?.issuer ?? '',
     sshKeys: [...sshKeys],
     details: {
+      id: access.directory.get(name).state?.id,
       logins,
       passkeys: passkeys.length,
       hasTotp: totp !== undefined,

@@ -418,6 +418,8 @@ export interface UserDetails {
   recoveryCodes: number;
   /** The policy's `requireMfa` covers the user. */
   isMfaRequired: boolean;
+  /** The user's immutable ID. A later user of the same name has another. Absent in the responses of older registries. */
+  id?: string | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -4062,6 +4064,7 @@ function createBaseUserDetails(): UserDetails {
     hasTotp: false,
     recoveryCodes: 0,
     isMfaRequired: false,
+    id: undefined,
     _unknownFields: {},
   };
 }
@@ -4100,6 +4103,9 @@ export const UserDetails: MessageFns<UserDetails> = {
     }
     if (message.isMfaRequired !== false) {
       writer.uint32(96).bool(message.isMfaRequired);
+    }
+    if (message.id !== undefined) {
+      writer.uint32(106).string(message.id);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -4197,6 +4203,14 @@ export const UserDetails: MessageFns<UserDetails> = {
             message.isMfaRequired = reader.bool();
             continue;
           }
+          case 13: {
+            if (tag !== 106) {
+              break;
+            }
+
+            message.id = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -4235,6 +4249,7 @@ export const UserDetails: MessageFns<UserDetails> = {
     message.hasTotp = object.hasTotp ?? false;
     message.recoveryCodes = object.recoveryCodes ?? 0;
     message.isMfaRequired = object.isMfaRequired ?? false;
+    message.id = object.id ?? undefined;
     return message;
   },
 };

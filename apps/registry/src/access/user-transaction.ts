@@ -1,0 +1,78 @@
+/** Reads and writes the records of one user name together, so that they always agree. */
+import { isDeepStrictEqual } from 'node:util';
+import {
+  compareUnchanged,
+  decodeIdentity,
+  decodeRevocation,
+  identityKey,
+  putRevocation,
+  revocationKey,
+  userKey,
+} from '@xylem/trust/pki';
+import type { TransactionPlan, TransactionStep } from '@xylem/trust/pki';
+import type { RegistryStore } from '../state/registry-store.ts';
+import { decodeUser, encodeUser } from '../state/user-record.ts';
+import type { UserRecord } from '../state/user-record.ts';
+import { decodeUserState, resolveUserState, userStateKey } from '../state/user-state-record.ts';
+import type { UserRecords, UserState } from '../state/user-state-record.ts';
+
+/** A user and their resolved state. Only `state` is set for a removed user, and neither for a name never used. */
+export interface UserView {
+  readonly record: UserRecord | undefined;
+  readonly state: UserState | undefined;
+}
+
+/** A request to end all of a user's logins. */
+export interface UserRevocation {
+  readonly reason: string;
+}
+
+/** A linearizable read of a user, from which one write can be planned. */
+export interface UserTransaction extends UserView {
+  /** Returns the writes that store `record`, or remove the user if it is undefined. Unchanged records are left alone. */
+  plan(record: UserRecord | undefined, revocation?: UserRevocation): TransactionPlan;
+}
+
+export function viewUser(records: UserRecords, nowMs: number): UserView {
+  const state = resolveUserState(records, nowMs);
+  return { record: records.user, state };
+}
+
+/** Rejects with a StoreDownError or a RecordError. */
+export async function beginUserTransaction(
+  store: RegistryStore,
+  name: string,
+  now: () => number,
+): Promise<UserTransaction> {
+  const identity = `user/${name}`;
+  const reads = await Promise.all([
+    store.read(userKey(name), decodeUser),
+    store.read(userStateKey(name), decodeUserState),
+    store.read(revocationKey(identity), decodeRevocation),
+  ]);
+  const stored = { user: reads[0].record, state: reads[1].record, revocation: reads[2].record };
+  const before = viewUser(stored, now());
+  const plan: UserTransaction['plan'] = (record, request) => {
+    const nowMs = now();
+    // The replica that issued the newest certificate may have a fast clock.
+    const issuedAtMs = decodeIdentity(store.mirror.get(identityKey(identity)) ?? '')?.issuedAtMs ?? 0;
+    const beforeMs = Math.max(nowMs, issuedAtMs + 1, before.state?.revokedBeforeMs ?? 0);
+    const revocation = request && { identity, beforeMs, reason: request.reason };
+    const records = { user: record, state: before.state, revocation: revocation ?? stored.revocation };
+    const after = viewUser(records, nowMs);
+    const steps = [...planRecords(name, stored, after), ...(revocation ? [putRevocation(revocation, nowMs)] : [])];
+    return { compares: reads.map(compareUnchanged), steps };
+  };
+  return { ...before, plan };
+}
+
+function planRecords(name: string, stored: UserRecords, { record, state }: UserView): readonly TransactionStep[] {
+  const steps: TransactionStep[] = [];
+  const put = (key: string, value: string): void => void steps.push({ type: 'put', key, value, lease: 0n });
+  if (record !== stored.user) {
+    if (record === undefined) steps.push({ type: 'delete', key: userKey(name) });
+    else put(userKey(name), encodeUser(record));
+  }
+  if (!isDeepStrictEqual(state, stored.state)) put(userStateKey(name), JSON.stringify(state));
+  return steps;
+}

@@ -1,0 +1,85 @@
+import assert from 'node:assert/strict';
+import type { TestContext } from 'node:test';
+import { setTimeout as sleep } from 'node:timers/promises';
+import type { MethodDefinition } from '@grpc/grpc-js';
+import type { RecordStore } from '@xylem/store';
+import { createCsr, generatePrivateKey, userKey } from '@xylem/trust/pki';
+import { LOGIN_PATH } from '@xylem/trust/tokens';
+import { AdminService, admin } from '@xylem/wire/admin';
+import type { RegistrySettings } from '../config.ts';
+import { openRegistryStore } from '../state/registry-store.ts';
+import { adminChannel } from './enrolment.ts';
+import { post, sendRaw } from './raw-enrolment.ts';
+import { createTempDir, startRegistryWithCa } from './world.ts';
+
+export const PASSWORD = 'correct horse';
+const DEADLINE_MS = 20_000;
+
+export async function eventually(holds: () => Promise<boolean> | boolean): Promise<void> {
+  for (const deadline = performance.now() + DEADLINE_MS; !(await holds()); await sleep(25))
+    assert.ok(performance.now() < deadline, `timed out waiting for ${String(holds)}`);
+}
+
+/** Starts a registry and returns the calls of its administrator and of its users. */
+export async function openUserBench(t: TestContext, store: RecordStore, settings: Partial<RegistrySettings> = {}) {
+  const dataDir = await createTempDir(t);
+  const overrides = { passwordCost: { N: 1_024, r: 8, p: 1 } };
+  const registry = await startRegistryWithCa(t, 'r1', store, { dataDir, ...settings }, overrides);
+  const channel = adminChannel(t, registry, dataDir);
+  const call = <Request, Response>(method: MethodDefinition<Request, Response>, request: Request): Promise<Response> =>
+    channel.unary(method, request, DEADLINE_MS);
+  const send = async (path: string, body: object) => {
+    const response = await sendRaw(registry, post(path, JSON.stringify(body)));
+    return { status: response.status, ...JSON.parse(response.body) };
+  };
+  /** Sends a request for a certificate with a new key, and returns the answer with that key. */
+  const enrol = async (path: string, body: object) => {
+    const key = generatePrivateKey();
+    return { ...(await send(path, { ...body, request: createCsr(key).request })), key };
+  };
+  return {
+    registry,
+    call,
+    send,
+    enrol,
+    logIn: (user: string) => enrol(LOGIN_PATH, { user, password: PASSWORD }),
+    putUser: (name: string, changes: Partial<admin.PutUserRequest> = { password: PASSWORD }) =>
+      call(AdminService.putUser, admin.PutUserRequest.fromPartial({ name, replace: true, ...changes })),
+    setPolicy: (yaml: string) => call(AdminService.setPolicy, { yaml, expectedVersion: 0n, checkOnly: false }),
+    findUser: async (name: string) =>
+      (await call(AdminService.listUsers, { name, pageSize: 0, pageToken: '' })).users[0],
+  };
+}
+
+/** Changes records behind the registries' backs, as an older registry does. An undefined value deletes the record. */
+export async function changeRecords(
+  store: RecordStore,
+  changes: Readonly<Record<string, object | undefined>>,
+): Promise<void> {
+  const records = openRegistryStore(store, () => undefined);
+  const steps = Object.entries(changes).map(([key, value]) =>
+    value === undefined
+      ? ({ type: 'delete', key } as const)
+      : ({ type: 'put', key, value: JSON.stringify(value), lease: 0n } as const),
+  );
+  await records.commit({ compares: [], steps }).finally(() => records.close());
+}
+
+/** Returns a user's stored record with only the fields that a format 2 registry keeps when it rewrites one. */
+export async function readAsFormat2(store: RecordStore, user: string): Promise<object> {
+  const records = openRegistryStore(store, () => undefined);
+  const { record } = await records.read(userKey(user), JSON.parse).finally(() => records.close());
+  const { name, groups, password, external, sshKeys, passkeys, published, disabled, changedBy } = record;
+  return {
+    name,
+    groups,
+    password,
+    external,
+    sshKeys,
+    passkeys,
+    published,
+    disabled,
+    changedBy,
+    changedAtMs: Date.now(),
+  };
+}
