@@ -18,8 +18,10 @@ import { VERSION } from '@xylem/service/version';
 import type { RecordStore } from '@xylem/store';
 import { openAudit } from '@xylem/trust/audit';
 import type { AuditLog, AuditSettings } from '@xylem/trust/audit';
+import { BACKDATE_MS } from '@xylem/trust/pki';
 import type { TlsSource } from '@xylem/trust/pki';
 import { formatCaPin, StatementSigner, StatementVerifier } from '@xylem/trust/tokens';
+import { CallerChecker } from './access/callers.ts';
 import { GrantIssuer } from './access/grant-issuer.ts';
 import { LeafPolicySigner } from './access/leaf-policies.ts';
 import { openAccess } from './access/open-access.ts';
@@ -125,6 +127,7 @@ interface Services {
   readonly inventory: RegistryInventory;
   readonly access: AccessServices;
   readonly revoked: RegistryRevocationChecker;
+  readonly callers: CallerChecker;
   readonly browserKeys: BrowserKeys;
   readonly ssh: SshCertificateIssuer;
   readonly logins: LoginService;
@@ -234,6 +237,13 @@ async function openServices({
   closers.push(() => access.close());
   await access.check();
   const revoked = new RegistryRevocationChecker(records.mirror, domain);
+  const { directory } = access;
+  const callers = new CallerChecker({
+    mirror: records.mirror,
+    revoked,
+    directory,
+    hasExternalCa: external !== undefined,
+  });
   const verifier = new StatementVerifier({ domain, trust: () => tls.current().ca });
   const browserKeys = new BrowserKeys({ keyring, domain, page: settings.root ?? '' });
   const ssh = new SshCertificateIssuer({ keyring, policy: access.activePolicy, audit });
@@ -243,12 +253,12 @@ async function openServices({
   const fleet = openFleet({ settings, telemetry, audit, caService, activePolicy: access.activePolicy, replica });
   closers.push(() => fleet.close());
   const core = { records, caService, tls, signer, verifier, replica, inventory };
-  return { ...core, access, revoked, browserKeys, ssh, logins, fleet };
+  return { ...core, access, revoked, callers, browserKeys, ssh, logins, fleet };
 }
 
 function createHttpServer(context: Context, services: Services, acme: AcmeManager | undefined): EnrolmentApi {
   const { settings, telemetry, audit, closers } = context;
-  const { caService, ssh, logins, replica, access, revoked, signer, verifier } = services;
+  const { caService, ssh, logins, replica, access, callers, signer, verifier } = services;
   const { domain, root = '', deviceLogin = true } = settings;
   const routeDeps = {
     logins,
@@ -257,7 +267,7 @@ function createHttpServer(context: Context, services: Services, acme: AcmeManage
     domain,
     trust: () => caService.keyring.issuer.ca,
     verifier,
-    refusal: (identity: string, issuedAtMs: number) => revoked.checkCredential(identity, issuedAtMs),
+    refusal: (identity: string, issuedAtMs: number) => callers.finalRefusal(identity, issuedAtMs),
   };
   const pin = (): string => formatCaPin(caService.keyring.rootPem);
   const routes = [
@@ -305,7 +315,7 @@ function createGrpcServer(
     domain,
     audit,
     isAdmin: (user) => user.startsWith(ADMIN_PREFIX) || access.activePolicy.isAdmin(user),
-    refusal: (identity, peer) => revoked.refusal(identity, peer),
+    refusal: (identity, { notBeforeMs = 0 }) => services.callers.refusal(identity, notBeforeMs + BACKDATE_MS),
   });
   const longestTtlMs = Math.max(authority.certificateTtlMs, authority.userTtlMs);
   const webCertificate = () => acme && encodeAcmeStatus(acme);
@@ -419,12 +429,12 @@ function startAcme(
 }
 
 function createGrantIssuer({ telemetry }: Context, services: Services): GrantIssuer {
-  const { signer, verifier, revoked, access, browserKeys, ssh, records } = services;
+  const { signer, verifier, callers, access, browserKeys, ssh, records } = services;
   const policy = access.activePolicy;
   return new GrantIssuer({
     signer,
     verifier,
-    refusal: (identity, issuedAtMs) => revoked.checkCredential(identity, issuedAtMs),
+    refusal: (identity, issuedAtMs) => callers.refusal(identity, issuedAtMs),
     leafPolicies: new LeafPolicySigner({ signer, policy, mirror: records.mirror }),
     browserKeys,
     ssh,

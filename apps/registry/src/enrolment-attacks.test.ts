@@ -239,6 +239,8 @@ test('A32: an administrator from the policy can add agents but cannot rotate the
   const registry = await startRegistryWithCa(t, 'r1', await embedded(t), { dataDir });
   const { keyring } = registry.authority ?? assert.fail('no authority');
   const yaml = 'admins: [eve]\nrules: []\n';
+  const user = admin.PutUserRequest.fromPartial({ name: 'eve' });
+  await adminChannel(t, registry, dataDir).unary(AdminService.putUser, user, DEADLINE_MS);
   const policy = { yaml, expectedVersion: 0n, checkOnly: false };
   assert.deepEqual(
     (await adminChannel(t, registry, dataDir).unary(AdminService.setPolicy, policy, DEADLINE_MS)).problems,

@@ -275,7 +275,7 @@ test('A3: agents, users and other registries cannot open a session', { timeout: 
   await registry.ready();
   for (const identity of [
     { kind: 'agent', leaf: 'berlin', agent: 'a1' },
-    { kind: 'user', user: 'eve' },
+    { kind: 'user', user: 'admin@r1' },
     { kind: 'registry', registry: 'r2' },
   ] as const) {
     const client = await fixture.client(t, registry, identity);

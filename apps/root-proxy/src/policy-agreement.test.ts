@@ -93,7 +93,7 @@ describe('policy check and the CONNECT proxy', { timeout: 240_000 }, () => {
       const kept = KEPT_GROUPS[name] ?? [];
       const everywhere = Array.from({ length: CONCURRENCY }, (_, index) => kept.map((each) => own(index, each))).flat();
       const wish = { name, groups: everywhere, password: '', disabled: false };
-      await admin.unary(AdminService.putUser, { ...wish, replace: false, keepGroups: false }, DEADLINE_MS);
+      await admin.unary(AdminService.putUser, { ...wish, replace: true, keepGroups: false }, DEADLINE_MS);
     }
   });
   after(async () => {

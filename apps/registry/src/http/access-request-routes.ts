@@ -41,8 +41,6 @@ export function accessRequestRoute(deps: AccessRequestRouteDeps): EnrolmentRoute
     handle: async ({ body }) => {
       const { user, command } = await authenticate(deps, parseBody(bodySchema, body, SHAPE));
       if (!(await activePolicy.waitUntilLoaded(LOAD_TIMEOUT_MS))) throw new StoreDownError('the policy is not loaded');
-      if (activePolicy.user(user)?.disabled !== false)
-        throw new EnrolmentHttpError(403, 'denied', 'the user was removed or disabled', 'run: xylem login');
       return runCommand(deps, user, command);
     },
   };

@@ -130,7 +130,7 @@ export interface LoginRouteDeps {
   /** Returns the currently trusted roots in PEM format. */
   readonly trust: () => string;
   readonly verifier: Pick<StatementVerifier, 'accessToken'>;
-  /** Returns why a credential issued to `identity` at that time is revoked, or undefined if it is valid. */
+  /** Returns why a credential issued to `identity` at that time is invalid, if it is. See `CallerChecker`. */
   readonly refusal: (identity: string, issuedAtMs: number) => string | undefined;
 }
 

@@ -20,6 +20,8 @@ export interface DeviceLoginDeps {
   readonly logins: Pick<LoginService, 'mfa' | 'loginStore' | 'end'>;
   readonly signer: Pick<StatementSigner, 'accessToken'>;
   readonly audit: AuditLog;
+  /** Returns why a credential issued to `identity` at that time is invalid, or undefined if it is valid. */
+  readonly refusal: (identity: string, issuedAtMs: number) => string | undefined;
 }
 
 type DeviceDescription = Pick<DeviceLoginRecord, 'request' | 'machine' | 'account' | 'system' | 'user'>;
@@ -161,6 +163,8 @@ export class DeviceLoginService {
     const { domain, caService, logins, signer } = this.#deps;
     const { user, certificate, issuedAtMs, notAfterMs, mfaAtMs } = approval;
     if (notAfterMs <= Date.now()) throw codeExpiredError();
+    const refusal = this.#deps.refusal(`user/${user}`, issuedAtMs);
+    if (refusal !== undefined) throw new EnrolmentHttpError(403, 'revoked', refusal, LOG_IN_AGAIN);
     const login = loginId(user, issuedAtMs);
     const accessToken = signer.accessToken({ user, domain, login }, notAfterMs - issuedAtMs, issuedAtMs);
     if (mfaAtMs !== undefined) await logins.mfa.sessions.record(hashAccessToken(accessToken), mfaAtMs, notAfterMs);

@@ -2,9 +2,10 @@ import { randomBytes } from 'node:crypto';
 import type { AuthenticationResponseJSON } from '@simplewebauthn/server';
 import { RateQuota } from '@xylem/base';
 import type { AuditLog } from '@xylem/trust/audit';
-import { decodeRevocation, loginId, revocationKey } from '@xylem/trust/pki';
+import { loginId } from '@xylem/trust/pki';
 import { requiresMfaToLogIn, usesMfa } from '@xylem/trust/policy';
 import type { AccessToken, MfaChallenge, StatementSigner, VerifiedStatement } from '@xylem/trust/tokens';
+import { findUserRefusal } from '../access/callers.ts';
 import { createTotpEnrolment } from '../access/factors.ts';
 import type { CodeVerdict } from '../access/factors.ts';
 import type { AccessServices } from '../access/open-access.ts';
@@ -220,10 +221,9 @@ export class MfaService {
    * change) after the challenge started.
    */
   async #userOf({ user, startedAtMs }: ChallengeRecord): Promise<UserRecord> {
-    const { access, store } = this.#deps;
-    const { record } = await access.users.find(user);
-    const revoked = await store.read(revocationKey(`user/${user}`), decodeRevocation);
-    if (record?.disabled !== false || (revoked.record?.beforeMs ?? 0) > startedAtMs) throw challengeExpiredError();
+    const read = await this.#deps.access.users.read(user);
+    const { record } = read;
+    if (record === undefined || findUserRefusal(read, startedAtMs) !== undefined) throw challengeExpiredError();
     return record;
   }
 

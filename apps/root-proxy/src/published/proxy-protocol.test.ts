@@ -25,7 +25,7 @@ async function logInAlice(world: World): Promise<string> {
     tls,
     serverName: `registry.${DOMAIN}`,
   });
-  const request = admin.PutUserRequest.fromPartial({ name: user, password });
+  const request = admin.PutUserRequest.fromPartial({ name: user, password, replace: true });
   await channel.unary(AdminService.putUser, request, DEADLINE_MS).finally(() => channel.close());
   const { ca } = await world.credentials.material({ kind: 'user', user });
   const addresses = [{ host: '127.0.0.1', port: world.registry?.enrolPort ?? 0 }];

@@ -95,8 +95,8 @@ export class SshDeployment {
 
   /** Registers a public key for alice. */
   async register(line: string): Promise<void> {
-    const replace = this.#keys.push(line.trim()) > 1;
-    const user = { name: 'alice', groups: [], password: '', disabled: false, replace, keepGroups: false };
+    this.#keys.push(line.trim());
+    const user = { name: 'alice', groups: [], password: '', disabled: false, replace: true, keepGroups: false };
     await this.#call('user', (channel) =>
       channel.unary(AdminService.putUser, { ...user, sshKeys: { lines: this.#keys } }, DEADLINE_MS),
     );

@@ -10,7 +10,7 @@ import { start as startAgent } from '@xylem/leaf-agent';
 import type { AgentOverrides, RunningAgent } from '@xylem/leaf-agent';
 import { start as startRegistry } from '@xylem/registry';
 import type { RunningRegistry } from '@xylem/registry';
-import { CertificateIssuer, renewIdentity } from '@xylem/trust/pki';
+import { CertificateIssuer, userKey, renewIdentity } from '@xylem/trust/pki';
 import type { Identity } from '@xylem/trust/pki';
 import { StatementSigner } from '@xylem/trust/tokens';
 import { startTelemetry } from '@xylem/service';
@@ -60,6 +60,8 @@ const COMMON = {
   audit: { required: false },
   telemetry: {},
 };
+/** The users that every deployment starts with. */
+const USERS = ['ada', 'alice', 'bob', 'eve', 'mallory'];
 const HOUR_MS = 3_600_000;
 const PLENTY = { dialsPerSecond: 10_000, dialBurst: 10_000, connections: 10_000 };
 
@@ -109,7 +111,19 @@ export class World {
     const signer = new StatementSigner({ issuer: () => authority });
     const world = new World(tempDir, credentials, balancer, await balancer.listen(), signer, rules);
     await world.startRegistry();
+    await world.addUsers(USERS);
     return world;
+  }
+
+  /** Creates users who have no password. The registry accepts only the tokens and certificates of users that it knows. */
+  async addUsers(names: readonly string[]): Promise<void> {
+    const store = this.registry?.authority.store;
+    const fields = { groups: [], disabled: false, changedBy: 'test', changedAtMs: Date.now() };
+    const steps = names.map(
+      (name) => ({ type: 'put', key: userKey(name), value: JSON.stringify({ name, ...fields }), lease: 0n }) as const,
+    );
+    await store?.commit({ compares: [], steps });
+    await eventually('the users exist', () => steps.every(({ key }) => store?.mirror.get(key) !== undefined));
   }
 
   async startRegistry(): Promise<void> {

@@ -1,0 +1,58 @@
+/** Decides whether a credential still stands for its holder. Every operation of the registry asks here first. */
+import { ADMIN_PREFIX } from '../ca/own-identity.ts';
+import type { RegistryRevocationChecker } from '../ca/revocation-checker.ts';
+import { MAX_BACKDATING_MS } from '../state/login-times.ts';
+import type { StoreMirror } from '../state/mirror.ts';
+import { StoreDownError } from '../state/registry-store.ts';
+import type { UserDirectory } from './user-directory.ts';
+import type { UserView } from './user-transaction.ts';
+
+export interface CallerCheckerDeps {
+  readonly mirror: Pick<StoreMirror, 'revision'>;
+  readonly revoked: Pick<RegistryRevocationChecker, 'checkCredential'>;
+  readonly directory: Pick<UserDirectory, 'get'>;
+  /** An external CA issues certificates to users who need no record, and may have issued them before there was one. */
+  readonly hasExternalCa: boolean;
+}
+
+const USER = 'user/';
+const REVOKED = 'its certificate was revoked';
+/** How much older than its user a credential can be: logins may be backdated, and clocks differ. */
+const CREATION_TOLERANCE_MS = 2 * MAX_BACKDATING_MS;
+
+/** Checks callers against the store mirror, so it also works while the store is down. */
+export class CallerChecker {
+  readonly #deps: CallerCheckerDeps;
+
+  constructor(deps: CallerCheckerDeps) {
+    this.#deps = deps;
+  }
+
+  /** Returns why a credential that was issued to `identity`, such as `user/alice`, at that time is invalid, if it is. */
+  refusal(identity: string, issuedAtMs: number): string | undefined {
+    const { mirror, revoked, directory, hasExternalCa } = this.#deps;
+    const revocation = revoked.checkCredential(identity, issuedAtMs);
+    if (revocation !== undefined || !identity.startsWith(USER) || identity.startsWith(`${USER}${ADMIN_PREFIX}`))
+      return revocation;
+    if (mirror.revision === 0n) return 'the registry has not loaded its users yet; try again';
+    const user = directory.get(identity.slice(USER.length));
+    if (!hasExternalCa || user.record?.disabled === true) return findUserRefusal(user, issuedAtMs);
+    return issuedAtMs < (user.state?.revokedBeforeMs ?? 0) ? REVOKED : undefined;
+  }
+
+  /** Like `refusal`, for clients that discard a refused login. Throws a StoreDownError until the users are loaded. */
+  finalRefusal(identity: string, issuedAtMs: number): string | undefined {
+    if (this.#deps.mirror.revision === 0n) throw new StoreDownError('the users are not loaded');
+    return this.refusal(identity, issuedAtMs);
+  }
+}
+
+/** Returns a reason unless the user exists, is enabled, and is the one to whom a credential was issued at that time. */
+export function findUserRefusal({ record, state }: UserView, issuedAtMs: number): string | undefined {
+  if (record === undefined || state === undefined) return 'the user does not exist';
+  if (record.disabled) return 'the user is disabled';
+  if (issuedAtMs < state.revokedBeforeMs) return REVOKED;
+  return issuedAtMs < state.createdAtMs - CREATION_TOLERANCE_MS
+    ? 'the login belongs to an earlier user of this name'
+    : undefined;
+}
