@@ -1,15 +1,11 @@
 import assert from 'node:assert/strict';
-import { readFileSync } from 'node:fs';
+import { spawnSync } from 'node:child_process';
+import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import {
-  selectAttackTests,
-  allAttackTestsPassed,
-  parseAttackTable,
-  formatAttackResult,
-  parseAttackId,
-} from './attacks.ts';
-import { planTests } from './testing/test-files.ts';
+import { indexAttackTests, allAttackTestsPassed, parseAttackTable, formatAttackResult } from './attacks.ts';
+import { parseAttackId } from './testing/attack-tests.ts';
 
 const ROOT = join(import.meta.dirname, '..');
 const PAGE = readFileSync(join(ROOT, 'docs/security/tested-attacks.md'), 'utf8');
@@ -45,12 +41,47 @@ test('an attack is withstood if it has tests and all of them passed', () => {
   assert.match(formatAttackResult(row, none), /^A7 {3}NO TEST {8}0 /);
 });
 
-for (const { id, attack } of rows) {
-  test(`${id} (${attack.slice(0, 40)}...) has at least one test`, () => {
-    const phases = selectAttackTests(planTests(ROOT, [], 1), ROOT, new Set([id]));
-    assert.notDeepEqual(
-      phases.flatMap((phase) => phase.files),
-      [],
-    );
-  });
-}
+test('every row has a test that npm run attacks finds', () => {
+  const tested = new Set([...indexAttackTests(ROOT).values()].flat().map(({ id }) => id));
+  const remedy = 'add a test whose literal name starts with the ID and a colon, in a file that npm test runs';
+  assert.deepEqual(
+    rows.map(({ id }) => id).filter((id) => !tested.has(id)),
+    [],
+    remedy,
+  );
+});
+
+const SHAPES = `import { describe, it, test } from 'node:test';
+test('A1: at the top level', () => {});
+describe('a suite', () => void it(\`A2: in a suite, \${'with a template'}\`, () => {}));
+test('a parent', async (t) => {
+  let isPrepared = false;
+  await t.test('an earlier step', () => void (isPrepared = true));
+  await t.test('A3: a subtest', () => { if (!isPrepared) throw new Error('ran alone'); });
+});
+// test('A4: in a comment', () => {});
+test.skip('A5: skipped', () => {});
+test('only mentions an attack', () => void 'A6: not a name');
+`;
+
+test('the command runs exactly the tests that are found, including subtests', (t) => {
+  const root = mkdtempSync(join(tmpdir(), 'xylem-attacks-'));
+  t.after(() => rmSync(root, { recursive: true }));
+  mkdirSync(join(root, 'libs/sample/src'), { recursive: true });
+  writeFileSync(join(root, 'package.json'), '{ "type": "module" }');
+  writeFileSync(join(root, 'libs/sample/src/shapes.test.ts'), SHAPES);
+  writeFileSync(join(root, 'libs/sample/src/slow.extended.test.ts'), SHAPES.replace('A1', 'A7'));
+  const found = [...indexAttackTests(root).values()].flat().map(({ id }) => id);
+  assert.deepEqual(found, ['A1', 'A2', 'A3']);
+
+  // The test runner refuses to run inside a test, so the command gets a process and an environment of its own.
+  const script = join(root, 'run.mjs');
+  const lines = [
+    `import { allAttackTestsPassed, runAttackTests } from '${new URL('attacks.ts', import.meta.url).href}';`,
+    `const results = await runAttackTests(process.cwd(), new Set(['A1', 'A2', 'A3', 'A4', 'A5', 'A6', 'A7']));`,
+    `console.log([...results.keys()].filter((id) => allAttackTestsPassed(results.get(id))).join());`,
+  ];
+  writeFileSync(script, lines.join('\n'));
+  const { stdout, stderr } = spawnSync(process.execPath, [script], { cwd: root, env: {}, encoding: 'utf8' });
+  assert.equal(stdout.trim(), found.join(), stderr);
+});

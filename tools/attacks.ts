@@ -7,8 +7,9 @@ import { availableParallelism } from 'node:os';
 import { basename, dirname, join } from 'node:path';
 import type { TestEvent } from 'node:test/reporters';
 
+import { findAttackTests, parseAttackId, type AttackTest } from './testing/attack-tests.ts';
 import { runPhases, type FileReport } from './testing/run-files.ts';
-import { planTests, type TestPhase } from './testing/test-files.ts';
+import { planTests } from './testing/test-files.ts';
 
 const TEST_TIMEOUT_MS = 120_000;
 const ATTACK_WIDTH = 60;
@@ -40,24 +41,10 @@ export function parseAttackTable(text: string): readonly AttackRow[] {
   return [...text.matchAll(ROW)].map(([, id = '', attack = '', expected = '']) => ({ id, attack, expected }));
 }
 
-/** Returns the attack ID from a test name that starts with the ID and a colon. */
-export function parseAttackId(name: string): string | undefined {
-  return /^(A\d+): /.exec(name)?.[1];
-}
-
-/** Returns the test files that contain tests for these attack IDs. */
-export function selectAttackTests(
-  phases: readonly TestPhase[],
-  root: string,
-  ids: ReadonlySet<string>,
-): readonly TestPhase[] {
-  const hasTest = (file: string): boolean => findAttackIds(root, file).some((id) => ids.has(id));
-  return phases.map((phase) => ({ ...phase, files: phase.files.filter(hasTest) }));
-}
-
-function findAttackIds(root: string, file: string): readonly string[] {
-  if (file.startsWith('tools/')) return [];
-  return [...readFileSync(join(root, file), 'utf8').matchAll(/['"`](A\d+): /g)].map(([, id = '']) => id);
+/** Returns the attack tests of each file that `npm test` runs. The fixtures of the tools' own tests do not count. */
+export function indexAttackTests(root: string): ReadonlyMap<string, readonly AttackTest[]> {
+  const files = planTests(root, [], 1).flatMap((phase) => phase.files.filter((file) => !file.startsWith('tools/')));
+  return new Map(files.map((file) => [file, findAttackTests(readFileSync(join(root, file), 'utf8'))]));
 }
 
 /** Shortens a path to its project and file name, such as `root-proxy/fuzz`. */
@@ -65,14 +52,26 @@ function shortName(file: string): string {
   return `${file.split('/')[1] ?? ''}/${basename(file, '.test.ts')}`;
 }
 
-async function runAttackTests(root: string, ids: ReadonlySet<string>): Promise<ReadonlyMap<string, AttackResult>> {
+/** Runs the tests of these attacks, and returns the result of each. */
+export async function runAttackTests(
+  root: string,
+  ids: ReadonlySet<string>,
+): Promise<ReadonlyMap<string, AttackResult>> {
   const results = new Map<string, AttackResult>([...ids].map((id) => [id, NO_TESTS]));
   const interrupted = new AbortController();
   process.on('SIGINT', () => interrupted.abort(new Error('Interrupted by SIGINT.')));
-  const phases = selectAttackTests(planTests(root, [], availableParallelism()), root, ids);
-  const only = new RegExp(`^(${[...ids].join('|')}): `);
+  const index = indexAttackTests(root);
+  const testsIn = (file: string): readonly AttackTest[] => index.get(file)?.filter(({ id }) => ids.has(id)) ?? [];
+  const phases = planTests(root, [], availableParallelism()).map((phase) => ({
+    ...phase,
+    files: phase.files.filter((file) => testsIn(file).length > 0),
+  }));
+  const names = new RegExp(`^(${[...ids].join('|')}): `);
+  // A subtest needs its parent, and may need the subtests before it, so its whole file runs.
+  const only = (file: string): RegExp | undefined =>
+    testsIn(file).some(({ isSubtest }) => isSubtest) ? undefined : names;
   const onFile = (report: FileReport): void => {
-    recordFileFailures(results, root, report);
+    recordFileFailures(results, testsIn(report.file), report);
     const { passed, failed, cancelled } = report.counts;
     const seconds = Math.round(report.durationMs / 1_000);
     process.stderr.write(`${shortName(report.file)}: ${passed} passed, ${failed + cancelled} failed, ${seconds} s\n`);
@@ -116,13 +115,17 @@ function recordEvent(
 }
 
 /** Counts a failure outside any test, such as in a hook, against every row that the file covers. */
-function recordFileFailures(results: Map<string, AttackResult>, root: string, { file, failures }: FileReport): void {
+function recordFileFailures(
+  results: Map<string, AttackResult>,
+  tests: readonly AttackTest[],
+  { file, failures }: FileReport,
+): void {
   const outside = failures.filter(({ name }) => name === undefined || parseAttackId(name) === undefined);
-  for (const id of new Set(outside.length === 0 ? [] : findAttackIds(root, file))) {
-    const result = results.get(id);
+  for (const covered of new Set(outside.length === 0 ? [] : tests.map(({ id }) => id))) {
+    const result = results.get(covered);
     if (result === undefined) continue;
     const lines = outside.map(({ name, reason }) => `${shortName(file)}: ${name ?? 'the file'}: ${reason}`);
-    results.set(id, { ...result, failures: [...result.failures, ...lines] });
+    results.set(covered, { ...result, failures: [...result.failures, ...lines] });
   }
 }
 

@@ -53,8 +53,8 @@ export interface TestRunOptions {
   readonly testTimeoutMs: number;
   /** Aborts all running test files. */
   readonly signal: AbortSignal;
-  /** Runs only tests with a matching name. Defaults to all tests. */
-  readonly only?: RegExp;
+  /** Returns the names of the tests to run in a file. Without a pattern, all of its tests run. */
+  readonly only?: (file: string) => RegExp | undefined;
   /** Called when a file finishes. */
   readonly onFile: (report: FileReport) => void;
 }
@@ -133,7 +133,8 @@ async function collectEvents(
   progress: FileProgress,
   onPending: (pending: number) => void,
 ): Promise<void> {
-  const { root: cwd, testTimeoutMs: timeout, only } = options;
+  const { root: cwd, testTimeoutMs: timeout } = options;
+  const only = options.only?.(file);
   const names = only === undefined ? {} : { testNamePatterns: only };
   const stream = run({ files: [join(cwd, file)], cwd, concurrency: false, timeout, signal, ...names });
   let pending = 0;
