@@ -1,14 +1,7 @@
 import { dirname } from 'node:path';
 import { errorMessage } from '@xylem/base';
 import type { AuditLog } from '@xylem/trust/audit';
-import {
-  IDENTITIES_PREFIX,
-  TRUST_KEY,
-  decodeIdentity,
-  decodeTrust,
-  trustPem,
-  compareUnchanged,
-} from '@xylem/trust/pki';
+import { TRUST_KEY, decodeTrust, trustPem } from '@xylem/trust/pki';
 import type { JoinRole, EnrolmentAddress, TlsSource } from '@xylem/trust/pki';
 import { awaitTrust } from './bootstrap.ts';
 import { EnrolmentService } from './enrolments.ts';
@@ -16,6 +9,8 @@ import type { DuplicateIdentity } from './enrolments.ts';
 import { Keyring } from './keyring.ts';
 import { OwnIdentity } from './own-identity.ts';
 import { JoinTokenStore } from './join-tokens.ts';
+import { pruneExpiredIdentities } from './prune-identities.ts';
+import { RevocationKeeper } from './revocation-keeper.ts';
 import type { RegistryStore } from '../state/registry-store.ts';
 
 export interface CaServiceOptions {
@@ -42,6 +37,7 @@ export type CaEvent =
   | { readonly kind: 'renewed'; readonly notAfterMs: number }
   | { readonly kind: 'trust-changed'; readonly phase: string; readonly generation: number }
   | { readonly kind: 'rivals'; readonly duplicates: DuplicateIdentity }
+  | { readonly kind: 'revocations-omitted'; readonly omitted: number }
   | { readonly kind: 'tending-failed'; readonly detail: string };
 
 const MAINTENANCE_INTERVAL_MS = 60_000;
@@ -56,6 +52,7 @@ export class CaService {
   readonly tokens: JoinTokenStore;
   readonly #options: CaServiceOptions;
   readonly #own: OwnIdentity;
+  readonly #revocations: RevocationKeeper;
   readonly #listeners = new Set<() => void>();
   #enrolPort = 0;
   #timer: NodeJS.Timeout | undefined;
@@ -69,6 +66,12 @@ export class CaService {
     this.store = store;
     this.keyring = keyring;
     this.#own = own;
+    this.#revocations = new RevocationKeeper({
+      store,
+      hasExternalCa: options.hasExternalCa === true,
+      onOmitted: (omitted) => options.onEvent({ kind: 'revocations-omitted', omitted }),
+      onError: (error) => options.onEvent({ kind: 'tending-failed', detail: errorMessage(error) }),
+    });
     const now = (): number => Date.now();
     this.enrolments = new EnrolmentService({
       domain,
@@ -97,7 +100,13 @@ export class CaService {
     const dataDir = options.hasExternalCa === true ? undefined : dirname(options.adminDirectory);
     const trust = await awaitTrust(store, domain, dataDir, (detail) => onEvent({ kind: 'store-awaited', detail }));
     const keyring = new Keyring(domain, trust);
-    return new CaService(options, keyring, await OwnIdentity.open({ ...options, keyring, now: () => Date.now() }));
+    const own = await OwnIdentity.open({ ...options, keyring, now: () => Date.now() });
+    const service = new CaService(options, keyring, own);
+    // A registry must start even if the store is full. Maintenance tries again.
+    await service.#revocations
+      .recreateExpired()
+      .catch((error: unknown) => onEvent({ kind: 'tending-failed', detail: errorMessage(error) }));
+    return service;
   }
 
   /** The replica's own TLS credentials, which are renewed automatically. */
@@ -140,6 +149,7 @@ export class CaService {
   async close(): Promise<void> {
     this.#closed = true;
     clearTimeout(this.#timer);
+    this.#revocations.close();
     // Close the store first, so that maintenance in progress does not wait for an unreachable store.
     this.store.close();
     await this.#maintenance;
@@ -181,31 +191,8 @@ export class CaService {
   async #sweep(): Promise<void> {
     const now = performance.now();
     if (now < this.#sweepAt) return;
+    await this.#revocations.recreateExpired();
     await pruneExpiredIdentities(this.store, Date.now(), this.#options.absenceMs);
     this.#sweepAt = now + SWEEP_INTERVAL_MS;
   }
-}
-
-const DAY_MS = 24 * 60 * 60_000;
-const BATCH = 64;
-
-/**
- * Deletes the identities that expired too long ago to be renewed, and returns how many were deleted. A record must be
- * retained while renewal is possible, because it blocks a revoked identity from renewing. Rejects with a
- * StoreDownError.
- *
- * @param absenceMs How long after expiry a certificate can still be renewed.
- */
-export async function pruneExpiredIdentities(store: RegistryStore, nowMs: number, absenceMs: number): Promise<number> {
-  const isGone = (notAfterMs: number): boolean => notAfterMs + absenceMs + DAY_MS < nowMs;
-  const all = await store.list(IDENTITIES_PREFIX, decodeIdentity);
-  const gone = all.filter(({ record }) => record !== undefined && isGone(record.notAfterMs));
-  let deleted = 0;
-  for (let at = 0; at < gone.length; at += BATCH) {
-    const batch = gone.slice(at, at + BATCH);
-    const steps = batch.map(({ key }) => ({ type: 'delete' as const, key }));
-    // If an identity renews concurrently, its whole batch is left for the next sweep.
-    if (await store.commit({ compares: batch.map(compareUnchanged), steps })) deleted += batch.length;
-  }
-  return deleted;
 }

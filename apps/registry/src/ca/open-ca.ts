@@ -11,6 +11,7 @@ import { migrateStore } from '../migration/migrate.ts';
 import { writeStamp } from '../migration/stamp.ts';
 import { awaitStore } from '../state/await-store.ts';
 import { getAdminDirectory } from './own-identity.ts';
+import { MAX_AGENT_REVOCATIONS } from './agent-revocations.ts';
 import { CaService } from './ca-service.ts';
 import type { CaEvent, CaServiceOptions } from './ca-service.ts';
 import { storeRemedy } from '../state/store-remedy.ts';
@@ -79,6 +80,8 @@ function logCaEvent(log: Log, duplicates: readonly Counter[], event: CaEvent): v
       for (const counter of duplicates) counter.add();
       log.error(EVENT.identityLocked, { ...event.duplicates, locked: false, remedy: DUPLICATE_IDENTITY_REMEDY });
       return log.error(EVENT.identityRivals, { ...event.duplicates, remedy: DUPLICATE_IDENTITY_REMEDY });
+    case 'revocations-omitted':
+      return log.warn(EVENT.revocationsOmitted, { omitted: event.omitted, limit: MAX_AGENT_REVOCATIONS });
     case 'tending-failed':
       return log.warn(EVENT.authorityFailed, { detail: event.detail });
   }

@@ -6,7 +6,7 @@ import { startEtcd } from '@xylem/testkit';
 import { STORES, connectToEtcd } from '../testing/world.ts';
 import { openRegistryStore, RecordError, StoreDownError } from './registry-store.ts';
 import type { RegistryStore } from './registry-store.ts';
-import { pruneExpiredIdentities } from '../ca/ca-service.ts';
+import { pruneExpiredIdentities } from '../ca/prune-identities.ts';
 
 const DAY_MS = 24 * 60 * 60_000;
 const NOW = Date.now();
@@ -98,8 +98,9 @@ for (const kind of STORES) {
       t.after(() => store.close());
       const revoked = { atMs: NOW, reason: '' };
       for (const each of [
-        record('proxy/gone', { notAfterMs: NOW - 40 * DAY_MS }),
-        record('proxy/revoked', { notAfterMs: NOW - 29 * DAY_MS, revoked }),
+        record('proxy/gone', { notAfterMs: NOW - 40 * DAY_MS, latestExpiryMs: NOW - 40 * DAY_MS }),
+        record('proxy/revoked', { notAfterMs: NOW - 29 * DAY_MS, latestExpiryMs: NOW - 29 * DAY_MS, revoked }),
+        record('proxy/superseded', { notAfterMs: NOW - 40 * DAY_MS, latestExpiryMs: NOW }),
         record('proxy/here'),
       ]) {
         await write(store, await read(store, each.identity), each);
@@ -108,7 +109,7 @@ for (const kind of STORES) {
       const left = await store.list(IDENTITIES_PREFIX, decodeIdentity);
       assert.deepEqual(
         left.map((each) => each.record?.identity),
-        ['proxy/here', 'proxy/revoked'],
+        ['proxy/here', 'proxy/revoked', 'proxy/superseded'],
       );
     });
   });

@@ -1,0 +1,56 @@
+import {
+  AUTHORITY_PREFIX,
+  IDENTITIES_PREFIX,
+  compareUnchanged,
+  decodeIdentity,
+  getLatestExpiry,
+} from '@xylem/trust/pki';
+import type { IdentityRecord, VersionedRecord } from '@xylem/trust/pki';
+import type { RegistryStore } from '../state/registry-store.ts';
+
+/** Holds the result of `readPruningCutoff`, in decimal. */
+const CUTOFF_KEY = `${AUTHORITY_PREFIX}pruned-before`;
+/** Every release keeps a record for at least this long after its certificate expires. */
+const DAY_MS = 24 * 60 * 60_000;
+const BATCH = 64;
+
+/**
+ * Returns a time before which every certificate of a deleted record expired. Such a certificate is never renewed, even
+ * if `absenceMs` is raised, because the record may have shown that it was revoked or replaced.
+ */
+export async function readPruningCutoff(store: RegistryStore, nowMs: number): Promise<number> {
+  return (await readCutoff(store)).record ?? nowMs - DAY_MS;
+}
+
+/**
+ * Deletes the identities that expired too long ago to be renewed, and returns how many were deleted. Rejects with a
+ * StoreDownError.
+ *
+ * @param absenceMs How long after expiry a certificate can still be renewed.
+ */
+export async function pruneExpiredIdentities(store: RegistryStore, nowMs: number, absenceMs: number): Promise<number> {
+  const isGone = (record: IdentityRecord): boolean =>
+    Math.max(record.notAfterMs + absenceMs, getLatestExpiry(record)) + DAY_MS < nowMs;
+  const all = await store.list(IDENTITIES_PREFIX, decodeIdentity);
+  const gone = all.filter(({ record }) => record !== undefined && isGone(record));
+  const read = await readCutoff(store);
+  // Earlier releases delete records without moving the cutoff.
+  const cutoffMs = gone.reduce(
+    (latest, { record }) => Math.max(latest, record === undefined ? 0 : getLatestExpiry(record) + 1),
+    Math.max(read.record ?? nowMs - DAY_MS, nowMs - absenceMs - DAY_MS),
+  );
+  const put = { type: 'put', key: CUTOFF_KEY, value: String(cutoffMs), lease: 0n } as const;
+  if (cutoffMs !== read.record && !(await store.commit({ compares: [compareUnchanged(read)], steps: [put] }))) return 0;
+  let deleted = 0;
+  for (let at = 0; at < gone.length; at += BATCH) {
+    const batch = gone.slice(at, at + BATCH);
+    const steps = batch.map(({ key }) => ({ type: 'delete' as const, key }));
+    // If an identity renews concurrently, its whole batch is left for the next sweep.
+    if (await store.commit({ compares: batch.map(compareUnchanged), steps })) deleted += batch.length;
+  }
+  return deleted;
+}
+
+function readCutoff(store: RegistryStore): Promise<VersionedRecord<number>> {
+  return store.read(CUTOFF_KEY, (text) => (/^\d{1,15}$/.test(text) ? Number(text) : undefined));
+}
