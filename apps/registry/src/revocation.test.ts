@@ -19,6 +19,7 @@ import type { IdentityRecord } from '@xylem/trust/pki';
 import { CLOCK_TOLERANCE_MS, LOGIN_PATH, LOGOUT_PATH } from '@xylem/trust/tokens';
 import { AdminService, WorkloadService } from '@xylem/wire/admin';
 import { MAX_AGENT_REVOCATIONS, selectAgentRevocations } from './ca/agent-revocations.ts';
+import { pruneExpiredIdentities } from './ca/prune-identities.ts';
 import { RevocationKeeper } from './ca/revocation-keeper.ts';
 import { openRegistryStore } from './state/registry-store.ts';
 import { adminChannel, enrol, getEnrolmentAddresses, makeToken } from './testing/enrolment.ts';
@@ -157,6 +158,26 @@ test('A113: a logout lasts for as long as verifiers accept the expired token', a
   await putUser('alice');
   await send(LOGOUT_PATH, { accessToken: (await logIn('alice')).accessToken });
   assert.ok((await readRetentionMs(store, 'login/')) > SHORT.userTtlMs + CLOCK_TOLERANCE_MS);
+});
+
+test('A114: raising absenceMs does not let an agent renew after its revoked record was deleted', async (t) => {
+  const store = await embedded(t);
+  const issuedAtMs = Date.now() - 40 * DAY_MS;
+  const revoked = { atMs: issuedAtMs, reason: '' };
+  const { authority } = (await startRegistry(t, 'r1', store, LONG)).registry;
+  const renew = (agent: string, atMs: number) => {
+    const identity = { kind: 'agent', leaf: 'berlin', agent } as const;
+    const presented = { identity, key: 'k', issuedAtMs: atMs, notAfterMs: atMs + 3_600_000 };
+    return authority.enrolments.renew(presented, 1, createCsr(generatePrivateKey()).request, '');
+  };
+  await writeRawRecords(store, new Map([legacyIdentity('leaf/berlin/agent/a1', issuedAtMs, { revoked })]));
+  await assert.rejects(renew('a1', issuedAtMs), { code: 'revoked' });
+  assert.equal(await pruneExpiredIdentities(authority.store, Date.now(), 0), 1);
+  await assert.rejects(renew('a1', issuedAtMs), { code: 'absent' });
+
+  await writeRawRecords(store, new Map([legacyIdentity('leaf/berlin/agent/offline', issuedAtMs)]));
+  assert.equal((await renew('offline', issuedAtMs)).generation, 2);
+  assert.equal((await renew('joined-after-backup', Date.now() - 7_200_000)).generation, 2);
 });
 
 test("A115: one user's logouts displace no other revocation from the agents' list, and the overflow is logged", async (t) => {

@@ -34,6 +34,7 @@ import type {
   SignedCertificate,
 } from '@xylem/trust/pki';
 import type { Keyring } from './keyring.ts';
+import { readPruningCutoff } from './prune-identities.ts';
 import { RegistryRequestError } from '../state/request-error.ts';
 import type { RegistryStore } from '../state/registry-store.ts';
 import { combinePlans, planTokenLabels } from './token-labels.ts';
@@ -186,7 +187,14 @@ export class EnrolmentService {
         generation,
         isFormat1: certificate.isFormat1 ?? false,
       };
-      const decision = decideRenewal(renewal, identity, revocation.record, now(), absenceMs);
+      const cutoffMs = identity.record === undefined ? await readPruningCutoff(store, now()) : 0;
+      const decision = decideRenewal(
+        renewal,
+        identity,
+        revocation.record,
+        now(),
+        Math.min(absenceMs, now() - cutoffMs),
+      );
       if (decision.kind === 'refused') {
         if (decision.code === 'replaced') this.#reportDuplicate(identity.record, address);
         return this.#refuse(decision, name, name);
