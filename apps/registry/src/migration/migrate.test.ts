@@ -75,7 +75,9 @@ async function assertMigrated(store: RecordStore, revoked: number): Promise<void
     [],
   );
   for (const [key, value] of Object.entries(FIXTURE.records)) {
-    if (/\/(users|policy|revocations)/.test(key)) assert.equal(records.get(key), value);
+    if (/\/(users|policy)/.test(key)) assert.equal(records.get(key), value);
+    // A registry adds `untilMs` when it extends a revocation.
+    if (key.includes('/revocations/')) assert.equal(records.get(key)?.replace(/,"untilMs":\d+/, ''), value);
   }
 }
 
