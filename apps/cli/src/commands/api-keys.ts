@@ -54,7 +54,7 @@ export function addApiKeysCommand(program: Command, terminal: Terminal): void {
       });
     });
   withAdminOptions(keys.command('rm <id>'))
-    .description("revoke an API key and end its service account's logins")
+    .description("revoke an API key, and end its service account's logins and published ports")
     .option(...JSON_OPTION)
     .action((text: string, { json }: JsonFlag, self: Command) => {
       const id = readKeyId(text);
@@ -63,7 +63,7 @@ export function addApiKeysCommand(program: Command, terminal: Terminal): void {
         if (!revoked) throw new CommandError(STATUS.noHost, `API key ${id} not found; see: xylem api-keys ls`);
         return json === true
           ? formatJsonOutput({ id, revoked })
-          : `API key ${id} revoked; its account's logins have ended\n`;
+          : `API key ${id} revoked; its account's logins have ended, and its published ports are removed\n`;
       });
     });
 }

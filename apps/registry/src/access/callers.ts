@@ -4,6 +4,8 @@ import type { RegistryRevocationChecker } from '../ca/revocation-checker.ts';
 import { MAX_BACKDATING_MS } from '../state/login-times.ts';
 import type { StoreMirror } from '../state/mirror.ts';
 import { StoreDownError } from '../state/registry-store.ts';
+import { RegistryRequestError } from '../state/request-error.ts';
+import type { UserRecord } from '../state/user-record.ts';
 import type { UserDirectory } from './user-directory.ts';
 import type { UserView } from './user-transaction.ts';
 
@@ -55,4 +57,11 @@ export function findUserRefusal({ record, state }: UserView, issuedAtMs: number)
   return issuedAtMs < state.createdAtMs - CREATION_TOLERANCE_MS
     ? 'the login belongs to an earlier user of this name'
     : undefined;
+}
+
+/** Returns the user's record. Throws a RegistryRequestError if `findUserRefusal` finds a reason. */
+export function requireValidUser(user: UserView, issuedAtMs: number): UserRecord {
+  const refusal = findUserRefusal(user, issuedAtMs);
+  if (refusal === undefined && user.record !== undefined) return user.record;
+  throw new RegistryRequestError('revoked', refusal ?? REVOKED, 'run: xylem login');
 }

@@ -67,7 +67,7 @@ export class OwnCredentials {
   /**
    * Applies and audits a change. It fails if the user was disabled or reset after the request was authorized.
    *
-   * @param revocationReason If set, the same transaction revokes all of the user's logins.
+   * @param revocationReason If set, the same transaction revokes all of the user's logins. Publications stay.
    */
   update(
     { record: { name, password }, address }: AccountOwner,
@@ -81,13 +81,9 @@ export class OwnCredentials {
       const identity = `user/${name}`;
       const details = { action, address };
       const entry = { kind: 'user.credentials', actor: identity, subject: identity, details } as const;
-      const changed = { ...record, ...change(record) };
-      if (revocationReason === undefined) return { record: changed, steps: [], entry };
-      // Revoking a user also disables the publications created before the revocation. To keep them working, set their
-      // creation time to the next whole second.
-      const sinceMs = Math.ceil(Date.now() / 1_000) * 1_000;
-      const published = record.published.map((one) => ({ ...one, sinceMs }));
-      return { record: { ...changed, published }, steps: [], revocation: { reason: revocationReason }, entry };
+      const revocation =
+        revocationReason === undefined ? undefined : { reason: revocationReason, keepsPublications: true };
+      return { record: { ...record, ...change(record) }, steps: [], revocation, entry };
     });
   }
 }

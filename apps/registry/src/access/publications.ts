@@ -10,6 +10,7 @@ import type { PolicyQuery, PublishLocation } from '@xylem/trust/policy';
 import type { PublishResponse, PublishRequest } from '@xylem/trust/tokens';
 import { formatTarget, isUdp, parsePort, formatPort, parseTarget } from '@xylem/base';
 import { RegistryRequestError } from '../state/request-error.ts';
+import type { PublicationRecord } from '../state/user-record.ts';
 import type { ActivePolicy, UserPublication } from './active-policy.ts';
 import type { UserStore } from './users.ts';
 
@@ -31,9 +32,10 @@ export class PublicationService {
     this.#deps = deps;
   }
 
-  async answer(user: string, update: PublishRequest): Promise<PublishResponse> {
+  /** @param issuedAtMs The issue time of the user's login. */
+  async answer(user: string, issuedAtMs: number, update: PublishRequest): Promise<PublishResponse> {
     const { hosts, activePolicy } = this.#deps;
-    const at = 'to' in update ? await this.#publish(user, update.at, update.to) : '';
+    const at = 'to' in update ? await this.#publish(user, issuedAtMs, update.at, update.to) : '';
     if ('remove' in update) await this.#remove(user, update.remove);
     const all = [...activePolicy.rules.published.values()];
     const visible = activePolicy.isAdmin(user) ? all : all.filter((publication) => publication.user === user);
@@ -58,7 +60,7 @@ export class PublicationService {
       : undefined;
   }
 
-  async #publish(user: string, wanted: string, to: string): Promise<string> {
+  async #publish(user: string, issuedAtMs: number, wanted: string, to: string): Promise<string> {
     const parsed = parseTarget(to);
     if (!parsed.ok) throw new RegistryRequestError('invalid', parsed.problem);
     const { leaf, node, port } = parsed.target;
@@ -69,11 +71,13 @@ export class PublicationService {
     const places = this.#placesFor(this.#buildQuery(user, parsed.target));
     const at = wanted === '' ? this.#findFreePort(places, port) : canonicalPlace(wanted);
     this.#check(user, at, places, port);
-    const published = { at, leaf, node, port, sinceMs: Date.now() };
-    await this.#deps.users.changePublished(user, `user/${user}`, at, (own) => [
+    // Even if this replica's clock is slow, no revocation from before the login may cover the publication.
+    const published = { at, leaf, node, port, sinceMs: Math.max(Date.now(), issuedAtMs) };
+    const add = (own: readonly PublicationRecord[]): PublicationRecord[] => [
       ...own.filter((publication) => publication.at !== at),
       published,
-    ]);
+    ];
+    await this.#deps.users.changePublished(user, `user/${user}`, at, add, issuedAtMs);
     await this.#deps.activePolicy.until((rules) => rules.published.get(at)?.sinceMs === published.sinceMs);
     return at;
   }

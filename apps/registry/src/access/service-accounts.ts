@@ -120,7 +120,7 @@ export class ServiceAccountStore {
     return { ...(await this.#createKey(owner, ttlSeconds, actor, plan, details)), previous };
   }
 
-  /** Deletes a key and ends its account's logins, one of which may have used it. Returns false if there is no key. */
+  /** Deletes a key, and the logins and publications of its account, which may come from it. False if there is none. */
   async revokeKey(id: string, actor: string): Promise<boolean> {
     const { store, users, audit } = this.#deps;
     const read = await this.#readKey(id);
@@ -132,8 +132,7 @@ export class ServiceAccountStore {
       return runAudited(audit, entry, () => store.commit({ compares: [], steps }));
     await users.change(account, ({ record }) => {
       if (record === undefined) throw new RegistryRequestError('conflict', `${account} was just removed`, 'try again');
-      // A new object is always written, which fails the logins that are in progress.
-      return { record: { ...record }, steps, revocation: { reason: 'an API key was revoked' }, entry };
+      return { record, steps, revocation: { reason: 'an API key was revoked' }, entry };
     });
     return true;
   }

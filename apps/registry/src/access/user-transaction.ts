@@ -25,6 +25,8 @@ export interface UserView {
 /** A request to end all of a user's logins. */
 export interface UserRevocation {
   readonly reason: string;
+  /** Set if no login that could have published something is in doubt. Otherwise the publications are removed. */
+  readonly keepsPublications?: boolean;
 }
 
 /** A linearizable read of a user, from which one write can be planned. */
@@ -33,9 +35,13 @@ export interface UserTransaction extends UserView {
   plan(record: UserRecord | undefined, revocation?: UserRevocation): TransactionPlan;
 }
 
+/** Resolves a user's state. A revocation removes the user's earlier publications, also if an older registry wrote it. */
 export function viewUser(records: UserRecords, nowMs: number): UserView {
+  const { user } = records;
   const state = resolveUserState(records, nowMs);
-  return { record: records.user, state };
+  const published = user?.published.filter(({ sinceMs }) => sinceMs >= (state?.revokedBeforeMs ?? 0)) ?? [];
+  const isUnchanged = user === undefined || published.length === user.published.length;
+  return { record: isUnchanged ? user : { ...user, published }, state };
 }
 
 /** Rejects with a StoreDownError or a RecordError. */
@@ -58,12 +64,22 @@ export async function beginUserTransaction(
     const issuedAtMs = decodeIdentity(store.mirror.get(identityKey(identity)) ?? '')?.issuedAtMs ?? 0;
     const beforeMs = Math.max(nowMs, issuedAtMs + 1, before.state?.revokedBeforeMs ?? 0);
     const revocation = request && { identity, beforeMs, reason: request.reason };
-    const records = { user: record, state: before.state, revocation: revocation ?? stored.revocation };
+    const user = record && request ? applyToPublications(record, request, beforeMs) : record;
+    const records = { user, state: before.state, revocation: revocation ?? stored.revocation };
     const after = viewUser(records, nowMs);
     const steps = [...planRecords(name, stored, after), ...(revocation ? [putRevocation(revocation, nowMs)] : [])];
     return { compares: reads.map(compareUnchanged), steps };
   };
   return { ...before, plan };
+}
+
+/** Kept publications are dated to the second after the revocation, which is also how older registries tell them apart. */
+function applyToPublications(record: UserRecord, { keepsPublications }: UserRevocation, beforeMs: number): UserRecord {
+  const sinceMs = Math.ceil(beforeMs / 1_000) * 1_000;
+  return {
+    ...record,
+    published: keepsPublications === true ? record.published.map((one) => ({ ...one, sinceMs })) : [],
+  };
 }
 
 function planRecords(name: string, stored: UserRecords, { record, state }: UserView): readonly TransactionStep[] {

@@ -10,6 +10,7 @@ import type { PasswordHasher } from './passwords.ts';
 import { runAudited } from '../state/audited-change.ts';
 import { factorKey } from '../state/factor-record.ts';
 import { sshKeyLoginKey } from '../state/last-login.ts';
+import { requireValidUser } from './callers.ts';
 import { readSshKeys } from './ssh-key.ts';
 import { applyUserEdit, checkMayHavePassword } from './user-edit.ts';
 import type { UserEdit } from './user-edit.ts';
@@ -174,7 +175,9 @@ export class UserStore {
     const credential = password === undefined ? 'an SSH key was removed' : 'the password was changed';
     const reason = disabled ? 'the user was disabled' : credential;
     const entry = { kind: 'user.put', actor, subject: `user/${name}`, details } as const;
-    return { record: changed, steps: [], revocation: mustRevoke ? { reason } : undefined, entry };
+    // A login with an SSH key cannot publish, so removing a key puts no publication in doubt.
+    const revocation = mustRevoke ? { reason, keepsPublications: !disabled && password === undefined } : undefined;
+    return { record: changed, steps: [], revocation, entry };
   }
 
   /** Deletes a user and closes their connections. Returns false if the user does not exist. */
@@ -256,16 +259,20 @@ export class UserStore {
     });
   }
 
-  /** Updates a user's publications. `subject` identifies the change in the audit log. */
+  /**
+   * Updates a user's publications. `subject` identifies the change in the audit log.
+   *
+   * @param issuedAtMs The issue time of the user's login, if the change must not outlast a concurrent revocation.
+   */
   changePublished(
     name: string,
     actor: string,
     subject: string,
     change: (published: readonly PublicationRecord[]) => PublicationRecord[],
+    issuedAtMs = Infinity,
   ): Promise<UserRecord> {
-    return this.change(name, ({ record }) => {
-      if (record === undefined || record.disabled)
-        throw new RegistryRequestError('denied', `user ${name} does not exist or is disabled`);
+    return this.change(name, (read) => {
+      const record = requireValidUser(read, issuedAtMs);
       const published = change(record.published);
       const details = { published: published.map(({ at }) => at).join(' ') };
       const entry = { kind: 'user.published', actor, subject, details } as const;

@@ -350,8 +350,10 @@ function publishRoute(deps: LoginRouteDeps): EnrolmentRoute {
     path: PUBLISH_PATH,
     handle: async ({ body }) => {
       const input = parseBody(publishBody, body, PUBLISH_SHAPE);
-      const user = requireUser(deps, verifyRequestCertificate(deps, PUBLISH_PATH, input));
-      return deps.publications.answer(user, parseBody(publishRequestSchema, JSON.parse(input.request), PUBLISH_SHAPE));
+      const presented = verifyRequestCertificate(deps, PUBLISH_PATH, input);
+      const user = requireUser(deps, presented);
+      const request = parseBody(publishRequestSchema, JSON.parse(input.request), PUBLISH_SHAPE);
+      return deps.publications.answer(user, presented.issuedAtMs, request);
     },
   };
 }
