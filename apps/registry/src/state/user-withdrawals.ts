@@ -1,0 +1,40 @@
+/** Describes in an audit event what a change took from a user, so that a restore can take it away again. */
+import { createHash } from 'node:crypto';
+import { extractSshKey } from './user-record.ts';
+import type { Passkey, UserRecord } from './user-record.ts';
+
+/** The longest detail that the audit log keeps whole. */
+const MAX_DETAIL_CHARACTERS = 256;
+/** Stands for a list that is too long. */
+export const UNLISTED = '*';
+
+/** Returns the start of the key's fingerprint, as `ssh-keygen -l` prints it. */
+export function abbreviateSshKey(line: string): string {
+  return createHash('sha256').update(extractSshKey(line), 'base64').digest('base64').slice(0, 12);
+}
+
+export function abbreviatePasskey({ id }: Passkey): string {
+  return createHash('sha256').update(id).digest('hex').slice(0, 12);
+}
+
+/**
+ * Returns the details to add to the event of a change. `endsLogins` is always present, which tells these events from
+ * those of earlier releases. The lists are separated by commas, and absent if they are empty.
+ */
+export function describeWithdrawals(
+  before: UserRecord | undefined,
+  after: UserRecord,
+  endsLogins: boolean,
+): Readonly<Record<string, string | boolean>> {
+  const list = (name: string, read: (record: UserRecord) => readonly string[]): Record<string, string> => {
+    const text = (before === undefined ? [] : read(before)).filter((each) => !read(after).includes(each)).join(',');
+    return text === '' ? {} : { [name]: text.length > MAX_DETAIL_CHARACTERS ? UNLISTED : text };
+  };
+  return {
+    endsLogins,
+    ...list('removedGroups', ({ groups }) => groups),
+    ...list('removedLogins', ({ logins = [] }) => logins),
+    ...list('removedSshKeys', ({ sshKeys }) => sshKeys.map(abbreviateSshKey)),
+    ...list('removedPasskeys', ({ passkeys }) => passkeys.map(abbreviatePasskey)),
+  };
+}
