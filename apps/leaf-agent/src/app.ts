@@ -35,6 +35,8 @@ import { selectIdTokenSource } from './config.ts';
 import type { AgentConfig } from './config.ts';
 import { DiscoveryAgent } from './discovery/agent.ts';
 import { resolveFleetIdentity } from './fleet-identity.ts';
+import { GrantIssuer } from './grants/issuer.ts';
+import { OpenGrants } from './grants/open-grants.ts';
 import { KubectlGateway } from './kubectl/gateway.ts';
 import { NetworkGate } from './networks/gate.ts';
 import type { Resolver } from './nodes/resolve.ts';
@@ -44,7 +46,7 @@ import { SshAccountGuard } from './nodes/ssh-accounts.ts';
 import { machineFingerprint } from './nodes/machine.ts';
 import type { ServiceDiscovery } from './service-discovery/service-discovery.ts';
 import { DialTelemetry } from './telemetry/dial-telemetry.ts';
-import { AgentDialAuthorizer } from './trust/dial-admission.ts';
+import { DialAuthenticator } from './trust/dial-admission.ts';
 import { LeafPolicyCache } from './trust/leaf-policy.ts';
 import { SpareLanePool } from './tunnel/lanes.ts';
 import type { AgentUpgrader, UpgraderDeps } from './upgrade/upgrader.ts';
@@ -222,6 +224,8 @@ function createAgent(
   const policy: LeafPolicyCache = new LeafPolicyCache({ domain, leaf, verifier });
   const nodes = new NodeList(config.nodes, machineFingerprint());
   const opsPort = parseHostPort(config.ops.listen)?.port ?? 0;
+  const networks = new NetworkGate(config.networks, { nodes, resolve: overrides.resolve, opsPort });
+  const authenticator = new DialAuthenticator({ domain, leaf, trust, verifier, policy });
   return new DiscoveryAgent(
     { ...defaultLeafConfig(leaf, agent), ...overrides.discovery },
     {
@@ -240,8 +244,9 @@ function createAgent(
         leaf,
         agent,
         nodes,
-        networks: new NetworkGate(config.networks, { nodes, policy, resolve: overrides.resolve, opsPort }),
-        admission: new AgentDialAuthorizer({ domain, leaf, trust, verifier, policy }),
+        networks,
+        issuer: new GrantIssuer({ leaf, authenticator, policy, networks, nodes }),
+        grants: new OpenGrants({ policy, networks }),
         telemetry: new DialTelemetry(telemetry, audit),
         lanes: new SpareLanePool({ root, proxy, transport, domain, tls, refusal: (peer) => policy.refusal(peer) }),
         resumable: new ResumableConnections(),

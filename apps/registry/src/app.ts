@@ -6,6 +6,7 @@
  * policy and grants), `membership` (root proxy leases and claims), `fleet` (fleet tokens and their devices),
  * `backup`, `health`, `login`, `http` and `grpc`.
  */
+import { createHash } from 'node:crypto';
 import { errorMessage, parsePort } from '@xylem/base';
 import { DEFAULT_REGISTRY_CONFIG } from '@xylem/control';
 import type { RegistryConfig, RegistryRunner, RegistryStatus } from '@xylem/control';
@@ -450,10 +451,24 @@ function createGrantIssuer({ telemetry }: Context, services: Services): GrantIss
  * has been set the text is empty, which denies everything.
  */
 function encodePolicy({ activePolicy }: AccessServices, appPins: AppPinStore): SecurityPolicyFields {
-  const { version, canonical, temporaryRules, labelRules, appsWithOptions, groups, published } = activePolicy.rules;
+  const {
+    version,
+    distributed,
+    userLogins,
+    canonical,
+    temporaryRules,
+    labelRules,
+    appsWithOptions,
+    groups,
+    published,
+  } = activePolicy.rules;
   return {
     policyVersion: BigInt(version),
     policy: version === 0 ? '' : canonical,
+    rules: distributed,
+    userLoginsDigest: createHash('sha256')
+      .update(JSON.stringify([...userLogins]))
+      .digest('base64'),
     temporaryRules,
     labelRules,
     appsWithOptions,

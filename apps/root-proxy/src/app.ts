@@ -412,6 +412,7 @@ function buildCore(context: BuildContext) {
     { proxy, software: SOFTWARE, liveness, maxTunnels, attachTimeoutMs },
     { runner, lanePool, leaves, recorder, link },
   );
+  authorizer.findIsCluster = (leaf) => tunnelServer.findIsCluster(leaf);
   tunnelServer.on('opened', (tunnel) => dials.rememberLeaves([tunnel.hello.leaf]));
   tunnelServer.on('closed', (tunnel, end) => dials.tunnelClosed(tunnel, end));
   tunnelServer.on('closed', (tunnel) => history.observe(tunnel));
@@ -695,7 +696,10 @@ function makeUserGateways(
     }),
     elsewhere: new PeerHttpForwarder(peers),
     terminals: new Terminals(proxy, nodes, authorizer),
-    files: new FilesApi({ logins: new SftpSessionPool(nodes), onMove: (...move) => recorder.fileTransferred(...move) }),
+    files: new FilesApi({
+      logins: new SftpSessionPool(nodes, authorizer),
+      onMove: (...move) => recorder.fileTransferred(...move),
+    }),
     program: new BinaryDownload(services.catalog),
     recordings: new RecordingsApi({
       recordings,

@@ -52,9 +52,10 @@ export function sessionUrl(path: string): string {
   return home === null ? path : `/at/${home}${path}`;
 }
 
-/** Reports whether an error message means that the request requires new second-factor verification. */
-export function needsSecondFactor(message: string): boolean {
-  return message.includes('second factor required: ');
+/** Reports whether a refusal means that the request requires new second-factor verification. */
+export function needsSecondFactor(code: string | undefined, message: string): boolean {
+  // The session may be held by an older root proxy than the one that served this page, which sends no code.
+  return code ? code === 'mfa-required' || code === 'mfa-stale' : message.includes('second factor required: ');
 }
 
 /** Asks for a second factor in a dialog. Rejects if the user cancels. */
@@ -75,7 +76,7 @@ export async function apiRequest(
   const send = (deadline = AbortSignal.timeout(TIMEOUT_MS)): Promise<Response> =>
     sendAuthenticated(method, path, body, deadline);
   return send(until).catch(async (error: Error) => {
-    if (!needsSecondFactor(error.message)) throw error;
+    if (!(error instanceof RequestFailedError && needsSecondFactor(error.code, error.message))) throw error;
     await askForSecondFactor().catch((cause: Error) => {
       throw new RequestFailedError(FORBIDDEN, cause.message);
     });

@@ -13,3 +13,4 @@ export { AuditUploader } from './audit/uploader.ts';
 export { verifyAuditSegments } from './audit/verify-segments.ts';
 export { verifyAudit } from './audit/verify.ts';
 export type { AuditReport } from './audit/verify.ts';
+export { describeGrant } from './audit/grant.ts';

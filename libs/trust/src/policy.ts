@@ -5,6 +5,7 @@
 
 export { decodeAppsWithOptions, encodeAppsWithOptions } from './policy-file/apps.ts';
 export { canonicalPolicy } from './policy-file/canonical.ts';
+export { decodeDistributedPolicy, encodeDistributedPolicy } from './policy-file/distribution.ts';
 export {
   parseHostName,
   parseLogin,
@@ -14,6 +15,7 @@ export {
 } from './policy-file/grammar.ts';
 export { formatPolicyProblem, readCanonicalPolicy, readNewPolicy, readPolicy } from './policy-file/read-policy.ts';
 export { POLICY_LIMITS } from './policy-file/schema.ts';
+export type { PolicyKey, RuleKey } from './policy-file/schema.ts';
 export { findUserMentions } from './policy-file/warnings.ts';
 export type { KnownNames } from './policy-file/warnings.ts';
 export {
@@ -39,7 +41,7 @@ export {
   decodeMfaRules,
   encodeMfaRules,
   findMfaDenial,
-  isMfaDenial,
+  MFA_REMEDY,
   requiresMfaToLogIn,
   usesMfa,
 } from './policy/mfa.ts';
@@ -55,12 +57,22 @@ export { matchesPattern } from './policy/pattern.ts';
 export { isRestrictingRule, matchesTargetHost } from './policy/networks.ts';
 export { restoreLabelRules, toLabelFallback } from './policy/label-rules.ts';
 export { isKubernetesSystemName, KUBERNETES_NODE, KUBERNETES_PORT } from './policy/kubernetes.ts';
-export { listKubernetesGroups } from './policy/kubernetes-groups.ts';
 export { isAdmin } from './policy/principals.ts';
-export { isSealDenial } from './policy/sealing.ts';
+export { CAPABILITIES, readsRuleRequirements, RULE_REQUIREMENTS } from './policy/capabilities.ts';
+export { readDenialReason, toDenial } from './policy/denial.ts';
+export type { Denial, DenialReason } from './policy/denial.ts';
+export {
+  evaluateGrant,
+  findPrivilegeExpiry,
+  listGrantRequests,
+  listPrivileges,
+  selectUserLogins,
+} from './policy/grant.ts';
+export type { AccessPath, Grant, GrantDenial, GrantRequest, Privilege } from './policy/grant.ts';
 export { formatDenial, permitsConnection } from './policy/reason.ts';
 export { slicePolicyForLeaf, mergeGroupMembers } from './policy/rule-index.ts';
 export type {
+  MfaRequirement,
   PolicyDecision,
   PolicyQuery,
   PublishLocation,

@@ -25,7 +25,13 @@ export {
   MAX_POLICY_LIFETIME_MS,
   MAX_SESSION_LIFETIME_MS,
 } from './statements/types.ts';
-export type { AccessToken, LeafPolicy, SessionStatement, VerifiedStatement } from './statements/types.ts';
+export type {
+  AccessToken,
+  LeafPolicy,
+  LeafPolicyForm,
+  SessionStatement,
+  VerifiedStatement,
+} from './statements/types.ts';
 export { RECONNECT_TIMEOUT_LIMITS_MS } from './statements/types.ts';
 export type { UpgradeOrderStatement } from './statements/types.ts';
 export { upgradeOrderSchema } from './statements/upgrade-order.ts';

@@ -21,7 +21,8 @@ import { clientTransport } from '@xylem/net';
 import type { TlsDialOptions } from '@xylem/net';
 import { parseIdentity, verifyHostKey } from '@xylem/trust/pki';
 import type { FileTlsSource } from '@xylem/trust/pki';
-import { isMfaDenial, isSealDenial } from '@xylem/trust/policy';
+import { readDenialReason } from '@xylem/trust/policy';
+import type { DenialReason } from '@xylem/trust/policy';
 import { createSignedDialRequest, readMfaProof, unsignedDial } from '@xylem/trust/tokens';
 import type { SignedDialFields } from '@xylem/trust/tokens';
 import type { carry } from '@xylem/wire';
@@ -67,6 +68,13 @@ const SEALS_BY_DEFAULT: boolean = true;
 /** How long open connections may continue after SIGTERM. Docker kills a container after 10 s. */
 const DRAIN_MS = 5_000;
 
+interface DiallerOptions {
+  /** Whether the command opens only one connection. If so, its sealed lane need not be reusable. */
+  readonly dialsOnce?: boolean;
+  /** Whether to refuse an unsealed connection whatever the policy says, as kubectl does. */
+  readonly mustSeal?: boolean;
+}
+
 /** One attempt to open or resume a connection. */
 interface DialAttempt
   extends Pick<carry.UserRequest, 'wantsHostKey' | 'sshLogin'>, Pick<carry.Open, 'resume' | 'seal'> {
@@ -111,15 +119,18 @@ export class Dialler {
    * Throws a CommandError if the user is not logged in or the login has expired.
    *
    * @param note Receives a warning ten minutes before the login expires, and warnings about tracing.
-   * @param dialsOnce Whether the command opens only one connection. If so, its sealed lane need not be reusable.
    */
-  constructor(config: ClientConfig, note: (text: string) => void, dialsOnce = false) {
+  constructor(
+    config: ClientConfig,
+    note: (text: string) => void,
+    { dialsOnce = false, mustSeal = false }: DiallerOptions = {},
+  ) {
     this.#config = config;
     this.#dialsOnce = dialsOnce;
     this.#note = note;
     this.#tls = openIdentity(config);
     this.#factorPrompt = new DialFactorPrompt(config.identityDir, note);
-    this.#downgrades = new DowngradeGuard(config.identityDir, note);
+    this.#downgrades = new DowngradeGuard(config.identityDir, note, mustSeal);
     this.#sealed = new ClientSealedLanes({
       domain: config.domain,
       tls: this.#tls,
@@ -190,7 +201,7 @@ export class Dialler {
     if (response === undefined || (isSealed && outcome === 'tunnel-lost')) lane.close();
     else (isSealed ? this.#sealed : this.#free).put(lane);
     const detail = response === undefined || response.detail === '' ? '' : `: ${escapeUnprintable(response.detail)}`;
-    if (outcome === 'denied' && isMfaDenial(detail)) throw new MfaDeniedError(detail.slice(2), userRequest.mfaProof);
+    if (isDeniedFor(answer, 'mfa-required')) throw new MfaDeniedError(detail.slice(2), userRequest.mfaProof);
     const hint = MAY_BE_MISTYPED.has(outcome) ? await this.#hint(target, outcome, onHostKey !== undefined) : '';
     const Failure = outcome === 'tunnel-lost' ? RouteLostError : CommandError;
     throw new Failure(exitStatusForDial(outcome), `${formatTarget(target)} ${OUTCOME_TEXT[outcome]}${detail}${hint}`);
@@ -204,8 +215,7 @@ export class Dialler {
     assertLoggedIn(this.#tls);
     if (!SEALS_BY_DEFAULT || dial.wantsHostKey === true) {
       const plain = await this.#request(dial);
-      if (plain.answer?.$case !== 'outcome' || isConnected(plain) || !isSealDenial(plain.answer.value.detail))
-        return plain;
+      if (!isDeniedFor(plain.answer, 'seal-required')) return plain;
       this.#free.put(plain.lane);
     }
     const warm = this.#sealed.take(dial.target);
@@ -496,6 +506,11 @@ async function sendOpen(
 
 function isConnected({ answer }: Exchange): boolean {
   return answer?.$case === 'outcome' && outcomeFromWire(answer.value.code) === 'connected';
+}
+
+function isDeniedFor(answer: LaneMessage | undefined, reason: DenialReason): boolean {
+  if (answer?.$case !== 'outcome' || outcomeFromWire(answer.value.code) !== 'denied') return false;
+  return readDenialReason(answer.value) === reason;
 }
 
 /** The root proxy or tunnel was lost before the node responded. */

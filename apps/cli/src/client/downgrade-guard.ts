@@ -3,7 +3,6 @@ import { join } from 'node:path';
 import { errorMessage, formatTarget } from '@xylem/base';
 import type { Target } from '@xylem/base';
 import { readIdentityMetadata } from '@xylem/trust/pki';
-import { KUBERNETES_NODE } from '@xylem/trust/policy';
 import { fetchSealRule } from '@xylem/trust/tokens';
 import { CommandError, STATUS } from '../terminal/exit.ts';
 import { proxyTo } from './root-proxy-client.ts';
@@ -24,12 +23,15 @@ const VALID_MS = 15 * 60_000;
  */
 export class DowngradeGuard {
   readonly #directory: string;
+  readonly #mustSeal: boolean;
   readonly #note: (text: string) => void;
   /** Recent checks by target, oldest first. */
   readonly #checks = new Map<string, { readonly at: number; readonly result: Promise<void> }>();
   readonly #warned = new Set<string>();
 
-  constructor(identityDir: string, note: (text: string) => void) {
+  /** @param mustSeal Refuses every unsealed connection. */
+  constructor(identityDir: string, note: (text: string) => void, mustSeal = false) {
+    this.#mustSeal = mustSeal;
     this.#directory = identityDir;
     this.#note = note;
   }
@@ -43,7 +45,7 @@ export class DowngradeGuard {
   async allow(target: Target): Promise<void> {
     const name = formatTarget(target);
     this.#forgetExpired();
-    if (target.node === KUBERNETES_NODE) {
+    if (this.#mustSeal) {
       const problem = `the root proxy offers no end-to-end encryption for the connection to ${name}, which always needs it`;
       throw new CommandError(STATUS.denied, `${problem}; upgrade the root proxies, or notify your administrator`);
     }

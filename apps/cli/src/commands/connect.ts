@@ -38,7 +38,7 @@ async function connectTo(
       STATUS.usage,
       `xylem connect does not support UDP; use xylem forward ${formatTarget(target)}`,
     );
-  const dialler = new Dialler(config, note, true);
+  const dialler = new Dialler(config, note, { dialsOnce: true });
   try {
     const dialled = await dialler.dial(target, onHostKey, sshLogin);
     const connection = dialler.carry(dialled, socket);

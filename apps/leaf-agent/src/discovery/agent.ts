@@ -11,6 +11,7 @@ import type { Telemetry } from '@xylem/service';
 import { RenewalService } from '@xylem/wire';
 import type { enrolment, tunnel as wire } from '@xylem/wire';
 import { VERSION } from '@xylem/service/version';
+import { CAPABILITIES } from '@xylem/trust/policy';
 import { DiscoveryRecorder } from '../telemetry/recorder.ts';
 import type { DiscoveryDialDetails } from '../telemetry/recorder.ts';
 import { AgentTunnel } from '../tunnel/agent-tunnel.ts';
@@ -268,6 +269,7 @@ export class DiscoveryAgent implements AgentHost {
       software: VERSION,
       host: describeHost(),
       upgrade: this.upgrades?.status ?? NOT_OPTED_IN,
+      capabilities: { names: [...CAPABILITIES] },
       traceparent,
     };
   }

@@ -11,10 +11,9 @@ import { after, test } from 'node:test';
 import { Connection, SocketEndpoint } from '@xylem/connection';
 import type { AuditEntry } from '@xylem/trust/audit';
 import { createLoopbackCertificate } from '@xylem/trust/pki';
-import { KUBERNETES_NODE, readPolicy } from '@xylem/trust/policy';
-import type { LeafPolicy } from '@xylem/trust/tokens';
-import type { AddressedDial } from '../networks/address-checker.ts';
+import { KUBERNETES_NODE } from '@xylem/trust/policy';
 import { configProblems } from '../testing/agent.ts';
+import { GrantBench } from '../testing/grants.ts';
 import { KubectlGateway } from './gateway.ts';
 
 const directory = mkdtempSync(join(tmpdir(), 'xylem-kubectl-'));
@@ -56,34 +55,25 @@ const IDENTITY = [
   'view',
 ];
 
-function toLeafPolicy(grants: readonly object[], cutOpenConnections = true): LeafPolicy {
-  const rules = grants.map((grant, index) => ({ name: `r${index}`, allow: ['alice'], leaves: ['berlin'], ...grant }));
-  const read = readPolicy(JSON.stringify({ rules, cutOpenConnections }));
-  assert.ok(read.ok, JSON.stringify(read));
-  return { leaf: 'berlin', revision: 1n, policyVersion: 1, policy: read.policy, revoked: new Map() };
-}
-
-function createAgent(grants: readonly object[], settings: object = {}) {
-  const state = { signed: toLeafPolicy(grants), nowMs: 1e12, onUpdate: (): void => undefined };
+function createAgent(rules: readonly object[], settings: object = {}) {
+  const ports = [{ port: 443, address: `127.0.0.1:${port}` }];
+  const bench = new GrantBench([{ name: KUBERNETES_NODE, ports, isCluster: true }]);
   const audited: AuditEntry[] = [];
-  const policy = {
-    latest: () => state.signed,
-    currentTimeMs: () => state.nowMs,
-    onUpdate: (listener: () => void) => void (state.onUpdate = listener),
-  };
   const gateway = new KubectlGateway(
     { impersonate: true, server: `https://127.0.0.1:${port}`, serviceAccountDir: directory, ...settings },
-    { policy, audit: { record: (entry) => void audited.push(entry) } },
+    { policy: bench.policy, audit: { record: (entry) => void audited.push(entry) } },
   );
-  const access = { user: 'alice', leaf: 'berlin', node: KUBERNETES_NODE, port: 443, untilMs: undefined };
-  const route = { address: { host: '127.0.0.1', port }, networks: undefined, isRecorded: false, mfaAtMs: 0 };
-  const open = (changes: Partial<AddressedDial> = {}) =>
-    gateway.open({ access, ...route, isSealed: true, ...changes }, 'c1');
+  const open = async (isOnSealedLane = true) => {
+    await bench.sign({ rules });
+    const issued = await bench.issue({ node: KUBERNETES_NODE, port: 443, isOnSealedLane });
+    return { issued, opened: issued.kind === 'granted' ? await gateway.open(issued, 'c1') : issued };
+  };
   const connect = async () => {
-    const opened = await open();
-    assert.ok(opened.kind === 'connected');
+    const { issued, opened } = await open();
+    assert.ok(issued.kind === 'granted' && opened.kind === 'connected');
     const [near, far] = duplexPair();
     const connection = new Connection(new SocketEndpoint(far), opened.side);
+    bench.grants.hold('c1', issued, { isSsh: () => false, cut: (detail) => connection.abort('denied', detail) });
     after(() => connection.abort('cancelled', ''));
     let text = '';
     near.on('error', () => undefined).on('data', (chunk: Buffer) => (text += chunk.toString('latin1')));
@@ -96,7 +86,7 @@ function createAgent(grants: readonly object[], settings: object = {}) {
     };
     return { send, closed: connection.closed };
   };
-  return { state, audited, open, connect };
+  return { bench, audited, open, connect };
 }
 
 function lastReceived(): readonly string[] {
@@ -135,12 +125,17 @@ test('A87: a request with an impersonation header is refused and audited', async
 test('A88: the agent refuses a wildcard rule, an unsealed lane, a missing second factor and a system name', async () => {
   const outcomes = await Promise.all([
     createAgent([{ nodes: ['*'] }]).open(),
-    createAgent([VIEW]).open({ isSealed: false }),
+    createAgent([VIEW]).open(false),
     createAgent([VIEW, { kubernetesGroups: ['admin'], mfa: '10m' }]).open(),
     createAgent([VIEW], { userPrefix: 'system:serviceaccount:default:' }).open(),
     createAgent([VIEW], { impersonate: false }).open(),
   ]);
-  for (const result of outcomes) assert.equal(result.kind === 'failed' && result.outcome, 'denied');
+  assert.deepEqual(
+    outcomes.map(({ opened }) =>
+      opened.kind === 'failed' ? opened.outcome : opened.kind === 'refused' && opened.reason,
+    ),
+    ['policy', 'seal-required', 'mfa-required', 'denied', 'denied'],
+  );
 });
 
 test('after a 101 response, bytes pass unparsed', async () => {
@@ -174,24 +169,22 @@ test('each request is audited, and a watch as soon as it starts', async () => {
 
 test('losing a group ends a watch, whether the group was removed or expired', async () => {
   for (const expires of [false, true]) {
-    const { connect, state } = createAgent([VIEW, { kubernetesGroups: ['admin'], until: '2030-01-01T00:00:00Z' }]);
+    const { connect, bench } = createAgent([VIEW, { kubernetesGroups: ['admin'], until: '2030-01-01T00:00:00Z' }]);
     const { send, closed } = await connect();
     await send(`GET /pods?watch=1 ${HEAD}\r\n`, /event/);
-    if (expires) state.nowMs = Date.UTC(2031, 0);
-    else state.signed = toLeafPolicy([{ kubernetesGroups: ['admin'] }]);
-    if (!expires) state.onUpdate();
+    if (expires) bench.clock.offsetMs = Date.UTC(2031, 0) - bench.startMs;
+    else await bench.sign({ rules: [{ kubernetesGroups: ['admin'] }] });
     assert.notEqual((await closed).kind, 'clean');
   }
 });
 
 test('an open connection gains no group, and cannot use a lost one even without cutOpenConnections', async () => {
-  const { connect, state } = createAgent([VIEW]);
+  const { connect, bench } = createAgent([VIEW]);
   const { send } = await connect();
-  state.signed = toLeafPolicy([VIEW, { kubernetesGroups: ['admin'], mfa: '10m' }]);
+  await bench.sign({ rules: [VIEW, { kubernetesGroups: ['admin'], mfa: '10m' }] });
   await send(`GET /api ${HEAD}\r\n`, /done/);
   assert.deepEqual(lastReceived(), IDENTITY);
-  state.signed = toLeafPolicy([{ kubernetesGroups: ['other'] }], false);
-  state.onUpdate();
+  await bench.sign({ rules: [{ kubernetesGroups: ['other'] }], cutOpenConnections: false });
   assert.match(await send(`GET /api ${HEAD}\r\n`, /has changed/), /^HTTP\/1.1 403/);
 });
 

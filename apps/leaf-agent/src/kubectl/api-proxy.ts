@@ -20,10 +20,10 @@ import {
 } from '@xylem/http-proxy';
 import type { HttpExchange } from '@xylem/http-proxy';
 import type { AuditLog } from '@xylem/trust/audit';
-import { evaluatePolicy, findMfaDenial, isKubernetesSystemName, listKubernetesGroups } from '@xylem/trust/policy';
+import { evaluateGrant, findPrivilegeExpiry, isKubernetesSystemName } from '@xylem/trust/policy';
+import type { IssuedGrant } from '../grants/issuer.ts';
 import { KubernetesApiClient } from '../kubernetes/api-client.ts';
 import type { KubernetesApiOptions } from '../kubernetes/api-client.ts';
-import type { AddressedDial } from '../networks/address-checker.ts';
 import { connectNode, nodeDialFailure } from '../nodes/connect.ts';
 import type { NodeDialFailure } from '../nodes/connect.ts';
 import type { LeafPolicyCache } from '../trust/leaf-policy.ts';
@@ -33,30 +33,27 @@ import type { KubernetesIdentity } from './impersonation.ts';
 export interface KubernetesProxyDeps extends KubernetesApiOptions {
   /** Prepended to every Xylem user name. */
   readonly userPrefix: string;
-  readonly policy: Pick<LeafPolicyCache, 'latest' | 'currentTimeMs' | 'onUpdate'>;
+  readonly policy: Pick<LeafPolicyCache, 'latest' | 'currentTimeMs'>;
   readonly audit: Pick<AuditLog, 'record'>;
 }
 
 /** One user connection. Its groups are fixed when it opens, because a group that is added later may need a second factor. */
 interface ProxiedConnection extends KubernetesIdentity {
   readonly id: string;
-  readonly dial: AddressedDial;
-  /** The groups that were granted only temporarily. */
-  readonly temporaryGroups: readonly string[];
+  readonly dial: IssuedGrant;
 }
 
 /** A request that the agent refuses without contacting the API server. */
 class RefusedRequestError extends Error {}
 
 const CONNECT_TIMEOUT_MS = 10_000;
-const EXPIRY_CHECK_MS = 1_000;
 
 export class KubernetesApiProxy {
   readonly #deps: KubernetesProxyDeps;
   readonly #client: KubernetesApiClient;
   readonly #forwarder = new HttpForwarder();
   readonly #server: Server;
-  readonly #connections = new Map<object, ProxiedConnection & { readonly stream: Duplex }>();
+  readonly #connections = new Map<object, ProxiedConnection>();
 
   constructor(deps: KubernetesProxyDeps) {
     this.#deps = deps;
@@ -77,46 +74,26 @@ export class KubernetesApiProxy {
     });
     // The server has no listener, but it enforces the timeout for request headers only after this event.
     this.#server.emit('listening');
-    deps.policy.onUpdate(() => this.#closeOutdated(deps.policy.latest()?.policy.cutOpenConnections === true));
-    setInterval(() => this.#closeOutdated(false), EXPIRY_CHECK_MS).unref();
   }
 
   /** Opens a connection to the proxy for an authorized dial. `id` is the connection ID for the audit log. */
-  open(dial: AddressedDial, id: string): { readonly kind: 'connected'; readonly side: Endpoint } | NodeDialFailure {
-    const { userPrefix, policy } = this.#deps;
-    const user = userPrefix + dial.access.user;
+  open(dial: IssuedGrant, id: string): { readonly kind: 'connected'; readonly side: Endpoint } | NodeDialFailure {
+    const user = this.#deps.userPrefix + dial.request.user;
     if (isKubernetesSystemName(user)) return nodeDialFailure('denied', `Kubernetes reserves the user name ${user}`);
-    // The policy may have changed since the dial was authorized, and the groups must come from one that admits it.
-    const current = policy.latest()?.policy;
-    const query = { ...dial.access, groups: [], nowMs: policy.currentTimeMs() };
-    const expiries = current && dial.isSealed ? listKubernetesGroups(current, query) : undefined;
-    if (current === undefined || expiries === undefined)
-      return nodeDialFailure('denied', 'the policy does not allow this connection to the Kubernetes API server');
-    const denial = findMfaDenial(evaluatePolicy(current, query).mfa, query, dial.mfaAtMs ?? 0, query.nowMs);
-    if (denial !== undefined) return nodeDialFailure('denied', denial);
-    const groups = [...expiries.keys()];
-    const temporaryGroups = groups.filter((group) => expiries.get(group) !== Infinity);
+    const groups = dial.privileges.flatMap(({ name }) => name ?? []);
     const [stream, far] = createStreamPair();
-    this.#connections.set(stream, { id, dial, user, groups, temporaryGroups, stream });
+    this.#connections.set(stream, { id, dial, user, groups });
     stream.once('close', () => this.#connections.delete(stream));
     this.#server.emit('connection', stream);
     return { kind: 'connected', side: new SocketEndpoint(far) };
   }
 
-  /** Closes the connections that lost a temporary group, or with `isStrict` any group. This ends watches and shells. */
-  #closeOutdated(isStrict: boolean): void {
-    for (const connection of this.#connections.values()) {
-      const groups = isStrict ? connection.groups : connection.temporaryGroups;
-      if (groups.length > 0 && !this.#holdsGroups(connection, groups)) connection.stream.destroy();
-    }
-  }
-
-  #holdsGroups({ dial }: ProxiedConnection, groups: readonly string[]): boolean {
-    const { policy } = this.#deps;
-    const current = policy.latest()?.policy;
-    const held =
-      current && listKubernetesGroups(current, { ...dial.access, groups: [], nowMs: policy.currentTimeMs() });
-    return held !== undefined && groups.every((group) => held.has(group));
+  /** Each request is new access, even on a connection that `cutOpenConnections: false` keeps open. */
+  #holdsGroups({ request, privileges }: IssuedGrant): boolean {
+    const policy = this.#deps.policy.latest()?.policy;
+    const grant = policy && evaluateGrant(policy, request, this.#deps.policy.currentTimeMs());
+    if (policy === undefined || grant?.kind !== 'grant') return false;
+    return privileges.every((group) => findPrivilegeExpiry(policy, request.user, grant, group) > 0);
   }
 
   /** Serves one request and audits it once, as soon as its status is known. Never rejects. */
@@ -145,7 +122,7 @@ export class KubernetesApiProxy {
       throw new RefusedRequestError('impersonation is not allowed through Xylem; remove --as, --as-group and --as-uid');
     if (!exchange.target.startsWith('/'))
       throw new ForwardingError('bad-request', 'the request target must be a path, such as /api');
-    if (!this.#holdsGroups(connection, connection.groups))
+    if (!this.#holdsGroups(connection.dial))
       throw new RefusedRequestError('your Kubernetes access has changed since this connection opened; reconnect');
     const credentials = await this.#client.readCredentials();
     await this.#forwarder.forward(exchange, {
@@ -157,7 +134,7 @@ export class KubernetesApiProxy {
         trust: { kind: 'ca', pem: credentials.ca },
       },
       dial: async () => {
-        const { address } = connection.dial;
+        const { address } = connection.dial.host;
         const result = await connectNode({ address, timeoutMs: CONNECT_TIMEOUT_MS, signal: exchange.signal });
         if (result.kind === 'failed') throw new Error(result.detail);
         return result.socket;
@@ -174,10 +151,10 @@ export class KubernetesApiProxy {
     details: Readonly<Record<string, string>>,
   ): void {
     const [, path = '', query] = /^([^?]*)(?:\?(.*))?$/s.exec(target) ?? [];
-    const { node, leaf } = dial.access;
+    const { node, leaf } = dial.request;
     this.#deps.audit.record({
       kind: 'kubernetes.request',
-      actor: `user/${dial.access.user}`,
+      actor: `user/${dial.request.user}`,
       subject: `${node}.${leaf}`,
       outcome: status === 403 ? 'denied' : status === 0 || status >= 400 ? 'failed' : 'done',
       details: {

@@ -1,4 +1,4 @@
-import type { AddressedDial } from '../networks/address-checker.ts';
+import type { IssuedGrant } from '../grants/issuer.ts';
 import { nodeDialFailure } from '../nodes/connect.ts';
 import type { KubernetesApiProxy, KubernetesProxyDeps } from './api-proxy.ts';
 
@@ -12,10 +12,7 @@ interface KubectlSettings {
 
 const DEFAULT_USER_PREFIX = 'xylem:';
 
-/**
- * Serves every dial to the node that stands for the Kubernetes API server, so that no listed or discovered node of that
- * name can pose as it. The proxy is loaded by the first dial.
- */
+/** Serves the dials to the Kubernetes API server that the agent offers. The proxy is loaded by the first dial. */
 export class KubectlGateway {
   readonly #settings: KubectlSettings;
   readonly #deps: Pick<KubernetesProxyDeps, 'policy' | 'audit'>;
@@ -27,12 +24,11 @@ export class KubectlGateway {
   }
 
   /** Opens a connection for an authorized dial. `id` is the connection ID for the audit log. */
-  async open(dial: AddressedDial, id: string): Promise<ReturnType<KubernetesApiProxy['open']>> {
+  async open(dial: IssuedGrant, id: string): Promise<ReturnType<KubernetesApiProxy['open']>> {
     const { impersonate, server, serviceAccountDir, userPrefix = DEFAULT_USER_PREFIX } = this.#settings;
-    if (impersonate !== true || server === undefined) {
-      const remedy = "set kubernetes.impersonate in the agent's configuration and restart the agent";
-      return nodeDialFailure('denied', `this node name is reserved for the Kubernetes API server; ${remedy}`);
-    }
+    // A reloaded configuration changes the node list, but not these settings.
+    if (impersonate !== true || server === undefined)
+      return nodeDialFailure('denied', 'kubernetes.impersonate was set after the agent started; restart the agent');
     const deps = { ...this.#deps, server, serviceAccountDir, userPrefix };
     this.#proxy ??= import('./api-proxy.ts').then((file) => new file.KubernetesApiProxy(deps));
     return (await this.#proxy).open(dial, id);

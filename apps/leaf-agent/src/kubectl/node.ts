@@ -22,5 +22,5 @@ export function withKubernetesNode({ nodes, kubernetes }: KubectlConfig): readon
   const url = kubernetes.impersonate === true ? URL.parse(kubernetes.server ?? '') : null;
   if (url === null) return nodes;
   const address = `${url.hostname}:${url.port || 443}`;
-  return [...nodes, { name: KUBERNETES_NODE, ports: [{ port: KUBERNETES_PORT, address }] }];
+  return [...nodes, { name: KUBERNETES_NODE, ports: [{ port: KUBERNETES_PORT, address }], isCluster: true }];
 }

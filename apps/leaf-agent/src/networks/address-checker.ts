@@ -1,38 +1,45 @@
-/** Resolves the host of a dial once, and checks the resulting addresses against the offered networks and the policy. */
+/** Resolves the host of a dial once, and checks the addresses against the offered networks, and finds the host's other names. */
 import { isIP } from 'node:net';
-import { containsSubnet, foldCase, formatSubnetAddress, formatTarget, isUdp, parseSubnet, udpPort } from '@xylem/base';
+import { containsSubnet, foldCase, formatSubnetAddress, isUdp, parseSubnet, udpPort } from '@xylem/base';
 import type { Subnet } from '@xylem/base';
-import { evaluatePolicy, evaluatePolicyWithAliases, findMfaDenial, formatDenial } from '@xylem/trust/policy';
-import { permitsConnection } from '@xylem/trust/policy';
-import type { Policy, PolicyQuery, TargetAlias } from '@xylem/trust/policy';
+import type { GrantRequest, Policy, TargetAlias } from '@xylem/trust/policy';
 import { findSpecialPrefix, nodeDialFailure, resolveChecked } from '../nodes/connect.ts';
 import type { NodeDialFailure } from '../nodes/connect.ts';
 import type { NodeAddress, NodeList } from '../nodes/list.ts';
 import { systemResolver } from '../nodes/resolve.ts';
 import type { Resolver } from '../nodes/resolve.ts';
-import type { AdmittedAccess } from '../trust/expiry-enforcer.ts';
-import type { LeafPolicyCache } from '../trust/leaf-policy.ts';
 import { AliasFinder, THIS_MACHINE, listAddressLabels } from './aliases.ts';
 import type { OfferedNetwork } from './schema.ts';
 
 export interface AddressCheckerDeps {
   readonly nodes: NodeList;
-  readonly policy: Pick<LeafPolicyCache, 'latest' | 'currentTimeMs' | 'onUpdate'>;
   readonly resolve: Resolver | undefined;
   /** The port of `ops.listen`, which no network exposes. */
   readonly opsPort: number;
 }
 
-/** A dial that the policy allows by the name that the user gave. */
-export interface AddressedDial {
-  readonly access: AdmittedAccess;
+/** The host of a dial that the policy allows by the name that the user gave. */
+export interface DialledHost {
   readonly address: NodeAddress;
   /** The networks that offer the target, or undefined if it is a listed node. */
   readonly networks: readonly OfferedNetwork[] | undefined;
-  readonly isRecorded: boolean;
-  readonly isSealed: boolean;
-  /** When the user last presented a second factor. Undefined for an open connection, which has passed that check. */
-  readonly mfaAtMs: number | undefined;
+  /** Whether the host's names matter on every port, because SSH forwards can reach them all. */
+  readonly isForwarding: boolean;
+}
+
+export interface ResolvedHost {
+  readonly kind: 'resolved';
+  /** Holds the only IP addresses to which the agent may connect. */
+  readonly address: NodeAddress;
+  /** The host's addresses, and its other names that the policy restricts. */
+  readonly aliases: readonly TargetAlias[];
+}
+
+/** Who dials what, and the policy whose restricted names are looked up. */
+export interface AliasQuery {
+  readonly policy: Policy;
+  readonly request: GrantRequest;
+  readonly nowMs: number;
 }
 
 /** Where a name may resolve to if its entry lists no subnets: the ranges of RFC 1918, RFC 6598 and RFC 4193. */
@@ -63,27 +70,28 @@ export class AddressChecker {
     this.#aliases = new AliasFinder(deps.nodes, this.#resolve);
   }
 
-  /** Returns the dial's address with the IP addresses to connect to, or the reason to refuse it. Never rejects. */
-  async check(dial: AddressedDial, signal: AbortSignal): Promise<NodeAddress | NodeDialFailure> {
-    const { access, address, networks } = dial;
-    if ('path' in address) return address;
+  /** Resolves a host, or returns the reason to refuse it. Never rejects. */
+  async check(
+    { address, networks, isForwarding }: DialledHost,
+    { policy, request, nowMs }: AliasQuery,
+    signal: AbortSignal,
+  ): Promise<ResolvedHost | NodeDialFailure> {
+    if ('path' in address) return { kind: 'resolved', address, aliases: [] };
     const all = await resolveChecked(address, this.#resolve, signal, networks === undefined);
     if ('kind' in all) return all;
     const resolved = networks === undefined ? all : selectOffered(all, networks, isIP(address.host) === 0);
     if ('kind' in resolved) return resolved;
-    const port = isUdp(access.port) ? udpPort(address.port) : address.port;
+    const port = isUdp(request.port) ? udpPort(address.port) : address.port;
     const isOpsPort = networks !== undefined && port === this.#deps.opsPort;
     if (isOpsPort && this.#aliases.identifyHosts(resolved).includes(THIS_MACHINE)) return OWN_METRICS;
-    const policy = this.#deps.policy.latest()?.policy;
-    if (policy === undefined) return nodeDialFailure('overloaded', 'the agent has no policy yet; try again');
-    const query = { ...access, groups: [], nowMs: this.#deps.policy.currentTimeMs() };
+    const query = { ...request, port, groups: [], nowMs };
     // Addresses that are not dialled count too, because a host that is denied by its IPv4 address may also have IPv6.
-    const named = await this.#aliases.find(policy, { ...query, port }, all, signal).catch(() => undefined);
+    const named = await this.#aliases.find(policy, query, all, signal, isForwarding).catch(() => undefined);
     if (named === undefined) return UNKNOWN_ALIASES;
     const hostName = foldCase(address.host).replace(/\.$/, '');
     const hosts = [...listAddressLabels(all), ...(isIP(hostName) === 0 && hostName.includes('.') ? [hostName] : [])];
-    const denial = findDenial(policy, query, [...named, ...hosts.map((node) => ({ node, port }))], dial);
-    return denial === undefined ? { ...address, resolved } : nodeDialFailure('denied', denial);
+    const aliases = [...named, ...hosts.map((node) => ({ node, port }))];
+    return { kind: 'resolved', address: { ...address, resolved }, aliases };
   }
 }
 
@@ -108,19 +116,4 @@ function selectOffered(
     if (containing.length > 0) offered.push(canonical);
   }
   return offered.length > 0 ? offered : OUTSIDE_SUBNETS;
-}
-
-function findDenial(
-  policy: Policy,
-  query: PolicyQuery,
-  aliases: readonly TargetAlias[],
-  { isRecorded, isSealed, mfaAtMs }: AddressedDial,
-): string | undefined {
-  const decision = evaluatePolicyWithAliases(policy, query, aliases);
-  if (permitsConnection(decision, isRecorded, isSealed))
-    return mfaAtMs === undefined ? undefined : findMfaDenial(decision.mfa, query, mfaAtMs, query.nowMs);
-  // A root proxy records a session only if the rule matches the dialled name, so the usual remedy would not help.
-  if (!isRecorded && decision.recordedBy !== undefined && evaluatePolicy(policy, query).recordedBy === undefined)
-    return `shells on the host of ${formatTarget(query)} are recorded (rule ${decision.recordedBy} of the policy); open a recorded session with the name or address that the rule lists`;
-  return formatDenial(decision, query);
 }

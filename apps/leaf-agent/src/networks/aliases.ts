@@ -65,14 +65,16 @@ export class AliasFinder {
    * it could be one of them.
    *
    * @param query The dial, with the port that the agent connects to.
+   * @param isAnyPort Whether a restriction on any port counts.
    */
   async find(
     policy: Policy,
     query: PolicyQuery,
     addresses: readonly string[],
     signal: AbortSignal,
+    isAnyPort = false,
   ): Promise<readonly TargetAlias[]> {
-    const restricted = this.#listRestrictedNames(policy, query);
+    const restricted = this.#listRestrictedNames(policy, query, isAnyPort);
     const dialled = new Set(restricted.length === 0 ? [] : this.identifyHosts(addresses));
     const aliases: TargetAlias[] = [];
     for (let start = 0; start < restricted.length; start += CONCURRENT_LOOKUPS) {
@@ -85,9 +87,9 @@ export class AliasFinder {
     return aliases;
   }
 
-  #listRestrictedNames(policy: Policy, query: PolicyQuery): readonly RestrictedName[] {
+  #listRestrictedNames(policy: Policy, query: PolicyQuery, isAnyPort: boolean): readonly RestrictedName[] {
     const rules = listRestrictingRules(policy, query);
-    if (rules.length === 0) return [];
+    if (rules.length === 0 && !isAnyPort) return [];
     const { port } = query;
     const patterns = new Set(rules.flatMap(({ targets }) => targets.map(({ node }) => node)));
     const names = [...patterns]
@@ -95,11 +97,12 @@ export class AliasFinder {
       .map((host) => ({ host, alias: { node: host, port, isListedNode: false } }));
     // Two listed nodes may share an address on purpose, so the rules of one do not apply to the other.
     const nodes = query.isListedNode === true ? [] : this.#listNodeNames(port);
-    return [...names, ...nodes].filter(
-      ({ alias }) =>
-        findRestrictingRule(policy, { ...query, ...alias }, alias.port) !== undefined ||
-        findMfaRequirement(policy, { ...query, ...alias }, alias.port) !== undefined,
-    );
+    return [...names, ...nodes].filter(({ alias, host }) => {
+      // A root proxy applies later rules to these names, so they include every node that needs no DNS lookup.
+      if (isAnyPort && parseSubnet(host) !== undefined) return true;
+      const [named, ports] = [{ ...query, ...alias }, isAnyPort ? 'any' : alias.port] as const;
+      return (findRestrictingRule(policy, named, ports) ?? findMfaRequirement(policy, named, ports)) !== undefined;
+    });
   }
 
   /** Returns each node's hosts with the same port, and with every port of the node that is forwarded to that port. */

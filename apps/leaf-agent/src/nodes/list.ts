@@ -4,6 +4,7 @@ import { parseServiceAddress } from '@xylem/service';
 import type { ServiceAddress } from '@xylem/service';
 import { formatLabels } from '@xylem/trust/labels';
 import type { Labels } from '@xylem/trust/labels';
+import { KUBERNETES_NODE } from '@xylem/trust/policy';
 import type { tunnel } from '@xylem/wire';
 
 /** A node in the agent's configuration. */
@@ -11,6 +12,8 @@ export interface ListedNode {
   readonly name: string;
   /** Self-reported labels, for display and search. */
   readonly labels?: Labels | undefined;
+  /** Set for the Kubernetes API server that the agent offers. */
+  readonly isCluster?: boolean;
   readonly ports: readonly {
     readonly port: number;
     readonly address: string;
@@ -42,6 +45,8 @@ export class NodeList {
   #nodes: ReadonlyMap<string, ReadonlyMap<number, NodeAddress>> = new Map();
   /** Sorted node list that is advertised to root proxies. Each change replaces the array. */
   offered: tunnel.Node[] = [];
+  /** Whether one of the nodes is a Kubernetes API server. */
+  offersCluster = false;
 
   /**
    * @param machine Fingerprint of this machine, advertised for nodes with a loopback or Unix socket address.
@@ -56,11 +61,13 @@ export class NodeList {
   replace(nodes: readonly ListedNode[]): void {
     this.#nodes = new Map(nodes.map(({ name, ports }) => [name, parseAddresses(name, ports)]));
     const labels = new Map(nodes.flatMap((node) => (node.labels ? [[node.name, formatLabels(node.labels)]] : [])));
+    this.offersCluster = nodes.some(({ isCluster }) => isCluster === true);
     this.offered = [...this.#nodes]
       .map(([name, ports]) => ({
         name,
         ports: [...ports.keys()].sort((a, b) => a - b),
         machine: [...ports.values()].some(isOnThisMachine) ? this.#machine : '',
+        ...(name === KUBERNETES_NODE && { isCluster: this.offersCluster }),
         ...(labels.has(name) && { reportedLabels: { pairs: labels.get(name) ?? [] } }),
       }))
       .sort((a, b) => (a.name < b.name ? -1 : 1));

@@ -1,3 +1,4 @@
+import { describeGrant } from '@xylem/trust/audit';
 import type { AuditLog } from '@xylem/trust/audit';
 import { ATTRIBUTE, EVENT, METRIC, SPAN } from '@xylem/service';
 import type { CounterBy, Metrics, SpanHandle, Telemetry, LogFields } from '@xylem/service';
@@ -6,16 +7,16 @@ import type { Connection, ConnectionResult, DialOutcome } from '@xylem/connectio
 import { formatTarget, portNumber, formatPort } from '@xylem/base';
 import type { carry } from '@xylem/wire';
 import { DIAL_DENIAL_CAUSES } from '../trust/dial-admission.ts';
-import type { DialDenialCause, DialAuthorizationResult } from '../trust/dial-admission.ts';
+import type { DialDenialCause, DialRefusal, DialRequester } from '../trust/dial-admission.ts';
 
 /** Records telemetry for one dial. The span ends with the outcome; logs and counters also cover the connection. */
 export interface DialObserver {
   /** Trace context of the dial's span. */
   readonly traceparent: string;
   /** Records the authorization result. Called before `outcome`, and only if the dial reached authorization. */
-  judged(verdict: DialAuthorizationResult): void;
+  judged(verdict: DialRequester | DialRefusal): void;
   /** Records the outcome. `cancelled` means that the dial was aborted before it completed. */
-  outcome(outcome: DialOutcome | 'cancelled', detail: string): void;
+  outcome(outcome: DialOutcome | 'cancelled', detail: string, grant?: carry.Grant): void;
   opened(carried: Connection): void;
   closed(carried: Connection, end: ConnectionResult): void;
 }
@@ -77,11 +78,11 @@ export class DialTelemetry {
           this.#recordUnauthenticated(request, proxy, verdict);
         if (user === undefined) return;
         actor = `user/${user}`;
-        if (verdict.kind === 'granted') by = verdict.by;
+        if (verdict.kind === 'requester') by = verdict.by;
         span.setAttribute(ATTRIBUTE.user, user);
         log = log.child({ user });
       },
-      outcome: (outcome, detail) => {
+      outcome: (outcome, detail, grant) => {
         if (outcome === 'cancelled' || USER_ERROR_OUTCOMES.has(outcome))
           span.setAttribute(ATTRIBUTE.errorType, outcome);
         else if (outcome !== 'connected') span.fail(outcome, detail);
@@ -89,7 +90,13 @@ export class DialTelemetry {
         this.#counters.dials.add(outcome);
         this.#counters.dialSeconds.record({ outcome }, (performance.now() - startedAt) / 1_000);
         if (outcome !== 'connected') log.debug(EVENT.connectionRefused, { outcome, detail });
-        this.#auditDial(request, proxy, actor, { outcome, detail, by, ...(isSealed && { sealed: true }) });
+        this.#auditDial(request, proxy, actor, {
+          outcome,
+          detail,
+          by,
+          ...(isSealed && { sealed: true }),
+          ...describeGrant(grant),
+        });
       },
       opened: (carried) => {
         this.#open.add(carried);

@@ -10,13 +10,11 @@ import {
 } from '@xylem/trust/tokens';
 import type { StatementVerifier, SignedDialFields } from '@xylem/trust/tokens';
 import { describeIdentity, keyFingerprint, loginId } from '@xylem/trust/pki';
-import { evaluatePolicy, findMfaDenial, formatDenial, permitsConnection } from '@xylem/trust/policy';
+import type { DenialReason } from '@xylem/trust/policy';
 import type { carry } from '@xylem/wire';
-import { ExpiryEnforcer } from './expiry-enforcer.ts';
-import type { AdmittedAccess } from './expiry-enforcer.ts';
 import type { LeafPolicyCache } from './leaf-policy.ts';
 
-export interface DialAuthorizerOptions {
+export interface DialAuthenticatorOptions {
   readonly domain: string;
   readonly leaf: string;
   /** Returns the currently trusted CA certificates as PEM. */
@@ -25,27 +23,38 @@ export interface DialAuthorizerOptions {
   readonly policy: LeafPolicyCache;
 }
 
-export type DialAuthorizationResult =
+/** The login on whose behalf a dial is made. */
+export interface DialRequester {
+  readonly kind: 'requester';
+  readonly user: string;
+  /** `certificate`, or the login that the user session belongs to. */
+  readonly by: string;
+  /** Login ID. */
+  readonly login: string;
+  /** The user and, for a session, the root proxy that acts for the user. Only the same owner may resume a connection. */
+  readonly owner: string;
+  /** Root proxy that holds the user's session. Dials on its own lanes need no signature. */
+  readonly proxy?: string;
   /**
-   * The dial is allowed. `by` is `certificate`, or the login that the user session belongs to. Only the same `owner`
-   * may resume the connection.
+   * The identities that the credential depends on, with their issue times. The credential is rejected if any of them
+   * was revoked after its issue time.
    */
-  | {
-      readonly kind: 'granted';
-      readonly user: string;
-      readonly by: string;
-      readonly owner: string;
-      readonly access: AdmittedAccess;
-      /** When the user last presented a second factor, in Unix milliseconds, or 0. */
-      readonly mfaAtMs: number;
-    }
-  /** `user` is undefined if no user was authenticated, in which case the audit log names the root proxy. */
-  | {
-      readonly kind: 'refused';
-      readonly cause: DialDenialCause;
-      readonly detail: string;
-      readonly user: string | undefined;
-    };
+  readonly issued: readonly (readonly [identity: string, atMs: number])[];
+  /** If set, the credential is restricted to this published target. */
+  readonly only?: string | undefined;
+  /** When the login last presented a second factor, in Unix milliseconds, or 0. */
+  readonly mfaAtMs: number;
+}
+
+export interface DialRefusal {
+  readonly kind: 'refused';
+  readonly cause: DialDenialCause;
+  readonly detail: string;
+  /** Undefined if no user was authenticated, in which case the audit log names the root proxy. */
+  readonly user: string | undefined;
+  /** Set if the cause is `policy`. */
+  readonly reason?: DenialReason;
+}
 
 /**
  * Reason for rejecting a dial. The less obvious values are:
@@ -60,53 +69,28 @@ export type DialAuthorizationResult =
 export type DialDenialCause = (typeof DIAL_DENIAL_CAUSES)[number] | 'stale';
 export const DIAL_DENIAL_CAUSES = ['unasked', 'invalid', 'revoked', 'replay', 'full', 'no-policy', 'policy'] as const;
 
-/** A dial to be authorized. */
+/** A dial to be authenticated. */
 export interface RequestedDial {
   readonly userRequest: carry.UserRequest | undefined;
   /** The root proxy at the other end of the lane. */
   readonly proxy: string;
   readonly node: string;
-  /** False if `node` is a host in one of the agent's networks. */
-  readonly isListedNode?: boolean;
   /** Resolved target port, never 0. */
   readonly port: number;
-  /** Whether the root proxy records the SSH session. */
-  readonly recorded?: boolean | undefined;
   /**
-   * Set for sealed lanes:
-   *
-   * - `requested`: a signed request to open a sealed lane.
-   * - `established`: a dial on an open sealed lane. It needs no signature, because the caller took the user's
-   *   certificate from the lane's TLS session.
+   * Whether the dial is on an open sealed lane. It then needs no signature, because the caller took the user's
+   * certificate from the lane's TLS session.
    */
-  readonly sealing?: 'requested' | 'established' | undefined;
+  readonly isOnSealedLane?: boolean | undefined;
   /** Set if the dial resumes an existing connection. */
   readonly resumes?: SignedDialFields['resumes'];
 }
 
-/** The authenticated user behind a dial, and the credential that was presented. */
-interface AuthenticatedUser {
-  readonly kind: 'requester';
-  readonly user: string;
-  readonly by: string;
-  /** Login ID. */
-  readonly login: string;
-  /** Connection owner: the user and, for a session, the root proxy that acts for the user. */
-  readonly owner: string;
+/** The credential that was presented with a dial. */
+interface AuthenticatedUser extends Omit<DialRequester, 'mfaAtMs'> {
   /** Public key that verifies the user's dial signatures. */
   readonly key: KeyObject;
-  /** Root proxy that holds the user's session. Dials on its own lanes need no signature. */
-  readonly proxy?: string;
-  /**
-   * The identities that the credential depends on, with their issue times. The credential is rejected if any of them
-   * was revoked after its issue time.
-   */
-  readonly issued: readonly (readonly [identity: string, atMs: number])[];
-  /** If set, the credential is restricted to this published target. */
-  readonly only?: string | undefined;
 }
-
-type Refused = Extract<DialAuthorizationResult, { kind: 'refused' }>;
 
 interface KnownSession {
   readonly requester: AuthenticatedUser;
@@ -118,58 +102,44 @@ interface KnownSession {
 const MAX_USERS = 1_024;
 /** Interval at which cached sessions are verified again, to detect an expired registry certificate or a removed CA. */
 const RECHECK_MS = 60_000;
-const POLICY_WAIT_MS = 1_000;
 
 /**
- * Authorizes each dial: an authenticated user must have requested it, and the registry-signed policy must allow it.
- * The check works without contacting a registry and does not trust root proxies. A root proxy can sign only for users
- * who have a session with it.
+ * Verifies that a user requested each dial. The check works without contacting a registry and does not trust root
+ * proxies. A root proxy can sign only for users who have a session with it.
  */
-export class AgentDialAuthorizer {
-  /** Terminates admitted connections when their temporary access ends. */
-  readonly expiry: ExpiryEnforcer;
-  readonly #options: DialAuthorizerOptions;
+export class DialAuthenticator {
+  readonly #options: DialAuthenticatorOptions;
   readonly #seen: DialReplayCache;
   readonly #certificates: VerifiedCertificateCache;
   readonly #sessions = new BoundedMap<string, KnownSession>(MAX_USERS);
 
-  constructor(options: DialAuthorizerOptions) {
+  constructor(options: DialAuthenticatorOptions) {
     this.#options = options;
-    this.expiry = new ExpiryEnforcer(options.policy);
     this.#seen = new DialReplayCache({ now: () => performance.now(), wallNow: () => Date.now() });
     this.#certificates = new VerifiedCertificateCache({ domain: options.domain, eku: 'client' }, MAX_USERS);
   }
 
-  /** Authenticates the dial's user and evaluates the policy. Never rejects. */
+  /** Never rejects. */
   async check({
     userRequest,
     proxy,
     node,
-    isListedNode = true,
     port,
-    recorded = false,
     resumes,
-    sealing,
-  }: RequestedDial): Promise<DialAuthorizationResult> {
+    isOnSealedLane = false,
+  }: RequestedDial): Promise<DialRequester | DialRefusal> {
     const { leaf, policy } = this.#options;
     const requester = await this.#authenticate(userRequest);
     if (requester.kind === 'refused') return requester;
     const { user } = requester;
-    const wanted = { user, leaf, node, isListedNode, port, resumes };
-    const failure =
-      sealing === 'established' ? undefined : this.#checkSignature(userRequest?.signature, requester, proxy, wanted);
+    const wanted = { user, leaf, node, port, resumes };
+    const failure = isOnSealedLane ? undefined : this.#checkSignature(userRequest?.signature, requester, proxy, wanted);
     if (failure !== undefined) return failure;
     if (requester.only !== undefined && requester.only !== formatTarget(wanted))
       return refused('invalid', `the session is restricted to the published target ${requester.only}`);
     const revoked = requester.issued.find(([identity, atMs]) => policy.isRevoked(identity, atMs));
     if (revoked !== undefined) return refused('revoked', `${revoked[0]} was revoked`, user);
-    const mfaAtMs = await this.#verifyMfaProof(userRequest?.mfaProof, requester);
-    const route = { isRecorded: recorded, isSealed: sealing !== undefined };
-    const verdict = this.#decide(wanted, requester, route, mfaAtMs);
-    if (verdict.kind === 'granted') return verdict;
-    // The root proxy allowed this dial, so it may have a newer policy. Wait briefly for an update and check again.
-    await policy.waitForUpdate(POLICY_WAIT_MS);
-    return this.#decide(wanted, requester, route, mfaAtMs);
+    return { ...requester, mfaAtMs: await this.#verifyMfaProof(userRequest?.mfaProof, requester) };
   }
 
   /**
@@ -184,32 +154,7 @@ export class AgentDialAuthorizer {
     return proof.user === user && proof.login === login && proof.key === keyFingerprint(key) ? proof.verifiedAtMs : 0;
   }
 
-  #decide(
-    wanted: SignedDialFields & { readonly isListedNode: boolean },
-    { by, owner }: AuthenticatedUser,
-    { isRecorded, isSealed }: Readonly<Record<'isRecorded' | 'isSealed', boolean>>,
-    mfaAtMs: number,
-  ): DialAuthorizationResult {
-    const { user, leaf, node, isListedNode, port } = wanted;
-    const current = this.#options.policy.current();
-    if (current === undefined) {
-      const detail =
-        'the agent has no policy signed by a registry in the last 15 minutes; try again when a registry is reachable';
-      return refused('no-policy', detail, user);
-    }
-    const nowMs = this.#options.policy.currentTimeMs();
-    const decision = evaluatePolicy(current.policy, { ...wanted, groups: [], nowMs });
-    const access = { user, leaf, node, isListedNode, port, untilMs: decision.untilMs };
-    if (!permitsConnection(decision, isRecorded, isSealed))
-      return refused('policy', formatDenial(decision, wanted), user);
-    // Skip this check when resuming, because the original connection has already passed it.
-    const denial = wanted.resumes === undefined ? findMfaDenial(decision.mfa, wanted, mfaAtMs, nowMs) : undefined;
-    return denial === undefined
-      ? { kind: 'granted', user, by, owner, access, mfaAtMs }
-      : refused('policy', denial, user);
-  }
-
-  async #authenticate(request: carry.UserRequest | undefined): Promise<AuthenticatedUser | Refused> {
+  async #authenticate(request: carry.UserRequest | undefined): Promise<AuthenticatedUser | DialRefusal> {
     switch (request?.who?.$case) {
       case 'certificate':
         return this.#certificate(request.who.value.certificates);
@@ -220,7 +165,7 @@ export class AgentDialAuthorizer {
     }
   }
 
-  #certificate([der]: readonly Uint8Array[]): AuthenticatedUser | Refused {
+  #certificate([der]: readonly Uint8Array[]): AuthenticatedUser | DialRefusal {
     const verified = this.#certificates.verify(der, this.#options.trust(), Date.now());
     if (verified.kind === 'problem')
       return refused(verified.isUntimely ? 'stale' : 'invalid', `invalid user certificate: ${verified.detail}`);
@@ -234,7 +179,7 @@ export class AgentDialAuthorizer {
     return { kind: 'requester', user, login, by: 'certificate', owner: own, key, issued: [[own, issuedAtMs]] };
   }
 
-  async #session(text: string): Promise<AuthenticatedUser | Refused> {
+  async #session(text: string): Promise<AuthenticatedUser | DialRefusal> {
     const known = this.#sessions.get(text);
     if (known !== undefined && performance.now() < known.until) return known.requester;
     const verdict = await this.#options.verifier.session(text);
@@ -267,7 +212,7 @@ export class AgentDialAuthorizer {
     requester: AuthenticatedUser,
     proxy: string,
     wanted: SignedDialFields,
-  ): Refused | undefined {
+  ): DialRefusal | undefined {
     if (signature === undefined) return refused('unasked', 'the dial has no user signature');
     if (isUnsigned(signature) && requester.proxy === proxy) return undefined;
     if (!verifyDialSignature(signature, requester.key, wanted))
@@ -300,7 +245,7 @@ function parsePublicKey(der: Buffer): KeyObject | undefined {
   }
 }
 
-function refused(cause: DialDenialCause, detail: string, user?: string): Refused {
+function refused(cause: DialDenialCause, detail: string, user?: string): DialRefusal {
   return { kind: 'refused', cause, detail, user };
 }
 

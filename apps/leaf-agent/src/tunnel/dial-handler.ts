@@ -1,21 +1,24 @@
-import { Connection, outcomeToWire, SocketEndpoint } from '@xylem/connection';
+import { Connection, outcomeToWire } from '@xylem/connection';
 import type { DialOutcome, Lane, ResumableConnections, ResumableEndpoint, Endpoint } from '@xylem/connection';
 import type { FenceMark, PingRunner } from '@xylem/control';
 import { signHostKey } from '@xylem/trust/pki';
 import type { TlsMaterial } from '@xylem/trust/pki';
-import { KUBERNETES_NODE } from '@xylem/trust/policy';
+import type { DenialReason } from '@xylem/trust/policy';
 import { assert, formatAddressLabel, isPort, isUdp, parseAddressLabel } from '@xylem/base';
 import type { carry } from '@xylem/wire';
+import type { GrantIssuer, IssuedGrant } from '../grants/issuer.ts';
+import type { OpenGrants } from '../grants/open-grants.ts';
+import { grantToWire } from '../grants/wire.ts';
 import type { KubectlGateway } from '../kubectl/gateway.ts';
-import type { CheckedDial, NetworkGate } from '../networks/gate.ts';
+import type { NetworkGate } from '../networks/gate.ts';
 import { connectNode, openUdpFlow, nodeDialFailure } from '../nodes/connect.ts';
 import type { NodeConnectOptions, NodeDialFailure } from '../nodes/connect.ts';
+import { GrantOnlyEndpoint, NodeEndpoint } from '../nodes/endpoints.ts';
 import type { HostKeyStore } from '../nodes/host-keys.ts';
 import type { NodeAddress, NodeList } from '../nodes/list.ts';
 import type { Resolver } from '../nodes/resolve.ts';
 import type { SshAccountGuard } from '../nodes/ssh-accounts.ts';
 import type { DialObserver, DialTelemetry } from '../telemetry/dial-telemetry.ts';
-import type { AgentDialAuthorizer } from '../trust/dial-admission.ts';
 import type { SpareLanePool } from './lanes.ts';
 import { SealedLaneSet } from './sealed-lane-set.ts';
 import { AgentSealedLane } from './sealed-lane.ts';
@@ -28,7 +31,8 @@ export interface DialHandlerDeps {
   readonly agent: string;
   readonly nodes: NodeList;
   readonly networks: NetworkGate;
-  readonly admission: AgentDialAuthorizer;
+  readonly issuer: GrantIssuer;
+  readonly grants: OpenGrants;
   readonly telemetry: DialTelemetry;
   readonly lanes: SpareLanePool;
   /** Resumable connections, which outlive any one tunnel. */
@@ -53,18 +57,20 @@ interface ParentTunnel {
 /** A successful dial: a new connection to the node, a resumed one, or the grant of a sealed lane. */
 type DialSuccess =
   | { readonly kind: 'sealed'; readonly user: string; readonly port: number }
+  | { readonly kind: 'connected'; readonly side: Endpoint; readonly id: string; readonly issued: IssuedGrant }
   | {
-      readonly kind: 'connected';
-      readonly side: Endpoint;
-      readonly owner: string;
-      readonly id: string;
-      readonly checked: CheckedDial;
-    }
-  | { readonly kind: 'resumed'; readonly side: ResumableEndpoint; readonly receivedBytes: number };
+      readonly kind: 'resumed';
+      readonly side: ResumableEndpoint;
+      readonly receivedBytes: number;
+      readonly issued: IssuedGrant;
+    };
+
+type DialFailure = NodeDialFailure & { readonly reason?: DenialReason | undefined };
 
 /** Connect timeout for a dial that does not specify one. */
 const DEFAULT_TIMEOUT_MS = 10_000;
 const MAX_TIMEOUT_MS = 60_000;
+const SSH_PORT = 22;
 /**
  * Number of sealed lanes that a tunnel may have in addition to its connection limit. Idle sealed lanes do not count
  * towards the connection limit.
@@ -117,8 +123,9 @@ export class TunnelDialHandler {
     lane.onClosed = undefined;
     this.#dialling.delete(abort);
     if (result.kind === 'resumed') {
-      record.outcome('connected', 'resumed');
-      this.#answer(lane, 'connected', '', result.receivedBytes);
+      const grant = grantToWire(result.issued);
+      record.outcome('connected', 'resumed', grant);
+      this.#answer(lane, 'connected', { grant, receivedBytes: BigInt(result.receivedBytes) });
       this.#occupy(lane);
       result.side.attach(lane, Number(open.resume?.receivedBytes));
       return true;
@@ -139,7 +146,7 @@ export class TunnelDialHandler {
       record.outcome('denied', detail);
       this.#refuse(lane, nodeDialFailure('denied', detail));
     } else {
-      this.#carry(lane, result, record);
+      this.#carry(lane, open, result, record);
       return true;
     }
     this.#settle();
@@ -174,10 +181,10 @@ export class TunnelDialHandler {
     if (onSealedOutcome === undefined) return record;
     return {
       ...record,
-      outcome: (outcome, detail) => {
+      outcome: (outcome, detail, grant) => {
         const traceparent = open.traceparent || record.traceparent;
-        onSealedOutcome(outcome === 'cancelled' ? 'tunnel-lost' : outcome, detail, traceparent);
-        record.outcome(outcome, detail);
+        onSealedOutcome(outcome === 'cancelled' ? 'tunnel-lost' : outcome, { detail, traceparent, grant });
+        record.outcome(outcome, detail, grant);
       },
     };
   }
@@ -238,60 +245,45 @@ export class TunnelDialHandler {
     );
   }
 
-  /**
-   * Authorizes the dial and connects. The agent's own nodes and networks are checked first, so no policy can grant an
-   * unlisted target. DNS is queried only for a name that the policy allows.
-   */
+  /** Authorizes the dial and connects. The agent's own nodes and networks come first, so no policy can grant others. */
   async #connect(
     open: carry.Open,
-    isSealed: boolean,
+    isOnSealedLane: boolean,
     record: DialObserver,
     signal: AbortSignal,
-  ): Promise<DialSuccess | NodeDialFailure> {
-    const { target, userRequest, recorded = false, resume } = open;
-    const { networks, admission } = this.#deps;
-    const node = target?.node ?? '';
-    const found = networks.find(node, target?.port ?? 0);
-    if (found.kind !== 'listed') return nodeDialFailure(found.kind, found.detail);
-    const verdict = await admission.check({
-      userRequest,
-      proxy: this.#proxy,
-      node,
-      isListedNode: found.networks === undefined,
-      port: found.port,
-      recorded,
-      resumes: resume,
-      sealing: isSealed ? 'established' : open.seal && 'requested',
-    });
-    record.judged(verdict);
-    if (verdict.kind === 'refused') {
-      const isTransient = verdict.cause === 'full' || verdict.cause === 'no-policy';
-      return nodeDialFailure(isTransient ? 'overloaded' : 'denied', verdict.detail);
+  ): Promise<DialSuccess | DialFailure> {
+    const { userRequest, resume } = open;
+    const { networks, issuer, grants, kubectl } = this.#deps;
+    const node = open.target?.node ?? '';
+    const target = networks.find(node, open.target?.port ?? 0);
+    if (target.kind !== 'listed') return nodeDialFailure(target.kind, target.detail);
+    const begunBy = resume?.connection ?? userRequest?.signature?.nonce;
+    // The ID includes the node name, so that access to one node cannot be used to resume a connection to another.
+    const id = `${begunBy?.toString('hex')} ${node}:${target.port}`;
+    const timeoutMs = open.timeoutMs === 0 ? DEFAULT_TIMEOUT_MS : Math.min(open.timeoutMs, MAX_TIMEOUT_MS);
+    const resumed = resume && grants.get(id);
+    const issued = await issuer.issue({ open, target, proxy: this.#proxy, isOnSealedLane, resumed, signal, timeoutMs });
+    if (issued.kind === 'failed') return issued;
+    record.judged(issued.kind === 'granted' ? issued.requester : issued);
+    if (issued.kind === 'refused') {
+      const isTransient = issued.cause === 'full' || issued.cause === 'no-policy';
+      return { ...nodeDialFailure(isTransient ? 'overloaded' : 'denied', issued.detail), reason: issued.reason };
     }
     // The tunnel may have closed during authorization, for example because the root proxy was revoked.
     if (signal.aborted) return nodeDialFailure('tunnel-lost', 'the dial was cancelled');
-    if (open.seal !== undefined) return { kind: 'sealed', user: verdict.user, port: found.port };
-    const { owner, access } = verdict;
-    const begunBy = resume?.connection ?? userRequest?.signature?.nonce;
-    // The ID includes the node name, so that access to one node cannot be used to resume a connection to another.
-    const id = `${begunBy?.toString('hex')} ${node}:${found.port}`;
-    const timeoutMs = open.timeoutMs === 0 ? DEFAULT_TIMEOUT_MS : Math.min(open.timeoutMs, MAX_TIMEOUT_MS);
-    const address = (resume && networks.findOpenAddress(id)) ?? found.address;
-    const route = { isRecorded: recorded, isSealed, mfaAtMs: resume === undefined ? verdict.mfaAtMs : undefined };
-    const checked = await networks.check({ ...route, access, address, networks: found.networks }, signal, timeoutMs);
-    if (checked.kind === 'failed') return checked;
-    if (signal.aborted) return nodeDialFailure('tunnel-lost', 'the dial was cancelled');
-    if (resume !== undefined) return this.#resume(id, owner, resume.attempt);
-    const connected = await (node === KUBERNETES_NODE
-      ? this.#deps.kubectl.open(checked, open.claim?.connection ?? '')
-      : this.#openEndpoint(open, checked, timeoutMs, signal));
-    return connected.kind === 'failed' ? connected : { ...connected, owner, id, checked };
+    if (open.seal !== undefined) return { kind: 'sealed', user: issued.requester.user, port: target.port };
+    if (resume !== undefined) return this.#resume(id, issued, resume.attempt);
+    if (open.grantOnly === true) return { kind: 'connected', side: new GrantOnlyEndpoint(), id, issued };
+    const connected = await (issued.request.isCluster === true
+      ? kubectl.open(issued, open.claim?.connection ?? '')
+      : this.#openEndpoint(open, issued, timeoutMs, signal));
+    return connected.kind === 'failed' ? connected : { ...connected, id, issued };
   }
 
   /** Connects to the address of an authorized dial. */
   async #openEndpoint(
     open: carry.Open,
-    { address, access: { user, node, port } }: CheckedDial,
+    { host: { address }, request: { user, node, port } }: IssuedGrant,
     timeoutMs: number,
     signal: AbortSignal,
   ): Promise<{ readonly kind: 'connected'; readonly side: Endpoint } | NodeDialFailure> {
@@ -321,15 +313,16 @@ export class TunnelDialHandler {
       }
       result.socket.unshift(head.bytes);
     }
-    return { kind: 'connected', side: new SocketEndpoint(result.socket) };
+    return { kind: 'connected', side: new NodeEndpoint(result.socket) };
   }
 
-  #resume(id: string, owner: string, attempt: number): DialSuccess | NodeDialFailure {
-    const taken = this.#deps.resumable.takeOver(id, owner, attempt);
+  #resume(id: string, issued: IssuedGrant, attempt: number): DialSuccess | NodeDialFailure {
+    const taken = this.#deps.resumable.takeOver(id, issued.requester.owner, attempt);
     if (taken === 'old') return nodeDialFailure('tunnel-lost', 'superseded by a later resume attempt');
     if (taken === 'unknown')
       return nodeDialFailure('refused', 'cannot resume: the leaf agent has already closed this connection');
-    return { kind: 'resumed', ...taken };
+    this.#deps.grants.resume(id, issued);
+    return { kind: 'resumed', ...taken, issued };
   }
 
   /** Returns the node's signed SSH host key, if the client requested it. It is sent before the server's first bytes. */
@@ -352,24 +345,28 @@ export class TunnelDialHandler {
 
   #carry(
     lane: Lane,
-    { side: node, owner, id, checked }: Extract<DialSuccess, { kind: 'connected' }>,
+    { userRequest }: carry.Open,
+    { side: node, id, issued }: Extract<DialSuccess, { kind: 'connected' }>,
     record: DialObserver,
   ): void {
+    const grant = grantToWire(issued);
     // Send the outcome before any bookkeeping, because the user is waiting for it.
-    this.#answer(lane, 'connected', '');
-    record.outcome('connected', '');
-    const { resumable } = this.#deps;
+    this.#answer(lane, 'connected', { grant });
+    record.outcome('connected', '', grant);
+    const { resumable, grants } = this.#deps;
+    const { owner } = issued.requester;
     const side = resumable.begin(id, owner, lane);
     this.#occupy(lane);
     const carried = new Connection(side, node);
     carried.owner = owner;
     record.opened(carried);
-    const cut = (detail: string): void => carried.abort('denied', detail);
-    const unwatch = this.#deps.admission.expiry.watch(checked.access, cut);
-    const unwatchAddress = this.#deps.networks.watch(id, checked, cut);
+    const isKnownSsh = issued.request.port === SSH_PORT || userRequest?.wantsHostKey === true;
+    grants.hold(id, issued, {
+      isSsh: () => node instanceof NodeEndpoint && (isKnownSsh || node.isSsh),
+      cut: (detail) => carried.abort('denied', detail),
+    });
     void carried.closed.then((end) => {
-      unwatch();
-      unwatchAddress();
+      grants.release(id);
       resumable.finish(id);
       record.closed(carried, end);
     });
@@ -384,16 +381,13 @@ export class TunnelDialHandler {
     });
   }
 
-  #answer(lane: Lane, outcome: DialOutcome, detail: string, receivedBytes?: number): void {
-    const value = { code: outcomeToWire(outcome), detail, via: [this.#deps.agent] };
-    lane.send({
-      $case: 'outcome',
-      value: receivedBytes === undefined ? value : { ...value, receivedBytes: BigInt(receivedBytes) },
-    });
+  #answer(lane: Lane, outcome: DialOutcome, fields: Partial<carry.Outcome>): void {
+    const value = { code: outcomeToWire(outcome), detail: '', via: [this.#deps.agent], ...fields };
+    lane.send({ $case: 'outcome', value });
   }
 
-  #refuse(lane: Lane, { outcome, detail }: NodeDialFailure): false {
-    this.#answer(lane, outcome, detail);
+  #refuse(lane: Lane, { outcome, detail, reason = 'other' }: DialFailure): false {
+    this.#answer(lane, outcome, { detail, denialReason: outcome === 'denied' ? reason : undefined });
     return false;
   }
 

@@ -14,7 +14,10 @@ export interface SealedLaneGrant {
 }
 
 /** Receives the outcome of a dial on a sealed lane, before any payload is forwarded. */
-export type SealedDialListener = (outcome: DialOutcome, detail: string, traceparent: string) => void;
+export type SealedDialListener = (
+  outcome: DialOutcome,
+  report: Pick<carry.SealedDialReport, 'detail' | 'traceparent' | 'grant'>,
+) => void;
 
 export interface AgentSealedLaneDeps {
   /**
@@ -140,13 +143,13 @@ export class AgentSealedLane {
     this.#isBusy = true;
     const done = lane.done();
     const startedAt = performance.now();
-    const onOutcome: SealedDialListener = (outcome, detail, traceparent) => {
+    const onOutcome: SealedDialListener = (outcome, report) => {
       const durationMs = Math.round(performance.now() - startedAt);
       this.#sendClose();
       if (outcome === 'connected') this.#open = { ...lane.totals, reported: 0n };
       this.#control.send({
         $case: 'dialled',
-        value: { code: outcomeToWire(outcome), detail, traceparent, durationMs },
+        value: { ...report, code: outcomeToWire(outcome), durationMs },
       });
     };
     const isCarried = await this.#deps.dial(lane, this.#bind(message.value, peer, permit), onOutcome);

@@ -16,7 +16,7 @@ import { ACCESS_REQUESTS_PREFIX, decodeAccessRequest } from '../state/access-req
 import type { AccessRequestRecord } from '../state/access-request-record.ts';
 import type { StoreMirror } from '../state/mirror.ts';
 import { decodePolicyRecord } from '../state/policy-record.ts';
-import { isAddressInGrantedSubnet, isAddressListedAsNode } from './listed-nodes.ts';
+import { findIsCluster, isAddressInGrantedSubnet, isAddressListedAsNode } from './listed-nodes.ts';
 import { SiteLabelReader } from './site-labels.ts';
 import { encodePolicyParts, listApprovedRules, withoutExpiredRestrictions } from './temporary-rules.ts';
 import type { RequestContext } from './temporary-rules.ts';
@@ -33,7 +33,8 @@ export interface AccessSnapshot {
   readonly version: number;
   /** The stored policy, with the trusted labels and an expiring allow rule for each approved access request. */
   readonly policy: Policy;
-  /** The policy as canonical JSON, which root proxies parse ten times faster than YAML. */
+  /** The policy as root proxies receive it. The next three fields hold it for older root proxies. */
+  readonly distributed: string;
   readonly canonical: string;
   /** The temporary allow rules, encoded as a separate canonical policy, or an empty string if there are none. */
   readonly temporaryRules: string;
@@ -43,6 +44,8 @@ export interface AccessSnapshot {
   readonly appsWithOptions: string;
   /** Group memberships by user name. Users without groups are omitted. */
   readonly groups: ReadonlyMap<string, readonly string[]>;
+  /** The further SSH accounts from user records, by user name. Users without any are omitted. */
+  readonly userLogins: ReadonlyMap<string, readonly string[]>;
   /** Publications by public port or host name, newest first. If two conflict, the older one wins. */
   readonly published: ReadonlyMap<string, UserPublication>;
 }
@@ -70,6 +73,7 @@ const NO_RULES: AccessSnapshot = {
   ...UNSET_POLICY,
   ...encodePolicyParts(DENY_ALL_POLICY),
   groups: new Map(),
+  userLogins: new Map(),
   published: new Map(),
 };
 /** Minimum interval between refreshes. Agent renewals change unrelated records in bursts of hundreds. */
@@ -178,7 +182,8 @@ export class ActivePolicy {
   #buildQuery(question: UserTarget, extra: readonly string[] = []): PolicyQuery {
     const groups = [...this.getUserGroups(question.user), ...extra];
     const isListedNode = question.isListedNode ?? this.isNode(question);
-    return { ...question, groups, isListedNode, nowMs: this.#hooks.now() };
+    const isCluster = question.isCluster ?? findIsCluster(this.#mirror, question);
+    return { ...question, groups, isListedNode, isCluster, nowMs: this.#hooks.now() };
   }
 
   /** Reports whether the target is a node rather than a host in a network. */
@@ -274,16 +279,30 @@ export class ActivePolicy {
     const combined = this.#combinePolicy(groups);
     const before = this.#rules;
     const hasSameGroups = sameGroups(groups, before.groups);
+    const logins = indexUserLogins(this.#users.values());
+    const userLogins = sameGroups(logins, before.userLogins) ? before.userLogins : logins;
     const isSame =
-      hasSameGroups && siteLabels === before.policy.siteLabels && isDeepStrictEqual(published, before.published);
+      hasSameGroups &&
+      userLogins === before.userLogins &&
+      siteLabels === before.policy.siteLabels &&
+      isDeepStrictEqual(published, before.published);
     if (combined === undefined && isSame) return;
     const policy = { ...(combined ?? before).policy, siteLabels };
-    this.#rules = { ...before, ...combined, policy, groups: hasSameGroups ? before.groups : groups, published };
+    this.#rules = {
+      ...before,
+      ...combined,
+      policy,
+      groups: hasSameGroups ? before.groups : groups,
+      userLogins,
+      published,
+    };
     for (const listener of [...this.#listeners]) listener(this.#rules);
   }
 
   /** Applies access requests and expiries to the stored policy. Returns undefined if the result has not changed. */
-  #combinePolicy(groups: AccessSnapshot['groups']): Omit<AccessSnapshot, 'groups' | 'published'> | undefined {
+  #combinePolicy(
+    groups: AccessSnapshot['groups'],
+  ): Omit<AccessSnapshot, 'groups' | 'userLogins' | 'published'> | undefined {
     const texts = this.#mirror.under(ACCESS_REQUESTS_PREFIX);
     if (texts !== this.#requestTexts) this.#requests = texts.flatMap((text) => decodeAccessRequest(text) ?? []);
     this.#requestTexts = texts;
@@ -351,6 +370,10 @@ function indexPublications(users: Iterable<UserRecord>): ReadonlyMap<string, Use
   );
   all.sort((a, b) => b.sinceMs - a.sinceMs || (a.user < b.user ? 1 : -1));
   return new Map(all.map((one) => [one.at, one]));
+}
+
+function indexUserLogins(users: Iterable<UserRecord>): AccessSnapshot['userLogins'] {
+  return new Map([...users].flatMap(({ name, logins = [] }) => (logins.length === 0 ? [] : [[name, logins] as const])));
 }
 
 function sameGroups(a: ReadonlyMap<string, readonly string[]>, b: ReadonlyMap<string, readonly string[]>): boolean {

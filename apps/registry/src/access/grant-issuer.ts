@@ -7,6 +7,7 @@ import { MAX_SESSION_LIFETIME_MS, publicationLoginId } from '@xylem/trust/tokens
 import type { AccessToken, StatementSigner, StatementVerifier, VerifiedStatement } from '@xylem/trust/tokens';
 import type { registry as wire } from '@xylem/wire/registry';
 import { keyFingerprint } from '@xylem/trust/pki';
+import { readsRuleRequirements } from '@xylem/trust/policy';
 import type { MfaSessionStore } from '../state/mfa-sessions.ts';
 import type { PublicationService } from './publications.ts';
 import type { SshCertificateIssuer } from './ssh-certificates.ts';
@@ -59,12 +60,15 @@ export class GrantIssuer {
   }
 
   /** Returns a signed leaf policy. `proxy` is the name in the calling root proxy's certificate. */
-  async leafPolicy({ leaf }: wire.GetLeafPolicyRequest, proxy: string): Promise<wire.GetLeafPolicyResponse> {
+  async leafPolicy(
+    { leaf, capabilities }: wire.GetLeafPolicyRequest,
+    proxy: string,
+  ): Promise<wire.GetLeafPolicyResponse> {
     this.#checkRateLimit(this.#policies, proxy);
     if (!isName(leaf)) throw new StatusError(Status.INVALID_ARGUMENT, 'invalid leaf cluster name');
     await this.#assertReady();
     try {
-      const signed = this.#deps.leafPolicies.get(leaf);
+      const signed = this.#deps.leafPolicies.get(leaf, readsRuleRequirements(capabilities) ? 'current' : 'legacy');
       if (signed.validMs > 0) return signed;
     } catch (error) {
       const detail = errorMessage(error);

@@ -26,6 +26,7 @@ function waitForRules(policy: Partial<Policy>, groups: AccessSnapshot['groups'] 
     temporaryRules: '',
     canonical: '',
     groups,
+    userLogins: new Map(),
     published: new Map(),
   };
 }

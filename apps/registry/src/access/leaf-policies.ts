@@ -1,12 +1,12 @@
-import { REVOCATIONS_PREFIX, decodeRevocation } from '@xylem/trust/pki';
+import { REVOCATIONS_PREFIX } from '@xylem/trust/pki';
 import type { SiteLabels } from '@xylem/trust/labels';
-import type { RevocationRecord } from '@xylem/trust/pki';
-import { MAX_POLICY_LIFETIME_MS } from '@xylem/trust/tokens';
-import type { StatementSigner } from '@xylem/trust/tokens';
-import { slicePolicyForLeaf, mergeGroupMembers } from '@xylem/trust/policy';
+import { MAX_POLICY_LIFETIME_MS, StatementError } from '@xylem/trust/tokens';
+import type { LeafPolicy, LeafPolicyForm, StatementSigner } from '@xylem/trust/tokens';
+import { slicePolicyForLeaf, mergeGroupMembers, selectUserLogins } from '@xylem/trust/policy';
 import type { Policy } from '@xylem/trust/policy';
 import type { ActivePolicy, AccessSnapshot } from './active-policy.ts';
 import type { StoreMirror } from '../state/mirror.ts';
+import { selectAgentRevocations } from '../ca/agent-revocations.ts';
 
 export interface LeafPolicySignerDeps {
   readonly signer: Pick<StatementSigner, 'leafPolicy'>;
@@ -34,13 +34,6 @@ interface Signed {
  * How long a signed statement is cached. All root proxies get the same statement, so each agent verifies it only once.
  */
 const CACHE_TTL_MS = 60_000;
-/**
- * Maximum number of revocations in a leaf policy; the newest are included. A revocation expires with the certificates
- * that it covers, so there are normally few.
- */
-const MAX_REVOKED = 1_000;
-/** Matches the kinds of identity that agents authenticate. */
-const AGENT_VISIBLE_IDENTITY = /^(?:user|proxy|login)\//;
 
 /** Signs and caches the part of the policy that each leaf cluster's agents enforce. */
 export class LeafPolicySigner {
@@ -60,11 +53,12 @@ export class LeafPolicySigner {
    * Returns the signed policy of a leaf cluster. Its validity is reduced by the time that the store has been
    * unreachable, down to a `validMs` of 0. Throws a StatementError if the policy is too large.
    */
-  get(leaf: string): LeafPolicyStatement {
-    const { signer, mirror } = this.#deps;
+  get(leaf: string, form: LeafPolicyForm = 'current'): LeafPolicyStatement {
+    const { mirror } = this.#deps;
     this.#refresh();
     const now = (this.#deps.now ?? performance.now.bind(performance))();
-    const known = this.#signed.get(leaf);
+    const key = `${form} ${leaf}`;
+    const known = this.#signed.get(key);
     const { siteLabels } = this.#deps.policy.rules.policy;
     const labels = siteLabels?.get(leaf);
     if (known !== undefined && known.labels === labels && now - known.signedAt < CACHE_TTL_MS)
@@ -74,13 +68,24 @@ export class LeafPolicySigner {
     this.#fullPolicy ??= mergeGroupMembers(this.#rules.policy, this.#rules.groups);
     const { version: policyVersion } = this.#rules;
     const policy = slicePolicyForLeaf({ ...this.#fullPolicy, siteLabels }, leaf);
-    const statement = signer.leafPolicy(
-      { leaf, revision: mirror.revision, policyVersion, policy, revoked: this.#revoked },
-      validMs,
-    );
+    const content = { leaf, revision: mirror.revision, policyVersion, policy, revoked: this.#revoked };
+    const statement = this.#sign(content, this.#rules.userLogins, validMs, form);
     const signed = { statement, labels, signedAt: now, expiresAt: now + validMs };
-    this.#signed.set(leaf, signed);
+    this.#signed.set(key, signed);
     return withRemainingValidity(signed, now);
+  }
+
+  #sign(content: LeafPolicy, all: AccessSnapshot['userLogins'], validMs: number, form: LeafPolicyForm): string {
+    const { signer } = this.#deps;
+    if (form === 'legacy') return signer.leafPolicy(content, validMs, form);
+    const userLogins = selectUserLogins(content.policy, all);
+    try {
+      return signer.leafPolicy({ ...content, policy: { ...content.policy, userLogins } }, validMs, form);
+    } catch (error) {
+      // Users' own accounts must not make a policy too large to sign. Without them, agents go by the rule alone.
+      if (!(error instanceof StatementError) || userLogins.size === 0) throw error;
+      return signer.leafPolicy(content, validMs, form);
+    }
   }
 
   #refresh(): void {
@@ -91,7 +96,7 @@ export class LeafPolicySigner {
     this.#fullPolicy = undefined;
     this.#rules = policy.rules;
     this.#records = records;
-    this.#revoked = selectRevocations(records);
+    this.#revoked = selectAgentRevocations(records).revoked;
   }
 }
 
@@ -100,6 +105,7 @@ function hasSameRules(a: AccessSnapshot, b: AccessSnapshot): boolean {
   return (
     a.version === b.version &&
     a.groups === b.groups &&
+    a.userLogins === b.userLogins &&
     a.policy.rules === b.policy.rules &&
     (a.policy.siteLabels === undefined) === (b.policy.siteLabels === undefined)
   );
@@ -107,14 +113,4 @@ function hasSameRules(a: AccessSnapshot, b: AccessSnapshot): boolean {
 
 function withRemainingValidity({ statement, expiresAt }: Signed, now: number): LeafPolicyStatement {
   return { statement, validMs: Math.max(0, Math.floor(expiresAt - now)) };
-}
-
-function selectRevocations(records: readonly string[]): ReadonlyMap<string, number> {
-  const relevant = records
-    .map(decodeRevocation)
-    .filter(
-      (record): record is RevocationRecord => record !== undefined && AGENT_VISIBLE_IDENTITY.test(record.identity),
-    );
-  const newest = relevant.toSorted((a, b) => b.beforeMs - a.beforeMs).slice(0, MAX_REVOKED);
-  return new Map(newest.map(({ identity, beforeMs }) => [identity, beforeMs]));
 }

@@ -1,23 +1,37 @@
-/** Tells a node whose name looks like an address, such as `10-1-0-5`, from that address in a subnet. */
+/** Resolves ambiguous node names, such as `10-1-0-5` and `xylem-kubernetes`, by what agents have reported. */
 import { matchesNetworkPattern, parseAddressLabel } from '@xylem/base';
 import type { Target } from '@xylem/base';
 import { INVENTORY_PREFIX } from '@xylem/trust/pki';
-import { slicePolicyForLeaf } from '@xylem/trust/policy';
+import { KUBERNETES_NODE, slicePolicyForLeaf } from '@xylem/trust/policy';
 import type { Policy } from '@xylem/trust/policy';
 import * as z from 'zod';
 import type { StoreMirror } from '../state/mirror.ts';
 
 type Host = Pick<Target, 'leaf' | 'node'>;
 
-const inventoryEntry = z.object({ leaf: z.string(), nodes: z.array(z.object({ name: z.string() })) });
+const reportedNode = z.object({ name: z.string(), isCluster: z.boolean().optional() });
+const inventoryEntry = z.object({ leaf: z.string(), nodes: z.array(reportedNode) });
+
+function findReportedNodes(
+  mirror: Pick<StoreMirror, 'under'>,
+  { leaf, node }: Host,
+): readonly z.output<typeof reportedNode>[] {
+  return mirror.under(INVENTORY_PREFIX).flatMap((text) => {
+    const entry = text.includes(`"${node}"`) ? inventoryEntry.safeParse(JSON.parse(text)).data : undefined;
+    return entry?.leaf === leaf ? entry.nodes.filter(({ name }) => name === node) : [];
+  });
+}
 
 /** Reports whether the name is an address label that an agent of the leaf cluster has reported as one of its nodes. */
-export function isAddressListedAsNode(mirror: Pick<StoreMirror, 'under'>, { leaf, node }: Host): boolean {
-  if (parseAddressLabel(node) === undefined) return false;
-  return mirror.under(INVENTORY_PREFIX).some((text) => {
-    const entry = text.includes(`"${node}"`) ? inventoryEntry.safeParse(JSON.parse(text)).data : undefined;
-    return entry?.leaf === leaf && entry.nodes.some(({ name }) => name === node);
-  });
+export function isAddressListedAsNode(mirror: Pick<StoreMirror, 'under'>, host: Host): boolean {
+  return parseAddressLabel(host.node) !== undefined && findReportedNodes(mirror, host).length > 0;
+}
+
+/** Returns whether a node is a Kubernetes API server, or undefined if no agent has said. */
+export function findIsCluster(mirror: Pick<StoreMirror, 'under'>, host: Host): boolean | undefined {
+  if (host.node !== KUBERNETES_NODE) return false;
+  const reported = findReportedNodes(mirror, host).flatMap(({ isCluster }) => isCluster ?? []);
+  return reported.length === 0 ? undefined : reported.includes(true);
 }
 
 /**

@@ -2,6 +2,7 @@
 import {
   buildApprovedRule,
   canonicalPolicy,
+  encodeDistributedPolicy,
   encodeMfaRules,
   findRequestableRules,
   hasRuleExpired,
@@ -50,11 +51,14 @@ export function withoutExpiredRestrictions(rules: readonly Rule[], nowMs: number
 }
 
 /**
- * Encodes a policy in three parts. Root proxies of every format can read `canonical`, in which deny and record rules have
- * no expiry. The temporary allow rules are encoded separately, so an older root proxy ignores them instead of treating
- * them as permanent. So are the rules with labels, for which `canonical` has fallbacks that fail closed.
+ * Encodes a policy for root proxies: as `distributed`, and in three parts for those without `rule-requirements`.
+ *
+ * All of those can read `canonical`, in which deny and record rules have no expiry. The temporary allow rules are
+ * encoded separately, so the oldest ignore them instead of treating them as permanent. So are the rules with labels, for
+ * which `canonical` has fallbacks that fail closed.
  */
 export function encodePolicyParts(source: Policy): {
+  readonly distributed: string;
   readonly canonical: string;
   readonly temporaryRules: string;
   readonly labelRules: string;
@@ -64,6 +68,7 @@ export function encodePolicyParts(source: Policy): {
   const permanent = policy.rules.filter((rule) => !isTemporaryRule(rule)).map(withoutExpiry);
   const labelled = source.rules.filter(({ labels }) => labels !== undefined);
   return {
+    distributed: encodeDistributedPolicy(source),
     canonical: canonicalPolicy({ ...policy, rules: permanent }),
     temporaryRules: encodeRules(policy.rules.filter(isTemporaryRule)),
     labelRules: encodeRules(labelled.map((rule) => (rule.effect === 'allow' ? rule : withoutExpiry(rule)))),

@@ -9,7 +9,16 @@ import { buildLabelUpdates } from './label-updates.ts';
 /** The access control fields of a `Security` message. */
 export type SecurityPolicyFields = Pick<
   wire.Security,
-  'policyVersion' | 'policy' | 'groups' | 'published' | 'appsWithOptions' | 'appPins' | 'temporaryRules' | 'labelRules'
+  | 'policyVersion'
+  | 'policy'
+  | 'groups'
+  | 'published'
+  | 'appsWithOptions'
+  | 'appPins'
+  | 'temporaryRules'
+  | 'labelRules'
+  | 'rules'
+  | 'userLoginsDigest'
 >;
 
 type Listener = (message: wire.SessionResponse) => void;
@@ -39,9 +48,17 @@ export class SecurityBroadcaster {
     this.#stop = options.mirror.onChange(() => this.#changed());
   }
 
-  /** Calls the listener with the current state, if loaded, and on every change. Returns an unsubscribe function. */
-  subscribe(listener: Listener): () => void {
-    const entry: Listener = (message) => listener(message);
+  /**
+   * Calls the listener with the current state, if loaded, and on every change. Returns an unsubscribe function.
+   *
+   * @param readsRequirements Whether the root proxy has the capability `rule-requirements`.
+   */
+  subscribe(listener: Listener, readsRequirements = false): () => void {
+    const unused = readsRequirements
+      ? { policy: '', temporaryRules: undefined, labelRules: undefined }
+      : { rules: undefined };
+    const entry: Listener = ({ kind }) =>
+      listener({ kind: kind?.$case === 'security' ? { ...kind, value: { ...kind.value, ...unused } } : kind });
     this.#listeners.add(entry);
     if (this.#last !== undefined) {
       this.#sendLabels(undefined, [entry]);
@@ -101,6 +118,8 @@ export class SecurityBroadcaster {
 /** Compares two messages. The policy can be a megabyte and this runs often, so it is not serialized again. */
 function sameContent(a: wire.Security, b: wire.Security): boolean {
   return (
+    a.rules === b.rules &&
+    a.userLoginsDigest === b.userLoginsDigest &&
     a.policy === b.policy &&
     a.temporaryRules === b.temporaryRules &&
     a.labelRules === b.labelRules &&

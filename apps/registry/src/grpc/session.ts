@@ -6,6 +6,7 @@ import { RegistryService } from '@xylem/wire/registry';
 import type { registry } from '@xylem/wire/registry';
 import { ATTRIBUTE, SPAN } from '@xylem/service';
 import type { SpanHandle, Tracing } from '@xylem/service';
+import { readsRuleRequirements } from '@xylem/trust/policy';
 import type { RegistryAuthorizer } from './authorizer.ts';
 import { replyToWire, requestFromWire } from './messages.ts';
 import type { SecurityBroadcaster } from './security-broadcaster.ts';
@@ -37,6 +38,8 @@ export function sessionHandler(deps: SessionHandlerDeps): MethodBinding {
         // Ignore unknown messages, which newer root proxies may send.
         if (request === undefined) continue;
         if (message.kind?.$case === 'acquire') port.recording(message.kind.value);
+        if (message.kind?.$case === 'hello')
+          port.readsRequirements = readsRuleRequirements(message.kind.value.capabilities);
         replica.received(session, request);
       }
     } finally {
@@ -48,6 +51,8 @@ export function sessionHandler(deps: SessionHandlerDeps): MethodBinding {
 
 /** Writes the replica's replies to the stream and, after the welcome, security updates as well. */
 class StreamPort implements SessionTransport {
+  /** Whether the root proxy's hello announced the capability `rule-requirements`. */
+  readsRequirements = false;
   readonly #stream: SessionStream;
   readonly #deps: SessionHandlerDeps;
   readonly #onFlowing: () => void;
@@ -95,7 +100,7 @@ class StreamPort implements SessionTransport {
   }
 
   #subscribe(): () => void {
-    return this.#deps.broadcaster.subscribe((message) => void this.#stream.send(message));
+    return this.#deps.broadcaster.subscribe((message) => void this.#stream.send(message), this.readsRequirements);
   }
 
   close(reason: CloseReason, detail: string): void {

@@ -8,7 +8,7 @@ import type { RegistryStore } from '../state/registry-store.ts';
 const record = z.object({
   leaf: z.string(),
   agent: z.string(),
-  nodes: z.array(z.object({ name: z.string(), ports: z.array(z.int()) })),
+  nodes: z.array(z.object({ name: z.string(), ports: z.array(z.int()), isCluster: z.boolean().optional() })),
   /** When the agent was last known to be connected, and to which root proxy. */
   seenAtMs: z.int(),
   proxy: z.string(),
@@ -89,9 +89,16 @@ export class RegistryInventory {
     const absentMs = Number(reported.absentMs);
     const nodes = reported.nodes
       .filter(({ name }) => isName(name))
-      // Access decisions need the nodes whose names are also addresses.
-      .filter(({ name }, index) => index < MAX_NODES || (index < MAX_ADDRESS_NODES && parseAddressLabel(name)))
-      .map(({ name, ports }) => ({ name, ports: ports.slice(0, MAX_PORTS) }));
+      // Access decisions need the nodes whose names are ambiguous.
+      .filter(
+        ({ name, isCluster }, index) =>
+          index < MAX_NODES || (index < MAX_ADDRESS_NODES && (isCluster !== undefined || parseAddressLabel(name))),
+      )
+      .map(({ name, ports, isCluster }) => ({
+        name,
+        ports: ports.slice(0, MAX_PORTS),
+        ...(isCluster !== undefined && { isCluster }),
+      }));
     const detail =
       absentMs === 0 ? '' : reported.detail.slice(0, MAX_DETAIL).replaceAll(/[^\x20-\x7e]/g, '?') || 'disconnected';
     const entry = { leaf, agent, nodes, seenAtMs: Date.now() - absentMs, proxy, detail };

@@ -3,24 +3,26 @@ import type { Target } from '@xylem/base';
 import type { SiteLabelMap } from '@xylem/trust/labels';
 import {
   decodeAppsWithOptions,
-  decodeMfaRules,
-  readCanonicalPolicy,
   evaluatePolicy,
   evaluatePolicyForAnyPort,
   findMfaRequirement,
   findNextExpiry,
   findRestrictingRule,
-  formatDenial,
   inferHostKind,
   isAdmin,
+  KUBERNETES_NODE,
   listAllowedNetworks,
+  listRestrictingRules,
   matchesPattern,
   permitsConnection,
   mayPublish,
-  restoreLabelRules,
+  toDenial,
 } from '@xylem/trust/policy';
-import type { NetworkPorts, PolicyDecision, PolicyQuery, Policy, WebApp } from '@xylem/trust/policy';
+import type { Denial, NetworkPorts, PolicyDecision, PolicyQuery, Policy, Rule, WebApp } from '@xylem/trust/policy';
 import type { registry as wire } from '@xylem/wire/registry';
+import { EMPTY_POLICY, hasSameTexts, readReceivedPolicy } from './received-policy.ts';
+import type { PolicyTexts } from './received-policy.ts';
+import { now } from '../clock.ts';
 
 /** Name prefix of a registry's built-in administrator, as in `admin@r1`. It is reserved and appears in no policy. */
 const OWN_ADMIN = 'admin@';
@@ -32,10 +34,13 @@ export interface DialAccessRequest extends Target {
   readonly isRecorded?: boolean | undefined;
   /** Set if the dial is on a sealed lane or asks for one. */
   readonly seal?: object | undefined;
+  /** Whether `node` is a node rather than an address, if the agent has said so. */
+  readonly isListedNode?: boolean | undefined;
 }
 
-type PolicyPart = Pick<wire.Security, 'revision' | 'policyVersion' | 'policy' | 'groups' | 'published'> &
-  Partial<Pick<wire.Security, 'appsWithOptions' | 'appPins' | 'temporaryRules' | 'labelRules'>>;
+type PolicyPart = PolicyTexts &
+  Pick<wire.Security, 'revision' | 'policyVersion' | 'groups' | 'published' | 'userLoginsDigest'> &
+  Partial<Pick<wire.Security, 'appsWithOptions' | 'appPins'>>;
 
 /** A target that a user has published for access without a Xylem client. */
 export interface PublishedDial extends DialAccessRequest {
@@ -43,28 +48,30 @@ export interface PublishedDial extends DialAccessRequest {
   readonly at: string;
 }
 
-const NOTHING: Policy = { groups: new Map(), admins: [], rules: [], cutOpenConnections: true };
+/** Time within which agents normally have a policy that this root proxy has received. */
+const PROPAGATION_MS = 2_000;
 const UNKNOWN =
   'this root proxy has not received the policy from a registry yet, so it denies all connections; try again soon or use another root proxy';
 const UNREADABLE =
   'this root proxy cannot read the policy from the registry, so it denies all connections; upgrade the root proxy';
 
 /**
- * Authorises dials against the latest policy. It denies everything until the first policy arrives, and keeps the last
- * one while no registry is reachable.
+ * Checks dials by name against the latest policy, to refuse them early. Only the agent's grant allows one. It denies
+ * everything until the first policy arrives, and keeps the last one while no registry is reachable.
  */
 export class DialAuthorizer {
-  #policy = NOTHING;
+  /** Tells whether a leaf cluster's `xylem-kubernetes` is an API server, if its agents are connected here. */
+  findIsCluster: (leaf: string) => boolean | undefined = () => undefined;
+  #policy: Policy = EMPTY_POLICY;
   #groups: ReadonlyMap<string, readonly string[]> = new Map();
   #problem: string | undefined = UNKNOWN;
   /** The highest revision seen. Updates from different sessions can arrive out of order. */
   #revision = -1n;
-  /** Text of the active policy, or undefined before the first one arrives. */
-  #text: string | undefined;
-  /** The active policy without its temporary allow rules. */
-  #permanent = NOTHING;
-  #temporaryText = '';
-  #labelRulesText = '';
+  /** The active policy as it was received, or undefined before the first one arrives. */
+  #texts: PolicyTexts | undefined;
+  #hasLabelRules = false;
+  #changes = 0;
+  #changedAt = -Infinity;
   /** The publications that users have requested, whether or not the policy allows them. */
   #publications: readonly PublishedDial[] = [];
   #groupsText = '';
@@ -96,35 +103,30 @@ export class DialAuthorizer {
     return this.#policy.cutOpenConnections;
   }
 
+  /**
+   * Changes when permissions may have changed, and again once agents have learnt of it. A connection that was granted
+   * in another epoch must not be used for new requests without a new grant.
+   */
+  get epoch(): string {
+    return `${this.#changes}${now() - this.#changedAt < PROPAGATION_MS ? '' : '+'}`;
+  }
+
   /** Applies an update from the registry. Returns true if permissions may have changed. */
-  update({
-    revision,
-    policyVersion,
-    policy,
-    groups,
-    published,
-    appsWithOptions = '',
-    appPins = [],
-    temporaryRules = '',
-    labelRules = '',
-  }: PolicyPart): boolean {
+  update(update: PolicyPart): boolean {
+    const { revision, policyVersion, groups, published, userLoginsDigest, appsWithOptions = '', appPins = [] } = update;
     if (revision < this.#revision) return false;
     this.#revision = revision;
     this.#version = Number(policyVersion);
-    const groupsText = JSON.stringify([groups, published]);
+    const groupsText = JSON.stringify([groups, published, userLoginsDigest]);
     this.#appPins = appPins;
-    const isAppsNew = policy !== this.#text || appsWithOptions !== this.#appsText;
-    const areRulesNew =
-      policy !== this.#text || temporaryRules !== this.#temporaryText || labelRules !== this.#labelRulesText;
-    if (!isAppsNew && !areRulesNew && groupsText === this.#groupsText) return false;
+    const areRulesNew = this.#texts === undefined || !hasSameTexts(this.#texts, update);
+    const isAppsNew = areRulesNew || appsWithOptions !== this.#appsText;
+    if (!isAppsNew && groupsText === this.#groupsText) return false;
     this.#groupsText = groupsText;
     // A format 2 registry forwards user names in their escaped, stored form.
     this.#groups = new Map(groups.map((entry) => [unescapeUserName(entry.user), entry.groups]));
-    if (policy !== this.#text) this.#read(policy);
-    if (areRulesNew) {
-      this.#addTemporaryRules(temporaryRules);
-      this.#addLabelRules(labelRules);
-    }
+    this.#changed();
+    if (areRulesNew) this.#read(update);
     if (isAppsNew) this.#readApps(appsWithOptions);
     this.#publications = published.flatMap(({ at, user, target }) =>
       target === undefined ? [] : { ...target, at, user },
@@ -141,45 +143,27 @@ export class DialAuthorizer {
   /** Replaces the trusted labels, against which the rules with labels are matched. */
   setLabels(siteLabels: SiteLabelMap | undefined): void {
     this.#policy = { ...this.#policy, siteLabels };
-    if (this.#labelRulesText !== '') this.#checkPublications();
+    if (!this.#hasLabelRules) return;
+    this.#changed();
+    this.#checkPublications();
+  }
+
+  #changed(): void {
+    this.#changes += 1;
+    this.#changedAt = now();
   }
 
   #checkPublications(): void {
     this.#published = new Map(this.#publications.filter((one) => this.#mayPublish(one)).map((one) => [one.at, one]));
   }
 
-  /** Parses the policy. This takes up to 100 ms, so it is done only when the text changes. */
-  #read(policy: string): void {
-    this.#text = policy;
-    const read = policy === '' ? NOTHING : readCanonicalPolicy(policy);
-    this.#problem = read === undefined ? UNREADABLE : undefined;
-    if (read === undefined) this.#onProblem(UNREADABLE);
-    this.#permanent = decodeMfaRules(read ?? NOTHING);
-  }
-
-  #addTemporaryRules(text: string): void {
-    this.#temporaryText = text;
-    const temporary = text === '' ? NOTHING : readCanonicalPolicy(text);
-    if (temporary === undefined)
-      this.#onProblem(
-        'this root proxy cannot read the temporary access rules, so it ignores them; upgrade the root proxy',
-      );
-    // If the permanent policy is unreadable, its deny rules are unknown, so temporary rules must not allow anything.
-    const added = this.#problem === undefined ? (temporary?.rules ?? []) : [];
-    this.#policy = { ...this.#permanent, rules: [...this.#permanent.rules, ...added], siteLabels: this.labels };
-  }
-
-  /** Replaces the fallbacks in the policy with the rules that select by label. If those are unreadable, they stay. */
-  #addLabelRules(text: string): void {
-    this.#labelRulesText = text;
-    if (text === '' || this.#problem !== undefined) return;
-    const labelled = readCanonicalPolicy(text);
-    if (labelled !== undefined)
-      this.#policy = { ...this.#policy, rules: restoreLabelRules(this.#policy.rules, labelled.rules) };
-    else
-      this.#onProblem(
-        'this root proxy cannot read the rules with labels, so they allow nothing and restrict every site; upgrade the root proxy',
-      );
+  #read({ policy: text, rules, temporaryRules, labelRules }: PolicyTexts): void {
+    this.#texts = { policy: text, rules, temporaryRules, labelRules };
+    const { policy, problems } = readReceivedPolicy(this.#texts);
+    this.#problem = policy === undefined ? UNREADABLE : undefined;
+    for (const problem of policy === undefined ? [UNREADABLE] : problems) this.#onProblem(problem);
+    this.#policy = { ...(policy ?? EMPTY_POLICY), siteLabels: this.labels };
+    this.#hasLabelRules = this.#policy.rules.some(({ labels }) => labels !== undefined);
   }
 
   /** Returns the earliest time after `nowMs` at which a rule expires, or Infinity. */
@@ -202,9 +186,14 @@ export class DialAuthorizer {
       );
   }
 
-  /** Returns a user-facing reason why the dial is denied, or undefined if it is allowed. */
+  /** Returns a user-facing reason why the dial is denied, or undefined if it may go on to the agent. */
   denial(dial: DialAccessRequest): string | undefined {
-    if (this.#problem !== undefined) return this.#problem;
+    return this.refusal(dial)?.detail;
+  }
+
+  /** Like `denial`, with a reason code. */
+  refusal(dial: DialAccessRequest): Denial | undefined {
+    if (this.#problem !== undefined) return { reason: 'other', detail: this.#problem };
     const question = this.#questionOf(dial);
     // Only the root proxy with the tunnel can resolve the port. It checks the policy again afterwards.
     const isLater = dial.port === 0;
@@ -213,7 +202,7 @@ export class DialAuthorizer {
       : evaluatePolicy(this.#policy, question);
     return permitsConnection(decision, isLater || dial.isRecorded === true, isLater || dial.seal !== undefined)
       ? undefined
-      : formatDenial(decision, question);
+      : toDenial(decision, question);
   }
 
   /** Reports whether the policy requires session recording for the target. */
@@ -232,6 +221,11 @@ export class DialAuthorizer {
    */
   mfaRequirementOnNode(dial: DialAccessRequest, port: number | 'any'): PolicyDecision['mfa'] {
     return findMfaRequirement(this.#policy, this.#questionOf(dial), port);
+  }
+
+  /** Reports whether any rule requires a second factor of the user in the leaf cluster, perhaps by an address. */
+  hasMfaRule(dial: DialAccessRequest): boolean {
+    return listRestrictingRules(this.#policy, this.#questionOf(dial)).some(({ mfaMs }) => mfaMs !== undefined);
   }
 
   /** Reports whether the user may reach the target, with or without recording or sealing. */
@@ -253,13 +247,9 @@ export class DialAuthorizer {
     );
   }
 
-  /** Describes a deny or record rule that covers a port of the dial's node. Returns undefined if there is none. */
-  restriction(dial: DialAccessRequest, port: number | 'any'): string | undefined {
-    const rule = findRestrictingRule(this.#policy, this.#questionOf(dial), port);
-    if (rule === undefined) return undefined;
-    const subject = `${port === 'any' ? 'a port' : `port ${port}`} of ${dial.node}.${dial.leaf}`;
-    const requirement = rule.effect === 'seal' ? 'requires end-to-end encryption on' : 'requires recording on';
-    return `rule ${rule.name} ${rule.effect === 'deny' ? 'denies' : requirement} ${subject}`;
+  /** Returns a deny, record or seal rule that covers a port of the dial's node, if there is one. */
+  restriction(dial: DialAccessRequest, port: number | 'any'): Rule | undefined {
+    return findRestrictingRule(this.#policy, this.#questionOf(dial), port);
   }
 
   isAdmin(user: string): boolean {
@@ -284,8 +274,9 @@ export class DialAuthorizer {
     return !this.#apps.has(dial.at) && mayPublish(this.#policy, this.#questionOf(dial), parsePort(dial.at) ?? dial.at);
   }
 
-  #questionOf({ user, leaf, node, port }: DialAccessRequest): PolicyQuery {
+  #questionOf({ user, leaf, node, port, isListedNode }: DialAccessRequest): PolicyQuery {
     const groups = this.#groups.get(user) ?? [];
-    return inferHostKind(this.#policy, { user, groups, leaf, node, port, nowMs: Date.now() });
+    const isCluster = node === KUBERNETES_NODE ? this.findIsCluster(leaf) : false;
+    return inferHostKind(this.#policy, { user, groups, leaf, node, port, isListedNode, isCluster, nowMs: Date.now() });
   }
 }

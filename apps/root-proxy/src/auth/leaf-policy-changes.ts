@@ -2,15 +2,11 @@
 import { isDeepStrictEqual } from 'node:util';
 import { unescapeUserName } from '@xylem/base';
 import type { SiteLabelMap } from '@xylem/trust/labels';
-import {
-  decodeMfaRules,
-  mergeGroupMembers,
-  readCanonicalPolicy,
-  restoreLabelRules,
-  slicePolicyForLeaf,
-} from '@xylem/trust/policy';
+import { mergeGroupMembers, slicePolicyForLeaf } from '@xylem/trust/policy';
 import type { Policy, Rule } from '@xylem/trust/policy';
 import type { registry as wire } from '@xylem/wire/registry';
+import { readReceivedPolicy } from './received-policy.ts';
+import type { PolicyTexts } from './received-policy.ts';
 
 /** The rules and memberships from which a registry builds leaf policies. */
 export interface LeafPolicyInputs {
@@ -18,6 +14,7 @@ export interface LeafPolicyInputs {
   readonly policy: Policy;
   /** Group memberships from the registry's user records, by user name. */
   readonly groups: ReadonlyMap<string, readonly string[]>;
+  readonly userLoginsDigest?: string | undefined;
 }
 
 export type LeafFilter = (leaf: string) => boolean;
@@ -29,12 +26,7 @@ export function isListedInLeafPolicies({ identity }: { readonly identity: string
   return !identity.startsWith('leaf/');
 }
 
-type PolicyUpdate = Pick<
-  wire.Security,
-  'revision' | 'policyVersion' | 'policy' | 'temporaryRules' | 'labelRules' | 'groups'
->;
-
-const NO_RULES: Policy = { groups: new Map(), admins: [], rules: [], cutOpenConnections: true };
+type PolicyUpdate = PolicyTexts & Pick<wire.Security, 'revision' | 'policyVersion' | 'groups' | 'userLoginsDigest'>;
 
 /** Tracks the policy updates that registries send, and compares each update with the previous one. */
 export class LeafPolicyTracker {
@@ -43,10 +35,6 @@ export class LeafPolicyTracker {
   #before: LeafPolicyInputs | undefined;
   #after: LeafPolicyInputs | undefined;
   #siteLabels: SiteLabelMap | undefined;
-  /** The parsed rules with labels, cached like `#permanent`. */
-  #labelled: { readonly text: string; readonly policy: Policy | undefined } = { text: '', policy: NO_RULES };
-  /** The parsed permanent rules. Parsing takes up to 100 ms, so it is done only when the text changes. */
-  #permanent: { readonly text: string; readonly policy: Policy | undefined } = { text: '', policy: NO_RULES };
 
   /** Records an update. Call it for every update, including those that change no permission. */
   record(session: number, update: PolicyUpdate): void {
@@ -70,7 +58,7 @@ export class LeafPolicyTracker {
     if (before === undefined) return EVERY_LEAF;
     const policy = { ...before.policy, siteLabels };
     this.#after = { ...before, policy };
-    if (this.#labelled.text === '') return undefined;
+    if (!policy.rules.some(({ labels }) => labels !== undefined)) return undefined;
     if (old === undefined || siteLabels === undefined) return EVERY_LEAF;
     const affected = new Set(
       [...new Set([...old.keys(), ...siteLabels.keys()])]
@@ -83,32 +71,16 @@ export class LeafPolicyTracker {
     return affected.size === 0 ? undefined : (leaf) => affected.has(leaf);
   }
 
-  #read({
-    policyVersion,
-    policy: text,
-    temporaryRules = '',
-    labelRules = '',
-    groups,
-  }: PolicyUpdate): LeafPolicyInputs | undefined {
-    if (text !== this.#permanent.text) this.#permanent = { text, policy: parseRules(text) };
-    if (labelRules !== this.#labelled.text)
-      this.#labelled = { text: labelRules, policy: labelRules === '' ? NO_RULES : readCanonicalPolicy(labelRules) };
-    const permanent = this.#permanent.policy;
-    const labelled = this.#labelled.policy;
-    const temporary = parseRules(temporaryRules);
-    if (permanent === undefined || temporary === undefined || labelled === undefined) return undefined;
-    const rules = restoreLabelRules([...permanent.rules, ...temporary.rules], labelled.rules);
+  #read(update: PolicyUpdate): LeafPolicyInputs | undefined {
+    const { policy, problems } = readReceivedPolicy(update);
+    if (policy === undefined || problems.length > 0) return undefined;
     return {
-      version: Number(policyVersion),
-      policy: { ...permanent, rules, siteLabels: this.#siteLabels },
-      groups: new Map(groups.map((entry) => [unescapeUserName(entry.user), entry.groups])),
+      version: Number(update.policyVersion),
+      policy: { ...policy, siteLabels: this.#siteLabels },
+      groups: new Map(update.groups.map((entry) => [unescapeUserName(entry.user), entry.groups])),
+      userLoginsDigest: update.userLoginsDigest,
     };
   }
-}
-
-function parseRules(text: string): Policy | undefined {
-  const policy = text === '' ? NO_RULES : readCanonicalPolicy(text);
-  return policy && decodeMfaRules(policy);
 }
 
 /**
@@ -125,6 +97,7 @@ export function findAffectedLeaves(
   // If this root proxy skipped a version, agents may have received that version from another root proxy. Its content is
   // unknown here, so any leaf cluster may be affected.
   if (after.version !== before.version && after.version !== before.version + 1) return EVERY_LEAF;
+  if (after.userLoginsDigest !== before.userLoginsDigest) return EVERY_LEAF;
   const old = mergeGroupMembers(before.policy, before.groups);
   const current = mergeGroupMembers(after.policy, after.groups);
   if (old.cutOpenConnections !== current.cutOpenConnections) return EVERY_LEAF;

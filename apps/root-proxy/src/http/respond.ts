@@ -6,7 +6,7 @@ import { StatusError } from '@xylem/grpc';
 import type { RateQuota } from '@xylem/base';
 import { now } from '../clock.ts';
 import { clientNetworkKey } from '../net/listen.ts';
-import { HttpStatusError } from '../net/http-error.ts';
+import { HttpStatusError, SecondFactorRequiredError } from '../net/http-error.ts';
 
 /**
  * Returns the Content-Security-Policy. Inline styles are allowed because the terminal needs them, but inline scripts
@@ -92,7 +92,10 @@ export function sendErrorResponse(response: ServerResponse, error: unknown): boo
     refused ?? new HttpStatusError(500, 'Internal error. See the root proxy log for details.');
   // Close the connection if the body is unread, or the rest would be parsed as the next request.
   const close = response.req.complete ? {} : { Connection: 'close' };
-  const body = JSON.stringify({ error: message });
+  const body = JSON.stringify({
+    error: message,
+    ...(error instanceof SecondFactorRequiredError && { code: 'mfa-required' }),
+  });
   sendResponse(response, status, body, { 'Content-Type': 'application/json', ...close, ...headers });
   return refused !== undefined;
 }

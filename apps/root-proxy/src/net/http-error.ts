@@ -11,3 +11,10 @@ export class HttpStatusError extends Error {
     this.headers = headers;
   }
 }
+
+/** The request would succeed after the user verified a second factor. The response carries the code `mfa-required`. */
+export class SecondFactorRequiredError extends HttpStatusError {
+  constructor(detail: string) {
+    super(403, detail);
+  }
+}

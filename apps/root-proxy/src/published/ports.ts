@@ -121,7 +121,13 @@ export class PublishedPorts {
     try {
       const request = await sessions.visit(publication);
       const publishedClient = destination === undefined ? undefined : { source, destination };
-      const opened = await dialInProcess(dials, { ...request, source, publishedClient, traceparent: '' });
+      const opened = await dialInProcess(dials, {
+        ...request,
+        path: 'published-port',
+        source,
+        publishedClient,
+        traceparent: '',
+      });
       opened.carry(client);
     } catch (error) {
       client.reset('denied', '');

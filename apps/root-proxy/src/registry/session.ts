@@ -6,6 +6,7 @@ import type { MessageStream } from '@xylem/grpc';
 import type { TlsSource } from '@xylem/trust/pki';
 import { RegistryService } from '@xylem/wire/registry';
 import type { registry as wire } from '@xylem/wire/registry';
+import { CAPABILITIES } from '@xylem/trust/policy';
 import type { ProxyRecorder } from '../telemetry/recorder.ts';
 
 /** Maximum message size, which must fit the full view of a large deployment. */
@@ -117,7 +118,7 @@ export class RegistrySession implements ProxySession {
       RegistryService.session,
     );
     this.#stream = stream;
-    stream.send({ kind: { $case: 'hello', value: hello } });
+    stream.send({ kind: { $case: 'hello', value: { ...hello, capabilities: { names: [...CAPABILITIES] } } } });
     for await (const message of stream) {
       if (!this.#over) received(message);
     }

@@ -2,6 +2,7 @@ import { duplexPair } from 'node:stream';
 import type { Duplex } from 'node:stream';
 import { SocketEndpoint } from '@xylem/connection';
 import type { DialOutcome, Endpoint, ResetReason } from '@xylem/connection';
+import type { DenialReason } from '@xylem/trust/policy';
 import type { DialRouter, OpenConnection } from './router.ts';
 import type { RouterDialRequest } from './types.ts';
 
@@ -27,11 +28,19 @@ class InProcessEndpoint extends SocketEndpoint {
 /** Reports a failed dial. The message is suitable for users. */
 export class NotConnectedError extends Error {
   readonly outcome: Exclude<DialOutcome, 'connected'>;
+  /** Set if the outcome is `denied`. */
+  readonly reason: DenialReason | undefined;
 
-  constructor(outcome: Exclude<DialOutcome, 'connected'>, detail: string) {
+  constructor(outcome: Exclude<DialOutcome, 'connected'>, detail: string, reason?: DenialReason) {
     super(detail === '' ? outcome : detail);
     this.outcome = outcome;
+    this.reason = reason;
   }
+}
+
+/** Reports whether a dial failed only because the login's second factor is too old. */
+export function needsSecondFactor(error: unknown): error is NotConnectedError {
+  return error instanceof NotConnectedError && error.reason === 'mfa-required';
 }
 
 /** Dials on behalf of a user whose connection terminates in this process. Rejects with a NotConnectedError. */
@@ -41,7 +50,7 @@ export async function dialInProcess(
 ): Promise<OpenConnection> {
   const answer = await dials.dial({ ...order, hops: 0, timeoutMs: 0 }).answer;
   if (answer.outcome === 'connected') return answer.connection;
-  throw new NotConnectedError(answer.outcome, answer.detail);
+  throw new NotConnectedError(answer.outcome, answer.detail, answer.reason);
 }
 
 /**

@@ -24,7 +24,8 @@ import type {
 import { toPrintableAscii, isName, assert } from '@xylem/base';
 import { ATTRIBUTE } from '@xylem/service';
 import type { SpanHandle, Tracing } from '@xylem/service';
-import { isMfaDenial } from '@xylem/trust/policy';
+import { readDenialReason } from '@xylem/trust/policy';
+import type { DenialReason } from '@xylem/trust/policy';
 import type { carry } from '@xylem/wire';
 import { now } from '../clock.ts';
 import type { ProxyRecorder } from '../telemetry/recorder.ts';
@@ -79,6 +80,8 @@ interface ConnectedDial {
   readonly agent: string;
   /** For a resumed connection, the number of bytes that the agent has received. */
   readonly receivedBytes: bigint | undefined;
+  /** The agent's decision. Undefined if the agent or a peer on the route is older. */
+  readonly grant: carry.Grant | undefined;
   readonly releaseQuota: () => void;
   /** Set if the agent granted a sealed lane and has not dialled the node yet. */
   readonly sealed: Pick<GrantedSealedDial, 'span' | 'startedAt' | 'via'> | undefined;
@@ -94,12 +97,19 @@ export interface DialHandle {
 
 export type RoutedDialResult =
   | { readonly outcome: 'connected'; readonly via: readonly string[]; readonly connection: OpenConnection }
-  | { readonly outcome: Exclude<DialOutcome, 'connected'>; readonly detail: string; readonly via: readonly string[] };
+  | {
+      readonly outcome: Exclude<DialOutcome, 'connected'>;
+      readonly detail: string;
+      readonly reason?: DenialReason | undefined;
+      readonly via: readonly string[];
+    };
 
 /** The result of a dial attempt. The outcome is `cancelled` if the caller abandoned it. */
 interface AttemptResult {
   readonly outcome: DialOutcome | 'cancelled';
   readonly detail: string;
+  /** Set if the outcome is `denied`. */
+  readonly reason?: DenialReason | undefined;
 }
 
 const CANCELLED: AttemptResult = { outcome: 'cancelled', detail: '' };
@@ -122,10 +132,8 @@ interface PendingDial {
   route: DialRoute;
   /** The lane of the outstanding or successful open request. */
   lane: Lane | undefined;
-  /** The downstream hops that the peer reported. */
-  peerVia: readonly string[];
-  /** For a resumed connection, the number of bytes that the agent has received. */
-  receivedBytes: bigint | undefined;
+  /** The last response of an agent or peer. */
+  response: carry.Outcome | undefined;
 }
 
 /** The components that the router uses to authorise a dial and to reach the next hop. */
@@ -306,7 +314,7 @@ export class DialRouter {
     const answer = async (): Promise<RoutedDialResult> => {
       const first = await current.answer;
       // The user may have presented a second factor that this root proxy does not know of yet.
-      const needsMfa = first.outcome === 'denied' && isMfaDenial(first.detail);
+      const needsMfa = first.outcome === 'denied' && first.reason === 'mfa-required';
       if (first.outcome !== 'tunnel-lost' && !needsMfa) return first;
       // No data has been sent yet and the connection terminates here, so one retry is safe.
       const userRequest = await reauthorize({ leaf, node, port }, needsMfa);
@@ -330,12 +338,12 @@ export class DialRouter {
     while (admission.kind === 'refused' && admission.sharesLimit && this.sealed.evictIdle(admission.sharesLimit))
       admission = this.#checkAdmission(request);
     if (admission.kind === 'refused')
-      return this.#rejectDial(request, connection, 'overloaded', admission.detail, span);
+      return this.#rejectDial(request, connection, { outcome: 'overloaded', detail: admission.detail }, span);
     // Authorise before any lookup, so that an unauthorised user cannot learn whether the node exists.
-    const denial = this.#deps.authorizer.denial(request);
+    const denial = this.#deps.authorizer.refusal(request);
     if (denial !== undefined) {
       admission.leave();
-      return this.#rejectDial(request, connection, 'denied', denial, span);
+      return this.#rejectDial(request, connection, { outcome: 'denied', ...denial }, span);
     }
     const ended = Promise.withResolvers<AttemptResult>();
     const pending: PendingDial = {
@@ -353,8 +361,7 @@ export class DialRouter {
       port: request.port,
       route: { kind: 'none' },
       lane: undefined,
-      peerVia: [],
-      receivedBytes: undefined,
+      response: undefined,
     };
     this.#pending.set(connection, pending);
     const answer = new Promise<RoutedDialResult>((resolve) => {
@@ -413,8 +420,8 @@ export class DialRouter {
     tunnel.use(1);
     // If the port was only just resolved, the policy has not been checked for it yet.
     const denial =
-      port === pending.request.port ? undefined : this.#deps.authorizer.denial({ ...pending.request, port });
-    if (denial !== undefined) return { outcome: 'denied', detail: denial };
+      port === pending.request.port ? undefined : this.#deps.authorizer.refusal({ ...pending.request, port });
+    if (denial !== undefined) return { outcome: 'denied', ...denial };
     const fence = this.#deps.runner.markOf(tunnel.id);
     const claim = { tunnelId: tunnel.ownName, connection: pending.id, ...fence };
     const open = { target: { leaf, node, port }, hops: 0, user: '', claim };
@@ -425,13 +432,12 @@ export class DialRouter {
   #rejectDial(
     request: RouterDialRequest,
     id: string,
-    outcome: 'overloaded' | 'denied',
-    detail: string,
+    { outcome, detail, reason }: AttemptResult & { readonly outcome: 'overloaded' | 'denied' },
     span: SpanHandle,
   ): DialHandle {
     endDialSpan(span, outcome, detail);
     this.#recorder.dialAnswered(request, id, outcome, detail, { kind: 'none' }, 0);
-    const answer = Promise.resolve({ outcome, detail, via: [this.#self] });
+    const answer = Promise.resolve({ outcome, detail, reason, via: [this.#self] });
     return { answer, abandon: () => undefined };
   }
 
@@ -464,20 +470,22 @@ export class DialRouter {
     }
     for (const { request, port, end } of this.#pending.values()) {
       if (!isAffected(request.leaf)) continue;
-      const detail = this.#deps.authorizer.denial({ ...request, port });
-      if (detail === undefined) continue;
-      end({ outcome: 'denied', detail });
+      const denial = this.#deps.authorizer.refusal({ ...request, port });
+      if (denial === undefined) continue;
+      end({ outcome: 'denied', ...denial });
       total += 1;
     }
     return total;
   }
 
-  /** Closes the connections and pending dials of a user or a login, and returns their number. */
-  closeAllFor(of: 'user' | 'login', name: string, detail: string): number {
-    const open = [...this.#open.values()].filter(({ dial }) => dial.request[of] === name);
+  /** Closes the connections and pending dials of a user or a login, except those of `keptLogins`. Returns their number. */
+  closeAllFor(of: 'user' | 'login', name: string, detail: string, keptLogins: readonly string[] = []): number {
+    const isEnded = (request: RouterDialRequest): boolean =>
+      request[of] === name && !keptLogins.includes(request.login ?? '');
+    const open = [...this.#open.values()].filter(({ dial }) => isEnded(dial.request));
     const connections = open.filter((entry) => entry.snapshot() !== undefined);
     for (const entry of open) entry.cut('denied', detail);
-    const waiting = [...this.#pending.values()].filter(({ request }) => request[of] === name);
+    const waiting = [...this.#pending.values()].filter(({ request }) => isEnded(request));
     for (const { end } of waiting) end({ outcome: 'denied', detail });
     return connections.length + waiting.length;
   }
@@ -579,12 +587,23 @@ export class DialRouter {
     }
     pending.lane = lane;
     const timeoutMs = Math.max(1, Math.floor(giveUpAt - now()));
-    const { user, leaf, node, port, isRecorded: recorded, resume, traceparent, publishedClient, seal } = request;
+    const {
+      user,
+      leaf,
+      node,
+      port,
+      isRecorded: recorded,
+      resume,
+      traceparent,
+      publishedClient,
+      seal,
+      grantOnly,
+    } = request;
     const dial = { user, leaf, node, port, resumes: resume };
     const userRequest = this.#deps.sessions.requestFor(request.userRequest, dial, route.kind);
     lane.send({
       $case: 'open',
-      value: { ...open, userRequest, recorded, resume, timeoutMs, traceparent, publishedClient, seal },
+      value: { ...open, userRequest, recorded, resume, timeoutMs, traceparent, publishedClient, seal, grantOnly },
     });
     const answer = await lane.next(timeoutMs + ANSWER_MARGIN_MS);
     if (pending.isOver) return undefined;
@@ -595,20 +614,20 @@ export class DialRouter {
       const other = route.kind === 'peer' ? `root proxy ${route.proxy}` : `leaf agent ${route.tunnel.hello.agent}`;
       return { outcome: 'tunnel-lost', detail: `the connection to ${other} was lost before it responded` };
     }
-    pending.peerVia = response.via.filter(isName).slice(0, MAX_VIA);
-    pending.receivedBytes = response.receivedBytes;
+    pending.response = response;
     if (outcome === 'connected' && seal !== undefined && response.sealed !== true) {
       // An older agent or peer connected without sealing. Treat the dial as unsealed, which the policy may forbid.
       pending.request = { ...request, seal: undefined };
-      const denial = this.#deps.authorizer.denial({ ...pending.request, port: pending.port });
-      if (denial !== undefined) lane.reset('denied', denial);
-      if (denial !== undefined) return { outcome: 'denied', detail: denial };
+      const denial = this.#deps.authorizer.refusal({ ...pending.request, port: pending.port });
+      if (denial !== undefined) lane.reset('denied', denial.detail);
+      if (denial !== undefined) return { outcome: 'denied', ...denial };
     }
     if (outcome !== 'connected') {
       pending.lane = undefined;
       this.#releaseLane(route, lane);
     }
-    return { outcome, detail: outcome === 'connected' ? '' : toPrintableAscii(response.detail) };
+    const reason = outcome === 'denied' ? readDenialReason(response) : undefined;
+    return { outcome, reason, detail: outcome === 'connected' ? '' : toPrintableAscii(response.detail) };
   }
 
   #acquireLane(route: LaneRoute, withinMs: number): Promise<Lane | undefined> {
@@ -626,10 +645,11 @@ export class DialRouter {
   /** Records the result of an admitted dial and delivers it to the caller. Called once for every such dial. */
   #completeDial(
     pending: PendingDial,
-    { outcome, detail }: AttemptResult,
+    { outcome, detail, reason }: AttemptResult,
     answer: (answer: RoutedDialResult) => void,
   ): void {
-    const { id, request, port, startedAt, span, route, lane, releaseQuota: leave, receivedBytes } = pending;
+    const { id, request, port, startedAt, span, route, lane, releaseQuota: leave } = pending;
+    const { receivedBytes, grant } = pending.response ?? {};
     pending.isOver = true;
     this.#pending.delete(id);
     const tookMs = now() - startedAt;
@@ -645,7 +665,7 @@ export class DialRouter {
       const agent = via.at(-1) ?? '';
       const connection = new OpenConnection(
         this,
-        { id, request, port, agent, receivedBytes, releaseQuota: leave, sealed },
+        { id, request, port, agent, receivedBytes, grant, releaseQuota: leave, sealed },
         route,
         lane,
       );
@@ -653,7 +673,9 @@ export class DialRouter {
       answer({ outcome, via, connection });
       if (sealed !== undefined) return;
       // Log after responding, to keep logging off the latency path.
-      setImmediate(() => this.#recorder.dialAnswered(request, id, outcome, detail, summarizeRoute(route), tookMs));
+      setImmediate(() =>
+        this.#recorder.dialAnswered({ ...request, grant }, id, outcome, detail, summarizeRoute(route), tookMs),
+      );
       return;
     }
     // A lane with an unanswered request cannot be reused.
@@ -662,7 +684,7 @@ export class DialRouter {
     leave();
     if (outcome !== 'cancelled') {
       this.#recorder.dialAnswered(request, id, outcome, detail, summarizeRoute(route), tookMs);
-      answer({ outcome, detail, via });
+      answer({ outcome, detail, reason, via });
     }
     this.#notifyIfIdle();
   }
@@ -773,9 +795,10 @@ export class OpenConnection {
 }
 
 /** Returns the names of the hops after this root proxy. */
-function downstreamHops({ route, peerVia }: PendingDial): readonly string[] {
+function downstreamHops({ route, response }: PendingDial): readonly string[] {
   if (route.kind === 'none') return [];
   if (route.kind === 'tunnel') return [route.tunnel.hello.agent];
+  const peerVia = response?.via.filter(isName).slice(0, MAX_VIA) ?? [];
   return peerVia.length > 0 ? peerVia : [route.proxy];
 }
 

@@ -39,6 +39,7 @@ export interface SealedDialResult {
   readonly detail: string;
   readonly traceparent: string;
   readonly durationMs: number;
+  readonly grant?: carry.Grant | undefined;
 }
 
 /** The router functions that one sealed lane depends on. */
@@ -181,11 +182,18 @@ export class SealedRoute {
     else this.cut('protocol-error', `unexpected ${message.$case} message on a control lane`, 'node');
   }
 
-  #dialled(id: string, { code, detail, traceparent, durationMs }: carry.SealedDialReport): void {
+  #dialled(id: string, { code, detail, traceparent, durationMs, grant }: carry.SealedDialReport): void {
     const outcome = outcomeFromWire(code) ?? 'invalid';
     this.#permit = undefined;
     this.#dials += 1;
-    const request = this.#host.dialled({ id, outcome, detail: toPrintableAscii(detail), traceparent, durationMs });
+    const request = this.#host.dialled({
+      id,
+      outcome,
+      detail: toPrintableAscii(detail),
+      traceparent,
+      durationMs,
+      grant,
+    });
     if (outcome !== 'connected') return this.#becomeIdle();
     this.connection = { id, request, openedAt: now(), upBytes: 0, downBytes: 0 };
     this.#host.setIdle(false);

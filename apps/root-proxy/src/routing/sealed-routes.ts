@@ -91,14 +91,14 @@ export class SealedRoutes {
   }
 
   #recordDial(dial: GrantedSealedDial, result: SealedDialResult): RouterDialRequest {
-    const { id, outcome, detail, traceparent } = result;
+    const { id, outcome, detail, traceparent, grant } = result;
     const isFirst = id === dial.id;
     const tookMs = isFirst ? now() - dial.startedAt : result.durationMs;
     const span = isFirst ? dial.span : startDialSpan(this.#deps.tracing, { ...dial.request, traceparent }, tookMs);
     const request = { ...dial.request, traceparent: span.traceparent };
     span.setAttribute(ATTRIBUTE.via, dial.via.join());
     endDialSpan(span, outcome, detail);
-    this.#defer(() => this.#deps.recorder.dialAnswered(request, id, outcome, detail, dial.route, tookMs));
+    this.#defer(() => this.#deps.recorder.dialAnswered({ ...request, grant }, id, outcome, detail, dial.route, tookMs));
     return request;
   }
 

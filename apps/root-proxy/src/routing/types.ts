@@ -1,10 +1,15 @@
 import type { Target } from '@xylem/base';
+import type { AccessPath } from '@xylem/trust/policy';
 import type { carry } from '@xylem/wire';
 import type { ReauthorizeDial } from '../auth/token-sessions.ts';
 
 /** A request for a connection. The user is already authenticated, and the names are valid DNS labels. */
 export interface RouterDialRequest extends Target {
   readonly user: string;
+  /** How the user asked, or `peer` if another root proxy forwarded the dial. */
+  readonly path: AccessPath | 'peer';
+  /** Set to ask for a grant without a connection to the node. */
+  readonly grantOnly?: boolean | undefined;
   /** Whether the root proxy that the user connected to records this session. */
   readonly isRecorded?: boolean | undefined;
   /** Login ID of the access token, if one was used. Revoking the login closes the connection. */

@@ -55,7 +55,16 @@ const MAX_REQUEST_BYTES = 16 * 1_024;
 /** The identity and credentials of the caller of a dial. */
 export type DialCaller = Pick<
   RouterDialRequest,
-  'user' | 'login' | 'userRequest' | 'reauthorize' | 'source' | 'hops' | 'isRecorded' | 'publishedClient'
+  | 'user'
+  | 'path'
+  | 'grantOnly'
+  | 'login'
+  | 'userRequest'
+  | 'reauthorize'
+  | 'source'
+  | 'hops'
+  | 'isRecorded'
+  | 'publishedClient'
 >;
 
 /** The reason why a dial was rejected, with a one-line message for the user. */
@@ -86,7 +95,7 @@ export function identifyDialSigner(
       detail: 'the dial is signed by a different user than the one who opened the connection',
     };
   }
-  return { hops: 0, user, userRequest, source: address };
+  return { hops: 0, path: 'client', user, userRequest, source: address };
 }
 
 /** Serves incoming lanes from agents, users and other root proxies. */
@@ -207,7 +216,7 @@ export class ProxyLaneServer {
 }
 
 function identifyForwardedCaller(
-  { hops, user, userRequest, recorded: isRecorded, publishedClient }: carry.Open,
+  { hops, user, userRequest, recorded: isRecorded, publishedClient, grantOnly }: carry.Open,
   proxy: string,
 ): DialCaller | DialRejection {
   if (hops !== 1)
@@ -216,7 +225,7 @@ function identifyForwardedCaller(
   // dial as coming from that user.
   if (userRequest?.signature === undefined || isUnsigned(userRequest.signature))
     return { refused: 'denied', detail: 'a forwarded dial must be signed by its user' };
-  return { hops, user, userRequest, source: `proxy/${proxy}`, isRecorded, publishedClient };
+  return { hops, path: 'peer', user, userRequest, source: `proxy/${proxy}`, isRecorded, publishedClient, grantOnly };
 }
 
 /** A validated open request. */
@@ -254,29 +263,24 @@ export async function serveDial(
     return false;
   }
   if (result.outcome !== 'connected') {
-    answer(requester, result.outcome, result.detail, result.via);
+    answer(requester, result.outcome, result.detail, { via: [...result.via], denialReason: result.reason });
     return false;
   }
   const { connection } = result;
   if (connection.dial.sealed !== undefined && requester instanceof Lane) {
-    const value = { code: outcomeToWire('connected'), detail: '', via: [...result.via], sealed: true };
-    requester.send({ $case: 'outcome', value });
+    answer(requester, 'connected', '', { via: [...result.via], sealed: true });
     connection.seal(requester);
     return true;
   }
-  answer(requester, 'connected', '', result.via, connection.dial.receivedBytes);
+  const { receivedBytes, grant } = connection.dial;
+  answer(requester, 'connected', '', { via: [...result.via], receivedBytes, grant });
   connection.carry(requester, requester instanceof Lane ? connection.lane : connection.usersEnd());
   return true;
 }
 
-function answer(
-  to: DialTransport,
-  outcome: DialOutcome,
-  detail: string,
-  via: readonly string[] = [],
-  receivedBytes?: bigint,
-): void {
-  to.send({ $case: 'outcome', value: { code: outcomeToWire(outcome), detail, via: [...via], receivedBytes } });
+function answer(to: DialTransport, outcome: DialOutcome, detail: string, fields: Partial<carry.Outcome> = {}): void {
+  const denialReason = outcome === 'denied' ? (fields.denialReason ?? 'other') : undefined;
+  to.send({ $case: 'outcome', value: { code: outcomeToWire(outcome), detail, via: [], ...fields, denialReason } });
 }
 
 /** Waits for the dial's result. Resolves to undefined if the requester disconnects first. */

@@ -187,7 +187,7 @@ async function dialByToken(
     return { refused: entered.cause === 'token' ? 'denied' : 'overloaded', detail: entered.detail };
   if (entered.user !== user) return { refused: 'denied', detail: `the access token belongs to user ${entered.user}` };
   const { login, ask, reauthorize } = entered;
-  return { hops: 0, user, source, login, userRequest: ask(open.target), reauthorize };
+  return { hops: 0, path: 'client', user, source, login, userRequest: ask(open.target), reauthorize };
 }
 
 type Nodes = readonly tunnel.Node[];

@@ -1,13 +1,14 @@
 import { status as Status } from '@grpc/grpc-js';
 import { StatusError } from '@xylem/grpc';
-import { isMfaDenial } from '@xylem/trust/policy';
 import { formatTarget, errorMessage, parseTarget } from '@xylem/base';
 import type { Target } from '@xylem/base';
 import { RegistryService } from '@xylem/wire/registry';
 import type { AuthContext, Connection as SshConnection, KeyboardAuthContext, PublicKeyAuthContext } from 'ssh2';
 import type { NodeChallenge } from '@xylem/web';
 import type { AuditLog } from '@xylem/trust/audit';
+import { MFA_REMEDY } from '@xylem/trust/policy';
 import { extractHost } from '../net/listen.ts';
+import { needsSecondFactor } from '../routing/in-process.ts';
 import { forwardToDial } from './dial-channel.ts';
 import { isNodeLoopback } from './forwarding.ts';
 import { InteractiveLogin } from './interactive-login.ts';
@@ -217,7 +218,10 @@ export class SshClientConnection {
     if (this.#login !== undefined || this.#factorFor === username) return false;
     if (username === MFA_USER) return Date.now() - (await principal.lastMfaAt(0)) > JUST_VERIFIED_MS;
     const target = this.#parseTarget(username.slice(username.lastIndexOf('@') + 1));
-    return target !== undefined && (await this.#deps.nodes.checkSecondFactor(target, principal)) !== undefined;
+    return (
+      target !== undefined &&
+      (await this.#deps.nodes.checkSecondFactor(target, principal, 'gateway-shell')) !== undefined
+    );
   }
 
   /** Logs in to the node before reporting success, because the client can be prompted only during authentication. */
@@ -262,7 +266,12 @@ export class SshClientConnection {
     if (target === undefined) return undefined;
     const notice = (text: string): void => this.#sendBanner(text);
     return new InteractiveLogin((challenge) =>
-      this.#deps.nodes.connect(target, principal, username.slice(0, Math.max(0, at)), { challenge, notice }),
+      this.#deps.nodes.connect(
+        target,
+        principal,
+        { login: username.slice(0, Math.max(0, at)), path: 'gateway-shell' },
+        { challenge, notice },
+      ),
     );
   }
 
@@ -286,11 +295,11 @@ export class SshClientConnection {
     const target = isNodeLoopback(host) ? this.#target : this.#parseTarget(host);
     if (target === undefined) return undefined;
     return this.#principal()
-      .then((principal) => nodes.dial({ ...target, port }, principal))
+      .then((principal) => nodes.dial({ ...target, port }, principal, { path: 'gateway-forward' }))
       .catch((error: unknown) => {
-        if (!isMfaDenial(errorMessage(error))) throw error;
+        if (!needsSecondFactor(error)) throw error;
         const remedy = `connect to the gateway as the user ${MFA_USER}, as in: ssh -J ${MFA_USER}@<address>`;
-        throw new Error(errorMessage(error).replace('run: xylem mfa verify', remedy), { cause: error });
+        throw new Error(error.message.replace(MFA_REMEDY, remedy), { cause: error });
       })
       .then((dialled) =>
         forwardToDial({ connection: this.#connection, transport }, request, dialled, this.#gone.signal),

@@ -4,7 +4,8 @@ import { formatTarget } from '@xylem/base';
 import type { Target } from '@xylem/base';
 import type { AuditLog } from '@xylem/trust/audit';
 import { formatAccessDuration } from '@xylem/trust/policy';
-import type { DialAuthorizer } from '../auth/authorizer.ts';
+import type { carry } from '@xylem/wire';
+import type { DialAccessRequest, DialAuthorizer } from '../auth/authorizer.ts';
 import type { AuthenticatedUser } from '../auth/token-sessions.ts';
 import { now } from '../clock.ts';
 
@@ -27,6 +28,8 @@ export interface ForwardAuthorizerDeps {
   /** Login name on the node. */
   readonly login: string;
   readonly isRecorded: boolean;
+  /** The host's addresses and other names, from the agent's grant. Their restrictions apply to forwards too. */
+  readonly aliases: readonly carry.HostAlias[];
   /** Time of the last second-factor verification before the client connected, in Unix milliseconds, or 0 if none. */
   readonly mfaAtMs: number;
   readonly lastMfaAt: AuthenticatedUser['lastMfaAt'];
@@ -99,16 +102,35 @@ export class ForwardAuthorizer {
     if (isRecorded) return `sessions on ${formatTarget(target)} are recorded, and a forward cannot be recorded`;
     const dial = { ...target, user };
     if (!gate.mayDial(dial)) return `the policy no longer allows you to reach ${formatTarget(target)}`;
-    const restriction = gate.restriction(dial, target.port);
+    const restriction = this.#findRestriction(target.port);
     if (restriction !== undefined) return restriction;
     // A Unix socket may lead to the same service as any of the node's ports, so a restriction on any port applies.
-    if (forward.type === 'local-socket') return gate.restriction(dial, 'any');
+    if (forward.type === 'local-socket') return this.#findRestriction('any');
     if (!('port' in forward)) return undefined;
     if (forward.port > MAX_PORT) return `invalid port ${forward.port}`;
     // Refuse other addresses. The policy refers to nodes by name, so an address could belong to a denied node.
     if (forward.type === 'local' && !isNodeLoopback(forward.host))
       return 'the SSH gateway forwards only to localhost and to <node>.<site>';
-    return gate.restriction(dial, forward.port);
+    return this.#findRestriction(forward.port);
+  }
+
+  /** Returns the node under each of its names. */
+  #listNames(): readonly DialAccessRequest[] {
+    const { user, target, aliases } = this.#deps;
+    return [
+      { ...target, user },
+      ...aliases.map(({ name, isNode }) => ({ ...target, user, node: name, isListedNode: isNode })),
+    ];
+  }
+
+  /** Describes a deny, record or seal rule that covers a port of the node. Returns undefined if there is none. */
+  #findRestriction(port: number | 'any'): string | undefined {
+    const { gate, target } = this.#deps;
+    const [rule] = this.#listNames().flatMap((dial) => gate.restriction(dial, port) ?? []);
+    if (rule === undefined) return undefined;
+    const subject = `${port === 'any' ? 'a port' : `port ${port}`} of ${target.node}.${target.leaf}`;
+    const requirement = rule.effect === 'seal' ? 'requires end-to-end encryption on' : 'requires recording on';
+    return `rule ${rule.name} ${rule.effect === 'deny' ? 'denies' : requirement} ${subject}`;
   }
 
   /**
@@ -116,9 +138,12 @@ export class ForwardAuthorizer {
    * verification expires.
    */
   #mfaDenial(forward: SshForward): string | undefined {
-    const { gate, user, target } = this.#deps;
+    const { gate, target } = this.#deps;
     const port = 'port' in forward ? forward.port : forward.type === 'local-socket' ? 'any' : undefined;
-    const required = port === undefined ? undefined : gate.mfaRequirementOnNode({ ...target, user }, port);
+    if (port === undefined) return undefined;
+    const [required] = this.#listNames()
+      .flatMap((dial) => gate.mfaRequirementOnNode(dial, port) ?? [])
+      .sort((a, b) => a.maxAgeMs - b.maxAgeMs);
     if (required === undefined || Date.now() - this.#mfaAtMs <= required.maxAgeMs) return undefined;
     void this.#refreshMfaTime(required.maxAgeMs);
     const node = `${target.node}.${target.leaf}`;

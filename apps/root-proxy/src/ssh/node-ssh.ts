@@ -1,11 +1,14 @@
 import type { Duplex } from 'node:stream';
-import { errorMessage } from '@xylem/base';
+import { errorMessage, formatTarget } from '@xylem/base';
 import type { Target } from '@xylem/base';
 import { sshKeyLine } from '@xylem/trust/pki';
+import type { AccessPath } from '@xylem/trust/policy';
 import type { carry } from '@xylem/wire';
 import type { Client, NextAuthHandler, ParsedKey, ServerHostKeyAlgorithm } from 'ssh2';
 import type { DialRouter, OpenConnection } from '../routing/router.ts';
-import { dialInProcess, toDuplexStream } from '../routing/in-process.ts';
+import { checkGrant, findSecondFactorDenial, holdGrant } from '../routing/grants.ts';
+import type { GrantQuestion, HeldGrant } from '../routing/grants.ts';
+import { dialInProcess, NotConnectedError, toDuplexStream } from '../routing/in-process.ts';
 import type { Recording } from '../recordings/recording.ts';
 import type { RecordingStore, TerminalDimensions } from '../recordings/recordings.ts';
 import type { DialAuthorizer } from '../auth/authorizer.ts';
@@ -55,6 +58,9 @@ export interface NodeLogin {
   readonly login: string;
   /** Node address, such as `web.berlin:22`. */
   readonly address: string;
+  readonly target: Target;
+  /** The agent's decision, or undefined if the agent is older. */
+  readonly grant: carry.Grant | undefined;
   readonly tunnel: () => OpenConnection['tunnel'];
   /** Returns why the connection was closed, if the user's access was withdrawn or has expired. */
   readonly denial: () => string | undefined;
@@ -72,6 +78,7 @@ export interface NodeLogin {
 /** A connection to an SSH server. */
 interface Server {
   readonly stream: Duplex;
+  readonly grant: NodeLogin['grant'];
   readonly tunnel: () => OpenConnection['tunnel'];
   readonly denial: NodeLogin['denial'];
   /** The host key that the agent vouches for. */
@@ -81,7 +88,7 @@ interface Server {
 export interface NodeSshClientDeps {
   readonly dials: Pick<DialRouter, 'dial'>;
   readonly logins: SshCredentialProvider;
-  readonly gate: Pick<DialAuthorizer, 'mustRecord' | 'mfaRequirement' | 'coversDnsName'> &
+  readonly gate: Pick<DialAuthorizer, 'mustRecord' | 'mfaRequirement' | 'hasMfaRule' | 'coversDnsName'> &
     ForwardAuthorizerDeps['gate'];
   readonly recordings: Pick<RecordingStore, 'start'>;
   readonly audit: ForwardAuthorizerDeps['audit'];
@@ -105,9 +112,38 @@ export class NodeSshClient {
     return !target.node.includes('.') || this.#deps.gate.coversDnsName(target);
   }
 
-  /** Returns a denial message if the target requires second-factor verification and the login's last one is too old. */
-  checkSecondFactor(target: Target, principal: UserPrincipal): Promise<string | undefined> {
-    return checkSecondFactor(this.#deps.gate, principal, target);
+  /** Returns a denial message if a login to the target would need a more recent second factor. */
+  async checkSecondFactor(target: Target, principal: UserPrincipal, path: AccessPath): Promise<string | undefined> {
+    const { gate, dials } = this.#deps;
+    const dial = { ...target, user: principal.user };
+    const byName = await checkSecondFactor(gate, principal, target);
+    if (byName !== undefined || !gate.hasMfaRule(dial)) return byName;
+    return findSecondFactorDenial(dials, { target, principal, path, isRecorded: gate.mustRecord(dial) });
+  }
+
+  /** Obtains a grant for a login that only watches a session on the target. Rejects with a NotConnectedError. */
+  holdWatchGrant(target: Target, principal: UserPrincipal): Promise<HeldGrant> {
+    return holdGrant(this.#deps.dials, { target, principal, path: 'terminal-watch', isRecorded: true });
+  }
+
+  /**
+   * Obtains a grant for a login that takes over a session. It must include the session's account, unless the node
+   * admitted the user by a password or key. Rejects with a NotConnectedError.
+   */
+  async holdTakeoverGrant(node: ReusedLogin, principal: UserPrincipal): Promise<HeldGrant> {
+    const held = await holdGrant(this.#deps.dials, askToReuse(node, principal, 'terminal-takeover'));
+    try {
+      assertAccountGranted(node, held.grant);
+      return held;
+    } catch (error) {
+      held.release();
+      throw error;
+    }
+  }
+
+  /** Confirms that a file session would be allowed if it were opened now. Rejects with a NotConnectedError. */
+  async confirmFileSession(node: ReusedLogin, principal: UserPrincipal): Promise<void> {
+    assertAccountGranted(node, await checkGrant(this.#deps.dials, askToReuse(node, principal, 'files')));
   }
 
   /**
@@ -116,11 +152,16 @@ export class NodeSshClient {
    *
    * @param wanted Login name on the node, or empty for the policy's default.
    */
-  async connect(target: Target, principal: UserPrincipal, wanted: string, dialogue: LoginDialogue): Promise<NodeLogin> {
+  async connect(
+    target: Target,
+    principal: UserPrincipal,
+    { login: wanted, path }: { readonly login: string; readonly path: AccessPath },
+    dialogue: LoginDialogue,
+  ): Promise<NodeLogin> {
     const { logins: authority, gate, recordings, audit, isAuditRequired = false } = this.#deps;
     const { user, source, lastMfaAt } = principal;
     // Fetch the latest second-factor proof for the dial below. The result is ignored, because the agent enforces it.
-    await this.checkSecondFactor(target, principal);
+    await checkSecondFactor(gate, principal, target);
     const mfaAtMs = await lastMfaAt(gate.mfaRequirementOnNode({ user, ...target }, 'any')?.maxAgeMs ?? Infinity);
     // Without a certificate, fall back to the user's password or key.
     const own = await authority.login(principal.token, target).catch(() => undefined);
@@ -128,22 +169,35 @@ export class NodeSshClient {
     const login = wanted !== '' ? wanted : (logins[0] ?? '');
     if (login === '') throw new LoginNameRequiredError(own?.denial);
     const isRecorded = gate.mustRecord({ user, ...target });
-    const sshLogin =
-      own?.logins.includes(login) === true ? { login, certificate: sshKeyLine(own.certificate, user) } : undefined;
-    const server = await this.#openStream(target, principal, isRecorded, sshLogin);
+    const certificate = own?.logins.includes(login) === true ? sshKeyLine(own.certificate, user) : '';
+    const server = await this.#openStream(target, principal, { path, isRecorded }, { login, certificate });
+    const { tunnel, denial, grant } = server;
     const address = `${target.node}.${target.leaf}:${target.port}`;
     const record = async (size: TerminalDimensions): Promise<Recording | undefined> =>
       isRecorded ? recordings.start({ user, login, address }, size) : undefined;
     const { client, transport } = await this.#logIn(server, login, own, dialogue, principal, address);
-    const session = { user, source, target, login, isRecorded, mfaAtMs, lastMfaAt };
+    const session = { user, source, target, login, isRecorded, mfaAtMs, lastMfaAt, aliases: grant?.aliases ?? [] };
     const forwards = new ForwardAuthorizer({ gate, audit, isAuditRequired, ...session });
     const end = (): void => {
       if (server.stream.destroyed) return;
       const late = setTimeout(() => server.stream.destroy(), END_MS);
       client.once('close', () => clearTimeout(late)).end();
     };
-    const { tunnel, denial } = server;
-    return { user, client, transport, forwards, login, address, tunnel, denial, isRecorded, record, end };
+    return {
+      user,
+      client,
+      transport,
+      forwards,
+      login,
+      address,
+      target,
+      grant,
+      tunnel,
+      denial,
+      isRecorded,
+      record,
+      end,
+    };
   }
 
   /**
@@ -154,7 +208,7 @@ export class NodeSshClient {
   async dial(
     target: Target,
     { user, login, ask, reauthorize, source, traceparent }: UserPrincipal,
-    extra: { readonly userRequest?: carry.UserRequest; readonly isRecorded?: boolean } = {},
+    extra: { readonly path: AccessPath; readonly userRequest?: carry.UserRequest; readonly isRecorded?: boolean },
   ): Promise<OpenConnection> {
     const order = { ...target, user, login, userRequest: ask(target), reauthorize, source, traceparent };
     return dialInProcess(this.#deps.dials, { ...order, ...extra });
@@ -194,11 +248,11 @@ export class NodeSshClient {
   async #openStream(
     target: Target,
     principal: UserPrincipal,
-    isRecorded: boolean,
-    sshLogin: carry.SshLogin | undefined,
+    use: Pick<GrantQuestion, 'path' | 'isRecorded'>,
+    sshLogin: carry.SshLogin,
   ): Promise<Server> {
     const userRequest = { ...principal.ask(target), wantsHostKey: true, sshLogin };
-    const connection = await this.dial(target, principal, { userRequest, isRecorded });
+    const connection = await this.dial(target, principal, { ...use, userRequest });
     const hostKey = Promise.withResolvers<Buffer>();
     // A retried dial has a different signature.
     const signed = connection.dial.request.userRequest;
@@ -212,11 +266,25 @@ export class NodeSshClient {
     );
     return {
       stream,
+      grant: connection.dial.grant,
       tunnel: () => connection.tunnel,
       denial: () => denial,
       hostKey: await hostKey.promise.finally(() => clearTimeout(timer)),
     };
   }
+}
+
+/** What another use of an open SSH connection is decided by. */
+export type ReusedLogin = Pick<NodeLogin, 'target' | 'login' | 'grant' | 'isRecorded'>;
+
+function askToReuse({ target, isRecorded }: ReusedLogin, principal: UserPrincipal, path: AccessPath): GrantQuestion {
+  return { target, principal, path, isRecorded };
+}
+
+function assertAccountGranted({ target, login, grant: opened }: ReusedLogin, grant: carry.Grant | undefined): void {
+  if (opened?.accounts.includes(login) !== true || grant === undefined || grant.accounts.includes(login)) return;
+  const detail = `the policy no longer allows access to ${formatTarget(target)} as ${login}`;
+  throw new NotConnectedError('denied', detail, 'account-not-granted');
 }
 
 /** Reports that the user must specify a login name. */

@@ -21,6 +21,10 @@ export interface TunnelSummary {
 export interface DialSummary extends Target {
   readonly user: string;
   readonly userRequest: Pick<carry.UserRequest, 'who'>;
+  /** How the user asked for the dial. */
+  readonly path?: string;
+  /** The agent's decision, once it has allowed the dial. */
+  readonly grant?: carry.Grant | undefined;
   /** Set if the dial is on a sealed lane or asks for one. */
   readonly seal?: carry.Seal | undefined;
   /** Client address, or the root proxy that forwarded the dial. */

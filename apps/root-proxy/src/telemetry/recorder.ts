@@ -6,6 +6,7 @@ import { ATTRIBUTE, EVENT, SPAN } from '@xylem/service';
 import type { SpanHandle, Telemetry, Tracing } from '@xylem/service';
 import type { ConnectionResult, DialOutcome } from '@xylem/connection';
 import type { RecordingMetadata } from '@xylem/web';
+import { describeGrant } from '@xylem/trust/audit';
 import { now } from '../clock.ts';
 import { createProxyCounters, PLANE_OF_PORT } from './counters.ts';
 import type { ProxyCounters } from './counters.ts';
@@ -193,6 +194,8 @@ export class ProxyRecorder {
       source: order.source,
       by,
       ...sealedField(order),
+      ...(order.path !== undefined && { path: order.path }),
+      ...describeGrant(order.grant),
     });
   }
 

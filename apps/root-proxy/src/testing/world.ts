@@ -158,8 +158,11 @@ export class World {
   }
 
   /** Returns the access token of a new, separate login. */
-  login(user: string, lifetimeMs = HOUR_MS / 2): string {
-    const login = Buffer.from(user.padEnd(16, '-')).toString('hex').slice(0, 32);
+  login(
+    user: string,
+    lifetimeMs = HOUR_MS / 2,
+    login = Buffer.from(user.padEnd(16, '-')).toString('hex').slice(0, 32),
+  ): string {
     return this.#signer.accessToken({ user, domain: DOMAIN, login }, lifetimeMs);
   }
 

@@ -10,6 +10,7 @@ import {
 import type { AgentId, InstanceNonce, LeafId, TunnelId } from '@xylem/base';
 import { LabelError, formatLabels, parseLabels } from '@xylem/trust/labels';
 import type { Identity } from '@xylem/trust/pki';
+import { CAPABILITIES, KUBERNETES_NODE } from '@xylem/trust/policy';
 import type { NetworkPorts } from '@xylem/trust/policy';
 import { carry } from '@xylem/wire';
 import type { tunnel as wire } from '@xylem/wire';
@@ -42,6 +43,8 @@ export interface AcceptedHello {
   readonly host: wire.HostInfo | undefined;
   /** Absent for older agents. */
   readonly upgrade?: wire.UpgradeStatus;
+  /** Absent for older agents. */
+  readonly capabilities?: wire.Capabilities;
   readonly traceparent: string;
   /** How far the agent's clock is ahead of ours. */
   readonly clockAheadMs: number;
@@ -83,7 +86,7 @@ export function checkAgentHello(
   }
   const problem = malformed(hello, self);
   if (problem !== undefined) return refuse(carry.Reason.REASON_PROTOCOL_ERROR, problem);
-  const nodes = parseOfferedNodes(hello.nodes);
+  const nodes = parseOfferedNodes(hello.nodes, hello);
   if (typeof nodes === 'string') return refuse(carry.Reason.REASON_PROTOCOL_ERROR, nodes);
   const networks = parseOfferedNetworks(hello.networks);
   if (typeof networks === 'string') return refuse(carry.Reason.REASON_PROTOCOL_ERROR, networks);
@@ -104,14 +107,20 @@ function malformed(hello: wire.AgentHello, self: string): string | undefined {
 }
 
 /** Returns the nodes that an agent offers, or a one-line error message if they are invalid. */
-export function parseOfferedNodes(nodes: readonly wire.Node[]): readonly wire.Node[] | string {
+export function parseOfferedNodes(
+  nodes: readonly wire.Node[],
+  { upgrade }: Pick<wire.AgentHello, 'upgrade'> = {},
+): readonly wire.Node[] | string {
+  // An older agent does not say what `xylem-kubernetes` is. The release that reserved the name added `upgrade`.
+  const isLegacyCluster = upgrade !== undefined;
   try {
     return (
       malformedNodes(nodes) ??
-      nodes.map(({ name, ports, machine, reportedLabels }) => ({
+      nodes.map(({ name, ports, machine, reportedLabels, isCluster = isLegacyCluster }) => ({
         name,
         ports,
         machine: TOKEN.test(machine) ? machine : '',
+        ...(name === KUBERNETES_NODE && { isCluster }),
         ...(reportedLabels && { reportedLabels: { pairs: formatLabels(parseLabels(reportedLabels.pairs)) } }),
       }))
     );
@@ -149,6 +158,9 @@ function accepted(hello: wire.AgentHello, version: number, nodes: readonly wire.
     software: toPrintableAscii(hello.software, MAX_TEXT),
     host: hello.host && sanitizeHost(hello.host),
     ...(hello.upgrade && { upgrade: sanitizeUpgradeStatus(hello.upgrade) }),
+    ...(hello.capabilities && {
+      capabilities: { names: CAPABILITIES.filter((name) => hello.capabilities?.names.includes(name)) },
+    }),
     traceparent: hello.traceparent.length > MAX_TRACEPARENT ? '' : hello.traceparent,
     clockAheadMs: hello.clockMs === 0n ? 0 : Math.min(Number(hello.clockMs) - Date.now(), MAX_AHEAD_MS),
   };

@@ -12,14 +12,13 @@ import { unreachable } from '@xylem/base';
 import type { ProxyId } from '@xylem/base';
 import { StatusError } from '@xylem/grpc';
 import type { StreamPeer } from '@xylem/connection';
-import { RegistryService } from '@xylem/wire/registry';
 import type { Identity } from '@xylem/trust/pki';
 import { carry } from '@xylem/wire';
 import type { tunnel as wire } from '@xylem/wire';
 import { now } from '../clock.ts';
 import type { ProxyRecorder } from '../telemetry/recorder.ts';
 import type { RegistryChannel } from '../registry/link.ts';
-import { StatementCache } from '../auth/statement-cache.ts';
+import { LeafPolicyFeed } from './leaf-policies.ts';
 import type { AgentLanePool } from './lane-pool.ts';
 import { AttachQuotas } from './attach-quotas.ts';
 import { gossipToWire, Tunnel } from './tunnel.ts';
@@ -83,7 +82,7 @@ export class TunnelServer extends EventEmitter<TunnelServerEvents> implements Tu
   readonly #expected = new Map<StreamPeer, TunnelConnection>();
   readonly inventory: AgentInventory;
   /** The registry-signed policy of each leaf cluster that has a tunnel here. */
-  readonly leafPolicies: StatementCache;
+  readonly leafPolicies: LeafPolicyFeed;
   #trustGeneration = 0n;
   readonly #drained = Promise.withResolvers<void>();
 
@@ -95,11 +94,7 @@ export class TunnelServer extends EventEmitter<TunnelServerEvents> implements Tu
     this.#runner = deps.runner;
     const isAttached = (leaf: string, agent: string): boolean => this.#quotas.isAttached(leaf, agent);
     this.inventory = new AgentInventory({ link: deps.link, isAttached });
-    this.leafPolicies = new StatementCache({
-      fetchStatement: (leaf, deadlineMs) => deps.link.unary(RegistryService.getLeafPolicy, { leaf }, deadlineMs),
-      renewed: (leaf, statement) => this.#leafPolicyChanged(leaf, statement),
-      onProblem: (leaf, detail) => deps.recorder.leafPolicyFailed(leaf, detail),
-    });
+    this.leafPolicies = new LeafPolicyFeed(deps.link, (leaf, detail) => deps.recorder.leafPolicyFailed(leaf, detail));
   }
 
   status(): RootStatus {
@@ -131,9 +126,11 @@ export class TunnelServer extends EventEmitter<TunnelServerEvents> implements Tu
     tunnel.send({ $case: 'renewalDue', value: { trustGeneration: this.#trustGeneration } });
   }
 
-  /** Passes the signed policy on to the agents of a leaf cluster. */
-  #leafPolicyChanged(leaf: string, statement: string): void {
-    for (const tunnel of this.#leaves.get(leaf) ?? []) tunnel.send({ $case: 'leafPolicy', value: { statement } });
+  /** Returns whether a leaf cluster's `xylem-kubernetes` is an API server, or undefined if no agent here offers it. */
+  findIsCluster(leaf: string): boolean | undefined {
+    const nodes = [...(this.#leaves.get(leaf) ?? [])].flatMap(({ hello }) => hello.nodes);
+    const reported = nodes.flatMap(({ isCluster }) => isCluster ?? []);
+    return reported.length === 0 ? undefined : reported.includes(true);
   }
 
   /** Announces the shutdown. Resolves when all tunnels have closed or the deadline has passed. */
@@ -258,8 +255,7 @@ export class TunnelServer extends EventEmitter<TunnelServerEvents> implements Tu
     this.#runner.feed({ type: 'attachRequested', tunnel: tunnel.id, leaf, agent, nonce, replaces });
     this.#stopDialling(replaces);
     this.#adviseRenewal(tunnel);
-    const statement = this.leafPolicies.get(leaf);
-    if (statement !== undefined) tunnel.send({ $case: 'leafPolicy', value: { statement } });
+    this.leafPolicies.add(tunnel);
     // The agent finds out whether it is still authorised when it reconnects.
     stream.peer.onEnding((detail) => tunnel.goodbye(Reason.REASON_DENIED, 'cut', detail));
     return tunnel;
@@ -270,16 +266,14 @@ export class TunnelServer extends EventEmitter<TunnelServerEvents> implements Tu
     const own = this.#leaves.get(leaf);
     if (own !== undefined) return void own.add(tunnel);
     this.#leaves.set(leaf, new Set([tunnel]));
-    this.leafPolicies.keep(leaf, true);
   }
 
   #removeFromLeaf(tunnel: Tunnel): void {
     const { leaf } = tunnel.hello;
     const own = this.#leaves.get(leaf);
     own?.delete(tunnel);
-    if (own?.size !== 0) return;
-    this.#leaves.delete(leaf);
-    this.leafPolicies.keep(leaf, false);
+    if (own?.size === 0) this.#leaves.delete(leaf);
+    this.leafPolicies.remove(tunnel);
   }
 
   /** Stops routing new dials to a replaced tunnel. Its open connections continue. */

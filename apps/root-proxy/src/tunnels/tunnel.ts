@@ -199,7 +199,7 @@ export class Tunnel implements PingHost {
         this.#pool = readPool(message.value);
         return;
       case 'offer': {
-        const nodes = parseOfferedNodes(message.value.nodes);
+        const nodes = parseOfferedNodes(message.value.nodes, this.#hello);
         if (typeof nodes === 'string') return this.#observer.rejected(this, nodes);
         const networks = parseOfferedNetworks(message.value.networks);
         if (typeof networks === 'string') return this.#observer.rejected(this, networks);

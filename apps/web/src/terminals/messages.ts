@@ -41,7 +41,8 @@ export type TerminalServerMessage =
   /** Sent to viewers. If `isAnew` is set, the full screen content follows. */
   | ({ readonly kind: 'watching'; readonly isAnew: boolean } & WatchedShell)
   /** The shell exited or its connection closed. `detail` is shown to the user. */
-  | { readonly kind: 'ended'; readonly detail: string }
+  /** With `code`, verifying a second factor and trying again would succeed. */
+  | { readonly kind: 'ended'; readonly detail: string; readonly code?: 'mfa-required' }
   /** The same user attached to the session in another window. */
   | { readonly kind: 'moved' };
 

@@ -177,7 +177,7 @@ export class Tab {
         this.phase.value = { kind: 'open' };
         return;
       case 'ended':
-        if (needsSecondFactor(message.detail)) return this.#verifyAndRetry();
+        if (needsSecondFactor(message.code, message.detail)) return this.#verifyAndRetry();
         return this.#finish({ kind: 'ended', detail: message.detail });
       case 'delay':
         this.delay.value = message;

@@ -20,7 +20,7 @@ export function WatchScreen() {
     const drawn = createOutputAcknowledger(say);
     const handleMessage = async (incoming: TerminalServerMessage): Promise<void> => {
       if (incoming.kind === 'ended') note.value = incoming.detail;
-      if (incoming.kind === 'ended' && needsSecondFactor(incoming.detail))
+      if (incoming.kind === 'ended' && needsSecondFactor(incoming.code, incoming.detail))
         askForSecondFactor().then(
           () => location.reload(),
           (error: Error) => (note.value = error.message),

@@ -1,7 +1,7 @@
 import type { AuditEntry } from './types.ts';
 
 const MAX_TEXT_CHARACTERS = 256;
-const MAX_DETAILS = 12;
+const MAX_DETAILS = 24;
 
 /** Identifies the process that writes the log. */
 export interface AuditWriter {

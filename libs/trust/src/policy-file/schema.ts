@@ -67,7 +67,7 @@ function isMapping({ value }: { readonly value: unknown }): boolean {
   return typeof value === 'object' && value !== null && !Array.isArray(value);
 }
 
-const rule = z
+export const ruleSchema = z
   .strictObject({
     name: parsed(parseRuleName),
     allow: names(parseRuleSubject).optional(),
@@ -176,7 +176,7 @@ export const policySchema = z
       .optional(),
     admins: z.array(parsed(parseAdmin)).max(POLICY_LIMITS.members).optional(),
     requireMfa: z.array(parsed(parseRuleSubject)).max(POLICY_LIMITS.members).optional(),
-    rules: z.array(rule).max(POLICY_LIMITS.rules).optional(),
+    rules: z.array(ruleSchema).max(POLICY_LIMITS.rules).optional(),
     apps: z
       .array(z.tuple([parsed(parseHostName), appSchema]))
       .max(POLICY_LIMITS.apps)
@@ -192,6 +192,10 @@ export const policySchema = z
     ...(apps === undefined ? {} : { apps: new Map(apps) }),
     cutOpenConnections: cutOpenConnections ?? true,
   }));
+
+/** The keys of a policy document and of its rules, as they are written. */
+export type PolicyKey = keyof z.input<typeof policySchema>;
+export type RuleKey = keyof z.input<typeof ruleSchema>;
 
 /** Converts canonical JSON, which has real booleans and objects, to the input of `policySchema`. */
 export const canonicalSchema = z

@@ -1,5 +1,5 @@
 import { formatAccessDuration, hasRuleExpired } from './expiry.ts';
-import { KUBERNETES_NODE } from './kubernetes.ts';
+import { isClusterTarget } from './kubernetes.ts';
 import { matchesRuleLabels } from './label-rules.ts';
 import { stricterMfa } from './mfa.ts';
 import { matchesTargetHost } from './networks.ts';
@@ -30,7 +30,7 @@ import type {
 
 const TCP_PORTS = [{ from: 1, to: 65_535 }];
 /** Placeholder in a rule's `logins` for the requesting user's name. */
-const OWN_NAME = '{user}';
+export const OWN_NAME = '{user}';
 
 /**
  * Decides whether a dial is allowed. Deny rules take precedence over allow rules, and the default is to deny. Rule
@@ -57,7 +57,7 @@ export function evaluatePolicy(policy: Policy, query: PolicyQuery): PolicyDecisi
     mfa = stricterMfa(mfa, rule);
   }
   // The agent adds the user's Kubernetes identity to every request, so no root proxy may be able to write one.
-  if (query.node === KUBERNETES_NODE) sealing ??= allowing;
+  if (isClusterTarget(query)) sealing ??= allowing;
   return buildDecision(policy, principals, query, { denying, allowing, recording, sealing }, mfa);
 }
 
@@ -65,7 +65,8 @@ export function evaluatePolicy(policy: Policy, query: PolicyQuery): PolicyDecisi
  * Like `decide`, for a node whose port is not yet known: allows the dial if any port would be allowed. It costs about
  * one decision, however many ports the policy lists.
  */
-export function evaluatePolicyForAnyPort(policy: Policy, query: Omit<PolicyQuery, 'port'>): PolicyDecision {
+export function evaluatePolicyForAnyPort(policy: Policy, asked: Omit<PolicyQuery, 'port'>): PolicyDecision {
+  const query = { ...asked, isCluster: isClusterTarget(asked) };
   const principals = resolvePrincipals(policy, query.user, query.groups);
   const rules = findCandidateRules(policy, listSubjectKeys(principals), query.leaf).filter((rule) =>
     matchesUserAndLeaf(rule, principals, query),
@@ -92,7 +93,7 @@ export function allowedSshLogins(
   query: PolicyQuery,
   userLogins: readonly string[] = [],
 ): readonly string[] {
-  if (query.node === KUBERNETES_NODE || !evaluatePolicy(policy, query).allowed) return [];
+  if (isClusterTarget(query) || !evaluatePolicy(policy, query).allowed) return [];
   const own = [...userLogins, query.user];
   const logins = listMatchingRules(policy, query)
     .filter((rule) => rule.effect === 'allow')
@@ -218,7 +219,7 @@ function buildDecision(
 }
 
 function describeKubernetesGroups(policy: Policy, query: PolicyQuery): string {
-  if (query.node !== KUBERNETES_NODE) return '';
+  if (!isClusterTarget(query)) return '';
   const groups = new Set(listMatchingRules(policy, query).flatMap(({ kubernetesGroups = [] }) => kubernetesGroups));
   return `; Kubernetes groups: ${[...groups].sort().join(', ') || 'none'}`;
 }

@@ -5,7 +5,7 @@ import { readCanonicalPolicy, readPolicy } from '../policy-file/read-policy.ts';
 import { compareRuleSets } from '../policy-diff/compare-rules.ts';
 import { CLAIM_ENCODERS, CLAIM_SCHEMAS } from '../statements/claims.ts';
 import { allowedPublishLocations, allowedSshLogins, evaluatePolicy } from './decide.ts';
-import { listKubernetesGroups } from './kubernetes-groups.ts';
+import { evaluateGrant, listPrivileges } from './grant.ts';
 import { KUBERNETES_NODE } from './kubernetes.ts';
 import { permitsConnection } from './reason.ts';
 import { buildApprovedRule, findRequestableRules } from './requests.ts';
@@ -28,13 +28,19 @@ function parse(...rules: readonly object[]): Policy {
 /** Returns the policy as the agents of berlin receive it. */
 function sendToAgent(source: Policy): Policy {
   const policy = slicePolicyForLeaf(source, 'berlin');
-  const claims = CLAIM_ENCODERS.policy({ leaf: 'berlin', revision: 1n, policyVersion: 1, policy, revoked: new Map() });
+  const claims = CLAIM_ENCODERS.policy(
+    { leaf: 'berlin', revision: 1n, policyVersion: 1, policy, revoked: new Map() },
+    'legacy',
+  );
   return CLAIM_SCHEMAS.policy.parse({ ...claims, iat: 1, exp: 2 }).content.policy;
 }
 
 function groupsOf(policy: Policy, nowMs = 0): readonly string[] | undefined {
-  const groups = listKubernetesGroups(policy, { ...QUERY, nowMs });
-  return groups && [...groups.keys()];
+  const request = { ...QUERY, aliases: [], isRecorded: false, isSealed: true };
+  const granted = evaluateGrant(policy, request, nowMs);
+  return granted.kind === 'grant'
+    ? listPrivileges(policy, request, granted).flatMap(({ name }) => name ?? [])
+    : undefined;
 }
 
 const grant = (...kubernetesGroups: readonly string[]): object => ({ allow: ['alice'], kubernetesGroups });
@@ -52,6 +58,14 @@ test('the API server needs a sealed lane, cannot be published and has no SSH log
   assert.equal(permitsConnection(evaluatePolicy(policy, QUERY), false, true), true);
   assert.deepEqual(allowedPublishLocations(policy, QUERY), []);
   assert.deepEqual(allowedSshLogins(policy, QUERY), []);
+});
+
+test('on an agent that offers no cluster, the name is that of an ordinary node', () => {
+  const ordinary = { ...QUERY, isCluster: false };
+  const wildcard = parse({ allow: ['alice'], nodes: ['*'] });
+  assert.equal(permitsConnection(evaluatePolicy(wildcard, ordinary), false, false), true);
+  assert.deepEqual(allowedSshLogins(wildcard, { ...QUERY, port: 22 }), ['alice']);
+  assert.equal(evaluatePolicy(parse(grant('view')), ordinary).allowed, false);
 });
 
 test('agents receive the groups of all matching rules, with their expiry and second factor', () => {

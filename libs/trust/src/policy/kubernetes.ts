@@ -1,8 +1,21 @@
 /** The node through which agents offer the API server of their Kubernetes cluster. */
+import type { PolicyQuery } from './types.ts';
 
-/** An allow rule grants this node only by its exact name, and only on a sealed lane. */
+/** The name of the API server. On an agent that offers no cluster, it is an ordinary node name. */
 export const KUBERNETES_NODE = 'xylem-kubernetes';
 export const KUBERNETES_PORT = 443;
+
+/**
+ * Whether a target is an API server, which an allow rule grants only by its exact name and only on a sealed lane. If the
+ * caller does not know, the node is taken for one unless the query names another port.
+ */
+export function isClusterTarget({
+  node,
+  port = 0,
+  isCluster,
+}: Pick<PolicyQuery, 'node' | 'isCluster'> & { readonly port?: number }): boolean {
+  return node === KUBERNETES_NODE && (isCluster ?? (port === 0 || port === KUBERNETES_PORT));
+}
 
 /** Whether a user or group name is reserved for Kubernetes' own components and service accounts. */
 export function isKubernetesSystemName(name: string): boolean {

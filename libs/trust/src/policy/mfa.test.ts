@@ -3,8 +3,9 @@ import { test } from 'node:test';
 import { canonicalPolicy } from '../policy-file/canonical.ts';
 import { formatPolicyProblem, readCanonicalPolicy, readPolicy } from '../policy-file/read-policy.ts';
 import { evaluatePolicy, mayPublish } from './decide.ts';
-import { decodeMfaRules, encodeMfaRules, findMfaDenial, isMfaDenial, requiresMfaToLogIn } from './mfa.ts';
+import { decodeMfaRules, encodeMfaRules, findMfaDenial, requiresMfaToLogIn } from './mfa.ts';
 import type { Policy } from './types.ts';
+import { readDenialReason } from './denial.ts';
 
 function parse(yaml: string): Policy {
   const outcome = readPolicy(yaml);
@@ -32,7 +33,8 @@ test('the strictest matching rule applies, even if another rule allows the dial 
 test('a factor is accepted up to its maximum age', () => {
   const { mfa } = evaluatePolicy(POLICY, dial('db', 5432));
   assert.equal(findMfaDenial(mfa, dial('db', 5432), 1_000_000, 1_600_000), undefined);
-  assert.ok(isMfaDenial(findMfaDenial(mfa, dial('db', 5432), 1_000_000, 1_600_001) ?? ''));
+  const detail = findMfaDenial(mfa, dial('db', 5432), 1_000_000, 1_600_001) ?? '';
+  assert.equal(readDenialReason({ detail }), 'mfa-required');
 });
 
 test('a target that needs a factor cannot be published', () => {

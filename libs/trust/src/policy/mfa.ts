@@ -5,12 +5,13 @@ import { formatAccessDuration } from './expiry.ts';
 import { matchesSubject, resolvePrincipals } from './principals.ts';
 import type { MfaRequirement, Policy, Rule } from './types.ts';
 
-/**
- * Prefix of every denial that verifying a second factor would resolve. Clients match this text, so it must never
- * change.
- */
+/** Prefix of every denial that verifying a second factor would resolve. Older clients match it, so it must not change. */
 const MFA_DENIAL = 'second factor required';
+/** The end of such a denial. Paths on which the user has no CLI put their own remedy in its place. */
+export const MFA_REMEDY = 'run: xylem mfa verify';
 const MARKER = /^xylem-mfa-([1-9][0-9]{0,7})-([0-9]{1,15})-\*$/;
+/** The account names that every agent can read. */
+const FORMAT_2_LOGIN = /^(?:\{user\}|[A-Za-z0-9_][A-Za-z0-9._@-]{0,127})$/;
 
 /** Whether the policy requires the user to present a second factor when logging in. */
 export function requiresMfaToLogIn(policy: Policy, user: string, groups: readonly string[]): boolean {
@@ -45,21 +46,16 @@ export function findMfaDenial(
 ): string | undefined {
   if (mfa === undefined || nowMs - verifiedAtMs <= mfa.maxAgeMs) return undefined;
   const age = formatAccessDuration(mfa.maxAgeMs);
-  return `${MFA_DENIAL}: ${formatTarget(target)} requires verification within the last ${age} (rule ${mfa.rule} of the policy); run: xylem mfa verify`;
-}
-
-/** Whether a message contains a denial from `findMfaDenial`. */
-export function isMfaDenial(message: string): boolean {
-  return message.includes(`${MFA_DENIAL}: `);
+  return `${MFA_DENIAL}: ${formatTarget(target)} requires verification within the last ${age} (rule ${mfa.rule} of the policy); ${MFA_REMEDY}`;
 }
 
 /**
- * Encodes a policy for agents and root proxies of every format.
+ * Encodes a policy for agents and root proxies that lack the capability `rule-requirements`.
  *
  * Format 2 rejects a whole policy that has an unknown key. A rule with `mfa` is therefore sent as a deny rule with the
  * extra leaf cluster pattern `xylem-mfa-<seconds>-<until>-*`. An older component denies exactly the dials that need a
- * second factor, and a current component decodes the original rule. The encoding omits `logins`, which only registries
- * use, and `publish`, which has no effect in such a rule.
+ * second factor, and a current component decodes the original rule. The encoding omits `publish`, which has no effect
+ * in such a rule, and `logins`; see `addMfaLoginRules`.
  */
 export function encodeMfaRules(source: Policy): Policy {
   const policy = { ...source };
@@ -78,14 +74,32 @@ export function encodeMfaRules(source: Policy): Policy {
   return { ...policy, rules };
 }
 
+/**
+ * Adds, for each rule with `mfa` and `logins`, an allow rule of the same name without `mfa`, which tells agents the
+ * accounts. It allows nothing more: the original matches the same dials, and either denies them or requires the factor.
+ */
+export function addMfaLoginRules(policy: Policy): Policy {
+  const added = policy.rules.flatMap(({ mfaMs, publish: _publish, ...rule }) =>
+    mfaMs !== undefined && rule.logins?.every((login) => FORMAT_2_LOGIN.test(login)) === true ? rule : [],
+  );
+  return { ...policy, rules: [...policy.rules, ...added] };
+}
+
+/** Reverses `encodeMfaRules` and `addMfaLoginRules`. */
 export function decodeMfaRules(policy: Policy): Policy {
-  const rules = policy.rules.map((rule): Rule => {
-    const marker = rule.effect === 'deny' ? rule.leaves.find((leaf) => MARKER.test(leaf)) : undefined;
-    if (marker === undefined) return rule;
+  const findMarker = ({ effect, leaves }: Rule): string | undefined =>
+    effect === 'deny' ? leaves.find((leaf) => MARKER.test(leaf)) : undefined;
+  const encoded = new Set(policy.rules.filter(findMarker).map(({ name }) => name));
+  const isAdded = ({ name, effect }: Rule): boolean => effect === 'allow' && encoded.has(name);
+  const loginsByRule = new Map(policy.rules.filter(isAdded).map(({ name, logins }) => [name, logins]));
+  const rules = policy.rules.flatMap((rule): Rule | readonly Rule[] => {
+    const marker = findMarker(rule);
+    if (marker === undefined) return isAdded(rule) ? [] : rule;
     const [, seconds, until] = MARKER.exec(marker) ?? [];
     const leaves = rule.leaves.filter((leaf) => leaf !== marker);
     const expiry = until === '0' ? {} : { untilMs: Number(until) };
-    return { ...rule, effect: 'allow', leaves, mfaMs: Number(seconds) * 1_000, ...expiry };
+    const logins = loginsByRule.get(rule.name);
+    return { ...rule, effect: 'allow', leaves, mfaMs: Number(seconds) * 1_000, ...expiry, ...(logins && { logins }) };
   });
   return { ...policy, rules };
 }

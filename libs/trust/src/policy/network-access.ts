@@ -2,8 +2,10 @@
 import { containsNetworkPattern, isNetworkPattern, udpPort } from '@xylem/base';
 import type { PortRange } from '@xylem/base';
 import { evaluatePolicy, evaluatePolicyForAnyPort, listMatchingRules, listUserRules } from './decide.ts';
+import { isClusterTarget, KUBERNETES_PORT } from './kubernetes.ts';
 import { stricterMfa } from './mfa.ts';
 import { coversTargetPattern, isAmbiguousHost, isRestrictingRule } from './networks.ts';
+import { findRequestableRules } from './requests.ts';
 import type { Policy, PolicyDecision, PolicyQuery, PortSpec, Rule } from './types.ts';
 
 /** Another name for the host and port that a dial reaches: a node, a DNS name or an address label. */
@@ -22,10 +24,17 @@ const ALL_PORTS: readonly PortRange[] = [
 
 /**
  * Completes a query for a component that does not know the agent's node list. A name such as `10-1-0-5` is taken for an
- * address if a `networks` rule offers that address to the user, and for a node otherwise. The agent knows which it is,
- * and decides again.
+ * address if a `networks` rule offers that address to the user, and for a node otherwise. Likewise, `xylem-kubernetes` is
+ * taken for an API server if a rule grants the user Kubernetes groups. The agent knows which it is, and decides again.
  */
 export function inferHostKind(policy: Policy, query: PolicyQuery): PolicyQuery {
+  if (query.isCluster === undefined && isClusterTarget(query)) {
+    const rules = [
+      ...listMatchingRules(policy, { ...query, port: KUBERNETES_PORT }),
+      ...findRequestableRules(policy, query),
+    ];
+    return { ...query, isCluster: rules.some(({ kubernetesGroups }) => kubernetesGroups !== undefined) };
+  }
   if (query.isListedNode !== undefined || !isAmbiguousHost(query.node)) return query;
   const { allowed, requestable } = evaluatePolicyForAnyPort(policy, query);
   const isAddress = allowed || requestable !== undefined || evaluatePolicy(policy, query).allowed;

@@ -6,7 +6,7 @@ import {
   matchesNetworkPattern,
   parseAddressLabel,
 } from '@xylem/base';
-import { KUBERNETES_NODE } from './kubernetes.ts';
+import { isClusterTarget, KUBERNETES_NODE } from './kubernetes.ts';
 import { matchesPattern } from './pattern.ts';
 import type { Pattern, PolicyQuery, Rule } from './types.ts';
 
@@ -19,12 +19,14 @@ const EVERY_NODE = /^\*+$/;
  * no subnet. No wildcard grants the Kubernetes API server. A restriction on every node applies to all of these.
  */
 export function matchesTargetHost(
-  { effect }: Pick<Rule, 'effect'>,
+  { effect, kubernetesGroups }: Pick<Rule, 'effect' | 'kubernetesGroups'>,
   pattern: Pattern,
-  { node, isListedNode = false }: Pick<PolicyQuery, 'node' | 'isListedNode'>,
+  query: Pick<PolicyQuery, 'node' | 'isListedNode' | 'isCluster'>,
 ): boolean {
+  const { node, isListedNode = false } = query;
   if (isNetworkPattern(pattern)) return !(isListedNode && effect === 'allow') && matchesNetworkPattern(pattern, node);
-  if (node === KUBERNETES_NODE && effect === 'allow') return pattern === node;
+  if (effect === 'allow' && isClusterTarget(query)) return pattern === node;
+  if (kubernetesGroups !== undefined) return false;
   if (!matchesPattern(pattern, node)) return false;
   if (isListedNode || !isNetworkHost(node)) return true;
   return effect !== 'allow' && (EVERY_NODE.test(pattern) || pattern === node);

@@ -9,6 +9,9 @@ import { listSubjectKeys, matchesSubject, resolvePrincipals } from './principals
 import { findCandidateRules } from './rule-index.ts';
 import type { Policy, PolicyQuery, RequestableRule, Rule } from './types.ts';
 
+/** The name of an approved request's rule is this prefix and the request's ID. */
+export const APPROVED_RULE_PREFIX = 'request-';
+
 export function isRequestableRule(rule: Rule): rule is RequestableRule {
   return rule.requestable !== undefined;
 }
@@ -48,7 +51,7 @@ export function buildApprovedRule(source: RequestableRule, access: ApprovedAcces
   const isAddressRequest = asAddress.length > 0 || access.node.includes('.');
   return {
     ...rule,
-    name: `request-${access.id}`,
+    name: `${APPROVED_RULE_PREFIX}${access.id}`,
     subjects: [{ kind: 'user', user: access.user }],
     leaves: [access.leaf],
     // The request does not record whether its target is a node or an address, so the rule's own targets decide.

@@ -4,7 +4,7 @@ import { canonicalPolicy } from '../policy-file/canonical.ts';
 import { readCanonicalPolicy, readPolicy } from '../policy-file/read-policy.ts';
 import { evaluatePolicy, findSealRule, mayPublish } from './decide.ts';
 import { formatDenial, permitsConnection } from './reason.ts';
-import { isSealDenial } from './sealing.ts';
+import { readDenialReason, toDenial } from './denial.ts';
 import type { Policy } from './types.ts';
 
 const TEXT = `
@@ -24,7 +24,9 @@ test('a seal rule admits only sealed connections, and grants nothing', () => {
   const policy = parse(TEXT);
   const decision = evaluatePolicy(policy, DB);
   assert.deepEqual([permitsConnection(decision, false, true), permitsConnection(decision, true)], [true, false]);
-  assert.ok(isSealDenial(formatDenial(decision, DB)));
+  assert.equal(toDenial(decision, DB).reason, 'seal-required');
+  assert.equal(readDenialReason({ detail: formatDenial(decision, DB) }), 'seal-required');
+  assert.equal(readDenialReason({ denialReason: 'policy', detail: formatDenial(decision, DB) }), 'policy');
   assert.match(decision.reason, /rule private requires a sealed lane/);
   assert.equal(mayPublish(policy, DB, 8_080), false);
   assert.equal(permitsConnection(evaluatePolicy(policy, { ...DB, user: 'carol' }), false, true), false);

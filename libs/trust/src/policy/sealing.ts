@@ -1,7 +1,7 @@
 /** Seal rules, which require connections to be encrypted from the user's client to the leaf agent. */
 import type { Policy, Rule } from './types.ts';
 
-/** Prefix of every denial that using a sealed lane would resolve. Clients match this text, so it must never change. */
+/** Prefix of every denial that using a sealed lane would resolve. Older clients match it, so it must not change. */
 const SEAL_DENIAL = 'sealed lane required';
 const MARKER = 'xylem-sealed-only-*';
 
@@ -9,14 +9,9 @@ export function formatSealDenial(target: string, rule: string): string {
   return `${SEAL_DENIAL}: ${target} accepts only end-to-end encrypted connections (rule ${rule} of the policy); use xylem forward, proxy, connect or ssh of a current release`;
 }
 
-/** Whether a message contains a denial from `formatSealDenial`. */
-export function isSealDenial(message: string): boolean {
-  return message.includes(`${SEAL_DENIAL}: `);
-}
-
 /**
- * Encodes a rule for agents and root proxies of every format. Format 2 rejects a whole policy that has an unknown key,
- * so a seal rule is sent as a deny rule with one extra leaf cluster pattern. An older component then refuses exactly the
+ * Encodes a rule for agents and root proxies that lack the capability `rule-requirements`. They reject a whole policy that
+ * has an unknown key, so a seal rule is sent as a deny rule with one extra leaf cluster pattern. An older component then refuses exactly the
  * dials that must be sealed, and a current one restores the rule.
  */
 export function encodeSealRule(rule: Rule): Rule {

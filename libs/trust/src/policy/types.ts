@@ -112,6 +112,11 @@ export interface Policy {
    * are unknown, such rules allow nothing and their restrictions deny access whatever the labels are.
    */
   readonly siteLabels?: SiteLabelMap | undefined;
+  /**
+   * The further SSH accounts that `{user}` stands for, by user. They come from the user records, and only leaf policies
+   * include them. Undefined if they are unknown.
+   */
+  readonly userLogins?: ReadonlyMap<string, readonly string[]> | undefined;
 }
 
 export interface PolicyQuery extends Target {
@@ -120,6 +125,8 @@ export interface PolicyQuery extends Target {
   readonly groups: readonly string[];
   /** Whether an agent lists `node` as a node. It matters only for a name that is also an address, such as `10-1-0-5`. */
   readonly isListedNode?: boolean | undefined;
+  /** Whether the node `xylem-kubernetes` is a Kubernetes API server. See `isClusterTarget` for the default. */
+  readonly isCluster?: boolean | undefined;
   /** The time against which `until` is checked, in Unix milliseconds. */
   readonly nowMs: number;
 }

@@ -1,14 +1,22 @@
 import { deflateRawSync, inflateRawSync } from 'node:zlib';
-import { decodeMfaRules, encodeMfaRules } from '../policy/mfa.ts';
+import { addMfaLoginRules, decodeMfaRules, encodeMfaRules } from '../policy/mfa.ts';
 import type { Policy } from '../policy/types.ts';
 import * as z from 'zod';
 import { isDomain, isUserName } from '../certificates/identity.ts';
 import { isName } from '@xylem/base';
 import { canonicalPolicy } from '../policy-file/canonical.ts';
+import { decodeDistributedPolicy, encodeDistributedPolicy } from '../policy-file/distribution.ts';
 import { readCanonicalPolicy } from '../policy-file/read-policy.ts';
 import { POLICY_LIMITS } from '../policy-file/schema.ts';
 import { decodeExpiringRules, encodeExpiringRules } from './expiring-rules.ts';
-import type { AccessToken, LeafPolicy, MembershipStatement, MfaStatement, SessionStatement } from './types.ts';
+import type {
+  AccessToken,
+  LeafPolicy,
+  LeafPolicyForm,
+  MembershipStatement,
+  MfaStatement,
+  SessionStatement,
+} from './types.ts';
 import { upgradeOrderSchema } from './upgrade-order.ts';
 
 /** The issue and expiry times of a statement, in Unix seconds (RFC 7519, 4.1). */
@@ -39,12 +47,13 @@ const prefixed = (prefix: string, isValid: (rest: string) => boolean) =>
 const audience = prefixed('leaf/', isName);
 const timed = { iat: seconds, exp: seconds };
 
-const canonical = z.string().transform((value, context): Policy => {
-  const read = readCanonicalPolicy(value);
-  if (read !== undefined) return read;
-  context.addIssue({ code: 'custom', message: 'policy is not in canonical form' });
-  return z.NEVER;
-});
+const policyText = (read: (text: string) => Policy | undefined) =>
+  z.string().transform((value, context): Policy => {
+    const policy = read(value);
+    if (policy !== undefined) return policy;
+    context.addIssue({ code: 'custom', message: 'invalid policy' });
+    return z.NEVER;
+  });
 
 const membershipClaims = z
   .strictObject({
@@ -68,22 +77,27 @@ const packed = z.base64().transform((value, context): string => {
   }
 });
 
+const leafPolicyFrame = z.strictObject({
+  ...timed,
+  aud: audience,
+  rev: uint64,
+  pol: version,
+  revoked: z.array(z.tuple([z.string(), z.int().min(0)])),
+});
+
 const policyClaims = z
-  .strictObject({
-    ...timed,
-    aud: audience,
-    rev: uint64,
-    pol: version,
-    policy: packed.pipe(canonical),
-    revoked: z.array(z.tuple([z.string(), z.int().min(0)])),
-  })
+  .union([
+    leafPolicyFrame.extend({ rules: packed.pipe(policyText(decodeDistributedPolicy)) }),
+    // Older registries sign only this form, and older root proxies request only this form.
+    leafPolicyFrame.extend({ policy: packed.pipe(policyText(readCanonicalPolicy)) }),
+  ])
   .transform((claims) => ({
     frame: pickTimes(claims),
     content: {
       leaf: claims.aud,
       revision: claims.rev,
       policyVersion: claims.pol,
-      policy: decodeMfaRules(decodeExpiringRules(claims.policy, claims.aud)),
+      policy: 'rules' in claims ? claims.rules : decodeMfaRules(decodeExpiringRules(claims.policy, claims.aud)),
       revoked: new Map(claims.revoked),
     } satisfies LeafPolicy,
   }));
@@ -160,11 +174,13 @@ export const CLAIM_ENCODERS = {
     revision: revision.toString(),
     sha256,
   }),
-  policy: ({ leaf, revision, policyVersion, policy, revoked }: LeafPolicy) => ({
+  policy: ({ leaf, revision, policyVersion, policy, revoked }: LeafPolicy, form: LeafPolicyForm) => ({
     aud: `leaf/${leaf}`,
     rev: revision.toString(),
     pol: policyVersion,
-    policy: deflateRawSync(canonicalPolicy(encodeExpiringRules(encodeMfaRules(policy), leaf))).toString('base64'),
+    ...(form === 'legacy'
+      ? { policy: pack(canonicalPolicy(encodeExpiringRules(encodeMfaRules(addMfaLoginRules(policy)), leaf))) }
+      : { rules: pack(encodeDistributedPolicy(policy)) }),
     revoked: [...revoked],
   }),
   session: ({ user, proxy, login, loginAtMs, key, only }: SessionStatement) => ({
@@ -183,6 +199,10 @@ export const CLAIM_ENCODERS = {
   }),
   access: ({ user, domain, login, by }: AccessToken) => ({ sub: `user/${user}`, aud: domain, jti: login, by }),
 } as const;
+
+function pack(json: string): string {
+  return deflateRawSync(json).toString('base64');
+}
 
 function pickTimes({ iat, exp }: StatementTimes): StatementTimes {
   return { iat, exp };

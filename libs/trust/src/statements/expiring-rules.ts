@@ -1,5 +1,5 @@
 /**
- * Encodes expiring allow rules in a leaf policy so that agents of every format can read the statement.
+ * Encodes expiring allow rules in a leaf policy for agents that lack the capability `rule-requirements`.
  *
  * A format 2 agent rejects a whole policy that has an unknown key, which would block all dials to its leaf cluster. The
  * expiry is therefore encoded in `leaves`. Normally, every rule in a leaf policy names the agent's own leaf cluster; an

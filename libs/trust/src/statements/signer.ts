@@ -13,6 +13,7 @@ import {
 import type {
   AccessToken,
   LeafPolicy,
+  LeafPolicyForm,
   MembershipStatement,
   MfaStatement,
   SessionStatement,
@@ -84,8 +85,8 @@ export class StatementSigner {
   }
 
   /** @param lifetimeMs At most 15 minutes. */
-  leafPolicy(policy: LeafPolicy, lifetimeMs: number): string {
-    return this.#sign('policy', CLAIM_ENCODERS.policy(policy), checkLifetime(lifetimeMs, MAX_POLICY_LIFETIME_MS));
+  leafPolicy(policy: LeafPolicy, lifetimeMs: number, form: LeafPolicyForm = 'current'): string {
+    return this.#sign('policy', CLAIM_ENCODERS.policy(policy, form), checkLifetime(lifetimeMs, MAX_POLICY_LIFETIME_MS));
   }
 
   upgradeOrder(order: UpgradeOrderStatement): string {

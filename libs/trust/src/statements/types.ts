@@ -36,6 +36,9 @@ export interface MembershipStatement {
   readonly sha256: string;
 }
 
+/** How a leaf policy is encoded. `legacy` is for agents that lack the capability `rule-requirements`. */
+export type LeafPolicyForm = 'current' | 'legacy';
+
 /** The policy and revocations that the agents of one leaf cluster enforce. */
 export interface LeafPolicy {
   readonly leaf: string;

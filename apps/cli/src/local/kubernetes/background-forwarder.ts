@@ -73,7 +73,7 @@ export async function runHelper(loadConfig: () => ClientConfig, target: Target):
   const diallers = new Map<string, Dialler>();
   const currentDialler = (): Dialler => {
     const current = loadConfig();
-    return memoize(diallers, JSON.stringify(current), () => new Dialler(current, () => undefined));
+    return memoize(diallers, JSON.stringify(current), () => new Dialler(current, () => undefined, { mustSeal: true }));
   };
   const sockets = new Set<TLSSocket>();
   let lastUsedAt = performance.now();

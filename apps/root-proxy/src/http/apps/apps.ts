@@ -7,9 +7,10 @@ import { checkSecondFactor } from '../../auth/mfa-check.ts';
 import type { UserPrincipal } from '../../auth/principal.ts';
 import type { DialAuthorizer, PublishedDial } from '../../auth/authorizer.ts';
 import type { AuthorizedPublishedDial, TokenSessions } from '../../auth/token-sessions.ts';
-import { HttpStatusError } from '../../net/http-error.ts';
+import { HttpStatusError, SecondFactorRequiredError } from '../../net/http-error.ts';
 import { extractHost, isLoopback } from '../../net/listen.ts';
-import { dialInProcess, toDuplexStream } from '../../routing/in-process.ts';
+import { findSecondFactorDenial } from '../../routing/grants.ts';
+import { dialInProcess, needsSecondFactor, toDuplexStream } from '../../routing/in-process.ts';
 import type { DialRouter } from '../../routing/router.ts';
 import { closeAtLoginExpiry } from '../connect/request.ts';
 import { addCorsHeaders, preflightHeaders } from './cors.ts';
@@ -21,7 +22,9 @@ import {
   removeProxyFields,
 } from './headers.ts';
 import type { ForwardedIdentity } from './headers.ts';
-import { APP_SIGN_IN_PATH, authenticateAppRequest, redeemSignInPass } from './sign-in.ts';
+import { PoolGrants } from './pool-grants.ts';
+import type { PoolGrant } from './pool-grants.ts';
+import { APP_SIGN_IN_PATH, authenticateAppRequest, redeemSignInPass, secondFactorRequired } from './sign-in.ts';
 import type { AppSignInDeps } from './sign-in.ts';
 import type { AppRequest } from './types.ts';
 import { upstreamTlsFor } from './upstream-tls.ts';
@@ -30,7 +33,10 @@ import type { UpstreamTlsDeps } from './upstream-tls.ts';
 export interface WebAppProxyDeps extends AppSignInDeps, UpstreamTlsDeps {
   readonly dials: Pick<DialRouter, 'dial'>;
   readonly sessions: Pick<TokenSessions, 'enter' | 'visit'>;
-  readonly authorizer: Pick<DialAuthorizer, 'apps' | 'appPins' | 'mayDial' | 'mfaRequirement' | 'published'>;
+  readonly authorizer: Pick<
+    DialAuthorizer,
+    'apps' | 'appPins' | 'mayDial' | 'mfaRequirement' | 'hasMfaRule' | 'epoch' | 'cutsOpenConnections' | 'published'
+  >;
   /** Reports a request that failed because of the app or the route to it. */
   readonly onFailure: (fields: Readonly<Record<string, string | number>>) => void;
   /** Reports an internal error. Its details are not sent to the client. */
@@ -51,6 +57,7 @@ interface AppClient extends ForwardedIdentity {
   readonly id: string;
   /** When the client's connections to the app expire. Undefined if they never expire. */
   readonly notAfterMs?: number;
+  readonly grant: PoolGrant | undefined;
   readonly authorizeDial: () => Promise<AuthorizedPublishedDial>;
 }
 
@@ -67,9 +74,11 @@ export class WebAppProxy {
   readonly #forwarder = new HttpForwarder();
   /** A digest of each app's settings, so that connections made with earlier settings are not reused. */
   readonly #digests = new WeakMap<WebApp, string>();
+  readonly #grants: PoolGrants;
 
   constructor(deps: WebAppProxyDeps) {
     this.#deps = deps;
+    this.#grants = new PoolGrants(deps.authorizer);
   }
 
   /** Reports whether a Host header or TLS server name selects an app. The web UI's own host name never does. */
@@ -107,8 +116,13 @@ export class WebAppProxy {
     const { browsers, authorizer } = this.#deps;
     const [app, { seal }] = [authorizer.apps.get(host), browsers];
     if (seal === undefined || app === undefined) throw new HttpStatusError(404, 'App not found.');
-    const denial = await checkSecondFactor(authorizer, principal, app);
-    if (denial !== undefined) throw new HttpStatusError(403, denial);
+    const question = { target: app, principal, path: 'web-app', isRecorded: false } as const;
+    const denial =
+      (await checkSecondFactor(authorizer, principal, app)) ??
+      (authorizer.hasMfaRule({ ...app, user: principal.user })
+        ? await findSecondFactorDenial(this.#deps.dials, question)
+        : undefined);
+    if (denial !== undefined) throw new SecondFactorRequiredError(denial);
     return seal.encrypt(`${Date.now()} ${principal.token}`, `pass ${host}`);
   }
 
@@ -128,7 +142,11 @@ export class WebAppProxy {
       client = await this.#identify(request);
       await this.#forwarder.forward(exchange, this.#route(request, client));
     } catch (error) {
-      this.#fail(exchange, error, request, client?.user ?? '');
+      const failure =
+        request !== undefined && request.published === undefined && needsSecondFactor(error)
+          ? secondFactorRequired(request, this.#deps, error.message)
+          : error;
+      this.#fail(exchange, failure, request, client?.user ?? '');
     }
   }
 
@@ -156,29 +174,42 @@ export class WebAppProxy {
   }
 
   async #identify(request: AppRequest): Promise<AppClient> {
-    const { app, published, clientAddress } = request;
+    const { app, host, published, clientAddress } = request;
     if (published !== undefined) {
       const authorizeDial = (): Promise<AuthorizedPublishedDial> =>
         this.#deps.sessions.visit(published).catch(() => {
           throw new HttpStatusError(503, 'This app is temporarily unavailable. Try again soon.');
         });
-      return { user: '', assertion: '', id: clientAddress, authorizeDial };
+      const grant = this.#grants.find(`${host} ${clientAddress}`, published);
+      return { user: '', assertion: '', id: clientAddress, grant, authorizeDial };
     }
-    const { user, login, assertion, notAfterMs, ask, reauthorize } = await authenticateAppRequest(request, this.#deps);
+    const session = await authenticateAppRequest(request, this.#deps);
+    const { user, login, assertion, notAfterMs, ask, reauthorize } = session;
     const target = { leaf: app.leaf, node: app.node, port: app.port };
     const authorizeDial = (): Promise<AuthorizedPublishedDial> =>
       Promise.resolve({ ...target, user, login, userRequest: ask(target), reauthorize });
-    return { user, assertion, id: `${user} ${login}`, notAfterMs, authorizeDial };
+    const id = `${user} ${login}`;
+    const grant = this.#grants.find(`${host} ${id}`, { ...target, user });
+    const denial = await grant?.findSecondFactorDenial(target, session);
+    if (denial !== undefined) throw secondFactorRequired(request, this.#deps, denial);
+    return { user, assertion, id, notAfterMs, grant, authorizeDial };
   }
 
   #route(request: AppRequest, client: AppClient): UpstreamRoute {
     const { exchange, app, host, source } = request;
     const traceparent = String(exchange.headers['traceparent'] ?? '');
     return {
-      poolKey: `${host} ${this.#digest(app)} ${client.id}`,
+      poolKey: `${host} ${this.#digest(app)} ${client.id} ${client.grant?.id ?? ''}`,
       dial: async () => {
-        const dial = { ...(await client.authorizeDial()), source, traceparent };
-        const stream = toDuplexStream(await dialInProcess(this.#deps.dials, dial), undefined, tunnelLostError);
+        const path = request.published === undefined ? 'web-app' : 'published-host';
+        const connection = await dialInProcess(this.#deps.dials, {
+          ...(await client.authorizeDial()),
+          path,
+          source,
+          traceparent,
+        });
+        client.grant?.granted(connection.dial.grant);
+        const stream = toDuplexStream(connection, undefined, tunnelLostError);
         if (client.notAfterMs !== undefined) closeAtLoginExpiry(stream, undefined, client.notAfterMs + GRACE_MS);
         return stream;
       },

@@ -43,11 +43,17 @@ export async function authenticateAppRequest(request: AppRequest, deps: AppSignI
     // The agent checks the second factor only when dialling. Requests reuse connections, so each is checked here.
     const denial = await checkSecondFactor(deps.authorizer, session, request.app);
     if (denial === undefined) return session;
-    // The web UI asks for the factor and returns to the same URL.
-    throw usesCookie && isNavigation(exchange) ? signInRequired(request, deps) : new HttpStatusError(403, denial);
+    throw secondFactorRequired(request, deps, denial);
   }
   if (session.cause === 'unavailable') throw new HttpStatusError(503, session.detail);
   throw usesCookie ? signInRequired(request, deps) : new HttpStatusError(401, session.detail);
+}
+
+/** Sends a browser to the web UI, which asks for the factor and returns to the same URL. Other clients get `denial`. */
+export function secondFactorRequired(request: AppRequest, deps: AppSignInDeps, denial: string): HttpStatusError {
+  const { exchange } = request;
+  const usesCookie = parseProxyAuthorization(exchange.fields.flat()).kind === 'none';
+  return usesCookie && isNavigation(exchange) ? signInRequired(request, deps) : new HttpStatusError(403, denial);
 }
 
 /** Redeems the pass from the web UI, sets the app's cookie and redirects to the original URL. */

@@ -76,6 +76,7 @@ export class ConnectHandler {
   ): Promise<RoutedDialResult | undefined> {
     const order = {
       ...target,
+      path: 'http-connect' as const,
       user,
       login,
       userRequest: ask(target),

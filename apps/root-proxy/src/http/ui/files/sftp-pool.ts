@@ -3,17 +3,19 @@ import type { Target } from '@xylem/base';
 import type { FilesLogin } from '@xylem/web';
 import { InteractiveLogin } from '../../../ssh/interactive-login.ts';
 import type { NodeCredential } from '../../../ssh/node-authentication.ts';
+import type { DialAuthorizer } from '../../../auth/authorizer.ts';
+import { needsSecondFactor, NotConnectedError } from '../../../routing/in-process.ts';
 import { LoginNameRequiredError } from '../../../ssh/node-ssh.ts';
-import type { NodeLogin, NodeSshClient } from '../../../ssh/node-ssh.ts';
+import type { NodeSshClient, ReusedLogin } from '../../../ssh/node-ssh.ts';
 import { scheduleLoginExpiry } from '../../../auth/cookies.ts';
 import { RemoteFiles } from './remote-files.ts';
 import type { UserPrincipal } from '../../../auth/principal.ts';
-import { HttpStatusError } from '../../../net/http-error.ts';
+import { HttpStatusError, SecondFactorRequiredError } from '../../../net/http-error.ts';
 
-interface PooledSession extends Pick<NodeLogin, 'login' | 'isRecorded'> {
+interface PooledSession extends ReusedLogin {
   readonly files: RemoteFiles;
-  /** The access token with which the session was opened. */
-  readonly token: string;
+  /** The policy epoch in which the agent last allowed the session. */
+  epoch: string;
   /** Number of requests in progress. */
   uses: number;
   idle: NodeJS.Timeout | undefined;
@@ -42,18 +44,23 @@ const IDLE_MS = 10 * 60_000;
 const MAX_LOGINS = 500;
 const MAX_LOGINS_OF_USER = 16;
 
-/** Pools the file browser's SFTP sessions, one per user and node. */
+/** Pools the file browser's SFTP sessions, one per login and node. A login never uses another login's session. */
 export class SftpSessionPool {
-  readonly #ssh: Pick<NodeSshClient, 'connect' | 'checkSecondFactor'>;
-  /** Keyed by user and node address. */
+  readonly #ssh: Pick<NodeSshClient, 'connect' | 'confirmFileSession'>;
+  readonly #gate: Pick<DialAuthorizer, 'epoch' | 'cutsOpenConnections'>;
+  /** Keyed by user, login and node address. */
   readonly #pool = new Map<string, PooledSession>();
   /**
    * Logins that are waiting for the user's answers, keyed like `#pool`. An entry is removed when its login times out.
    */
   readonly #pending = new Map<string, PendingLogin>();
 
-  constructor(ssh: Pick<NodeSshClient, 'connect' | 'checkSecondFactor'>) {
+  constructor(
+    ssh: Pick<NodeSshClient, 'connect' | 'confirmFileSession'>,
+    gate: Pick<DialAuthorizer, 'epoch' | 'cutsOpenConnections'>,
+  ) {
     this.#ssh = ssh;
+    this.#gate = gate;
   }
 
   /** Logs in to a node, or continues a login with answers. Rejects with HttpStatusError. */
@@ -64,10 +71,12 @@ export class SftpSessionPool {
   ): Promise<FilesLogin> {
     const { login: wanted, proof, answers } = request;
     const key = keyOf(principal, target);
-    await this.#authorizeReuse(key, principal, target);
     const known = this.#pool.get(key);
-    if (known !== undefined && (proof ?? answers) === undefined && (wanted === '' || wanted === known.login))
+    if (known !== undefined && (proof ?? answers) === undefined && (wanted === '' || wanted === known.login)) {
+      await this.#confirm(key, principal);
       return { kind: 'open', login: known.login };
+    }
+    const { epoch } = this.#gate;
     const waiting = this.#pending.get(key);
     this.#pending.delete(key);
     if (answers === undefined) waiting?.login.cancel();
@@ -83,14 +92,14 @@ export class SftpSessionPool {
     if (step.kind === 'failed') {
       if (step.error instanceof LoginNameRequiredError) return { kind: 'login', login: '', problem: '' };
       if (form !== undefined) return form;
-      throw new HttpStatusError(409, errorMessage(step.error));
+      throw toRefusal(409, step.error);
     }
-    const { client, login, isRecorded, end } = step.node;
+    const { client, login, grant, isRecorded, end } = step.node;
     const files = await RemoteFiles.open(client).catch((error: unknown) => {
       end();
       throw error instanceof HttpStatusError ? error : new HttpStatusError(409, errorMessage(error));
     });
-    this.#keep(key, principal, { files, login, isRecorded });
+    this.#keep(key, principal, { files, target, login, grant, isRecorded, epoch });
     return { kind: 'open', login };
   }
 
@@ -105,9 +114,11 @@ export class SftpSessionPool {
     };
     const notice = (text: string): void => void (state.banner += text);
     const login = new InteractiveLogin((challenge) =>
-      this.#ssh.connect(target, principal, wanted, { credential, challenge, notice }).finally(() => {
-        if (this.#pending.get(key)?.state === state) this.#pending.delete(key);
-      }),
+      this.#ssh
+        .connect(target, principal, { login: wanted, path: 'files' }, { credential, challenge, notice })
+        .finally(() => {
+          if (this.#pending.get(key)?.state === state) this.#pending.delete(key);
+        }),
     );
     return { login, state };
   }
@@ -121,7 +132,7 @@ export class SftpSessionPool {
     work: (open: Pick<PooledSession, 'files' | 'login' | 'isRecorded'>) => Promise<void>,
   ): Promise<void> {
     const key = keyOf(principal, target);
-    await this.#authorizeReuse(key, principal, target);
+    await this.#confirm(key, principal);
     if (!this.#pool.has(key) && !this.#pending.has(key)) await this.logIn(principal, target);
     const pooled = this.#pool.get(key);
     if (pooled === undefined) throw new HttpStatusError(409, `Log in to ${target.node}.${target.leaf} first.`);
@@ -136,14 +147,27 @@ export class SftpSessionPool {
   }
 
   /**
-   * Checks the second factor before a session is reused. All of a user's logins share one SFTP session, so a login that
-   * did not open the session must meet the second-factor requirement itself.
+   * Each request is new access. The agent closes a session whose grant ends, unless the policy keeps open connections.
+   * In that case, it is asked again after each change.
    */
-  async #authorizeReuse(key: string, principal: UserPrincipal, target: Target): Promise<void> {
-    const opener = this.#pool.get(key)?.token;
-    if (opener === principal.token || (opener === undefined && !this.#pending.has(key))) return;
-    const denial = await this.#ssh.checkSecondFactor(target, principal);
-    if (denial !== undefined) throw new HttpStatusError(403, denial);
+  async #confirm(key: string, principal: UserPrincipal): Promise<void> {
+    const pooled = this.#pool.get(key);
+    const { epoch, cutsOpenConnections } = this.#gate;
+    if (pooled === undefined || cutsOpenConnections || pooled.epoch === epoch) return;
+    try {
+      await this.#ssh.confirmFileSession(pooled, principal);
+      pooled.epoch = epoch;
+    } catch (error) {
+      // Transfers in progress may finish. The idle timer then closes the session.
+      if (
+        error instanceof NotConnectedError &&
+        error.outcome === 'denied' &&
+        !needsSecondFactor(error) &&
+        this.#pool.get(key) === pooled
+      )
+        this.#pool.delete(key);
+      throw toRefusal(409, error);
+    }
   }
 
   #check({ user }: UserPrincipal): void {
@@ -153,14 +177,10 @@ export class SftpSessionPool {
       throw new HttpStatusError(429, 'Too many file sessions are open. Try again in ten minutes.');
   }
 
-  #keep(
-    key: string,
-    { notAfterMs, token }: UserPrincipal,
-    open: Pick<PooledSession, 'files' | 'login' | 'isRecorded'>,
-  ): void {
+  #keep(key: string, { notAfterMs }: UserPrincipal, open: Omit<PooledSession, 'uses' | 'idle'>): void {
     this.#pool.get(key)?.files.close();
     const { files } = open;
-    const pooled: PooledSession = { ...open, token, uses: 0, idle: undefined };
+    const pooled: PooledSession = { ...open, uses: 0, idle: undefined };
     this.#pool.set(key, pooled);
     const stop = scheduleLoginExpiry(notAfterMs, () => files.close());
     this.#rest(pooled);
@@ -177,6 +197,12 @@ export class SftpSessionPool {
   }
 }
 
-function keyOf({ user }: UserPrincipal, { node, leaf, port }: Target): string {
-  return `${user} ${node}.${leaf}:${port}`;
+function keyOf({ user, token }: UserPrincipal, { node, leaf, port }: Target): string {
+  return `${user} ${token} ${node}.${leaf}:${port}`;
+}
+
+function toRefusal(status: number, error: unknown): HttpStatusError {
+  return needsSecondFactor(error)
+    ? new SecondFactorRequiredError(error.message)
+    : new HttpStatusError(status, errorMessage(error));
 }

@@ -1,5 +1,4 @@
 import { randomBytes } from 'node:crypto';
-import type { Target } from '@xylem/base';
 import type { ShellSummary, HopLatency } from '@xylem/web';
 import type { ClientChannel, Client } from 'ssh2';
 import { now } from '../../../clock.ts';
@@ -19,7 +18,6 @@ export interface ShellDeps {
   readonly channel: ClientChannel;
   readonly proxy: string;
   readonly user: string;
-  readonly target: Target;
   /** Initial terminal size. */
   readonly size: TerminalDimensions;
   /** Undefined if the policy does not require recording. */
@@ -82,8 +80,8 @@ export class Shell {
     });
   }
 
-  get target(): Target {
-    return this.#deps.target;
+  get node(): NodeLogin {
+    return this.#deps.node;
   }
 
   describe(): ShellSummary {

@@ -1,8 +1,10 @@
 import { errorMessage } from '@xylem/base';
 import type { Target } from '@xylem/base';
-import type { ShellSummary } from '@xylem/web';
+import type { ShellSummary, TerminalServerMessage } from '@xylem/web';
 import type { Client, ClientChannel } from 'ssh2';
 import type { WebSocket } from 'ws';
+import type { HeldGrant } from '../../../routing/grants.ts';
+import { needsSecondFactor, NotConnectedError } from '../../../routing/in-process.ts';
 import { LoginNameRequiredError } from '../../../ssh/node-ssh.ts';
 import type { NodeSshClient } from '../../../ssh/node-ssh.ts';
 import type { TerminalDimensions } from '../../../recordings/recordings.ts';
@@ -22,6 +24,9 @@ const MAX_SHELLS_OF_USER = 32;
 const TOO_MANY = 'Too many terminals are open. Close one of them first.';
 /** Without a UTF-8 locale, most programs garble non-ASCII text. The node's own settings take precedence. */
 const ENVIRONMENT = { LANG: 'C.UTF-8' };
+
+const SHELL_ENDED = { kind: 'ended', detail: 'This shell has ended.' } as const;
+const NOT_SHARED = { kind: 'ended', detail: 'This shell is not shared with you.' } as const;
 
 /** Manages the shells of web terminal users on this root proxy. */
 export class Terminals {
@@ -62,7 +67,7 @@ export class Terminals {
       if (error instanceof LoginNameRequiredError) viewer.send({ kind: 'login', login: '', problem: '' });
       // The node may have explained the failure, as in "Your account has expired".
       if (viewer.isOpen && dialogue.output.length > 0) viewer.print(dialogue.output);
-      viewer.end({ kind: 'ended', detail: errorMessage(error) });
+      viewer.end(describeFailure(error));
     }
   }
 
@@ -71,14 +76,16 @@ export class Terminals {
     const viewer = new Viewer(socket);
     const [start, principal] = await Promise.all([viewer.receive(['start'], START_MS), authenticating]);
     if (start === undefined) return socket.close();
-    const found = this.#shells.get(id);
-    // If a different login of the same user opened the shell, this login must pass the second-factor check itself.
-    const isTakeover = found?.user === principal.user && this.#openers.get(found) !== principal.token;
-    const denial = isTakeover ? await this.#ssh.checkSecondFactor(found.target, principal) : undefined;
-    if (denial !== undefined) return viewer.end({ kind: 'ended', detail: denial });
     const shell = this.#shells.get(id);
-    if (shell?.user === principal.user) shell.show(viewer, start);
-    else viewer.end({ kind: 'ended', detail: 'This shell has ended.' });
+    if (shell?.user !== principal.user) return viewer.end(SHELL_ENDED);
+    if (this.#openers.get(shell) === principal.token) return shell.show(viewer, start);
+    try {
+      bindGrant(viewer, await this.#ssh.holdTakeoverGrant(shell.node, principal));
+    } catch (error) {
+      return viewer.end(describeFailure(error));
+    }
+    if (!this.#shells.has(id)) viewer.end(SHELL_ENDED);
+    else if (viewer.isOpen) shell.show(viewer, start);
   }
 
   /**
@@ -90,12 +97,18 @@ export class Terminals {
     const [start, principal] = await Promise.all([viewer.receive(['start'], START_MS), authenticate()]);
     const { user } = principal;
     if (start === undefined) return socket.close();
-    const shell = [...this.#shells.values()].find(({ watchers }) => watchers.state.code === code);
-    const mayWatch = (): boolean => shell !== undefined && this.#gate.mayDial({ user, ...shell.target });
-    if (shell === undefined || !mayWatch())
-      return viewer.end({ kind: 'ended', detail: 'This shell is not shared with you.' });
-    const denial = await this.#ssh.checkSecondFactor(shell.target, principal);
-    if (denial !== undefined) return viewer.end({ kind: 'ended', detail: denial });
+    const shell = [...this.#shells.values()].find(({ watchers }) => code !== '' && watchers.state.code === code);
+    const mayWatch = (): boolean => shell !== undefined && this.#gate.mayDial({ user, ...shell.node.target });
+    if (shell === undefined || !mayWatch()) return viewer.end(NOT_SHARED);
+    try {
+      bindGrant(viewer, await this.#ssh.holdWatchGrant(shell.node.target, principal));
+    } catch (error) {
+      const isDenied = error instanceof NotConnectedError && error.outcome === 'denied' && !needsSecondFactor(error);
+      return viewer.end(isDenied ? NOT_SHARED : describeFailure(error));
+    }
+    // The owner may have stopped sharing while the agent was asked.
+    if (!viewer.isOpen || shell.watchers.state.code !== code || !this.#shells.has(shell.id))
+      return viewer.end(NOT_SHARED);
     shell.watchers.add(viewer, user);
     while (viewer.isOpen) {
       await new Promise((resolve) => setTimeout(resolve, RECHECK_MS).unref());
@@ -126,16 +139,26 @@ export class Terminals {
   ): Promise<Shell> {
     const { user } = principal;
     if (this.#isFull(user)) throw new Error(TOO_MANY);
-    const node = await this.#ssh.connect(target, principal, wanted, dialogue);
+    const node = await this.#ssh.connect(target, principal, { login: wanted, path: 'terminal' }, dialogue);
     try {
       const channel = await openShell(node.client, size);
       const recording = await node.record(size);
-      return new Shell({ node, channel, proxy: this.#proxy, user, target, size, recording, banner: dialogue.output });
+      return new Shell({ node, channel, proxy: this.#proxy, user, size, recording, banner: dialogue.output });
     } catch (error) {
       node.client.destroy();
       throw error;
     }
   }
+}
+
+/** Detaches a viewer when its grant ends, and releases the grant when the viewer leaves. */
+function bindGrant(viewer: Viewer, held: HeldGrant): void {
+  void held.ended.then((detail) => viewer.evict({ kind: 'ended', detail: `You were disconnected: ${detail}.` }));
+  void viewer.closed.then(() => held.release());
+}
+
+function describeFailure(error: unknown): TerminalServerMessage {
+  return { kind: 'ended', detail: errorMessage(error), ...(needsSecondFactor(error) && { code: 'mfa-required' }) };
 }
 
 function openShell(client: Client, { columns, rows }: TerminalDimensions): Promise<ClientChannel> {

@@ -51,6 +51,8 @@ export interface ViewerListener {
 
 /** The WebSocket connection of one browser to one terminal. */
 export class Viewer {
+  /** Resolves when the browser's connection has closed. */
+  readonly closed: Promise<void>;
   readonly #socket: WebSocket;
   readonly #answers = new Map<Answer, (answer: TerminalClientMessage | undefined) => void>();
   #listener: ViewerListener | undefined;
@@ -58,6 +60,9 @@ export class Viewer {
 
   constructor(socket: WebSocket) {
     this.#socket = socket;
+    this.closed = new Promise((resolve) =>
+      socket.readyState === socket.CLOSED ? resolve() : socket.once('close', () => resolve()),
+    );
     socket.on('message', (data: Buffer, isBinary) => (isBinary ? this.#listener?.typed(data) : this.#onMessage(data)));
     socket.on('close', () => {
       this.#settle(undefined);
@@ -124,6 +129,13 @@ export class Viewer {
     // Bypass `send`, whose buffer limit would discard the output that is still queued.
     if (this.isOpen) this.#socket.send(JSON.stringify(last));
     this.#socket.close();
+  }
+
+  /** Like `end`, for a viewer that is still attached. Its shell is told that it has gone. */
+  evict(last: TerminalServerMessage): void {
+    const listener = this.#listener;
+    this.end(last);
+    listener?.gone();
   }
 
   #onMessage(data: Buffer): void {

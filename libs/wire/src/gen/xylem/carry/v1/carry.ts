@@ -191,6 +191,7 @@ export interface SealedDialReport {
   /** W3C trace context for the root proxy's spans; empty when there is none. */
   traceparent: string;
   durationMs: number;
+  grant?: Grant | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -287,7 +288,14 @@ export interface Open {
     | PublishedClient
     | undefined;
   /** Asks for a sealed lane to the target instead of a connection. Older components drop this field and connect. */
-  seal?: Seal | undefined;
+  seal?:
+    | Seal
+    | undefined;
+  /**
+   * Asks for a grant without a connection to the node. The lane then carries no payload, and is reset when the grant
+   * ends. Set by root proxies only; ignored from users. Older components drop this field and connect.
+   */
+  grantOnly?: boolean | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -365,7 +373,10 @@ export interface SshHostKey {
 export interface SshLogin {
   /** The account on the node. */
   login: string;
-  /** The registry-signed SSH certificate that grants the login, in OpenSSH's one-line format. */
+  /**
+   * The registry-signed SSH certificate that grants the login, in OpenSSH's one-line format. Empty if a root proxy logs in
+   * with the user's own password or key.
+   */
   certificate: string;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
@@ -428,7 +439,50 @@ export interface Outcome {
     | bigint
     | undefined;
   /** True if the agent granted a sealed lane. The node has not been dialled yet. */
-  sealed?: boolean | undefined;
+  sealed?:
+    | boolean
+    | undefined;
+  /** Why the agent allowed the dial. Older components omit it. */
+  grant?:
+    | Grant
+    | undefined;
+  /** With OUTCOME_CODE_DENIED, a code that programs can branch on (docs/reference/protocol.md). Older components omit it. */
+  denialReason?: string | undefined;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+/** A leaf agent's decision to allow one login to reach one target. The agent ends the connection when the grant ends. */
+export interface Grant {
+  user: string;
+  /** The ID of the login to which the grant belongs. */
+  login: string;
+  /** The names of the allow rules that matched, sorted. */
+  rules: string[];
+  /** The IDs of the approved access requests among those rules. */
+  requests: string[];
+  /** The accounts on the node that the connection may use with an SSH certificate. */
+  accounts: string[];
+  kubernetesGroups: string[];
+  /** The rule that requires a second factor, and how recent it must be. Empty and 0 if none is required. */
+  mfaRule: string;
+  mfaMaxAgeMs: bigint;
+  /** The rules that require recording and a sealed lane, or empty strings. */
+  recordedBy: string;
+  sealedBy: string;
+  /** When the access expires, in Unix milliseconds, or 0 if it is permanent. */
+  untilMs: bigint;
+  /**
+   * The host's addresses and other names, for checking SSH forwards. They are sent only to a root proxy that logs in to
+   * the node itself, and never to a user.
+   */
+  aliases: HostAlias[];
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface HostAlias {
+  /** A node, a DNS name or an address label such as `10-1-0-5`. */
+  name: string;
+  isNode: boolean;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -885,7 +939,7 @@ export const SealedControl: MessageFns<SealedControl> = {
 };
 
 function createBaseSealedDialReport(): SealedDialReport {
-  return { code: 0, detail: "", traceparent: "", durationMs: 0, _unknownFields: {} };
+  return { code: 0, detail: "", traceparent: "", durationMs: 0, grant: undefined, _unknownFields: {} };
 }
 
 export const SealedDialReport: MessageFns<SealedDialReport> = {
@@ -901,6 +955,9 @@ export const SealedDialReport: MessageFns<SealedDialReport> = {
     }
     if (message.durationMs !== 0) {
       writer.uint32(32).uint32(message.durationMs);
+    }
+    if (message.grant !== undefined) {
+      Grant.encode(message.grant, writer.uint32(42).fork()).join();
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -958,6 +1015,14 @@ export const SealedDialReport: MessageFns<SealedDialReport> = {
             message.durationMs = reader.uint32();
             continue;
           }
+          case 5: {
+            if (tag !== 42) {
+              break;
+            }
+
+            message.grant = Grant.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -987,6 +1052,7 @@ export const SealedDialReport: MessageFns<SealedDialReport> = {
     message.detail = object.detail ?? "";
     message.traceparent = object.traceparent ?? "";
     message.durationMs = object.durationMs ?? 0;
+    message.grant = (object.grant !== undefined && object.grant !== null) ? Grant.fromPartial(object.grant) : undefined;
     return message;
   },
 };
@@ -1542,6 +1608,7 @@ function createBaseOpen(): Open {
     resume: undefined,
     publishedClient: undefined,
     seal: undefined,
+    grantOnly: undefined,
     _unknownFields: {},
   };
 }
@@ -1580,6 +1647,9 @@ export const Open: MessageFns<Open> = {
     }
     if (message.seal !== undefined) {
       Seal.encode(message.seal, writer.uint32(162).fork()).join();
+    }
+    if (message.grantOnly !== undefined) {
+      writer.uint32(168).bool(message.grantOnly);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -1693,6 +1763,14 @@ export const Open: MessageFns<Open> = {
             message.seal = Seal.decode(reader, reader.uint32());
             continue;
           }
+          case 21: {
+            if (tag !== 168) {
+              break;
+            }
+
+            message.grantOnly = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1737,6 +1815,7 @@ export const Open: MessageFns<Open> = {
       ? PublishedClient.fromPartial(object.publishedClient)
       : undefined;
     message.seal = (object.seal !== undefined && object.seal !== null) ? Seal.fromPartial(object.seal) : undefined;
+    message.grantOnly = object.grantOnly ?? undefined;
     return message;
   },
 };
@@ -2725,7 +2804,16 @@ export const Reset: MessageFns<Reset> = {
 };
 
 function createBaseOutcome(): Outcome {
-  return { code: 0, detail: "", via: [], receivedBytes: undefined, sealed: undefined, _unknownFields: {} };
+  return {
+    code: 0,
+    detail: "",
+    via: [],
+    receivedBytes: undefined,
+    sealed: undefined,
+    grant: undefined,
+    denialReason: undefined,
+    _unknownFields: {},
+  };
 }
 
 export const Outcome: MessageFns<Outcome> = {
@@ -2747,6 +2835,12 @@ export const Outcome: MessageFns<Outcome> = {
     }
     if (message.sealed !== undefined) {
       writer.uint32(160).bool(message.sealed);
+    }
+    if (message.grant !== undefined) {
+      Grant.encode(message.grant, writer.uint32(170).fork()).join();
+    }
+    if (message.denialReason !== undefined) {
+      writer.uint32(178).string(message.denialReason);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -2812,6 +2906,22 @@ export const Outcome: MessageFns<Outcome> = {
             message.sealed = reader.bool();
             continue;
           }
+          case 21: {
+            if (tag !== 170) {
+              break;
+            }
+
+            message.grant = Grant.decode(reader, reader.uint32());
+            continue;
+          }
+          case 22: {
+            if (tag !== 178) {
+              break;
+            }
+
+            message.denialReason = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -2844,6 +2954,316 @@ export const Outcome: MessageFns<Outcome> = {
       ? BigInt(object.receivedBytes)
       : undefined;
     message.sealed = object.sealed ?? undefined;
+    message.grant = (object.grant !== undefined && object.grant !== null) ? Grant.fromPartial(object.grant) : undefined;
+    message.denialReason = object.denialReason ?? undefined;
+    return message;
+  },
+};
+
+function createBaseGrant(): Grant {
+  return {
+    user: "",
+    login: "",
+    rules: [],
+    requests: [],
+    accounts: [],
+    kubernetesGroups: [],
+    mfaRule: "",
+    mfaMaxAgeMs: 0n,
+    recordedBy: "",
+    sealedBy: "",
+    untilMs: 0n,
+    aliases: [],
+    _unknownFields: {},
+  };
+}
+
+export const Grant: MessageFns<Grant> = {
+  encode(message: Grant, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.user !== "") {
+      writer.uint32(10).string(message.user);
+    }
+    if (message.login !== "") {
+      writer.uint32(18).string(message.login);
+    }
+    for (const v of message.rules) {
+      writer.uint32(26).string(v!);
+    }
+    for (const v of message.requests) {
+      writer.uint32(34).string(v!);
+    }
+    for (const v of message.accounts) {
+      writer.uint32(42).string(v!);
+    }
+    for (const v of message.kubernetesGroups) {
+      writer.uint32(50).string(v!);
+    }
+    if (message.mfaRule !== "") {
+      writer.uint32(58).string(message.mfaRule);
+    }
+    if (message.mfaMaxAgeMs !== 0n) {
+      if (BigInt.asUintN(64, message.mfaMaxAgeMs) !== message.mfaMaxAgeMs) {
+        throw new globalThis.Error("value provided for field message.mfaMaxAgeMs of type uint64 too large");
+      }
+      writer.uint32(64).uint64(message.mfaMaxAgeMs);
+    }
+    if (message.recordedBy !== "") {
+      writer.uint32(74).string(message.recordedBy);
+    }
+    if (message.sealedBy !== "") {
+      writer.uint32(82).string(message.sealedBy);
+    }
+    if (message.untilMs !== 0n) {
+      if (BigInt.asUintN(64, message.untilMs) !== message.untilMs) {
+        throw new globalThis.Error("value provided for field message.untilMs of type uint64 too large");
+      }
+      writer.uint32(88).uint64(message.untilMs);
+    }
+    for (const v of message.aliases) {
+      HostAlias.encode(v!, writer.uint32(98).fork()).join();
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): Grant {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseGrant();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.user = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.login = reader.string();
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.rules.push(reader.string());
+            continue;
+          }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.requests.push(reader.string());
+            continue;
+          }
+          case 5: {
+            if (tag !== 42) {
+              break;
+            }
+
+            message.accounts.push(reader.string());
+            continue;
+          }
+          case 6: {
+            if (tag !== 50) {
+              break;
+            }
+
+            message.kubernetesGroups.push(reader.string());
+            continue;
+          }
+          case 7: {
+            if (tag !== 58) {
+              break;
+            }
+
+            message.mfaRule = reader.string();
+            continue;
+          }
+          case 8: {
+            if (tag !== 64) {
+              break;
+            }
+
+            message.mfaMaxAgeMs = reader.uint64() as bigint;
+            continue;
+          }
+          case 9: {
+            if (tag !== 74) {
+              break;
+            }
+
+            message.recordedBy = reader.string();
+            continue;
+          }
+          case 10: {
+            if (tag !== 82) {
+              break;
+            }
+
+            message.sealedBy = reader.string();
+            continue;
+          }
+          case 11: {
+            if (tag !== 88) {
+              break;
+            }
+
+            message.untilMs = reader.uint64() as bigint;
+            continue;
+          }
+          case 12: {
+            if (tag !== 98) {
+              break;
+            }
+
+            message.aliases.push(HostAlias.decode(reader, reader.uint32()));
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        const list = message._unknownFields![tag];
+
+        if (list === undefined) {
+          message._unknownFields![tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<Grant>, I>>(base?: I): Grant {
+    return Grant.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<Grant>, I>>(object: I): Grant {
+    const message = createBaseGrant();
+    message.user = object.user ?? "";
+    message.login = object.login ?? "";
+    message.rules = object.rules?.map((e) => e) || [];
+    message.requests = object.requests?.map((e) => e) || [];
+    message.accounts = object.accounts?.map((e) => e) || [];
+    message.kubernetesGroups = object.kubernetesGroups?.map((e) => e) || [];
+    message.mfaRule = object.mfaRule ?? "";
+    message.mfaMaxAgeMs = (object.mfaMaxAgeMs !== undefined && object.mfaMaxAgeMs !== null)
+      ? BigInt(object.mfaMaxAgeMs)
+      : 0n;
+    message.recordedBy = object.recordedBy ?? "";
+    message.sealedBy = object.sealedBy ?? "";
+    message.untilMs = (object.untilMs !== undefined && object.untilMs !== null) ? BigInt(object.untilMs) : 0n;
+    message.aliases = object.aliases?.map((e) => HostAlias.fromPartial(e)) || [];
+    return message;
+  },
+};
+
+function createBaseHostAlias(): HostAlias {
+  return { name: "", isNode: false, _unknownFields: {} };
+}
+
+export const HostAlias: MessageFns<HostAlias> = {
+  encode(message: HostAlias, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.name !== "") {
+      writer.uint32(10).string(message.name);
+    }
+    if (message.isNode !== false) {
+      writer.uint32(16).bool(message.isNode);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): HostAlias {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseHostAlias();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.name = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.isNode = reader.bool();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        const list = message._unknownFields![tag];
+
+        if (list === undefined) {
+          message._unknownFields![tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<HostAlias>, I>>(base?: I): HostAlias {
+    return HostAlias.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<HostAlias>, I>>(object: I): HostAlias {
+    const message = createBaseHostAlias();
+    message.name = object.name ?? "";
+    message.isNode = object.isNode ?? false;
     return message;
   },
 };

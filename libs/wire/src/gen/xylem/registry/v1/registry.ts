@@ -29,7 +29,7 @@ import {
   WebCertificateStatus,
 } from "../../access/v1/access.ts";
 import { Target } from "../../carry/v1/carry.ts";
-import { ProxyInfo } from "../../tunnel/v1/tunnel.ts";
+import { Capabilities, ProxyInfo } from "../../tunnel/v1/tunnel.ts";
 
 export const protobufPackage = "xylem.registry.v1";
 
@@ -155,6 +155,8 @@ export interface ProxyHello {
    * shows that the store was restored from an older backup.
    */
   newestRevision: bigint;
+  /** Older root proxies omit it. */
+  capabilities?: Capabilities | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -321,7 +323,18 @@ export interface Security {
    * A policy with only the rules that select by label. For older root proxies, `policy` has a deny rule of the same name in
    * place of each one that restricts access, and leaves out the others.
    */
-  labelRules?: string | undefined;
+  labelRules?:
+    | string
+    | undefined;
+  /**
+   * The whole policy, with the capabilities that each rule requires (docs/reference/protocol.md). A root proxy with the
+   * capability `rule-requirements` gets it instead of `policy`, `temporary_rules` and `label_rules`.
+   */
+  rules?:
+    | string
+    | undefined;
+  /** Changes when the SSH accounts in a user's record do, so that root proxies renew the leaf policies that list them. */
+  userLoginsDigest?: string | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -414,6 +427,8 @@ export interface Revocation {
 
 export interface GetLeafPolicyRequest {
   leaf: string;
+  /** The capabilities of the agents that will read the policy. */
+  capabilities?: Capabilities | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -1017,6 +1032,7 @@ function createBaseProxyHello(): ProxyHello {
     software: "",
     incarnation: 0n,
     newestRevision: 0n,
+    capabilities: undefined,
     _unknownFields: {},
   };
 }
@@ -1055,6 +1071,9 @@ export const ProxyHello: MessageFns<ProxyHello> = {
         throw new globalThis.Error("value provided for field message.newestRevision of type uint64 too large");
       }
       writer.uint32(96).uint64(message.newestRevision);
+    }
+    if (message.capabilities !== undefined) {
+      Capabilities.encode(message.capabilities, writer.uint32(106).fork()).join();
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -1152,6 +1171,14 @@ export const ProxyHello: MessageFns<ProxyHello> = {
             message.newestRevision = reader.uint64() as bigint;
             continue;
           }
+          case 13: {
+            if (tag !== 106) {
+              break;
+            }
+
+            message.capabilities = Capabilities.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1190,6 +1217,9 @@ export const ProxyHello: MessageFns<ProxyHello> = {
     message.newestRevision = (object.newestRevision !== undefined && object.newestRevision !== null)
       ? BigInt(object.newestRevision)
       : 0n;
+    message.capabilities = (object.capabilities !== undefined && object.capabilities !== null)
+      ? Capabilities.fromPartial(object.capabilities)
+      : undefined;
     return message;
   },
 };
@@ -2939,6 +2969,8 @@ function createBaseSecurity(): Security {
     appPins: [],
     temporaryRules: undefined,
     labelRules: undefined,
+    rules: undefined,
+    userLoginsDigest: undefined,
     _unknownFields: {},
   };
 }
@@ -2995,6 +3027,12 @@ export const Security: MessageFns<Security> = {
     }
     if (message.labelRules !== undefined) {
       writer.uint32(186).string(message.labelRules);
+    }
+    if (message.rules !== undefined) {
+      writer.uint32(242).string(message.rules);
+    }
+    if (message.userLoginsDigest !== undefined) {
+      writer.uint32(250).string(message.userLoginsDigest);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -3132,6 +3170,22 @@ export const Security: MessageFns<Security> = {
             message.labelRules = reader.string();
             continue;
           }
+          case 30: {
+            if (tag !== 242) {
+              break;
+            }
+
+            message.rules = reader.string();
+            continue;
+          }
+          case 31: {
+            if (tag !== 250) {
+              break;
+            }
+
+            message.userLoginsDigest = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -3179,6 +3233,8 @@ export const Security: MessageFns<Security> = {
     message.appPins = object.appPins?.map((e) => AppPin.fromPartial(e)) || [];
     message.temporaryRules = object.temporaryRules ?? undefined;
     message.labelRules = object.labelRules ?? undefined;
+    message.rules = object.rules ?? undefined;
+    message.userLoginsDigest = object.userLoginsDigest ?? undefined;
     return message;
   },
 };
@@ -4023,13 +4079,16 @@ export const Revocation: MessageFns<Revocation> = {
 };
 
 function createBaseGetLeafPolicyRequest(): GetLeafPolicyRequest {
-  return { leaf: "", _unknownFields: {} };
+  return { leaf: "", capabilities: undefined, _unknownFields: {} };
 }
 
 export const GetLeafPolicyRequest: MessageFns<GetLeafPolicyRequest> = {
   encode(message: GetLeafPolicyRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
     if (message.leaf !== "") {
       writer.uint32(10).string(message.leaf);
+    }
+    if (message.capabilities !== undefined) {
+      Capabilities.encode(message.capabilities, writer.uint32(18).fork()).join();
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -4063,6 +4122,14 @@ export const GetLeafPolicyRequest: MessageFns<GetLeafPolicyRequest> = {
             message.leaf = reader.string();
             continue;
           }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.capabilities = Capabilities.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -4089,6 +4156,9 @@ export const GetLeafPolicyRequest: MessageFns<GetLeafPolicyRequest> = {
   fromPartial<I extends Exact<DeepPartial<GetLeafPolicyRequest>, I>>(object: I): GetLeafPolicyRequest {
     const message = createBaseGetLeafPolicyRequest();
     message.leaf = object.leaf ?? "";
+    message.capabilities = (object.capabilities !== undefined && object.capabilities !== null)
+      ? Capabilities.fromPartial(object.capabilities)
+      : undefined;
     return message;
   },
 };

@@ -109,7 +109,17 @@ export interface AgentHello {
     | NetworkList
     | undefined;
   /** Absent if the agent predates remote upgrades. */
-  upgrade?: UpgradeStatus | undefined;
+  upgrade?:
+    | UpgradeStatus
+    | undefined;
+  /** Older agents omit it. */
+  capabilities?: Capabilities | undefined;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+/** The optional features that a component supports (docs/reference/protocol.md). Unknown names are ignored. */
+export interface Capabilities {
+  names: string[];
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -135,7 +145,11 @@ export interface Node {
    */
   machine: string;
   /** The labels in the agent's own configuration. They are for display and search only; the policy never uses them. */
-  reportedLabels?: LabelList | undefined;
+  reportedLabels?:
+    | LabelList
+    | undefined;
+  /** Whether a node named `xylem-kubernetes` stands for a Kubernetes API server. Older agents omit it. */
+  isCluster?: boolean | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -833,6 +847,7 @@ function createBaseAgentHello(): AgentHello {
     host: undefined,
     networks: undefined,
     upgrade: undefined,
+    capabilities: undefined,
     _unknownFields: {},
   };
 }
@@ -886,6 +901,9 @@ export const AgentHello: MessageFns<AgentHello> = {
     }
     if (message.upgrade !== undefined) {
       UpgradeStatus.encode(message.upgrade, writer.uint32(242).fork()).join();
+    }
+    if (message.capabilities !== undefined) {
+      Capabilities.encode(message.capabilities, writer.uint32(250).fork()).join();
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -1031,6 +1049,14 @@ export const AgentHello: MessageFns<AgentHello> = {
             message.upgrade = UpgradeStatus.decode(reader, reader.uint32());
             continue;
           }
+          case 31: {
+            if (tag !== 250) {
+              break;
+            }
+
+            message.capabilities = Capabilities.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1075,6 +1101,80 @@ export const AgentHello: MessageFns<AgentHello> = {
     message.upgrade = (object.upgrade !== undefined && object.upgrade !== null)
       ? UpgradeStatus.fromPartial(object.upgrade)
       : undefined;
+    message.capabilities = (object.capabilities !== undefined && object.capabilities !== null)
+      ? Capabilities.fromPartial(object.capabilities)
+      : undefined;
+    return message;
+  },
+};
+
+function createBaseCapabilities(): Capabilities {
+  return { names: [], _unknownFields: {} };
+}
+
+export const Capabilities: MessageFns<Capabilities> = {
+  encode(message: Capabilities, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    for (const v of message.names) {
+      writer.uint32(10).string(v!);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): Capabilities {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseCapabilities();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.names.push(reader.string());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        const list = message._unknownFields![tag];
+
+        if (list === undefined) {
+          message._unknownFields![tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<Capabilities>, I>>(base?: I): Capabilities {
+    return Capabilities.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<Capabilities>, I>>(object: I): Capabilities {
+    const message = createBaseCapabilities();
+    message.names = object.names?.map((e) => e) || [];
     return message;
   },
 };
@@ -1175,7 +1275,7 @@ export const HostInfo: MessageFns<HostInfo> = {
 };
 
 function createBaseNode(): Node {
-  return { name: "", ports: [], machine: "", reportedLabels: undefined, _unknownFields: {} };
+  return { name: "", ports: [], machine: "", reportedLabels: undefined, isCluster: undefined, _unknownFields: {} };
 }
 
 export const Node: MessageFns<Node> = {
@@ -1195,6 +1295,9 @@ export const Node: MessageFns<Node> = {
     }
     if (message.reportedLabels !== undefined) {
       LabelList.encode(message.reportedLabels, writer.uint32(82).fork()).join();
+    }
+    if (message.isCluster !== undefined) {
+      writer.uint32(88).bool(message.isCluster);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -1262,6 +1365,14 @@ export const Node: MessageFns<Node> = {
             message.reportedLabels = LabelList.decode(reader, reader.uint32());
             continue;
           }
+          case 11: {
+            if (tag !== 88) {
+              break;
+            }
+
+            message.isCluster = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1293,6 +1404,7 @@ export const Node: MessageFns<Node> = {
     message.reportedLabels = (object.reportedLabels !== undefined && object.reportedLabels !== null)
       ? LabelList.fromPartial(object.reportedLabels)
       : undefined;
+    message.isCluster = object.isCluster ?? undefined;
     return message;
   },
 };

@@ -1,0 +1,160 @@
+/** Decides each dial, once and with everything that the agent knows, and returns the decision as a grant. */
+import { formatTarget } from '@xylem/base';
+import { evaluateGrant, findMfaDenial, KUBERNETES_NODE, listPrivileges } from '@xylem/trust/policy';
+import type { Denial, Grant, GrantRequest, Policy, Privilege } from '@xylem/trust/policy';
+import type { carry } from '@xylem/wire';
+import type { DialledHost } from '../networks/address-checker.ts';
+import type { NetworkGate, TargetLookup } from '../networks/gate.ts';
+import type { NodeDialFailure } from '../nodes/connect.ts';
+import type { NodeList } from '../nodes/list.ts';
+import type { DialAuthenticator, DialRefusal, DialRequester } from '../trust/dial-admission.ts';
+import type { LeafPolicyCache } from '../trust/leaf-policy.ts';
+
+export interface GrantIssuerDeps {
+  readonly leaf: string;
+  readonly authenticator: Pick<DialAuthenticator, 'check'>;
+  readonly policy: Pick<LeafPolicyCache, 'current' | 'currentTimeMs' | 'waitForUpdate'>;
+  readonly networks: Pick<NetworkGate, 'resolve'>;
+  readonly nodes: Pick<NodeList, 'offersCluster'>;
+}
+
+/** A dial to a target that the agent's own configuration offers. */
+export interface OfferedDial {
+  readonly open: carry.Open;
+  readonly target: Extract<TargetLookup, { kind: 'listed' }>;
+  /** The root proxy at the other end of the lane. */
+  readonly proxy: string;
+  readonly isOnSealedLane: boolean;
+  /** The grant of the open connection that the dial resumes. */
+  readonly resumed: IssuedGrant | undefined;
+  readonly signal: AbortSignal;
+  readonly timeoutMs: number;
+}
+
+export interface IssuedGrant {
+  readonly kind: 'granted';
+  readonly requester: DialRequester;
+  readonly request: GrantRequest;
+  readonly host: DialledHost;
+  /** The policy for which the aliases in `request` were looked up. */
+  readonly policy: Policy;
+  readonly grant: Grant;
+  /** The accounts or Kubernetes groups that the connection may be using. */
+  readonly privileges: readonly Privilege[];
+  readonly issuedAtMs: number;
+}
+
+const POLICY_WAIT_MS = 1_000;
+const NO_POLICY =
+  'the agent has no policy signed by a registry in the last 15 minutes; try again when a registry is reachable';
+
+export class GrantIssuer {
+  readonly #deps: GrantIssuerDeps;
+
+  constructor(deps: GrantIssuerDeps) {
+    this.#deps = deps;
+  }
+
+  /** Authenticates and decides a dial. DNS is queried only for a name that the policy allows. Never rejects. */
+  async issue(dial: OfferedDial): Promise<IssuedGrant | DialRefusal | NodeDialFailure> {
+    const { leaf, authenticator, policy, networks, nodes } = this.#deps;
+    const { open, target, proxy, isOnSealedLane, resumed } = dial;
+    const { userRequest, resume: resumes, recorded: isRecorded = false } = open;
+    const [node, { port }] = [open.target?.node ?? '', target];
+    const requester = await authenticator.check({ userRequest, proxy, node, port, resumes, isOnSealedLane });
+    if (requester.kind === 'refused') return requester;
+    const request: GrantRequest = {
+      ...{ user: requester.user, leaf, node, port, aliases: [], isRecorded },
+      isListedNode: target.networks === undefined,
+      isCluster: nodes.offersCluster && node === KUBERNETES_NODE,
+      isSealed: isOnSealedLane || open.seal !== undefined,
+    };
+    const isForwarding = isRootProxyLogin(requester, userRequest);
+    const host = resumed?.host ?? { address: target.address, networks: target.networks, isForwarding };
+    let byName = this.#decide(dial, requester, request, host);
+    if (byName.kind === 'refused') {
+      // The root proxy allowed this dial, so it may have a newer policy. Wait briefly for an update and check again.
+      await policy.waitForUpdate(POLICY_WAIT_MS);
+      byName = this.#decide(dial, requester, request, host);
+    }
+    // Each connection on a new sealed lane gets a grant of its own.
+    if (byName.kind === 'refused' || open.seal !== undefined) return byName;
+    const query = { policy: byName.policy, request, nowMs: byName.issuedAtMs };
+    const resolved = await networks.resolve(host, query, dial.signal, dial.timeoutMs);
+    if (resolved.kind === 'failed') return resolved;
+    const { address, aliases } = resolved;
+    if (aliases.length === 0) return byName;
+    const byAddress = this.#decide(dial, requester, { ...request, aliases }, { ...host, address });
+    if (byAddress.kind === 'granted') return { ...byAddress, policy: byName.policy };
+    if (byAddress.reason !== 'recording-required') return byAddress;
+    return { ...byAddress, detail: this.#explainRecordedHost({ ...request, aliases }) ?? byAddress.detail };
+  }
+
+  #decide(
+    dial: OfferedDial,
+    requester: DialRequester,
+    request: GrantRequest,
+    host: DialledHost,
+  ): IssuedGrant | DialRefusal {
+    const { user } = requester;
+    const policy = this.#deps.policy.current()?.policy;
+    if (policy === undefined) return { kind: 'refused', cause: 'no-policy', detail: NO_POLICY, user };
+    const refuse = ({ reason, detail }: Denial): DialRefusal => ({
+      kind: 'refused',
+      cause: 'policy',
+      reason,
+      detail,
+      user,
+    });
+    const issuedAtMs = this.#deps.policy.currentTimeMs();
+    const grant = evaluateGrant(policy, request, issuedAtMs);
+    if (grant.kind === 'denied') return refuse(grant);
+    const stale = findStaleFactor(dial, requester, request, grant, issuedAtMs);
+    if (stale !== undefined) return refuse({ reason: 'mfa-required', detail: stale });
+    const all = listPrivileges(policy, request, grant);
+    const issued = { kind: 'granted', requester, request, host, policy, grant, privileges: all, issuedAtMs } as const;
+    const { userRequest } = dial.open;
+    const announced = userRequest?.sshLogin;
+    if (announced === undefined || all.some(({ name }) => name === undefined)) return issued;
+    const own = all.filter(({ name }) => name === announced.login);
+    // A certificate outlives the withdrawal of its account by up to five minutes.
+    if (own.length === 0 && announced.certificate !== '' && policy.userLogins !== undefined)
+      return refuse({
+        reason: 'account-not-granted',
+        detail: `the policy does not let you log in to ${formatTarget(request)} with this account`,
+      });
+    // A user's own SSH client may log in to any account, whatever it announces.
+    const isKnown = isRootProxyLogin(requester, userRequest) && (own.length > 0 || announced.certificate === '');
+    return isKnown ? { ...issued, privileges: own } : issued;
+  }
+
+  /** A root proxy records a session only if the rule matches the dialled name, so the usual remedy would not help. */
+  #explainRecordedHost(request: GrantRequest): string | undefined {
+    const { policy } = this.#deps;
+    const current = policy.current()?.policy;
+    const recorded = current && evaluateGrant(current, { ...request, isRecorded: true }, policy.currentTimeMs());
+    if (recorded?.kind !== 'grant') return undefined;
+    return `shells on the host of ${formatTarget(request)} are recorded (rule ${recorded.recordedBy} of the policy); open a recorded session with the name or address that the rule lists`;
+  }
+}
+
+/** Whether the root proxy is the SSH client, as for web terminals and the gateway. Users cannot set these fields. */
+function isRootProxyLogin({ proxy }: DialRequester, request: carry.UserRequest | undefined): boolean {
+  return proxy !== undefined && request?.wantsHostKey === true;
+}
+
+/**
+ * Returns a message if the login's second factor is too old. A connection that resumes has passed the check. If another
+ * login resumes it, that login's factor must be as recent as the connection needed when it opened.
+ */
+function findStaleFactor(
+  { open, resumed }: OfferedDial,
+  { login, mfaAtMs }: DialRequester,
+  request: GrantRequest,
+  { mfa }: Grant,
+  nowMs: number,
+): string | undefined {
+  if (open.resume === undefined) return findMfaDenial(mfa, request, mfaAtMs, nowMs);
+  if (resumed === undefined || resumed.requester.login === login) return undefined;
+  return findMfaDenial(mfa, request, mfaAtMs, resumed.issuedAtMs);
+}

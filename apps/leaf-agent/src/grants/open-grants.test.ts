@@ -1,0 +1,177 @@
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import type { TestContext } from 'node:test';
+import { setImmediate as turnOver } from 'node:timers/promises';
+import { GrantBench } from '../testing/grants.ts';
+import { grantToWire } from './wire.ts';
+
+const HOUR_MS = 3_600_000;
+const NODES = [{ name: 'db', ports: [22, 5432].map((port) => ({ port, address: `10.9.0.5:${port}` })) }];
+const DB = { nodes: ['db'] };
+const SSH = { node: 'db', port: 22 };
+const KEEPS_OPEN = { cutOpenConnections: false };
+const VERIFIED = { requester: { mfaAtMs: Date.now() + 1_000 } };
+
+/** A login that a root proxy makes with a certificate, as for a web terminal. */
+function asAccount(login: string, certificate = 'certificate') {
+  const userRequest = { wantsHostKey: true, sshLogin: { login, certificate } };
+  return { ...SSH, userRequest, requester: { ...VERIFIED.requester, proxy: 'p1' } };
+}
+
+function createBench(t: TestContext) {
+  t.mock.timers.enable({ apis: ['setTimeout'] });
+  const bench = new GrantBench(NODES);
+  const advance = (ms: number): void => {
+    bench.clock.elapsedMs += ms;
+    t.mock.timers.tick(ms);
+  };
+  const until = (ms: number, keys: object = {}) => ({ ...DB, until: bench.after(ms), ...keys });
+  return { bench, advance, until };
+}
+
+test('a connection is cut at expiry without a fresh policy, even if the clock is set back', async (t) => {
+  const { bench, advance, until } = createBench(t);
+  await bench.sign({ rules: [until(HOUR_MS)], ...KEEPS_OPEN });
+  const cuts = await bench.open(SSH);
+  bench.clock.offsetMs = -HOUR_MS;
+  advance(HOUR_MS - 1);
+  assert.deepEqual(cuts, []);
+  advance(1);
+  assert.deepEqual(cuts, [`temporary access to db.berlin:22 ended at ${bench.after(HOUR_MS).replace('.000', '')}`]);
+});
+
+test('a later approval keeps the connection open until it is revoked', async (t) => {
+  const { bench, advance, until } = createBench(t);
+  await bench.sign({ rules: [until(1_000)], ...KEEPS_OPEN });
+  const cuts = await bench.open(SSH);
+  await bench.sign({ rules: [until(1_000), until(HOUR_MS)], ...KEEPS_OPEN });
+  advance(2_000);
+  assert.equal(cuts.length, 0);
+  await bench.sign({ rules: [until(1_000)], ...KEEPS_OPEN });
+  assert.equal(cuts.length, 1);
+});
+
+test('without cutOpenConnections, permanent access is cut only once its rule gains an expiry', async (t) => {
+  const { bench, advance, until } = createBench(t);
+  await bench.sign({ rules: [DB], ...KEEPS_OPEN });
+  const cuts = await bench.open(SSH);
+  await bench.sign({ rules: [], ...KEEPS_OPEN });
+  advance(1_000);
+  await bench.sign({ rules: [until(2_000)], ...KEEPS_OPEN });
+  assert.equal(cuts.length, 0);
+  advance(1_000);
+  assert.equal(cuts.length, 1);
+});
+
+test("a user's own SSH client is cut when any account that it could have used expires", async (t) => {
+  const { bench, advance, until } = createBench(t);
+  await bench.sign({ rules: [DB], ...KEEPS_OPEN });
+  const earlier = await bench.open(SSH);
+  await bench.sign({ rules: [DB, until(2_000, { logins: ['root'] })], ...KEEPS_OPEN });
+  const announced = await bench.open({ ...asAccount('alice'), requester: {} });
+  advance(1_999);
+  assert.equal(announced.length, 0);
+  advance(1);
+  assert.match(announced.join(), /temporary access to db\.berlin:22 as root ended/);
+  assert.deepEqual(earlier, []);
+});
+
+test('a connection outlives a temporary rule whose logins a permanent rule also grants', async (t) => {
+  const { bench, advance, until } = createBench(t);
+  await bench.sign({ rules: [{ ...DB, logins: ['deploy', 'root'] }, until(1_000, { logins: ['root'] })] });
+  const cuts = await bench.open(SSH);
+  advance(HOUR_MS);
+  assert.deepEqual(cuts, []);
+});
+
+for (const form of ['current', 'legacy'] as const) {
+  test(`A95: revoking temporary root closes only the root shell, although both rules have mfa and until (${form} form)`, async (t) => {
+    const { bench, until } = createBench(t);
+    const contract = until(100 * HOUR_MS, { logins: ['deploy'], mfa: '10m' });
+    await bench.sign({ rules: [contract, until(HOUR_MS, { logins: ['root'], mfa: '10m' })], form });
+    const [root, deploy] = [await bench.open(asAccount('root')), await bench.open(asAccount('deploy'))];
+    const own = await bench.open({ ...SSH, ...VERIFIED });
+    await bench.sign({ rules: [contract], form });
+    assert.deepEqual([root.length, own.length, deploy.length], [1, 1, 0]);
+  });
+}
+
+test('revoking a temporary rule with mfa cuts an SSH connection, even if an older registry omits its logins', async (t) => {
+  const { bench, until } = createBench(t);
+  const contract = until(100 * HOUR_MS, { mfa: '10m' });
+  await bench.sign({ rules: [contract, until(HOUR_MS, { mfa: '10m' })], form: 'legacy' });
+  const cuts = await bench.open(asAccount('root'));
+  await bench.sign({ rules: [contract], form: 'legacy' });
+  assert.match(cuts.join(), /under rule r1 ended/);
+});
+
+test('A94: removing an account closes the SSH connections that may use it, and no others', async () => {
+  const bench = new GrantBench(NODES);
+  await bench.sign({ rules: [{ ...DB, logins: ['deploy', 'root'] }] });
+  const opened = [
+    await bench.open(asAccount('root')),
+    await bench.open(SSH),
+    await bench.open(asAccount('deploy')),
+    await bench.open(asAccount('guest', '')),
+    await bench.open({ node: 'db', port: 5432 }, false),
+  ];
+  await bench.sign({ rules: [{ ...DB, logins: ['deploy'] }] });
+  const closed = 'the policy no longer allows access to db.berlin:22 as root';
+  assert.deepEqual(opened, [[closed], [closed], [], [], []]);
+  const stale = await bench.issue(asAccount('root'));
+  assert.equal(stale.kind === 'refused' && stale.reason, 'account-not-granted');
+});
+
+test("an account from the user's record is withdrawn like any other, but not by a policy that omits it", async () => {
+  const bench = new GrantBench(NODES);
+  await bench.sign({ rules: [DB], userLogins: ['asmith'] });
+  const cuts = await bench.open(asAccount('asmith'));
+  await bench.sign({ rules: [DB], form: 'legacy' });
+  assert.deepEqual(cuts, []);
+  await bench.sign({ rules: [DB] });
+  assert.equal(cuts.length, 1);
+});
+
+test('the agent itself cuts a connection that a new rule denies by name or by address, or whose user is revoked', async () => {
+  const deny = { deny: ['alice'] };
+  const changes = [
+    { rules: [] },
+    { rules: [DB, { ...deny, networks: ['10.9.0.0/24'] }] },
+    { rules: [DB, { seal: ['alice'], networks: ['10.9.0.0/24'] }] },
+    { rules: [DB], revoked: new Map([['user/alice', Date.now() + HOUR_MS]]), ...KEEPS_OPEN },
+  ];
+  for (const change of changes) {
+    const bench = new GrantBench(NODES);
+    await bench.sign({ rules: [DB, { ...deny, networks: ['10.8.0.0/24'] }] });
+    const cuts = await bench.open(SSH);
+    await bench.sign(change);
+    await turnOver();
+    assert.equal(cuts.length, 1, JSON.stringify(change));
+  }
+});
+
+test('another login resumes a connection only with a second factor of its own', async () => {
+  const bench = new GrantBench(NODES);
+  await bench.sign({ rules: [{ ...DB, mfa: '10m' }] });
+  const resumed = await bench.issue({ ...SSH, ...VERIFIED });
+  assert.ok(resumed.kind === 'granted');
+  const resume = { connection: Buffer.alloc(16), agent: 'a1', attempt: 1, receivedBytes: 0n };
+  const kinds = [{}, { login: 'l2' }, { login: 'l2', ...VERIFIED.requester }].map(
+    async (requester) => (await bench.issue({ ...SSH, resume, resumed, requester })).kind,
+  );
+  assert.deepEqual(await Promise.all(kinds), ['granted', 'refused', 'granted']);
+});
+
+test("a grant names its rules and conditions, and reveals the host's address only for a root proxy's own login", async () => {
+  const bench = new GrantBench(NODES);
+  const approved = { ...DB, name: 'request-ab12', logins: ['root'], until: bench.after(HOUR_MS) };
+  await bench.sign({ rules: [approved, { networks: ['10.9.0.0/24'], mfa: '10m' }] });
+  const [own, terminal] = [await bench.issue({ ...SSH, ...VERIFIED }), await bench.issue(asAccount('root'))];
+  assert.ok(own.kind === 'granted' && terminal.kind === 'granted');
+  assert.deepEqual(grantToWire(own), {
+    ...{ user: 'alice', login: 'l1', rules: ['request-ab12'], requests: ['ab12'], accounts: ['root'] },
+    ...{ kubernetesGroups: [], mfaRule: 'r1', mfaMaxAgeMs: 600_000n, recordedBy: '', sealedBy: '', aliases: [] },
+    untilMs: BigInt(bench.startMs + HOUR_MS),
+  });
+  assert.deepEqual(grantToWire(terminal).aliases, [{ name: '10-9-0-5', isNode: false }]);
+});

@@ -1,0 +1,172 @@
+import { formatTarget } from '@xylem/base';
+import { evaluateGrant, findPrivilegeExpiry, formatExpiry } from '@xylem/trust/policy';
+import type { Policy, Privilege } from '@xylem/trust/policy';
+import type { NetworkGate } from '../networks/gate.ts';
+import type { LeafPolicyCache } from '../trust/leaf-policy.ts';
+import type { IssuedGrant } from './issuer.ts';
+
+export interface OpenGrantsDeps {
+  readonly policy: Pick<LeafPolicyCache, 'latest' | 'currentTimeMs' | 'onUpdate' | 'isRevoked'>;
+  readonly networks: Pick<NetworkGate, 'resolve' | 'needsAliases'>;
+}
+
+/** The connection that holds a grant. */
+export interface GrantHolder {
+  /** Whether the node is an SSH server, without which the grant's accounts do not matter. */
+  readonly isSsh: () => boolean;
+  /** Ends the connection. It is called at most once. */
+  readonly cut: (detail: string) => void;
+}
+
+interface OpenGrant {
+  readonly id: string;
+  readonly holder: GrantHolder;
+  issued: IssuedGrant;
+  /** When the access expires according to the last policy that granted it, or Infinity. */
+  untilMs: number;
+  /** Likewise for each privilege that has not been withdrawn. */
+  readonly privileges: Map<Privilege, number>;
+}
+
+/** Maximum interval between checks. Timers do not follow the wall clock when it jumps or the machine sleeps. */
+const MAX_PAUSE_MS = 1_000;
+const RESOLVE_TIMEOUT_MS = 10_000;
+
+/**
+ * Holds the grants of open connections, decides each again when the policy changes or a rule expires, and ends those
+ * that no longer hold. It uses only the last signed policy, so it needs neither a registry nor a root proxy.
+ *
+ * A revocation and the end of temporary access always close a connection. Other changes do so unless the policy sets
+ * `cutOpenConnections: false`.
+ */
+export class OpenGrants {
+  readonly #deps: OpenGrantsDeps;
+  readonly #open = new Map<string, OpenGrant>();
+  #timer: NodeJS.Timeout | undefined;
+  /** When the next grant or privilege expires, in Unix milliseconds. */
+  #nextExpiryMs = Infinity;
+
+  constructor(deps: OpenGrantsDeps) {
+    this.#deps = deps;
+    deps.policy.onUpdate(() => this.#policyChanged([...this.#open.values()]));
+  }
+
+  get(id: string): IssuedGrant | undefined {
+    return this.#open.get(id)?.issued;
+  }
+
+  /** Keeps a connection's grant until `release` is called. */
+  hold(id: string, issued: IssuedGrant, holder: GrantHolder): void {
+    const { policy, request, grant } = issued;
+    const privileges = new Map(
+      issued.privileges.map((one) => [one, findPrivilegeExpiry(policy, request.user, grant, one)]),
+    );
+    const open = { id, holder, issued, untilMs: grant.untilMs, privileges };
+    this.#open.set(id, open);
+    // The policy may have changed while the agent was connecting to the node.
+    if (policy === this.#deps.policy.latest()?.policy) this.#awaitExpiry(open);
+    else this.#policyChanged([open]);
+  }
+
+  /** Records the login and route by which a connection was resumed. It gains no privilege by that. */
+  resume(id: string, { requester, request, policy }: IssuedGrant): void {
+    const open = this.#open.get(id);
+    if (open !== undefined) open.issued = { ...open.issued, requester, request, policy };
+  }
+
+  release(id: string): void {
+    this.#open.delete(id);
+  }
+
+  #policyChanged(grants: readonly OpenGrant[]): void {
+    for (const open of grants) this.#reevaluate(open);
+    const policy = this.#deps.policy.latest()?.policy;
+    if (policy !== undefined) void this.#refreshAliases(grants, policy);
+  }
+
+  /** Looks up the names that a new policy restricts. A host whose lookup fails keeps its known names. */
+  async #refreshAliases(grants: readonly OpenGrant[], policy: Policy): Promise<void> {
+    const { networks, policy: cache } = this.#deps;
+    for (const open of grants) {
+      const { host, request } = open.issued;
+      if (cache.latest()?.policy !== policy) return;
+      if (this.#open.get(open.id) !== open || !networks.needsAliases(host, policy)) continue;
+      const query = { policy, request, nowMs: cache.currentTimeMs() };
+      const found = await networks.resolve(host, query, new AbortController().signal, RESOLVE_TIMEOUT_MS);
+      if (found.kind === 'failed' || this.#open.get(open.id) !== open) continue;
+      open.issued = { ...open.issued, policy, request: { ...open.issued.request, aliases: found.aliases } };
+      this.#reevaluate(open);
+    }
+  }
+
+  #reevaluate(open: OpenGrant): void {
+    const policy = this.#deps.policy.latest()?.policy;
+    const detail = policy && (this.#findRevocation(open) ?? this.#findWithdrawal(open, policy));
+    if (detail === undefined) return this.#awaitExpiry(open);
+    this.#open.delete(open.id);
+    open.holder.cut(detail);
+  }
+
+  #findRevocation({ issued: { requester } }: OpenGrant): string | undefined {
+    // A publication outlives its user's logins, and root proxies close its connections when it is removed.
+    if (requester.only !== undefined) return undefined;
+    const revoked = requester.issued.find(([identity, atMs]) => this.#deps.policy.isRevoked(identity, atMs));
+    return revoked && `${revoked[0]} was revoked`;
+  }
+
+  /** Updates a grant's expiry times. Returns a message for the user if the connection must close. */
+  #findWithdrawal(open: OpenGrant, policy: Policy): string | undefined {
+    const { request } = open.issued;
+    const nowMs = this.#deps.policy.currentTimeMs();
+    const target = formatTarget(request);
+    const endedAt = (untilMs: number): string => formatExpiry(Math.min(untilMs, nowMs));
+    const routed = evaluateGrant(policy, request, nowMs);
+    if (routed.kind === 'denied' && !routed.isWithdrawn && policy.cutOpenConnections) return routed.detail;
+    // A connection that stays open despite a new record or seal rule still depends on its other rules.
+    const grant =
+      routed.kind === 'denied'
+        ? evaluateGrant(policy, { ...request, isRecorded: true, isSealed: true }, nowMs)
+        : routed;
+    if (grant.kind === 'grant') open.untilMs = grant.untilMs;
+    else if (open.untilMs !== Infinity) return `temporary access to ${target} ended at ${endedAt(open.untilMs)}`;
+    else if (policy.cutOpenConnections) return grant.detail;
+    for (const [privilege, knownMs] of open.privileges) {
+      const untilMs = grant.kind === 'grant' ? findPrivilegeExpiry(policy, request.user, grant, privilege) : 0;
+      const isInUse = privilege.kind === 'kubernetes-group' || open.holder.isSsh();
+      if (untilMs > 0) open.privileges.set(privilege, untilMs);
+      else if (!isInUse) open.privileges.delete(privilege);
+      else if (knownMs !== Infinity)
+        return `temporary access to ${target} ${describe(privilege)} ended at ${endedAt(knownMs)}`;
+      else if (policy.cutOpenConnections)
+        return `the policy no longer allows access to ${target} ${describe(privilege)}`;
+    }
+    return undefined;
+  }
+
+  #awaitExpiry({ untilMs, privileges }: OpenGrant): void {
+    const expiresAtMs = Math.min(untilMs, ...privileges.values());
+    if (expiresAtMs < this.#nextExpiryMs) this.#schedule(expiresAtMs);
+  }
+
+  #schedule(expiresAtMs: number): void {
+    this.#nextExpiryMs = expiresAtMs;
+    clearTimeout(this.#timer);
+    const delayMs = Math.min(MAX_PAUSE_MS, expiresAtMs - this.#deps.policy.currentTimeMs());
+    this.#timer = setTimeout(() => this.#checkExpiry(), Math.max(0, delayMs)).unref();
+  }
+
+  #checkExpiry(): void {
+    const nowMs = this.#deps.policy.currentTimeMs();
+    if (nowMs < this.#nextExpiryMs) return this.#schedule(this.#nextExpiryMs);
+    this.#nextExpiryMs = Infinity;
+    for (const open of [...this.#open.values()]) {
+      if (Math.min(open.untilMs, ...open.privileges.values()) <= nowMs) this.#reevaluate(open);
+      else this.#awaitExpiry(open);
+    }
+  }
+}
+
+function describe({ kind, name, rules }: Privilege): string {
+  if (name === undefined) return `under rule ${rules.join(', ')}`;
+  return kind === 'account' ? `as ${name}` : `with the Kubernetes group ${name}`;
+}

@@ -1,0 +1,31 @@
+import { listGrantRequests } from '@xylem/trust/policy';
+import type { Privilege } from '@xylem/trust/policy';
+import type { carry } from '@xylem/wire';
+import type { IssuedGrant } from './issuer.ts';
+
+/** Bounds each list of names, so that a grant fits in one message on a lane. */
+const MAX_NAMES = 64;
+const MAX_ALIASES = 128;
+
+/** Describes a grant to the root proxy and the client. */
+export function grantToWire({ requester, request, host, grant, privileges }: IssuedGrant): carry.Grant {
+  const names = (wanted: Privilege['kind']): string[] =>
+    privileges.flatMap(({ kind, name }) => (kind === wanted ? (name ?? []) : [])).slice(0, MAX_NAMES);
+  const aliases = host.isForwarding ? request.aliases : [];
+  // Addresses are last in the list, and matter most.
+  const distinct = [...new Map(aliases.map((alias) => [alias.node, alias])).values()].slice(-MAX_ALIASES);
+  return {
+    user: requester.user,
+    login: requester.login,
+    rules: [...new Set(grant.rules.map(({ name }) => name))].slice(0, MAX_NAMES),
+    requests: listGrantRequests(grant).slice(0, MAX_NAMES),
+    accounts: names('account'),
+    kubernetesGroups: names('kubernetes-group'),
+    mfaRule: grant.mfa?.rule ?? '',
+    mfaMaxAgeMs: BigInt(grant.mfa?.maxAgeMs ?? 0),
+    recordedBy: grant.recordedBy ?? '',
+    sealedBy: grant.sealedBy ?? '',
+    untilMs: grant.untilMs === Infinity ? 0n : BigInt(grant.untilMs),
+    aliases: distinct.map(({ node, isListedNode = false }) => ({ name: node, isNode: isListedNode })),
+  };
+}

@@ -1,0 +1,128 @@
+/** An agent's grant issuer and open grants, over a policy and a clock that the test sets. */
+import assert from 'node:assert/strict';
+import { CertificateIssuer, createRootCa } from '@xylem/trust/pki';
+import { readPolicy, slicePolicyForLeaf } from '@xylem/trust/policy';
+import { StatementSigner, StatementVerifier } from '@xylem/trust/tokens';
+import type { LeafPolicyForm } from '@xylem/trust/tokens';
+import { carry } from '@xylem/wire';
+import { GrantIssuer } from '../grants/issuer.ts';
+import type { IssuedGrant } from '../grants/issuer.ts';
+import { OpenGrants } from '../grants/open-grants.ts';
+import { NetworkGate } from '../networks/gate.ts';
+import { NodeList } from '../nodes/list.ts';
+import type { ListedNode } from '../nodes/list.ts';
+import type { DialRequester } from '../trust/dial-admission.ts';
+import { LeafPolicyCache } from '../trust/leaf-policy.ts';
+
+const DOMAIN = 'xylem.internal';
+const POLICY_LIFETIME_MS = 900_000;
+const authority = new CertificateIssuer({ domain: DOMAIN, root: await createRootCa(DOMAIN) });
+
+export interface TestPolicy {
+  /** Rules as they are written. Each applies to berlin, and allows alice unless it has another effect. */
+  readonly rules: readonly object[];
+  readonly cutOpenConnections?: boolean;
+  /** The further accounts in alice's record. */
+  readonly userLogins?: readonly string[];
+  readonly revoked?: ReadonlyMap<string, number>;
+  readonly form?: LeafPolicyForm;
+}
+
+export interface TestDial extends Partial<Omit<carry.Open, 'target'>> {
+  readonly node: string;
+  readonly port: number;
+  readonly requester?: Partial<DialRequester>;
+  readonly isOnSealedLane?: boolean;
+  readonly resumed?: IssuedGrant;
+}
+
+export class GrantBench {
+  readonly startMs = Math.floor(Date.now() / 1_000) * 1_000;
+  readonly clock = { elapsedMs: 0, offsetMs: 0 };
+  readonly policy: LeafPolicyCache;
+  readonly grants: OpenGrants;
+  readonly #nodes: NodeList;
+  readonly #networks: NetworkGate;
+  readonly #signer = new StatementSigner({ issuer: () => authority, now: () => this.startMs });
+  #revision = 0n;
+
+  constructor(nodes: readonly ListedNode[]) {
+    this.policy = new LeafPolicyCache({
+      domain: DOMAIN,
+      leaf: 'berlin',
+      verifier: new StatementVerifier({ domain: DOMAIN, trust: () => authority.ca }),
+      now: () => this.clock.elapsedMs,
+      wallNow: () => this.startMs + this.clock.elapsedMs + this.clock.offsetMs,
+    });
+    this.#nodes = new NodeList(nodes, '');
+    this.#networks = new NetworkGate([], { nodes: this.#nodes, resolve: () => Promise.resolve([]), opsPort: 0 });
+    this.grants = new OpenGrants({ policy: this.policy, networks: this.#networks });
+  }
+
+  /** Returns the value of `until` for a rule that expires this long after the start. */
+  after(ms: number): string {
+    return new Date(this.startMs + ms).toISOString();
+  }
+
+  /** Signs a policy and delivers it to the agent. */
+  async sign({
+    rules,
+    cutOpenConnections = true,
+    userLogins = [],
+    revoked = new Map(),
+    form,
+  }: TestPolicy): Promise<void> {
+    const named = rules.map((rule, index) => {
+      const hasEffect = ['deny', 'record', 'seal'].some((effect) => effect in rule);
+      return { name: `r${index}`, leaves: ['berlin'], ...(!hasEffect && { allow: ['alice'] }), ...rule };
+    });
+    const read = readPolicy(JSON.stringify({ rules: named, cutOpenConnections }));
+    assert.ok(read.ok, JSON.stringify(read));
+    const policy = { ...slicePolicyForLeaf(read.policy, 'berlin'), userLogins: new Map([['alice', userLogins]]) };
+    const content = { leaf: 'berlin', revision: (this.#revision += 1n), policyVersion: 1, policy, revoked };
+    const result = await this.policy.update(this.#signer.leafPolicy(content, POLICY_LIFETIME_MS, form));
+    assert.equal(result.kind, 'accepted');
+  }
+
+  /** Decides a dial of alice, who is taken to be authenticated. */
+  issue({
+    node,
+    port,
+    requester,
+    isOnSealedLane = false,
+    resumed,
+    ...open
+  }: TestDial): ReturnType<GrantIssuer['issue']> {
+    const alice: DialRequester = {
+      ...{ kind: 'requester', user: 'alice', by: 'certificate', login: 'l1', owner: 'user/alice', mfaAtMs: 0 },
+      issued: [['user/alice', this.startMs]],
+      ...requester,
+    };
+    const cache = this.policy;
+    const issuer = new GrantIssuer({
+      leaf: 'berlin',
+      authenticator: { check: () => Promise.resolve(alice) },
+      policy: {
+        current: () => cache.current(),
+        currentTimeMs: () => cache.currentTimeMs(),
+        waitForUpdate: () => Promise.resolve(),
+      },
+      networks: this.#networks,
+      nodes: this.#nodes,
+    });
+    const target = this.#networks.find(node, port);
+    assert.ok(target.kind === 'listed');
+    const request = { ...carry.Open.fromPartial({ target: { leaf: 'berlin', node, port } }), ...open };
+    const { signal } = new AbortController();
+    return issuer.issue({ open: request, target, proxy: 'p1', isOnSealedLane, resumed, signal, timeoutMs: 1_000 });
+  }
+
+  /** Opens a connection, and returns the list to which the reason is added when the connection is cut. */
+  async open(dial: TestDial, isSsh = true): Promise<readonly string[]> {
+    const issued = await this.issue(dial);
+    assert.ok(issued.kind === 'granted', issued.kind === 'granted' ? '' : issued.detail);
+    const cuts: string[] = [];
+    this.grants.hold(String(Math.random()), issued, { isSsh: () => isSsh, cut: (detail) => cuts.push(detail) });
+    return cuts;
+  }
+}

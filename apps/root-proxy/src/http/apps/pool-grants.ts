@@ -1,0 +1,61 @@
+import { BoundedMap } from '@xylem/base';
+import type { Target } from '@xylem/base';
+import { findMfaDenial } from '@xylem/trust/policy';
+import type { MfaRequirement } from '@xylem/trust/policy';
+import type { carry } from '@xylem/wire';
+import type { DialAuthorizer } from '../../auth/authorizer.ts';
+import type { AuthenticatedUser } from '../../auth/token-sessions.ts';
+
+/** What the agent granted to the pooled connections of one client to one app. */
+export class PoolGrant {
+  /** Distinguishes these connections from those that were opened under another grant. */
+  readonly id: number;
+  #mfa: MfaRequirement | undefined;
+
+  constructor(id: number) {
+    this.id = id;
+  }
+
+  /** Records the grant of a new connection. An older agent sends none. */
+  granted(grant: carry.Grant | undefined): void {
+    if (grant !== undefined && grant.mfaMaxAgeMs > 0n)
+      this.#mfa = { rule: grant.mfaRule, maxAgeMs: Number(grant.mfaMaxAgeMs) };
+  }
+
+  /** Returns a message if the grant requires a second factor, perhaps by the node's address, and it is too old. */
+  async findSecondFactorDenial(
+    app: Target,
+    { lastMfaAt }: Pick<AuthenticatedUser, 'lastMfaAt'>,
+  ): Promise<string | undefined> {
+    const mfa = this.#mfa;
+    return mfa && findMfaDenial(mfa, app, await lastMfaAt(mfa.maxAgeMs), Date.now());
+  }
+}
+
+/** A client whose entry is evicted gets new connections, and with them a new grant. */
+const MAX_POOLS = 10_000;
+
+/** Every request to an app is new access, although it may reuse a connection. This decides which ones it may reuse. */
+export class PoolGrants {
+  readonly #authorizer: Pick<DialAuthorizer, 'epoch' | 'cutsOpenConnections' | 'hasMfaRule'>;
+  readonly #grants = new BoundedMap<string, PoolGrant>(MAX_POOLS);
+  #lastId = 0;
+
+  constructor(authorizer: Pick<DialAuthorizer, 'epoch' | 'cutsOpenConnections' | 'hasMfaRule'>) {
+    this.#authorizer = authorizer;
+  }
+
+  /**
+   * Returns undefined if the agent enforces the grant alone, by closing the connections when it ends.
+   *
+   * @param pool Identifies the client and the app.
+   */
+  find(pool: string, dial: Target & { readonly user: string }): PoolGrant | undefined {
+    const authorizer = this.#authorizer;
+    if (authorizer.cutsOpenConnections && !authorizer.hasMfaRule(dial)) return undefined;
+    const key = `${authorizer.epoch} ${pool}`;
+    const grant = this.#grants.get(key) ?? new PoolGrant((this.#lastId += 1));
+    this.#grants.set(key, grant);
+    return grant;
+  }
+}

@@ -1,0 +1,82 @@
+/**
+ * Asks agents for grants without a connection. A login that wants to use a connection which it did not open needs a grant
+ * of its own, because only the agent knows the addresses to which rules apply.
+ */
+import type { Target } from '@xylem/base';
+import type { AccessPath } from '@xylem/trust/policy';
+import type { carry } from '@xylem/wire';
+import { scheduleLoginExpiry } from '../auth/cookies.ts';
+import type { UserPrincipal } from '../auth/principal.ts';
+import { dialInProcess, needsSecondFactor, toDuplexStream } from './in-process.ts';
+import type { DialRouter } from './router.ts';
+
+export interface GrantQuestion {
+  readonly target: Target;
+  readonly principal: Omit<UserPrincipal, 'token'>;
+  readonly path: AccessPath;
+  /** Whether the use is recorded, or only shows what another login does. */
+  readonly isRecorded: boolean;
+}
+
+/** A grant that the agent and the router track like a connection. */
+export interface HeldGrant {
+  /** Undefined if the agent is older. It has then allowed a real connection, but does not report when that ends. */
+  readonly grant: carry.Grant | undefined;
+  /** Resolves with a message for the user if the grant ends before it is released. */
+  readonly ended: Promise<string>;
+  release(): void;
+}
+
+/** Time allowed for the agent to confirm a release. */
+const RELEASE_MS = 5_000;
+
+/** Rejects with a NotConnectedError if the agent refuses or cannot be asked. */
+export async function holdGrant(
+  dials: Pick<DialRouter, 'dial'>,
+  { target, principal, ...use }: GrantQuestion,
+): Promise<HeldGrant> {
+  const { user, login, ask, reauthorize, source, traceparent, notAfterMs } = principal;
+  const { leaf, node, port } = target;
+  const request = { leaf, node, port, user, login, userRequest: ask(target), reauthorize, source, traceparent };
+  const connection = await dialInProcess(dials, { ...request, ...use, grantOnly: true });
+  const { grant } = connection.dial;
+  const ended = Promise.withResolvers<string>();
+  let isReleased = false;
+  const end = (detail: string): void => (isReleased ? undefined : ended.resolve(detail));
+  const stream = toDuplexStream(connection, undefined, undefined, end);
+  stream.on('error', () => undefined).resume();
+  const cancelExpiry = scheduleLoginExpiry(notAfterMs, () => end('your session has expired'));
+  const closeLane = (): void => {
+    const late = setTimeout(() => stream.destroy(), RELEASE_MS).unref();
+    stream.once('close', () => clearTimeout(late)).end();
+  };
+  if (grant === undefined) closeLane();
+  else stream.once('close', () => end('the agent no longer confirms your access'));
+  const release = (): void => {
+    cancelExpiry();
+    if (!isReleased && grant !== undefined) closeLane();
+    isReleased = true;
+  };
+  return { grant, ended: ended.promise, release };
+}
+
+/** Returns the grant that a dial would get now. Rejects like `holdGrant`. */
+export async function checkGrant(
+  dials: Pick<DialRouter, 'dial'>,
+  question: GrantQuestion,
+): Promise<carry.Grant | undefined> {
+  const held = await holdGrant(dials, question);
+  held.release();
+  return held.grant;
+}
+
+/** Returns the agent's message if a dial would need a more recent second factor. Other failures are left to that dial. */
+export function findSecondFactorDenial(
+  dials: Pick<DialRouter, 'dial'>,
+  question: GrantQuestion,
+): Promise<string | undefined> {
+  return checkGrant(dials, question).then(
+    () => undefined,
+    (error: unknown) => (needsSecondFactor(error) ? error.message : undefined),
+  );
+}

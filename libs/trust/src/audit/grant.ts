@@ -1,0 +1,25 @@
+import { escapeUnprintable } from '@xylem/base';
+import type { carry } from '@xylem/wire';
+
+const MAX_CHARACTERS = 256;
+/** The end of the year 9999, after which a time cannot be written as RFC 3339. */
+const LATEST_MS = 253_402_300_799_000n;
+
+/** Returns the audit details of a grant, without the empty ones. An older agent sends no grant. */
+export function describeGrant(grant: carry.Grant | undefined): Readonly<Record<string, string>> {
+  if (grant === undefined) return {};
+  const { untilMs } = grant;
+  const details = {
+    login: grant.login,
+    rules: grant.rules.join(','),
+    requests: grant.requests.join(','),
+    accounts: grant.accounts.join(','),
+    kubernetesGroups: grant.kubernetesGroups.join(','),
+    mfaRule: grant.mfaRule,
+    recordedBy: grant.recordedBy,
+    sealedBy: grant.sealedBy,
+    until: untilMs === 0n || untilMs > LATEST_MS ? '' : new Date(Number(untilMs)).toISOString(),
+  };
+  const given = Object.entries(details).filter(([, value]) => value !== '');
+  return Object.fromEntries(given.map(([key, value]) => [key, escapeUnprintable(value.slice(0, MAX_CHARACTERS))]));
+}

@@ -1,0 +1,30 @@
+/** The optional features that agents and root proxies announce, and those that a rule requires of them. */
+import { isNetworkPattern } from '@xylem/base';
+import type { Rule } from './types.ts';
+
+/** For each feature of rules, whether a rule uses it. A reader that lacks the feature must not apply the rule as it is. */
+const RULE_FEATURES = {
+  until: ({ untilMs }) => untilMs !== undefined,
+  requestable: ({ requestable }) => requestable !== undefined,
+  mfa: ({ mfaMs }) => mfaMs !== undefined,
+  seal: ({ effect }) => effect === 'seal',
+  labels: ({ labels }) => labels !== undefined,
+  networks: ({ targets }) => targets.some(({ node }) => isNetworkPattern(node)),
+  'kubernetes-groups': ({ kubernetesGroups }) => kubernetesGroups !== undefined,
+} as const satisfies Record<string, (rule: Rule) => boolean>;
+
+/** The component reads policies whose rules list what they require, so it needs none of the encodings for older ones. */
+export const RULE_REQUIREMENTS = 'rule-requirements';
+
+/** The capabilities of this release. */
+export const CAPABILITIES: readonly string[] = [RULE_REQUIREMENTS, ...Object.keys(RULE_FEATURES)];
+
+/** Returns the capabilities without which a component cannot enforce the rule. */
+export function listRequiredCapabilities(rule: Rule): readonly string[] {
+  return Object.entries(RULE_FEATURES).flatMap(([name, isUsed]) => (isUsed(rule) ? name : []));
+}
+
+/** Whether a peer announced `RULE_REQUIREMENTS`. An older peer announces nothing. */
+export function readsRuleRequirements(announced: { readonly names: readonly string[] } | undefined): boolean {
+  return announced?.names.includes(RULE_REQUIREMENTS) === true;
+}

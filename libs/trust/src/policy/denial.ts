@@ -1,0 +1,51 @@
+/** Why a dial was denied: a code for programs, and a message for the user. */
+import type { Target } from '@xylem/base';
+import { formatDenial } from './reason.ts';
+import type { PolicyDecision, PolicyQuery } from './types.ts';
+
+/** The values of `denial_reason` (docs/reference/protocol.md). `other` also stands for the codes of later releases. */
+const DENIAL_REASONS = [
+  'mfa-required',
+  'seal-required',
+  'recording-required',
+  'approval-required',
+  'account-not-granted',
+  'policy',
+  'other',
+] as const;
+
+export type DenialReason = (typeof DENIAL_REASONS)[number];
+
+export interface Denial {
+  readonly reason: DenialReason;
+  readonly detail: string;
+}
+
+/** Describes a decision that does not permit a connection. */
+export function toDenial(decision: PolicyDecision, query: Target & Pick<PolicyQuery, 'user'>): Denial {
+  return { reason: classify(decision), detail: formatDenial(decision, query) };
+}
+
+function classify({ recordedBy, sealedBy, requestable }: PolicyDecision): DenialReason {
+  if (sealedBy !== undefined) return recordedBy === undefined ? 'seal-required' : 'policy';
+  if (recordedBy !== undefined) return 'recording-required';
+  return requestable === undefined ? 'policy' : 'approval-required';
+}
+
+/** Returns the reason of a denied dial's outcome. */
+export function readDenialReason({
+  denialReason,
+  detail,
+}: {
+  readonly denialReason?: string | undefined;
+  readonly detail: string;
+}): DenialReason {
+  if (denialReason === undefined) return readLegacyDenialReason(detail);
+  return DENIAL_REASONS.find((reason) => reason === denialReason) ?? 'other';
+}
+
+/** Older agents and root proxies send no code, and drop the code of a newer agent. */
+function readLegacyDenialReason(detail: string): DenialReason {
+  if (detail.includes('second factor required: ')) return 'mfa-required';
+  return detail.includes('sealed lane required: ') ? 'seal-required' : 'other';
+}

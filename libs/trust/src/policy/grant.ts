@@ -1,0 +1,144 @@
+/**
+ * A grant is an agent's decision to let one login reach one target. `evaluateGrant` decides a new dial, and decides
+ * again for as long as the connection is open.
+ */
+import type { Target } from '@xylem/base';
+import { listMatchingRules, OWN_NAME } from './decide.ts';
+import { toDenial } from './denial.ts';
+import type { Denial } from './denial.ts';
+import { isClusterTarget } from './kubernetes.ts';
+import { evaluatePolicyWithAliases } from './network-access.ts';
+import type { TargetAlias } from './network-access.ts';
+import { permitsConnection } from './reason.ts';
+import { APPROVED_RULE_PREFIX } from './requests.ts';
+import type { MfaRequirement, Policy, PolicyQuery, Rule } from './types.ts';
+
+/** The ways in which a root proxy is asked for a grant. Every dial names one, and the audit log records it. */
+export type AccessPath =
+  /** `xylem forward`, `proxy`, `connect`, `ssh` and kubectl, and gRPC clients. A root proxy cannot tell them apart. */
+  | 'client'
+  | 'gateway-shell'
+  | 'gateway-forward'
+  | 'terminal'
+  /** Another login of the owner attaches to a web terminal. */
+  | 'terminal-takeover'
+  | 'terminal-watch'
+  | 'files'
+  | 'web-app'
+  | 'http-connect'
+  | 'published-port'
+  | 'published-host';
+
+/** Who asks for what, and by which route. */
+export interface GrantRequest extends Target, Pick<PolicyQuery, 'user' | 'isListedNode' | 'isCluster'> {
+  /** The other names and the addresses of the host. Their restrictions apply too. */
+  readonly aliases: readonly TargetAlias[];
+  readonly isRecorded: boolean;
+  readonly isSealed: boolean;
+}
+
+export interface Grant {
+  readonly kind: 'grant';
+  /** The allow rules that match, sorted by name. */
+  readonly rules: readonly Rule[];
+  /** The caller must check this requirement for a new dial. An open connection has passed it. */
+  readonly mfa: MfaRequirement | undefined;
+  readonly recordedBy: string | undefined;
+  readonly sealedBy: string | undefined;
+  /** When the last of the rules expires, in Unix milliseconds, or Infinity. */
+  readonly untilMs: number;
+}
+
+export interface GrantDenial extends Denial {
+  readonly kind: 'denied';
+  /** Whether the user has no access at all, rather than needing another route or name. */
+  readonly isWithdrawn: boolean;
+}
+
+/** Decides a request against a leaf policy, in which group memberships are merged. */
+export function evaluateGrant(policy: Policy, request: GrantRequest, nowMs: number): Grant | GrantDenial {
+  const query = { ...request, groups: [], nowMs };
+  const decision = evaluatePolicyWithAliases(policy, query, request.aliases);
+  const { allowed, mfa, recordedBy, sealedBy, untilMs = Infinity } = decision;
+  if (permitsConnection(decision, request.isRecorded, request.isSealed)) {
+    const rules = [...new Set(listMatchingRules(policy, query))].filter(({ effect }) => effect === 'allow');
+    return {
+      kind: 'grant',
+      rules: rules.sort((a, b) => (a.name < b.name ? -1 : 1)),
+      mfa,
+      recordedBy,
+      sealedBy,
+      untilMs,
+    };
+  }
+  return { kind: 'denied', ...toDenial(decision, query), isWithdrawn: !allowed };
+}
+
+/** Returns the IDs of the approved requests on which a grant rests. */
+export function listGrantRequests({ rules }: Grant): readonly string[] {
+  return rules
+    .filter(({ name, untilMs }) => untilMs !== undefined && name.startsWith(APPROVED_RULE_PREFIX))
+    .map(({ name }) => name.slice(APPROVED_RULE_PREFIX.length));
+}
+
+/** An SSH account or a Kubernetes group that a connection may be using, so that it must close when that is withdrawn. */
+export interface Privilege {
+  readonly kind: 'account' | 'kubernetes-group';
+  /** Undefined for the accounts of a rule that an older registry sent without them. */
+  readonly name: string | undefined;
+  /** The names of the rules that granted it. */
+  readonly rules: readonly string[];
+}
+
+/** Returns the Kubernetes groups of a grant for an API server, and the SSH accounts of any other grant. */
+export function listPrivileges(policy: Policy, request: GrantRequest, { rules }: Grant): readonly Privilege[] {
+  const kind = isClusterTarget(request) ? 'kubernetes-group' : 'account';
+  const named = new Map<string, string[]>();
+  const unnamed: Privilege[] = [];
+  for (const rule of rules) {
+    const names = listNames(policy, request.user, rule, kind);
+    if (names === undefined) unnamed.push({ kind, name: undefined, rules: [rule.name] });
+    for (const name of names ?? []) named.set(name, [...(named.get(name) ?? []), rule.name]);
+  }
+  const sorted = [...named].sort(([a], [b]) => (a < b ? -1 : 1));
+  return [...sorted.map(([name, granting]): Privilege => ({ kind, name, rules: granting })), ...unnamed];
+}
+
+/** Returns when a privilege expires under a later grant, in Unix milliseconds or as Infinity, or 0 if it is withdrawn. */
+export function findPrivilegeExpiry(policy: Policy, user: string, { rules }: Grant, privilege: Privilege): number {
+  const isGranting = (rule: Rule): boolean => {
+    const names = listNames(policy, user, rule, privilege.kind);
+    if (privilege.name !== undefined && names?.includes(privilege.name) === true) return true;
+    // Where either policy does not spell out the accounts, a rule is assumed to grant what it granted before.
+    const lacksUserLogins = policy.userLogins === undefined && (rule.logins ?? [OWN_NAME]).includes(OWN_NAME);
+    const isUnknown =
+      privilege.kind === 'account' && (privilege.name === undefined || names === undefined || lacksUserLogins);
+    return isUnknown && privilege.rules.includes(rule.name);
+  };
+  return Math.max(0, ...rules.filter(isGranting).map(({ untilMs = Infinity }) => untilMs));
+}
+
+/** Returns the accounts or groups that a rule grants, or undefined if the policy does not say. */
+function listNames(policy: Policy, user: string, rule: Rule, kind: Privilege['kind']): readonly string[] | undefined {
+  if (kind === 'kubernetes-group') return rule.kubernetesGroups ?? [];
+  if (policy.userLogins === undefined && rule.mfaMs !== undefined && rule.logins === undefined) return undefined;
+  const own = [user, ...(policy.userLogins?.get(user) ?? [])];
+  return (rule.logins ?? [OWN_NAME]).flatMap((login) => (login === OWN_NAME ? own : login));
+}
+
+/** Returns the users' own accounts that a leaf policy needs: those of the users to whom a rule grants `{user}`. */
+export function selectUserLogins(
+  { rules, groups }: Policy,
+  all: ReadonlyMap<string, readonly string[]>,
+): ReadonlyMap<string, readonly string[]> {
+  if (all.size === 0) return all;
+  const subjects = rules.flatMap(({ effect, logins = [OWN_NAME], subjects: own }) =>
+    effect === 'allow' && logins.includes(OWN_NAME) ? own : [],
+  );
+  if (subjects.some(({ kind }) => kind === 'everyone')) return all;
+  const users = subjects.flatMap((subject) => {
+    if (subject.kind === 'group') return groups.get(subject.group) ?? [];
+    return subject.kind === 'user' ? subject.user : [];
+  });
+  return new Map(users.flatMap((user) => (all.has(user) ? [[user, all.get(user) ?? []] as const] : [])));
+}
