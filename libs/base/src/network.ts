@@ -17,8 +17,8 @@ export interface Subnet {
 
 export type NetworkPatternResult =
   | { readonly ok: true; readonly pattern: string }
-  /** The cause and the remedy. It does not repeat the invalid text. */
-  | { readonly ok: false; readonly problem: string };
+  /** `problem` states the cause and the remedy. It does not repeat the invalid text. */
+  | { readonly ok: false; readonly reason: 'host-bits' | 'syntax'; readonly problem: string };
 
 /** Maximum length of a DNS name in a target. Targets are part of file names, which are limited to 255 bytes. */
 export const MAX_NETWORK_HOST_LENGTH = 150;
@@ -132,11 +132,12 @@ export function parseNetworkPattern(written: string): NetworkPatternResult {
     const pattern = `${formatSubnetAddress(first)}/${subnet.prefix}`;
     if (first.value === subnet.value) return { ok: true, pattern };
     const problem = `it has host bits set; write ${pattern} for the subnet, or ${formatSubnetAddress(subnet)} for one address`;
-    return { ok: false, problem };
+    return { ok: false, reason: 'host-bits', problem };
   }
   const name = text.replace(/\.$/, '');
   if (isNetworkDnsName(name.replace(/^\*\./, 'x.'))) return { ok: true, pattern: name };
-  return { ok: false, problem: 'write a subnet such as 10.1.0.0/16 or fd00::/64, or DNS names such as *.monitoring' };
+  const problem = 'write a subnet such as 10.1.0.0/16 or fd00::/64, or DNS names such as *.monitoring';
+  return { ok: false, reason: 'syntax', problem };
 }
 
 /** Returns the canonical pattern that matches only this network host. */

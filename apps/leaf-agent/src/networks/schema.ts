@@ -19,7 +19,7 @@ const ALL_TCP_PORTS = [{ from: 1, to: 65_535 }];
 const subnet = z.string().transform((text, context): string => {
   const parsed = parseNetworkPattern(text);
   if (parsed.ok && parsed.pattern.includes('/')) return parsed.pattern;
-  const isHostBits = !parsed.ok && parsed.problem.includes('host bits');
+  const isHostBits = !parsed.ok && parsed.reason === 'host-bits';
   const problem = isHostBits ? parsed.problem : 'write a CIDR such as 10.1.0.0/16 or fd00::/64';
   context.addIssue({ code: 'custom', message: `invalid subnet ${JSON.stringify(text)}; ${problem}` });
   return z.NEVER;
