@@ -5,6 +5,9 @@ import { pathToFileURL } from 'node:url';
 /** The store file is unusable and was left unchanged. The message names the file and the remedy. */
 export class StoreFileError extends Error {}
 
+/** The store file is open in this process or in another one. */
+export class StoreFileInUseError extends StoreFileError {}
+
 /** The SQLite application ID ("xylm"), which distinguishes a store from other databases. */
 export const APPLICATION_ID = 0x78796c6d;
 export const SCHEMA_VERSION = 1;
@@ -85,7 +88,7 @@ export function toStoreFileError(path: string, error: unknown): StoreFileError {
   const cause = { cause: error };
   switch (code) {
     case SQLITE_BUSY:
-      return new StoreFileError(
+      return new StoreFileInUseError(
         `${path} is in use by another process; stop it, or use a different data directory`,
         cause,
       );

@@ -11,6 +11,7 @@ import {
   APPLICATION_ID,
   SCHEMA_VERSION,
   StoreFileError,
+  StoreFileInUseError,
   checkStoreFile,
   corruptFileError,
   fileExists,
@@ -68,7 +69,7 @@ export function openStoreFile(dataDir: string): OpenedStore {
     mkdirSync(dataDir, { recursive: true, mode: 0o700 });
     path = join(realpathSync(dataDir), STORE_FILE_NAME);
     if (openPaths.has(path)) {
-      throw new StoreFileError(`${path} is already in use by this process; use a different data directory`);
+      throw new StoreFileInUseError(`${path} is already in use by this process; use a different data directory`);
     }
     if (!fileExists(path)) create(path);
     checkStoreFile(path);

@@ -5,7 +5,7 @@ import type { MvccChange } from '../mvcc/store.ts';
 import { containsDeployment, maxRevision, leaseSeconds, RestoreRefusedError } from '../restore.ts';
 import type { RestoreRequest } from '../restore.ts';
 import { isDurable } from '../snapshot.ts';
-import { StoreFileError } from './file-check.ts';
+import { StoreFileError, StoreFileInUseError } from './file-check.ts';
 import { STORE_FILE_NAME, openStoreFile, syncStoreDirectory } from './file.ts';
 
 /**
@@ -47,7 +47,7 @@ function inspect(dataDir: string, force: boolean): { readonly isEmpty: boolean; 
     return { isEmpty, revision: state.revision };
   } catch (error) {
     if (!(error instanceof StoreFileError)) throw error;
-    if (error.message.includes(' in use by ')) {
+    if (error instanceof StoreFileInUseError) {
       throw new RestoreRefusedError(`${file} is in use; stop xylem server or the registry first`, { cause: error });
     }
     if (force) return { isEmpty: false, revision: 0n };
