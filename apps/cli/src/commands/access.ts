@@ -110,7 +110,7 @@ async function send(self: Command, command: AccessCommand): Promise<AccessReques
   try {
     return await sendAccessCommand(loadClientConfig(connectionFlags(self)).identityDir, command, proxyTo);
   } catch (error) {
-    if (error instanceof EnrolmentError && error.message.includes('path not found'))
+    if (error instanceof EnrolmentError && error.code === 'unknown')
       throw new CommandError(STATUS.protocol, 'the registry does not support access requests; upgrade it');
     throw toRegistryRequestError(error);
   }
