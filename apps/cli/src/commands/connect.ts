@@ -8,6 +8,7 @@ import type { Command } from 'commander';
 import { loadClientConfig, sshWrapperPid } from '../client/config.ts';
 import type { ClientConfig } from '../client/config.ts';
 import { Dialler, TERMINATION_SIGNALS } from '../client/dialler.ts';
+import { openIdentity } from '../client/root-proxy-client.ts';
 import { readSshLoginAnnouncement } from '../client/ssh-login-announcement.ts';
 import { CommandError, STATUS } from '../terminal/exit.ts';
 import { addClientCommand, connectionFlags } from './options.ts';
@@ -48,13 +49,24 @@ async function connectTo(
     if (end.kind === 'clean' || (end.reason === 'cancelled' && process.exitCode !== undefined)) return;
     // Throwing exits the process, so first let the socket flush the data received before the reset (at most a second).
     if (!socket.destroyed) await new Promise((resolve) => socket.once('close', resolve));
-    const remedy = end.detail.includes('certificate') ? '; log in again: xylem login' : '';
+    // A root proxy ends a lane with this reason when its certificate expires.
+    const remedy = end.reason === 'tunnel-lost' && !isLoggedIn(config) ? '; log in again: xylem login' : '';
     throw new CommandError(
       STATUS.failed,
       `connection to ${formatTarget(target)} was reset (${end.reason ?? 'unknown reason'}): ${escapeUnprintable(end.detail)}${remedy}`,
     );
   } finally {
     dialler.close();
+  }
+}
+
+function isLoggedIn(config: ClientConfig): boolean {
+  try {
+    openIdentity(config).close();
+    return true;
+  } catch (error) {
+    if (error instanceof CommandError) return false;
+    throw error;
   }
 }
 
