@@ -26,11 +26,12 @@ const isDeviceApproval =
   screen.value === 'device' || `device:${new URLSearchParams(location.search).get('state')}` in sessionStorage;
 
 async function enter(): Promise<void> {
+  // Read the address first, because loadSession removes a sign-in link from it.
+  const wasLink = location.hash.startsWith('#link=');
   try {
     await loadSession();
   } catch (error) {
     const isUsual = error instanceof RequestFailedError && error.status === SIGNED_OUT;
-    const wasLink = error instanceof Error && error.message.includes('link');
     signInError.value = error instanceof Error && (!isUsual || wasLink) ? error.message : '';
     session.value ??= null;
   }
