@@ -63,6 +63,10 @@ export class AcmeError extends Error {
   }
 }
 
+export function isRateLimitProblem({ type }: Pick<AcmeProblem, 'type'>): boolean {
+  return type === `${ERROR_PREFIX}rateLimited`;
+}
+
 export function formatAcmeProblem({ type, detail }: Pick<AcmeProblem, 'type' | 'detail'>): string {
   return type.startsWith(ERROR_PREFIX) ? `${detail} (${type.slice(ERROR_PREFIX.length)})` : detail;
 }

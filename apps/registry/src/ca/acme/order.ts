@@ -2,7 +2,14 @@
 import { X509Certificate, createPrivateKey } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
 import * as z from 'zod';
-import { AcmeClient, AcmeError, acmeProblemSchema, formatAcmeProblem, parseAcmeResponse } from './client.ts';
+import {
+  AcmeClient,
+  AcmeError,
+  acmeProblemSchema,
+  formatAcmeProblem,
+  isRateLimitProblem,
+  parseAcmeResponse,
+} from './client.ts';
 import type { AcmeClientOptions } from './client.ts';
 import type { AcmeCertificate, AcmeChallengeCertificate } from './records.ts';
 import { createAcmeCsr, createChallengeCertificate } from './x509.ts';
@@ -16,6 +23,7 @@ export interface AcmeIssuerOptions extends AcmeClientOptions {
 export interface RejectedName {
   readonly name: string;
   readonly detail: string;
+  readonly isRateLimited: boolean;
   /** The minimum delay before the next attempt, or 0 if the CA requested none. */
   readonly retryAfterMs: number;
 }
@@ -93,7 +101,8 @@ export class AcmeIssuer {
     if (!(error instanceof AcmeError)) return [];
     const listed = listRejectedNames(error, names);
     if (listed.length > 0 || error.code !== 'rejectedIdentifier') return listed;
-    if (names.length === 1) return names.map((name) => ({ name, detail: error.message, retryAfterMs: 0 }));
+    if (names.length === 1)
+      return names.map((name) => ({ name, detail: error.message, isRateLimited: false, retryAfterMs: 0 }));
     const rejected: RejectedName[] = [];
     for (const half of [names.slice(0, names.length >> 1), names.slice(names.length >> 1)]) {
       try {
@@ -119,7 +128,9 @@ export class AcmeIssuer {
         });
         if (authorization.status === 'valid') continue;
         const detail = describeFailedAuthorization(authorization);
-        rejected.push({ name: authorization.identifier.value, detail, retryAfterMs: 0 });
+        const isRateLimited =
+          authorization.challenges?.some(({ error }) => error && isRateLimitProblem(error)) === true;
+        rejected.push({ name: authorization.identifier.value, detail, isRateLimited, retryAfterMs: 0 });
       }
     };
     for (const result of await Promise.allSettled(Array.from({ length: CONCURRENT_VALIDATIONS }, work))) {
@@ -202,7 +213,8 @@ function listRejectedNames(error: AcmeError, names: readonly string[]): readonly
   const quotesName = code === 'rateLimited' ? message.includes('failed authorizations') : code !== 'serverInternal';
   return names.flatMap((name) => {
     const subproblem = problem.subproblems?.find(({ identifier }) => identifier?.value === name);
-    if (subproblem !== undefined) return [{ name, detail: formatAcmeProblem(subproblem), retryAfterMs }];
-    return quotesName && message.includes(`"${name}"`) ? [{ name, detail: message, retryAfterMs }] : [];
+    if (subproblem === undefined && !(quotesName && message.includes(`"${name}"`))) return [];
+    const cause = subproblem ?? problem;
+    return [{ name, detail: formatAcmeProblem(cause), isRateLimited: isRateLimitProblem(cause), retryAfterMs }];
   });
 }

@@ -32,6 +32,8 @@ const failureSchema = z.object({
   failedAtMs: z.number(),
   retryAtMs: z.number(),
   detail: z.string(),
+  /** Whether the CA's rate limit or the registry's own caused the failure. Absent in records of earlier releases. */
+  isRateLimited: z.boolean().optional(),
 });
 const backoffSchema = z.object({ failures: z.array(failureSchema) });
 

@@ -5,7 +5,8 @@ import { errorMessage } from '@xylem/base';
 import { generatePrivateKey } from '@xylem/trust/pki';
 import type { TransactionStep } from '@xylem/trust/pki';
 import type { RegistryStore } from '../../state/registry-store.ts';
-import { AcmeError } from './client.ts';
+import { isLegacyAcmeRateLimit } from '../../state/legacy-reasons.ts';
+import { AcmeError, isRateLimitProblem } from './client.ts';
 import type { AcmeIssuer, AcmeOrderResult, RejectedName } from './order.ts';
 import {
   ACME_KEYS,
@@ -64,8 +65,8 @@ const DISCOVERY_DELAY_MS = 5_000;
 const WEEKLY_LIMIT = `${MAX_ORDERS_PER_WEEK} certificates were ordered in the last week; new host names are deferred to stay within the ACME rate limit`;
 
 /** Returns the advice for a failure of a host name or of the whole order. */
-export function acmeRemedy({ name, detail }: AcmeFailure): string {
-  if (detail === WEEKLY_LIMIT || detail.endsWith('(rateLimited)')) return 'wait for the next attempt';
+export function acmeRemedy({ name, detail, isRateLimited }: AcmeFailure): string {
+  if (isRateLimited ?? isLegacyAcmeRateLimit(detail)) return 'wait for the next attempt';
   return name === ORDER_FAILURE_NAME
     ? 'check acme.directory, acme.contact and that the registry can reach the CA'
     : 'make sure that the name resolves and that its port 443 reaches the root proxies, or stop using the name';
@@ -173,8 +174,9 @@ export class AcmeManager {
       } catch (error) {
         if (this.#closing.signal.aborted) return;
         const retryAfterMs = error instanceof AcmeError ? error.retryAfterMs : 0;
+        const isRateLimited = error instanceof AcmeError && isRateLimitProblem(error.problem);
         return this.#saveFailures(state, names, [
-          { name: ORDER_FAILURE_NAME, detail: errorMessage(error), retryAfterMs },
+          { name: ORDER_FAILURE_NAME, detail: errorMessage(error), isRateLimited, retryAfterMs },
         ]);
       }
       if (result.kind === 'issued') return this.#saveCertificate(state, result.certificate);
@@ -243,7 +245,10 @@ function deferNewNames({ certificate }: AcmeState, names: readonly string[]): Ac
   const retryAfterMs = weeklyLimitDelayMs(certificate, Date.now());
   if (retryAfterMs === 0) return undefined;
   const added = names.filter((name) => certificate?.names.includes(name) !== true);
-  return { kind: 'rejected', rejected: added.map((name) => ({ name, detail: WEEKLY_LIMIT, retryAfterMs })) };
+  return {
+    kind: 'rejected',
+    rejected: added.map((name) => ({ name, detail: WEEKLY_LIMIT, isRateLimited: true, retryAfterMs })),
+  };
 }
 
 function put(key: string, record: object): TransactionStep {

@@ -69,13 +69,25 @@ export function weeklyLimitDelayMs(certificate: AcmeCertificate | undefined, now
 /** Returns the record of a new failure. The delay doubles with each consecutive failure and respects Retry-After. */
 export function nextAcmeFailure(
   { wanted, failures }: AcmeState,
-  { name, detail, retryAfterMs }: { readonly name: string; readonly detail: string; readonly retryAfterMs: number },
+  {
+    name,
+    detail,
+    isRateLimited,
+    retryAfterMs,
+  }: Pick<AcmeFailure, 'name' | 'detail' | 'isRateLimited'> & { readonly retryAfterMs: number },
   now: number,
 ): AcmeFailure {
   const count = (failures.find((failure) => failure.name === name)?.count ?? 0) + 1;
   const capMs = name === ORDER_FAILURE_NAME || name === wanted[0] ? MAX_BLOCKING_RETRY_MS : MAX_RETRY_MS;
   const delayMs = Math.max(Math.min(FIRST_RETRY_MS * 2 ** (count - 1), capMs), Math.min(retryAfterMs, WEEK_MS));
-  return { name, count, failedAtMs: now, retryAtMs: now + delayMs, detail: detail.slice(0, MAX_DETAIL_LENGTH) };
+  return {
+    name,
+    count,
+    failedAtMs: now,
+    retryAtMs: now + delayMs,
+    detail: detail.slice(0, MAX_DETAIL_LENGTH),
+    isRateLimited,
+  };
 }
 
 /**
