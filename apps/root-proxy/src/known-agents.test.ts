@@ -69,6 +69,7 @@ test("without a registry, the status reports the outage's duration and cause, an
   const { control } = await statusWhen(t, proxy, (status) => (status.control?.detail ?? '') !== '');
   assert.equal(control?.registry, '');
   assert.ok(control.registrySilentMs > 0n);
+  assert.deepEqual([well.control?.reason, control.reason], ['', 'unreachable']);
   assert.match(control?.detail ?? '', /^127\.0\.0\.1:\d+: /);
   const minutes = Number(control?.dialsForMs ?? 0n) / 60_000;
   assert.ok(minutes > 5 && minutes <= 15, String(minutes));

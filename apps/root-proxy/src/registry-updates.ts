@@ -15,7 +15,7 @@ import { EVERY_LEAF, isListedInLeafPolicies, LeafPolicyTracker } from './auth/le
 import type { ProxyAuthState } from './auth/auth-state.ts';
 import type { TunnelServer } from './tunnels/tunnel-server.ts';
 import type { EnrolmentAddresses } from './registry/enrolment-addresses.ts';
-import type { RegistryChannel } from './registry/link.ts';
+import type { RegistryChannel, SilenceReason } from './registry/link.ts';
 import { parseSessionReply } from './registry/messages.ts';
 import { RegistrySession } from './registry/session.ts';
 
@@ -102,7 +102,7 @@ export class RegistryUpdateHandler implements SessionHost {
     if (reply.type !== 'refused') this.#deps.link.messageReceived();
     if (isClaimResponse(reply)) recorder.claimAnswered(reply);
     runner.received(session, reply);
-    if (reply.type === 'refused') this.#failed(registry, `${reply.code}: ${reply.detail}`);
+    if (reply.type === 'refused') this.#failed(registry, `${reply.code}: ${reply.detail}`, reply.code);
     if (reply.type === 'viewReceived') this.#viewChanged(undefined);
     if (reply.type === 'viewDeltaReceived') this.#viewChanged(reply.delta);
   }
@@ -185,8 +185,8 @@ export class RegistryUpdateHandler implements SessionHost {
     peers.replace(view.members().map(({ record, peerAddress }) => ({ proxy: record.id, address: peerAddress })));
   }
 
-  #failed(registry: string, detail: string): void {
-    this.#deps.link.markUnreachable(`${registry}: ${detail}`);
+  #failed(registry: string, detail: string, reason?: SilenceReason): void {
+    this.#deps.link.markUnreachable(`${registry}: ${detail}`, reason);
     this.#deps.recorder.sessionFailed(registry, detail);
   }
 }

@@ -8,7 +8,7 @@ import { UNKNOWN_PEER, HTTP2_PROTOCOL, openMutualTls } from '@xylem/connection';
 import type { StreamPeer } from '@xylem/connection';
 import type { GrpcChannelOptions, ConnectionLoss, StreamEnd } from './api.ts';
 import { createClientOnSocket, startSession } from './client.ts';
-import { StatusError } from './errors.ts';
+import { REASON_TRAILER, StatusError } from './errors.ts';
 import { MessageStream } from './message-stream.ts';
 import type { StreamCodec, StreamTransport } from './message-stream.ts';
 import { channelGrpcOptions, DEFAULTS } from './options.ts';
@@ -132,7 +132,8 @@ export class GrpcChannel {
     return new Promise((resolve, reject) => {
       const call = client.makeUnaryRequest(path, requestSerialize, responseDeserialize, request, (error, response) => {
         clearTimeout(timer);
-        if (error !== null) reject(new StatusError(error.code, error.details, { cause: error }));
+        const reason = error?.metadata.get(REASON_TRAILER)[0]?.toString();
+        if (error !== null) reject(new StatusError(error.code, error.details, { cause: error, reason }));
         else if (response === undefined) reject(new StatusError(Status.INTERNAL, 'no response'));
         else resolve(response);
       });

@@ -1,4 +1,4 @@
-import { status as Status } from '@grpc/grpc-js';
+import { Metadata, status as Status } from '@grpc/grpc-js';
 import type {
   handleBidiStreamingCall,
   MethodDefinition,
@@ -10,7 +10,7 @@ import type {
 import { FairScheduler, START_BUDGET } from '@xylem/connection';
 import type { StreamPeer } from '@xylem/connection';
 import type { HandlerContext, MethodBinding, UnaryContext } from './api.ts';
-import { StatusError } from './errors.ts';
+import { REASON_TRAILER, StatusError } from './errors.ts';
 import { MessageStream } from './message-stream.ts';
 import { getAdmittedPeer, failCall, createServerTransport } from './server-stream.ts';
 
@@ -125,8 +125,10 @@ export function handleUnary<In, Out>(
           const metadata = (key: string): string | undefined => call.metadata.get(key)[0]?.toString();
           answer(null, await handler(call.request, { peer, metadata }));
         } catch (error) {
-          const { code, detail } = toStatusError(error, path, context);
-          answer({ code, details: detail });
+          const { code, detail, reason } = toStatusError(error, path, context);
+          const metadata = new Metadata();
+          if (reason !== undefined) metadata.set(REASON_TRAILER, reason);
+          answer({ code, details: detail, metadata });
         }
       };
       const start = (call: ServerUnaryCall<In, Out>, answer: sendUnaryData<Out>): void => void run(call, answer);

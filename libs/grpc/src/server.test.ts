@@ -234,6 +234,16 @@ test('hides handler errors from the peer, except for a StatusError', async (t) =
   );
 });
 
+test('a unary call delivers the reason of a StatusError', async (t) => {
+  const refuse = handleUnary(Echo.unary, async (request) => {
+    throw new StatusError(7, 'no', { reason: request.length > 0 ? 'revoked' : undefined });
+  });
+  const { address } = await startServer(t, { tls: world.serverTls, services: [refuse] });
+  const channel = await connectTo(t, world, { address });
+  await assert.rejects(channel.unary(Echo.unary, Buffer.alloc(1), 5_000), { code: 7, detail: 'no', reason: 'revoked' });
+  await assert.rejects(channel.unary(Echo.unary, Buffer.alloc(0), 5_000), { code: 7, reason: undefined });
+});
+
 test('refuses two handlers for one method', () => {
   assert.throws(
     () => new GrpcServer({ tls: world.serverTls, services: [echo, echo] }),

@@ -6,6 +6,7 @@ import { localRegistryAddress, openAdminRoute } from './admin-route.ts';
 import type { AdminFlags, AdminRoute } from './admin-route.ts';
 import { CommandError, STATUS } from '../terminal/exit.ts';
 import { withProgress } from '../terminal/progress.ts';
+import { legacyDenialReason } from './legacy-reasons.ts';
 import { fromGrpcError } from './status-error.ts';
 
 export type { AdminFlags };
@@ -95,7 +96,8 @@ function connectRemedy({ stage }: ConnectError, { adminDir, isRelayed }: AdminRo
     : 'check that xylem server or the registry is running on this machine';
 }
 
-function denialRemedy({ detail }: StatusError, { adminDir }: AdminRoute): string {
+function denialRemedy({ reason, detail }: StatusError, { adminDir }: AdminRoute): string {
   if (adminDir !== undefined) return `credentials were read from ${adminDir}`;
-  return detail.endsWith('was revoked') ? 'log in again: xylem login' : 'xylem whoami shows your login';
+  const isRevoked = (reason ?? legacyDenialReason(detail)) === 'revoked';
+  return isRevoked ? 'log in again: xylem login' : 'xylem whoami shows your login';
 }

@@ -2,6 +2,7 @@ import { escapeUnprintable } from '@xylem/base';
 import { NO_SITES_MESSAGE, buildMatrix, formatApproximateDuration, explainUnclaimed } from '@xylem/status';
 import type { StatusMatrix } from '@xylem/status';
 import type { access } from '@xylem/wire/access';
+import { legacyControlPlaneReason } from '../client/legacy-reasons.ts';
 import { checkClocks } from './doctor-clocks.ts';
 import { checkWebCertificate } from './doctor-web-certificate.ts';
 import { findWriteFailures } from './doctor-writes.ts';
@@ -70,7 +71,7 @@ function checkControl(
     return found({ state: 'fail', what: 'store', text });
   }
   const why = escapeUnprintable(control?.detail ?? '');
-  const isStore = why.includes('store-unavailable');
+  const isStore = (control?.reason || legacyControlPlaneReason(why)) === 'store-unavailable';
   const silent = `no registry has responded to ${proxy} for ${formatApproximateDuration(Number(control?.registrySilentMs ?? 0n))}`;
   const remedy = isStore ? 'start etcd' : 'start the registry';
   const text = `${silent}${why === '' ? '' : ` (${why})`}; ${remedy}; ${meanwhile}`;

@@ -168,11 +168,17 @@ export class RegistryAuthorizer {
       throw new StatusError(Status.PERMISSION_DENIED, identity.detail);
     }
     const why = refusal(formatIdentityPath(identity, domain), peer);
-    if (why !== undefined) throw this.#denied(method, identity, peer, why);
+    if (why !== undefined) throw this.#denied(method, identity, peer, why, 'revoked');
     return identity;
   }
 
-  #denied(method: RegistryMethodPath, identity: Identity, peer: StreamPeer, why: string): StatusError {
+  #denied(
+    method: RegistryMethodPath,
+    identity: Identity,
+    peer: StreamPeer,
+    why: string,
+    reason: 'role' | 'revoked' = 'role',
+  ): StatusError {
     const { domain, audit } = this.#options;
     const details = { source: peer.address, cause: 'role' };
     audit.record({
@@ -184,6 +190,8 @@ export class RegistryAuthorizer {
     });
     // People see denials of administration methods, and a gRPC path means nothing to them. The audit event has the path.
     const action = REGISTRY_METHOD_ROLES[method] === 'admin' ? 'do this' : `call ${method}`;
-    return new StatusError(Status.PERMISSION_DENIED, `${describeIdentity(identity)} may not ${action}: ${why}`);
+    return new StatusError(Status.PERMISSION_DENIED, `${describeIdentity(identity)} may not ${action}: ${why}`, {
+      reason,
+    });
   }
 }

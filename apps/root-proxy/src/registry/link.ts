@@ -1,6 +1,6 @@
 import { status as Status } from '@grpc/grpc-js';
 import type { MethodDefinition } from '@grpc/grpc-js';
-import type { ProxyRunner, RegistryLinkStatus, RegistryView } from '@xylem/control';
+import type { ProxyRunner, RegistryLinkStatus, RegistryRefusal, RegistryView } from '@xylem/control';
 import { StatusError } from '@xylem/grpc';
 import { now } from '../clock.ts';
 import type { RegistrySession } from './session.ts';
@@ -8,13 +8,22 @@ import type { RegistrySession } from './session.ts';
 /** Default deadline of a call. Registries respond within 5 s. */
 const ANSWER_MS = 6_000;
 
+/** Why there is no registry session. */
+export type SilenceReason = RegistryRefusal | 'unreachable';
+
+interface Silence {
+  readonly since: number;
+  readonly why: string;
+  readonly reason: SilenceReason;
+}
+
 /** Gives other components access to the current registry session. RegistryUpdateHandler keeps it up to date. */
 export class RegistryChannel {
   /** The most recent session, which may be closed. */
   session: RegistrySession | undefined;
   readonly #runner: ProxyRunner;
   /** Set while there is no session. */
-  #silent: { readonly since: number; readonly why: string } | undefined = { since: now(), why: '' };
+  #silent: Silence | undefined = { since: now(), why: '', reason: 'unreachable' };
   #lastMessageAt = now();
 
   constructor(runner: ProxyRunner) {
@@ -30,10 +39,10 @@ export class RegistryChannel {
   }
 
   /** Returns how long there has been no registry session, and why. The duration is 0 while connected. */
-  silence(): { readonly silentMs: number; readonly why: string } {
+  silence(): { readonly silentMs: number; readonly why: string; readonly reason?: SilenceReason } {
     return this.#silent === undefined
       ? { silentMs: 0, why: '' }
-      : { silentMs: now() - this.#silent.since, why: this.#silent.why };
+      : { silentMs: now() - this.#silent.since, why: this.#silent.why, reason: this.#silent.reason };
   }
 
   /**
@@ -62,7 +71,7 @@ export class RegistryChannel {
     this.#silent = undefined;
   }
 
-  markUnreachable(why: string): void {
-    this.#silent = { since: this.#silent?.since ?? now(), why };
+  markUnreachable(why: string, reason: SilenceReason = 'unreachable'): void {
+    this.#silent = { since: this.#silent?.since ?? now(), why, reason };
   }
 }

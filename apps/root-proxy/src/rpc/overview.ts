@@ -104,10 +104,11 @@ export class DeploymentOverview {
 
   #control(answer: registry.DescribeResponse | undefined): access.ControlPlane {
     const { link, tunnelServer } = this.#ports;
-    const { silentMs, why } = link.silence();
+    const { silentMs, why, reason = '' } = link.silence();
     return {
       registry: answer?.registry ?? '',
       detail: why,
+      reason,
       registrySilentMs: BigInt(Math.ceil(silentMs)),
       storeSilentMs: answer?.storeSilentMs ?? 0n,
       problems: answer?.problems ?? [],

@@ -133,7 +133,14 @@ export interface ControlPlane {
   /** Problems reported by the connected registry. */
   problems: HealthProblem[];
   /** The ACME certificate, if the connected registry is configured to obtain one. */
-  webCertificate?: WebCertificateStatus | undefined;
+  webCertificate?:
+    | WebCertificateStatus
+    | undefined;
+  /**
+   * The code for `detail`: `unreachable`, or a registry's refusal such as `store-unavailable`. Empty while a registry
+   * is connected, and in responses of earlier releases.
+   */
+  reason: string;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -1404,6 +1411,7 @@ function createBaseControlPlane(): ControlPlane {
     clockAheadMs: 0n,
     problems: [],
     webCertificate: undefined,
+    reason: "",
     _unknownFields: {},
   };
 }
@@ -1445,6 +1453,9 @@ export const ControlPlane: MessageFns<ControlPlane> = {
     }
     if (message.webCertificate !== undefined) {
       WebCertificateStatus.encode(message.webCertificate, writer.uint32(66).fork()).join();
+    }
+    if (message.reason !== "") {
+      writer.uint32(74).string(message.reason);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -1534,6 +1545,14 @@ export const ControlPlane: MessageFns<ControlPlane> = {
             message.webCertificate = WebCertificateStatus.decode(reader, reader.uint32());
             continue;
           }
+          case 9: {
+            if (tag !== 74) {
+              break;
+            }
+
+            message.reason = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1577,6 +1596,7 @@ export const ControlPlane: MessageFns<ControlPlane> = {
     message.webCertificate = (object.webCertificate !== undefined && object.webCertificate !== null)
       ? WebCertificateStatus.fromPartial(object.webCertificate)
       : undefined;
+    message.reason = object.reason ?? "";
     return message;
   },
 };

@@ -1,0 +1,11 @@
+/** Derives reason codes from the messages of earlier releases, which send none. Never change the texts here. */
+
+/** Returns the reason of a registry's PERMISSION_DENIED status that has no `xylem-reason` trailer. */
+export function legacyDenialReason(detail: string): 'revoked' | 'role' {
+  return detail.endsWith('was revoked') ? 'revoked' : 'role';
+}
+
+/** Returns `ControlPlane.reason` for a root proxy that leaves it empty. */
+export function legacyControlPlaneReason(detail: string): 'store-unavailable' | 'unreachable' {
+  return detail.includes('store-unavailable') ? 'store-unavailable' : 'unreachable';
+}
