@@ -7,6 +7,7 @@ import { matchesPattern } from '../policy/pattern.ts';
 import { firstPortOutside } from '../policy/ports.ts';
 import type { Policy, Rule, Subject, TargetPattern } from '../policy/types.ts';
 import { formatSubject } from './grammar.ts';
+import { findSshPortWarnings } from './ssh-port-warnings.ts';
 import { pathInRule, subjectPathsInRule, subjectStep } from './warning-paths.ts';
 import type { PolicyWarning, WarningPath, WarningStep } from './warning-paths.ts';
 
@@ -52,6 +53,7 @@ export function findPolicyWarnings(
     ...(known?.labels === undefined ? [] : labelWarnings(policy.rules, known.labels)),
     ...shadowWarnings(policy.rules),
     ...policy.rules.flatMap(temporaryWarnings),
+    ...findSshPortWarnings(policy, known?.groups),
   ];
   const more = warnings.length - MAX_WARNINGS;
   if (more <= 0) return warnings;
