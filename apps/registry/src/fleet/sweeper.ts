@@ -2,10 +2,11 @@
 import type { RegistryRunner } from '@xylem/control';
 import type { AuditLog } from '@xylem/trust/audit';
 import { IDENTITIES_PREFIX, compareUnchanged, decodeIdentity, identityKey, planRevocation } from '@xylem/trust/pki';
-import type { TransactionStep } from '@xylem/trust/pki';
+import type { IdentityRecord, TransactionStep } from '@xylem/trust/pki';
 import { combinePlans } from '../ca/token-labels.ts';
 import { describeKnownAgent } from '../membership/inventory.ts';
 import { labelRemovalsKey, labelsKey } from '../state/label-record.ts';
+import { isLegacyEphemeralRemoval } from '../state/legacy-reasons.ts';
 import type { RegistryStore } from '../state/registry-store.ts';
 import {
   FLEET_DEVICES_PREFIX,
@@ -30,9 +31,17 @@ export interface FleetSweeperDeps {
   readonly onError: (error: unknown) => void;
 }
 
-/** The reason in the revocation of an ephemeral device. Such identities are left out of lists. */
-export const EPHEMERAL_REMOVAL_REASON = 'the ephemeral device was offline';
 const INTERVAL_MS = 5_000;
+/** The code in the revocation of an ephemeral device. Such identities are left out of lists. */
+const EPHEMERAL_REMOVAL_CODE = 'ephemeral-offline';
+
+/** Reports whether an identity was revoked because its ephemeral device went offline. */
+export function isRemovedEphemeralDevice({ revoked }: Pick<IdentityRecord, 'revoked'>): boolean {
+  if (revoked === undefined) return false;
+  return revoked.code === undefined
+    ? isLegacyEphemeralRemoval(revoked.reason)
+    : revoked.code === EPHEMERAL_REMOVAL_CODE;
+}
 
 /** Sweeps periodically until it is closed. Every replica may run one, because all deletions are conditional. */
 export class FleetSweeper {
@@ -123,8 +132,9 @@ export class FleetSweeper {
     const steps = keys.map((key): TransactionStep => ({ type: 'delete', key }));
     const deletion = { compares: [compareUnchanged(read)], steps };
     if (own === undefined) return void (await store.commit(deletion));
-    const reason = EPHEMERAL_REMOVAL_REASON;
-    if (await store.commit(combinePlans(deletion, planRevocation(name, own, reason, Date.now(), longestTtlMs))))
+    const reason = 'the ephemeral device was offline';
+    const revocation = planRevocation(name, own, reason, Date.now(), longestTtlMs, EPHEMERAL_REMOVAL_CODE);
+    if (await store.commit(combinePlans(deletion, revocation)))
       audit.record({
         kind: 'identity.revoked',
         actor,

@@ -4,3 +4,8 @@
 export function isLegacyAcmeRateLimit(detail: string): boolean {
   return detail.endsWith('(rateLimited)') || detail.endsWith('deferred to stay within the ACME rate limit');
 }
+
+/** Reports whether a revocation without `code` is the removal of an ephemeral device. */
+export function isLegacyEphemeralRemoval(reason: string): boolean {
+  return reason === 'the ephemeral device was offline';
+}

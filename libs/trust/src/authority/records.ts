@@ -170,7 +170,10 @@ function decodeIdentityRevocation(value: unknown): IdentityRevocation | undefine
   const fields = asObject(value);
   const atMs = asInteger(fields?.['atMs']);
   const reason = asString(fields?.['reason']);
-  return atMs === undefined || reason === undefined ? 'malformed' : { atMs, reason };
+  const code = asString(fields?.['code']);
+  return atMs === undefined || reason === undefined
+    ? 'malformed'
+    : { atMs, reason, ...(code !== undefined && { code }) };
 }
 
 /**

@@ -112,6 +112,7 @@ export function planRevocation(
   reason: string,
   nowMs: number,
   retentionMs: number,
+  code?: string,
 ): TransactionPlan {
   const record = identity.record ?? neverJoined(name, nowMs);
   // The replica that issued the newest certificate may have had a fast clock or a longer configured lifetime.
@@ -119,7 +120,7 @@ export function planRevocation(
   // The record of a user omits SSH key logins and concurrent logins of a service account.
   const issuedUntilMs = name.startsWith('user/') ? beforeMs + MAX_CREDENTIAL_LIFETIME_MS : getLatestExpiry(record);
   const revocation: RevocationRecord = { identity: name, beforeMs, reason };
-  const revoked: IdentityRecord = { ...record, revoked: { atMs: nowMs, reason } };
+  const revoked: IdentityRecord = { ...record, revoked: { atMs: nowMs, reason, ...(code !== undefined && { code }) } };
   return {
     compares: [compareUnchanged(identity)],
     steps: [

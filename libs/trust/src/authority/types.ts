@@ -71,6 +71,8 @@ export interface IdentityRecord {
 export interface IdentityRevocation {
   readonly atMs: number;
   readonly reason: string;
+  /** Set if a registry revoked the identity by itself, as with `ephemeral-offline`. Earlier releases never set it. */
+  readonly code?: string;
 }
 
 /** Revokes the certificates issued to an identity before `beforeMs`. */

@@ -15,7 +15,7 @@ import { CaRotation } from '../../ca/rotation.ts';
 import { policyMethods } from './policy.ts';
 import type { UserStore } from '../../access/users.ts';
 import type { FleetServices } from '../../fleet/open-fleet.ts';
-import { EPHEMERAL_REMOVAL_REASON } from '../../fleet/sweeper.ts';
+import { isRemovedEphemeralDevice } from '../../fleet/sweeper.ts';
 import { fleetMethods, fleetTokenToWire } from './fleet.ts';
 import { labelMethods } from './labels.ts';
 import { adminMethod } from './method.ts';
@@ -73,7 +73,7 @@ function identityMethods(
 ): readonly MethodBinding[] {
   return [
     adminMethod(authorizer, AdminService.listIdentities, async (request) => {
-      const filter = ({ revoked }: IdentityRecord): boolean => revoked?.reason !== EPHEMERAL_REMOVAL_REASON;
+      const filter = (record: IdentityRecord): boolean => !isRemovedEphemeralDevice(record);
       const { records, nextPageToken } = await readPage(
         { store, prefix: IDENTITIES_PREFIX, decode: decodeIdentity, filter },
         request,
