@@ -3,7 +3,7 @@ import type { TLSSocket } from 'node:tls';
 import { Metadata, status as Status } from '@grpc/grpc-js';
 import type { Client, ClientDuplexStream, MethodDefinition, StatusObject } from '@grpc/grpc-js';
 import { assert, errorMessage, toPrintableAscii } from '@xylem/base';
-import { toConnectError, ConnectError, connectTimeoutError, SERVER_CLOSED } from '@xylem/net';
+import { toConnectError, ConnectError, connectTimeoutError, serverClosedError } from '@xylem/net';
 import { UNKNOWN_PEER, HTTP2_PROTOCOL, openMutualTls } from '@xylem/connection';
 import type { StreamPeer } from '@xylem/connection';
 import type { GrpcChannelOptions, ConnectionLoss, StreamEnd } from './api.ts';
@@ -66,7 +66,7 @@ export class GrpcChannel {
     );
     const session = await startSession(client);
     clearTimeout(late);
-    if (session === undefined) throw toConnectError('http2', peer.address, this.#failure ?? SERVER_CLOSED);
+    if (session === undefined) throw toConnectError('http2', peer.address, this.#failure ?? serverClosedError());
     this.#peer = peer;
     this.#watch(session, socket);
   }

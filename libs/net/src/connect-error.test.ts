@@ -1,6 +1,22 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { connectTimeoutError } from './connect-error.ts';
+import { connectTimeoutError, serverClosedError, toConnectError } from './connect-error.ts';
+
+for (const [cause, reason, detail] of [
+  [new Error('connect ECONNREFUSED 127.0.0.1:1'), 'refused', 'connection refused; is the server running there?'],
+  [new Error('read ECONNRESET'), 'server-closed', 'the server closed the connection'],
+  [serverClosedError(), 'server-closed', 'the server closed the connection'],
+  [new Error('wrong version number'), 'not-tls', 'the server does not support TLS; is the port right?'],
+  [new Error('self-signed certificate'), 'untrusted-ca', "the server's certificate is not signed by a trusted CA"],
+  [new Error('invalid CA certificate'), 'bad-certificate', 'invalid CA certificate'],
+  [new Error('something else'), 'other', 'something else'],
+] as const) {
+  test(`the failure "${cause.message}" has the reason ${reason}`, () => {
+    const error = toConnectError('tls', 'root.example:7200', cause);
+    assert.deepEqual([error.reason, error.detail], [reason, detail]);
+    assert.equal(error.hint !== undefined, detail.endsWith('?'));
+  });
+}
 
 test('a TCP timeout and a handshake timeout have different messages', () => {
   assert.match(

@@ -2,58 +2,110 @@ import { errorMessage } from '@xylem/base';
 
 export type ConnectStage = 'resolve' | 'tcp' | 'tls' | 'http2' | 'deadline';
 
+/** Why a connection attempt failed. Callers branch on this code, never on the message. */
+export type ConnectReason =
+  | 'refused'
+  | 'unknown-host'
+  | 'dns-unavailable'
+  | 'no-route'
+  | 'timeout'
+  | 'server-closed'
+  /** The server speaks TLS, but none of the requested application protocols. */
+  | 'other-service'
+  | 'not-tls'
+  | 'untrusted-ca'
+  /** Any other problem with a certificate, such as its validity period or its names. */
+  | 'bad-certificate'
+  | 'other';
+
+export interface ConnectErrorOptions extends ErrorOptions {
+  readonly reason?: ConnectReason | undefined;
+  readonly hint?: string | undefined;
+}
+
 /** A failed connection attempt. `stage` is the step that failed. */
 export class ConnectError extends Error {
   override readonly name = 'ConnectError';
   readonly stage: ConnectStage;
+  readonly reason: ConnectReason;
   /** The address that was dialled last. */
   readonly address: string;
+  /** What was observed. */
+  readonly problem: string;
+  /** A question that points to the likely cause. Callers add a remedy of their own only if there is none. */
+  readonly hint: string | undefined;
+  /** The problem, followed by the hint. */
   readonly detail: string;
 
-  constructor(stage: ConnectStage, address: string, detail: string, options?: ErrorOptions) {
+  constructor(stage: ConnectStage, address: string, problem: string, options: ConnectErrorOptions = {}) {
+    const detail = options.hint === undefined ? problem : `${problem}; ${options.hint}`;
     super(`cannot connect to ${address}: ${detail} (${stage})`, options);
     this.stage = stage;
+    this.reason = options.reason ?? 'other';
     this.address = address;
+    this.problem = problem;
+    this.hint = options.hint;
     this.detail = detail;
   }
 }
 
-/** Translates an error of Node or OpenSSL into a cause and its remedy. */
+type Diagnosis = readonly [reason: ConnectReason, problem: string, hint?: string];
+
+/** A failure whose reason is known where it happens. `toConnectError` adds the stage and the address. */
+export class DiagnosedError extends Error {
+  readonly diagnosis: Diagnosis;
+
+  constructor(diagnosis: Diagnosis, options?: ErrorOptions) {
+    super(diagnosis.slice(1).join('; '), options);
+    this.diagnosis = diagnosis;
+  }
+}
+
+/** Translates an error of Node or OpenSSL into a reason, a cause and a hint. */
 export function toConnectError(stage: ConnectStage, address: string, cause: unknown): ConnectError {
   if (cause instanceof ConnectError) return cause;
   const text = errorMessage(cause);
   const unresolved = stage === 'tcp' && /\b(?:ENOTFOUND|EAI_AGAIN|EAI_FAIL|ENODATA)\b/.test(text);
-  return new ConnectError(unresolved ? 'resolve' : stage, address, remedyFor(text) ?? text, { cause });
+  const [reason, problem, hint] = cause instanceof DiagnosedError ? cause.diagnosis : diagnose(text);
+  return new ConnectError(unresolved ? 'resolve' : stage, address, problem, { cause, reason, hint });
 }
 
 /** Returns the error for a connection attempt that timed out, often because a firewall drops its packets. */
 export function connectTimeoutError(address: string, stage: ConnectStage): ConnectError {
-  const detail =
+  const [problem, hint] =
     stage === 'tcp'
-      ? 'no answer; is the port open in the server firewall?'
-      : 'the server accepted the connection but did not respond; is the server process stopped or overloaded?';
-  return new ConnectError('deadline', address, detail);
+      ? ['no answer', 'is the port open in the server firewall?']
+      : ['the server accepted the connection but did not respond', 'is the server process stopped or overloaded?'];
+  return new ConnectError('deadline', address, problem, { reason: 'timeout', hint });
 }
 
-export const SERVER_CLOSED = 'the server closed the connection';
+const SERVER_CLOSED: Diagnosis = ['server-closed', 'the server closed the connection'];
 
-/**
- * Maps low-level errors to messages for users. Callers match on these messages, so reword them with care: a question
- * mark indicates that the message already includes a remedy, and some callers check how the message ends.
- */
-const REMEDIES: readonly (readonly [RegExp, string])[] = [
-  [/ECONNREFUSED/, 'connection refused; is the server running there?'],
-  [/ENOTFOUND|ENODATA/, 'the host name is unknown'],
-  [/EAI_AGAIN/, 'the host name cannot be resolved now; is DNS reachable?'],
-  [/EHOSTUNREACH|ENETUNREACH/, 'no route to the host'],
+/** Returns the error for a server that closed the connection during a handshake. */
+export function serverClosedError(): Error {
+  return new DiagnosedError(SERVER_CLOSED);
+}
+
+const CHECK_PORT = 'is the port right?';
+const CHECK_CLOCK = "is this machine's clock right?";
+
+/** The patterns match the messages of Node and OpenSSL. */
+const DIAGNOSES: readonly (readonly [RegExp, Diagnosis])[] = [
+  [/ECONNREFUSED/, ['refused', 'connection refused', 'is the server running there?']],
+  [/ENOTFOUND|ENODATA/, ['unknown-host', 'the host name is unknown']],
+  [/EAI_AGAIN/, ['dns-unavailable', 'the host name cannot be resolved now', 'is DNS reachable?']],
+  [/EHOSTUNREACH|ENETUNREACH/, ['no-route', 'no route to the host']],
   [/ECONNRESET|socket disconnected before secure TLS/, SERVER_CLOSED],
-  [/alert no application protocol|\bALPN\b/, 'a different service is listening on this port; is the port right?'],
-  [/wrong version number|packet length too long/, 'the server does not support TLS; is the port right?'],
-  [/certificate has expired/, "the server's certificate has expired; is this machine's clock right?"],
-  [/certificate is not yet valid/, "the server's certificate is not valid yet; is this machine's clock right?"],
+  [
+    /alert no application protocol|\bALPN\b/,
+    ['other-service', 'a different service is listening on this port', CHECK_PORT],
+  ],
+  [/wrong version number|packet length too long/, ['not-tls', 'the server does not support TLS', CHECK_PORT]],
+  [/certificate has expired/, ['bad-certificate', "the server's certificate has expired", CHECK_CLOCK]],
+  [/certificate is not yet valid/, ['bad-certificate', "the server's certificate is not valid yet", CHECK_CLOCK]],
   [
     /unable to (?:verify|get)|self-signed certificate|certificate signature failure/,
-    "the server's certificate is not signed by a trusted CA",
+    ['untrusted-ca', "the server's certificate is not signed by a trusted CA"],
   ],
 ];
 
@@ -65,14 +117,15 @@ const OTHER_NAME = /does not match certificate's altnames: Host: (\S+?)\.? is no
  */
 const OPENSSL = /\berror:[0-9A-F]{8}:[^:]*:[^:]*:([^:\n]+)/;
 
-function remedyFor(text: string): string | undefined {
-  const known = REMEDIES.find(([pattern]) => pattern.test(text))?.[1];
+function diagnose(text: string): Diagnosis {
+  const known = DIAGNOSES.find(([pattern]) => pattern.test(text))?.[1];
   if (known !== undefined) return known;
   const [, wanted, names = ''] = OTHER_NAME.exec(text) ?? [];
   if (wanted !== undefined) {
     const who = /\bURI:spiffe:\/\/([^,\s]+)/.exec(names)?.[1] ?? names;
-    return `the server is ${who}, not ${wanted}; are the port and domain right?`;
+    return ['bad-certificate', `the server is ${who}, not ${wanted}`, 'are the port and domain right?'];
   }
-  const reason = OPENSSL.exec(text)?.[1];
-  return reason === undefined ? undefined : `TLS failed: ${reason}`;
+  const alert = OPENSSL.exec(text)?.[1];
+  const reason = (alert ?? text).includes('certificate') ? 'bad-certificate' : 'other';
+  return [reason, alert === undefined ? text : `TLS failed: ${alert}`];
 }

@@ -5,8 +5,8 @@
  */
 export { MAX_CLIENT_HELLO_BYTES, peekClientHello } from './client-hello.ts';
 export type { ClientHello } from './client-hello.ts';
-export { ConnectError, SERVER_CLOSED, toConnectError, connectTimeoutError } from './connect-error.ts';
-export type { ConnectStage } from './connect-error.ts';
+export { ConnectError, serverClosedError, toConnectError, connectTimeoutError } from './connect-error.ts';
+export type { ConnectReason, ConnectStage } from './connect-error.ts';
 export { raceConnections } from './race-connections.ts';
 export { formatHostPort, parseAddress, parseHostPort, quoteAddress, readHostPort } from './host-port.ts';
 export type { HostPort } from './host-port.ts';

@@ -3,7 +3,7 @@ import { connect, isIP } from 'node:net';
 import type { Socket } from 'node:net';
 import { connect as connectTls } from 'node:tls';
 import { errorMessage } from '@xylem/base';
-import { toConnectError, ConnectError, connectTimeoutError, SERVER_CLOSED } from './connect-error.ts';
+import { toConnectError, ConnectError, connectTimeoutError, serverClosedError } from './connect-error.ts';
 import { raceConnections } from './race-connections.ts';
 import { formatHostPort, readHostPort } from './host-port.ts';
 import type { HostPort } from './host-port.ts';
@@ -43,6 +43,14 @@ export const TCP_KEEPALIVE = { keepAlive: true, keepAliveInitialDelay: 60_000 } 
 
 const TIMEOUT_MS = 5_000;
 const SILENT_MS = 1_000;
+/** System error codes that mean that no server was reached. */
+const NOT_REACHED: ReadonlySet<unknown> = new Set([
+  'ECONNREFUSED',
+  'EHOSTUNREACH',
+  'ENETUNREACH',
+  'EADDRNOTAVAIL',
+  'EAFNOSUPPORT',
+]);
 
 /**
  * Opens one TLS connection to the first address that answers. Rejects with a ConnectError.
@@ -93,7 +101,7 @@ function progress(failure: unknown): number {
   if (failure.stage === 'tls') return 3;
   const { cause } = failure;
   if (cause instanceof ProxyRefusedError) return cause.status === 400 ? 0 : 2;
-  return /ECONNREFUSED|UNREACH|EADDRNOTAVAIL|EAFNOSUPPORT/.test(errorMessage(cause)) ? 0 : 1;
+  return cause instanceof Error && 'code' in cause && NOT_REACHED.has(cause.code) ? 0 : 1;
 }
 
 /** Resolves a host to at least one address. Rejects with a ConnectError on failure or when the signal is aborted. */
@@ -105,13 +113,14 @@ async function resolveHost(
   const { host } = at;
   if (isIP(host) !== 0) return [host];
   const late = Promise.withResolvers<never>();
-  const onAbort = (): void => late.reject(new ConnectError('deadline', host, 'the DNS lookup timed out'));
+  const onAbort = (): void =>
+    late.reject(new ConnectError('deadline', host, 'the DNS lookup timed out', { reason: 'timeout' }));
   if (signal.aborted) onAbort();
   signal.addEventListener('abort', onAbort, { once: true });
   try {
     const found = await Promise.race([late.promise, resolve(host, signal)]);
     if (found.length > 0) return found;
-    throw new ConnectError('resolve', formatHostPort(at), 'the host name has no address');
+    throw new ConnectError('resolve', formatHostPort(at), 'the host name has no address', { reason: 'unknown-host' });
   } catch (error) {
     throw toConnectError('tcp', formatHostPort(at), error);
   } finally {
@@ -195,7 +204,7 @@ function dial<Started extends Socket>(
       socket = started;
       // This listener is never removed, because an unhandled error would crash the process.
       socket.on('error', fail);
-      socket.once('close', () => settle(new Error(SERVER_CLOSED)));
+      socket.once('close', () => settle(serverClosedError()));
       socket.once('secureConnect', () => settle(verify && rejectionOf(() => verify(started))));
     };
     const secure = (transport: Socket): void => {

@@ -6,7 +6,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import type { TestContext } from 'node:test';
-import { ConnectError, SERVER_CLOSED } from './connect-error.ts';
+import { ConnectError, serverClosedError, toConnectError } from './connect-error.ts';
 import { TransportSelector, WebSocketConnectError } from './transport-selector.ts';
 import type { Transport } from './transport-selector.ts';
 
@@ -117,7 +117,7 @@ test('an attempt that lost the race to a healthy root proxy does not use up that
 
 test('a root proxy that is down behind a working load balancer does not move other dials to the WebSocket', async () => {
   const selector = new TransportSelector({ mode: 'auto' });
-  const closed = new ConnectError('tls', ROOT, SERVER_CLOSED);
+  const closed = toConnectError('tls', ROOT, serverClosedError());
   const tunnel = await dial(selector, 'works', 'works').opened;
   for (let count = 0; count < 3; count += 1)
     assert.equal(await transportsTried(selector, closed, 'works'), 'direct websocket');

@@ -1,6 +1,6 @@
 /** Chooses between the two transports to a root proxy: TLS directly on TCP, or the same TLS inside a WebSocket. */
 import type { Socket } from 'node:net';
-import { ConnectError, SERVER_CLOSED } from './connect-error.ts';
+import { ConnectError } from './connect-error.ts';
 import { formatHostPort, readHostPort } from './host-port.ts';
 import { raceConnections } from './race-connections.ts';
 import { TransportMemory } from './transport-memory.ts';
@@ -28,7 +28,10 @@ export interface TransportSelectorOptions {
   readonly onChange?: (address: string, choice: TransportChoice) => void;
 }
 
-/** The WebSocket could not be opened, for a reason that is known and that the user can act on. */
+/**
+ * The WebSocket could not be opened, for a cause that is known and that the user can act on. If direct TLS was tried
+ * too, `reason` says why that failed.
+ */
 export class WebSocketConnectError extends ConnectError {}
 
 /** Time for which the preferred transport may be silent before the other one is tried in parallel. */
@@ -120,7 +123,7 @@ export class TransportSelector {
    * fallback would send the connections to all other root proxies through relays as well.
    */
   #lacksOnlyBackend(address: string, failure: unknown): boolean {
-    return this.#openDirect.has(address) && failure instanceof ConnectError && failure.detail === SERVER_CLOSED;
+    return this.#openDirect.has(address) && failure instanceof ConnectError && failure.reason === 'server-closed';
   }
 
   #countDirect(address: string, change: 1 | -1): void {
@@ -160,16 +163,18 @@ function isOverload(failure: unknown): boolean {
 }
 
 /** Returns the cause of a failed direct handshake, without its remedy, which assumes that nothing is in between. */
-function describeDirectFailure({ detail }: ConnectError): string {
-  if (detail.startsWith('a different service')) return 'another server answered, such as a load balancer or a proxy';
-  return detail.split(';', 1)[0] ?? detail;
+function describeDirectFailure({ reason, problem }: ConnectError): string {
+  return reason === 'other-service' ? 'another server answered, such as a load balancer or a proxy' : problem;
 }
 
 /** Returns the failure that best explains why neither transport worked. */
 function selectFailure({ direct, websocket, hasUpgraded }: DialProgress, prefersDirect: boolean): unknown {
   if (websocket instanceof WebSocketConnectError && direct instanceof ConnectError) {
     const detail = `direct TLS failed (${describeDirectFailure(direct)}), and ${websocket.detail}`;
-    return new WebSocketConnectError('tls', websocket.address, detail, { cause: websocket.cause });
+    return new WebSocketConnectError('tls', websocket.address, detail, {
+      cause: websocket.cause,
+      reason: direct.reason,
+    });
   }
   // After the upgrade, the failure comes from the root proxy itself, whereas direct TLS may never have reached it.
   const isConclusive = hasUpgraded === true && websocket instanceof ConnectError && websocket.stage === 'tls';

@@ -2,7 +2,7 @@ import { X509Certificate } from 'node:crypto';
 import { basename, dirname } from 'node:path';
 import { escapeUnprintable } from '@xylem/base';
 import { StatusError, GrpcChannel } from '@xylem/grpc';
-import { clientTransport, ConnectError, SERVER_CLOSED, WebSocketConnectError } from '@xylem/net';
+import { clientTransport, ConnectError, WebSocketConnectError } from '@xylem/net';
 import { formatApproximateDuration } from '@xylem/status';
 import { KeyFileError, describeIdentity, fileTlsSource, parseIdentity, readUriSansFromPem } from '@xylem/trust/pki';
 import type { FileTlsSource } from '@xylem/trust/pki';
@@ -164,8 +164,8 @@ async function checkRoot(
 /** Returns the remedy for a TLS failure, which is caused by the wrong CA, the wrong port or a load balancer. */
 function tlsRemedy(error: ConnectError, { identityDir }: ClientConfig): string {
   // Skip errors whose detail already includes a remedy.
-  if (error.stage !== 'tls' || error instanceof WebSocketConnectError || error.detail.endsWith('right?')) return '';
-  if (error.detail.endsWith(SERVER_CLOSED))
+  if (error.stage !== 'tls' || error instanceof WebSocketConnectError || error.hint !== undefined) return '';
+  if (error.reason === 'server-closed')
     return "; behind a load balancer, check that a root proxy passes its health check and that its PROXY protocol setting matches the balancers key in the root proxies' configuration; a root proxy logs the cause as handshake.failed";
   return `; check that ${identityFiles(identityDir).ca} belongs to this root cluster and that the address is a root proxy's public port (listen, default 7200)`;
 }

@@ -234,7 +234,7 @@ export class DiscoveryAgent implements AgentHost {
   ): void {
     if (result.kind === 'failed') {
       const event: LeafEvent = { type: 'dialFailed', dial, reason: result.reason, retryAfterMs: result.retryAfterMs };
-      this.#recorder.dialFailed(event, details, result.detail);
+      this.#recorder.dialFailed(event, details, result);
       return this.runner.feed(event);
     }
     const { attached } = result;

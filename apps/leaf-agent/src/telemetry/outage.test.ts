@@ -31,6 +31,6 @@ test('logs an outage with a remedy on the 1st, 10th and 100th failure, and logs 
   );
   assert.equal(said[1].level, 'error');
   assert.match(said[1].remedy, /firewall allows its port/);
-  outage.dialFailed('handshake', "the certificate has expired; is this machine's clock right? (tls)");
+  outage.dialFailed('handshake', "the certificate has expired; is this machine's clock right? (tls)", true);
   assert.equal(JSON.parse(lines.at(-1) ?? '').remedy, undefined, 'one remedy is enough');
 });

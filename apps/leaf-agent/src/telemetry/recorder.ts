@@ -83,10 +83,10 @@ export class DiscoveryRecorder {
   dialFailed(
     { dial, reason, retryAfterMs }: EventOf<'dialFailed'>,
     details: DiscoveryDialDetails,
-    detail: string,
+    { detail, hasHint }: { readonly detail: string; readonly hasHint?: boolean },
   ): void {
     this.metrics.dialFailed(reason);
-    if (this.#tunnels.size === 0) this.#outage.dialFailed(reason, detail);
+    if (this.#tunnels.size === 0) this.#outage.dialFailed(reason, detail, hasHint);
     this.#dial(EVENT.dialFailed, { dial, ...toLogFields(details), reason, detail, retryAfterMs });
   }
 
@@ -274,13 +274,13 @@ export class OutageLogger {
     return this.#failures > 0;
   }
 
-  dialFailed(reason: DialFailure, detail: string): void {
+  /** @param hasHint Set if the detail already suggests the cause, so that it needs no generic remedy. */
+  dialFailed(reason: DialFailure, detail: string, hasHint = false): void {
     this.#failures += 1;
     if (this.#failures < this.#nextLogAt) return;
     this.#nextLogAt *= LOG_BACKOFF_FACTOR;
     const attempts = this.#failures;
-    // A detail that contains a question already suggests the cause, so it needs no generic remedy.
-    const remedy = detail.includes('?') ? undefined : REMEDY[reason];
+    const remedy = hasHint ? undefined : REMEDY[reason];
     this.#log.error(EVENT.rootUnreachable, { root: this.#root, attempts, detail, remedy });
   }
 

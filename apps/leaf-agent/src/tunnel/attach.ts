@@ -28,9 +28,16 @@ export interface AttachedTunnel {
   readonly deadAfterMs: number;
 }
 
-export type AttachResult =
-  | { readonly kind: 'attached'; readonly attached: AttachedTunnel }
-  | { readonly kind: 'failed'; readonly reason: DialFailure; readonly retryAfterMs: number; readonly detail: string };
+export type AttachResult = { readonly kind: 'attached'; readonly attached: AttachedTunnel } | AttachFailure;
+
+export interface AttachFailure {
+  readonly kind: 'failed';
+  readonly reason: DialFailure;
+  readonly retryAfterMs: number;
+  readonly detail: string;
+  /** Set if `detail` already suggests the cause. */
+  readonly hasHint?: boolean;
+}
 
 export interface AttachOptions {
   /** The load balancer's host:port. */
@@ -161,18 +168,20 @@ function refusedBy({ reason, detail, retryAfterMs }: tunnel.Refused): AttachResu
 
 function connectFailure(error: unknown): AttachResult {
   if (!(error instanceof ConnectError)) throw error;
+  const hasHint = error.hint !== undefined;
+  const failure = (reason: DialFailure): AttachFailure => ({ ...failed(reason, error.message), hasHint });
   switch (error.stage) {
     case 'resolve':
     case 'tcp':
-      return failed('unreachable', error.message);
+      return failure('unreachable');
     case 'tls':
       return isBusy(error.cause)
         ? failed('refused', 'the root proxy is overloaded with agent handshakes; retrying later', BUSY_RETRY_MS)
-        : failed('handshake', error.message);
+        : failure('handshake');
     case 'http2':
-      return failed('handshake', error.message);
+      return failure('handshake');
     case 'deadline':
-      return failed('timeout', error.message);
+      return failure('timeout');
   }
 }
 
@@ -181,6 +190,6 @@ function isBusy(cause: unknown): boolean {
   return cause instanceof Error && 'code' in cause && cause.code === 'ERR_SSL_TLSV1_ALERT_INTERNAL_ERROR';
 }
 
-function failed(reason: DialFailure, detail: string, retryAfterMs = 0): AttachResult {
+function failed(reason: DialFailure, detail: string, retryAfterMs = 0): AttachFailure {
   return { kind: 'failed', reason, retryAfterMs, detail };
 }

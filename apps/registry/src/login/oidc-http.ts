@@ -6,7 +6,7 @@ import type { Socket } from 'node:net';
 import { connect as connectTls, createSecureContext, getCACertificates } from 'node:tls';
 import type { SecureContext } from 'node:tls';
 import { errorMessage } from '@xylem/base';
-import { openTls } from '@xylem/net';
+import { ConnectError, openTls } from '@xylem/net';
 import { httpProxyFor } from '@xylem/service';
 import * as z from 'zod';
 import { isSafeUrl } from '../config/oidc-settings.ts';
@@ -70,7 +70,8 @@ export class ProviderHttpClient {
       return await readResponse(response);
     } catch (error) {
       const cause = signal.aborted ? `${url.host} did not respond in time` : errorMessage(error);
-      const remedy = cause.includes('trusted CA') ? `; set ${this.#caSetting}` : '';
+      const isUntrusted = !signal.aborted && error instanceof ConnectError && error.reason === 'untrusted-ca';
+      const remedy = isUntrusted ? `; set ${this.#caSetting}` : '';
       throw providerUnavailable(`the ${purpose} request failed: ${cause}${remedy}`, error);
     } finally {
       socket?.destroy();

@@ -4,7 +4,7 @@ import type { Socket } from 'node:net';
 import { connect, createSecureContext, getCACertificates } from 'node:tls';
 import type { SecureContext, TLSSocket } from 'node:tls';
 import { toPrintableAscii } from '@xylem/base';
-import { SERVER_CLOSED } from '../connect-error.ts';
+import { DiagnosedError, serverClosedError } from '../connect-error.ts';
 import { formatHostPort } from '../host-port.ts';
 import type { HostPort } from '../host-port.ts';
 import { requestWebSocket, WebSocketBlockedError } from './upgrade.ts';
@@ -31,7 +31,9 @@ export async function dialWebSocket(tcp: Socket, server: HostPort): Promise<Sock
     return (await requestWebSocket(outer, host)).toSocket();
   } catch (error) {
     if (!isRootProxy || !(error instanceof WebSocketBlockedError)) throw error;
-    throw new Error('the root proxy does not accept WebSockets; is it up to date?', { cause: error });
+    throw new DiagnosedError(['other', 'the root proxy does not accept WebSockets', 'is it up to date?'], {
+      cause: error,
+    });
   }
 }
 
@@ -50,7 +52,7 @@ function startOuterTls(tcp: Socket, host: string): Promise<TLSSocket> {
   };
   return new Promise((resolve, reject) => {
     const outer: TLSSocket = connect(options, () => resolve(outer));
-    outer.on('error', reject).once('close', () => reject(new Error(SERVER_CLOSED)));
+    outer.on('error', reject).once('close', () => reject(serverClosedError()));
   });
 }
 

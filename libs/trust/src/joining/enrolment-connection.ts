@@ -1,6 +1,7 @@
 import { connect as startTls } from 'node:tls';
 import type { ConnectionOptions, TLSSocket } from 'node:tls';
-import { clientTransport, ConnectError, formatHostPort, openTls, SERVER_CLOSED } from '@xylem/net';
+import { clientTransport, ConnectError, formatHostPort, openTls, WebSocketConnectError } from '@xylem/net';
+import type { ConnectReason } from '@xylem/net';
 import { EnrolmentError } from './enrolment-error.ts';
 import type { EnrolmentAddress } from '../credentials/identity-directory.ts';
 import { describeIdentity } from '../certificates/identity.ts';
@@ -103,31 +104,33 @@ async function connect(
     return await openTls(route, (socket) => startTls({ ...tls, socket }), verify);
   } catch (error) {
     if (!(error instanceof ConnectError)) throw error;
-    const { stage, detail, cause } = error;
+    const { stage, reason, detail, cause } = error;
+    // The message of a blocked WebSocket ends with its own remedy.
+    const advised = error instanceof WebSocketConnectError ? 'other' : reason;
     throw withAddress(
       target,
       cause instanceof EnrolmentError
         ? cause
-        : new EnrolmentError(addDefaultPort(detail), { stage, cause, remedy: suggestRemedy(detail) }),
+        : new EnrolmentError(addDefaultPort(detail, advised), { stage, reason, cause, remedy: suggestRemedy(advised) }),
     );
   }
 }
 
 /** The hint is part of the message, because a remedy would be appended with a semicolon after the question mark. */
-function addDefaultPort(detail: string): string {
-  return detail.endsWith('is the port right?')
+function addDefaultPort(detail: string, reason: ConnectReason): string {
+  return reason === 'other-service' || reason === 'not-tls'
     ? `${detail} (agents and users connect to port 7200 by default)`
     : detail;
 }
 
-function suggestRemedy(detail: string): string {
-  return detail === SERVER_CLOSED ? 'this happens when the root proxy cannot reach a registry' : '';
+function suggestRemedy(reason: ConnectReason): string {
+  return reason === 'server-closed' ? 'this happens when the root proxy cannot reach a registry' : '';
 }
 
 /** Prefixes the message of an EnrolmentError with the address. */
 function withAddress(target: EnrolmentAddress, error: unknown): unknown {
   if (!(error instanceof EnrolmentError)) return error;
-  const { stage, code, remedy, final, cause } = error;
+  const { stage, reason, code, remedy, final, cause } = error;
   const where = `${formatHostPort(target)}${target.via === undefined ? '' : ` through ${target.via.name}`}`;
-  return new EnrolmentError(`${where}: ${error.message}`, { stage, code, remedy, final, cause });
+  return new EnrolmentError(`${where}: ${error.message}`, { stage, reason, code, remedy, final, cause });
 }

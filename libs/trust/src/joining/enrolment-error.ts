@@ -1,4 +1,4 @@
-import type { ConnectStage } from '@xylem/net';
+import type { ConnectReason, ConnectStage } from '@xylem/net';
 
 /** The stage at which an enrolment request failed. `answer` means that the registry returned an error. */
 export type EnrolmentStage = ConnectStage | 'http' | 'answer';
@@ -6,6 +6,8 @@ export type EnrolmentStage = ConnectStage | 'http' | 'answer';
 /** An enrolment request failed. The message is one line, includes the address and contains no secrets. */
 export class EnrolmentError extends Error {
   readonly stage: EnrolmentStage;
+  /** Why the connection could not be opened, if that is what failed. */
+  readonly reason: ConnectReason | undefined;
   /** The protocol error code (docs/reference/protocol.md, "Enrolment"), or empty if the registry did not respond. */
   readonly code: string;
   /** Suggested fix, on one line. May be empty. */
@@ -21,6 +23,7 @@ export class EnrolmentError extends Error {
     message: string,
     options: ErrorOptions & {
       readonly stage: EnrolmentStage;
+      readonly reason?: ConnectReason | undefined;
       readonly code?: string;
       readonly remedy?: string;
       readonly final?: boolean;
@@ -31,6 +34,7 @@ export class EnrolmentError extends Error {
     super(message, options);
     this.name = 'EnrolmentError';
     this.stage = options.stage;
+    this.reason = options.reason;
     this.code = options.code ?? '';
     this.remedy = options.remedy ?? '';
     this.body = options.body;

@@ -73,7 +73,8 @@ export async function joinFleet(options: FleetJoinOptions): Promise<StoredIdenti
   const send = async (address: EnrolmentAddress): Promise<z.output<typeof joinedResponse>> => {
     ca ??= await fetchRoot(address, domain, { pins: token.pins, by: 'token' });
     const socket = await connectVerified(address, domain, ca).catch((error: unknown) => {
-      if (error instanceof EnrolmentError && /certificate/.test(error.message)) ca = undefined;
+      const reason = error instanceof EnrolmentError ? error.reason : undefined;
+      if (reason === 'untrusted-ca' || reason === 'bad-certificate') ca = undefined;
       throw error;
     });
     return sendEnrolmentRequest(socket, FLEET_JOIN_PATH, `enrol.${domain}`, body, joinedResponse).catch(
