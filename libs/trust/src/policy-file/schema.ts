@@ -245,7 +245,7 @@ export function formatSchemaIssue(issue: z.core.$ZodIssue): string {
       return `unknown key ${unknown}${more}; valid keys are ${known.join(', ')}`;
     }
     case 'invalid_type':
-      if (issue.message === REQUESTABLE_SHAPE) return issue.message;
+      if (issue.path[0] === 'rules' && issue.path.at(-1) === 'requestable') return REQUESTABLE_SHAPE;
       return issue.expected === 'array' || issue.expected === 'tuple'
         ? 'must be a list, such as [a, b] or one "- item" per line'
         : `must be ${issue.expected === 'object' || issue.expected === 'record' ? 'a mapping of keys' : 'a string'}, or is missing`;
