@@ -36,6 +36,25 @@ const VIOLATIONS: readonly ViolationCase[] = [
     content: 'export const dial = (1 as unknown as string);\n',
     reported: /:1: a cast through unknown/,
   },
+  ...Object.entries({
+    'a search in a message': "error.message.includes('link')",
+    'a search in a converted message': "errorMessage(error).toLowerCase().endsWith('?')",
+    'a pattern for a message': '/certificate/.test(detail)',
+    'a search for prose': "text.startsWith('a different service')",
+    'a comparison with prose': "text === 'path not found'",
+    'a comparison of a message with an imported constant': 'revoked?.reason !== REMOVAL_REASON',
+  }).map(([what, condition]) => ({
+    what,
+    file: 'libs/link/src/dial.ts',
+    content: `export const matches = ${condition};\n`,
+    reported: /:1: branches on message text/,
+  })),
+  {
+    what: 'a listed file that no longer matches message text',
+    file: 'apps/cli/src/client/legacy-reasons.ts',
+    content: 'export {};\n',
+    reported: /no longer matches message text/,
+  },
 ];
 
 test('a valid workspace passes', async (t) => {
@@ -51,6 +70,16 @@ for (const { what, file, content, reported } of VIOLATIONS) {
     assert.match(outcome.output, reported);
   });
 }
+
+test('accepts reason codes, and matching of message text in tests and listed files', async (t) => {
+  const matching = "export const matches = detail.endsWith('was revoked');\n";
+  const root = makeFixture(t, {
+    'libs/link/src/dial.ts': "export const matches = error.reason === 'server-closed' && error.detail !== '';\n",
+    'libs/link/src/dial.test.ts': matching,
+    'apps/cli/src/client/legacy-reasons.ts': matching,
+  });
+  assert.deepEqual(await tidy.run(root), { kind: 'passed' });
+});
 
 test('reports a library without an index.ts', async (t) => {
   const outcome = await tidy.run(makeFixture(t, { 'libs/empty/package.json': '{ "name": "@fixture/empty" }' }));

@@ -2,6 +2,7 @@ import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 
 import { toCheckOutcome, type Check, type Problem } from './check.ts';
+import { findMessageTextProblems } from './message-text.ts';
 import { isCode, isTestCode, listFiles, readWorkspace } from './workspace.ts';
 
 const VAGUE_NAME = /(?:^|[-./])(utils?|helpers?|managers?|misc)(?=[-./])/;
@@ -22,7 +23,8 @@ const EXEMPT_FILES = new Set([
 /** Enforces the repository rules that the linter cannot. The other rules are in .oxlintrc.json. */
 export const tidy: Check = {
   name: 'tidy',
-  purpose: 'no unfinished-work markers, vague file names or local paths, and one index.ts per library',
+  purpose:
+    'no unfinished-work markers, vague file names, local paths or branching on message text, and one index.ts per library',
   run: async (root) => toCheckOutcome(tidyProblems(root)),
 };
 
@@ -46,18 +48,16 @@ function fileProblems(root: string, file: string): readonly Problem[] {
     vague === undefined ? [] : [{ file, message: `"${vague}" is too vague; name the file after what it does` }];
   const bytes = readFileSync(join(root, file));
   if (EXEMPT_FILES.has(file) || bytes.includes(0)) return named;
-  const inText = bytes
-    .toString('utf8')
-    .split('\n')
-    .flatMap((text, index) => {
-      const unfinished = UNFINISHED.exec(text);
-      const path = IN_IMAGES.test(file) ? null : MACHINE_PATH.exec(text);
-      const isCast = isCode(file) && !isTestCode(file) && DOUBLE_CAST.test(text);
-      return [
-        ...(unfinished ? [`${unfinished[0]}: finish it or file an issue`] : []),
-        ...(path ? [`${path[0]} is a machine-specific path`] : []),
-        ...(isCast ? ['a cast through unknown bypasses type checking'] : []),
-      ].map((message) => ({ file, line: index + 1, message }));
-    });
-  return [...named, ...inText];
+  const content = bytes.toString('utf8');
+  const inText = content.split('\n').flatMap((text, index) => {
+    const unfinished = UNFINISHED.exec(text);
+    const path = IN_IMAGES.test(file) ? null : MACHINE_PATH.exec(text);
+    const isCast = isCode(file) && !isTestCode(file) && DOUBLE_CAST.test(text);
+    return [
+      ...(unfinished ? [`${unfinished[0]}: finish it or file an issue`] : []),
+      ...(path ? [`${path[0]} is a machine-specific path`] : []),
+      ...(isCast ? ['a cast through unknown bypasses type checking'] : []),
+    ].map((message) => ({ file, line: index + 1, message }));
+  });
+  return [...named, ...inText, ...findMessageTextProblems(file, content)];
 }
