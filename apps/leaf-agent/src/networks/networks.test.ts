@@ -1,11 +1,9 @@
 /** Tests the configuration of networks, and address checks with a fake resolver. Nothing here opens a connection. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { readPolicy } from '@xylem/trust/policy';
-import { NodeList } from '../nodes/list.ts';
 import type { Resolver } from '../nodes/resolve.ts';
 import { configProblems } from '../testing/agent.ts';
-import { NetworkGate } from './gate.ts';
+import { GrantBench } from '../testing/grants.ts';
 import { networksSchema } from './schema.ts';
 
 const BASE = 'leaf: berlin\nagent: a1\nroot: root.example.com:7200\nidentity: { dir: /nowhere }\n';
@@ -31,26 +29,13 @@ test('invalid networks are reported with a remedy', () => {
 
 /** Checks a dial by a user who may reach every address but not the node `db`, and returns the outcome. */
 async function check(node: string, port: number, resolve: Resolver): Promise<string> {
-  const common = { leaves: ['berlin'] };
-  const rules = [
-    { ...common, name: 'all', allow: ['alice'], networks: ['0.0.0.0/0', '::/0'] },
-    { ...common, name: 'no-db', deny: ['alice'], nodes: ['db:5432'] },
-  ];
-  const read = readPolicy(JSON.stringify({ rules }));
-  assert.ok(read.ok);
-  const signed = { leaf: 'berlin', revision: 1n, policyVersion: 1, policy: read.policy, revoked: new Map() };
-  const gate = new NetworkGate(networksSchema.parse([{ subnets: ['192.0.2.0/24', '127.0.0.1', '64:ff9b::/96'] }]), {
-    nodes: new NodeList([{ name: 'db', ports: [{ port: 5_432, address: 'db.test:6432' }] }], ''),
-    policy: { latest: () => signed, currentTimeMs: () => 0, onUpdate: () => undefined },
-    resolve,
-    opsPort: OPS_PORT,
-  });
-  const found = gate.find(node, port);
-  assert.ok(found.kind === 'listed');
-  const access = { user: 'alice', leaf: 'berlin', node, port, isListedNode: false, untilMs: undefined };
-  const dial = { ...found, networks: found.networks, access, isRecorded: false, isSealed: false, mfaAtMs: 0 };
-  const result = await gate.check(dial, new AbortController().signal, 30_000);
-  return result.kind === 'checked' ? 'allowed' : result.outcome;
+  const networks = networksSchema.parse([{ subnets: ['192.0.2.0/24', '127.0.0.1', '64:ff9b::/96'] }]);
+  const nodes = [{ name: 'db', ports: [{ port: 5_432, address: 'db.test:6432' }] }];
+  const bench = new GrantBench(nodes, { networks, resolve, opsPort: OPS_PORT });
+  await bench.sign({ rules: [{ networks: ['0.0.0.0/0', '::/0'] }, { deny: ['alice'], nodes: ['db:5432'] }] });
+  const result = await bench.issue({ node, port });
+  if (result.kind === 'failed') return result.outcome;
+  return result.kind === 'granted' ? 'allowed' : 'denied';
 }
 
 const resolveDb: Resolver = () => Promise.resolve(['192.0.2.10']);

@@ -9,8 +9,10 @@ import { GrantIssuer } from '../grants/issuer.ts';
 import type { IssuedGrant } from '../grants/issuer.ts';
 import { OpenGrants } from '../grants/open-grants.ts';
 import { NetworkGate } from '../networks/gate.ts';
+import type { OfferedNetwork } from '../networks/schema.ts';
 import { NodeList } from '../nodes/list.ts';
 import type { ListedNode } from '../nodes/list.ts';
+import type { Resolver } from '../nodes/resolve.ts';
 import type { DialRequester } from '../trust/dial-admission.ts';
 import { LeafPolicyCache } from '../trust/leaf-policy.ts';
 
@@ -36,6 +38,12 @@ export interface TestDial extends Partial<Omit<carry.Open, 'target'>> {
   readonly resumed?: IssuedGrant;
 }
 
+export interface TestNetworks {
+  readonly networks?: readonly OfferedNetwork[];
+  readonly resolve?: Resolver;
+  readonly opsPort?: number;
+}
+
 export class GrantBench {
   readonly startMs = Math.floor(Date.now() / 1_000) * 1_000;
   readonly clock = { elapsedMs: 0, offsetMs: 0 };
@@ -46,7 +54,10 @@ export class GrantBench {
   readonly #signer = new StatementSigner({ issuer: () => authority, now: () => this.startMs });
   #revision = 0n;
 
-  constructor(nodes: readonly ListedNode[]) {
+  constructor(
+    nodes: readonly ListedNode[],
+    { networks = [], resolve = () => Promise.resolve([]), opsPort = 0 }: TestNetworks = {},
+  ) {
     this.policy = new LeafPolicyCache({
       domain: DOMAIN,
       leaf: 'berlin',
@@ -55,7 +66,7 @@ export class GrantBench {
       wallNow: () => this.startMs + this.clock.elapsedMs + this.clock.offsetMs,
     });
     this.#nodes = new NodeList(nodes, '');
-    this.#networks = new NetworkGate([], { nodes: this.#nodes, resolve: () => Promise.resolve([]), opsPort: 0 });
+    this.#networks = new NetworkGate(networks, { nodes: this.#nodes, resolve, opsPort });
     this.grants = new OpenGrants({ policy: this.policy, networks: this.#networks });
   }
 
@@ -114,7 +125,7 @@ export class GrantBench {
     assert.ok(target.kind === 'listed');
     const request = { ...carry.Open.fromPartial({ target: { leaf: 'berlin', node, port } }), ...open };
     const { signal } = new AbortController();
-    return issuer.issue({ open: request, target, proxy: 'p1', isOnSealedLane, resumed, signal, timeoutMs: 1_000 });
+    return issuer.issue({ open: request, target, proxy: 'p1', isOnSealedLane, resumed, signal, timeoutMs: 30_000 });
   }
 
   /** Opens a connection, and returns the list to which the reason is added when the connection is cut. */
