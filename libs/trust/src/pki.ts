@@ -130,9 +130,16 @@ export {
 export type { FullJoinToken, JoinToken } from './joining/join-token.ts';
 export { signRequest, verifySignedRequest } from './joining/signed-request.ts';
 export type { PresentedCertificate, SignedRequest } from './joining/signed-request.ts';
-export { SSH_PATH, SshNodeAuthority, requestSshCertificate, sshGatewayKey } from './ssh/authority.ts';
+export { SSH_PATH, SshNodeAuthority, portBoundSchema, requestSshCertificate, sshGatewayKey } from './ssh/authority.ts';
 export type { SshCertificateResponse } from './ssh/authority.ts';
 export { verifySshCertificate } from './ssh/certificate.ts';
 export { signHostKey, verifyHostKey } from './ssh/host-key.ts';
+export {
+  parseHostBoundLogin,
+  requestSshSignature,
+  SSH_SIGN_PATH,
+  SshLoginSigner,
+  sshSignRequestSchema,
+} from './ssh/login-signer.ts';
 export { sshKeyLine, sshString } from './ssh/wire.ts';
 export { syncDirectory } from '@xylem/platform';

@@ -84,3 +84,4 @@ export type {
   WebApp,
 } from './policy/types.ts';
 export { listLoginExpiries } from './policy/temporary-logins.ts';
+export { listPortBoundLogins } from './policy/ssh-ports.ts';

@@ -236,6 +236,11 @@ export function sshEnvironment(): NodeJS.ProcessEnv {
   return { ...process.env, [SSH_WRAPPER_PID]: String(process.pid) };
 }
 
+/** Returns the socket of the user's SSH agent, if the environment names one. */
+export function sshAgentSocket(): string | undefined {
+  return process.env['SSH_AUTH_SOCK'] || undefined;
+}
+
 /** Returns the process ID of the parent `xylem ssh` command, if this process is running as its ProxyCommand. */
 export function sshWrapperPid(): number | undefined {
   const pid = Number(variable(SSH_WRAPPER_PID));

@@ -68,6 +68,14 @@ const SEALS_BY_DEFAULT: boolean = true;
 /** How long open connections may continue after SIGTERM. Docker kills a container after 10 s. */
 const DRAIN_MS = 5_000;
 
+/** An agent's signed statement of a host key, and the nonce of the dial for which it was made. */
+export interface HostKeyAttestation {
+  readonly message: Buffer;
+  readonly nonce: Buffer;
+}
+
+export type HostKeyListener = (key: Buffer, attestation: HostKeyAttestation) => void;
+
 interface DiallerOptions {
   /** Whether the command opens only one connection. If so, its sealed lane need not be reusable. */
   readonly dialsOnce?: boolean;
@@ -147,7 +155,7 @@ export class Dialler {
    * @param onHostKey Receives the SSH server's host key before any data from the server.
    * @param sshLogin The SSH login that will be attempted, so that the agent can report a missing account.
    */
-  dial(target: Target, onHostKey?: (key: Buffer) => void, sshLogin?: carry.SshLogin): Promise<Endpoint> {
+  dial(target: Target, onHostKey?: HostKeyListener, sshLogin?: carry.SshLogin): Promise<Endpoint> {
     return traceDial(target, this.#note, (traceparent) =>
       this.#dialWithRetry(target, traceparent, onHostKey, sshLogin),
     );
@@ -156,7 +164,7 @@ export class Dialler {
   async #dialWithRetry(
     target: Target,
     traceparent: string,
-    onHostKey?: (key: Buffer) => void,
+    onHostKey?: HostKeyListener,
     sshLogin?: carry.SshLogin,
   ): Promise<Endpoint> {
     let retryDeadline = 0;
@@ -182,7 +190,7 @@ export class Dialler {
   async #dialOnce(
     target: Target,
     traceparent: string,
-    onHostKey?: (key: Buffer) => void,
+    onHostKey?: HostKeyListener,
     sshLogin?: carry.SshLogin,
   ): Promise<Endpoint> {
     const { timeoutMs } = this.#config;
@@ -448,14 +456,14 @@ export class Dialler {
     lane: Endpoint,
     target: Target,
     { signature }: carry.UserRequest,
-    onHostKey: (key: Buffer) => void,
+    onHostKey: HostKeyListener,
   ): Endpoint {
     const attestedDial = { ...target, nonce: signature?.nonce ?? new Uint8Array() };
     return new PreambleEndpoint(lane, (message) => {
       const key = verifyHostKey(message, this.#tls.current().ca, this.#config.domain, attestedDial);
       if (typeof key === 'string') return key;
       try {
-        onHostKey(key);
+        onHostKey(key, { message: Buffer.from(message), nonce: Buffer.from(attestedDial.nonce) });
         return undefined;
       } catch (error) {
         // This callback runs in a socket's event handler, where an exception would crash the process.

@@ -4,6 +4,7 @@ import { join } from 'node:path';
 import { sshFileName } from '@xylem/platform';
 import { writeKeyFile } from '@xylem/trust/pki';
 import type { carry } from '@xylem/wire';
+import { findPortBound, readCachedSshLogin } from './ssh-certificate-file.ts';
 
 /**
  * Saves the SSH login name for the ProxyCommand of the same ssh process. The `Match exec` command receives the name
@@ -34,13 +35,18 @@ export function readSshLoginAnnouncement(
   target: string,
   given: string | undefined,
 ): carry.SshLogin | undefined {
-  const read = (suffix: string): string[] =>
-    readFileSync(join(identityDir, 'ssh', sshFileName(target) + suffix), 'utf8').split('\n');
+  const cached = readCachedSshLogin(identityDir, target);
+  const login = given ?? readSshLoginName(identityDir, target);
+  if (cached === undefined || login === undefined) return undefined;
+  // The agent can verify only certificates from the node's CA.
+  return { login, certificate: findPortBound(cached, login)?.signerCertificate ?? cached.certificate };
+}
+
+function readSshLoginName(identityDir: string, target: string): string | undefined {
   try {
-    const [, certificate = ''] = read('-cert.pub');
-    if (given !== undefined) return { login: given, certificate };
-    const [sshPids = '', login = ''] = read('.login');
-    return sshPids.split(' ').includes(String(process.ppid)) ? { login, certificate } : undefined;
+    const file = join(identityDir, 'ssh', `${sshFileName(target)}.login`);
+    const [sshPids = '', login = ''] = readFileSync(file, 'utf8').split('\n');
+    return sshPids.split(' ').includes(String(process.ppid)) ? login : undefined;
   } catch {
     return undefined;
   }

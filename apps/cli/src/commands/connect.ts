@@ -1,14 +1,18 @@
 import { constants } from 'node:os';
 import type { Duplex } from 'node:stream';
-import { formatTarget, isUdp, escapeUnprintable } from '@xylem/base';
+import { errorMessage, formatTarget, isUdp, escapeUnprintable } from '@xylem/base';
 import type { Target } from '@xylem/base';
 import type { Connection } from '@xylem/connection';
 import type { carry } from '@xylem/wire';
+import { Option } from 'commander';
 import type { Command } from 'commander';
+import { requestSshSignature } from '@xylem/trust/pki';
 import { loadClientConfig, sshWrapperPid } from '../client/config.ts';
 import type { ClientConfig } from '../client/config.ts';
 import { Dialler, TERMINATION_SIGNALS } from '../client/dialler.ts';
-import { openIdentity } from '../client/root-proxy-client.ts';
+import type { HostKeyAttestation, HostKeyListener } from '../client/dialler.ts';
+import { openIdentity, proxyTo } from '../client/root-proxy-client.ts';
+import { startSshSigner } from '../local/ssh-signer.ts';
 import { readSshLoginAnnouncement } from '../client/ssh-login-announcement.ts';
 import { CommandError, STATUS } from '../terminal/exit.ts';
 import { addClientCommand, connectionFlags } from './options.ts';
@@ -31,7 +35,7 @@ async function connectTo(
   target: Target,
   socket: Duplex,
   note: (text: string) => void,
-  onHostKey?: (key: Buffer) => void,
+  onHostKey?: HostKeyListener,
   sshLogin?: carry.SshLogin,
 ): Promise<void> {
   if (isUdp(target.port))
@@ -70,6 +74,46 @@ function isLoggedIn(config: ClientConfig): boolean {
   }
 }
 
+interface ConnectFlags {
+  readonly ssh?: boolean;
+  readonly login?: string;
+  /** Where `xylem ssh` expects the agent that signs a port-bound login, and the user's own agent behind it. */
+  readonly signer?: string;
+  readonly ownAgent?: string;
+}
+
+/** Like `connectTo`, as the ProxyCommand of ssh. It saves the host key and announces the login. */
+async function connectForSsh(
+  config: ClientConfig,
+  address: string,
+  socket: Duplex,
+  note: (text: string) => void,
+  { login, signer: path, ownAgent }: ConnectFlags,
+): Promise<void> {
+  const target = readTarget(address);
+  const sshLogin = readSshLoginAnnouncement(config.identityDir, formatTarget(target), login);
+  let attested: HostKeyAttestation | undefined;
+  const onHostKey: HostKeyListener = (key, attestation) => {
+    attested = attestation;
+    saveHostKey(config, address, key);
+  };
+  const sign = (data: Buffer): Promise<Buffer> => {
+    const [attestation = '', nonce = ''] = [attested?.message, attested?.nonce].map((bytes) =>
+      bytes?.toString('base64'),
+    );
+    const request = { target: formatTarget(target), attestation, nonce, data: data.toString('base64') };
+    return requestSshSignature(config.identityDir, request, proxyTo).catch((error: unknown) => {
+      note(`xylem: the registry did not sign the login: ${errorMessage(error)}\n`);
+      throw error;
+    });
+  };
+  const stop =
+    path === undefined || sshLogin === undefined
+      ? undefined
+      : await startSshSigner({ path, ownAgent, certificate: sshLogin.certificate, sign });
+  await connectTo(config, target, socket, note, onHostKey, sshLogin).finally(stop);
+}
+
 /**
  * Aborts the connection silently on a termination signal, and returns a function that removes the handlers. SIGHUP gets
  * a grace period: ssh sends it right after its disconnect message, and the server then closes the connection.
@@ -100,13 +144,14 @@ export function addConnectCommand(program: Command, terminal: Terminal): void {
       '--login <account>',
       'with --ssh, fail early if this Unix account does not exist on the node (used by xylem ssh)',
     )
-    .action(async (address: string, options: { ssh?: boolean; login?: string }, self: Command) => {
+    .addOption(new Option('--signer <socket>').hideHelp())
+    .addOption(new Option('--own-agent <socket>').hideHelp())
+    .action(async (address: string, options: ConnectFlags, self: Command) => {
       const note = (text: string): void => terminal.note(text);
       const connect = async (openSocket: () => Duplex): Promise<void> => {
         const [target, config] = [readTarget(address), loadClientConfig(connectionFlags(self))];
-        const onKey = options.ssh === true ? (key: Buffer): void => saveHostKey(config, address, key) : undefined;
-        const sshLogin = onKey && readSshLoginAnnouncement(config.identityDir, formatTarget(target), options.login);
-        await connectTo(config, target, openSocket(), note, onKey, sshLogin);
+        if (options.ssh === true) await connectForSsh(config, address, openSocket(), note, options);
+        else await connectTo(config, target, openSocket(), note);
       };
       const wrapperPid = options.ssh === true ? sshWrapperPid() : undefined;
       if (wrapperPid === undefined)

@@ -17,7 +17,7 @@ const AUTHORITY_HINT = `# On NODE, run: sshd -T | grep trustedusercakeys
 export function addSshAuthorityCommand(program: Command, terminal: Terminal): void {
   addClientCommand(
     program,
-    'ssh-authority <node.site>',
+    'ssh-authority <node.site[:port]>',
     "print the CA public keys that a node's SSH server must trust to accept Xylem logins",
   )
     .option(...JSON_OPTION)

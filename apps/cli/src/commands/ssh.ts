@@ -5,7 +5,6 @@ import {
   constants as fileModes,
   existsSync,
   mkdtempSync,
-  readFileSync,
   renameSync,
   rmSync,
   statSync,
@@ -13,7 +12,7 @@ import {
   writeFileSync,
 } from 'node:fs';
 import { constants, homedir, tmpdir, userInfo } from 'node:os';
-import { join, resolve as resolvePath } from 'node:path';
+import { basename, dirname, isAbsolute, join, resolve as resolvePath } from 'node:path';
 import { escapeUnprintable } from '@xylem/base';
 import {
   canUseSymlinks,
@@ -36,11 +35,13 @@ import {
 } from '@xylem/trust/pki';
 import type { SshCertificateResponse } from '@xylem/trust/pki';
 import type { Command } from 'commander';
-import * as z from 'zod';
 import { openIdentity, proxyTo } from '../client/root-proxy-client.ts';
-import { flagArguments, loadClientConfig, searchPath, sshEnvironment } from '../client/config.ts';
+import { flagArguments, loadClientConfig, searchPath, sshAgentSocket, sshEnvironment } from '../client/config.ts';
 import type { ClientConfig } from '../client/config.ts';
 import { completeNodeName } from '../client/short-names.ts';
+import { findPortBound, readCachedSshLogin, writeCachedSshLogin } from '../client/ssh-certificate-file.ts';
+import type { CachedSshLogin } from '../client/ssh-certificate-file.ts';
+import { createSignerPath } from '../local/ssh-signer.ts';
 import { saveSshLoginName } from '../client/ssh-login-announcement.ts';
 import { CommandError, STATUS } from '../terminal/exit.ts';
 import { selfCommand } from '../host/systemd.ts';
@@ -74,9 +75,6 @@ const UNATTENDED_OPTIONS = [
 /** A placeholder user name, which lets `ssh -G` reveal whether the arguments or the configuration specify a user. */
 const NOBODY = 'xylem-names-no-user';
 const USER_CONFIGURATION = `Include ~/.ssh/config\nInclude "${systemSshConfig()}"\nMatch all\n  User ${NOBODY}\n`;
-
-const cachedSshLogin = z.object({ issuedAtMs: z.int(), notAfterMs: z.int(), logins: z.array(z.string()) });
-type CachedSshLogin = z.output<typeof cachedSshLogin>;
 
 /**
  * Returns the ssh_config options that apply to every node. ssh expands `%h` and `%p`.
@@ -112,10 +110,10 @@ export function loginOption({ config }: SshSetup): readonly [name: string, value
 async function runSsh(setup: SshSetup, args: readonly string[], note: (text: string) => void): Promise<number> {
   const asked = resolveDestination(args);
   if (typeof asked === 'number') return asked;
-  const { user, port, hasLocalCommand } = asked;
+  const { user, port, hasLocalCommand, agent } = asked;
   const host = await completeNodeName(setup.config, asked.host);
   const target = normalizeTarget(`${host}:${port}`);
-  const { login, as, loginOptions } = await resolveLogin(setup, target, user, note);
+  const { login, as, loginOptions } = await resolveLogin(setup, target, { user, agent }, note);
   const options = [
     ...loginOptions,
     ...(host === asked.host ? [] : [['HostName', host]]),
@@ -140,7 +138,7 @@ async function runSsh(setup: SshSetup, args: readonly string[], note: (text: str
     login !== undefined &&
     hostKeyModifiedAt(setup, target) !== before
   ) {
-    note(formatLoginRejected(displayName(target), as, login));
+    note(formatLoginRejected(target, as, login));
   }
   return status;
 }
@@ -156,18 +154,29 @@ interface ResolvedLogin {
 async function resolveLogin(
   setup: SshSetup,
   target: string,
-  user: string | undefined,
+  { user, agent }: Pick<Destination, 'user' | 'agent'>,
   note: (text: string) => void,
 ): Promise<ResolvedLogin> {
   openIdentity(setup.config).close();
   const login = await sshLogin(setup.config, target, note, user);
   const as = user ?? login?.logins[0] ?? userInfo().username;
   if (login !== undefined) await assertLoginAllowed(setup.config, login, target, as);
+  // A server that trusts only the node's CA accepts a port-bound account through the ProxyCommand's signer.
+  const signer =
+    process.platform !== 'win32' && findPortBound(login, as) !== undefined ? createSignerPath() : undefined;
+  const signerFlags =
+    signer === undefined ? [] : ['--signer', signer, ...(agent === undefined ? [] : ['--own-agent', agent])];
   const loginOptions = [
     // ssh splits an option's value at spaces, and interprets quotes in it.
     ['User', /[ '#]/.test(as) ? `"${as}"` : as] as const,
     ...(login === undefined ? [] : [loginOption(setup)]),
-    ...sshOptions(setup, login && sshProxyArguments(['--login', as])),
+    ...(signer === undefined
+      ? []
+      : ([
+          ['IdentityAgent', sshConfigPath(dirname(signer), basename(signer))],
+          ['IdentitiesOnly', 'no'],
+        ] as const)),
+    ...sshOptions(setup, login && sshProxyArguments(['--login', as, ...signerFlags])),
   ];
   return { login, as, loginOptions };
 }
@@ -181,13 +190,21 @@ export async function prepareUnattendedSsh(
   { host, port, user }: { readonly host: string; readonly port: number; readonly user: string | undefined },
   note: (text: string) => void,
 ): Promise<readonly [program: string, ...args: string[]]> {
-  const { loginOptions } = await resolveLogin(setup, normalizeTarget(`${host}:${port}`), user, note);
+  const { loginOptions } = await resolveLogin(
+    setup,
+    normalizeTarget(`${host}:${port}`),
+    { user, agent: sshAgentSocket() },
+    note,
+  );
   const options = [...loginOptions, ...UNATTENDED_OPTIONS].flatMap(([name, value]) => ['-o', `${name}=${value}`]);
   return [findProgram('ssh'), ...options, '-T', '-p', String(port), '--', host];
 }
 
-function formatLoginRejected(node: string, as: string, { logins }: CachedSshLogin): string {
-  const other = logins.find((name) => name !== as);
+function formatLoginRejected(target: string, as: string, login: CachedSshLogin): string {
+  const node = displayName(target);
+  if (findPortBound(login, as) !== undefined)
+    return `xylem: ${node} rejected the login as ${escapeUnprintable(as)}, which the policy allows on only this port of the node. Check that the account exists, and that the SSH server trusts the CA keys that xylem ssh-authority ${target} prints\n`;
+  const other = login.logins.find((name) => name !== as);
   const choice = other === undefined ? '' : `. You may also log in as ${other}: xylem ssh ${other}@${node}`;
   return `xylem: ${node} rejected the login as ${escapeUnprintable(as)}. Check that the account exists and that the SSH server was reloaded after xylem join --ssh; without --ssh, xylem ssh-authority ${node} prints the CA keys that the server must trust${choice}\n`;
 }
@@ -258,10 +275,15 @@ export function saveHostKey(config: ClientConfig, target: string, key: Buffer): 
   writeKeyFile(sshFilePath(config, `${node}.${leaf}:${port}`, '.known_hosts'), `${name} ${sshKeyLine(key, 'xylem')}\n`);
 }
 
-/** Fetches the SSH CA public keys that a node's SSH server must trust. */
+/** Fetches the SSH CA public keys that a node's SSH server must trust. With a port, they include that port's own. */
 export async function fetchSshAuthorities(config: ClientConfig, target: string): Promise<readonly string[]> {
   try {
-    return (await requestSshCertificate(config.identityDir, normalizeTarget(target), proxyTo)).authorities;
+    const { authorities, portAuthorities = [] } = await requestSshCertificate(
+      config.identityDir,
+      normalizeTarget(target),
+      proxyTo,
+    );
+    return readTarget(target).port === 0 ? authorities : [...authorities, ...portAuthorities];
   } catch (error) {
     throw toRegistryRequestError(error);
   }
@@ -274,6 +296,8 @@ interface Destination {
   readonly user: string | undefined;
   /** Whether the user's ssh configuration sets a LocalCommand to run after logging in. */
   readonly hasLocalCommand: boolean;
+  /** The socket of the SSH agent that ssh would use. */
+  readonly agent: string | undefined;
 }
 
 /** Resolves the destination with `ssh -G`. Returns ssh's exit status if it rejects the arguments. */
@@ -304,7 +328,9 @@ function resolveDestination(args: readonly string[]): Destination | number {
       `ssh takes the port as an option: xylem ssh -p ${port} ${escapeUnprintable(name)}`,
     );
   }
+  const agent = valueOf('identityagent');
   return {
+    agent: isAbsolute(agent) ? agent : agent === 'none' ? undefined : sshAgentSocket(),
     host,
     port: valueOf('port'),
     user: user === NOBODY ? undefined : user,
@@ -327,30 +353,33 @@ async function sshLogin(
   // With an external CA, the registry does not issue SSH certificates.
   if (!hasIdentity(identityDir)) return undefined;
   const issuedAtMs = readIdentityMetadata(identityDir)?.issuedAtMs ?? 0;
-  const file = sshFilePath(config, target, '-cert.pub');
-  const cached = readCachedLogin(file);
+  const cached = readCachedSshLogin(identityDir, target);
+  const reuse = (login: CachedSshLogin): CachedSshLogin => {
+    if (login.portBound !== undefined) writeCachedSshLogin(identityDir, target, login, wanted);
+    return login;
+  };
   const isOurs = cached?.issuedAtMs === issuedAtMs;
   // The requested login may have been granted after the certificate was issued, for example by an access request.
   const hasLogin = wanted === undefined || cached?.logins.includes(wanted) === true;
-  if (isOurs && hasLogin && cached.notAfterMs > Date.now() + FRESH_MS) return cached;
+  if (isOurs && hasLogin && cached.notAfterMs > Date.now() + FRESH_MS) return reuse(cached);
   let answer: SshCertificateResponse;
   try {
     answer = await requestSshCertificate(identityDir, target, proxyTo);
   } catch (error) {
     const problem = toRegistryRequestError(error);
     if (!(problem instanceof CommandError) || problem.status !== STATUS.unavailable) throw problem;
-    if (isOurs && cached.notAfterMs > Date.now()) return cached;
+    if (isOurs && cached.notAfterMs > Date.now()) return reuse(cached);
     note(`xylem: ${problem.message}; falling back to your own SSH keys\n`);
     return undefined;
   }
-  const { certificate, logins, notAfterMs, denial } = answer;
+  const { certificate, logins, notAfterMs, denial, portBound } = answer;
   if (certificate === '') throw new CommandError(STATUS.denied, denial);
-  const issued = { issuedAtMs, notAfterMs, logins };
+  const issued = { issuedAtMs, notAfterMs, logins, certificate, portBound };
   makePrivateDirectory(join(identityDir, 'ssh'));
   const key = sshFilePath(config, target);
   if (!canUseSymlinks()) writeKeyFile(key, readIdentityDirectory(identityDir).material.key);
   else if (!existsSync(key)) symlinkSync(join('..', 'key.pem'), key);
-  writeKeyFile(file, `# ${JSON.stringify(issued)}\n${certificate}\n`);
+  writeCachedSshLogin(identityDir, target, issued, wanted);
   return issued;
 }
 
@@ -366,15 +395,6 @@ async function assertLoginAllowed(
   const remedy = 'an administrator can add it to the logins of a rule (xylem policy)';
   const detail = `the policy lets you log in to ${displayName(target)} as ${logins.join(', ')}, not as ${escapeUnprintable(user)}`;
   throw new CommandError(STATUS.denied, `${detail}; ${remedy}`);
-}
-
-function readCachedLogin(file: string): CachedSshLogin | undefined {
-  try {
-    const [first = ''] = readFileSync(file, 'utf8').split('\n');
-    return cachedSshLogin.safeParse(JSON.parse(first.slice(1))).data;
-  } catch {
-    return undefined;
-  }
 }
 
 /** Converts key file and registry errors to CommandErrors. Other errors are returned unchanged. */

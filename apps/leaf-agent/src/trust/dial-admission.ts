@@ -135,6 +135,9 @@ export class DialAuthenticator {
     const wanted = { user, leaf, node, port, resumes };
     const failure = isOnSealedLane ? undefined : this.#checkSignature(userRequest?.signature, requester, proxy, wanted);
     if (failure !== undefined) return failure;
+    // The agent attests a host key for this port, which no signature covers on a sealed lane or a root proxy's own.
+    const { port: requested = 0 } = userRequest?.signature ?? {};
+    if (requested !== 0 && requested !== port) return refused('invalid', 'the dial names two different ports', user);
     if (requester.only !== undefined && requester.only !== formatTarget(wanted))
       return refused('invalid', `the session is restricted to the published target ${requester.only}`);
     const revoked = requester.issued.find(([identity, atMs]) => policy.isRevoked(identity, atMs));

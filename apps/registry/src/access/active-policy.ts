@@ -10,6 +10,7 @@ import {
   isAdmin,
   allowedSshLogins,
   listLoginExpiries,
+  listPortBoundLogins,
 } from '@xylem/trust/policy';
 import type { PolicyDecision, PolicyQuery, Policy, Rule } from '@xylem/trust/policy';
 import { ACCESS_REQUESTS_PREFIX, decodeAccessRequest } from '../state/access-request-record.ts';
@@ -170,6 +171,11 @@ export class ActivePolicy {
   /** Returns the SSH login names that the policy allows. `extra` has the same meaning as in `decide`. */
   loginsFor(question: UserTarget, extra: readonly string[] = []): readonly string[] {
     return allowedSshLogins(this.#rules.policy, this.#buildQuery(question, extra), this.user(question.user)?.logins);
+  }
+
+  /** Returns those of `loginsFor` that the user lacks on another SSH server of the node. */
+  portBoundLoginsFor(question: UserTarget): readonly string[] {
+    return listPortBoundLogins(this.#rules.policy, this.#buildQuery(question), this.user(question.user)?.logins);
   }
 
   /**

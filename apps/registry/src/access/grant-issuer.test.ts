@@ -21,7 +21,9 @@ async function opened(changes: Partial<GrantIssuerDeps> = {}) {
     refusal: () => undefined,
     leafPolicies: { get: () => ({ statement: 'signed', validMs: 1 }) },
     ready: async () => true,
-    ssh: { answer: () => ({ certificate: '', logins: [], notAfterMs: 0, authorities: [], denial: '' }) },
+    ssh: {
+      answer: () => ({ certificate: '', logins: [], notAfterMs: 0, authorities: [], portAuthorities: [], denial: '' }),
+    },
     published: () => undefined,
     mfaSessions: { peek: () => 0, read: async () => 0 },
     browserKeys: { assertion: async (user, app) => `${user} at ${app}` },

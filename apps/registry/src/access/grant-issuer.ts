@@ -130,7 +130,7 @@ export class GrantIssuer {
     }
     await this.#assertReady();
     const { user } = (await this.#verifyAccessToken(accessToken)).content;
-    const { certificate, logins, denial } = this.#deps.ssh.answer({ ...target, user, key });
+    const { certificate, logins, denial } = this.#deps.ssh.answer({ ...target, user, key, isForRootProxy: true });
     return { certificate, logins: [...logins], denial };
   }
 

@@ -1,8 +1,10 @@
 import type { KeyObject } from 'node:crypto';
+import { formatTarget } from '@xylem/base';
 import type { Target } from '@xylem/base';
 import type { AuditLog } from '@xylem/trust/audit';
 import { CLOCK_TOLERANCE_MS } from '@xylem/trust/tokens';
-import { SshNodeAuthority } from '@xylem/trust/pki';
+import { parseHostBoundLogin, SshLoginSigner, SshNodeAuthority } from '@xylem/trust/pki';
+import type { SshCertificateResponse } from '@xylem/trust/pki';
 import { formatDenial } from '@xylem/trust/policy';
 import type { ActivePolicy } from './active-policy.ts';
 import type { Keyring } from '../ca/keyring.ts';
@@ -13,6 +15,8 @@ export interface SshCertificateIssueRequest extends Target {
   readonly key: KeyObject;
   /** The requested login name. No certificate is issued unless the policy allows it. */
   readonly login?: string | undefined;
+  /** Set if a root proxy holds the key. It uses the certificate for one login to this port, and the user never sees it. */
+  readonly isForRootProxy?: boolean;
 }
 
 export interface SshCertificateIssueResult {
@@ -24,6 +28,8 @@ export interface SshCertificateIssueResult {
   readonly authorities: readonly string[];
   /** The reason for a denial, or an empty string if a certificate was issued. */
   readonly denial: string;
+  readonly portAuthorities: readonly string[];
+  readonly portBound?: SshCertificateResponse['portBound'];
 }
 
 /** Certificate lifetime. An SSH session must start within it, but may last longer. */
@@ -43,44 +49,82 @@ export class SshCertificateIssuer {
     this.#deps = deps;
   }
 
-  /** Returns the lines for the node's `TrustedUserCAKeys` file. There are two during a CA rotation. */
-  authorities(node: string, leaf: string): readonly string[] {
-    return this.#deriveCas(`${node}.${leaf}`).map(({ line }) => line);
+  /** Returns the lines for the `TrustedUserCAKeys` file of the node, or of one port. There are two during a CA rotation. */
+  authorities(node: string, leaf: string, port?: number): readonly string[] {
+    return this.#deps.keyring.secrets.map((secret) => new SshNodeAuthority(secret, `${node}.${leaf}`, port).line);
   }
 
-  answer({ user, leaf, node, port, key, login }: SshCertificateIssueRequest): SshCertificateIssueResult {
-    const { policy, audit } = this.#deps;
+  answer({
+    user,
+    leaf,
+    node,
+    port,
+    key,
+    login,
+    isForRootProxy = false,
+  }: SshCertificateIssueRequest): SshCertificateIssueResult {
+    const { policy, audit, keyring } = this.#deps;
     const question = { user, leaf, node, port };
-    const [authority] = this.#deriveCas(`${node}.${leaf}`);
-    const authorities = this.authorities(node, leaf);
+    const keys = { authorities: this.authorities(node, leaf), portAuthorities: this.authorities(node, leaf, port) };
     const logins = policy.loginsFor(question);
     const isWrongLogin = login !== undefined && logins.length > 0 && !logins.includes(login);
-    if (authority === undefined || logins.length === 0 || isWrongLogin) {
+    if (logins.length === 0 || isWrongLogin) {
       const denial = isWrongLogin
         ? `the policy does not allow the login name ${login}`
         : formatDenial(policy.decide(question), question);
-      const subject = `${node}.${leaf}:${port}`;
-      audit.record({
-        kind: 'user.ssh-refused',
-        actor: `user/${user}`,
-        subject,
-        outcome: 'denied',
-        details: { cause: denial },
-      });
-      return { certificate: '', logins, notAfterMs: 0, authorities, denial };
+      return { ...keys, certificate: '', logins, notAfterMs: 0, denial: this.#refuse(question, denial) };
     }
     const nowMs = Date.now();
     // The certificate must not outlive a temporary SSH login name. Otherwise, a user with permanent access to the node
     // could still start a session under that name after it has expired.
     const notAfterMs = Math.min(nowMs + LIFETIME_MS, policy.findFirstLoginExpiry(question));
-    const certificate = authority.certify({ key, user, logins, notBeforeMs: nowMs - CLOCK_TOLERANCE_MS, notAfterMs });
-    const details = { logins: logins.join(' ') };
+    const [secret] = keyring.secrets;
+    const certify = (holder: KeyObject, accounts: readonly string[], onlyPort?: number): string =>
+      new SshNodeAuthority(secret, `${node}.${leaf}`, onlyPort).certify({
+        key: holder,
+        user,
+        logins: accounts,
+        notBeforeMs: nowMs - CLOCK_TOLERANCE_MS,
+        notAfterMs,
+      });
+    const details = { logins: logins.join(' '), port };
     audit.record({ kind: 'user.ssh', actor: `user/${user}`, subject: `${node}.${leaf}`, outcome: 'done', details });
-    return { certificate, logins, notAfterMs, authorities, denial: '' };
+    const issued = { ...keys, logins, notAfterMs, denial: '' };
+    const bound = isForRootProxy ? [] : policy.portBoundLoginsFor(question);
+    if (bound.length === 0) return { ...issued, certificate: certify(key, logins) };
+    const portBound = {
+      logins: [...bound],
+      certificate: certify(key, logins, port),
+      signerCertificate: certify(new SshLoginSigner(secret, user, question).publicKey, bound),
+    };
+    const shared = logins.filter((name) => !bound.includes(name));
+    return { ...issued, portBound, certificate: shared.length === 0 ? portBound.certificate : certify(key, shared) };
   }
 
-  /** Returns the node's SSH CAs. The first one signs new certificates. */
-  #deriveCas(node: string): readonly SshNodeAuthority[] {
-    return this.#deps.keyring.secrets.map((secret) => new SshNodeAuthority(secret, node));
+  /**
+   * Signs a login with the key of `signerCertificate`. Returns the signature, or a message if it is refused.
+   *
+   * @param hostKey The key that an agent has attested for this port.
+   */
+  signLogin(question: Target & { readonly user: string }, hostKey: Buffer, data: Buffer): Buffer | string {
+    const { policy, keyring } = this.#deps;
+    const request = parseHostBoundLogin(data);
+    if (request === undefined)
+      return this.#refuse(
+        question,
+        'the login does not name its server, which needs OpenSSH 8.9 or later on both ends',
+      );
+    if (!request.hostKey.equals(hostKey))
+      return this.#refuse(question, `the login is for another server than ${formatTarget(question)}`);
+    if (!policy.loginsFor(question).includes(request.login))
+      return this.#refuse(question, 'the policy does not allow this login name');
+    return new SshLoginSigner(keyring.secrets[0], question.user, question).sign(data);
+  }
+
+  /** Audits a refusal, and returns its cause. */
+  #refuse({ user, ...target }: Target & { readonly user: string }, cause: string): string {
+    const entry = { actor: `user/${user}`, subject: formatTarget(target), details: { cause } };
+    this.#deps.audit.record({ ...entry, kind: 'user.ssh-refused', outcome: 'denied' });
+    return cause;
   }
 }

@@ -17,7 +17,14 @@ import {
   signOnStartSchema,
 } from '@xylem/trust/tokens';
 import type { AccessToken, StatementVerifier, VerifiedStatement } from '@xylem/trust/tokens';
-import { SSH_PATH, isUserName, verifySignedRequest } from '@xylem/trust/pki';
+import {
+  SSH_PATH,
+  SSH_SIGN_PATH,
+  sshSignRequestSchema,
+  verifyHostKey,
+  isUserName,
+  verifySignedRequest,
+} from '@xylem/trust/pki';
 import type { PresentedCertificate, SignedRequest } from '@xylem/trust/pki';
 import * as z from 'zod';
 import type { ActivePolicy } from '../access/active-policy.ts';
@@ -107,6 +114,9 @@ const sealingBody = signedBody.extend({ request: z.string().max(200) });
 const APPROVE_SHAPE = 'send {"certificate", "request": "<code>", "signature"} with no other fields';
 const PUBLISH_SHAPE =
   'send {"certificate", "request", "signature"}, the request being JSON: {"at", "to"}, {"remove"} or {}';
+const sshSignBody = signedBody.extend({ request: z.string().max(6_000) });
+const SSH_SIGN_SHAPE =
+  'send {"certificate", "request", "signature"}, where request is JSON with target, attestation, nonce and data';
 const SSH_SHAPE = 'send {"certificate", "request": "<node>.<leaf>:<port>", "signature"} with no other fields';
 const LOG_IN = 'run: xylem login';
 const PASSWORD_SHAPE = 'send {"user", "password", "request", "device" (optional)} with no other fields';
@@ -180,6 +190,7 @@ export function loginRoutes(deps: LoginRouteDeps): readonly EnrolmentRoute[] {
       },
     },
     sshRoute(deps),
+    sshSignRoute(deps),
     publishRoute(deps),
     {
       method: 'POST',
@@ -321,11 +332,47 @@ function sshRoute(deps: LoginRouteDeps): EnrolmentRoute {
       // Agents fetch the CA keys to configure the SSH servers in their own leaf cluster.
       if (identity.kind === 'agent' && identity.leaf === leaf) {
         const denial = 'only users can log in to SSH servers';
-        return { certificate: '', logins: [], notAfterMs: 0, authorities: ssh.authorities(node, leaf), denial };
+        const keys = {
+          authorities: ssh.authorities(node, leaf),
+          portAuthorities: ssh.authorities(node, leaf, Number(port)),
+        };
+        return { ...keys, certificate: '', logins: [], notAfterMs: 0, denial };
       }
       return ssh.answer({ user: requireUser(deps, presented), leaf, node, port: Number(port), key, login });
     },
   };
+}
+
+/** Returns the route that signs a login to an account that the user has on only one of a node's SSH servers. */
+function sshSignRoute(deps: LoginRouteDeps): EnrolmentRoute {
+  return {
+    method: 'POST',
+    path: SSH_SIGN_PATH,
+    handle: async ({ body }) => {
+      const input = parseBody(sshSignBody, body, SSH_SIGN_SHAPE);
+      const user = requireUser(deps, verifyRequestCertificate(deps, SSH_SIGN_PATH, input));
+      const request = parseBody(sshSignRequestSchema, parseJson(input.request), SSH_SIGN_SHAPE);
+      const parsed = parseTarget(request.target, 'required');
+      if (!parsed.ok) throw new EnrolmentHttpError(400, 'invalid', 'invalid target', SSH_SIGN_SHAPE);
+      const dial = { ...parsed.target, nonce: Buffer.from(request.nonce, 'base64') };
+      const hostKey = verifyHostKey(Buffer.from(request.attestation, 'base64'), deps.trust(), deps.domain, dial);
+      const signed =
+        typeof hostKey === 'string'
+          ? hostKey
+          : deps.ssh.signLogin({ ...parsed.target, user }, hostKey, Buffer.from(request.data, 'base64'));
+      if (typeof signed === 'string') throw new EnrolmentHttpError(403, 'denied', signed, '');
+      return { signature: signed.toString('base64') };
+    },
+  };
+}
+
+/** Returns undefined for invalid JSON, which the schema then rejects. */
+function parseJson(text: string): unknown {
+  try {
+    return JSON.parse(text);
+  } catch {
+    return undefined;
+  }
 }
 
 /** Returns the route at which a client learns whether it may accept an unsealed connection to a target. */

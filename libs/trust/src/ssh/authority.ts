@@ -31,6 +31,11 @@ export function sshGatewayKey(secret: Uint8Array): string {
   return deriveP256Key(secret, 'xylem-ssh-gateway').export({ type: 'sec1', format: 'pem' }).toString();
 }
 
+export function deriveEd25519Key(secret: Uint8Array, label: string): KeyObject {
+  const key = Buffer.concat([ED25519_HEADER, deriveSecret(secret, label)]);
+  return createPrivateKey({ key, format: 'der', type: 'pkcs8' });
+}
+
 /**
  * The SSH CA of one node. Each node has its own CA, because an SSH user certificate cannot otherwise be restricted to
  * one server.
@@ -39,11 +44,13 @@ export class SshNodeAuthority {
   readonly #key: KeyObject;
   readonly #name: string;
 
-  /** @param node The node's full name, such as `web.berlin`. */
-  constructor(secret: Uint8Array, node: string) {
-    const seed = deriveSecret(secret, `xylem-ssh-node ${node}`);
-    this.#key = createPrivateKey({ key: Buffer.concat([ED25519_HEADER, seed]), format: 'der', type: 'pkcs8' });
-    this.#name = node;
+  /**
+   * @param node The node's full name, such as `web.berlin`.
+   * @param port If given, the CA is that of one of the node's SSH servers.
+   */
+  constructor(secret: Uint8Array, node: string, port?: number) {
+    this.#name = port === undefined ? node : `${node}:${port}`;
+    this.#key = deriveEd25519Key(secret, `xylem-ssh-node ${this.#name}`);
   }
 
   /** The line for the server's `TrustedUserCAKeys` file. */
@@ -86,12 +93,29 @@ function uint64(value: bigint): Buffer {
 export const SSH_PATH = '/v1/ssh';
 
 const LINE = /^[\x20-\x7e]{0,4000}$/;
+const accounts = z.array(z.string().regex(/^[^\p{C}\p{Zl}\p{Zp}]{0,4000}$/u));
+
+/**
+ * The accounts that the user has on this port but not on the node's other SSH servers. A certificate from the node's CA
+ * would open them there too, so the user never holds the key of one.
+ */
+export const portBoundSchema = z.object({
+  logins: accounts,
+  /** For the user's own key, from the CA of this port. */
+  certificate: z.string().regex(LINE),
+  /** From the node's CA, for a key with which the registry signs logins to this port's server. See `SshLoginSigner`. */
+  signerCertificate: z.string().regex(LINE),
+});
+
 const responseSchema = z.object({
   certificate: z.string().regex(LINE),
-  logins: z.array(z.string().regex(/^[^\p{C}\p{Zl}\p{Zp}]{0,4000}$/u)),
+  logins: accounts,
   notAfterMs: z.int(),
   authorities: z.array(z.string().regex(LINE)),
   denial: z.string().regex(LINE),
+  /** The CA keys of this port alone. Older registries omit them. */
+  portAuthorities: z.array(z.string().regex(LINE)).optional(),
+  portBound: portBoundSchema.optional(),
 });
 
 /** The registry's response to an SSH certificate request for one node. */

@@ -1,4 +1,5 @@
 import { createPublicKey, verify } from 'node:crypto';
+import { WireReader } from './wire.ts';
 
 /** What a verified SSH user certificate grants. */
 export interface VerifiedSshCertificate {
@@ -70,28 +71,4 @@ function withoutAlgorithm(blob: Buffer): Buffer {
   const reader = new WireReader(blob);
   reader.string();
   return reader.string();
-}
-
-/** Reads the SSH wire format (RFC 4251, section 5). Throws a RangeError at the end of the data. */
-class WireReader {
-  readonly #data: Buffer;
-  offset = 0;
-
-  constructor(data: Buffer) {
-    this.#data = data;
-  }
-
-  get isDone(): boolean {
-    return this.offset === this.#data.length;
-  }
-
-  bytes(length: number): Buffer {
-    if (this.offset + length > this.#data.length) throw new RangeError('truncated SSH data');
-    this.offset += length;
-    return this.#data.subarray(this.offset - length, this.offset);
-  }
-
-  string(): Buffer {
-    return this.bytes(this.bytes(4).readUInt32BE());
-  }
 }

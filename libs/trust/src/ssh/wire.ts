@@ -34,3 +34,27 @@ export function sshPublicKey(key: KeyObject): Buffer {
 export function sshKeyLine(blob: Buffer, comment: string): string {
   return `${blob.subarray(4, 4 + blob.readUInt32BE(0)).toString('latin1')} ${blob.toString('base64')} ${comment}`;
 }
+
+/** Reads the SSH wire format (RFC 4251, section 5). Throws a RangeError at the end of the data. */
+export class WireReader {
+  readonly #data: Buffer;
+  offset = 0;
+
+  constructor(data: Buffer) {
+    this.#data = data;
+  }
+
+  get isDone(): boolean {
+    return this.offset === this.#data.length;
+  }
+
+  bytes(length: number): Buffer {
+    if (this.offset + length > this.#data.length) throw new RangeError('truncated SSH data');
+    this.offset += length;
+    return this.#data.subarray(this.offset - length, this.offset);
+  }
+
+  string(): Buffer {
+    return this.bytes(this.bytes(4).readUInt32BE());
+  }
+}
