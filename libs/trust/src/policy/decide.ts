@@ -1,3 +1,4 @@
+import { isNetworkHost, isNetworkPattern } from '@xylem/base';
 import { formatAccessDuration, hasRuleExpired } from './expiry.ts';
 import { isClusterTarget } from './kubernetes.ts';
 import { matchesRuleLabels } from './label-rules.ts';
@@ -147,14 +148,22 @@ export function findMfaRequirement(
     .reduce<MfaRequirement | undefined>((found, rule) => stricterMfa(found, rule), undefined);
 }
 
-/** Returns a seal rule that matches the user and the target. With port 0, it matches a rule for any port of the node. */
+/**
+ * Returns a seal rule that matches the user and may match the target. Only agents know addresses, so a rule for a network
+ * may cover any node, and any rule may cover a host in a network. With port 0, a rule for any port matches.
+ */
 export function findSealRule(policy: Policy, query: PolicyQuery): Rule | undefined {
-  const principals = resolvePrincipals(policy, query.user, query.groups);
-  return findCandidateRules(policy, listSubjectKeys(principals), query.leaf)
-    .filter((rule) => rule.effect === 'seal' && matchesUserAndLeaf(rule, principals, query))
-    .find((rule) =>
-      matchingTargets(rule, query).some((target) => query.port === 0 || includesPort(target, query.port)),
+  const isHost = query.isListedNode !== true && isNetworkHost(query.node);
+  const mayMatch = (rule: Rule, target: TargetPattern): boolean => {
+    // A node's port may be forwarded to any port of its address.
+    if (isHost !== isNetworkPattern(target.node)) return true;
+    return (
+      (isHost || matchesTargetHost(rule, target.node, query)) && (query.port === 0 || includesPort(target, query.port))
     );
+  };
+  return listUserRules(policy, query).find(
+    (rule) => rule.effect === 'seal' && rule.targets.some((target) => mayMatch(rule, target)),
+  );
 }
 
 function buildDecision(

@@ -51,3 +51,11 @@ test('a deny rule that names the marker stays a deny rule', () => {
   const policy = parse("rules: [{ name: no, deny: [alice], leaves: [berlin, 'xylem-sealed-only-*'], nodes: [db] }]");
   assert.equal(readCanonicalPolicy(canonicalPolicy(policy))?.rules[0]?.effect, 'deny');
 });
+
+test('A123: a client is told to insist on sealing wherever a rule may cover its target under another name', () => {
+  const byAddress = parse(`rules: [{ name: private, seal: [alice], leaves: [berlin], networks: [10.9.0.0/24] }]`);
+  assert.equal(findSealRule(byAddress, DB)?.name, 'private');
+  assert.equal(findSealRule(byAddress, { ...DB, user: 'bob' }), undefined);
+  assert.equal(findSealRule(parse(TEXT), { ...DB, node: '10-9-0-5' })?.name, 'private');
+  assert.equal(findSealRule(parse(TEXT), { ...DB, node: 'web' }), undefined);
+});
