@@ -112,10 +112,15 @@ export class Rig {
 
   /** Starts the registry, or starts it again with the same addresses and data. */
   async startRegistry(): Promise<Service> {
+    const isNew = this.#registry === undefined;
     this.#registry ??= await this.#prepareRegistry();
     const { component, ops } = this.#registry;
     const service = this.#start('registry', 'registry', component);
     await waitReady(service, ops);
+    if (!isNew) return service;
+    // The registry accepts only the tokens and certificates of users that it knows.
+    const adminClient = new AdminClient(join(component.path, 'admin'), this.#registryAddress);
+    await adminClient.addUser(USER, new Secret(randomUUID()), undefined).finally(() => adminClient.close());
     return service;
   }
 
@@ -178,9 +183,6 @@ export class Rig {
   /** Publishes a node as `xylem publish` does. Resolves with the published port once a root proxy has opened it. */
   async publish(to: string): Promise<number> {
     if (this.#registry === undefined) throw new Error('start the registry before publishing a node');
-    const adminClient = new AdminClient(join(this.#registry.component.path, 'admin'), this.#registryAddress);
-    await adminClient.addUser(USER, new Secret(randomUUID()), undefined);
-    adminClient.close();
     const port = Number((await this.freeAddress()).split(':').at(-1));
     await sendPublishRequest(this.user.path, { at: `${port}`, to });
     const isOpen = ({ fields }: RecordedLine): boolean => fields['at'] === `${port}`;
