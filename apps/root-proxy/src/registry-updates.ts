@@ -166,7 +166,8 @@ export class RegistryUpdateHandler implements SessionHost {
     const { identity, reason } = record;
     const detail = formatRevocationMessage(record);
     const [kind, name = ''] = identity.split('/', 2);
-    const connections = kind === 'user' || kind === 'login' ? dials.closeAllFor(kind, name, detail) : 0;
+    const kept = kind === 'user' ? this.#deps.published.recheck(name, detail) : [];
+    const connections = kind === 'user' || kind === 'login' ? dials.closeAllFor(kind, name, detail, kept) : 0;
     const sessions = acceptor.cut((peer) => security.revoked.recordOf(peer) === record, detail);
     if (kind === 'proxy') peers.cut(name, detail);
     if (sessions + connections === 0) return;

@@ -49,8 +49,8 @@ test('a session is bound to the user, the calling root proxy and its key, and la
   assert.equal(validMs, 900_000);
 });
 
-test('a session for a published service allows only that service, and is denied once its user is revoked', async () => {
-  const one = { at: '25565', user: 'alice', leaf: 'berlin', node: 'game', port: 25_565, sinceMs: 1_000 };
+test('a session for a published service allows only that service', async () => {
+  const one = { at: '25565', user: 'alice', leaf: 'berlin', node: 'game', port: 25_565, sinceMs: 1_000, loginAtMs: 0 };
   const published = (at: string) => (at === one.at ? one : undefined);
   const { permission, verifier } = await opened({ published });
   const asked = { accessToken: '', key: KEY, app: '', published: one.at };
@@ -59,8 +59,6 @@ test('a session for a published service allows only that service, and is denied 
   assert.deepEqual([verdict.content.user, verdict.content.only], ['alice', 'game.berlin:25565']);
   const denied = { code: Status.PERMISSION_DENIED };
   await assert.rejects(permission.session({ ...asked, published: '1' }, 'p1'), denied);
-  const { permission: strict } = await opened({ published, refusal: () => 'revoked' });
-  await assert.rejects(strict.session(asked, 'p1'), denied);
 });
 
 test('a session expires no later than its access token', async () => {

@@ -138,9 +138,7 @@ export class GrantIssuer {
   #signPublishedSession(at: string, key: Buffer, proxy: string): wire.GetSessionResponse {
     const one = this.#deps.published(at);
     if (one === undefined) throw denied(`nothing is published at ${at}`);
-    const { user, sinceMs: loginAtMs } = one;
-    const revoked = this.#deps.refusal(`user/${user}`, loginAtMs);
-    if (revoked !== undefined) throw denied(revoked);
+    const { user, loginAtMs } = one;
     const session = { user, proxy, login: publicationLoginId(at), loginAtMs, key, only: formatTarget(one) };
     const validMs = MAX_SESSION_LIFETIME_MS;
     return { statement: this.#deps.signer.session(session, validMs), validMs, assertion: '' };

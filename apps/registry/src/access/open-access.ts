@@ -100,7 +100,7 @@ export function openAccess({
     directory,
     factors,
     requests,
-    publications: new PublicationService({ users, activePolicy, hosts: getWebUiHostNames(settings) }),
+    publications: new PublicationService({ users, directory, activePolicy, hosts: getWebUiHostNames(settings) }),
     invitations: new InvitationService({ users, passwords, audit, now }),
     serviceAccounts: new ServiceAccountStore({ store: records, users, passwords, audit }),
     workloadRules: new WorkloadRuleStore({ store: records, users, audit, root: settings.root ?? '', userTtlMs }),

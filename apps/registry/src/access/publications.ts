@@ -12,13 +12,23 @@ import { formatTarget, isUdp, parsePort, formatPort, parseTarget } from '@xylem/
 import { RegistryRequestError } from '../state/request-error.ts';
 import type { PublicationRecord } from '../state/user-record.ts';
 import type { ActivePolicy, UserPublication } from './active-policy.ts';
+import type { UserDirectory } from './user-directory.ts';
 import type { UserStore } from './users.ts';
 
 export interface PublicationServiceDeps {
   readonly users: Pick<UserStore, 'changePublished'>;
+  readonly directory: Pick<UserDirectory, 'get' | 'findUnrevokedTime'>;
   readonly activePolicy: ActivePolicy;
   /** Host names of the web UI, with the root cluster's host name first. Empty if none is configured. */
   readonly hosts: readonly string[];
+}
+
+interface ServedPublication extends UserPublication {
+  /**
+   * The login time for its sessions, which agents compare with revocations. A publication belongs to no login, so this is
+   * a time that none of the current revocations covers, and that the user's next revocation will.
+   */
+  readonly loginAtMs: number;
 }
 
 /**
@@ -51,12 +61,16 @@ export class PublicationService {
   }
 
   /** Returns the publication at a port or host name, or undefined if there is none or the policy now denies it. */
-  at(place: string): UserPublication | undefined {
-    const { rules } = this.#deps.activePolicy;
-    const publication = rules.published.get(place);
-    return publication &&
-      mayPublish(rules.policy, this.#buildQuery(publication.user, publication), parsePort(place) ?? place)
-      ? publication
+  at(place: string): ServedPublication | undefined {
+    const { activePolicy, directory } = this.#deps;
+    const { policy, published } = activePolicy.rules;
+    const user = published.get(place)?.user;
+    // The active policy lags behind the mirror, and a root proxy asks as soon as it hears of a revocation.
+    const owner = user === undefined ? undefined : directory.get(user).record;
+    const publication = owner?.published.find(({ at }) => at === place);
+    if (owner?.disabled !== false || publication === undefined) return undefined;
+    return mayPublish(policy, this.#buildQuery(owner.name, publication), parsePort(place) ?? place)
+      ? { ...publication, user: owner.name, loginAtMs: directory.findUnrevokedTime(owner.name) }
       : undefined;
   }
 

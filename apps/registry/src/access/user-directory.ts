@@ -1,6 +1,13 @@
 import { isDeepStrictEqual } from 'node:util';
 import { errorMessage } from '@xylem/base';
-import { REVOCATIONS_PREFIX, USERS_PREFIX, decodeRevocation, revocationKey, userKey } from '@xylem/trust/pki';
+import {
+  REVOCATIONS_PREFIX,
+  USERS_PREFIX,
+  decodeRevocation,
+  loginRevocationName,
+  revocationKey,
+  userKey,
+} from '@xylem/trust/pki';
 import type { RegistryStore } from '../state/registry-store.ts';
 import { decodeUser } from '../state/user-record.ts';
 import { USER_STATES_PREFIX, decodeUserState, userStateKey } from '../state/user-state-record.ts';
@@ -40,6 +47,14 @@ export class UserDirectory {
 
   get(name: string): UserView {
     return viewUser(this.#read(name), Date.now());
+  }
+
+  /** Returns the earliest issue time that no revocation of the user, or of one of their logins, covers. */
+  findUnrevokedTime(name: string): number {
+    let atMs = Math.ceil((this.get(name).state?.revokedBeforeMs ?? 0) / 1_000) * 1_000;
+    while (this.#store.mirror.get(revocationKey(loginRevocationName(`user/${name}`, atMs))) !== undefined)
+      atMs += 1_000;
+    return atMs;
   }
 
   close(): void {

@@ -79,6 +79,11 @@ export class StatementCache {
     throw held.problem?.error ?? new Error('the registry returned no valid signed policy or user session');
   }
 
+  /** Drops a statement that has become invalid, unless it was already replaced. The next `obtain` fetches another. */
+  discard(key: string, statement: string): void {
+    if (this.#entries.get(key)?.statement === statement) this.#entries.delete(key);
+  }
+
   /** Requests all missing statements. Call it when a registry becomes reachable. */
   fill(): void {
     for (const held of this.#entries.values()) if (held.until <= now()) held.due = 0;

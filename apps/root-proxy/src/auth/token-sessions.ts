@@ -81,7 +81,7 @@ export class TokenSessions {
   readonly #deps: TokenSessionsDeps;
   readonly #verifier: StatementVerifier;
   readonly #keys = generateKeyPairSync('ec', { namedCurve: 'P-256' });
-  /** Caches the statement and assertion for each combination of app, token and published target. */
+  /** Caches the statement, assertion and login time for each combination of app, token and published target. */
   readonly #statements: StatementCache;
   /** The latest registry-signed proof of second-factor verification, by access token. */
   readonly #mfaProofs = new BoundedMap<string, { readonly text: string; readonly verifiedAtMs: number }>(
@@ -100,7 +100,9 @@ export class TokenSessions {
           deadlineMs,
         );
         await this.#keepMfaProof(accessToken, mfaProof);
-        return { statement: `${statement} ${assertion}`, validMs };
+        const session = published === '' ? undefined : await this.#verifier.session(statement);
+        const loginAtMs = session?.kind === 'verified' ? session.content.loginAtMs : 0;
+        return { statement: `${statement} ${assertion} ${loginAtMs}`, validMs };
       },
       renewed: () => undefined,
       // Errors reach the waiting user through `obtain`.
@@ -169,14 +171,22 @@ export class TokenSessions {
   /** Authorises a dial to a published target. Rejects if no registry allows it. */
   async visit({ at, user, leaf, node, port }: PublishedDial): Promise<AuthorizedPublishedDial> {
     const dial = { user, leaf, node, port };
-    const sign = async (target: Omit<SignedDialFields, 'user'>): Promise<carry.UserRequest> => {
-      // The cache key includes the target, because what is published at an address can change at any time.
-      const cached = await this.#statements.obtain(`  ${at} ${user} ${formatTarget(dial)}`, SESSION_IDLE_MS);
-      return this.#signDial(cached.trim(), target);
-    };
+    // The cache key includes the target, because what is published at an address can change at any time.
+    const key = `  ${at} ${user} ${formatTarget(dial)}`;
+    const sign = async (target: Omit<SignedDialFields, 'user'>): Promise<carry.UserRequest> =>
+      this.#signDial(await this.#obtainPublished(key, user), target);
     const reauthorize: ReauthorizeDial = (target) =>
       sign(target).catch((error: unknown) => refused('unavailable', String(error)));
     return { ...dial, login: publicationLoginId(at), userRequest: await sign(dial), reauthorize };
+  }
+
+  /** Agents refuse a session from before its user's revocation. If the publication outlasts that, a new one is issued. */
+  async #obtainPublished(key: string, user: string): Promise<string> {
+    const cached = await this.#statements.obtain(key, SESSION_IDLE_MS);
+    const [session = '', , loginAtMs] = cached.split(' ');
+    if (this.#deps.refusal(`user/${user}`, Number(loginAtMs)) === undefined) return session;
+    this.#statements.discard(key, cached);
+    return (await this.#statements.obtain(key, SESSION_IDLE_MS)).split(' ')[0] ?? '';
   }
 
   #signDial(session: string, { port }: Pick<SignedDialFields, 'port'>): carry.UserRequest {

@@ -65,9 +65,24 @@ export class PublishedPorts {
     }
   }
 
+  /**
+   * Asks a registry whether a revoked user's publications remain, as they do after a password change, and closes the
+   * connections of each one that it does not confirm. Returns their login IDs, which the caller must leave open.
+   */
+  recheck(user: string, detail: string): readonly string[] {
+    const { sessions, dials } = this.#deps;
+    const own = [...this.#open.values()].filter(({ publication }) => publication.user === user);
+    return own.map(({ publication }) => {
+      const login = publicationLoginId(publication.at);
+      sessions.visit(publication).catch(() => dials.closeAllFor('login', login, detail));
+      return login;
+    });
+  }
+
   #start(at: string, publication: PublishedDial, failed: PublishedPortsDeps['failed']): void {
     const port = parsePort(at);
-    if (port === undefined) return;
+    // Host names are served on the web port. They are tracked here so that their connections close with them.
+    if (port === undefined) return void this.#open.set(at, { publication, close: () => undefined });
     const [open, opening] = isUdp(port) ? this.#udp(publication, port) : this.#tcp(publication, port);
     this.#open.set(at, open);
     const retry = (): void => {
