@@ -436,6 +436,7 @@ function createGrantIssuer({ telemetry }: Context, services: Services): GrantIss
     signer,
     verifier,
     refusal: (identity, issuedAtMs) => callers.refusal(identity, issuedAtMs),
+    findUserState: (user) => access.directory.get(user).state,
     leafPolicies: new LeafPolicySigner({ signer, policy, mirror: records.mirror }),
     browserKeys,
     ssh,

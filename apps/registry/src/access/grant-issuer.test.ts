@@ -19,6 +19,7 @@ async function opened(changes: Partial<GrantIssuerDeps> = {}) {
     signer,
     verifier,
     refusal: () => undefined,
+    findUserState: () => undefined,
     leafPolicies: { get: () => ({ statement: 'signed', validMs: 1 }) },
     ready: async () => true,
     ssh: {

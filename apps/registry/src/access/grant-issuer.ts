@@ -9,6 +9,7 @@ import type { registry as wire } from '@xylem/wire/registry';
 import { keyFingerprint } from '@xylem/trust/pki';
 import { readsRuleRequirements } from '@xylem/trust/policy';
 import type { MfaSessionStore } from '../state/mfa-sessions.ts';
+import type { UserState } from '../state/user-state-record.ts';
 import type { PublicationService } from './publications.ts';
 import type { SshCertificateIssuer } from './ssh-certificates.ts';
 import type { BrowserKeys } from '../ca/browser-keys.ts';
@@ -20,6 +21,7 @@ export interface GrantIssuerDeps {
   readonly verifier: Pick<StatementVerifier, 'accessToken'>;
   /** Returns why a credential issued to `identity` at that time is revoked, or undefined if it is valid. */
   readonly refusal: (identity: string, issuedAtMs: number) => string | undefined;
+  readonly findUserState: (user: string) => UserState | undefined;
   readonly leafPolicies: Pick<LeafPolicySigner, 'get'>;
   readonly browserKeys: Pick<BrowserKeys, 'assertion'>;
   /** Looks up the publication at a public port or host name. */
@@ -99,7 +101,9 @@ export class GrantIssuer {
     if (assertion === undefined)
       throw new StatusError(Status.FAILED_PRECONDITION, 'app signing keys are not available yet');
     const statement = signer.session({ user, proxy, login, loginAtMs, key }, validMs);
-    return { statement, validMs, assertion, ...(await this.#proveMfa(request, content)) };
+    const state = this.#deps.findUserState(user);
+    const account = state && { userId: state.id, userCreatedAtMs: BigInt(state.createdAtMs) };
+    return { statement, validMs, assertion, ...account, ...(await this.#proveMfa(request, content)) };
   }
 
   /** Signs a statement of when the user last verified a second factor. The statement is bound to the session's key. */

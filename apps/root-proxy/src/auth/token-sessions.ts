@@ -25,6 +25,10 @@ export interface TokenSessionsDeps extends VerifierOptions {
 export interface AuthenticatedUser {
   readonly kind: 'entered';
   readonly user: string;
+  /** The user's immutable ID, or undefined if the registry is too old to send it. */
+  readonly userId: string | undefined;
+  /** When the user was created, in Unix milliseconds, or 0 if it is not known. */
+  readonly userCreatedAtMs: number;
   /** ID of the login that issued the token. */
   readonly login: string;
   /** Token expiry in Unix milliseconds. */
@@ -81,7 +85,7 @@ export class TokenSessions {
   readonly #deps: TokenSessionsDeps;
   readonly #verifier: StatementVerifier;
   readonly #keys = generateKeyPairSync('ec', { namedCurve: 'P-256' });
-  /** Caches the statement, assertion and login time for each combination of app, token and published target. */
+  /** Caches the registry's answer, joined by spaces, for each combination of app, token and published target. */
   readonly #statements: StatementCache;
   /** The latest registry-signed proof of second-factor verification, by access token. */
   readonly #mfaProofs = new BoundedMap<string, { readonly text: string; readonly verifiedAtMs: number }>(
@@ -95,14 +99,12 @@ export class TokenSessions {
     this.#statements = new StatementCache({
       fetchStatement: async (what, deadlineMs) => {
         const [app = '', accessToken = '', published = ''] = what.split(' ');
-        const { statement, assertion, validMs, mfaProof } = await deps.fetchStatement(
-          { accessToken, key, app, published },
-          deadlineMs,
-        );
+        const response = await deps.fetchStatement({ accessToken, key, app, published }, deadlineMs);
+        const { statement, assertion, validMs, mfaProof, userId = '', userCreatedAtMs = 0n } = response;
         await this.#keepMfaProof(accessToken, mfaProof);
         const session = published === '' ? undefined : await this.#verifier.session(statement);
         const loginAtMs = session?.kind === 'verified' ? session.content.loginAtMs : 0;
-        return { statement: `${statement} ${assertion} ${loginAtMs}`, validMs };
+        return { statement: [statement, assertion, loginAtMs, userId, userCreatedAtMs].join(' '), validMs };
       },
       renewed: () => undefined,
       // Errors reach the waiting user through `obtain`.
@@ -126,7 +128,8 @@ export class TokenSessions {
     if (revoked !== undefined) return refused('token', revoked);
     try {
       const cached = await this.#statements.obtain(`${app} ${token}`, SESSION_IDLE_MS);
-      const [session = '', assertion = ''] = cached.split(' ');
+      const [session = '', assertion = '', , userId, createdAtMs] = cached.split(' ');
+      const account = { user, userId: userId || undefined, userCreatedAtMs: Number(createdAtMs) };
       const ask: AuthenticatedUser['ask'] = (target) => ({
         ...this.#signDial(session, target),
         mfaProof: this.#mfaProofs.get(token)?.text,
@@ -137,7 +140,16 @@ export class TokenSessions {
         const entered = await this.enter(token, app);
         return entered.kind === 'entered' ? entered.ask(target) : entered;
       };
-      return { kind: 'entered', user, login, notAfterMs: verdict.expiresAtMs, assertion, ask, reauthorize, lastMfaAt };
+      return {
+        kind: 'entered',
+        ...account,
+        login,
+        notAfterMs: verdict.expiresAtMs,
+        assertion,
+        ask,
+        reauthorize,
+        lastMfaAt,
+      };
     } catch (error) {
       if (error instanceof StatusError && error.code === Status.PERMISSION_DENIED)
         return refused('token', error.detail);

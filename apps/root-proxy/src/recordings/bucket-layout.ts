@@ -18,6 +18,8 @@ export const manifestSchema = z.object({
   /** The root proxy that made the recording. */
   proxy: z.string(),
   user: z.string(),
+  /** Absent if an earlier release made or uploaded the recording. */
+  userId: z.string().optional(),
   login: z.string(),
   address: z.string(),
   startedAtMs: z.number(),

@@ -59,7 +59,7 @@ describe('recordings', () => {
     recording.resize(100, 30);
     assert.equal((await recordings.list())[0]?.isRunning, true);
     await recording.end();
-    const [listed, ...others] = await recordings.list('alice');
+    const [listed, ...others] = await recordings.list({ user: 'alice', userId: undefined, userCreatedAtMs: 0 });
     assert.ok(listed !== undefined && others.length === 0);
     const path = recordings.pathOf(listed.id);
     const text = readFileSync(path, 'utf8');
@@ -70,7 +70,7 @@ describe('recordings', () => {
       ['r', '100x30'],
     ]);
     assert.deepEqual([listed.bytes, statSync(path).mode & 0o777], [Buffer.byteLength(text), 0o600]);
-    assert.deepEqual(await recordings.list('bob'), []);
+    assert.deepEqual(await recordings.list({ user: 'bob', userId: undefined, userCreatedAtMs: 0 }), []);
     const [again] = await makeRecordings(directory).list();
     assert.deepEqual([again?.id, again?.address, again?.isRunning], [listed.id, SHELL.address, false]);
   });

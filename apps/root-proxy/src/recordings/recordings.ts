@@ -6,6 +6,8 @@ import { errorMessage } from '@xylem/base';
 import type { RecordingMetadata } from '@xylem/web';
 import * as z from 'zod';
 import { RECORDING_ID } from './bucket-layout.ts';
+import { isOwnedBy } from './ownership.ts';
+import type { RecordingOwner } from './ownership.ts';
 import { Recording } from './recording.ts';
 import { SearchIndex } from './search-index.ts';
 import type { RecordingExtent } from './search-index.ts';
@@ -30,7 +32,12 @@ export interface RecordingStoreOptions {
   readonly onRemoved: (id: string, shell: RecordedShell) => void;
 }
 
-interface StoredRecording extends RecordedShell {
+/** A recorded shell and the ID of its user. Recordings of earlier releases have no ID. */
+interface OwnedShell extends RecordedShell {
+  readonly userId?: string | undefined;
+}
+
+interface StoredRecording extends OwnedShell {
   readonly startedAtMs: number;
   /** File size, which grows while the shell is open. */
   bytes: number;
@@ -42,7 +49,7 @@ interface StoredRecording extends RecordedShell {
 }
 
 /** A recording that has not been fully uploaded to the bucket. */
-export interface PendingRecording extends RecordedShell {
+export interface PendingRecording extends OwnedShell {
   readonly id: string;
   readonly startedAtMs: number;
   readonly durationMs: number;
@@ -73,7 +80,7 @@ const MS_PER_SECOND = 1_000;
 const header = z.object({
   version: z.literal(2),
   timestamp: z.number(),
-  xylem: z.object({ user: z.string(), login: z.string(), address: z.string() }),
+  xylem: z.object({ user: z.string(), userId: z.string().optional(), login: z.string(), address: z.string() }),
 });
 
 /**
@@ -96,7 +103,7 @@ export class RecordingStore implements SearchableRecordings {
 
   /** Starts recording a shell. Rejects with a user-facing message on failure. */
   async start(
-    { user, login, address }: RecordedShell,
+    { user, userId, login, address }: OwnedShell,
     { columns: width, rows: height }: TerminalDimensions,
   ): Promise<Recording> {
     const { directory } = this.#options;
@@ -118,12 +125,13 @@ export class RecordingStore implements SearchableRecordings {
         timestamp: Math.floor(startedAtMs / MS_PER_SECOND),
         title: `${login}@${address}`,
         env: { TERM: 'xterm-256color' },
-        xylem: { user, login, address },
+        xylem: { user, userId, login, address },
       },
     );
     void recording.failed.then(this.#options.onProblem);
     kept.set(id, {
       user,
+      userId,
       login,
       address,
       startedAtMs,
@@ -136,10 +144,10 @@ export class RecordingStore implements SearchableRecordings {
     return recording;
   }
 
-  /** Lists the recordings of `user`, or of all users if it is undefined, newest first. */
-  async list(user?: string): Promise<readonly RecordingMetadata[]> {
+  /** Lists the recordings of `owner`, or of all users if it is undefined, newest first. */
+  async list(owner?: RecordingOwner): Promise<readonly RecordingMetadata[]> {
     return [...(await this.#known())]
-      .filter(([, entry]) => user === undefined || entry.user === user)
+      .filter(([, entry]) => owner === undefined || isOwnedBy(entry, owner))
       .map(([id, entry]) => {
         const { login, address, startedAtMs, bytes } = entry;
         const { durationMs, isRunning } = entry.recording;
@@ -170,9 +178,9 @@ export class RecordingStore implements SearchableRecordings {
   async pendingUploads(): Promise<readonly PendingRecording[]> {
     return [...(await this.#existing())]
       .filter(([, { isUploaded }]) => !isUploaded)
-      .map(([id, { user, login, address, startedAtMs, index, recording }]) => {
+      .map(([id, { user, userId, login, address, startedAtMs, index, recording }]) => {
         const { durationMs, extent } = recording;
-        return { id, user, login, address, startedAtMs, durationMs, path: this.pathOf(id), extent, index };
+        return { id, user, userId, login, address, startedAtMs, durationMs, path: this.pathOf(id), extent, index };
       })
       .toReversed();
   }
@@ -269,7 +277,7 @@ export class RecordingStore implements SearchableRecordings {
 
   async #reserve(kept: Map<string, StoredRecording>, id: string, bytes: number): Promise<void> {
     const entry = kept.get(id);
-    if (this.#recentOf(kept, entry?.user) + bytes > this.#options.maxBytes * RECENT_SHARE)
+    if (this.#recentOf(kept, entry) + bytes > this.#options.maxBytes * RECENT_SHARE)
       throw new Error('your sessions of the last three days have used up your recording quota');
     while (this.#bytes + bytes > this.#options.maxBytes) {
       if (!(await this.#removeOldest(kept))) throw new Error('the recording storage is full');
@@ -283,10 +291,12 @@ export class RecordingStore implements SearchableRecordings {
     return bytes + this.#options.maxBytes / MAX_RECORDINGS;
   }
 
-  /** Returns the storage used by the user's recent recordings. */
-  #recentOf(kept: ReadonlyMap<string, StoredRecording>, user: string | undefined): number {
+  /** Returns the storage used by the recent recordings of a shell's user. */
+  #recentOf(kept: ReadonlyMap<string, StoredRecording>, shell: OwnedShell | undefined): number {
+    if (shell === undefined) return 0;
+    const owner = { user: shell.user, userId: shell.userId, userCreatedAtMs: 0 };
     let room = 0;
-    for (const entry of kept.values()) if (entry.user === user && isRecent(entry)) room += this.#roomOf(entry);
+    for (const entry of kept.values()) if (isOwnedBy(entry, owner) && isRecent(entry)) room += this.#roomOf(entry);
     return room;
   }
 

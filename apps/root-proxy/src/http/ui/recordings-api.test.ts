@@ -36,7 +36,7 @@ test("another root proxy's recording is served from the bucket to its owner and 
     onOpened: ({ user }) => opened.push(user),
   });
   const server = createServer((request, response) => {
-    const principal = { user: request.headers['user'] } as UserPrincipal;
+    const principal = { user: request.headers['user'], userCreatedAtMs: 0 } as UserPrincipal;
     api.serve(request.url?.split('?')[0] ?? '', request, response, principal).catch((error: unknown) => {
       sendErrorResponse(response, error);
     });

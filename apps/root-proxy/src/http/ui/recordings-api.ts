@@ -5,6 +5,8 @@ import { createGzip } from 'node:zlib';
 import { BucketError } from '@xylem/net/s3';
 import type { ArchiveListing, RecordingSearchResult, RecordingMetadata } from '@xylem/web';
 import type { RecordingArchive } from '../../recordings/archive.ts';
+import { isOwnedBy } from '../../recordings/ownership.ts';
+import type { RecordingOwner } from '../../recordings/ownership.ts';
 import { searchText } from '../../recordings/search.ts';
 import type { SearchableRecordings } from '../../recordings/search.ts';
 import type { RecordingStore } from '../../recordings/recordings.ts';
@@ -33,7 +35,7 @@ interface RecordingsRequest {
   readonly response: ServerResponse;
   readonly principal: UserPrincipal;
   /** The user whose recordings are visible, or undefined for an administrator. */
-  readonly owner: string | undefined;
+  readonly owner: RecordingOwner | undefined;
   /** Aborts when the client disconnects. */
   readonly signal: AbortSignal;
 }
@@ -61,7 +63,7 @@ export class RecordingsApi {
     const { recordings, authorizer } = this.#deps;
     const disconnected = new AbortController();
     response.once('close', () => disconnected.abort());
-    const owner = authorizer.isAdmin(principal.user) ? undefined : principal.user;
+    const owner = authorizer.isAdmin(principal.user) ? undefined : principal;
     const call = { request, response, principal, owner, signal: disconnected.signal };
     if (path === '/archive') return sendJsonResponse(response, await this.#listArchive(owner));
     if (path === '/archive/search') return sendJsonResponse(response, await this.#searchArchive(call));
@@ -77,10 +79,10 @@ export class RecordingsApi {
     });
   }
 
-  async #listArchive(owner: string | undefined): Promise<ArchiveListing> {
+  async #listArchive(owner: RecordingOwner | undefined): Promise<ArchiveListing> {
     const { recordings = [], problems = [] } = (await this.#deps.archive?.catalog()) ?? {};
     return {
-      recordings: recordings.filter(({ user }) => owner === undefined || user === owner),
+      recordings: recordings.filter((each) => owner === undefined || isOwnedBy(each, owner)),
       problem: problems.length === 0 ? '' : describeFailure(problems.join('; '), owner),
     };
   }
@@ -124,7 +126,7 @@ export class RecordingsApi {
   async #sendArchived(id: string, call: RecordingsRequest): Promise<void> {
     const { archive } = this.#deps;
     const manifest = await archive?.find(id, call.signal);
-    if (!archive || !manifest || (call.owner !== undefined && manifest.user !== call.owner))
+    if (!archive || !manifest || (call.owner !== undefined && !isOwnedBy(manifest, call.owner)))
       throw new HttpStatusError(404, NOT_FOUND);
     return this.#send(manifest, Readable.from(await archive.open(manifest, call.signal), { objectMode: false }), call);
   }
@@ -142,6 +144,6 @@ export class RecordingsApi {
 }
 
 /** Returns the error text for a bucket failure. Only administrators see the bucket's address and the cause. */
-function describeFailure(detail: string, owner: string | undefined): string {
+function describeFailure(detail: string, owner: RecordingOwner | undefined): string {
   return owner === undefined ? detail : 'some recordings could not be read from the bucket; ask an administrator';
 }

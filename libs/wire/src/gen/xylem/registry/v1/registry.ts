@@ -463,7 +463,15 @@ export interface GetSessionResponse {
   /** A JWT that identifies the user to the web app and expires with the statement. Empty without an app. */
   assertion: string;
   /** A statement of when the login last presented a second factor, bound to the session's key. Absent if it never has. */
-  mfaProof?: string | undefined;
+  mfaProof?:
+    | string
+    | undefined;
+  /** The immutable ID of the token's user. Absent for a publication, and in the responses of older registries. */
+  userId?:
+    | string
+    | undefined;
+  /** When that user was created, in Unix milliseconds, or 0 if it is not known. */
+  userCreatedAtMs?: bigint | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -4373,7 +4381,15 @@ export const GetSessionRequest: MessageFns<GetSessionRequest> = {
 };
 
 function createBaseGetSessionResponse(): GetSessionResponse {
-  return { statement: "", validMs: 0, assertion: "", mfaProof: undefined, _unknownFields: {} };
+  return {
+    statement: "",
+    validMs: 0,
+    assertion: "",
+    mfaProof: undefined,
+    userId: undefined,
+    userCreatedAtMs: undefined,
+    _unknownFields: {},
+  };
 }
 
 export const GetSessionResponse: MessageFns<GetSessionResponse> = {
@@ -4389,6 +4405,15 @@ export const GetSessionResponse: MessageFns<GetSessionResponse> = {
     }
     if (message.mfaProof !== undefined) {
       writer.uint32(34).string(message.mfaProof);
+    }
+    if (message.userId !== undefined) {
+      writer.uint32(82).string(message.userId);
+    }
+    if (message.userCreatedAtMs !== undefined) {
+      if (BigInt.asUintN(64, message.userCreatedAtMs) !== message.userCreatedAtMs) {
+        throw new globalThis.Error("value provided for field message.userCreatedAtMs of type uint64 too large");
+      }
+      writer.uint32(88).uint64(message.userCreatedAtMs);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -4446,6 +4471,22 @@ export const GetSessionResponse: MessageFns<GetSessionResponse> = {
             message.mfaProof = reader.string();
             continue;
           }
+          case 10: {
+            if (tag !== 82) {
+              break;
+            }
+
+            message.userId = reader.string();
+            continue;
+          }
+          case 11: {
+            if (tag !== 88) {
+              break;
+            }
+
+            message.userCreatedAtMs = reader.uint64() as bigint;
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -4475,6 +4516,10 @@ export const GetSessionResponse: MessageFns<GetSessionResponse> = {
     message.validMs = object.validMs ?? 0;
     message.assertion = object.assertion ?? "";
     message.mfaProof = object.mfaProof ?? undefined;
+    message.userId = object.userId ?? undefined;
+    message.userCreatedAtMs = (object.userCreatedAtMs !== undefined && object.userCreatedAtMs !== null)
+      ? BigInt(object.userCreatedAtMs)
+      : undefined;
     return message;
   },
 };
