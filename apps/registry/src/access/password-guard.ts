@@ -1,10 +1,10 @@
 import { USERS_PREFIX } from '@xylem/trust/pki';
-import { requiresMfaToLogIn } from '@xylem/trust/policy';
 import type { StoreMirror } from '../state/mirror.ts';
 import { decodeUser, hasUsablePassword } from '../state/user-record.ts';
 import type { UserRecord } from '../state/user-record.ts';
 import type { ActivePolicy } from './active-policy.ts';
 import type { FactorStore } from './factors.ts';
+import { isMfaRequiredFor } from './unconfirmed-groups.ts';
 import type { UserStore } from './users.ts';
 
 export interface PasswordGuardDeps {
@@ -30,7 +30,7 @@ export function guardPasswords({ mirror, users, factors, activePolicy }: Passwor
     for (const user of decoded.values()) {
       if (user === undefined || user.disabled || !hasUsablePassword(user)) continue;
       const { name } = user;
-      const isRequired = requiresMfaToLogIn(activePolicy.rules.policy, name, activePolicy.getUserGroups(name));
+      const isRequired = isMfaRequiredFor(activePolicy.rules.policy, user);
       const needsMfa = isRequired || factors.peek(name).totp !== undefined;
       if (needsMfa === (user.password?.needsMfa === true)) continue;
       await users.change(name, ({ record }) => {

@@ -1,5 +1,5 @@
 import { isBasicGroupName } from '@xylem/base';
-import { POLICY_LIMITS } from '@xylem/trust/policy';
+import { POLICY_LIMITS, requiresMfaToLogIn } from '@xylem/trust/policy';
 import type { Policy, Rule, Subject } from '@xylem/trust/policy';
 import type { UserRecord } from '../state/user-record.ts';
 
@@ -56,4 +56,12 @@ export class UnconfirmedGroups {
     const found = expired.flatMap((group) => this.#byGroup.get(group) ?? []);
     return [...new Set(external.complete === true ? found : [...found, ...this.#ifIncomplete])].sort();
   }
+}
+
+/** Whether the policy's `requireMfa` covers a user, also through an SSO group whose membership is unconfirmed. */
+export function isMfaRequiredFor(policy: Policy, { name, groups, external }: UserRecord): boolean {
+  const named = (policy.requireMfa ?? []).flatMap((subject) => (subject.kind === 'group' ? [subject.group] : []));
+  const omitted =
+    external === undefined || external.complete === true ? [] : named.filter((group) => !isBasicGroupName(group));
+  return requiresMfaToLogIn(policy, name, [...groups, ...(external?.groups ?? []), ...omitted]);
 }

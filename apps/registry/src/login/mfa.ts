@@ -3,15 +3,15 @@ import type { AuthenticationResponseJSON } from '@simplewebauthn/server';
 import { RateQuota } from '@xylem/base';
 import type { AuditLog } from '@xylem/trust/audit';
 import { loginId } from '@xylem/trust/pki';
-import { requiresMfaToLogIn, usesMfa } from '@xylem/trust/policy';
+import { usesMfa } from '@xylem/trust/policy';
 import type { AccessToken, MfaChallenge, StatementSigner, VerifiedStatement } from '@xylem/trust/tokens';
 import { findUserRefusal } from '../access/callers.ts';
 import { createTotpEnrolment } from '../access/factors.ts';
 import type { CodeVerdict } from '../access/factors.ts';
 import type { AccessServices } from '../access/open-access.ts';
+import { isMfaRequiredFor } from '../access/unconfirmed-groups.ts';
 import { MfaSessionStore, hashAccessToken } from '../state/mfa-sessions.ts';
 import type { RegistryStore } from '../state/registry-store.ts';
-import { getUserGroups } from '../state/user-record.ts';
 import type { UserRecord } from '../state/user-record.ts';
 import { EnrolmentHttpError } from './http-error.ts';
 import { MfaChallengeStore, challengeExpiredError, challengeId } from './mfa-challenges.ts';
@@ -77,10 +77,7 @@ export class MfaService {
 
   /** Whether the policy's `requireMfa` covers the user. */
   isRequired(record: UserRecord): boolean {
-    const { activePolicy } = this.#deps.access;
-    // Take the groups from the record, because the store mirror may be out of date right after a single sign-on.
-    const groups = [...getUserGroups(record, Date.now()), ...activePolicy.getUserGroups(record.name)];
-    return requiresMfaToLogIn(activePolicy.rules.policy, record.name, groups);
+    return isMfaRequiredFor(this.#deps.access.activePolicy.rules.policy, record);
   }
 
   /**

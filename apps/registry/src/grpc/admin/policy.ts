@@ -9,6 +9,7 @@ import type { ActivePolicy } from '../../access/active-policy.ts';
 import type { PolicyStore, SetPolicyResult } from '../../access/policies.ts';
 import { RESERVED_NAMES } from '../../access/users.ts';
 import { StoreDownError } from '../../state/registry-store.ts';
+import { isMfaRequiredFor } from '../../access/unconfirmed-groups.ts';
 import type { RegistryAuthorizer } from '../authorizer.ts';
 import { adminMethod } from './method.ts';
 
@@ -70,9 +71,7 @@ function checkPolicy(activePolicy: ActivePolicy, request: admin.CheckPolicyReque
   const unknown = record === undefined ? `; user ${user} does not exist yet` : '';
   const allGroups = [...activePolicy.getUserGroups(user), ...groups];
   const atLogin =
-    allowed && requiresMfaToLogIn(activePolicy.rules.policy, user, allGroups)
-      ? '; logging in requires a second factor'
-      : '';
+    allowed && needsMfaToLogIn(activePolicy, user, allGroups) ? '; logging in requires a second factor' : '';
   const atAgent =
     allowed && isNetworkHost(node) && !question.isListedNode
       ? '; the agent also applies the restrictions on other names of this host'
@@ -99,4 +98,10 @@ function outcomeToWire(outcome: SetPolicyResult): admin.SetPolicyResponse {
     case 'invalid':
       return { version: 0n, warnings: [], problems: [...outcome.problems] };
   }
+}
+
+/** `groups` may include some that the check only assumes, and the user need not exist. */
+function needsMfaToLogIn(activePolicy: ActivePolicy, user: string, groups: readonly string[]): boolean {
+  const [{ policy }, record] = [activePolicy.rules, activePolicy.user(user)];
+  return requiresMfaToLogIn(policy, user, groups) || (record !== undefined && isMfaRequiredFor(policy, record));
 }

@@ -1,12 +1,12 @@
 import { normalizeGroupName, normalizeUserName } from '@xylem/base';
 import type { MethodBinding } from '@xylem/grpc';
 import { USERS_PREFIX } from '@xylem/trust/pki';
-import { requiresMfaToLogIn } from '@xylem/trust/policy';
 import { AdminService } from '@xylem/wire/admin';
 import type { admin } from '@xylem/wire/admin';
 import type { IssuedInvitation } from '../../access/invitations.ts';
 import { creationWarnings, removalWarnings } from '../../access/name-reuse.ts';
 import type { AccessServices } from '../../access/open-access.ts';
+import { isMfaRequiredFor } from '../../access/unconfirmed-groups.ts';
 import type { UserEdit } from '../../access/user-edit.ts';
 import { findLastAdminWarnings, findUserWarnings, isEnabledAdmin } from '../../access/user-warnings.ts';
 import type { UserWarningContext } from '../../access/user-warnings.ts';
@@ -147,7 +147,7 @@ function userToWire(record: UserRecord, { mirror }: RegistryStore, access: Acces
       passkeys: passkeys.length,
       hasTotp: totp !== undefined,
       recoveryCodes: recoveryCodes.length,
-      isMfaRequired: requiresMfaToLogIn(context.policy, name, all),
+      isMfaRequired: isMfaRequiredFor(context.policy, record),
       isAdmin: isEnabledAdmin(record, context),
       lastLoginMs: BigInt(readLastLogin(mirror, record)),
       linkExpiresAtMs: BigInt(invitation?.expiresAtMs ?? 0),
