@@ -4,11 +4,14 @@ import { test } from 'node:test';
 import type { TestContext } from 'node:test';
 import { GrpcChannel } from '@xylem/grpc';
 import { memoryTlsSource, sshString, userKey } from '@xylem/trust/pki';
-import { AdminService } from '@xylem/wire/admin';
+import { readCanonicalPolicy, readPolicy } from '@xylem/trust/policy';
+import { AdminService, admin } from '@xylem/wire/admin';
 import { RegistryService } from '@xylem/wire/registry';
 import { DOMAIN } from '../testing/enrolment.ts';
 import { changeRecords, eventually, openUserBench, readAsFormat2 } from '../testing/user-bench.ts';
 import { embedded } from '../testing/world.ts';
+import { encodePolicyParts } from './temporary-rules.ts';
+import { withUnconfirmedGroups } from './unconfirmed-groups.ts';
 
 /** Starts a registry with the user alice, who has a password and can be given the result of a single sign-on. */
 async function openBench(t: TestContext, policy: string) {
@@ -47,4 +50,38 @@ test('A107: requireMfa for a single sign-on group still covers an SSH key and a 
     assert.equal((await logIn('alice')).code, 'mfa-required');
     assert.equal((await findUser('alice'))?.details?.isMfaRequired, true);
   }
+});
+
+test("A108: a rule's mfa for a single sign-on group is not escaped by letting the sign-on lapse", async (t) => {
+  const { signOn, check, call } = await openBench(
+    t,
+    `rules:
+  - { name: all, allow: [everyone], leaves: ['*'], nodes: ['*'] }
+  - { name: careful, allow: [group:ops], leaves: ['*'], nodes: [db], mfa: 10m }`,
+  );
+  const needsFactor = async (): Promise<boolean> => {
+    const { allowed, reason } = await check('db');
+    return allowed && /second-factor verification within the last 10m/.test(reason);
+  };
+  await signOn(['ops'], Date.now() + 3_600_000);
+  await eventually(needsFactor);
+  await signOn(['ops'], 1);
+  await eventually(async () => !(await needsFactor()));
+  const { allowed, reason } = await check('db');
+  assert.deepEqual([allowed, (await check('web')).allowed], [false, true]);
+  assert.match(reason, /careful\.sign-on-expired/);
+  await call(AdminService.updateUser, admin.UpdateUserRequest.fromPartial({ name: 'alice', addGroups: ['ops'] }));
+  await eventually(needsFactor);
+});
+
+test('root proxies can read the rules that are added for unconfirmed members', () => {
+  const read = readPolicy(`rules:
+  - { name: ${'a'.repeat(63)}, allow: [group:ops], labels: { env: prod }, mfa: 10m }
+  - { name: kubectl, allow: [group:ops], leaves: ['*'], kubernetesGroups: [dev], mfa: 10m }
+  - { name: visit, allow: [group:ops], leaves: ['*'], networks: [10.0.0.0/8], mfa: 10m, until: '2099-01-01T00:00:00Z' }`);
+  assert.ok(read.ok, JSON.stringify(read));
+  const policy = withUnconfirmedGroups(read.policy);
+  assert.equal(policy.rules.filter(({ effect }) => effect === 'deny').length, 3);
+  const { canonical, labelRules } = encodePolicyParts(policy);
+  for (const text of [canonical, labelRules]) assert.notEqual(readCanonicalPolicy(text), undefined, text);
 });
