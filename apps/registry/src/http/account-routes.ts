@@ -18,7 +18,7 @@ import { getUserGroups, hasUsablePassword } from '../state/user-record.ts';
 import type { UserRecord } from '../state/user-record.ts';
 import { parseBody } from './enrolment-routes.ts';
 import type { EnrolmentRoute } from './enrolment-routes.ts';
-import { verifyAccessToken } from './login-routes.ts';
+import { checkMayChangeCredentials, verifyAccessToken } from './login-routes.ts';
 import type { LoginRouteDeps } from './login-routes.ts';
 
 export interface AccountRouteDeps extends Pick<LoginRouteDeps, 'logins' | 'verifier' | 'refusal' | 'domain'> {
@@ -88,9 +88,7 @@ function accountRoute(deps: AccountRouteDeps): EnrolmentRoute {
     handle: async ({ body, address }) => {
       const { accessToken, currentPassword, change } = parseBody(accountBody, body, ACCOUNT_SHAPE);
       const token = await verifyAccessToken(deps, accessToken);
-      const { record } = await deps.access.users.find(token.content.user);
-      if (record === undefined || record.disabled)
-        throw new EnrolmentHttpError(401, 'revoked', 'the user was removed or disabled', 'ask an administrator');
+      const record = await deps.logins.readAccount(token.content.user, token.issuedAtMs);
       let result: ChangeResult = { record };
       if (change !== undefined) {
         const owner = { record, address };
@@ -117,17 +115,7 @@ async function authorizeChange(
   { action }: AccountChange,
   currentPassword: string | undefined,
 ): Promise<void> {
-  if (content.by === 'ssh-key')
-    throw new EnrolmentHttpError(
-      403,
-      'denied',
-      'you cannot change credentials when logged in with an SSH key or as a service account',
-      'run: xylem login',
-    );
-  // After a reset, the revocation may not have reached this replica's mirror yet. Check the user record, which was read
-  // directly from the store.
-  if (record.invitation !== undefined)
-    throw new EnrolmentHttpError(403, 'denied', 'your credentials were reset', 'use the link from your administrator');
+  checkMayChangeCredentials(record, content);
   const hasPassword = hasUsablePassword(record);
   if (hasPassword && currentPassword !== undefined) return logins.confirmPassword(record, currentPassword, address);
   const isRecent = Date.now() - issuedAtMs < RECENT_LOGIN_MS;

@@ -35,6 +35,7 @@ import { buildEnrolmentResponse, parseBody } from './enrolment-routes.ts';
 import type { EnrolmentRoute } from './enrolment-routes.ts';
 import { hashAccessToken } from '../state/mfa-sessions.ts';
 import type { LoginRecord } from '../state/login-records.ts';
+import type { UserRecord } from '../state/user-record.ts';
 import type { UserLoginResult, LoginService } from '../login/logins.ts';
 import type { SshCertificateIssuer } from '../access/ssh-certificates.ts';
 
@@ -252,6 +253,16 @@ export async function verifyAccessToken(
   return token;
 }
 
+/** Throws unless a login of this kind may change credentials. Failures use status 403, because the login remains valid. */
+export function checkMayChangeCredentials(record: UserRecord, { by }: Pick<AccessToken, 'by'>): void {
+  if (by === 'ssh-key') {
+    const message = 'you cannot change credentials when logged in with an SSH key or as a service account';
+    throw new EnrolmentHttpError(403, 'denied', message, LOG_IN);
+  }
+  if (record.invitation !== undefined)
+    throw new EnrolmentHttpError(403, 'denied', 'your credentials were reset', 'use the link from your administrator');
+}
+
 /** Returns the route that adds or removes a signed-in user's passkey and lists their passkeys. */
 function passkeysRoute(deps: LoginRouteDeps): EnrolmentRoute {
   const { passkeys } = deps.logins;
@@ -262,10 +273,11 @@ function passkeysRoute(deps: LoginRouteDeps): EnrolmentRoute {
       const { accessToken, add, remove } = parseBody(passkeysBody, body, PASSKEYS_SHAPE);
       const { content, issuedAtMs } = await verifyAccessToken(deps, accessToken);
       const { user } = content;
+      const record = await deps.logins.readAccount(user, issuedAtMs);
+      if ((add ?? remove) !== undefined) checkMayChangeCredentials(record, content);
       // Require a recent login. Otherwise, a root proxy could use one of the access tokens that it holds for hours to
       // gain permanent access through a passkey.
-      const isFresh = Date.now() - issuedAtMs < FRESH_MS && content.by === undefined;
-      if ((add ?? remove) !== undefined && !isFresh) {
+      if ((add ?? remove) !== undefined && Date.now() - issuedAtMs >= FRESH_MS) {
         throw new EnrolmentHttpError(403, 'login-too-old', 'Sign in again to change your passkeys.', '');
       }
       if ((add ?? remove) !== undefined) await deps.logins.mfa.authorizeFactorChange(user, accessToken, 'passkey');
@@ -297,6 +309,7 @@ function approvePasskeyRoute(deps: LoginRouteDeps): EnrolmentRoute {
       if (!(await loginStore.of(user)).some(({ approverKey }) => approverKey === presented.key)) {
         throw new EnrolmentHttpError(403, 'denied', 'only a new command line login can approve a passkey', LOG_IN);
       }
+      checkMayChangeCredentials(await deps.logins.readAccount(user, presented.issuedAtMs), {});
       return { user, name: await passkeys.approve(user, input.request) };
     },
   };

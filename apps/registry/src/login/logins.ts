@@ -7,6 +7,7 @@ import type { VersionedRecord } from '@xylem/trust/pki';
 import type { AccessToken, SignOnFinishRequest, SignOnStartRequest, StatementSigner } from '@xylem/trust/tokens';
 import { RateQuota } from '@xylem/base';
 import { addressLimitKey } from '@xylem/service';
+import { findUserRefusal } from '../access/callers.ts';
 import type { PasswordHasher } from '../access/passwords.ts';
 import { runAudited } from '../state/audited-change.ts';
 import { isSignedBy } from '../access/ssh-key.ts';
@@ -275,6 +276,17 @@ export class LoginService {
       await mfa.sessions.record(hashAccessToken(token.token.reveal()), mfaAtMs, token.notAfterMs);
     void recordSshKeyLogin(store, user, Date.now());
     return token;
+  }
+
+  /**
+   * Returns the record of a login's user, for changes to their credentials. It checks the login again, against the store,
+   * because a reset at another replica may not have reached the mirror yet.
+   */
+  async readAccount(user: string, issuedAtMs: number): Promise<UserRecord> {
+    const read = await this.#deps.users.read(user);
+    const refusal = findUserRefusal(read, issuedAtMs);
+    if (refusal === undefined && read.record !== undefined) return read.record;
+    throw new EnrolmentHttpError(401, 'revoked', refusal ?? '', 'run: xylem login');
   }
 
   /** Checks the password of a user who is already logged in. Attempts are limited per user, from all networks. */
