@@ -280,19 +280,32 @@ export class UserStore {
     });
   }
 
-  /** Removes a revoked user's publications, passkeys and self-added SSH keys, which an attacker may have added. */
+  /** Removes what an attacker may have added or taken: publications, passkeys, self-added SSH keys and an unused link. */
   async withdraw(name: string, actor: string): Promise<void> {
     const { record } = await this.find(name);
     if (record === undefined) return;
-    if (record.published.length > 0) await this.changePublished(name, actor, `user/${name}`, () => []);
+    if (!record.disabled && record.published.length > 0)
+      await this.changePublished(name, actor, `user/${name}`, () => []);
     if (record.passkeys.length > 0) await this.changePasskeys(name, () => [], actor);
-    if ((record.selfAddedKeys ?? []).length === 0) return;
-    await this.change(name, ({ record: current }) => {
-      if (current === undefined) throw conflictError();
-      const details = { action: 'remove-ssh-key' };
-      const entry = { kind: 'user.credentials', actor, subject: `user/${name}`, details } as const;
-      const keys = withoutSelfAddedKeys(current.sshKeys, current.selfAddedKeys);
-      return { record: { ...current, ...keys }, steps: [], entry };
+    if ((record.selfAddedKeys ?? []).length > 0) {
+      await this.#withdrawCredential(name, actor, 'remove-ssh-key', ({ sshKeys, selfAddedKeys }) =>
+        withoutSelfAddedKeys(sshKeys, selfAddedKeys),
+      );
+    }
+    if (record.invitation !== undefined)
+      await this.#withdrawCredential(name, actor, 'cancel-invitation', () => ({ invitation: undefined }));
+  }
+
+  #withdrawCredential(
+    name: string,
+    actor: string,
+    action: string,
+    change: (record: UserRecord) => Partial<UserRecord>,
+  ): Promise<UserRecord> {
+    return this.change(name, ({ record }) => {
+      if (record === undefined) throw conflictError();
+      const entry = { kind: 'user.credentials', actor, subject: `user/${name}`, details: { action } } as const;
+      return { record: { ...record, ...change(record) }, steps: [], entry };
     });
   }
 

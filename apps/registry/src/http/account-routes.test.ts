@@ -143,6 +143,16 @@ describe('an invitation', () => {
     await assert.rejects(bench.invite({ name: 'dave', ttlSeconds: 31 * 86_400 }), /at most 30 days/);
   });
 
+  it('A110: stops working when its user is revoked, and so does a reset link', async (t) => {
+    const bench = await openBench(t);
+    for (const createLink of [bench.invite, bench.reset]) {
+      const token = await createLink();
+      await bench.channel.unary(AdminService.revoke, { identity: 'user/carol', reason: 'link leaked' }, 20_000);
+      assert.equal((await bench.send(INVITATION_PATH, { token, password: PASSWORD })).status, 403);
+    }
+    assert.equal((await bench.send(INVITATION_PATH, { token: await bench.reset(), password: PASSWORD })).status, 200);
+  });
+
   it('limits guessing per network and does not reveal which users exist', async (t) => {
     const bench = await openBench(t);
     const token = await bench.invite();

@@ -87,8 +87,9 @@ function identityMethods(
       unlocked: await identities.isRevoked(identity),
     })),
     adminMethod(authorizer, AdminService.revoke, async ({ identity, reason }, actor) => {
-      if (identity.startsWith('user/')) await users.withdraw(identity.slice('user/'.length), actor);
+      // Revoke first, so that a stolen login cannot add again what is withdrawn.
       await identities.revoke(identity, reason, actor);
+      if (identity.startsWith('user/')) await users.withdraw(identity.slice('user/'.length), actor);
       return {};
     }),
   ];
