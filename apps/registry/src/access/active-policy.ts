@@ -24,6 +24,7 @@ import type { RequestContext } from './temporary-rules.ts';
 import { UnconfirmedGroups, withUnconfirmedGroups } from './unconfirmed-groups.ts';
 import { decodeUser, getUserGroups, extractSshKey } from '../state/user-record.ts';
 import type { PublicationRecord, UserRecord } from '../state/user-record.ts';
+import { decodeUserState, userStateKey } from '../state/user-state-record.ts';
 
 /** A user and the port that they want to reach. */
 type UserTarget = Omit<PolicyQuery, 'groups' | 'nowMs'>;
@@ -205,7 +206,12 @@ export class ActivePolicy {
 
   /** Returns the user's record, or undefined if the user does not exist. */
   user(name: string): UserRecord | undefined {
-    return this.#usersByName.get(name);
+    const record = this.#usersByName.get(name);
+    if (record === undefined || record.createdAtMs !== undefined) return record;
+    // A format 2 registry drops the creation time, which tells a user's access requests from those of a predecessor.
+    const state = decodeUserState(this.#mirror.get(userStateKey(name)) ?? '');
+    const createdAtMs = state?.isRemoved === true ? state.revokedBeforeMs : state?.createdAtMs;
+    return { ...record, createdAtMs };
   }
 
   /** Returns the name of the user who owns an SSH key, given in base64-encoded SSH wire format. */

@@ -115,7 +115,8 @@ export class AccessRequestService {
     const open = (await store.list(ACCESS_REQUESTS_PREFIX, decodeAccessRequest))
       .flatMap((read) => read.record ?? [])
       .filter((request) => isRequestOpen(request, record.requestedAtMs));
-    const own = open.filter((request) => request.user === user);
+    const createdAtMs = this.#deps.activePolicy.user(user)?.createdAtMs ?? 0;
+    const own = open.filter((request) => request.user === user && request.requestedAtMs >= createdAtMs);
     const fields = ['status', 'leaf', 'node', 'port', 'rule', 'durationMs', 'reason'] as const;
     const same = own.find((request) => fields.every((field) => request[field] === record[field]));
     if (same !== undefined) return this.#describe(same, user);

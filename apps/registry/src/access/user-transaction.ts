@@ -10,6 +10,9 @@ import {
   userKey,
 } from '@xylem/trust/pki';
 import type { TransactionPlan, TransactionStep } from '@xylem/trust/pki';
+import { decodeFactors, factorKey, pendingPasskeyKey } from '../state/factor-record.ts';
+import type { FactorRecord } from '../state/factor-record.ts';
+import { sshKeyLoginKey } from '../state/last-login.ts';
 import type { RegistryStore } from '../state/registry-store.ts';
 import { decodeUser, encodeUser } from '../state/user-record.ts';
 import type { UserRecord } from '../state/user-record.ts';
@@ -67,7 +70,12 @@ export async function beginUserTransaction(
     const user = record && request ? applyToPublications(record, request, beforeMs) : record;
     const records = { user, state: before.state, revocation: revocation ?? stored.revocation };
     const after = viewUser(records, nowMs);
-    const steps = [...planRecords(name, stored, after), ...(revocation ? [putRevocation(revocation, nowMs)] : [])];
+    const leftovers = listLeftovers(name, stored, after, decodeFactors(store.mirror.get(factorKey(name)) ?? ''));
+    const steps = [
+      ...planRecords(name, stored, after),
+      ...leftovers.map((key) => ({ type: 'delete', key }) as const),
+      ...(revocation ? [putRevocation(revocation, nowMs)] : []),
+    ];
     return { compares: reads.map(compareUnchanged), steps };
   };
   return { ...before, plan };
@@ -91,4 +99,23 @@ function planRecords(name: string, stored: UserRecords, { record, state }: UserV
   }
   if (!isDeepStrictEqual(state, stored.state)) put(userStateKey(name), JSON.stringify(state));
   return steps;
+}
+
+/** Returns the keys of what must not outlast a revocation, or pass to the name's next user. */
+function listLeftovers(
+  name: string,
+  stored: UserRecords,
+  { record, state }: UserView,
+  factors: FactorRecord | undefined,
+): readonly string[] {
+  if (state === undefined) return [];
+  const all = [pendingPasskeyKey(name), sshKeyLoginKey(name), factorKey(name)];
+  if (record === undefined) return stored.state?.isRemoved === true && stored.user === undefined ? [] : all;
+  if (stored.user === undefined) return all;
+  if (stored.state === undefined || stored.state.id === state.id)
+    return state.revokedBeforeMs > (stored.state?.revokedBeforeMs ?? 0) ? [pendingPasskeyKey(name)] : [];
+  // An older registry replaced the user, who may have enrolled since. Only format 2 leaves the old factors behind.
+  const { totp } = factors ?? {};
+  const areFactorsOwn = totp === undefined ? record.createdAtMs !== undefined : totp.addedAtMs > state.createdAtMs;
+  return areFactorsOwn ? [pendingPasskeyKey(name)] : all;
 }

@@ -8,8 +8,6 @@ import type { RegistryStore } from '../state/registry-store.ts';
 import { RegistryRequestError } from '../state/request-error.ts';
 import type { PasswordHasher } from './passwords.ts';
 import { runAudited } from '../state/audited-change.ts';
-import { factorKey } from '../state/factor-record.ts';
-import { sshKeyLoginKey } from '../state/last-login.ts';
 import { requireValidUser } from './callers.ts';
 import { readSshKeys } from './ssh-key.ts';
 import { applyUserEdit, checkMayHavePassword } from './user-edit.ts';
@@ -186,13 +184,8 @@ export class UserStore {
     for (let attempt = 0; attempt < MAX_ATTEMPTS; attempt += 1) {
       const read = await this.read(name);
       if (read.record === undefined) return false;
-      const removal = read.plan(undefined, { reason: REMOVAL_REASON });
-      const steps: TransactionStep[] = [
-        { type: 'delete', key: sshKeyLoginKey(name) },
-        { type: 'delete', key: factorKey(name) },
-      ];
+      const plan = read.plan(undefined, { reason: REMOVAL_REASON });
       const entry = { kind: 'user.removed', actor, subject: `user/${name}` } as const;
-      const plan = { ...removal, steps: [...removal.steps, ...steps] };
       if (await runAudited(audit, entry, () => store.commit(plan))) return true;
     }
     throw conflictError();

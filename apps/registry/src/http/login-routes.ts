@@ -298,7 +298,7 @@ function passkeysRoute(deps: LoginRouteDeps): EnrolmentRoute {
  * proxy holds the key of each relayed login and could sign the approval itself.
  */
 function approvePasskeyRoute(deps: LoginRouteDeps): EnrolmentRoute {
-  const { passkeys, loginStore } = deps.logins;
+  const { passkeys } = deps.logins;
   return {
     method: 'POST',
     path: APPROVE_PASSKEY_PATH,
@@ -306,7 +306,7 @@ function approvePasskeyRoute(deps: LoginRouteDeps): EnrolmentRoute {
       const input = parseBody(approveBody, body, APPROVE_SHAPE);
       const presented = verifyRequestCertificate(deps, APPROVE_PASSKEY_PATH, input);
       const user = requireUser(deps, presented);
-      if (!(await loginStore.of(user)).some(({ approverKey }) => approverKey === presented.key)) {
+      if (!(await deps.logins.listLogins(user)).some(({ approverKey }) => approverKey === presented.key)) {
         throw new EnrolmentHttpError(403, 'denied', 'only a new command line login can approve a passkey', LOG_IN);
       }
       checkMayChangeCredentials(await deps.logins.readAccount(user, presented.issuedAtMs), {});
@@ -325,9 +325,9 @@ function loginsRoute(deps: LoginRouteDeps): EnrolmentRoute {
       const { accessToken, end } = parseBody(loginsBody, body, LOGINS_SHAPE);
       const { content, issuedAtMs } = await verifyAccessToken(deps, accessToken);
       const { user } = content;
-      const ended = (await logins.loginStore.of(user)).find((login) => login.issuedAtMs === end);
+      const ended = (await logins.listLogins(user)).find((login) => login.issuedAtMs === end);
       if (ended !== undefined) await logins.end(user, ended.issuedAtMs, ended.notAfterMs, address);
-      return { current: issuedAtMs, logins: await logins.loginStore.of(user) };
+      return { current: issuedAtMs, logins: await logins.listLogins(user) };
     },
   };
 }

@@ -24,6 +24,7 @@ import { readProviderMfa } from './provider-mfa.ts';
 import { hashAccessToken } from '../state/mfa-sessions.ts';
 import { recordSshKeyLogin } from '../state/last-login.ts';
 import { LoginStore } from '../state/login-records.ts';
+import type { LoginRecord } from '../state/login-records.ts';
 import { OidcRelyingParty } from './oidc.ts';
 import { OidcError } from './oidc-error.ts';
 import type { ExternalIdentity, ProviderAuthentication } from './oidc-identity.ts';
@@ -300,6 +301,12 @@ export class LoginService {
   #takePermit(user: string, address: string, device?: string): void {
     // Count attempts per network, so that an attacker elsewhere cannot exhaust the user's quota.
     this.#take(this.#rate, device ?? `user/${user} ${addressLimitKey(address)}`, user, address);
+  }
+
+  /** Returns the user's logins that have neither expired nor been revoked, newest first. */
+  async listLogins(user: string): Promise<readonly LoginRecord[]> {
+    const [read, logins] = await Promise.all([this.#deps.users.read(user), this.#deps.loginStore.of(user)]);
+    return logins.filter(({ issuedAtMs }) => findUserRefusal(read, issuedAtMs) === undefined);
   }
 
   /** Whether the user has a login from this network. */

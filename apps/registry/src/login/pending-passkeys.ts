@@ -1,11 +1,10 @@
 import { createHash } from 'node:crypto';
-import { AUTHORITY_PREFIX } from '@xylem/trust/pki';
 import * as z from 'zod';
+import { pendingPasskeyKey } from '../state/factor-record.ts';
 import { passkey } from '../state/user-record.ts';
 import type { Passkey } from '../state/user-record.ts';
 import type { RegistryStore } from '../state/registry-store.ts';
 
-const PREFIX = `${AUTHORITY_PREFIX}pending-passkeys/`;
 const LIFETIME_MS = 10 * 60_000;
 const stored = z.object({ passkey });
 
@@ -22,17 +21,20 @@ export class PendingPasskeys {
 
   async put(user: string, pending: Passkey): Promise<void> {
     const value = JSON.stringify({ passkey: pending });
-    const put = { type: 'putFor' as const, key: `${PREFIX}${user}`, value, ttlMs: LIFETIME_MS };
+    const put = { type: 'putFor' as const, key: pendingPasskeyKey(user), value, ttlMs: LIFETIME_MS };
     await this.#store.commit({ compares: [], steps: [put] });
   }
 
   async get(user: string): Promise<Passkey | undefined> {
-    const { record } = await this.#store.read(`${PREFIX}${user}`, (text) => stored.safeParse(JSON.parse(text)).data);
+    const { record } = await this.#store.read(
+      pendingPasskeyKey(user),
+      (text) => stored.safeParse(JSON.parse(text)).data,
+    );
     return record?.passkey;
   }
 
   async delete(user: string): Promise<void> {
-    await this.#store.commit({ compares: [], steps: [{ type: 'delete', key: `${PREFIX}${user}` }] });
+    await this.#store.commit({ compares: [], steps: [{ type: 'delete', key: pendingPasskeyKey(user) }] });
   }
 }
 

@@ -32,6 +32,11 @@ export function factorKey(user: string): string {
   return `${AUTHORITY_PREFIX}factors/${escapeUserName(user)}`;
 }
 
+/** The key of the passkey that awaits the user's approval. */
+export function pendingPasskeyKey(user: string): string {
+  return `${AUTHORITY_PREFIX}pending-passkeys/${user}`;
+}
+
 /** Returns undefined if the value is not a valid factor record. */
 export function decodeFactors(value: string): FactorRecord | undefined {
   try {
