@@ -41,7 +41,7 @@ export function addServiceAccountsCommand(program: Command, terminal: Terminal):
       }),
     );
   withAdminOptions(accounts.command('rm <name>'))
-    .description('remove a service account, revoke its API keys and end its logins')
+    .description('remove a service account with its API keys and workload rules, and end its logins')
     .option(...JSON_OPTION)
     .action((name: string, { json }: JsonFlag, self: Command) =>
       printFromRegistry(terminal, self, async ({ channel, deadlineMs }) => {
@@ -51,7 +51,7 @@ export function addServiceAccountsCommand(program: Command, terminal: Terminal):
           throw new CommandError(STATUS.noHost, `service account ${shown} not found; see: xylem service-accounts ls`);
         if (json === true) return formatJsonOutput(result);
         warn(result.warnings);
-        return `service account ${shown} removed; its API keys and logins no longer work\n`;
+        return `service account ${shown} removed; its API keys, workload rules and logins no longer work\n`;
       }),
     );
 }

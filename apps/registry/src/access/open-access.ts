@@ -82,7 +82,18 @@ export function openAccess({
     if (warnings.length > 0 && listPastLoginNames(records.mirror).includes(name)) warn(warnings.join('; '));
   };
   const { userTtlMs } = settings.authority;
-  const users = new UserStore({ store: records, passwords, audit, now, userTtlMs, onExternalUser });
+  const releaseServiceAccount = (name: string, actor: string): Promise<void> =>
+    workloadRules.removeForAccount(name, actor);
+  const users = new UserStore({
+    store: records,
+    passwords,
+    audit,
+    now,
+    userTtlMs,
+    onExternalUser,
+    releaseServiceAccount,
+  });
+  const workloadRules = new WorkloadRuleStore({ store: records, users, audit, root: settings.root ?? '', userTtlMs });
   const directory = new UserDirectory(records, (detail) => telemetry.log.warn(EVENT.authorityFailed, { detail }));
   const onFailure = (failure: Record<string, string>): void => telemetry.log.warn(EVENT.accessWebhookFailed, failure);
   const webhook =
@@ -103,7 +114,7 @@ export function openAccess({
     publications: new PublicationService({ users, directory, activePolicy, hosts: getWebUiHostNames(settings) }),
     invitations: new InvitationService({ users, passwords, audit, now }),
     serviceAccounts: new ServiceAccountStore({ store: records, users, passwords, audit }),
-    workloadRules: new WorkloadRuleStore({ store: records, users, audit, root: settings.root ?? '', userTtlMs }),
+    workloadRules,
     ownCredentials: new OwnCredentials(users, passwords),
     hasSingleSignOn: settings.oidc !== undefined,
     passwords,

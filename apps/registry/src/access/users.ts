@@ -15,6 +15,7 @@ import type { UserEdit } from './user-edit.ts';
 import { beginUserTransaction } from './user-transaction.ts';
 import type { UserRevocation, UserTransaction, UserView } from './user-transaction.ts';
 import { REMOVAL_REASON } from '../state/user-state-record.ts';
+import { getServiceAccountId } from '../state/workload-records.ts';
 import { MAX_ENCODED_GROUP_BYTES, decodeUser, extractSshKey } from '../state/user-record.ts';
 import type { Passkey, PasswordHash, PublicationRecord, UserRecord } from '../state/user-record.ts';
 
@@ -26,6 +27,8 @@ export interface UserStoreDeps {
   readonly userTtlMs: number;
   /** Returns the wall-clock time in milliseconds. */
   readonly now: () => number;
+  /** Removes what refers to a service account by name. It is called before the account is removed. */
+  readonly releaseServiceAccount?: (name: string, actor: string) => Promise<void>;
   /** Called when a single sign-on has created a user. */
   readonly onExternalUser?: (name: string) => void;
 }
@@ -184,6 +187,7 @@ export class UserStore {
     for (let attempt = 0; attempt < MAX_ATTEMPTS; attempt += 1) {
       const read = await this.read(name);
       if (read.record === undefined) return false;
+      if (getServiceAccountId(read.record) !== undefined) await this.#deps.releaseServiceAccount?.(name, actor);
       const plan = read.plan(undefined, { reason: REMOVAL_REASON });
       const entry = { kind: 'user.removed', actor, subject: `user/${name}` } as const;
       if (await runAudited(audit, entry, () => store.commit(plan))) return true;

@@ -105,6 +105,11 @@ export class WorkloadRuleStore {
     return true;
   }
 
+  /** Deletes the rules that grant a service account, so that they do not grant a later account of that name. */
+  async removeForAccount(account: string, actor: string): Promise<void> {
+    for (const rule of await this.list()) if (rule.account === account) await this.remove(rule.name, actor);
+  }
+
   /** Validates the identity that a rule grants, and returns the canonical lifetime and labels. */
   async #checkGrant({
     account,

@@ -421,3 +421,15 @@ it('restores labels, workload rules, service accounts, API keys and used tokens 
   assert.equal((await logIn(issuer.sign(JOB), {}, restored)).identity, 'user/ci');
   assert.equal((await logIn(used, {}, restored)).code, 'id-token-replayed');
 });
+
+it("A112: a removed service account's workload rules do not log in to a new account of that name", async (t) => {
+  const { issuer, call, logIn } = await startRegistries(t);
+  assert.equal((await logIn(issuer.sign(JOB))).status, 200);
+  await call(WorkloadService.removeServiceAccount, { name: 'ci' });
+  await call(WorkloadService.addServiceAccount, { name: 'ci', groups: [] });
+  assert.equal((await logIn(issuer.sign(JOB))).status, 401);
+  assert.deepEqual(
+    (await call(WorkloadService.listWorkloadRules, {})).rules.map(({ name }) => name),
+    ['pods'],
+  );
+});
