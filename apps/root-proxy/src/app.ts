@@ -700,7 +700,9 @@ function makeUserGateways(
       logins: new SftpSessionPool(nodes, authorizer),
       onMove: (...move) => recorder.fileTransferred(...move),
     }),
-    program: new BinaryDownload(services.catalog),
+    program: new BinaryDownload(services.catalog, (...credential) =>
+      components.security.revoked.refusalOf(...credential),
+    ),
     recordings: new RecordingsApi({
       recordings,
       archive: storage && new RecordingArchive(storage.bucket),

@@ -31,6 +31,8 @@ export interface AuthenticatedUser {
   readonly userCreatedAtMs: number;
   /** ID of the login that issued the token. */
   readonly login: string;
+  /** Issue time of the token in Unix milliseconds. */
+  readonly issuedAtMs: number;
   /** Token expiry in Unix milliseconds. */
   readonly notAfterMs: number;
   /** Signed identity assertion for a web app, or empty if no app is being accessed. */
@@ -144,6 +146,7 @@ export class TokenSessions {
         kind: 'entered',
         ...account,
         login,
+        issuedAtMs: verdict.issuedAtMs,
         notAfterMs: verdict.expiresAtMs,
         assertion,
         ask,

@@ -40,6 +40,7 @@ export interface ProxyChanges {
   readonly overrides?: ProxyOverrides;
   readonly auditFile?: string;
   readonly balancers?: ProxyConfig['balancers'];
+  readonly downloadsDir?: string;
   readonly drain?: ProxyConfig['drain'];
   readonly http?: ProxyConfig['http'];
   readonly limits?: ProxyConfig['limits'];
@@ -193,7 +194,7 @@ export class World {
       ...(changes.auditFile !== undefined && { audit: { file: changes.auditFile, required: true } }),
       peer: { listen: `127.0.0.1:${changes.ports?.peer ?? 0}` },
       web: {},
-      downloads: {},
+      downloads: changes.downloadsDir === undefined ? {} : { dir: changes.downloadsDir },
       recordings: { dir: join(this.tempDir, `recordings-${id}`), maxBytes: 10_000_000 },
       limits: changes.limits ?? { perUser: PLENTY, perLeaf: PLENTY },
       drain: changes.drain ?? { spreadMs: 50, deadlineMs: 5_000 },

@@ -12,12 +12,25 @@ import {
 } from '@xylem/service/executables';
 import type { CatalogEntry } from '@xylem/service/executables';
 import { VERSION } from '@xylem/service/version';
+import { CookieCipher } from '@xylem/trust/tokens';
 import type { DownloadOffer } from '@xylem/web';
 import { HttpStatusError } from '../../net/http-error.ts';
 import { sendResponse, sendStreamResponse } from '../respond.ts';
 
 /** Where the container image keeps the release files. */
 const DEFAULT_DIRECTORY = '/usr/share/xylem/downloads';
+const PREFIX = '/xylem/';
+const PURPOSE = 'download';
+
+/** The login, or the use of an invitation, that a download link lasts for. Times are in Unix milliseconds. */
+interface DownloadHolder {
+  readonly user: string;
+  readonly issuedAtMs: number;
+  readonly notAfterMs: number;
+}
+
+/** Returns a message if the credentials issued to an identity at that time are revoked. */
+type RevocationLookup = (identity: string, issuedAtMs: number) => string | undefined;
 
 /**
  * Returns the catalog of the release files in `directory` and this process's own executable. The release files are
@@ -43,28 +56,31 @@ export function openDownloadCatalog(
  */
 export class BinaryDownload {
   readonly #catalog: ExecutableCatalog;
-  /** A random path that only signed-in users learn, so that unauthenticated clients cannot download these large files. */
-  readonly #path = `/xylem/${randomBytes(16).toString('base64url')}`;
+  readonly #refusal: RevocationLookup;
+  readonly #cipher = new CookieCipher(randomBytes(32));
 
-  constructor(catalog: ExecutableCatalog) {
+  constructor(catalog: ExecutableCatalog, refusal: RevocationLookup) {
     this.#catalog = catalog;
+    this.#refusal = refusal;
   }
 
-  async describe(): Promise<DownloadOffer> {
+  /** Offers the files under a secret path that encodes its holder, so that nobody else can download these large files. */
+  async describe({ user, issuedAtMs, notAfterMs }: DownloadHolder): Promise<DownloadOffer> {
+    const base = `${PREFIX}${this.#cipher.encrypt(`${user} ${issuedAtMs} ${notAfterMs}`, PURPOSE)}`;
     const entries = await this.#catalog.list();
     const running = entries.find(isRunningExecutable);
     const scripts = renderScripts(entries);
     return {
-      program: running === undefined ? null : { path: this.#path, platform: running.platform, sha256: running.sha256 },
+      program: running === undefined ? null : { path: base, platform: running.platform, sha256: running.sha256 },
       downloads: {
-        path: this.#path,
+        path: base,
         scripts: {
           'install.sh': hash('sha256', scripts['install.sh']),
           'install.ps1': hash('sha256', scripts['install.ps1']),
         },
         executables: selectExecutables(entries, VERSION).map((entry) => {
           const { platform, version, size, sha256 } = entry;
-          return { platform, version, size, sha256, path: this.#pathOf(entry) };
+          return { platform, version, size, sha256, path: pathOf(base, entry) };
         }),
       },
     };
@@ -72,13 +88,14 @@ export class BinaryDownload {
 
   /** Sends an executable or an install script. Rejects with HttpStatusError for any other path. */
   async send(path: string, response: ServerResponse): Promise<void> {
-    const entries = path.startsWith(this.#path) ? await this.#catalog.list() : [];
-    const script = Object.entries(renderScripts(entries)).find(([name]) => path === `${this.#path}/${name}`);
+    const [secret = ''] = path.slice(PREFIX.length).split('/', 1);
+    const base = `${PREFIX}${secret}`;
+    if (!this.#isValid(secret)) throw new HttpStatusError(404, 'File not found.');
+    const entries = await this.#catalog.list();
+    const script = Object.entries(renderScripts(entries)).find(([name]) => path === `${base}/${name}`);
     if (script !== undefined)
       return sendResponse(response, 200, script[1], { 'Content-Type': 'text/plain; charset=utf-8' });
-    const entry = entries.find((each) =>
-      path === this.#path ? isRunningExecutable(each) : path === this.#pathOf(each),
-    );
+    const entry = entries.find((each) => (path === base ? isRunningExecutable(each) : path === pathOf(base, each)));
     if (entry === undefined) throw new HttpStatusError(404, 'File not found.');
     const headers = { 'Content-Type': 'application/octet-stream', 'Content-Length': entry.file.size };
     if (response.req.method === 'HEAD') return sendResponse(response, 200, '', headers);
@@ -89,9 +106,14 @@ export class BinaryDownload {
     this.#catalog.close();
   }
 
-  #pathOf({ version, file }: CatalogEntry): string {
-    return `${this.#path}/${version}/${file.name}`;
+  #isValid(secret: string): boolean {
+    const [user, issuedAtMs, notAfterMs] = this.#cipher.decrypt(secret, PURPOSE)?.split(' ') ?? [];
+    return Date.now() < Number(notAfterMs) && this.#refusal(`user/${user}`, Number(issuedAtMs)) === undefined;
   }
+}
+
+function pathOf(base: string, { version, file }: CatalogEntry): string {
+  return `${base}/${version}/${file.name}`;
 }
 
 /** Release files are compressed, so the only uncompressed entry is the running executable. */

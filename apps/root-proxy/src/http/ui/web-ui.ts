@@ -118,6 +118,9 @@ const credentials = z.union([
 ]);
 
 const wantedApp = z.strictObject({ host: z.string() });
+const invitedUser = z.object({ user: z.string() });
+/** Lifetime of the download link on the invitation page. */
+const INVITED_DOWNLOAD_MS = 24 * 3_600_000;
 
 /** Serves the web UI: its static files, API and WebSockets. */
 export class WebUiServer {
@@ -220,8 +223,8 @@ export class WebUiServer {
       return sendJsonResponse(response, { proxy, challenge: browsers.challenge() });
     }
     if (route === 'GET /api/program') {
-      await this.#enter(request, source);
-      return sendJsonResponse(response, await this.#deps.program.describe());
+      const principal = await this.#enter(request, source);
+      return sendJsonResponse(response, await this.#deps.program.describe(principal));
     }
     if (isReading && path.startsWith(PROGRAM)) return this.#deps.program.send(path, response);
     if (route === 'GET /api/ways') return sendJsonResponse(response, await this.#deps.signIn.fetchLoginMethods());
@@ -367,9 +370,13 @@ export class WebUiServer {
   async #invitation(request: IncomingMessage, response: ServerResponse, source: string): Promise<void> {
     const { signIn, program, proxy } = this.#deps;
     const asked = parseJson(await readBody(request, MAX_FORM_BYTES));
+    const issuedAtMs = Date.now();
     const { status, body } = await signIn.invitation(asked, extractHost(source));
     if (status !== 200) return sendResponse(response, status, body, { 'Content-Type': 'application/json' });
-    sendJsonResponse(response, { invitation: parseJson(Buffer.from(body)), proxy, ...(await program.describe()) });
+    const invitation = parseJson(Buffer.from(body));
+    const { user } = invitedUser.parse(invitation);
+    const offer = await program.describe({ user, issuedAtMs, notAfterMs: issuedAtMs + INVITED_DOWNLOAD_MS });
+    sendJsonResponse(response, { invitation, proxy, ...offer });
   }
 
   /**
