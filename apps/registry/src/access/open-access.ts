@@ -59,13 +59,8 @@ export interface AccessServicesOptions {
 const RETRY_MS = 1_000;
 
 /** Creates the access services. Throws an OperatingError that lists every problem if `policy.file` is invalid. */
-export function openAccess({
-  settings,
-  records,
-  audit,
-  telemetry,
-  passwordCost,
-}: AccessServicesOptions): AccessServices {
+export function openAccess(options: AccessServicesOptions): AccessServices {
+  const { settings, records, audit, telemetry, passwordCost } = options;
   const first = settings.policy?.file === undefined ? undefined : readInitialPolicy(settings.policy.file);
   const now = (): number => Date.now();
   const passwords = new PasswordHasher(passwordCost);
@@ -77,10 +72,7 @@ export function openAccess({
     onUnreadable: (detail) => telemetry.log.error(EVENT.policyUnreadable, { detail }),
   });
   const closed = new AbortController();
-  const onExternalUser = (name: string): void => {
-    const warnings = creationWarnings(activePolicy.rules.policy, name);
-    if (warnings.length > 0 && listPastLoginNames(records.mirror).includes(name)) warn(warnings.join('; '));
-  };
+  const onExternalUser = (name: string): void => warnOfNameReuse(activePolicy, records, name, warn);
   const { userTtlMs } = settings.authority;
   const releaseServiceAccount = (name: string, actor: string): Promise<void> =>
     workloadRules.removeForAccount(name, actor);
@@ -95,9 +87,7 @@ export function openAccess({
   });
   const workloadRules = new WorkloadRuleStore({ store: records, users, audit, root: settings.root ?? '', userTtlMs });
   const directory = new UserDirectory(records, (detail) => telemetry.log.warn(EVENT.authorityFailed, { detail }));
-  const onFailure = (failure: Record<string, string>): void => telemetry.log.warn(EVENT.accessWebhookFailed, failure);
-  const webhook =
-    settings.accessRequests?.webhook && new AccessWebhook({ ...settings.accessRequests.webhook, onFailure });
+  const webhook = openWebhook(settings, telemetry);
   const requests = new AccessRequestService({
     store: records,
     activePolicy,
@@ -137,6 +127,22 @@ export function openAccess({
       activePolicy.close();
     },
   };
+}
+
+/** Warns if single sign-on has created a user under a name that the policy gave to an earlier user. */
+function warnOfNameReuse(
+  activePolicy: ActivePolicy,
+  { mirror }: RegistryStore,
+  name: string,
+  warn: (detail: string) => void,
+): void {
+  const warnings = creationWarnings(activePolicy.rules.policy, name);
+  if (warnings.length > 0 && listPastLoginNames(mirror).includes(name)) warn(warnings.join('; '));
+}
+
+function openWebhook({ accessRequests }: RegistrySettings, { log }: Telemetry): AccessWebhook | undefined {
+  const onFailure = (failure: Record<string, string>): void => log.warn(EVENT.accessWebhookFailed, failure);
+  return accessRequests?.webhook && new AccessWebhook({ ...accessRequests.webhook, onFailure });
 }
 
 function readInitialPolicy(file: string): string {
