@@ -123,7 +123,7 @@ function buildRequest(
           'the server keeps sending 1xx responses and no final one',
         );
       const headers = withoutHeaders(endToEndHeaders(head.headers), 'content-length');
-      exchange.inform({ ...head, headers: editResponse(headers, 'interim') });
+      exchange.inform({ ...head, headers: editResponse(headers, 'interim', head.status) });
     },
   };
 }
@@ -133,13 +133,16 @@ async function relayResponse(
   { editResponse = unchanged }: UpstreamRoute,
   { status, reason, headers: received, body, tunnel }: UpstreamResponse,
 ): Promise<void> {
-  const headers = editResponse(endToEndHeaders(received), 'headers');
+  const headers = editResponse(endToEndHeaders(received), 'headers', status);
   const upgrade = received.filter(([name]) => name.toLowerCase() === 'upgrade');
   if (tunnel !== undefined) {
     const switched: HeaderList = [...headers, ...upgrade, ['Connection', 'Upgrade']];
     return exchange.switchProtocols?.({ status, reason, headers: switched }, tunnel);
   }
-  const edited = body && { ...body, trailers: () => editResponse(endToEndTrailers(body.trailers()), 'trailers') };
+  const edited = body && {
+    ...body,
+    trailers: () => editResponse(endToEndTrailers(body.trailers()), 'trailers', status),
+  };
   // Keep the Upgrade header of a 426 response, because it lists the protocols that the client must request.
   await exchange.respond({ status, reason, headers: status === 426 ? [...headers, ...upgrade] : headers }, edited);
 }

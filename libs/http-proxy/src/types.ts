@@ -84,7 +84,11 @@ export interface UpstreamRoute {
   /** Edits the request's headers and trailers, after the hop-by-hop headers were removed. */
   readonly editRequest?: (fields: HeaderList, section: 'headers' | 'trailers') => HeaderList;
   /** Edits the headers and trailers of every response, after the hop-by-hop headers were removed. */
-  readonly editResponse?: (fields: HeaderList, section: 'headers' | 'interim' | 'trailers') => HeaderList;
+  readonly editResponse?: (
+    fields: HeaderList,
+    section: 'headers' | 'interim' | 'trailers',
+    status: number,
+  ) => HeaderList;
 }
 
 /** A request as it is sent upstream. It has no hop-by-hop headers. */

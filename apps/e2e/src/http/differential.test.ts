@@ -77,6 +77,14 @@ function readResponses({ received, isClosed }: Peer, isHead: boolean): ParsedMes
   }
 }
 
+/** Removes the header that keeps a protected app's response out of shared caches. No exchange sets its own. */
+function withoutPrivateMark(responses: readonly ParsedMessage[]): ParsedMessage[] {
+  return responses.map(({ headers, ...response }) => ({
+    ...response,
+    headers: headers.filter((header) => !header.startsWith('Cache-Control: private')),
+  }));
+}
+
 async function run(path: Path, exchange: ScriptedExchange) {
   const { response = okResponse(), isEarly = false, next, line = '' } = exchange;
   const client = sendRequest(path, exchange);
@@ -93,7 +101,8 @@ async function run(path: Path, exchange: ScriptedExchange) {
     if (isTunnel) await until('the tunnelled data', () => client.received.endsWith(next.server));
   }
   if (exchange.closes === true) upstream.socket.end();
-  const responses = await until('the response', () => readResponses(client, line.startsWith('HEAD')));
+  const received = await until('the response', () => readResponses(client, line.startsWith('HEAD')));
+  const responses = path === 'an app' ? withoutPrivateMark(received) : received;
   // How much of an abandoned upload arrives depends on timing.
   const seen = { request: isEarly && next === undefined ? request()?.headers : request(), responses };
   client.socket.destroy();

@@ -85,7 +85,7 @@ export class Http2Exchange implements HttpExchange {
       sendHttp2Trailers(stream, grpcStatus);
     } else if (this.isGrpc) {
       const fields = toHeaderObject([['content-type', 'application/grpc'], ...headers, ...grpcStatus]);
-      stream.respond({ ...fields, ':status': 200 }, { endStream: true });
+      stream.respond({ ...fields, 'cache-control': 'no-store', ':status': 200 }, { endStream: true });
     } else {
       const own = { 'content-type': 'text/plain; charset=utf-8', 'x-content-type-options': 'nosniff' };
       stream.respond({ ...own, 'cache-control': 'no-store', ...toHeaderObject(headers), ':status': status });

@@ -17,8 +17,8 @@ import { addCorsHeaders, preflightHeaders } from './cors.ts';
 import { describeAppFailure, tunnelLostError } from './failures.ts';
 import {
   buildAppRequestHeaders,
+  buildClientResponseFields,
   buildClientResponseHeaders,
-  confineResponseFields,
   removeProxyFields,
 } from './headers.ts';
 import type { ForwardedIdentity } from './headers.ts';
@@ -218,8 +218,10 @@ export class WebAppProxy {
       target: request.path,
       editRequest: (fields, section) =>
         section === 'headers' ? buildAppRequestHeaders(fields, request, client) : removeProxyFields(fields),
-      editResponse: (fields, section) =>
-        section === 'headers' ? buildClientResponseHeaders(fields, request) : confineResponseFields(fields, request),
+      editResponse: (fields, section, status) =>
+        section === 'headers'
+          ? buildClientResponseHeaders(fields, status, request)
+          : buildClientResponseFields(fields, request),
     };
   }
 

@@ -1,6 +1,7 @@
 import { withHeader, withoutHeaders } from '@xylem/http-proxy';
 import type { HeaderField, HeaderList } from '@xylem/http-proxy';
 import { isSessionCookie } from '../../auth/cookies.ts';
+import { markPrivate, removeCacheFields } from './caching.ts';
 import { addCorsHeaders } from './cors.ts';
 import { rewriteRedirect, toUpstreamUrl } from './redirects.ts';
 import type { AppRequest } from './types.ts';
@@ -55,7 +56,7 @@ export function buildAppRequestHeaders(
 }
 
 /** Rewrites redirects, and keeps a response's headers or trailers from affecting other apps on the same domain. */
-export function confineResponseFields(fields: HeaderList, request: AppRequest): HeaderList {
+function confineResponseFields(fields: HeaderList, request: AppRequest): HeaderList {
   return withoutHeaders(fields, 'clear-site-data', 'alt-svc').flatMap(([name, value]): HeaderField[] => {
     if (name.toLowerCase() !== 'set-cookie') return [[name, rewriteRedirect(name, value, request)]];
     if (isSessionCookie(cookieName(value))) return [];
@@ -65,9 +66,14 @@ export function confineResponseFields(fields: HeaderList, request: AppRequest): 
 }
 
 /** Returns the headers of a final response to send to the client. */
-export function buildClientResponseHeaders(fields: HeaderList, request: AppRequest): HeaderList {
+export function buildClientResponseHeaders(fields: HeaderList, status: number, request: AppRequest): HeaderList {
   const headers = applyConfigured(confineResponseFields(fields, request), request.app.options?.responseHeaders);
-  return addCorsHeaders(headers, request);
+  return addCorsHeaders(request.published === undefined ? markPrivate(headers, status) : headers, request);
+}
+
+/** Returns the trailers, or the headers of an interim response, to send to the client. */
+export function buildClientResponseFields(fields: HeaderList, request: AppRequest): HeaderList {
+  return confineResponseFields(request.published === undefined ? removeCacheFields(fields) : fields, request);
 }
 
 function cookieName(cookie: string): string {

@@ -1,0 +1,47 @@
+/**
+ * Keeps the responses of protected apps out of shared caches (RFC 9111). An app does not know that the root proxy
+ * authenticates its clients, so a CDN that obeyed the app would serve one user's response to everyone.
+ */
+import { headerTokens, headerValues, withHeader, withoutHeaders } from '@xylem/http-proxy';
+import type { HeaderList } from '@xylem/http-proxy';
+
+/**
+ * Headers that override `Cache-Control` in a CDN or a reverse proxy: the targeted fields of RFC 9213, such as
+ * `CDN-Cache-Control`, and their predecessors.
+ */
+const SHARED_CACHE_HEADER = /^(?:.+-cache-control|surrogate-control|edge-control|x-accel-expires)$/i;
+/** The directives that a browser obeys. Any other one may be addressed to a shared cache. */
+const BROWSER_DIRECTIVE =
+  /^(?:no-cache|no-store|no-transform|must-revalidate|immutable|(?:max-age|stale-while-revalidate|stale-if-error)=\d+)$/;
+const NOT_MODIFIED = 304;
+
+/** Returns the headers of a final response, changed so that only the user's browser may store it. */
+export function markPrivate(headers: HeaderList, status: number): HeaderList {
+  const directives = headerTokens(headers, 'cache-control')
+    .map((directive) => directive.replace(/^no-cache=.*/, 'no-cache').replace(/="(\d+)"$/, '=$1'))
+    .filter((directive) => BROWSER_DIRECTIVE.test(directive));
+  // `Expires` becomes `max-age`, because a cache that ignores `Cache-Control` would still obey `Expires`.
+  const [expires] = headerValues(headers, 'expires');
+  if (expires !== undefined && !directives.some((directive) => directive.startsWith('max-age=')))
+    directives.push(`max-age=${secondsUntil(expires, headers)}`);
+  // The header replaces the one in the browser's stored response, which may have required revalidation.
+  if (status === NOT_MODIFIED && directives.length === 0) directives.push('no-cache');
+  const others = withoutHeaders(headers, 'expires').filter(([name]) => !SHARED_CACHE_HEADER.test(name));
+  return withHeader(others, 'Cache-Control', ['private', ...new Set(directives)].join(', '));
+}
+
+/** Removes the caching instructions from trailers or an interim response, so that they cannot replace the final ones. */
+export function removeCacheFields(fields: HeaderList): HeaderList {
+  return withoutHeaders(fields, 'cache-control', 'expires').filter(([name]) => !SHARED_CACHE_HEADER.test(name));
+}
+
+/** An invalid date, such as `0`, means that the response has already expired (RFC 9111, 5.3). */
+function secondsUntil(expires: string, headers: HeaderList): number {
+  const sentAtMs = parseHttpDate(headerValues(headers, 'date')[0] ?? '') ?? Date.now();
+  return Math.max(0, Math.floor(((parseHttpDate(expires) ?? 0) - sentAtMs) / 1_000));
+}
+
+function parseHttpDate(text: string): number | undefined {
+  const ms = text.endsWith(' GMT') ? Date.parse(text) : NaN;
+  return Number.isNaN(ms) ? undefined : ms;
+}
