@@ -178,6 +178,18 @@ describe('xylem', LIMIT, () => {
     await strict.close();
   });
 
+  it('connect advises a new login when its login expires', async (t) => {
+    const strict = await FakeRootProxy.start({ graceMs: 300, lastWordsMs: 100 });
+    t.after(() => strict.close());
+    const identityDir = await strict.identity(directory, { kind: 'user', user: 'cem' }, FIRST_TTL_MS);
+    const server = createServer((socket) => socket.on('error', () => {}));
+    servers.push(server);
+    strict.answers.set('idle.berlin', { port: await listen(server) });
+    const child = start(['--root', strict.address, '--identity-dir', identityDir, 'connect', 'idle.berlin:7']);
+    const err = await text(child.stderr);
+    assert.match(err, /was reset \(denied\): your login expired .* ago; run: xylem login\n$/);
+  });
+
   it('connect reports why the root proxy closed the connection', async () => {
     await node('cut.berlin', (socket) => {
       socket.on('error', () => {});

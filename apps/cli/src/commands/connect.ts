@@ -11,7 +11,7 @@ import { loadClientConfig, sshWrapperPid } from '../client/config.ts';
 import type { ClientConfig } from '../client/config.ts';
 import { Dialler, TERMINATION_SIGNALS } from '../client/dialler.ts';
 import type { HostKeyAttestation, HostKeyListener } from '../client/dialler.ts';
-import { openIdentity, proxyTo } from '../client/root-proxy-client.ts';
+import { proxyTo } from '../client/root-proxy-client.ts';
 import { startSshSigner } from '../local/ssh-signer.ts';
 import { readSshLoginAnnouncement } from '../client/ssh-login-announcement.ts';
 import { CommandError, STATUS } from '../terminal/exit.ts';
@@ -53,24 +53,12 @@ async function connectTo(
     if (end.kind === 'clean' || (end.reason === 'cancelled' && process.exitCode !== undefined)) return;
     // Throwing exits the process, so first let the socket flush the data received before the reset (at most a second).
     if (!socket.destroyed) await new Promise((resolve) => socket.once('close', resolve));
-    // A root proxy ends a lane with this reason when its certificate expires.
-    const remedy = end.reason === 'tunnel-lost' && !isLoggedIn(config) ? '; log in again: xylem login' : '';
     throw new CommandError(
       STATUS.failed,
-      `connection to ${formatTarget(target)} was reset (${end.reason ?? 'unknown reason'}): ${escapeUnprintable(end.detail)}${remedy}`,
+      `connection to ${formatTarget(target)} was reset (${end.reason ?? 'unknown reason'}): ${escapeUnprintable(end.detail)}`,
     );
   } finally {
     dialler.close();
-  }
-}
-
-function isLoggedIn(config: ClientConfig): boolean {
-  try {
-    openIdentity(config).close();
-    return true;
-  } catch (error) {
-    if (error instanceof CommandError) return false;
-    throw error;
   }
 }
 
