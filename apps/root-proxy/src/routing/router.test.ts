@@ -14,6 +14,7 @@ const ORDER: Omit<RouterDialRequest, 'userRequest'> = {
   node: 'web',
   port: 80,
   user: 'ada',
+  path: 'client',
   source: 'test',
   hops: 0,
   timeoutMs: 0,
@@ -63,7 +64,7 @@ function start({ agents = 0, peers = [] as readonly string[], timeoutMs = 10_000
   const back: FakeLane[] = [];
   const take = () => Promise.resolve(lanes[lanes.push(new FakeLane()) - 1]);
   const deps = {
-    authorizer: { denial: () => undefined },
+    authorizer: { refusal: () => undefined },
     sessions: { requestFor: () => undefined },
     tunnels: new Map([['berlin', new Set(tunnels)]]),
     runner: {
