@@ -48,7 +48,9 @@ export class LabelStore {
       const site = rejectInvalidLabels(() => changeSiteLabels(before, change));
       if (isDeepStrictEqual(site, before)) return { site, isChanged: false };
       const subject = node === '' ? leaf : `${node}.${leaf}`;
-      const details = { before: describe(before), after: describe(site) };
+      // The change is logged too, because the log shortens a long list of labels.
+      const [set, removed] = [formatLabels(change.set).join(','), change.remove.join(',')];
+      const details = { before: describe(before), after: describe(site), set, removed };
       const entry = { kind: 'labels.changed', actor, subject, details } as const;
       const plan = combinePlans(planLabelWrite(read, site), await this.#planRemovals(before, site));
       if (await runAudited(this.#audit, entry, () => this.#store.commit(plan))) return { site, isChanged: true };
@@ -62,7 +64,12 @@ export class LabelStore {
     const forget = { type: 'delete', key: labelRemovalsKey(leaf) } as const;
     if (text === undefined) return void (await this.#store.commit({ compares: [], steps: [forget] }));
     const before = formatLabels(decodeLabelRecord(text)?.labels ?? NO_LABELS).join(',');
-    const entry = { kind: 'labels.changed', actor, subject: leaf, details: { before, after: '' } } as const;
+    const entry = {
+      kind: 'labels.changed',
+      actor,
+      subject: leaf,
+      details: { before, after: '', isSiteRemoved: true },
+    } as const;
     await runAudited(this.#audit, entry, () =>
       this.#store.commit({ compares: [], steps: [{ type: 'delete', key }, forget] }),
     );

@@ -1,4 +1,4 @@
-import { randomBytes } from 'node:crypto';
+import { createHash, randomBytes } from 'node:crypto';
 import type { AuditLog } from '@xylem/trust/audit';
 import { IDENTITIES_PREFIX, POLICY_KEY, USERS_PREFIX, decodeIdentity, compareUnchanged } from '@xylem/trust/pki';
 import type { VersionedRecord } from '@xylem/trust/pki';
@@ -123,7 +123,7 @@ export class PolicyStore {
     // Write the text first, under a random key, so that the record never refers to a missing text.
     const copy = { type: 'put' as const, key: policyTextKey(text), value: yaml, lease: 0n };
     await store.commit({ compares: [], steps: [copy] });
-    const details = { version, before: version - 1 };
+    const details = { version, before: version - 1, sha256: createHash('sha256').update(yaml).digest('hex') };
     const put = { type: 'put' as const, key: POLICY_KEY, value, lease: 0n };
     const plan = { compares: [compareUnchanged(read)], steps: [put] };
     const done = await runAudited(audit, { kind: 'policy.set', actor, subject: 'policy', details }, () =>

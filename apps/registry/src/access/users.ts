@@ -14,6 +14,7 @@ import { applyUserEdit, checkMayHavePassword } from './user-edit.ts';
 import type { UserEdit } from './user-edit.ts';
 import { beginUserTransaction } from './user-transaction.ts';
 import type { UserRevocation, UserTransaction, UserView } from './user-transaction.ts';
+import { describeWithdrawals } from '../state/user-withdrawals.ts';
 import { REMOVAL_REASON } from '../state/user-state-record.ts';
 import { getServiceAccountId } from '../state/workload-records.ts';
 import { MAX_ENCODED_GROUP_BYTES, decodeUser, extractSshKey } from '../state/user-record.ts';
@@ -322,7 +323,9 @@ export class UserStore {
     const { store, audit } = this.#deps;
     for (let attempt = 0; attempt < MAX_ATTEMPTS; attempt += 1) {
       const read = await this.read(name);
-      const { record, steps, revocation, entry } = decide(read);
+      const { record, steps, revocation, entry: given } = decide(read);
+      const withdrawals = describeWithdrawals(read.record, record, revocation !== undefined);
+      const entry = given && { ...given, details: { ...given.details, ...withdrawals } };
       const plan = read.plan(record, revocation);
       const commit = (): Promise<boolean> => store.commit({ ...plan, steps: [...plan.steps, ...steps] });
       if (await (entry === undefined ? commit() : runAudited(audit, entry, commit))) return record;

@@ -72,7 +72,7 @@ export interface WorkloadIssuance {
   readonly chooseIssueTime?: () => Promise<number>;
   /** For an agent, the key's fingerprint, or a value that prevents renewal. See `WORKLOAD_KEY_PREFIX`. */
   readonly recordedKey?: string;
-  readonly details: Readonly<Record<string, string>>;
+  readonly details: Readonly<Record<string, string | number>>;
   /**
    * Returns the conditions and writes to commit with the certificate, or rejects to refuse it. It is called for each
    * attempt, with the fingerprint of the requested key and the identity's current record.
@@ -187,7 +187,8 @@ export class EnrolmentService {
         generation,
         isFormat1: certificate.isFormat1 ?? false,
       };
-      const cutoffMs = identity.record === undefined ? await readPruningCutoff(store, now()) : 0;
+      const isUnknown = (identity.record?.generation ?? 0) === 0;
+      const cutoffMs = isUnknown ? await readPruningCutoff(store, now()) : 0;
       const decision = decideRenewal(
         renewal,
         identity,
@@ -292,7 +293,7 @@ export class EnrolmentService {
     line: {
       readonly kind: 'identity.joined' | 'identity.renewed' | 'user.login';
       readonly actor: string;
-      readonly details: Readonly<Record<string, string>>;
+      readonly details: Readonly<Record<string, string | number>>;
     },
   ): Promise<EnrolmentResult | undefined> {
     const { keyring, store, audit, domain } = this.#deps;
@@ -305,13 +306,16 @@ export class EnrolmentService {
     const certificate = await keyring.issuer.sign(identity, request, ttlMs, chosenAtMs);
     const { keyFingerprint: key, issuedAtMs, notAfterMs, root } = certificate;
     if (!(await store.commit(buildPlan({ key, issuedAtMs, notAfterMs, root, trust, address })))) return undefined;
+    // A restore needs these to tell which key holds a name, and which key an ID token is bound to.
+    const isKeyLogged = line.kind === 'identity.joined' || 'idToken' in line.details;
+    const issued = isKeyLogged && { keyFingerprint: key, issuedAtMs, notAfterMs };
     // Withhold the certificate unless the audit entry is written. The client can safely retry with the same key.
     await audit.commit({
       kind: line.kind,
       actor: line.actor,
       subject: grant.identity,
       outcome: 'done',
-      details: { ...line.details, generation: grant.generation, repeat: grant.repeat },
+      details: { ...line.details, generation: grant.generation, repeat: grant.repeat, ...issued },
     });
     return { identity: grant.identity, generation: grant.generation, certificate, trustGeneration: trust };
   }

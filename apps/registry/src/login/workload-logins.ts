@@ -1,10 +1,9 @@
-import { createHash } from 'node:crypto';
 import { isDeepStrictEqual } from 'node:util';
 import { RateQuota, toPrintableAscii } from '@xylem/base';
 import { addressLimitKey } from '@xylem/service';
 import type { AuditLog } from '@xylem/trust/audit';
 import { parseLabels } from '@xylem/trust/labels';
-import { Secret, WORKLOAD_KEY_PREFIX, compareUnchanged, loginId } from '@xylem/trust/pki';
+import { Secret, compareUnchanged, loginId } from '@xylem/trust/pki';
 import type { IdentityRecord, TransactionPlan } from '@xylem/trust/pki';
 import { MAX_ACCESS_LIFETIME_MS } from '@xylem/trust/tokens';
 import type { StatementSigner } from '@xylem/trust/tokens';
@@ -12,6 +11,7 @@ import type { AccessServices } from '../access/open-access.ts';
 import type { CaService } from '../ca/ca-service.ts';
 import type { EnrolmentResult, WorkloadIssuance } from '../ca/enrolments.ts';
 import { combinePlans, planTokenLabels } from '../ca/token-labels.ts';
+import { formatWorkloadOwner } from '../ca/workload-owner.ts';
 import { LoginTimeAllocator } from '../state/login-times.ts';
 import { USED_ID_TOKENS_PREFIX, getServiceAccountId } from '../state/workload-records.ts';
 import type { WorkloadRuleRecord } from '../state/workload-records.ts';
@@ -99,10 +99,7 @@ export class WorkloadLoginService {
     const { store, enrolments } = this.#deps.caService;
     return this.#guard('identity.refused', input.address, async () => {
       const { token, rule } = await this.#selectRule(input.idToken, 'leaf', leaf);
-      const ownerHash = createHash('sha256')
-        .update(JSON.stringify([token.issuer, token.subject]))
-        .digest('hex');
-      const recordedKey = `${WORKLOAD_KEY_PREFIX}${ownerHash}`;
+      const recordedKey = formatWorkloadOwner(token.issuer, token.subject);
       const labels = rule.labels.length === 0 ? undefined : parseLabels(rule.labels);
       return enrolments.issueToWorkload({
         identity: `leaf/${rule.leaf}/agent/${name}`,
@@ -249,7 +246,8 @@ function checkAgentName(
     const remedy = 'use another name, or remove the workload rule and add it again';
     throw new EnrolmentHttpError(403, 'revoked', `${existing.identity} was revoked by an administrator`, remedy);
   }
-  if (existing.notAfterMs <= Date.now() || ownKeys.includes(existing.key)) return;
+  // Generation 0 marks an agent that was found after a restore. Its owner is unknown, and may be this workload.
+  if (existing.generation === 0 || existing.notAfterMs <= Date.now() || ownKeys.includes(existing.key)) return;
   throw new EnrolmentHttpError(
     409,
     'name-taken',
@@ -258,6 +256,14 @@ function checkAgentName(
   );
 }
 
-function auditDetails({ issuer, subject }: MatchedIdToken, { name }: WorkloadRuleRecord): WorkloadIssuance['details'] {
-  return { by: 'id-token', rule: name, issuer, sub: subject.slice(0, 512) };
+function auditDetails(token: MatchedIdToken, { name }: WorkloadRuleRecord): WorkloadIssuance['details'] {
+  const { issuer, subject, hash: idToken, unusableAtMs: idTokenUntilMs } = token;
+  return {
+    by: 'id-token',
+    rule: name,
+    issuer,
+    sub: subject.slice(0, 512),
+    idToken,
+    idTokenUntilMs: Math.ceil(idTokenUntilMs),
+  };
 }
