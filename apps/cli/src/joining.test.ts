@@ -195,13 +195,22 @@ describe('tokens, joining and identities', LIMIT, () => {
 
   it('suggests the closest identity instead of revoking a mistyped one', async () => {
     for (const [typed, words] of [
-      ['proxy/p33', /^xylem: cannot revoke proxy\/p33: no such identity; did you mean proxy\/p3\?\n$/],
-      ['leaf/lisbon/agent/printer', /; see: xylem identities ls\n$/],
+      ['proxy/p33', /^xylem: cannot revoke proxy\/p33: no such identity; did you mean proxy\/p3\? \(.*--force\)\n$/],
+      ['leaf/lisbon/agent/printer', /; see: xylem identities ls \(.*--force\)\n$/],
     ] as const) {
       const { status, err } = await administer('identities', 'revoke', typed);
       assert.equal(status, 68);
       assert.match(err, words);
     }
+  });
+
+  it('A122: revokes a name that the registry does not know', async () => {
+    assert.equal((await administer('identities', 'revoke', 'leaf/oslo/agent/lost', '--force')).status, 0);
+    const remove = ['sites', 'rm', 'oslo', '--yes', '--force'];
+    assert.match((await administer(...remove)).err, /no such site: oslo.*add --agent NAME --force/);
+    assert.match((await administer(...remove, '--agent', 'other')).out, /revoked agents: other/);
+    const { out } = await administer('identities', 'ls');
+    assert.match(out, /leaf\/oslo\/agent\/lost +revoked[^]*leaf\/oslo\/agent\/other +revoked/);
   });
 
   it('a revoked identity can join again', async () => {

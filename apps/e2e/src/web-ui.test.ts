@@ -434,6 +434,16 @@ describe('the web UI', { timeout: 360_000 }, () => {
     await assertAccessible(page, 'the authority');
   });
 
+  test('an administrator revokes a name that is not listed', async () => {
+    const identity = 'leaf/oslo/agent/lost';
+    await page.getByRole('link', { name: 'Machines' }).click();
+    await page.getByLabel('Search machines and users').fill(identity);
+    await page.getByRole('button', { name: `Revoke: ${identity}` }).click();
+    await page.getByRole('dialog').locator('.danger[aria-disabled=false]').click();
+    await page.getByRole('row', { name: `${identity} revoked` }).waitFor();
+    await page.getByLabel('Search machines and users').fill('');
+  });
+
   test('a double click or a repeated Enter confirms nothing', async () => {
     const revocations: string[] = [];
     page.on('request', (request) => request.url().endsWith('/Revoke') && revocations.push(request.url()));

@@ -13,6 +13,11 @@ import { formatJsonOutput } from '../terminal/json.ts';
 
 const IDENTITY = /^(?:leaf\/[a-z0-9-]{1,63}\/agent\/[a-z0-9-]{1,63}|proxy\/[a-z0-9-]{1,63})$/;
 
+interface RevokeFlags {
+  readonly reason: string;
+  readonly force?: boolean;
+}
+
 /** Returns the output of `xylem identities ls`. */
 async function listIdentities(registry: Registry, json: boolean, now: number): Promise<string> {
   const identities = await fetchIdentities(registry);
@@ -38,12 +43,12 @@ async function listIdentities(registry: Registry, json: boolean, now: number): P
 }
 
 /** Revokes an identity and returns the confirmation message. */
-async function revokeIdentity(registry: Registry, identity: string, reason: string): Promise<string> {
+async function revokeIdentity(registry: Registry, identity: string, { reason, force }: RevokeFlags): Promise<string> {
   const { channel, deadlineMs } = registry;
-  const known = await knownIdentities(registry);
+  const known = force === true ? [identity] : await knownIdentities(registry);
   if (!known.includes(identity) && !identity.startsWith('user/admin@') && !(await hasExternalCa(registry))) {
     const text = `cannot revoke ${identity}: no such identity${formatSuggestion(identity, known, 'xylem identities ls')}`;
-    throw new CommandError(STATUS.noHost, text);
+    throw new CommandError(STATUS.noHost, `${text} (to revoke it anyway, add --force)`);
   }
   await channel.unary(AdminService.revoke, { identity, reason }, deadlineMs);
   const next = identity.startsWith('user/')
@@ -94,8 +99,9 @@ export function addIdentitiesCommand(program: Command, terminal: Terminal): void
   withAdminOptions(identities.command('revoke <identity>'))
     .description('revoke an identity immediately, such as leaf/berlin/agent/a1, proxy/p1 or user/alice')
     .option('--reason <text>', 'reason to show in the audit log and in listings', '')
-    .action(async (identity: string, { reason }: { reason: string }, self: Command) => {
+    .option('--force', 'revoke a name that the registry does not know, for example after a restore')
+    .action(async (identity: string, flags: RevokeFlags, self: Command) => {
       const known = parseIdentityArgument(identity);
-      await printFromRegistry(terminal, self, (registry) => revokeIdentity(registry, known, reason));
+      await printFromRegistry(terminal, self, (registry) => revokeIdentity(registry, known, flags));
     });
 }

@@ -17,6 +17,7 @@ import { addCommandGroup, adminFlags, printFromRegistry, withAdminOptions } from
 interface RemoveSiteFlags extends JsonFlag {
   readonly agent?: string;
   readonly yes?: boolean;
+  readonly force?: boolean;
 }
 
 const MAX_LISTED_NODES = 5;
@@ -72,7 +73,8 @@ async function previewRemoval(registry: Registry, leaf: string, agent: string): 
       ? [`no such site: ${leaf}`, all.map((each) => each.leaf)]
       : [`site ${leaf} has no agent ${agent}`, all.filter((each) => each.leaf === leaf).map((each) => each.agent)];
   const suggestion = formatSuggestion(preview.remainingAgents === 0 ? leaf : agent, known, 'xylem sites ls');
-  throw new CommandError(STATUS.noHost, `${problem}${suggestion}`);
+  const flags = agent === '' ? '--agent NAME --force' : '--force';
+  throw new CommandError(STATUS.noHost, `${problem}${suggestion} (to revoke an unlisted agent, add ${flags})`);
 }
 
 /** Formats each non-empty list on one line, after its label. */
@@ -108,7 +110,7 @@ function removalText(subject: string, { agents, tokens, rules, apps, published }
 }
 
 async function removeSite(leaf: string, command: Command, terminal: Terminal): Promise<void> {
-  const { agent, yes, json } = command.opts<RemoveSiteFlags>();
+  const { agent, yes, force, json } = command.opts<RemoveSiteFlags>();
   // An empty --agent, from an unset shell variable, must not select the whole site.
   const invalid = [leaf, ...(agent === undefined ? [] : [agent])].find((name) => !isName(name));
   if (invalid !== undefined)
@@ -116,7 +118,10 @@ async function removeSite(leaf: string, command: Command, terminal: Terminal): P
   const request = { leaf, agent: agent ?? '', checkOnly: false };
   const subject = agent === undefined ? `site ${leaf}` : `agent ${agent} of site ${leaf}`;
   const flags = adminFlags(command);
-  const { agents } = await withRegistry(flags, (registry) => previewRemoval(registry, leaf, request.agent));
+  const { agents } =
+    force === true && agent !== undefined
+      ? { agents: [agent] }
+      : await withRegistry(flags, (registry) => previewRemoval(registry, leaf, request.agent));
   const names = agent === undefined && agents.length > 0 ? ` (agents: ${escapeUnprintable(agents.join(', '))})` : '';
   await confirmOrCancel(`remove ${subject}${names} and close its connections?`, yes, terminal);
   const result = await withRegistry(flags, ({ channel, deadlineMs }) =>
@@ -140,6 +145,7 @@ export function addSitesCommand(program: Command, terminal: Terminal): void {
       "revoke a site's agents and join tokens, and list the rules, apps and published ports that refer to the site",
     )
     .option('--agent <name>', 'remove only this agent')
+    .option('--force', 'with --agent, revoke an agent that the registry does not know, for example after a restore')
     .option('--yes', 'do not ask for confirmation')
     .option(...JSON_OPTION)
     .action((site: string, _: unknown, self: Command) => removeSite(site, self, terminal));

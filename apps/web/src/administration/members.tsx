@@ -24,6 +24,7 @@ const wanted = signal('');
 
 /** Limits the rendered rows to keep the list responsive. Search finds the rest. */
 const MAX_ROWS = 300;
+const FULL_NAME = /^(?:leaf\/[a-z0-9-]+\/agent\/[a-z0-9-]+|proxy\/[a-z0-9-]+|user\/[^\s/]+)$/;
 
 /** Lists waiting devices, join tokens and identities. */
 export function MachinesTab() {
@@ -37,7 +38,12 @@ export function MachinesTab() {
         <Search label="Search machines and users" text={wanted} />
       </div>
       <QueryResult query={identities} what="machines">
-        {(all) => <Identities found={all.filter(({ identity }) => identity.includes(wanted.value.trim()))} />}
+        {(all) => (
+          <>
+            <Identities found={all.filter(({ identity }) => identity.includes(wanted.value.trim()))} />
+            <Unlisted identity={wanted.value.trim()} all={all} />
+          </>
+        )}
       </QueryResult>
     </>
   );
@@ -59,14 +65,28 @@ function Identities({ found }: { readonly found: readonly admin.IdentityRecord[]
   );
 }
 
-function Identity({ record: { identity, state, detail, notAfterMs } }: { readonly record: admin.IdentityRecord }) {
-  const leftMs = Number(notAfterMs) - Date.now();
+/** Offers to revoke a full name that the registry does not know. After a restore, it may still have a certificate. */
+function Unlisted({ identity, all }: { readonly identity: string; readonly all: readonly admin.IdentityRecord[] }) {
+  if (!FULL_NAME.test(identity) || all.some((record) => record.identity === identity)) return null;
+  return (
+    <p class="more">
+      {identity} is not listed. <RevokeButton identity={identity} />
+    </p>
+  );
+}
+
+function RevokeButton({ identity }: { readonly identity: string }) {
   const revoke = (): Promise<void> => identities.change(() => call(AdminService.revoke, { identity, reason: '' }));
   const confirmation = revocationConfirmation(
     identity,
     proxyNames.value.split(' ').filter(Boolean),
     session.value?.user ?? '',
   );
+  return <ConfirmButton confirmation={confirmation} name={identity} act={revoke} />;
+}
+
+function Identity({ record: { identity, state, detail, notAfterMs } }: { readonly record: admin.IdentityRecord }) {
+  const leftMs = Number(notAfterMs) - Date.now();
   return (
     <tr>
       <th scope="row">{identity}</th>
@@ -76,7 +96,7 @@ function Identity({ record: { identity, state, detail, notAfterMs } }: { readonl
           ? `expires in ${formatApproximateDuration(leftMs)}`
           : `expired ${formatApproximateDuration(-leftMs)} ago`}
       </td>
-      <td>{state === 'active' && <ConfirmButton confirmation={confirmation} name={identity} act={revoke} />}</td>
+      <td>{state === 'active' && <RevokeButton identity={identity} />}</td>
     </tr>
   );
 }

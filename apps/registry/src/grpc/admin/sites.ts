@@ -1,7 +1,7 @@
 import { isName } from '@xylem/base';
 import type { Target } from '@xylem/base';
 import type { MethodBinding } from '@xylem/grpc';
-import { IDENTITIES_PREFIX, decodeIdentity } from '@xylem/trust/pki';
+import { IDENTITIES_PREFIX, decodeIdentity, identityKey } from '@xylem/trust/pki';
 import type { IdentityRecord } from '@xylem/trust/pki';
 import { AdminService } from '@xylem/wire/admin';
 import type { admin } from '@xylem/wire/admin';
@@ -79,6 +79,14 @@ async function removeSite(
   const remaining = all.filter((each) => !removed.includes(each));
   const reason = agent === '' ? 'the site was removed' : 'the machine was removed';
   if (!checkOnly) for (const { identity } of removed) await identities.revoke(identity, reason, actor);
+  // An agent that the store has lost may still hold a certificate. A preview omits it, so that a typo is noticed.
+  const named = `leaf/${leaf}/agent/${agent}`;
+  const isUnknown =
+    !checkOnly &&
+    agent !== '' &&
+    fingerprints.length === 0 &&
+    (await store.read(identityKey(named), String)).record === undefined;
+  if (isUnknown) await identities.revoke(named, reason, actor);
   if (!checkOnly && agent === '') await deps.labels.removeSite(leaf, actor);
 
   const nodesOf = (agents: typeof all): string[] => agents.flatMap(({ nodes }) => nodes.map(({ name }) => name));
@@ -86,7 +94,7 @@ async function removeSite(
   const lostNodes =
     remaining.length === 0 ? undefined : new Set(nodesOf(removed).filter((name) => !stillOffered.has(name)));
   return {
-    agents: removed.map((each) => each.agent),
+    agents: isUnknown ? [agent] : removed.map((each) => each.agent),
     tokens: [...fingerprints, ...fleetFingerprints],
     remainingAgents: remaining.length,
     ...findReferences(activePolicy, leaf, lostNodes),
