@@ -78,6 +78,7 @@ import { MembershipSigner, startReattesting } from './membership/attestor.ts';
 import { RegistryInventory } from './membership/inventory.ts';
 import { ReplicaObserver } from './membership/observer.ts';
 import { startReplica } from './membership/replica.ts';
+import { scanClaimsAfterRestore } from './membership/unknown-agents.ts';
 import { openStore } from './state/open-store.ts';
 import { openRegistryStore } from './state/registry-store.ts';
 import type { RegistryStore } from './state/registry-store.ts';
@@ -154,6 +155,7 @@ export async function start(settings: RegistrySettings, overrides: RegistryOverr
     const server = createGrpcServer(context, services, enrolment, acme);
     records.mirror.start();
     access.start();
+    closers.push(scanClaimsAfterRestore(records));
     await context.operations.start(records);
     const ports = await listen({ context, replica, caService, server, enrolment });
     observer.attach(replica, inventory);

@@ -46,7 +46,13 @@ export {
   compareUnchanged,
 } from './authority/records.ts';
 export type { TransactionPlan, TransactionStep, VersionedRecord } from './authority/records.ts';
-export { WORKLOAD_KEY_PREFIX, decideRenewal, planRenewal, planRevocation } from './authority/renew.ts';
+export {
+  WORKLOAD_KEY_PREFIX,
+  createUnknownIdentity,
+  decideRenewal,
+  planRenewal,
+  planRevocation,
+} from './authority/renew.ts';
 export { MAX_CREDENTIAL_LIFETIME_MS, getLatestExpiry, putRevocation } from './authority/retention.ts';
 export {
   activeRoot,

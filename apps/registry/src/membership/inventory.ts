@@ -4,6 +4,7 @@ import { isName, parseAddressLabel } from '@xylem/base';
 import type { access } from '@xylem/wire/access';
 import * as z from 'zod';
 import type { RegistryStore } from '../state/registry-store.ts';
+import { ASSUMED_CERTIFICATE_TTL_MS, MAX_AGENTS, recordUnknownAgent } from './unknown-agents.ts';
 
 const record = z.object({
   leaf: z.string(),
@@ -18,7 +19,6 @@ const record = z.object({
 
 type Entry = z.output<typeof record>;
 
-const MAX_AGENTS = 20_000;
 /** Limits on the details stored per agent. */
 const MAX_NODES = 64;
 const MAX_ADDRESS_NODES = 1_024;
@@ -41,7 +41,17 @@ export class RegistryInventory {
 
   /** Stores the changes in a root proxy's report. Rejects with a StoreDownError. */
   async report(proxy: string, agents: readonly access.KnownAgent[]): Promise<void> {
-    const due = agents.flatMap((agent) => this.#buildUpdate(proxy, agent) ?? []);
+    const due: Entry[] = [];
+    for (const agent of agents.filter(({ leaf, agent: name }) => isName(leaf) && isName(name))) {
+      const identity = formatAgentIdentity(agent);
+      const joined = this.#store.mirror.get(identityKey(identity));
+      const isListed =
+        joined === undefined
+          ? await recordUnknownAgent(this.#store, identity)
+          : decodeIdentity(joined)?.revoked === undefined;
+      const entry = isListed ? this.#buildUpdate(proxy, agent) : undefined;
+      if (entry !== undefined) due.push(entry);
+    }
     for (let at = 0; at < due.length; at += BATCH) {
       const steps = due.slice(at, at + BATCH).map((entry) => ({
         type: 'put' as const,
@@ -75,14 +85,11 @@ export class RegistryInventory {
     return this.#listed.agents;
   }
 
-  /** Returns the entry to store, or undefined if the report is redundant or invalid. */
+  /** Returns the entry to store, or undefined if the report is redundant or the inventory is full. */
   #buildUpdate(proxy: string, reported: access.KnownAgent): Entry | undefined {
     const { mirror } = this.#store;
     const { leaf, agent } = reported;
-    if (!isName(leaf) || !isName(agent)) return undefined;
     const identity = formatAgentIdentity(reported);
-    const joined = mirror.get(identityKey(identity));
-    if (joined === undefined || decodeIdentity(joined)?.revoked !== undefined) return undefined;
     const text = mirror.get(inventoryKey(identity));
     const known = text === undefined ? undefined : decode(text);
     if (known === undefined && mirror.under(INVENTORY_PREFIX).length >= MAX_AGENTS) return undefined;
@@ -136,9 +143,11 @@ function toKnownAgent({ leaf, agent, nodes, seenAtMs, proxy, detail }: Entry, is
   return { leaf, agent, nodes: named, absentMs, lastProxy: proxy, detail: issuedAtMs > seenAtMs ? '' : detail };
 }
 
-function neverAttached({ identity, issuedAtMs }: IdentityRecord): access.KnownAgent {
+function neverAttached({ identity, issuedAtMs, notAfterMs }: IdentityRecord): access.KnownAgent {
   const [, leaf = '', , agent = ''] = identity.split('/');
-  return { leaf, agent, nodes: [], absentMs: absence(issuedAtMs), lastProxy: '', detail: '' };
+  // An agent that was found after a restore has no issue time.
+  const seenAtMs = issuedAtMs === 0 ? notAfterMs - ASSUMED_CERTIFICATE_TTL_MS : issuedAtMs;
+  return { leaf, agent, nodes: [], absentMs: absence(seenAtMs), lastProxy: '', detail: '' };
 }
 
 /** Returns the time offline, which is at least 1 ms because 0 means that the agent is connected. */

@@ -114,7 +114,7 @@ export function planRevocation(
   retentionMs: number,
   code?: string,
 ): TransactionPlan {
-  const record = identity.record ?? neverJoined(name, nowMs);
+  const record = identity.record ?? createUnknownIdentity(name, nowMs);
   // The replica that issued the newest certificate may have had a fast clock or a longer configured lifetime.
   const beforeMs = Math.max(nowMs, record.key === '' ? 0 : record.issuedAtMs + 1);
   // The record of a user omits SSH key logins and concurrent logins of a service account.
@@ -131,7 +131,8 @@ export function planRevocation(
   };
 }
 
-function neverJoined(identity: string, nowMs: number): IdentityRecord {
+/** Returns the record of an identity of which no certificate is known. Its generation is 0. */
+export function createUnknownIdentity(identity: string, nowMs: number): IdentityRecord {
   const none = { key: '', previousKey: '', root: '', trust: 0, address: '', revoked: undefined };
   return { identity, generation: 0, issuedAtMs: nowMs, notAfterMs: nowMs, ...none };
 }

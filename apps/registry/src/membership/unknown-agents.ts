@@ -1,0 +1,67 @@
+/**
+ * Lists the agents that joined after the restored backup was taken. Their certificates are valid, so root proxies serve
+ * them, and an administrator must be able to see and revoke them.
+ */
+import { MEMBERSHIP_PREFIX, decodeClaim, parseKey } from '@xylem/control';
+import {
+  AUTHORITY_PREFIX,
+  IDENTITIES_PREFIX,
+  MAX_CREDENTIAL_LIFETIME_MS,
+  createUnknownIdentity,
+  encodeRecord,
+  identityKey,
+} from '@xylem/trust/pki';
+import type { RegistryStore } from '../state/registry-store.ts';
+
+/** Exists for as long as a certificate from before the last restore can be valid. */
+export const RECENT_RESTORE_KEY = `${AUTHORITY_PREFIX}recent-restore`;
+/** The lifetime to list for a certificate that no registry has seen. It is the default one. */
+export const ASSUMED_CERTIFICATE_TTL_MS = 3_600_000;
+export const MAX_AGENTS = 20_000;
+
+const FIRST_SCAN_MS = 250;
+const LAST_SCAN_MS = 600_000;
+
+/**
+ * Creates a record for an agent that a root proxy has seen, if the store was recently restored. Returns whether it did.
+ * The record admits no certificate that would be refused without it. Rejects with a StoreDownError.
+ */
+export async function recordUnknownAgent(store: RegistryStore, identity: string): Promise<boolean> {
+  const { mirror } = store;
+  const key = identityKey(identity);
+  if (mirror.get(RECENT_RESTORE_KEY) === undefined || mirror.get(key) !== undefined) return false;
+  if (mirror.under(`${IDENTITIES_PREFIX}leaf/`).length >= MAX_AGENTS) return false;
+  const nowMs = Date.now();
+  const times = { notAfterMs: nowMs + ASSUMED_CERTIFICATE_TTL_MS, latestExpiryMs: nowMs + MAX_CREDENTIAL_LIFETIME_MS };
+  const value = encodeRecord({ ...createUnknownIdentity(identity, 0), ...times });
+  return store.commit({ compares: [{ key, modRevision: 0n }], steps: [{ type: 'put', key, value, lease: 0n }] });
+}
+
+/**
+ * Records the unknown agents that hold claims, at growing intervals while root proxies reconnect. A root proxy reports
+ * an agent only when it connects, so it does not report those that stayed connected during the restore. Returns a
+ * function that stops the scans.
+ */
+export function scanClaimsAfterRestore(store: RegistryStore): () => void {
+  let timer: NodeJS.Timeout | undefined;
+  let isStopped = false;
+  const scan = async (): Promise<void> => {
+    if (store.mirror.get(RECENT_RESTORE_KEY) === undefined) return;
+    for (const { key, record } of await store.list(`${MEMBERSHIP_PREFIX}claims/`, decodeClaim)) {
+      const parsed = parseKey(key);
+      if (parsed.kind === 'claim' && record !== undefined)
+        await recordUnknownAgent(store, `leaf/${parsed.claim.leaf}/agent/${record.agent}`);
+    }
+  };
+  const schedule = (waitMs: number): void => {
+    if (isStopped || waitMs > LAST_SCAN_MS) return;
+    // If a scan fails, the next one or the agent's renewal creates the record.
+    const run = (): Promise<void> => scan().catch(() => undefined);
+    timer = setTimeout(() => void run().finally(() => schedule(waitMs * 1.5)), waitMs);
+  };
+  schedule(FIRST_SCAN_MS);
+  return () => {
+    isStopped = true;
+    clearTimeout(timer);
+  };
+}
