@@ -87,7 +87,12 @@ test('xylem server is restored on an empty machine, and no agent or user has to 
   await machine.waitUntilReachable('late');
   const revision = await readRevision(machine);
   assert.match(await machine.run(['restore', file, '--dir', lost, '--force', ...passphrase]), /^1 .*is in use; stop/);
+  assert.match(await machine.run(['users', 'rm', 'load-1', '--admin-dir', join(lost, 'admin')]), /^0 /);
   await server.stop('SIGKILL');
+  const check = ['restore', file, '--check', '--dir', lost, ...passphrase];
+  assert.match(await machine.run(check), /^0 .*registry\.audit: registry r1.*would withdraw:.*user\/load-1: removed/s);
+  assert.match(await machine.run([...check, '--no-replay']), /^0 .*UNDECIDED.*no audit log was read/s);
+  assert.match(await machine.run([...check, '--audit-log', fresh]), /^2 .*cannot read audit logs from/);
   rmSync(lost, { recursive: true });
 
   const restore = ['restore', file, '--dir', fresh];

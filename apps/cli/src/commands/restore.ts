@@ -1,4 +1,5 @@
 import type { Command } from 'commander';
+import { append } from './options.ts';
 import type { Terminal } from '../terminal/terminal.ts';
 import type { RestoreFlags } from '../host/restore-backup.ts';
 
@@ -14,8 +15,15 @@ export function addRestoreCommand(program: Command, terminal: Terminal): void {
     )
     .option('--config <file>', 'restore into the store named in this registry configuration file')
     .option('--passphrase-file <file>', 'read the passphrase from a file with mode 0600 (default: prompt for it)')
+    .option(
+      '--audit-log <path>',
+      "also replay withdrawals from this audit file or directory, such as another registry's (repeatable)",
+      append,
+    )
+    .option('--no-replay', 'do not read any audit log, so that removed users and revoked access come back')
+    .option('--policy <file>', "restore with this policy instead of the backup's")
     .option('--force', 'overwrite an existing deployment, saving a copy of its records first')
-    .option('--check', 'verify and describe the backup without restoring it')
+    .option('--check', 'verify the backup and show what a restore would withdraw, without restoring it')
     .action(async (file: string, _: unknown, self: Command) => {
       const { runRestore } = await import('../host/restore-backup.ts');
       await runRestore(file, self.optsWithGlobals<RestoreFlags>(), terminal);

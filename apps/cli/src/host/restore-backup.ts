@@ -1,4 +1,4 @@
-import { createReadStream, existsSync } from 'node:fs';
+import { createReadStream, existsSync, readFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { errorMessage } from '@xylem/base';
 import {
@@ -6,12 +6,14 @@ import {
   decodeBackup,
   decryptBackup,
   isEncrypted,
+  prepareBackup,
   restoreBackup,
   readBackupRootCertificate,
 } from '@xylem/registry/backup';
-import type { Backup } from '@xylem/registry/backup';
+import type { Backup, PreparedBackup } from '@xylem/registry/backup';
 import { getRegistryDataDir, loadRegistryConfig } from '@xylem/registry/config';
 import type { RegistrySettings } from '@xylem/registry/config';
+import { AuditError, findAuditLogs } from '@xylem/trust/audit';
 import type { Secret } from '@xylem/trust/pki';
 import { serviceEnvironment, stateDirectory } from '../client/config.ts';
 import { CommandError, STATUS } from '../terminal/exit.ts';
@@ -21,6 +23,7 @@ import { serverFiles } from './server/files.ts';
 import { restoreServerFiles } from './server/restore-files.ts';
 import type { Terminal } from '../terminal/terminal.ts';
 import { describeBackup } from './create-backup.ts';
+import { formatRestoreReport } from './restore-report.ts';
 
 export interface RestoreFlags {
   readonly dir?: string;
@@ -28,6 +31,9 @@ export interface RestoreFlags {
   readonly passphraseFile?: string;
   readonly force?: boolean;
   readonly check?: boolean;
+  readonly auditLog?: readonly string[];
+  readonly replay?: boolean;
+  readonly policy?: string;
 }
 
 interface Restored {
@@ -47,27 +53,67 @@ export async function runRestore(file: string, flags: RestoreFlags, terminal: Te
       '--dir and --config cannot be used together; use --dir for xylem server, --config for a registry',
     );
   }
+  if (flags.replay === false && flags.auditLog !== undefined)
+    throw new CommandError(STATUS.usage, '--audit-log and --no-replay cannot be used together; remove one');
   const name = file === '-' ? 'standard input' : resolve(file);
   try {
     const backup = await readBackup(file, name, flags, terminal);
     readBackupRootCertificate(backup, name);
-    if (flags.check === true) return terminal.out(`${name}: valid ${describeBackup(backup)}\n`);
+    const logs = flags.replay === false ? [] : [...listOwnAuditFiles(backup, flags), ...(flags.auditLog ?? [])];
+    const prepared = await prepareBackup(backup, await findAuditLogs(logs), readPolicyFile(flags.policy));
+    const report = formatRestoreReport(prepared.report, flags.check === true);
+    if (flags.check === true)
+      return terminal.out([`${name}: valid ${describeBackup(backup)}`, ...report, ''].join('\n'));
     const { savedTo, notes } = await (flags.config === undefined
-      ? toServer(backup, name, flags)
-      : toRegistry(backup, name, flags.config, flags));
+      ? toServer(prepared, name, flags)
+      : toRegistry(prepared, name, flags.config, flags));
     const lines = [
       `restored the ${describeBackup(backup)}`,
       ...(savedTo === undefined ? [] : [`the previous records were saved to ${savedTo}`]),
-      'changes made after the backup, including revocations, are lost; apply them again',
+      ...report,
       ...notes,
     ];
     terminal.out(`${lines.join('\n')}\n`);
   } catch (error) {
-    throw error instanceof BackupError ? new CommandError(STATUS.usage, error.message, { cause: error }) : error;
+    const isUsage = error instanceof BackupError || error instanceof AuditError;
+    throw isUsage ? new CommandError(STATUS.usage, error.message, { cause: error }) : error;
   }
 }
 
-async function toRegistry(backup: Backup, name: string, config: string, flags: RestoreFlags): Promise<Restored> {
+/** Returns the audit files of the restored registry that exist on this machine. */
+function listOwnAuditFiles({ server }: Backup, flags: RestoreFlags): readonly string[] {
+  const directory = serverDirectory(flags);
+  const config = flags.config ?? serverFiles(directory).registry;
+  const env = flags.config === undefined ? {} : serviceEnvironment();
+  // A configuration that is missing or invalid matters only when the store is written.
+  const outcome = loadRegistryConfig({ argv: ['--config', config], env });
+  const directories = flags.config === undefined ? [directory, ...(server ? [server.directory] : [])] : [];
+  return [
+    outcome.kind === 'loaded' ? outcome.config.audit.file : undefined,
+    ...directories.map((each) => join(each, 'registry.audit')),
+  ].filter((file): file is string => file !== undefined && existsSync(file));
+}
+
+function readPolicyFile(path: string | undefined): { readonly path: string; readonly yaml: string } | undefined {
+  try {
+    return path === undefined ? undefined : { path, yaml: readFileSync(path, 'utf8') };
+  } catch (error) {
+    throw new CommandError(STATUS.usage, `cannot read ${path}: ${errorMessage(error).split(',', 1)[0]}`, {
+      cause: error,
+    });
+  }
+}
+
+function serverDirectory({ dir }: RestoreFlags): string {
+  return resolve(dir ?? join(stateDirectory(), 'server'));
+}
+
+async function toRegistry(
+  backup: PreparedBackup,
+  name: string,
+  config: string,
+  flags: RestoreFlags,
+): Promise<Restored> {
   const target = registrySettings(config, serviceEnvironment());
   const directory = target.store.kind === 'embedded' ? target.store.dataDir : getRegistryDataDir(target);
   const savedTo = await withDirectoryOwnership(directory, () =>
@@ -76,8 +122,8 @@ async function toRegistry(backup: Backup, name: string, config: string, flags: R
   return { savedTo, notes: [`next, start the registries: xylem registry --config ${config}`] };
 }
 
-async function toServer(backup: Backup, name: string, flags: RestoreFlags): Promise<Restored> {
-  const directory = resolve(flags.dir ?? join(stateDirectory(), 'server'));
+async function toServer(backup: PreparedBackup, name: string, flags: RestoreFlags): Promise<Restored> {
+  const directory = serverDirectory(flags);
   const files = serverFiles(directory);
   const isConfigured = existsSync(files.registry);
   if (!isConfigured && backup.server === undefined) {

@@ -4,4 +4,6 @@ export { BackupError, decodeBackup } from './archive.ts';
 export type { Backup } from './archive.ts';
 export { decryptBackup, encryptBackup, isEncrypted } from './encryption.ts';
 export { backupFileName, writeBackupFile } from './file.ts';
+export { prepareBackup } from './replay/replay.ts';
+export type { PreparedBackup, RestoreReport } from './replay/replay.ts';
 export { restoreBackup, readBackupRootCertificate } from './restore.ts';

@@ -3,7 +3,7 @@ import { compareUnchanged } from '@xylem/trust/pki';
 import type { AuditLog } from '@xylem/trust/audit';
 import * as z from 'zod';
 import type { RegistryStore } from '../state/registry-store.ts';
-import type { Backup } from './archive.ts';
+import type { PreparedBackup } from './replay/replay.ts';
 
 /**
  * Store key that holds the audit entry for a restore. No registry runs during a restore, so the first registry to start
@@ -13,11 +13,14 @@ export const RESTORE_NOTICE_KEY = '/xylem/authority/restored';
 
 const notice = z.object({ actor: z.string(), file: z.string(), details: z.record(z.string(), z.string()) });
 
-export function restoreNotice(backup: Backup, file: string, actor: string): SnapshotRecord {
+export function restoreNotice(backup: PreparedBackup, file: string, actor: string): SnapshotRecord {
   const details = {
     revision: String(backup.revision),
     createdAt: new Date(backup.createdAtMs).toISOString(),
     restoredAt: new Date().toISOString(),
+    logs: backup.report.logs.flatMap(({ instances }) => instances).join(','),
+    withdrawn: String(backup.report.withdrawn.length),
+    undecided: String(backup.report.undecided.length),
   };
   return { key: RESTORE_NOTICE_KEY, value: JSON.stringify({ actor, file, details }) };
 }

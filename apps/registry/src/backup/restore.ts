@@ -9,6 +9,8 @@ import { loadEtcdOptions } from '../state/open-store.ts';
 import { BackupError, encodeBackup } from './archive.ts';
 import type { Backup } from './archive.ts';
 import { backupFileName, writeBackupFile } from './file.ts';
+import { prepareBackup } from './replay/replay.ts';
+import type { PreparedBackup } from './replay/replay.ts';
 import { RESTORE_NOTICE_KEY, restoreNotice } from './restore-notice.ts';
 import { buildBackup } from './take.ts';
 
@@ -38,12 +40,15 @@ export function readBackupRootCertificate({ records }: Backup, name: string): st
  * Writes a backup into a store that no registry is using. If existing data is replaced, resolves with the path of a
  * copy of that data. Rejects with a one-line Error. A BackupError or a RestoreRefusedError means that the store is
  * unchanged.
+ *
+ * @param given The result of `prepareBackup`. Any other backup is prepared without audit logs.
  */
 export async function restoreBackup(
-  backup: Backup,
+  given: Backup | PreparedBackup,
   { target, force, file, actor }: RestoreOptions,
 ): Promise<string | undefined> {
-  readBackupRootCertificate(backup, file);
+  readBackupRootCertificate(given, file);
+  const backup = 'report' in given ? given : await prepareBackup(given, []);
   const request = {
     records: [...backup.records.filter(({ key }) => key !== RESTORE_NOTICE_KEY), restoreNotice(backup, file, actor)],
     minRevision: revisionAfterRestore(backup.revision, backup.createdAtMs, Date.now()),

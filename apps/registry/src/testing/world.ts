@@ -102,7 +102,10 @@ export async function startRegistryWithCa(
   const dataDir = change.dataDir ?? (await createTempDir(t));
   const { config, port } = chosen(store);
   const telemetry = await collect(id, lines);
-  const running = await start({ ...settings(id, config), dataDir, ...change }, { telemetry, ...port, ...ports });
+  const running = await start(
+    { ...createTestSettings(id, config), dataDir, ...change },
+    { telemetry, ...port, ...ports },
+  );
   t.after(async () => {
     await running.kill();
     if (process.env['XYLEM_TEST_LOGS'] !== undefined) process.stderr.write(lines.join(''));
@@ -172,7 +175,7 @@ function chosen(store: RecordStore | StoreSettings): {
   return { config: { kind: 'embedded', dataDir: '/nowhere' }, port: { store } };
 }
 
-function settings(id: string, store: RegistrySettings['store']): RegistrySettings {
+export function createTestSettings(id: string, store: RegistrySettings['store']): RegistrySettings {
   return {
     domain: DOMAIN,
     ops: { listen: '127.0.0.1:0' },

@@ -22,18 +22,25 @@ export async function verifyAuditSegments(
   const names = await readdir(directory, { recursive: true }).catch((error: unknown) => {
     throw new AuditError(`cannot read ${directory}: ${errorMessage(error)}`, { cause: error });
   });
-  const segments = names
-    .flatMap((name) => parseSegmentKey(join(directory, name)) ?? [])
-    .filter(({ log }) => log.includes(only))
-    .toSorted((a, b) => a.log.localeCompare(b.log) || a.file - b.file);
-  if (segments.length === 0)
+  const logs = [...listSegmentSources(names.map((name) => join(directory, name)))].filter(([log]) =>
+    log.includes(only),
+  );
+  if (logs.length === 0)
     throw new AuditError(`${directory} has no matching audit segments; download the bucket's audit/ directory into it`);
   const reports = new Map<string, AuditReport>();
-  for (const [log, ofLog] of Map.groupBy(segments, (segment) => segment.log)) {
-    const files = [...Map.groupBy(ofLog, ({ file }) => file).values()];
-    reports.set(log, await verifyAuditSources(files.map(joinSegments), expected));
-  }
+  for (const [log, files] of logs) reports.set(log, await verifyAuditSources(files, expected));
   return reports;
+}
+
+/** Returns the files of each log that has segments among the paths, oldest first. */
+export function listSegmentSources(paths: readonly string[]): ReadonlyMap<string, readonly AuditSource[]> {
+  const segments = paths
+    .flatMap((path) => parseSegmentKey(path) ?? [])
+    .toSorted((a, b) => a.log.localeCompare(b.log) || a.file - b.file);
+  const logs = [...Map.groupBy(segments, ({ log }) => log)];
+  return new Map(
+    logs.map(([log, ofLog]) => [log, [...Map.groupBy(ofLog, ({ file }) => file).values()].map(joinSegments)]),
+  );
 }
 
 /** Reassembles an audit file from its segments. A missing segment is later detected as a break in the hash chain. */

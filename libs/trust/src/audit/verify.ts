@@ -35,7 +35,7 @@ export interface AuditReport {
   readonly faults: readonly AuditFault[];
 }
 
-const MAX_FAULTS = 100;
+export const MAX_FAULTS = 100;
 const CHANGED = 'breaks the hash chain: this line or the previous one was modified';
 const EMPTY = 'the file is empty: it was truncated, or the service has not written an event to it yet';
 

@@ -1,0 +1,95 @@
+/** Handles the changes that the audit log cannot reproduce: the policy, pinned certificates and the CA. */
+import { createHash, randomBytes } from 'node:crypto';
+import { POLICY_KEY } from '@xylem/trust/pki';
+import type { TrustRecord } from '@xylem/trust/pki';
+import { formatPolicyProblem, readNewPolicy, readPolicy } from '@xylem/trust/policy';
+import type { Policy } from '@xylem/trust/policy';
+import { MAX_HISTORY, decodePolicyRecord, encodePolicyRecord, policyTextKey } from '../../state/policy-record.ts';
+import { BackupError } from '../archive.ts';
+import { readInteger, readText } from './events.ts';
+import type { ReplayEvent } from './events.ts';
+import { xylem } from './restored-store.ts';
+import type { RestoredStore } from './restored-store.ts';
+
+type DeploymentEvent = ReplayEvent<'deployment'>;
+
+/** A policy that replaces the one in the backup. */
+export interface PolicyFile {
+  readonly path: string;
+  readonly yaml: string;
+}
+
+const NO_POLICY: Policy = { groups: new Map(), admins: [], rules: [], cutOpenConnections: true };
+
+/**
+ * Settles which policy the restored store has, and returns it. Throws a BackupError if `replacement` is invalid.
+ *
+ * @param trust The CA in the backup.
+ */
+export function replayDeployment(
+  store: RestoredStore,
+  events: readonly DeploymentEvent[],
+  trust: TrustRecord,
+  replacement: PolicyFile | undefined,
+): Policy {
+  let lastPolicy: DeploymentEvent | undefined;
+  for (const event of events) {
+    switch (event.kind) {
+      case 'policy.set':
+        lastPolicy = event;
+        break;
+      case 'app.pinned':
+        if (store.includes(event)) break;
+        store.undecided.push({
+          text: `the app ${event.subject} will trust the next certificate that it sees; give it "pin: ${readText(event, 'fingerprint')}" in the policy`,
+          command: xylem('policy', 'set', 'FILE'),
+        });
+        break;
+      case 'authority.rotated':
+        if (store.includes(event) && (readInteger(event, 'generation') ?? 0) <= trust.generation) break;
+        store.undecided.push({
+          text: `the CA rotation went from ${event.subject} at ${event.time}, and the backup has the old CA; use a newer backup, or rotate again`,
+          command: xylem('ca', 'rotate'),
+        });
+    }
+  }
+  const savedVersion = store.get(POLICY_KEY, decodePolicyRecord)?.version ?? 0;
+  const lastVersion = lastPolicy === undefined ? 0 : (readInteger(lastPolicy, 'version') ?? Infinity);
+  if (replacement !== undefined) replacePolicy(store, replacement, Number.isFinite(lastVersion) ? lastVersion : 0);
+  const yaml = store.get(POLICY_KEY, decodePolicyRecord)?.yaml ?? '';
+  if (lastPolicy !== undefined && (lastVersion > savedVersion || !store.includes(lastPolicy)))
+    comparePolicy(store, lastPolicy, yaml, replacement);
+  const outcome = readPolicy(yaml);
+  return outcome.ok ? outcome.policy : NO_POLICY;
+}
+
+function comparePolicy(store: RestoredStore, last: DeploymentEvent, yaml: string, replacement?: PolicyFile): void {
+  const sha256 = readText(last, 'sha256');
+  if (sha256 === undefined ? replacement !== undefined : sha256 === createHash('sha256').update(yaml).digest('hex'))
+    return;
+  const change = `policy version ${readInteger(last, 'version')}, which ${last.actor} set at ${last.time}`;
+  const text =
+    replacement === undefined
+      ? `the backup's policy is older than ${change}, and may allow more; restore again with --force --policy FILE, or set the policy right after the start`
+      : `${replacement.path} differs from ${change}`;
+  store.undecided.push({ text, command: xylem('policy', 'set', 'FILE') });
+}
+
+function replacePolicy(store: RestoredStore, { path, yaml }: PolicyFile, lastVersion: number): void {
+  const outcome = readNewPolicy(yaml);
+  if (!outcome.ok)
+    throw new BackupError(`invalid policy ${path}: ${outcome.problems.map(formatPolicyProblem).join('; ')}`);
+  const saved = store.get(POLICY_KEY, decodePolicyRecord);
+  const earlier = (saved === undefined ? [] : [saved, ...saved.history]).map(({ version, setBy, setAtMs, text }) => ({
+    version,
+    setBy,
+    setAtMs,
+    text,
+  }));
+  for (const { text } of earlier.slice(MAX_HISTORY)) store.delete(policyTextKey(text));
+  const [version, text] = [Math.max(saved?.version ?? 0, lastVersion) + 1, randomBytes(16).toString('hex')];
+  const history = earlier.slice(0, MAX_HISTORY);
+  store.put(policyTextKey(text), yaml);
+  store.put(POLICY_KEY, encodePolicyRecord({ version, yaml, setBy: 'restore', setAtMs: store.nowMs, text, history }));
+  store.withdrawn.add(`policy: replaced by ${path}, as version ${version}`);
+}

@@ -1,0 +1,118 @@
+/** Replays events that are laborious to cause at a registry, from logs that the real writer produces. */
+import assert from 'node:assert/strict';
+import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { test } from 'node:test';
+import type { TestContext } from 'node:test';
+import { gzipSync } from 'node:zlib';
+import { findAuditLogs, openAudit } from '@xylem/trust/audit';
+import type { AuditEntry } from '@xylem/trust/audit';
+import { TRUST_KEY, createInitialTrust, createRootCa, userKey } from '@xylem/trust/pki';
+import { fleetDeviceKey } from '../../fleet/records.ts';
+import { labelsKey } from '../../state/label-record.ts';
+import { describeWithdrawals } from '../../state/user-withdrawals.ts';
+import { createTempDir } from '../../testing/world.ts';
+import { prepareBackup } from './replay.ts';
+
+const trust = createInitialTrust(await createRootCa('xylem.internal'));
+const ALICE = { name: 'alice', groups: [], sshKeys: [], passkeys: [], disabled: false, changedBy: '', changedAtMs: 1 };
+
+/** Backs up the records, logs the entries, and returns the prepared records. The log is read from bucket segments. */
+async function replay(t: TestContext, saved: Record<string, object>, ...entries: Partial<AuditEntry>[]) {
+  const records = Object.entries({ [TRUST_KEY]: trust, ...saved }).map(([key, value]) => ({
+    key,
+    value: JSON.stringify(value),
+  }));
+  const header = { storeFormat: 2, release: 'test', domain: 'xylem.internal', registry: 'r1', revision: 7n };
+  const backup = { ...header, records, createdAtMs: Date.now() };
+  const directory = await createTempDir(t);
+  const [file, bucket] = [join(directory, 'log'), join(directory, 'bucket')];
+  const log = await openAudit({ file, service: 'registry', instance: 'r1', onAlarm() {} });
+  for (const entry of [{ kind: 'backup.created', details: { revision: '7' } }, ...entries])
+    await log.commit({ actor: 'user/root', subject: 'user/alice', outcome: 'done', ...entry });
+  await log.close();
+  const text = readFileSync(file);
+  mkdirSync(bucket);
+  writeFileSync(join(bucket, `registry_r1_x_0_0-${text.length}_1-2.jsonl.gz`), gzipSync(text));
+  const prepared = await prepareBackup(backup, await findAuditLogs([bucket]));
+  assert.deepEqual(prepared.report.gaps, []);
+  const read = (key: string) => JSON.parse(prepared.records.find((each) => each.key === key)?.value ?? 'null');
+  return { read, ...prepared.report };
+}
+
+test('removes the passkey that the log names, or all of them if it gives only their number', async (t) => {
+  const passkeys = ['lost', 'kept'].map((id) => ({ id, publicKey: 'k', counter: 0, name: id, addedAtMs: 1 }));
+  const before = { ...ALICE, passkeys };
+  const named = describeWithdrawals(before, { ...before, passkeys: passkeys.slice(1) }, false);
+  for (const [details, expected] of [
+    [named, passkeys.slice(1)],
+    [{}, []],
+  ] as const) {
+    const { read } = await replay(
+      t,
+      { [userKey('alice')]: before },
+      { kind: 'user.passkeys', details: { passkeys: 1, ...details } },
+    );
+    assert.deepEqual(read(userKey('alice')).passkeys, expected);
+  }
+});
+
+test('ends the groups of a single sign-on that a later one replaced', async (t) => {
+  const external = { issuer: 'i', subject: 's', groups: ['ops'], untilMs: Date.now() + 3_600_000 };
+  const { read } = await replay(t, { [userKey('alice')]: { ...ALICE, external } }, { kind: 'user.login' });
+  assert.ok(read(userKey('alice')).external.untilMs <= Date.now());
+});
+
+test('removes only what was removed from a list of groups or labels that is too long for the log', async (t) => {
+  const names = Array.from({ length: 20 }, (_, index) => `a-rather-long-name-${10 + index}`);
+  const [before, after] = [names, names.slice(0, -1)].map((groups) => ({ ...ALICE, groups }));
+  const labels = names.map((name) => `${name}=1`);
+  const { read } = await replay(
+    t,
+    { [userKey('alice')]: before, [labelsKey('berlin')]: { leaf: 'berlin', labels, nodes: [] } },
+    {
+      kind: 'user.put',
+      details: { groups: after.groups.join().slice(0, 200), ...describeWithdrawals(before, after, false) },
+    },
+    {
+      kind: 'labels.changed',
+      subject: 'berlin',
+      details: { before: labels.join(), after: labels.slice(0, -1).join(), set: '', removed: names.at(-1) },
+    },
+  );
+  assert.deepEqual(read(userKey('alice')).groups, after.groups);
+  assert.deepEqual(read(labelsKey('berlin')).labels, labels.slice(0, -1));
+});
+
+test('denies a denied device, and spends the approval of one that joined', async (t) => {
+  const name = { leaf: 'kiosk', agent: 'a', isShared: false, hardware: [], address: '', isReflashed: false };
+  const device = (id: string) => ({
+    ...name,
+    id,
+    token: 't',
+    key: id,
+    state: 'approved',
+    requestedAtMs: 1,
+    ephemeralMs: 0,
+    replacementBy: '',
+  });
+  const { read } = await replay(
+    t,
+    { [fleetDeviceKey('d1')]: device('d1'), [fleetDeviceKey('d2')]: device('d2') },
+    { kind: 'device.denied', subject: 'd1' },
+    { kind: 'identity.joined', subject: 'leaf/kiosk/agent/a', details: { device: 'd2' } },
+  );
+  assert.deepEqual([read(fleetDeviceKey('d1')).state, read(fleetDeviceKey('d2')).state], ['denied', 'joined']);
+});
+
+test('lists a CA rotation, a pinned certificate and an event without a valid subject, and quotes its command', async (t) => {
+  const { undecided } = await replay(
+    t,
+    {},
+    { kind: 'authority.rotated', subject: 'steady to trusted', details: { generation: 9 } },
+    { kind: 'app.pinned', subject: 'app.example.com', details: { fingerprint: 'sha256:00' } },
+    { kind: 'user.removed', subject: "user/a'; b" },
+  );
+  assert.match(undecided.map(({ text }) => text).join(), /CA rotation.*pin: sha256:00.*does not name a user/);
+  assert.match(undecided[2].command, / --search 'user\/a'\\''; b'$/);
+});

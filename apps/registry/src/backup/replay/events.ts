@@ -1,0 +1,208 @@
+/** Decides what each kind of audit event means for a restore, and collects the events that were written since a backup. */
+import { readAuditLog } from '@xylem/trust/audit';
+import type { AuditKind, AuditLogFiles, AuditLogSummary, LocatedAuditLine } from '@xylem/trust/audit';
+import { CLOCK_TOLERANCE_MS } from '@xylem/trust/tokens';
+import type { Backup } from '../archive.ts';
+
+/**
+ * The parts of the replay that handle each kind. A new kind does not compile until it is listed. An empty list means
+ * that losing the event's effect gives nobody access.
+ */
+const TOPICS = {
+  'token.removed': ['fleet'],
+  'device.requested': ['fleet'],
+  'device.denied': ['fleet'],
+  'identity.joined': ['machines', 'fleet', 'labels', 'workloads'],
+  'identity.renewed': ['machines', 'workloads'],
+  'identity.revoked': ['machines', 'users', 'labels'],
+  'labels.changed': ['labels'],
+  'workload-rule.put': ['workloads'],
+  'workload-rule.removed': ['workloads'],
+  'api-key.added': ['workloads'],
+  'api-key.revoked': ['workloads', 'users'],
+  'user.put': ['users'],
+  'user.invited': ['users'],
+  'user.reset': ['users'],
+  'user.invitation': ['users'],
+  'user.credentials': ['users'],
+  'user.passkeys': ['users'],
+  'user.removed': ['users'],
+  'user.login': ['users', 'workloads'],
+  'user.logout': ['users'],
+  'user.mfa': ['users'],
+  'user.mfa-reset': ['users'],
+  'user.published': ['grants'],
+  'access.denied': ['grants'],
+  'access.revoked': ['grants'],
+  'policy.set': ['deployment'],
+  'app.pinned': ['deployment'],
+  'authority.rotated': ['deployment'],
+
+  // These describe the log itself.
+  'backup.created': ['log'],
+  'log.dropped': ['log'],
+  'log.chained': [],
+  'log.recovered': [],
+
+  // These only grant, and the restore loses what they granted.
+  'token.added': [],
+  'device.approved': [],
+  'access.requested': [],
+  'access.approved': [],
+  // A request expires by its stored time. A device login has its own `user.login`.
+  'access.expired': [],
+  'user.device-login': [],
+  // An earlier restore is repeated from the same events.
+  'backup.restored': [],
+
+  // These change no record that controls access.
+  'identity.refused': [],
+  'identity.rivals': [],
+  'identity.locked': [],
+  'user.mfa-challenged': [],
+  'user.login-refused': [],
+  'user.ssh': [],
+  'user.ssh-refused': [],
+  'access.refused': [],
+  'upgrade.signed': [],
+  'request.denied': [],
+
+  // Root proxies and agents write these.
+  'identity.cut': [],
+  'account.created': [],
+  'user.ssh-forward': [],
+  'claim.granted': [],
+  'claim.released': [],
+  'recording.opened': [],
+  'recording.removed': [],
+  'file.uploaded': [],
+  'file.downloaded': [],
+  'file.deleted': [],
+  'file.renamed': [],
+  'directory.created': [],
+  'dial.allowed': [],
+  'dial.denied': [],
+  'dial.closed': [],
+  'dial.unproven': [],
+  'kubernetes.request': [],
+  'grant.refused': [],
+  'gossip.refused': [],
+} as const satisfies Record<AuditKind, readonly Topic[]>;
+
+type Topic = 'users' | 'machines' | 'fleet' | 'labels' | 'workloads' | 'grants' | 'deployment' | 'log';
+
+/** An event of one of the kinds that belong to a topic. */
+export interface ReplayEvent<Of extends Topic = Topic> extends LocatedAuditLine {
+  readonly kind: { [Kind in AuditKind]: Of extends (typeof TOPICS)[Kind][number] ? Kind : never }[AuditKind];
+}
+
+/** What the registries' logs say about the time since a backup. */
+export interface History {
+  readonly logs: readonly AuditLogSummary[];
+  /** The changes that succeeded, oldest first. The backup may already include those that are older than it. */
+  readonly events: readonly LocatedAuditLine[];
+  /** Changes that were reported as failed and not repeated. The store may have applied them. */
+  readonly failed: readonly LocatedAuditLine[];
+  /** Events of kinds that this release does not know. */
+  readonly unknown: readonly LocatedAuditLine[];
+  /** Reasons why events may be missing, one line each. */
+  readonly gaps: readonly string[];
+}
+
+const TOPICS_BY_KIND: ReadonlyMap<string, readonly Topic[]> = new Map(Object.entries(TOPICS));
+
+export function selectEvents<Of extends Topic>(
+  { events }: Pick<History, 'events'>,
+  topic: Of,
+): readonly ReplayEvent<Of>[] {
+  return events.filter((event): event is ReplayEvent<Of> => TOPICS_BY_KIND.get(event.kind)?.includes(topic) === true);
+}
+
+/** Returns a detail that is text, or undefined if the event lacks it. */
+export function readText({ details }: LocatedAuditLine, key: string): string | undefined {
+  const value = details[key];
+  return typeof value === 'string' ? value : undefined;
+}
+
+export function readInteger({ details }: LocatedAuditLine, key: string): number | undefined {
+  const value = details[key];
+  return typeof value === 'number' && Number.isSafeInteger(value) ? value : undefined;
+}
+
+/** Whether the audit log shortened a detail. */
+export function isTruncated(text: string): boolean {
+  return text.length > 256;
+}
+
+/**
+ * Reads the logs from a minute before the backup, because an event is written before its change is stored, and the
+ * clocks of registries differ.
+ */
+export async function readHistory(files: readonly AuditLogFiles[], backup: Backup): Promise<History> {
+  const changes = new ChangeList();
+  const unknown: LocatedAuditLine[] = [];
+  const logs: AuditLogSummary[] = [];
+  const onEvent = (event: LocatedAuditLine): void => {
+    const topics = TOPICS_BY_KIND.get(event.kind);
+    if (topics === undefined) unknown.push(event);
+    else if (topics.length > 0) changes.add(event);
+  };
+  const sinceMs = backup.createdAtMs - CLOCK_TOLERANCE_MS;
+  for (const each of files) {
+    const log = await readAuditLog(each, { service: 'registry', sinceMs, onEvent });
+    if (log !== undefined) logs.push(log);
+  }
+  const { events, failed } = changes.finish();
+  const gaps = [...logs.flatMap((log) => log.gaps), ...findLogGaps(selectEvents({ events }, 'log'), backup)];
+  const isRecent = ({ atMs }: LocatedAuditLine): boolean => atMs >= backup.createdAtMs;
+  return { logs, events, failed: failed.filter(isRecent), unknown, gaps: logs.length === 0 ? [] : gaps };
+}
+
+function findLogGaps(events: readonly ReplayEvent<'log'>[], { registry, revision }: Backup): readonly string[] {
+  const dropped = events
+    .filter(({ kind }) => kind === 'log.dropped')
+    .map((event) => `${event.position}: the registry dropped ${readInteger(event, 'lines') ?? 'some'} events`);
+  if (events.some((event) => readText(event, 'revision') === String(revision))) return dropped;
+  return [...dropped, `no log records this backup, so the log of registry ${registry} is missing or incomplete`];
+}
+
+/** Pairs each failure with the event that announced the change, and drops copies and superseded renewals. */
+class ChangeList {
+  readonly #done = new Map<string, LocatedAuditLine>();
+  readonly #failed = new Map<string, LocatedAuditLine>();
+
+  add(event: LocatedAuditLine): void {
+    const { kind, outcome, subject, atMs } = event;
+    if (kind === 'identity.renewed' && outcome === 'done') {
+      // An ID token can be replayed until it expires, so each one counts.
+      const id = `${subject} ${(readInteger(event, 'idTokenUntilMs') ?? 0) > Date.now() && readText(event, 'idToken')}`;
+      if (atMs >= (this.#done.get(id)?.atMs ?? 0)) this.#done.set(id, event);
+      return;
+    }
+    const id = `${event.instance} ${atMs} ${describeChange(event)}`;
+    if (outcome === 'done' || kind === 'log.dropped') this.#done.set(id, event);
+    else if (outcome === 'failed') this.#failed.set(id, event);
+  }
+
+  finish(): Pick<History, 'events' | 'failed'> {
+    const done = [...this.#done.values()].sort((a, b) => a.atMs - b.atMs);
+    const attempts = Map.groupBy(done, describeChange);
+    const cancelled = new Set<LocatedAuditLine>();
+    const failures = [...this.#failed.values()].map((failure) => {
+      const same = attempts.get(describeChange(failure)) ?? [];
+      const attempt = same.findLast(
+        (each) => each.instance === failure.instance && each.atMs <= failure.atMs && !cancelled.has(each),
+      );
+      if (attempt !== undefined) cancelled.add(attempt);
+      return { failure, same };
+    });
+    const unrepeated = failures.filter(
+      ({ failure, same }) => !same.some((each) => each.atMs >= failure.atMs && !cancelled.has(each)),
+    );
+    return { events: done.filter((each) => !cancelled.has(each)), failed: unrepeated.map(({ failure }) => failure) };
+  }
+}
+
+function describeChange({ kind, actor, subject, details }: LocatedAuditLine): string {
+  return JSON.stringify([kind, actor, subject, details]);
+}

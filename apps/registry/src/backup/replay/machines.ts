@@ -1,0 +1,98 @@
+/** Replays the joins and revocations of agents and root proxies. */
+import { isName } from '@xylem/base';
+import {
+  IDENTITIES_PREFIX,
+  MAX_CREDENTIAL_LIFETIME_MS,
+  activeRoot,
+  createUnknownIdentity,
+  decodeIdentity,
+  encodeRecord,
+  identityKey,
+  inventoryKey,
+} from '@xylem/trust/pki';
+import type { IdentityRecord, TrustRecord } from '@xylem/trust/pki';
+import { formatWorkloadOwner } from '../../ca/workload-owner.ts';
+import { ASSUMED_CERTIFICATE_TTL_MS } from '../../membership/unknown-agents.ts';
+import { readInteger, readText } from './events.ts';
+import type { ReplayEvent } from './events.ts';
+import { xylem } from './restored-store.ts';
+import type { RestoredStore } from './restored-store.ts';
+
+type MachineEvent = ReplayEvent<'machines'>;
+
+/** How long before its event a certificate may have been issued, for events that do not have the time. */
+const ISSUE_DELAY_MS = 10_000;
+
+/** Returns the names in an agent's identity, or undefined for any other text. */
+export function parseAgent(identity: string): { readonly leaf: string; readonly agent: string } | undefined {
+  const [, leaf = '', agent = ''] = /^leaf\/([^/]+)\/agent\/([^/]+)$/.exec(identity) ?? [];
+  return isName(leaf) && isName(agent) ? { leaf, agent } : undefined;
+}
+
+export function replayMachines(store: RestoredStore, events: readonly MachineEvent[], trust: TrustRecord): void {
+  const own = events.filter(({ subject }) => !subject.startsWith('user/'));
+  for (const [identity, ofMachine] of Map.groupBy(own, ({ subject }) => subject)) {
+    if (
+      parseAgent(identity) !== undefined ||
+      (identity.startsWith('proxy/') && isName(identity.slice('proxy/'.length)))
+    )
+      replayMachine(store, identity, ofMachine, trust);
+    else for (const event of ofMachine) store.cannotReplay(event, 'does not name an agent or root proxy');
+  }
+  // Every identity may have received certificates that neither the backup nor the logs know.
+  const latestExpiryMs = store.nowMs + MAX_CREDENTIAL_LIFETIME_MS;
+  for (const [key, record] of store.list(IDENTITIES_PREFIX, decodeIdentity))
+    if (!record.identity.startsWith('user/')) store.put(key, encodeRecord({ ...record, latestExpiryMs }));
+}
+
+function replayMachine(store: RestoredStore, identity: string, all: readonly MachineEvent[], trust: TrustRecord): void {
+  const saved = store.get(identityKey(identity), decodeIdentity);
+  const changedAtMs = Math.max(saved?.issuedAtMs ?? 0, saved?.revoked?.atMs ?? 0);
+  const events = all.filter((event) => !store.includes(event, changedAtMs));
+  if (events.length === 0) return;
+  const origin = { root: activeRoot(trust).fingerprint, trust: trust.generation };
+  let record = saved ?? { ...createUnknownIdentity(identity, 0), ...origin };
+  for (const event of events) {
+    if (event.kind !== 'identity.revoked') record = applyIssuance(record, event);
+    else {
+      const reason = readText(event, 'reason') ?? '';
+      record = { ...record, revoked: { atMs: event.atMs, reason } };
+      store.revoke({ identity, beforeMs: event.atMs, reason });
+      store.withdrawn.add(`${identity}: revoked`);
+    }
+  }
+  if (record.revoked === undefined && saved?.revoked !== undefined) {
+    const agent = parseAgent(identity);
+    const scope = agent === undefined ? ['--role', 'proxy'] : ['--site', agent.leaf];
+    const command = xylem('tokens', 'add', ...scope, '--name', identity.slice(identity.lastIndexOf('/') + 1));
+    store.lost.push({ text: `${identity} is revoked in the backup, and joined again`, command });
+    record = { ...record, revoked: saved.revoked };
+  } else if (record.revoked === undefined && store.withdrawn.delete(`${identity}: revoked`)) {
+    store.withdrawn.add(`${identity}: revoked the certificates from before it joined again`);
+  }
+  store.put(identityKey(identity), encodeRecord(record));
+  if (record.revoked === undefined) return;
+  store.revoke({ identity, beforeMs: store.nowMs, reason: record.revoked.reason });
+  store.delete(inventoryKey(identity));
+}
+
+/** A join replaces the recorded key, so that the name's earlier holder cannot renew. Any newer certificate can. */
+function applyIssuance(record: IdentityRecord, event: MachineEvent): IdentityRecord {
+  const lifetimeMs = record.issuedAtMs === 0 ? ASSUMED_CERTIFICATE_TTL_MS : record.notAfterMs - record.issuedAtMs;
+  const notAfterMs = readInteger(event, 'notAfterMs') ?? event.atMs + lifetimeMs;
+  const [issuer, subject] = [readText(event, 'issuer'), readText(event, 'sub')];
+  const owner = issuer === undefined || subject === undefined ? undefined : formatWorkloadOwner(issuer, subject);
+  if (event.kind === 'identity.renewed' && record.generation > 0)
+    return { ...record, notAfterMs: Math.max(record.notAfterMs, notAfterMs) };
+  // After a renewal, the previous certificate stays usable in case the response was lost.
+  const earliestMs = event.kind === 'identity.joined' ? event.atMs - ISSUE_DELAY_MS : event.atMs - lifetimeMs;
+  return {
+    ...record,
+    generation: readInteger(event, 'generation') ?? record.generation + 1,
+    key: owner ?? readText(event, 'keyFingerprint') ?? '',
+    previousKey: '',
+    issuedAtMs: readInteger(event, 'issuedAtMs') ?? Math.max(record.issuedAtMs, earliestMs),
+    notAfterMs,
+    revoked: event.kind === 'identity.joined' ? undefined : record.revoked,
+  };
+}

@@ -1,0 +1,89 @@
+/**
+ * Edits a backup before it is restored, so that it brings back no access that was withdrawn after it was taken.
+ *
+ * The audit log is not a source of grants: the result allows only what both the backup and the last logged state allow.
+ * `events.ts` assigns every kind of event to the files that replay it.
+ */
+import type { AuditLogFiles, AuditLogSummary } from '@xylem/trust/audit';
+import { MAX_CREDENTIAL_LIFETIME_MS, TRUST_KEY, decodeTrust } from '@xylem/trust/pki';
+import { RECENT_RESTORE_KEY } from '../../membership/unknown-agents.ts';
+import { BackupError } from '../archive.ts';
+import type { Backup } from '../archive.ts';
+import { replayDeployment } from './deployment.ts';
+import type { PolicyFile } from './deployment.ts';
+import { readHistory, selectEvents } from './events.ts';
+import type { History } from './events.ts';
+import { distrustFleet, replayFleet } from './fleet.ts';
+import { distrustApprovals, replayGrants } from './grants.ts';
+import { replayLabels } from './labels.ts';
+import { replayMachines } from './machines.ts';
+import { RestoredStore, xylem } from './restored-store.ts';
+import type { RestoreItem } from './restored-store.ts';
+import { distrustRecoveryCodes, invalidateSingleUseSecrets } from './single-use.ts';
+import { replayUsers } from './users.ts';
+import { replayWorkloads } from './workloads.ts';
+
+/** What a restore changes in a backup, and what it leaves to the operator. Texts may contain any character. */
+export interface RestoreReport {
+  readonly logs: readonly AuditLogSummary[];
+  /** Reasons why the logs may lack events. */
+  readonly gaps: readonly string[];
+  readonly withdrawn: readonly string[];
+  /** Access that may have come back. */
+  readonly undecided: readonly RestoreItem[];
+  /** Access that an administrator must grant again. */
+  readonly lost: readonly RestoreItem[];
+}
+
+/** A backup with the records to restore. */
+export interface PreparedBackup extends Backup {
+  readonly report: RestoreReport;
+}
+
+/** Changes nothing but its result. Rejects with a BackupError. */
+export async function prepareBackup(
+  backup: Backup,
+  logs: readonly AuditLogFiles[],
+  policyFile?: PolicyFile,
+): Promise<PreparedBackup> {
+  const history = await readHistory(logs, backup);
+  const nowMs = Date.now();
+  const store = new RestoredStore(backup, nowMs);
+  const trust = store.get(TRUST_KEY, decodeTrust);
+  if (trust === undefined) throw new BackupError('the backup contains no valid CA; use another backup');
+
+  const policy = replayDeployment(store, selectEvents(history, 'deployment'), trust, policyFile);
+  replayGrants(store, selectEvents(history, 'grants'));
+  replayWorkloads(store, selectEvents(history, 'workloads'));
+  replayUsers(store, selectEvents(history, 'users'), policy);
+  replayFleet(store, selectEvents(history, 'fleet'));
+  replayMachines(store, selectEvents(history, 'machines'), trust);
+  replayLabels(store, selectEvents(history, 'labels'), policy);
+  invalidateSingleUseSecrets(store);
+  reportUncertainty(store, history);
+  store.put(RECENT_RESTORE_KEY, String(nowMs), MAX_CREDENTIAL_LIFETIME_MS);
+
+  const { undecided, lost } = store;
+  const report = { logs: history.logs, gaps: history.gaps, withdrawn: [...store.withdrawn].sort(), undecided, lost };
+  return { ...backup, records: store.records, report };
+}
+
+function reportUncertainty(store: RestoredStore, { logs, gaps, failed, unknown }: History): void {
+  for (const event of failed) store.cannotReplay(event, 'was reported as failed, but may have been stored');
+  for (const event of unknown) store.cannotReplay(event, 'is unknown to this release');
+  if (logs.length > 0 && gaps.length === 0) return;
+  const cause = logs.length === 0 ? 'no audit log was read' : 'the audit log is incomplete';
+  store.undecided.push(
+    {
+      text: `${cause}, so users, credentials, agents, labels and policy rules that were withdrawn since the backup may be back; restore again with the logs of all registries`,
+      command: xylem('restore', '--force', '--audit-log', 'PATH', '...'),
+    },
+    {
+      text: 'users and machines that were added since the backup keep their certificates',
+      command: xylem('identities', 'revoke', '--force', 'IDENTITY'),
+    },
+  );
+  distrustRecoveryCodes(store);
+  distrustFleet(store);
+  distrustApprovals(store);
+}

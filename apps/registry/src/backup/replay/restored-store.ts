@@ -1,0 +1,92 @@
+import type { SnapshotRecord } from '@xylem/store';
+import type { LocatedAuditLine } from '@xylem/trust/audit';
+import { decodeRevocation, putRevocation, revocationKey } from '@xylem/trust/pki';
+import type { RevocationRecord } from '@xylem/trust/pki';
+import type { RecordDecoder } from '../../state/registry-store.ts';
+import type { Backup } from '../archive.ts';
+
+/** Something that the operator should know, and the command that deals with it. */
+export interface RestoreItem {
+  readonly text: string;
+  readonly command: string;
+}
+
+/** The records of a backup while a restore edits them, and the account of the edits. */
+export class RestoredStore {
+  readonly backupAtMs: number;
+  readonly nowMs: number;
+  /** Access that the backup had and the restored store does not. */
+  readonly withdrawn = new Set<string>();
+  /** Access that may have come back. */
+  readonly undecided: RestoreItem[] = [];
+  /** Access that someone should have, and that an administrator must grant again. */
+  readonly lost: RestoreItem[] = [];
+  readonly #records: Map<string, SnapshotRecord>;
+
+  constructor({ records, createdAtMs }: Backup, nowMs: number) {
+    this.#records = new Map(records.map((record) => [record.key, record]));
+    this.backupAtMs = createdAtMs;
+    this.nowMs = nowMs;
+  }
+
+  get records(): readonly SnapshotRecord[] {
+    return [...this.#records.values()];
+  }
+
+  /** Returns undefined for an invalid record too. Registries grant nothing from such a record. */
+  get<Record>(key: string, decode: RecordDecoder<Record>): Record | undefined {
+    const value = this.#records.get(key)?.value;
+    return value === undefined ? undefined : decode(value);
+  }
+
+  /** Returns the valid records under a prefix, by key. */
+  list<Record>(prefix: string, decode: RecordDecoder<Record>): ReadonlyMap<string, Record> {
+    const found = new Map<string, Record>();
+    for (const { key, value } of this.#records.values()) {
+      const record = key.startsWith(prefix) ? decode(value) : undefined;
+      if (record !== undefined) found.set(key, record);
+    }
+    return found;
+  }
+
+  /** Writes a record. Without `ttlMs`, an existing record keeps its lease. */
+  put(key: string, value: string, ttlMs: number | undefined = this.#records.get(key)?.ttlMs): void {
+    this.#records.set(key, ttlMs === undefined ? { key, value } : { key, value, ttlMs });
+  }
+
+  /** Returns whether the record existed. */
+  delete(key: string): boolean {
+    return this.#records.delete(key);
+  }
+
+  /** Adds a revocation unless it has expired or a later one is stored. Returns whether it did. */
+  revoke(revocation: RevocationRecord, latestExpiryMs?: number): boolean {
+    const stored = this.get(revocationKey(revocation.identity), decodeRevocation);
+    const { key, value, ttlMs } = putRevocation(revocation, this.nowMs, latestExpiryMs);
+    if (ttlMs <= 0 || (stored?.beforeMs ?? 0) >= revocation.beforeMs) return false;
+    this.put(key, value, ttlMs);
+    return true;
+  }
+
+  /**
+   * Whether the backup already includes an event's change.
+   *
+   * @param changedAtMs When the affected record last changed, according to the backup. A record takes its time just
+   *   before the event is written.
+   */
+  includes({ atMs }: LocatedAuditLine, changedAtMs: number = Infinity): boolean {
+    return atMs < this.backupAtMs && changedAtMs >= atMs - 1_000;
+  }
+
+  /** Lists an event that the replay cannot act on. */
+  cannotReplay({ position, kind, subject, time }: LocatedAuditLine, cause: string): void {
+    const text = `${position}: ${kind} of ${subject} at ${time} ${cause}; repeat the change if it took access away`;
+    this.undecided.push({ text, command: xylem('audit', '--since', time, '--search', subject) });
+  }
+}
+
+/** Formats a command for a POSIX shell. Its words may come from a log, so they are quoted. */
+export function xylem(...words: readonly string[]): string {
+  const quote = (word: string): string => (/^[\w@%+=:,./-]+$/.test(word) ? word : `'${word.replaceAll("'", "'\\''")}'`);
+  return ['xylem', ...words.map(quote)].join(' ');
+}

@@ -1,0 +1,36 @@
+/** Invalidates the secrets that work only once, because they may have been used since the backup. */
+import { AUTHORITY_PREFIX, TOKENS_PREFIX, USERS_PREFIX, decodeToken } from '@xylem/trust/pki';
+import { isTokenUsable } from '../../ca/join-tokens.ts';
+import { decodeFactors, factorKey } from '../../state/factor-record.ts';
+import { decodeUser, encodeUser } from '../../state/user-record.ts';
+import { xylem } from './restored-store.ts';
+import type { RestoredStore } from './restored-store.ts';
+
+/** Logins and enrolments in progress. They last minutes, and their users start again. */
+const PENDING = ['device-logins/', 'mfa-challenges/', 'pending-passkeys/'].map((name) => `${AUTHORITY_PREFIX}${name}`);
+
+export function invalidateSingleUseSecrets(store: RestoredStore): void {
+  for (const token of store.list(TOKENS_PREFIX, decodeToken).values())
+    if (isTokenUsable(token, store.nowMs)) store.withdrawn.add(`join token ${token.hash.slice(0, 8)}: removed`);
+  for (const prefix of [TOKENS_PREFIX, ...PENDING])
+    for (const key of store.list(prefix, String).keys()) store.delete(key);
+  for (const [key, { invitation, ...user }] of store.list(USERS_PREFIX, decodeUser)) {
+    if (invitation === undefined) continue;
+    store.put(key, encodeUser(user));
+    const link = invitation.purpose === 'invite' ? 'invitation' : 'reset link';
+    store.withdrawn.add(`user/${user.name}: cancelled the ${link}`);
+    const command = xylem('users', 'reset', user.name);
+    if (!user.disabled && !store.lost.some((item) => item.command === command))
+      store.lost.push({ text: `user/${user.name} needs a new link`, command });
+  }
+}
+
+/** Removes all recovery codes. It is for logs that may have missed their use. */
+export function distrustRecoveryCodes(store: RestoredStore): void {
+  for (const { name } of store.list(USERS_PREFIX, decodeUser).values()) {
+    const factors = store.get(factorKey(name), decodeFactors);
+    if (factors === undefined || factors.recoveryCodes.length === 0) continue;
+    store.put(factorKey(name), JSON.stringify({ ...factors, recoveryCodes: [] }));
+    store.withdrawn.add(`user/${name}: removed the recovery codes`);
+  }
+}

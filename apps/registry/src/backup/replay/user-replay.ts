@@ -1,0 +1,303 @@
+/** Applies the later events of one user to the user's records in a backup. */
+import { randomBytes } from 'node:crypto';
+import { decodeRevocation, revocationKey, userKey } from '@xylem/trust/pki';
+import { usesMfa } from '@xylem/trust/policy';
+import type { Policy } from '@xylem/trust/policy';
+import { Secret } from 'otpauth';
+import { decodeFactors, factorKey } from '../../state/factor-record.ts';
+import type { FactorRecord } from '../../state/factor-record.ts';
+import { UNUSABLE_HASH, encodeUser, extractSshKey, hasUsablePassword } from '../../state/user-record.ts';
+import type { UserRecord } from '../../state/user-record.ts';
+import { UNLISTED, abbreviatePasskey, abbreviateSshKey } from '../../state/user-withdrawals.ts';
+import { readInteger, readText } from './events.ts';
+import type { ReplayEvent } from './events.ts';
+import { getGroupEffect, listRestrictingGroups } from './policy-effect.ts';
+import { xylem } from './restored-store.ts';
+import type { RestoredStore } from './restored-store.ts';
+
+/** A logout concerns one login, and a removal the whole user, so the caller handles both. */
+export type UserChange = ReplayEvent<'users'> & {
+  readonly kind: Exclude<ReplayEvent<'users'>['kind'], 'user.logout' | 'user.removed'>;
+};
+
+/** Events cut `groups` and `logins` to this length. */
+const MAX_LIST_CHARACTERS = 200;
+const TOTP_STEP_MS = 30_000;
+const UNUSABLE_PASSWORD = { hash: UNUSABLE_HASH, N: 1_024, r: 8, p: 1 } as const;
+
+export class UserReplay {
+  readonly #store: RestoredStore;
+  readonly #policy: Policy;
+  readonly #saved: UserRecord;
+  readonly #savedFactors: FactorRecord | undefined;
+  readonly #changedAtMs: number;
+  /** The user as far as the events tell. Its groups, logins and `disabled` may exceed the backup's. */
+  readonly #user: UserRecord;
+  #factors: FactorRecord | undefined;
+  #passkeyCount: number;
+  #revokedBeforeMs = 0;
+  #needsPassword = false;
+  #mayHaveOtherKeys = false;
+
+  constructor(store: RestoredStore, policy: Policy, saved: UserRecord) {
+    this.#store = store;
+    this.#policy = policy;
+    this.#saved = saved;
+    this.#user = { ...saved };
+    this.#factors = this.#savedFactors = store.get(factorKey(saved.name), decodeFactors);
+    this.#passkeyCount = saved.passkeys.length;
+    const revocation = store.get(revocationKey(`user/${saved.name}`), decodeRevocation);
+    // In an earlier release, only the revocation keeps these closed.
+    this.#user.published = saved.published.filter(({ sinceMs }) => sinceMs >= (revocation?.beforeMs ?? 0));
+    this.#changedAtMs = Math.max(saved.changedAtMs, revocation?.beforeMs ?? 0);
+  }
+
+  apply(event: UserChange): void {
+    if (this.#store.includes(event, this.#changedAtMs)) return;
+    const user = this.#user;
+    if (event.details['endsLogins'] === true) this.endLogins(event.atMs);
+    switch (event.kind) {
+      case 'user.put':
+      case 'user.invited':
+        return this.#put(event);
+      case 'user.reset':
+        this.#dropPassword();
+        user.sshKeys = [];
+        return this.#resetFactors(event);
+      case 'user.mfa-reset':
+        return this.#resetFactors(event);
+      case 'user.invitation':
+        this.#needsPassword ||= !this.#store.includes(event);
+        return;
+      case 'user.credentials':
+        return this.#changeCredentials(event);
+      case 'user.passkeys':
+        return this.#changePasskeys(event);
+      case 'user.mfa':
+        return this.#spendCode(event);
+      case 'user.login':
+        // The provider may have sent fewer groups. Lapsed groups still restrict, but grant nothing.
+        if (user.external !== undefined && readText(event, 'by') !== 'ssh-key' && !this.#store.includes(event))
+          user.external = { ...user.external, untilMs: Math.min(user.external.untilMs, event.atMs) };
+        return;
+      case 'identity.revoked':
+        this.#dropSelfAddedCredentials();
+        return this.endLogins(event.atMs);
+      case 'api-key.revoked':
+        user.published = [];
+        return this.endLogins(event.atMs);
+    }
+  }
+
+  /** Ends the logins that began before the given time. */
+  endLogins(beforeMs: number): void {
+    this.#revokedBeforeMs = Math.max(this.#revokedBeforeMs, beforeMs);
+  }
+
+  /** Stores the result and reports it. */
+  finish(): void {
+    const [store, saved, user] = [this.#store, this.#saved, this.#user];
+    const { name } = saved;
+    if (saved.disabled && !user.disabled) this.#lose('was enabled', xylem('users', 'enable', name));
+    if (user.disabled && !saved.disabled) {
+      [user.changedBy, user.changedAtMs] = ['restore', store.nowMs];
+      this.endLogins(store.nowMs);
+    }
+    user.disabled ||= saved.disabled;
+    user.groups = this.#chooseGroups();
+    user.logins = saved.logins?.filter((login) => user.logins?.includes(login) === true);
+    user.selfAddedKeys = user.selfAddedKeys?.filter((key) => user.sshKeys.some((line) => extractSshKey(line) === key));
+    const reason = user.disabled ? 'the user was disabled' : 'its logins were ended after the backup';
+    if (store.revoke({ identity: `user/${name}`, beforeMs: this.#revokedBeforeMs, reason })) {
+      store.withdrawn.add(
+        `user/${name}: ended the logins from before ${new Date(this.#revokedBeforeMs).toISOString()}`,
+      );
+      // A publication that is older than the revocation would count as revoked.
+      const sinceMs = Math.ceil(this.#revokedBeforeMs / 1_000) * 1_000;
+      user.published = user.published.map((each) => ({ ...each, sinceMs: Math.max(each.sinceMs, sinceMs) }));
+    }
+    store.put(userKey(name), encodeUser(user));
+    if (this.#factors === undefined) store.delete(factorKey(name));
+    else store.put(factorKey(name), JSON.stringify(this.#factors));
+    this.#reportWithdrawals();
+    if (!user.disabled) this.#reportCredentials();
+  }
+
+  #put(event: UserChange): void {
+    const user = this.#user;
+    const candidates = [...new Set([...this.#saved.groups, ...listRestrictingGroups(this.#policy)])];
+    user.groups = updateList(event, ['groups', 'removedGroups'], candidates, user.groups);
+    user.logins = updateList(event, ['logins', 'removedLogins'], this.#saved.logins ?? [], user.logins ?? []);
+    const { disabled, password } = event.details;
+    if (typeof disabled === 'boolean') user.disabled = disabled;
+    if (disabled === true) user.published = [];
+    if (disabled === true || (password === 'set' && user.password !== undefined)) this.endLogins(event.atMs);
+    if (password === 'set') {
+      this.#dropPassword();
+      this.#dropSelfAddedCredentials();
+    }
+    const count = readInteger(event, 'sshKeys') ?? Infinity;
+    if (hasWithdrawals(event) || count < user.sshKeys.length) this.#dropSshKeys(event);
+    else this.#mayHaveOtherKeys ||= count !== Infinity;
+  }
+
+  #changeCredentials(event: UserChange): void {
+    const action = readText(event, 'action');
+    const isIncluded = this.#store.includes(event, this.#savedFactors?.totp?.addedAtMs ?? 0);
+    if (action === 'set-password') {
+      this.#dropPassword();
+      this.endLogins(event.atMs);
+    } else if (action === 'remove-ssh-key') {
+      // An administrator removes keys this way only as part of a revocation, which has its own event.
+      if (event.actor === event.subject) this.#dropSshKeys(event);
+    } else if (action === 'add-totp') {
+      // The new secret is lost. Without any, the password alone would be enough.
+      const totp = { secret: new Secret({ size: 20 }).base32, lastStep: 0, addedAtMs: event.atMs };
+      if (!isIncluded) this.#factors = { totp, recoveryCodes: [], failures: {} };
+    } else if (action === 'remove-totp') {
+      if (!isIncluded) this.#factors = undefined;
+    } else if (action === 'new-recovery-codes') {
+      if (!isIncluded) this.#factors &&= { ...this.#factors, recoveryCodes: [] };
+    } else if (action !== 'add-ssh-key' && action !== 'cancel-invitation')
+      this.#store.cannotReplay(event, 'has an unknown action');
+  }
+
+  #changePasskeys(event: UserChange): void {
+    const user = this.#user;
+    const count = readInteger(event, 'passkeys') ?? 0;
+    // An earlier release logged only the number, which does not tell which passkey was removed.
+    const isSmaller = count < this.#passkeyCount;
+    const removed = hasWithdrawals(event) ? (readText(event, 'removedPasskeys') ?? '') : isSmaller ? UNLISTED : '';
+    user.passkeys = user.passkeys.filter((each) => removed !== UNLISTED && !isListed(removed, abbreviatePasskey(each)));
+    this.#passkeyCount = count;
+  }
+
+  #spendCode(event: UserChange): void {
+    const factors = this.#factors;
+    const method = readText(event, 'method');
+    if (factors === undefined || this.#store.includes(event)) return;
+    if (method === 'recovery-code') this.#factors = { ...factors, recoveryCodes: [] };
+    if (method !== 'totp' || factors.totp === undefined) return;
+    // The code of the next step is accepted too.
+    const lastStep = Math.max(factors.totp.lastStep, Math.floor(event.atMs / TOTP_STEP_MS) + 1);
+    this.#factors = { ...factors, totp: { ...factors.totp, lastStep } };
+  }
+
+  #resetFactors({ atMs }: UserChange): void {
+    [this.#user.passkeys, this.#user.published, this.#factors, this.#passkeyCount] = [[], [], undefined, 0];
+    this.endLogins(atMs);
+  }
+
+  #dropPassword(): void {
+    this.#user.password = { ...UNUSABLE_PASSWORD, salt: randomBytes(16).toString('base64') };
+    this.#needsPassword = true;
+  }
+
+  #dropSelfAddedCredentials(): void {
+    const user = this.#user;
+    user.sshKeys = user.sshKeys.filter((line) => user.selfAddedKeys?.includes(extractSshKey(line)) !== true);
+    [user.passkeys, user.published, this.#passkeyCount] = [[], [], 0];
+  }
+
+  /** Removes the keys that the event names, or all of them if it does not say which. */
+  #dropSshKeys(event: UserChange): void {
+    const removed = hasWithdrawals(event) ? readText(event, 'removedSshKeys') : UNLISTED;
+    if (removed === undefined) return;
+    const user = this.#user;
+    if (removed === UNLISTED && user.sshKeys.length > 0)
+      this.#lose(
+        'lost an SSH key, and the log does not say which',
+        xylem('users', 'set', user.name, '--add-ssh-key', 'FILE'),
+      );
+    user.sshKeys = user.sshKeys.filter((line) => removed !== UNLISTED && !isListed(removed, abbreviateSshKey(line)));
+    this.endLogins(event.atMs);
+  }
+
+  /** Keeps a group if the user had it at both times, or at either time if it only restricts. */
+  #chooseGroups(): string[] {
+    const [{ name, groups: saved }, latest] = [this.#saved, this.#user.groups];
+    const isKept = (group: string): boolean => {
+      const effect = getGroupEffect(this.#policy, group);
+      if (saved.includes(group) && latest.includes(group)) return true;
+      if (saved.includes(group) && effect === 'restricts')
+        this.#lose(`left the restricting group ${group}`, xylem('users', 'set', name, '--remove-group', group));
+      if (latest.includes(group) && effect === 'both') {
+        const text = `user/${name} joined the group ${group}, which both grants and restricts access`;
+        this.#store.undecided.push({ text, command: xylem('users', 'set', name, '--add-group', group) });
+      }
+      return effect === 'restricts';
+    };
+    return [...new Set([...saved, ...latest])].filter(isKept).sort();
+  }
+
+  #reportWithdrawals(): void {
+    const [saved, user] = [this.#saved, this.#user];
+    const add = (text: string): void => void this.#store.withdrawn.add(`user/${user.name}: ${text}`);
+    const compare = (noun: string, read: (record: UserRecord) => readonly string[]): void => {
+      for (const each of read(saved)) if (!read(user).includes(each)) add(`removed ${noun} ${each}`);
+    };
+    if (user.disabled && !saved.disabled) add('disabled');
+    if (hasUsablePassword(saved) && !hasUsablePassword(user)) add('removed the old password');
+    compare('the group', ({ groups }) => groups);
+    compare('the login', ({ logins = [] }) => logins);
+    compare('the SSH key', ({ sshKeys }) => sshKeys.map((line) => `SHA256:${abbreviateSshKey(line)}...`));
+    compare('the publication at', ({ published }) => published.map(({ at }) => at));
+    for (const each of saved.passkeys) if (!user.passkeys.includes(each)) add(`removed the passkey ${each.name}`);
+    for (const group of user.groups) if (!saved.groups.includes(group)) add(`added the restricting group ${group}`);
+    if (user.external !== saved.external) add('ended the groups of an earlier single sign-on');
+    const [before, after] = [this.#savedFactors, this.#factors];
+    if (before?.totp !== undefined && before.totp.secret !== after?.totp?.secret) add('removed the authenticator app');
+    else if ((before?.recoveryCodes.length ?? 0) > (after?.recoveryCodes.length ?? 0))
+      add('removed the recovery codes');
+  }
+
+  #reportCredentials(): void {
+    const { name, sshKeys, passkeys } = this.#user;
+    const totp = this.#factors?.totp;
+    const undecided = (text: string, command: string): void =>
+      void this.#store.undecided.push({ text: `user/${name} ${text}`, command });
+    if (this.#needsPassword) this.#lose('got a new password or link', xylem('users', 'reset', name));
+    else if (totp !== undefined && totp.secret !== this.#savedFactors?.totp?.secret)
+      this.#lose('added an authenticator app, and cannot answer for it', xylem('users', 'reset-mfa', name));
+    else if (this.#passkeyCount > 0 && passkeys.length === 0 && totp === undefined && usesMfa(this.#policy))
+      undecided(
+        'had a passkey but now has no second factor, so their first factor can enrol one',
+        xylem('users', 'reset', name),
+      );
+    if (this.#mayHaveOtherKeys && sshKeys.length > 0) {
+      const command = xylem('users', 'set', name, '--remove-ssh-key', 'FINGERPRINT');
+      undecided('was changed by an earlier release, which does not log whether an SSH key was replaced', command);
+    }
+  }
+
+  #lose(text: string, command: string): void {
+    this.#store.lost.push({ text: `user/${this.#saved.name} ${text}`, command });
+  }
+}
+
+/** Whether the event has the details of `describeWithdrawals`. */
+function hasWithdrawals({ details }: UserChange): boolean {
+  return details['endsLogins'] !== undefined;
+}
+
+/** Searches the text instead of splitting it, because a group name may contain commas. */
+function isListed(list: string, name: string): boolean {
+  return `,${list},`.includes(`,${name},`);
+}
+
+/** Returns the candidates that a list has after an event. If the event is too short to tell, a name counts as removed. */
+function updateList(
+  event: UserChange,
+  [listKey, removedKey]: readonly [string, string],
+  candidates: readonly string[],
+  before: string[],
+): string[] {
+  const text = readText(event, listKey);
+  if (text === undefined) return before;
+  if (text.length < MAX_LIST_CHARACTERS) return candidates.filter((name) => isListed(text, name));
+  const whole = text.slice(0, Math.max(0, text.lastIndexOf(',')));
+  const removed = hasWithdrawals(event) ? (readText(event, removedKey) ?? '') : UNLISTED;
+  return candidates.filter(
+    (name) => isListed(whole, name) || (before.includes(name) && removed !== UNLISTED && !isListed(removed, name)),
+  );
+}

@@ -1,0 +1,91 @@
+/** Replays the events of users: removals, logouts, and users whom the backup does not have. */
+import { isUserName, loginRevocationName, userKey } from '@xylem/trust/pki';
+import type { Policy } from '@xylem/trust/policy';
+import { factorKey } from '../../state/factor-record.ts';
+import { sshKeyLoginKey } from '../../state/last-login.ts';
+import { decodeUser } from '../../state/user-record.ts';
+import {
+  API_KEYS_PREFIX,
+  WORKLOAD_RULES_PREFIX,
+  decodeApiKey,
+  decodeWorkloadRule,
+} from '../../state/workload-records.ts';
+import { readInteger } from './events.ts';
+import type { ReplayEvent } from './events.ts';
+import { xylem } from './restored-store.ts';
+import type { RestoredStore } from './restored-store.ts';
+import { UserReplay } from './user-replay.ts';
+import type { UserChange } from './user-replay.ts';
+
+type UserEvent = ReplayEvent<'users'>;
+
+export function replayUsers(store: RestoredStore, events: readonly UserEvent[], policy: Policy): void {
+  const own = events.filter(({ kind, subject }) => kind !== 'identity.revoked' || subject.startsWith('user/'));
+  for (const [identity, ofUser] of Map.groupBy(own, ({ subject }) => subject)) {
+    const name = identity.slice('user/'.length);
+    if (identity.startsWith('user/') && isUserName(name)) replayUser(store, name, ofUser, policy);
+    else for (const event of ofUser) store.cannotReplay(event, 'does not name a user');
+  }
+}
+
+function replayUser(store: RestoredStore, name: string, events: readonly UserEvent[], policy: Policy): void {
+  const saved = store.get(userKey(name), decodeUser);
+  if (saved === undefined) return revokeUnknownUser(store, name, events);
+  if (events.some((event) => event.kind === 'user.removed' && !store.includes(event, saved.changedAtMs))) {
+    removeUser(store, name);
+    return reportLostUser(store, name, events);
+  }
+  const replay = new UserReplay(store, policy, saved);
+  for (const event of events) {
+    if (isChange(event)) replay.apply(event);
+    // An earlier release did not log which login ended.
+    else if (event.kind === 'user.logout' && !endLogin(store, event) && !store.includes(event))
+      replay.endLogins(event.atMs);
+  }
+  replay.finish();
+}
+
+function isChange(event: UserEvent): event is UserChange {
+  return event.kind !== 'user.logout' && event.kind !== 'user.removed';
+}
+
+/** Returns false if the event does not identify the login. */
+function endLogin(store: RestoredStore, event: UserEvent): boolean {
+  const [issuedAtMs, notAfterMs] = [readInteger(event, 'issuedAtMs'), readInteger(event, 'notAfterMs')];
+  if (issuedAtMs === undefined || notAfterMs === undefined) return false;
+  const identity = loginRevocationName(event.subject, issuedAtMs);
+  if (store.revoke({ identity, beforeMs: issuedAtMs + 1, reason: 'logged out' }, notAfterMs))
+    store.withdrawn.add(`${event.subject}: ended the logins that were logged out`);
+  return true;
+}
+
+function removeUser(store: RestoredStore, name: string): void {
+  for (const key of [userKey(name), factorKey(name), sshKeyLoginKey(name)]) store.delete(key);
+  const owned = [
+    ...store.list(API_KEYS_PREFIX, decodeApiKey),
+    ...store.list(WORKLOAD_RULES_PREFIX, decodeWorkloadRule),
+  ];
+  for (const [key, { account }] of owned) if (account === name) store.delete(key);
+  store.revoke({ identity: `user/${name}`, beforeMs: store.nowMs, reason: 'the user was removed' });
+  store.withdrawn.add(`user/${name}: removed`);
+}
+
+/** Root proxies and agents accept any valid certificate, whether or not the store has its user. */
+function revokeUnknownUser(store: RestoredStore, name: string, events: readonly UserEvent[]): void {
+  const identity = `user/${name}`;
+  // Local administrators and the users of an external CA never have a record.
+  const hadRecord = events.some(({ kind }) => kind !== 'identity.revoked' && kind !== 'user.logout');
+  const beforeMs = hadRecord ? store.nowMs : (events.at(-1)?.atMs ?? 0);
+  const isRevoked = store.revoke({ identity, beforeMs, reason: 'the restored backup does not have this user' });
+  if (isRevoked && events.some((event) => !store.includes(event)))
+    store.withdrawn.add(`${identity}: not in the backup; ended the logins`);
+  reportLostUser(store, name, events);
+}
+
+function reportLostUser(store: RestoredStore, name: string, events: readonly UserEvent[]): void {
+  const since = events.slice(events.findLastIndex(({ kind }) => kind === 'user.removed') + 1);
+  const created = since.find(({ kind }) => kind === 'user.put' || kind === 'user.invited');
+  if (created === undefined) return;
+  const words = created.details['serviceAccount'] === true ? ['service-accounts', 'add'] : ['users', 'invite'];
+  store.lost.push({ text: `user/${name} was added`, command: xylem(...words, name) });
+}

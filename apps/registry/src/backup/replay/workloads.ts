@@ -1,0 +1,91 @@
+/** Replays what happened to workload rules, API keys and ID tokens. */
+import {
+  API_KEYS_PREFIX,
+  USED_ID_TOKENS_PREFIX,
+  WORKLOAD_RULES_PREFIX,
+  decodeApiKey,
+  decodeWorkloadRule,
+} from '../../state/workload-records.ts';
+import { isTruncated, readInteger, readText } from './events.ts';
+import type { ReplayEvent } from './events.ts';
+import { xylem } from './restored-store.ts';
+import type { RestoredStore } from './restored-store.ts';
+
+type WorkloadEvent = ReplayEvent<'workloads'>;
+
+export function replayWorkloads(store: RestoredStore, events: readonly WorkloadEvent[]): void {
+  const rules = new Map<string, WorkloadEvent>();
+  const addedKeys = new Map<string, string>();
+  for (const event of events) {
+    const id = readText(event, 'key') ?? '';
+    switch (event.kind) {
+      case 'workload-rule.put':
+        rules.set(event.subject, event);
+        break;
+      case 'workload-rule.removed':
+        rules.delete(event.subject);
+        removeRule(store, event);
+        break;
+      case 'api-key.added':
+        addedKeys.set(id, event.subject.slice('user/'.length));
+        expireReplacedKey(store, event);
+        break;
+      case 'api-key.revoked':
+        addedKeys.delete(id);
+        if (id === '') store.cannotReplay(event, 'does not name a key');
+        else if (store.delete(`${API_KEYS_PREFIX}${id}`)) store.withdrawn.add(`API key ${id}: revoked`);
+        break;
+      case 'identity.joined':
+      case 'identity.renewed':
+      case 'user.login':
+        spendIdToken(store, event);
+    }
+  }
+  for (const event of rules.values()) compareRule(store, event);
+  for (const [id, account] of addedKeys)
+    if (store.get(`${API_KEYS_PREFIX}${id}`, String) === undefined)
+      store.lost.push({ text: `API key ${id} was added`, command: xylem('api-keys', 'add', account) });
+}
+
+function removeRule(store: RestoredStore, event: WorkloadEvent): void {
+  const key = `${WORKLOAD_RULES_PREFIX}${event.subject}`;
+  if (store.includes(event, store.get(key, decodeWorkloadRule)?.createdAtMs ?? 0)) return;
+  if (store.delete(key)) store.withdrawn.add(`workload rule ${event.subject}: removed`);
+}
+
+/** Removes a rule that differs from its last version in the log, because that version may admit less. */
+function compareRule(store: RestoredStore, event: WorkloadEvent): void {
+  const name = event.subject;
+  const key = `${WORKLOAD_RULES_PREFIX}${name}`;
+  const rule = store.get(key, decodeWorkloadRule);
+  const command = xylem('workload-rules', 'add', name, '--replace', '...');
+  if (rule === undefined) return void store.lost.push({ text: `workload rule ${name} was added`, command });
+  const { issuer, audience, account, leaf } = rule;
+  const claims = rule.claims.map(({ claim, patterns }) => `${claim}=${patterns.join('|')}`).join(' ');
+  const keys = rule.jwks === '' ? 'fetched' : 'pasted';
+  const saved = Object.entries({ issuer, audience, claims, account, leaf, labels: rule.labels.join(','), keys });
+  if (saved.some(([field, value]) => readText(event, field)?.slice(0, 256) !== value.slice(0, 256))) {
+    store.delete(key);
+    store.withdrawn.add(`workload rule ${name}: removed, because it was changed`);
+    store.lost.push({ text: `workload rule ${name} was changed`, command });
+  } else if (!store.includes(event) && (keys === 'pasted' || saved.some(([, value]) => isTruncated(value)))) {
+    const text = `workload rule ${name} was replaced, and the log does not show all of its keys and claims`;
+    store.undecided.push({ text, command });
+  }
+}
+
+function expireReplacedKey(store: RestoredStore, event: WorkloadEvent): void {
+  const key = `${API_KEYS_PREFIX}${readText(event, 'replaces')}`;
+  const record = store.get(key, decodeApiKey);
+  const expiresAtMs = readInteger(event, 'replacedExpiresAtMs') ?? event.atMs;
+  if (record === undefined || record.expiresAtMs <= expiresAtMs) return;
+  store.put(key, JSON.stringify({ ...record, expiresAtMs }));
+  store.withdrawn.add(`API key ${record.id}: was rotated, and is valid until ${new Date(expiresAtMs).toISOString()}`);
+}
+
+/** Binds an unexpired ID token to the key that last presented it, as the registry did. */
+function spendIdToken(store: RestoredStore, event: WorkloadEvent): void {
+  const [hash, ttlMs] = [readText(event, 'idToken'), (readInteger(event, 'idTokenUntilMs') ?? 0) - store.nowMs];
+  if (hash === undefined || ttlMs <= 0) return;
+  store.put(`${USED_ID_TOKENS_PREFIX}${hash}`, readText(event, 'keyFingerprint') ?? 'unknown', ttlMs);
+}

@@ -1,0 +1,116 @@
+/** Two registries with audit files, whose store a test backs up, changes and restores. */
+import { mkdirSync } from 'node:fs';
+import { join } from 'node:path';
+import type { TestContext } from 'node:test';
+import type { MethodDefinition } from '@grpc/grpc-js';
+import { startEtcd } from '@xylem/testkit';
+import { findAuditLogs } from '@xylem/trust/audit';
+import { createCsr, generatePrivateKey } from '@xylem/trust/pki';
+import { LOGIN_PATH } from '@xylem/trust/tokens';
+import { AdminService, admin } from '@xylem/wire/admin';
+import { decodeBackup } from '../backup/archive.ts';
+import type { Backup } from '../backup/archive.ts';
+import { prepareBackup } from '../backup/replay/replay.ts';
+import type { RestoreReport } from '../backup/replay/replay.ts';
+import { restoreBackup } from '../backup/restore.ts';
+import { adminChannel } from './enrolment.ts';
+import { post, sendRaw } from './raw-enrolment.ts';
+import { createTempDir, createTestSettings, startRegistryWithCa } from './world.ts';
+import type { StoreKind, StoreSettings, TestRegistry } from './world.ts';
+
+export const PASSWORD = 'correct horse';
+const DEADLINE_MS = 20_000;
+
+type Response = Readonly<Record<string, unknown>>;
+
+export interface BenchRegistry {
+  readonly registry: TestRegistry;
+  call<Request, Result>(method: MethodDefinition<Request, Result>, request: Request): Promise<Result>;
+  /** Posts to the enrolment listener, and returns the body with the HTTP status. */
+  send(path: string, body: object): Promise<Response>;
+  /** Returns the response, and the login's private key as `key`. */
+  logIn(user: string): Promise<Response>;
+  putUser(name: string, change?: Partial<admin.PutUserRequest>): Promise<unknown>;
+  takeBackup(): Promise<Backup>;
+}
+
+export interface RestoreBench {
+  readonly r1: BenchRegistry;
+  readonly r2: BenchRegistry;
+  /** The directory with `r1.audit` and `r2.audit`. */
+  readonly logs: string;
+  /** Stops both registries, which flushes their logs. */
+  stop(): Promise<void>;
+  /** Restores into an empty store of the same kind, and starts a registry on it. */
+  restore(backup: Backup, logs: readonly string[]): Promise<BenchRegistry & { readonly report: RestoreReport }>;
+}
+
+export async function openRestoreBench(t: TestContext, kind: StoreKind): Promise<RestoreBench> {
+  const [store, logs] = [await kind.open(t), join(await createTempDir(t), 'logs')];
+  mkdirSync(logs);
+  const r1 = await startBenchRegistry(t, 'r1', store, logs);
+  const r2 = await startBenchRegistry(t, 'r2', store, logs);
+  // A restore cannot tell an empty log from a truncated one.
+  await r2.logIn('nobody');
+  return {
+    r1,
+    r2,
+    logs,
+    stop: async () => void (await Promise.all([r1.registry.kill(), r2.registry.kill()])),
+    async restore(backup, paths) {
+      const prepared = await prepareBackup(backup, await findAuditLogs(paths));
+      const empty = await createEmptyStore(t, kind);
+      const target = createTestSettings('r3', empty);
+      await restoreBackup(prepared, { target, force: false, file: 'backup', actor: 'tester' });
+      return { ...(await startBenchRegistry(t, 'r3', empty, await createTempDir(t))), report: prepared.report };
+    },
+  };
+}
+
+async function createEmptyStore(t: TestContext, { name }: StoreKind): Promise<StoreSettings> {
+  if (name !== 'etcd') return { kind: 'embedded', dataDir: await createTempDir(t) };
+  const etcd = await startEtcd();
+  t.after(() => etcd.dispose());
+  return { kind: 'etcd', endpoints: [etcd.endpoint], anyEtcdClientBecomesAdministrator: true };
+}
+
+async function startBenchRegistry(
+  t: TestContext,
+  id: string,
+  store: Parameters<typeof startRegistryWithCa>[2],
+  logs: string,
+): Promise<BenchRegistry> {
+  const dataDir = await createTempDir(t);
+  const settings = {
+    dataDir,
+    audit: { file: join(logs, `${id}.audit`), required: false },
+    root: 'root.example.com:443',
+  };
+  const registry = await startRegistryWithCa(t, id, store, settings, { passwordCost: { N: 1_024, r: 8, p: 1 } });
+  await registry.ready();
+  const channel = adminChannel(t, registry, dataDir);
+  const send: BenchRegistry['send'] = async (path, body) => {
+    const response = await sendRaw(registry, post(path, JSON.stringify(body)));
+    return { status: response.status, ...(JSON.parse(response.body) as Response) };
+  };
+  return {
+    registry,
+    send,
+    call: (method, request) => channel.unary(method, request, DEADLINE_MS),
+    async logIn(user) {
+      const key = generatePrivateKey();
+      const login = await send(LOGIN_PATH, { user, password: PASSWORD, request: createCsr(key).request });
+      return { ...login, key: key.reveal() };
+    },
+    putUser(name, change = { password: PASSWORD }) {
+      const request = { name, replace: true, keepGroups: change.groups === undefined, ...change };
+      return channel.unary(AdminService.putUser, admin.PutUserRequest.fromPartial(request), DEADLINE_MS);
+    },
+    async takeBackup() {
+      await channel.connect();
+      const chunks: Uint8Array[] = [];
+      for await (const { chunk } of channel.stream(AdminService.backup)) chunks.push(chunk);
+      return decodeBackup(Buffer.concat(chunks), 'backup');
+    },
+  };
+}

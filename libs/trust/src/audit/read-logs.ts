@@ -1,0 +1,184 @@
+/** Reads the recent events of several audit logs, and reports everything that could have hidden one. */
+import { readdir, realpath, stat } from 'node:fs/promises';
+import { basename, join } from 'node:path';
+import { errorMessage } from '@xylem/base';
+import { parseChainedLine, readLines } from './chain.ts';
+import { listRotatedFiles } from './file.ts';
+import { parseAuditLine } from './filter.ts';
+import { parseSegmentKey } from './segment.ts';
+import { AuditError } from './types.ts';
+import { listSegmentSources } from './verify-segments.ts';
+import { MAX_FAULTS, verifyAuditSources } from './verify.ts';
+import type { AuditSource } from './verify.ts';
+import type { AuditLine } from './wording.ts';
+
+/** The files of one service's log, oldest first. */
+export type AuditLogFiles = readonly AuditSource[];
+
+/** An event, and its position as `path:line`. */
+export interface LocatedAuditLine extends AuditLine {
+  readonly atMs: number;
+  readonly position: string;
+}
+
+export interface AuditLogSummary {
+  /** The newest file. */
+  readonly path: string;
+  /** The instances of the requested service that wrote to the log. */
+  readonly instances: readonly string[];
+  /** The time of their last event, or 0 if there is none. */
+  readonly lastAtMs: number;
+  /** Reasons why events may be missing or altered, one line each. */
+  readonly gaps: readonly string[];
+}
+
+export interface AuditReadOptions {
+  readonly service: string;
+  readonly sinceMs: number;
+  readonly onEvent: (event: LocatedAuditLine) => void;
+}
+
+const ROTATION_SUFFIX = /\.(\d{12,13})$/;
+const EXCERPT_CHARACTERS = 200;
+
+/**
+ * Finds the logs at the given paths. A file includes its rotated files. A directory includes the bucket segments below
+ * it and its files whose name contains `audit`. Rejects with an AuditError if a path is unreadable or has no log.
+ */
+export async function findAuditLogs(paths: readonly string[]): Promise<readonly AuditLogFiles[]> {
+  const logs: AuditLogFiles[] = [];
+  const files = new Set<string>();
+  for (const path of new Set(paths)) {
+    try {
+      const real = await realpath(path);
+      if (!(await stat(real)).isDirectory()) {
+        for (const file of [...(await listRotatedFiles(real)), real]) files.add(file);
+        continue;
+      }
+      const entries = await readdir(real, { recursive: true, withFileTypes: true });
+      const names = entries.filter((entry) => entry.isFile()).map(({ parentPath, name }) => join(parentPath, name));
+      const segments = listSegmentSources(names);
+      const plain = names.filter((name) => basename(name).includes('audit') && parseSegmentKey(name) === undefined);
+      if (segments.size + plain.length === 0) throw new Error('it has no bucket segment and no file named *audit*');
+      logs.push(...segments.values());
+      for (const file of plain) files.add(file);
+    } catch (error) {
+      throw new AuditError(`cannot read audit logs from ${path}: ${errorMessage(error)}`, { cause: error });
+    }
+  }
+  const rotation = (path: string): number => Number(ROTATION_SUFFIX.exec(path)?.[1] ?? Number.MAX_SAFE_INTEGER);
+  for (const ofLog of Map.groupBy(files, (path) => path.replace(ROTATION_SUFFIX, '')).values())
+    logs.push(ofLog.sort((a, b) => rotation(a) - rotation(b)).map((path) => ({ path, lines: () => readLines(path) })));
+  return logs;
+}
+
+/** Verifies a log and passes on its events in file order. Returns undefined if the log belongs to another service. */
+export async function readAuditLog(
+  files: AuditLogFiles,
+  options: AuditReadOptions,
+): Promise<AuditLogSummary | undefined> {
+  // The last file that was rotated before `sinceMs` proves that no later file is missing.
+  const isOld = ({ path }: AuditSource): boolean => Number(ROTATION_SUFFIX.exec(path)?.[1]) < options.sinceMs;
+  const sources = files.slice(Math.max(0, files.findLastIndex(isOld)));
+  const reader = new LogReader(options);
+  const observed = sources.map(({ path, lines }, file): AuditSource => ({
+    path,
+    async *lines() {
+      let line = 0;
+      for await (const text of lines()) {
+        line += 1;
+        reader.read({ path, file, line }, text);
+        yield text;
+      }
+    },
+  }));
+  const gaps: string[] = [];
+  try {
+    const { faults, firstSequence } = await verifyAuditSources(observed);
+    for (const { path, line, what } of faults) {
+      const file = sources.findIndex((source) => source.path === path);
+      if (reader.isRecent({ path, file, line })) gaps.push(`${path}:${line}: ${what}`);
+    }
+    if (faults.length >= MAX_FAULTS) gaps.push(`${sources.at(-1)?.path}: the hash chain has too many faults to verify`);
+    if (firstSequence > 1 && !reader.hasOlderLine)
+      gaps.push(`${sources[0]?.path}: the log starts at line ${firstSequence}, so earlier files are missing`);
+  } catch (error) {
+    if (!(error instanceof AuditError)) throw error;
+    gaps.push(error.message);
+  }
+  return reader.summarize(sources.at(-1)?.path ?? '', gaps);
+}
+
+interface Position {
+  readonly path: string;
+  readonly file: number;
+  readonly line: number;
+}
+
+/** Consecutive lines that are not events. */
+interface UnreadableRun extends Position {
+  readonly excerpt: string;
+  lastLine: number;
+}
+
+class LogReader {
+  readonly #options: AuditReadOptions;
+  readonly #instances = new Set<string>();
+  #unreadable: UnreadableRun[] = [];
+  /** The last line before the first recent event. Nothing up to it matters. */
+  #lastOld: Position | undefined;
+  #hasRecent = false;
+  #hasOtherService = false;
+  #firstUnchained: string | undefined;
+  #lastAtMs = 0;
+
+  constructor(options: AuditReadOptions) {
+    this.#options = options;
+  }
+
+  get hasOlderLine(): boolean {
+    return this.#lastOld !== undefined;
+  }
+
+  isRecent({ file, line }: Position): boolean {
+    const old = this.#lastOld;
+    return old === undefined || file > old.file || (file === old.file && line > old.line);
+  }
+
+  read(at: Position, text: string): void {
+    const event = parseAuditLine(text);
+    const atMs = Date.parse(event.time);
+    if (event.kind === 'log.unreadable' || Number.isNaN(atMs)) return this.#addUnreadable(at, text);
+    if (event.service !== this.#options.service) return void (this.#hasOtherService = true);
+    this.#instances.add(event.instance);
+    this.#lastAtMs = Math.max(this.#lastAtMs, atMs);
+    // An older time after a recent one means that the clock was set back, so the event still counts as recent.
+    if (atMs < this.#options.sinceMs && !this.#hasRecent) {
+      [this.#lastOld, this.#unreadable] = [at, []];
+      return;
+    }
+    this.#hasRecent = true;
+    const position = `${at.path}:${at.line}`;
+    if (parseChainedLine(text) === undefined) this.#firstUnchained ??= position;
+    this.#options.onEvent({ ...event, atMs: atMs < this.#options.sinceMs ? this.#lastAtMs : atMs, position });
+  }
+
+  summarize(path: string, faults: readonly string[]): AuditLogSummary | undefined {
+    if (this.#instances.size === 0 && this.#hasOtherService) return undefined;
+    const unreadable = this.#unreadable.map(
+      (run) =>
+        `${run.path}:${run.line}${run.lastLine > run.line ? `-${run.lastLine}` : ''}: not an event: ${run.excerpt}`,
+    );
+    const first = this.#firstUnchained;
+    const isReported = first === undefined || faults.some((fault) => fault.startsWith(`${first}:`));
+    const gaps = [...unreadable, ...faults, ...(isReported ? [] : [`${first}: has no hash and cannot be verified`])];
+    return { path, instances: [...this.#instances], lastAtMs: this.#lastAtMs, gaps };
+  }
+
+  #addUnreadable(at: Position, text: string): void {
+    const run = this.#unreadable.at(-1);
+    if (run?.file === at.file && run.lastLine === at.line - 1) run.lastLine = at.line;
+    else
+      this.#unreadable.push({ ...at, lastLine: at.line, excerpt: JSON.stringify(text.slice(0, EXCERPT_CHARACTERS)) });
+  }
+}
