@@ -1,0 +1,234 @@
+/** Performs each action on the deployment. An action uses the CLI where the CLI has a part in its meaning. */
+import { cpSync, mkdtempSync, rmSync } from 'node:fs';
+import { join } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { EnrolmentError } from '@xylem/trust/pki';
+import { logOut, sendAccessCommand, sendAccountRequest, sendPublishRequest } from '@xylem/trust/tokens';
+import { AdminService, WorkloadService, admin, workload } from '@xylem/wire/admin';
+import * as z from 'zod';
+import { createState, userNameOf } from '../oracle/state.ts';
+import type { Labelled, State } from '../oracle/state.ts';
+import { WITHOUT_FACTOR, WITH_FACTOR } from '../oracle/steps.ts';
+import type { Action, Actions } from '../oracle/steps.ts';
+import { keysOf } from '../oracle/world.ts';
+import { refused } from './channel.ts';
+import type { Observation } from './channel.ts';
+import { BRIEF_MS, WORKLOAD_RULE } from './deployment.ts';
+import type { ModelDeployment } from './deployment.ts';
+import { KEEPER } from './policy-text.ts';
+
+/** `state` is the oracle's state before the action. A returned string is the detail that the oracle predicts. */
+type Performer<Kind extends keyof Actions> = (
+  deployment: ModelDeployment,
+  action: Actions[Kind],
+  state: State,
+) => Promise<unknown>;
+
+/** How far ahead a rule is set to expire, so that the agents normally learn of the time before it comes. */
+const EXPIRY_MS = 1_500;
+/** Allows for the rounding of lifetimes to seconds, and for the store to expire its leases. */
+const LAPSE_MARGIN_MS = 3_000;
+const downloadOffer = z.object({ downloads: z.object({ path: z.string() }) });
+
+function administer({ programs, registry }: ModelDeployment, ...args: readonly string[]): Promise<void> {
+  return programs.run(...args, ...registry.adminFlags);
+}
+
+function setLabel({ registry }: ModelDeployment, { on, key, value }: Actions['label']): Promise<unknown> {
+  const where = on === 'berlin' || on === 'tokyo' ? { leaf: on } : { leaf: 'berlin', node: on };
+  const change = value === undefined ? { remove: [key] } : { set: [`${key}=${value}`] };
+  return registry.call(AdminService.updateLabels, admin.UpdateLabelsRequest.fromPartial({ ...where, ...change }));
+}
+
+function removeUser(
+  { registry }: ModelDeployment,
+  { user: name }: Actions['removeUser'],
+  state: State,
+): Promise<unknown> {
+  return state.users.get(name)?.kind === 'service'
+    ? registry.call(WorkloadService.removeServiceAccount, { name })
+    : registry.call(AdminService.removeUser, { name });
+}
+
+function revoke({ registry }: ModelDeployment, identity: string): Promise<unknown> {
+  return registry.call(AdminService.revoke, admin.RevokeRequest.fromPartial({ identity }));
+}
+
+function changeUser(
+  deployment: ModelDeployment,
+  name: string,
+  fields: Partial<admin.PutUserRequest>,
+): Promise<unknown> {
+  return deployment.putUser({ name, replace: true, keepGroups: true, ...fields });
+}
+
+async function readmitTokyo(deployment: ModelDeployment): Promise<void> {
+  await deployment.stopAgent('tokyo');
+  await deployment.registry.call(WorkloadService.removeWorkloadRule, { name: WORKLOAD_RULE });
+  await deployment.putWorkloadRule();
+  await deployment.joinTokyo();
+  await setLabel(deployment, { on: 'tokyo', key: 'env', value: 'prod' });
+  await deployment.startAgent('tokyo');
+}
+
+async function reset(deployment: ModelDeployment, _: object, state: State): Promise<void> {
+  if (state.isBrief) await deployment.startRegistry(false);
+  if (state.isTokyoRevoked) await readmitTokyo(deployment);
+  for (const login of state.logins.keys()) deployment.people.forget(login);
+  for (const user of state.users.keys()) await removeUser(deployment, { user }, state);
+  const initial = createState().labels;
+  for (const on of keysOf<Labelled>(initial)) {
+    for (const key of Object.keys({ ...state.labels[on], ...initial[on] })) {
+      const value = initial[on][key];
+      if (value !== state.labels[on][key])
+        await setLabel(deployment, { on, key, ...(value !== undefined && { value }) });
+    }
+  }
+  await deployment.setPolicy({ rules: [] });
+}
+
+const PERFORMERS: { readonly [Kind in keyof Actions]: Performer<Kind> } = {
+  reset,
+  setPolicy: (deployment, { policy }) => deployment.setPolicy(policy),
+  async expireRule(deployment, { rule }, { policy }) {
+    const at = new Date(Date.now() + EXPIRY_MS);
+    await deployment.setPolicy(policy, { rule, at });
+    await sleep(Math.max(0, at.getTime() - Date.now()));
+  },
+  label: setLabel,
+  addUser: (deployment, { user: name, groups, as }) =>
+    as === 'service'
+      ? deployment.registry.call(WorkloadService.addServiceAccount, { name, groups: [...groups] })
+      : deployment.people.choosePassword(name, (password) =>
+          deployment.putUser({ name, groups: [...groups], password }),
+        ),
+  async invite({ registry, people }, { user: name, groups }) {
+    const request = admin.InviteUserRequest.fromPartial({ name, groups: [...groups] });
+    const { link } = await registry.call(AdminService.inviteUser, request);
+    people.person(name).invitation = link?.path.split('#')[1] ?? '';
+  },
+  acceptInvitation: (deployment, { user }) =>
+    deployment.people.choosePassword(user, async (password) => {
+      const token = deployment.people.person(user).invitation;
+      const { status, text } = await deployment.fetch('/api/invitation', undefined, { token, password });
+      if (status !== 200) throw new Error(text);
+    }),
+  replaceUser(deployment, action) {
+    const [flag, values] = 'groups' in action ? ['--group', action.groups] : ['--login', action.logins];
+    const flags = values.length === 0 ? ['--no-login'] : values.flatMap((value) => [flag, value]);
+    return administer(deployment, 'users', 'add', action.user, '--replace', '--yes', ...flags);
+  },
+  setGroup: (deployment, { user, group, isMember }) =>
+    administer(deployment, 'users', 'set', user, '--yes', isMember ? '--add-group' : '--remove-group', group),
+  setPassword: (deployment, { user }) =>
+    deployment.people.choosePassword(user, (password) => changeUser(deployment, user, { password })),
+  disableUser: (deployment, { user }) => changeUser(deployment, user, { disabled: true }),
+  enableUser: (deployment, { user }) => administer(deployment, 'users', 'enable', user),
+  async resetUser({ registry, people }, { user: name }) {
+    const { link } = await registry.call(AdminService.resetUser, admin.ResetUserRequest.fromPartial({ name }));
+    people.person(name).invitation = link?.path.split('#')[1] ?? '';
+  },
+  resetMfa: ({ registry }, { user: name }) => registry.call(AdminService.resetUserMfa, { name }),
+  revokeUser: (deployment, { user }) => revoke(deployment, `user/${user}`),
+  removeUser,
+  async addApiKey({ registry, people }, { user: account }) {
+    const request = workload.AddApiKeyRequest.fromPartial({ account, ttlSeconds: 86_400 });
+    const { key, secret } = await registry.call(WorkloadService.addApiKey, request);
+    people.person(account).apiKey = { id: key?.id ?? '', secret };
+  },
+  removeApiKey: ({ registry, people }, { user }) =>
+    registry.call(WorkloadService.revokeApiKey, { id: people.person(user).apiKey?.id ?? '' }),
+  addSshKey(deployment, { user, login }) {
+    const { sshKey, password: currentPassword } = deployment.people.person(user);
+    if (login === undefined) return changeUser(deployment, user, { sshKeys: { lines: [sshKey.public] } });
+    const change = { action: 'add-ssh-key', key: sshKey.public };
+    return sendAccountRequest(deployment.people.session(login).directory, { change, currentPassword });
+  },
+  removeSshKey: (deployment, { user }) => changeUser(deployment, user, { sshKeys: { lines: [] } }),
+  async logIn(deployment, { login, signOnGroups }) {
+    deployment.setSignOnGroups(signOnGroups ?? []);
+    const session = await deployment.people.logIn(login, userNameOf(login), signOnGroups !== undefined);
+    const { text } = await deployment.fetch('/api/program', session.token);
+    session.downloadPath = downloadOffer.parse(JSON.parse(text)).downloads.path;
+    return session.hasPresentedFactor ? WITH_FACTOR : WITHOUT_FACTOR;
+  },
+  /** Logs out with a copy of the keys, so that the originals can be tried afterwards. */
+  async logOut({ people, directory }, { login }) {
+    const copy = mkdtempSync(join(directory, 'copy-'));
+    cpSync(people.session(login).directory, copy, { recursive: true, verbatimSymlinks: true });
+    const outcome = await logOut(copy);
+    if (outcome.kind !== 'ended') throw new Error(`the logout was not confirmed: ${JSON.stringify(outcome)}`);
+  },
+  verify: ({ people }, { login }, { users }) =>
+    people.verify(login, userNameOf(login), users.get(userNameOf(login))?.hasFactor === true),
+  passwd: ({ people }, { login }) =>
+    people.choosePassword(userNameOf(login), (password) =>
+      sendAccountRequest(people.session(login).directory, {
+        change: { action: 'set-password', password },
+        currentPassword: people.person(userNameOf(login)).password,
+      }),
+    ),
+  async requestAccess({ people, nodes, requestIds }, { login, id, rule, target }) {
+    const command = {
+      action: 'request',
+      target: nodes.locate(target).text,
+      duration: '12h',
+      reason: id,
+      rule,
+    } as const;
+    const { requests } = await sendAccessCommand(people.session(login).directory, command);
+    requestIds.set(id, requests[0]?.id ?? '');
+  },
+  decide: ({ people, requestIds }, { id, decision }) =>
+    sendAccessCommand(people.session(KEEPER).directory, { action: decision, id: requestIds.get(id) ?? '' }),
+  publish: ({ people, places, nodes }, { login, place, target }) =>
+    sendPublishRequest(people.session(login).directory, { at: places[place], to: nodes.locate(target).text }),
+  unpublish: ({ people, places }, { login, place }) =>
+    sendPublishRequest(people.session(login).directory, { remove: places[place] }),
+  async renewTokyo(deployment) {
+    await deployment.stopAgent('tokyo');
+    await deployment.joinTokyo();
+    await deployment.startAgent('tokyo');
+  },
+  revokeTokyo: (deployment, { command }) =>
+    command === 'sites rm'
+      ? deployment.registry.call(AdminService.removeSite, admin.RemoveSiteRequest.fromPartial({ leaf: 'tokyo' }))
+      : revoke(deployment, 'leaf/tokyo/agent/a1'),
+  readmitTokyo,
+  restartRegistry: (deployment, { isBrief }) => deployment.startRegistry(isBrief),
+  restartProxy: (deployment) => deployment.startProxy(),
+  restartAgent: (deployment) => deployment.startAgent('berlin'),
+  /** The embedded store starts each lease again when it is opened, so the wait counts from the last restart. */
+  lapse({ registry }, _, { isBrief }) {
+    const since = isBrief ? performance.now() : registry.readyAt;
+    return sleep(Math.max(0, since + BRIEF_MS + LAPSE_MARGIN_MS - performance.now()));
+  },
+  backUp(deployment) {
+    rmSync(join(deployment.directory, 'model.backup'), { force: true });
+    return administer(deployment, 'backup', join(deployment.directory, 'model.backup'));
+  },
+  async restore(deployment) {
+    const { registry, programs, people, directory } = deployment;
+    await registry.stop();
+    await programs.run('restore', '--config', registry.configFile, '--force', join(directory, 'model.backup'));
+    people.discardRecoveryCodes();
+    await deployment.startRegistry(false);
+  },
+  /** The run closes every connection that the oracle has forgotten. */
+  close: () => Promise.resolve(),
+};
+
+/** Rejects unless the action succeeds or the registry refuses it for good. */
+export async function performAction<Kind extends keyof Actions>(
+  deployment: ModelDeployment,
+  action: Action<Kind>,
+  state: State,
+): Promise<Observation> {
+  try {
+    const result = await PERFORMERS[action.do](deployment, action, state);
+    return { kind: 'allowed', detail: typeof result === 'string' ? result : undefined };
+  } catch (error) {
+    if (error instanceof EnrolmentError && error.stage === 'answer' && error.final) return refused(error.message);
+    throw error;
+  }
+}

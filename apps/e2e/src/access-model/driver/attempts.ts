@@ -1,0 +1,49 @@
+/** Opens a connection on each access path. */
+import { connect } from 'node:net';
+import type { Attempt } from '../oracle/steps.ts';
+import type { Path } from '../oracle/world.ts';
+import { greetOn, greetOverHttp } from './channel.ts';
+import type { Observation } from './channel.ts';
+import type { ModelDeployment } from './deployment.ts';
+import { LOOPBACK } from './nodes.ts';
+import * as cli from './paths/cli.ts';
+import { openFiles } from './paths/files.ts';
+import { gatewayJump, gatewayKey, gatewayLocal, gatewayShell } from './paths/gateway.ts';
+import { openTerminal, reattachTerminal, watchTerminal } from './paths/terminals.ts';
+import { openFlow } from './paths/udp.ts';
+import { APP_HOST } from './policy-text.ts';
+
+/** `userId` is the oracle's ID of the user, with which a shell marks its recording. */
+type Opener = (deployment: ModelDeployment, attempt: Attempt, userId: number) => Promise<Observation>;
+
+export const OPENERS: Readonly<Record<Path, Opener>> = {
+  'forward-tcp': cli.forwardTcp,
+  'forward-udp': cli.forwardUdp,
+  'proxy-socks': cli.proxySocks,
+  'proxy-http': cli.proxyHttp,
+  connect: cli.runConnect,
+  ssh: cli.runSsh,
+  'ssh-other-port': cli.reuseCertificates,
+  kubectl: cli.callKubernetes,
+  'gateway-shell': gatewayShell,
+  'gateway-key': gatewayKey,
+  'gateway-jump': gatewayJump,
+  'gateway-local': gatewayLocal,
+  terminal: openTerminal,
+  'terminal-reattach': reattachTerminal,
+  'terminal-watch': watchTerminal,
+  files: openFiles,
+  'web-app': (deployment, { as = '', keep }) => {
+    const { token } = deployment.people.session(as);
+    return greetOverHttp(deployment.connectToRoot(), { host: APP_HOST, token, isKept: keep !== undefined });
+  },
+  'http-connect': (deployment, { as = '', target }) =>
+    deployment.connectThroughProxy(deployment.nodes.locate(target).text, deployment.people.session(as).token),
+  'published-tcp': ({ places }) => greetOn(connect(Number(places['published-tcp']), LOOPBACK)),
+  'published-udp': ({ places }) => openFlow(Number.parseInt(places['published-udp'], 10)),
+  'published-host': (deployment, { keep }) =>
+    greetOverHttp(deployment.connectToRoot(), {
+      host: deployment.places['published-host'],
+      isKept: keep !== undefined,
+    }),
+};

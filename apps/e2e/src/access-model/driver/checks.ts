@@ -1,0 +1,85 @@
+/** Presents a credential where it leads to no node. */
+import { once } from 'node:events';
+import type { IncomingMessage } from 'node:http';
+import { request } from 'node:https';
+import { text as readText } from 'node:stream/consumers';
+import { StatusError } from '@xylem/grpc';
+import { DOMAIN } from '@xylem/harness';
+import { PASSKEYS_PATH } from '@xylem/trust/tokens';
+import { AdminService, admin } from '@xylem/wire/admin';
+import * as z from 'zod';
+import type { State } from '../oracle/state.ts';
+import type { Check, Checks } from '../oracle/steps.ts';
+import { ALLOWED, DEADLINE_MS, refused } from './channel.ts';
+import type { Observation } from './channel.ts';
+import type { ModelDeployment } from './deployment.ts';
+import { renewLate } from './late-renewal.ts';
+import { recordingMark } from './paths/terminals.ts';
+import { toEnrolmentAddresses, withChannel } from './registry.ts';
+
+/** A change of credentials needs a login from the last 15 minutes. */
+const RECENT_LOGIN_MS = 14 * 60_000;
+const searchResult = z.object({ recordings: z.array(z.unknown()) });
+
+type Checkers = {
+  readonly [Kind in keyof Checks]: (
+    deployment: ModelDeployment,
+    check: Checks[Kind],
+    state: State,
+  ) => Promise<Observation>;
+};
+
+function byStatus({ status, text }: { status: number; text: string }): Observation {
+  if (status === 429) throw new Error(text);
+  return status === 200 ? ALLOWED : refused(`${status} ${text}`);
+}
+
+const CHECKERS: Checkers = {
+  administer({ people, root }, { login }) {
+    const route = { directory: people.session(login).directory, address: root, serverName: `enrol.${DOMAIN}` };
+    const listing = admin.ListUsersRequest.fromPartial({});
+    return withChannel(route, (channel) => channel.unary(AdminService.listUsers, listing, DEADLINE_MS)).then(
+      () => ALLOWED,
+      (error: unknown) => (error instanceof StatusError ? refused(error.message) : Promise.reject(error as Error)),
+    );
+  },
+  /** Goes straight to the registry, so that the root proxy's own check of the token does not hide a missing one. */
+  async changePasskeys({ people, root, registry }, { login }) {
+    const { token, startedAtMs } = people.session(login);
+    if (Date.now() - startedAtMs > RECENT_LOGIN_MS) return { kind: 'inconclusive' };
+    const route = { ...toEnrolmentAddresses(root)[0], servername: `enrol.${DOMAIN}`, ca: registry.trust, agent: false };
+    const headers = { 'content-type': 'application/json' };
+    const sent = request({
+      ...route,
+      method: 'POST',
+      path: PASSKEYS_PATH,
+      headers,
+      ALPNProtocols: ['http/1.1'],
+    } as object);
+    sent.end(JSON.stringify({ accessToken: token, remove: 'no-such-passkey' }));
+    const [response] = (await once(sent, 'response', { signal: AbortSignal.timeout(DEADLINE_MS) })) as [
+      IncomingMessage,
+    ];
+    return byStatus({ status: response.statusCode ?? 0, text: await readText(response) });
+  },
+  downloadLink: async (deployment, { login }) =>
+    byStatus(await deployment.fetch(`${deployment.people.session(login).downloadPath}/install.sh`, undefined)),
+  invitation: async (deployment, { user }) =>
+    byStatus(
+      await deployment.fetch('/api/invitation', undefined, { token: deployment.people.person(user).invitation }),
+    ),
+  async recording(deployment, { login, of }, { recorded }) {
+    const path = `/api/recordings/search?text=${recordingMark(recorded.get(of) ?? 0).trim()}`;
+    const { status, text } = await deployment.fetch(path, deployment.people.session(login).token);
+    return status === 200 && searchResult.parse(JSON.parse(text)).recordings.length > 0 ? ALLOWED : refused(text);
+  },
+  lateRenewal: (deployment, { isRevoked }) => renewLate(deployment, isRevoked),
+};
+
+export function observeCheck<Kind extends keyof Checks>(
+  deployment: ModelDeployment,
+  check: Check<Kind>,
+  state: State,
+): Promise<Observation> {
+  return CHECKERS[check.check](deployment, check, state);
+}

@@ -1,0 +1,270 @@
+/** The real deployment that a run drives: a registry, a root proxy and two agents as processes, and their nodes. */
+import { appendFileSync, mkdtempSync, renameSync, rmSync, writeFileSync } from 'node:fs';
+import { connect } from 'node:net';
+import type { Socket } from 'node:net';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { DOMAIN } from '@xylem/harness';
+import type { Service } from '@xylem/harness';
+import { LocalOidcProvider, LocalWorkloadIssuer, freeAddress } from '@xylem/testkit';
+import { Secret, requestSshCertificate } from '@xylem/trust/pki';
+import { formatCaPin } from '@xylem/trust/tokens';
+import { joinByIdToken } from '@xylem/trust/workloads';
+import { AdminService, WorkloadService, admin, workload } from '@xylem/wire/admin';
+import type { Policy } from '../oracle/state.ts';
+import { HOSTS, serviceOf } from '../oracle/world.ts';
+import type { Place, Service as NodeService, Site } from '../oracle/world.ts';
+import { DEADLINE_MS, Transcript, awaitGreeting, pollUntil } from './channel.ts';
+import type { Channel, Observation } from './channel.ts';
+import { DB_ADDRESS, LOOPBACK, Nodes, SUBNET, WEB_ADDRESS, freePort } from './nodes.ts';
+import { People } from './people.ts';
+import { CANARY_PORTS, KEEPER, formatPolicy } from './policy-text.ts';
+import { Programs } from './programs.ts';
+import { Registry, kill, launch, toEnrolmentAddresses } from './registry.ts';
+import type { ServiceHome } from './registry.ts';
+
+/** The shortest `authority.userTtlMs` that a registry accepts. */
+export const BRIEF_MS = 60_000;
+export const WORKLOAD_RULE = 'tokyo';
+const AUDIENCE = 'xylem-model';
+const ID_TOKEN_REFRESH_MS = 60_000;
+
+interface Parts {
+  readonly home: ServiceHome;
+  readonly programs: Programs;
+  readonly nodes: Nodes;
+  readonly registry: Registry;
+  readonly root: string;
+  readonly places: Readonly<Record<Place, string>>;
+  readonly provider: LocalOidcProvider;
+  /** The groups that the OpenID provider reports for the next sign-on. */
+  readonly signOnGroups: string[];
+  readonly issuer: LocalWorkloadIssuer;
+}
+
+export class ModelDeployment {
+  readonly directory: string;
+  readonly programs: Programs;
+  readonly nodes: Nodes;
+  readonly registry: Registry;
+  readonly people: People;
+  /** The root proxy's address, as host:port. */
+  readonly root: string;
+  readonly places: Parts['places'];
+  /** The open connections, by the names that the steps gave them. */
+  readonly channels = new Map<string, Channel>();
+  /** The registry's IDs of access requests, by the names that the steps gave them. */
+  readonly requestIds = new Map<string, string>();
+  readonly #parts: Parts;
+  readonly #running = new Map<string, Service>();
+  #idTokenTimer: NodeJS.Timeout | undefined;
+  #changes = 0;
+
+  private constructor(parts: Parts) {
+    this.#parts = parts;
+    ({ programs: this.programs, nodes: this.nodes, registry: this.registry, root: this.root } = parts);
+    this.places = parts.places;
+    this.directory = parts.home.directory;
+    this.people = new People(this.directory, this.root, () => this.registry.trust);
+  }
+
+  static async start(): Promise<ModelDeployment> {
+    const directory = mkdtempSync(join(tmpdir(), 'xylem-model-'));
+    const programs = new Programs(directory);
+    const home = { directory, environment: programs.environment };
+    const signOnGroups: string[] = [];
+    const deployment = new ModelDeployment({
+      home,
+      programs,
+      nodes: await Nodes.create(),
+      registry: await Registry.create(home),
+      root: await freeAddress(),
+      places: {
+        'published-tcp': String(await freePort()),
+        'published-udp': `${await freePort()}/udp`,
+        'published-host': 'published.apps.test',
+      },
+      provider: await LocalOidcProvider.start(signOnGroups),
+      signOnGroups,
+      issuer: await LocalWorkloadIssuer.start(),
+    });
+    await deployment.#setUp().catch(async (error: unknown) => {
+      await deployment.close();
+      throw error;
+    });
+    return deployment;
+  }
+
+  async #setUp(): Promise<void> {
+    const { registry, people, nodes } = this;
+    await Promise.all([nodes.start(), this.startRegistry(false)]);
+    await this.setPolicy({ rules: [] });
+    await registry.enrol({ role: 'proxy', name: 'p1' }, join(this.directory, 'proxy'));
+    await registry.enrol({ role: 'agent', leaf: 'berlin', name: 'a1' }, join(this.directory, 'berlin'));
+    await this.putWorkloadRule();
+    await this.joinTokyo();
+    this.#idTokenTimer = setInterval(() => this.#writeIdToken(), ID_TOKEN_REFRESH_MS);
+    await Promise.all([this.startProxy(), this.startAgent('berlin'), this.startAgent('tokyo')]);
+    await people.choosePassword(KEEPER, (password) => this.putUser({ name: KEEPER, password }));
+    const { directory } = await people.logIn(KEEPER, KEEPER, false);
+    for (const target of ['web:ssh', 'web:ssh2', 'address:ssh'] as const) {
+      const { authorities } = await requestSshCertificate(directory, nodes.locate(target).text);
+      appendFileSync(nodes.authoritiesFile(serviceOf(target)), authorities.map((line) => `${line}\n`).join(''));
+    }
+  }
+
+  /** Starts or restarts the registry. With `isBrief`, it has the shortest lifetimes that it accepts. */
+  startRegistry(isBrief: boolean): Promise<void> {
+    const claims = { userClaim: 'preferred_username', groupsClaim: 'groups', scopes: ['profile', 'groups'] };
+    return this.registry.start({
+      root: this.root,
+      oidc: { issuer: this.#parts.provider.issuer, clientId: 'xylem', ...claims },
+      authority: isBrief ? { userTtlMs: BRIEF_MS, absenceMs: 0 } : {},
+    });
+  }
+
+  async startProxy(): Promise<void> {
+    await kill(this.#running, 'proxy');
+    const { listen, enrol } = this.registry.addresses;
+    const config = {
+      id: 'p1',
+      registries: [listen],
+      identity: { dir: join(this.directory, 'proxy'), enrol: [enrol] },
+      listen: this.root,
+      peer: { listen: await freeAddress() },
+      ops: { listen: await freeAddress() },
+    };
+    await launch(this.#parts.home, this.#running, { name: 'proxy', app: 'root-proxy', config });
+  }
+
+  async startAgent(site: Site): Promise<void> {
+    await this.stopAgent(site);
+    const { nodes } = this;
+    const written = (port: number, service: NodeService): string => `${port}${service === 'udp' ? '/udp' : ''}`;
+    const listed = (name: 'web' | 'db' | 'app', host: string): object => ({
+      name,
+      ports: HOSTS[name].services.map((service) => ({
+        port: written(nodes.nodePort(service), service),
+        address: `${host}:${nodes.realPort(service)}`,
+      })),
+    });
+    const ports = CANARY_PORTS.map((port) => ({ port, address: `${LOOPBACK}:${nodes.realPort('echo')}` }));
+    const dir = join(this.directory, site);
+    const berlin = {
+      identity: { dir },
+      nodes: [listed('web', WEB_ADDRESS), listed('db', DB_ADDRESS), { name: 'canary', ports }],
+      networks: [
+        { subnets: [SUBNET], ports: HOSTS.address.services.map((each) => written(nodes.realPort(each), each)) },
+      ],
+      kubernetes: {
+        impersonate: true,
+        server: `https://${LOOPBACK}:${nodes.realPort('api')}`,
+        serviceAccountDir: nodes.directory,
+      },
+      sshAccounts: { onMissing: 'ignore' },
+    };
+    const tokyo = {
+      identity: { dir, idTokenFile: this.#writeIdToken(), pin: formatCaPin(this.registry.trust) },
+      nodes: [listed('app', LOOPBACK), { name: 'canary', ports }],
+    };
+    const common = { leaf: site, agent: 'a1', root: this.root, ops: { listen: await freeAddress() } };
+    const config = { ...common, ...{ berlin, tokyo }[site] };
+    await launch(this.#parts.home, this.#running, { name: site, app: 'leaf-agent', config });
+  }
+
+  stopAgent(site: Site): Promise<void> {
+    return kill(this.#running, site);
+  }
+
+  async putWorkloadRule(): Promise<void> {
+    const claims = [{ claim: 'sub', patterns: ['workload'] }];
+    const rule = { name: WORKLOAD_RULE, issuer: this.#parts.issuer.url, audience: AUDIENCE, claims, leaf: 'tokyo' };
+    const request = workload.PutWorkloadRuleRequest.fromPartial({ rule: { ...rule, labels: ['env=prod'] } });
+    await this.registry.call(WorkloadService.putWorkloadRule, request);
+  }
+
+  /** Gets a certificate for tokyo's agent, which must be stopped. Rejects with an EnrolmentError. */
+  async joinTokyo(): Promise<void> {
+    const idToken = async (): Promise<Secret<string>> => new Secret(this.#parts.issuer.sign({ aud: AUDIENCE }));
+    const agent = { domain: DOMAIN, leaf: 'tokyo', name: 'a1', idToken, pin: formatCaPin(this.registry.trust) };
+    await joinByIdToken(agent, join(this.directory, 'tokyo'), toEnrolmentAddresses(this.registry.addresses.enrol));
+  }
+
+  #writeIdToken(): string {
+    const file = join(this.directory, 'id-token');
+    writeFileSync(`${file}.new`, this.#parts.issuer.sign({ aud: AUDIENCE }), { mode: 0o600 });
+    renameSync(`${file}.new`, file);
+    return file;
+  }
+
+  setSignOnGroups(groups: readonly string[]): void {
+    this.#parts.signOnGroups.splice(0, Infinity, ...groups);
+  }
+
+  async setPolicy(policy: Policy, expiring?: Parameters<typeof formatPolicy>[2]): Promise<void> {
+    const { version } = await this.registry
+      .call(AdminService.getPolicy, admin.GetPolicyRequest.fromPartial({}))
+      .catch(() => ({ version: 0n }));
+    const yaml = formatPolicy(policy, this, expiring);
+    const request = admin.SetPolicyRequest.fromPartial({ yaml, expectedVersion: version });
+    const { problems } = await this.registry.call(AdminService.setPolicy, request);
+    if (problems.length > 0) throw new Error(`the policy is invalid: ${problems.join('; ')}`);
+  }
+
+  putUser(fields: Partial<admin.PutUserRequest>): Promise<unknown> {
+    return this.registry.call(AdminService.putUser, admin.PutUserRequest.fromPartial(fields));
+  }
+
+  /**
+   * Resolves once the root proxy and the agents of these sites know of every earlier change. It moves the keeper to
+   * another group, and waits until the keeper reaches the port that only this group may reach.
+   */
+  async settle(sites: readonly Site[]): Promise<void> {
+    this.#changes += 1;
+    const port = CANARY_PORTS[this.#changes % CANARY_PORTS.length];
+    await this.putUser({ name: KEEPER, replace: true, groups: [`canary-${port}`] });
+    const reach = async (site: Site): Promise<true> => {
+      const seen = await this.connectThroughProxy(`canary.${site}:${port}`, this.people.session(KEEPER).token);
+      if (seen.kind !== 'allowed') throw new Error(JSON.stringify(seen));
+      seen.channel?.close();
+      return true;
+    };
+    await Promise.all(sites.map((site) => pollUntil(`a change to reach ${site}`, () => reach(site))));
+  }
+
+  connectToRoot(): Socket {
+    return connect(toEnrolmentAddresses(this.root)[0] ?? { port: 0 });
+  }
+
+  /** Opens a connection with HTTP CONNECT. */
+  connectThroughProxy(target: string, token: string): Promise<Observation> {
+    const socket = this.connectToRoot();
+    const transcript = Transcript.of(socket);
+    socket.write(`CONNECT ${target} HTTP/1.1\r\nHost: ${target}\r\nProxy-Authorization: Bearer ${token}\r\n\r\n`);
+    socket.on('data', () => /^HTTP\/1\.1 [^2]/.test(transcript.text) && transcript.end(''));
+    return awaitGreeting({ transcript, write: (text) => void socket.write(text), close: () => void socket.destroy() });
+  }
+
+  /** Sends a request to the web UI's API, as a POST request if it has a body. */
+  async fetch(path: string, token: string | undefined, body?: object): Promise<{ status: number; text: string }> {
+    const origin = `http://${this.root}`;
+    const response = await fetch(`${origin}${path}`, {
+      headers: { origin, ...(token !== undefined && { authorization: `Bearer ${token}` }) },
+      signal: AbortSignal.timeout(DEADLINE_MS),
+      ...(body && { method: 'POST', body: JSON.stringify(body) }),
+    });
+    return { status: response.status, text: await response.text() };
+  }
+
+  /** Stops everything. The directory, which holds the logs and audit files, is removed unless `keepsFiles`. */
+  async close(keepsFiles = false): Promise<void> {
+    clearInterval(this.#idTokenTimer);
+    for (const channel of this.channels.values()) channel.close();
+    await this.programs.close();
+    await Promise.all([this.registry.stop(), ...[...this.#running.keys()].map((name) => kill(this.#running, name))]);
+    await this.nodes.close();
+    this.#parts.provider.close();
+    this.#parts.issuer.close();
+    if (!keepsFiles) rmSync(this.directory, { recursive: true, force: true });
+  }
+}

@@ -1,0 +1,58 @@
+/**
+ * Lets days pass for an agent's certificate. The clocks of the model's deployment cannot jump, so this uses a registry
+ * of its own under faketime.
+ */
+import { mkdtempSync } from 'node:fs';
+import { join } from 'node:path';
+import { DatabaseSync } from 'node:sqlite';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { AdminService, admin } from '@xylem/wire/admin';
+import { ALLOWED, refused } from './channel.ts';
+import type { Observation } from './channel.ts';
+import type { ModelDeployment } from './deployment.ts';
+import { Registry } from './registry.ts';
+
+const DAYS = 3;
+const DAYS_LATER = ['faketime', '--exclude-monotonic', '-f', `+${DAYS}d`];
+/** Time for a registry to drop expired leases and records. If it needs longer, the check is only less sensitive. */
+const PRUNING_MS = 2_000;
+const RENEW_PROGRAM = join(import.meta.dirname, '..', '..', 'processes', 'renew-identity.ts');
+
+export async function renewLate(
+  { directory: parent, programs }: ModelDeployment,
+  isRevoked: boolean,
+): Promise<Observation> {
+  const directory = mkdtempSync(join(parent, 'later-'));
+  const registry = await Registry.create({ directory, environment: programs.environment });
+  const brief = { authority: { absenceMs: 0 } };
+  try {
+    await registry.start(brief);
+    await registry.enrol({ role: 'agent', leaf: 'oslo', name: 'a1' }, join(directory, 'agent'));
+    if (isRevoked) {
+      await registry.call(AdminService.revoke, admin.RevokeRequest.fromPartial({ identity: 'leaf/oslo/agent/a1' }));
+      await registry.stop();
+      ageLeases(join(directory, 'registry', 'store.db'));
+      await registry.start(brief, DAYS_LATER);
+      await sleep(PRUNING_MS);
+    }
+    await registry.start({}, DAYS_LATER);
+    const [faketime = '', ...flags] = DAYS_LATER;
+    const command = [process.execPath, RENEW_PROGRAM, join(directory, 'agent'), registry.addresses.enrol];
+    const { transcript } = programs.start(faketime, [...flags, ...command]);
+    const [, outcome, cause = ''] = (await transcript.find(/^(renewed|refused)(.*)\n/)) ?? [];
+    if (outcome === undefined) throw new Error(`the renewal ended with ${transcript.ending}`);
+    return outcome === 'renewed' ? ALLOWED : refused(cause);
+  } finally {
+    await registry.stop();
+  }
+}
+
+/** The embedded store starts each lease again when it is opened, so a later clock alone expires none. */
+function ageLeases(file: string): void {
+  const database = new DatabaseSync(file);
+  try {
+    database.prepare('UPDATE leases SET ttl_seconds = max(1, ttl_seconds - ?)').run(DAYS * 86_400);
+  } finally {
+    database.close();
+  }
+}

@@ -1,0 +1,176 @@
+/** The servers behind the agents: two real SSH servers, and stand-ins that greet and echo. All are on loopback. */
+import { spawnSync } from 'node:child_process';
+import { createSocket } from 'node:dgram';
+import { once } from 'node:events';
+import { chmodSync, mkdirSync, mkdtempSync, readFileSync, rmSync, truncateSync, writeFileSync } from 'node:fs';
+import { createServer as createHttpServer } from 'node:http';
+import type { IncomingMessage, Server as HttpServer } from 'node:http';
+import { createServer as createHttpsServer } from 'node:https';
+import { createServer } from 'node:net';
+import type { Server, Socket } from 'node:net';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import type { Duplex } from 'node:stream';
+import { freeAddress, programPath, startSshd } from '@xylem/testkit';
+import type { SshdProcess } from '@xylem/testkit';
+import { createLoopbackCertificate } from '@xylem/trust/pki';
+import { ACCOUNTS, HOSTS, hostOf, serviceOf } from '../oracle/world.ts';
+import type { Host, Service, Target } from '../oracle/world.ts';
+
+export const LOOPBACK = '127.0.0.1';
+export const WEB_ADDRESS = '127.0.9.5';
+export const DB_ADDRESS = '127.0.8.6';
+export const SUBNET = '127.0.9.0/24';
+const NODE_NAMES: Readonly<Record<Host, string>> = {
+  web: 'web',
+  db: 'db',
+  address: '127-0-9-5',
+  app: 'app',
+  kubernetes: 'xylem-kubernetes',
+};
+/** The ports that users dial on a node, where they differ from those that the servers listen on. */
+const NODE_PORTS: Readonly<Partial<Record<Service, number>>> = { ssh: 22, ssh2: 2_222, api: 443 };
+/** The size of the sparse file whose download stands for an open file session. */
+const ENDLESS_BYTES = 2 ** 36;
+
+/** Whether the SSH servers can get Unix accounts of their own, which takes a private mount namespace. */
+export function canCreateAccounts(): boolean {
+  return process.getuid?.() === 0 && spawnSync('unshare', ['--mount', 'true']).status === 0;
+}
+
+export async function freePort(): Promise<number> {
+  return Number((await freeAddress()).split(':')[1]);
+}
+
+export class Nodes {
+  /** Holds the home directories of the Unix accounts, which must be able to enter it. */
+  readonly directory = mkdtempSync(join(tmpdir(), 'xylem-model-nodes-'));
+  readonly #ports: Readonly<Record<Service, number>>;
+  readonly #sshds = new Map<Service, SshdProcess>();
+  readonly #closers: (() => void)[] = [];
+
+  private constructor(ports: Readonly<Record<Service, number>>) {
+    this.#ports = ports;
+  }
+
+  static async create(): Promise<Nodes> {
+    const [ssh, ssh2, echo] = [await freePort(), await freePort(), await freePort()];
+    return new Nodes({ ssh, ssh2, echo, http: await freePort(), udp: await freePort(), api: await freePort() });
+  }
+
+  /** The port on which a service listens. */
+  realPort(service: Service): number {
+    return this.#ports[service];
+  }
+
+  nodePort(service: Service): number {
+    return NODE_PORTS[service] ?? this.realPort(service);
+  }
+
+  /** Returns what a user dials, such as `web.berlin` and 22, and both as `text`. */
+  locate(target: Target): { readonly name: string; readonly port: number; readonly text: string } {
+    const [host, service] = [hostOf(target), serviceOf(target)];
+    const name = `${NODE_NAMES[host]}.${HOSTS[host].site}`;
+    const port = host === 'address' ? this.realPort(service) : this.nodePort(service);
+    return { name, port, text: `${name}:${port}${service === 'udp' ? '/udp' : ''}` };
+  }
+
+  get endlessFile(): string {
+    return join(this.directory, 'endless');
+  }
+
+  /** Returns the `TrustedUserCAKeys` file of an SSH server. */
+  authoritiesFile(service: Service): string {
+    return join(this.#sshds.get(service)?.directory ?? '', 'authorities');
+  }
+
+  async start(): Promise<void> {
+    for (const address of [LOOPBACK, WEB_ADDRESS, DB_ADDRESS])
+      await this.#listen(
+        createServer((socket) => echoOn(socket, 'hello ;')),
+        'echo',
+        address,
+      );
+    await this.#listen(
+      serveHttp(createHttpServer(), () => ''),
+      'http',
+      WEB_ADDRESS,
+    );
+    await this.#startApiServer();
+    const udp = createSocket('udp4');
+    // The source port identifies the agent's flow.
+    udp.on('message', (message, from) => udp.send(`${from.port} ${message.toString()}`, from.port, from.address));
+    await once(udp.bind(this.realPort('udp'), WEB_ADDRESS), 'listening');
+    this.#closers.push(() => udp.close());
+    await this.#startSshds();
+  }
+
+  async close(): Promise<void> {
+    for (const close of this.#closers) close();
+    for (const sshd of this.#sshds.values()) await sshd.dispose();
+    rmSync(this.directory, { recursive: true, force: true });
+  }
+
+  async #listen(server: Server, service: Service, address: string): Promise<void> {
+    const sockets = new Set<Socket>();
+    server.on('connection', (socket) => sockets.add(socket.once('close', () => sockets.delete(socket))));
+    await once(server.listen(this.realPort(service), address), 'listening');
+    this.#closers.push(() => {
+      server.close();
+      for (const socket of sockets) socket.destroy();
+    });
+  }
+
+  /** Starts a stand-in for the Kubernetes API server that greets with the impersonated user and groups. */
+  async #startApiServer(): Promise<void> {
+    const certificate = await createLoopbackCertificate();
+    writeFileSync(join(this.directory, 'ca.crt'), certificate.cert);
+    writeFileSync(join(this.directory, 'token'), 'the-token-of-the-agent');
+    const identify = ({ headersDistinct: headers }: IncomingMessage): string =>
+      `${headers['impersonate-user']?.join().replace('xylem:', '')} ${headers['impersonate-group']?.toSorted().join()}`;
+    await this.#listen(serveHttp(createHttpsServer(certificate), identify), 'api', LOOPBACK);
+  }
+
+  /** Starts the SSH servers with their own /etc/passwd. Each account's shell only greets and echoes. */
+  async #startSshds(): Promise<void> {
+    const script = (name: string, body: string): string => {
+      writeFileSync(join(this.directory, name), `#!/bin/sh\n${body}\n`, { mode: 0o755 });
+      return join(this.directory, name);
+    };
+    chmodSync(this.directory, 0o755);
+    writeFileSync(this.endlessFile, '');
+    truncateSync(this.endlessFile, ENDLESS_BYTES);
+    const shell = script('shell', 'printf "hello %s;" "$USER"; exec cat');
+    const accounts = ACCOUNTS.map((name, index) => {
+      const [home, id] = [join(this.directory, name), name === 'root' ? 0 : 61_000 + index];
+      mkdirSync(home);
+      return `${name}:*:${id}:${id}::${home}:${shell}\n`;
+    });
+    const [separation = ''] = /^sshd:.*\n/m.exec(readFileSync('/etc/passwd', 'utf8')) ?? [];
+    writeFileSync(join(this.directory, 'passwd'), [...accounts, separation].join(''));
+    const sshd = programPath('sshd', 'openssh-server');
+    const inside = script('inside', `mount --bind '${this.directory}/passwd' /etc/passwd && exec '${sshd}' "$@"`);
+    const program = script('sshd', `exec unshare --mount '${inside}' "$@"`);
+    // OpenSSH 9.8 and later would block the agent's address after a few refused logins.
+    const hasPenalties = !spawnSync(sshd, ['-t', '-o', 'PerSourcePenalties=no']).stderr.includes('PerSourcePenalties');
+    const settings = ['LoginGraceTime 0', 'MaxStartups 100', 'PrintLastLog no', 'PrintMotd no'];
+    for (const service of ['ssh', 'ssh2'] as const) {
+      const listen = `ListenAddress ${WEB_ADDRESS}:${this.realPort(service)}`;
+      const config = [listen, ...settings, ...(hasPenalties ? ['PerSourcePenalties no'] : [])];
+      this.#sshds.set(service, await startSshd({ program, config }));
+    }
+  }
+}
+
+function echoOn(socket: Duplex, greeting: string): void {
+  socket.on('error', () => socket.destroy()).write(greeting);
+  socket.pipe(socket);
+}
+
+function serveHttp(server: HttpServer, identify: (request: IncomingMessage) => string): HttpServer {
+  server.on('request', (request, response) => response.setHeader('X-Node', '1').end(`hello ${identify(request)};`));
+  return server.on('upgrade', (request, socket) => {
+    const head = 'HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: echo\r\nX-Node: 1\r\n\r\n';
+    echoOn(socket, `${head}hello ${identify(request)};`);
+  });
+}

@@ -1,0 +1,130 @@
+/** The paths that start at the CLI. Commands that listen on a local port keep running for their login. */
+import { readFileSync, readdirSync, rmSync } from 'node:fs';
+import { connect } from 'node:net';
+import { join } from 'node:path';
+import { connect as connectTls } from 'node:tls';
+import * as z from 'zod';
+import type { Attempt } from '../../oracle/steps.ts';
+import { otherSshPort } from '../../oracle/world.ts';
+import { Transcript, awaitGreeting, greetOn, greetOverHttp, pollUntil, refused } from '../channel.ts';
+import type { Observation } from '../channel.ts';
+import type { ModelDeployment } from '../deployment.ts';
+import { LOOPBACK } from '../nodes.ts';
+import type { Session } from '../people.ts';
+import { openFlow } from './udp.ts';
+
+const helperEndpoint = z.object({ port: z.int(), cert: z.string(), key: z.string() });
+const SSH_OPTIONS = ['-T', '-o', 'BatchMode=yes'];
+
+/** Uses the local port of `xylem forward` or `xylem proxy`, which is started unless it is running. */
+async function withListener(
+  { programs, people }: ModelDeployment,
+  { as = '' }: Attempt,
+  args: readonly string[],
+  use: (port: number) => Promise<Observation>,
+): Promise<Observation> {
+  const { listeners, flags } = people.session(as);
+  const running = listeners.get(args.join(' '));
+  if (running !== undefined && running.program.transcript.ending === undefined) return use(running.port);
+  const program = programs.start(programs.xylem, [...args, '--local-users', 'any', '--json', ...flags]);
+  const [, port] = (await program.transcript.find(/127\.0\.0\.1:(\d+)\D/)) ?? [];
+  if (port === undefined) return refused(program.transcript.ending ?? '');
+  listeners.set(args.join(' '), { program, port: Number(port) });
+  return use(Number(port));
+}
+
+export function forwardTcp(deployment: ModelDeployment, attempt: Attempt): Promise<Observation> {
+  const args = ['forward', deployment.nodes.locate(attempt.target).text];
+  return withListener(deployment, attempt, args, (port) => greetOn(connect(port, LOOPBACK)));
+}
+
+export function forwardUdp(deployment: ModelDeployment, attempt: Attempt): Promise<Observation> {
+  return withListener(deployment, attempt, ['forward', deployment.nodes.locate(attempt.target).text], openFlow);
+}
+
+export function proxySocks(deployment: ModelDeployment, attempt: Attempt): Promise<Observation> {
+  const { name, port } = deployment.nodes.locate(attempt.target);
+  return withListener(deployment, attempt, ['proxy', '--port', '0'], async (local) => {
+    const socket = connect(local, LOOPBACK);
+    const transcript = Transcript.of(socket);
+    socket.write(Buffer.of(5, 1, 0));
+    await transcript.find(/^\x05\x00/);
+    socket.write(Buffer.concat([Buffer.of(5, 1, 0, 3, name.length), Buffer.from(name), Buffer.of(port >> 8, port)]));
+    return awaitGreeting({ transcript, write: (text) => void socket.write(text), close: () => void socket.destroy() });
+  });
+}
+
+export function proxyHttp(deployment: ModelDeployment, attempt: Attempt): Promise<Observation> {
+  const host = deployment.nodes.locate(attempt.target).text;
+  // The proxy reuses its connection for further plain requests, and an upgrade always gets a new one.
+  const request = { url: `http://${host}/`, host, isKept: true };
+  return withListener(deployment, attempt, ['proxy', '--port', '0'], (port) =>
+    greetOverHttp(connect(port, LOOPBACK), request),
+  );
+}
+
+export function runConnect({ programs, people, nodes }: ModelDeployment, { as = '', target }: Attempt) {
+  const args = ['connect', nodes.locate(target).text, ...people.session(as).flags];
+  return awaitGreeting(programs.start(programs.xylem, args));
+}
+
+/** Deletes the saved certificates, each of which may stay valid for five minutes after its account is withdrawn. */
+function forgetCertificates({ directory }: Session): void {
+  rmSync(join(directory, 'ssh'), { recursive: true, force: true });
+}
+
+export function runSsh({ programs, people, nodes }: ModelDeployment, { as = '', target, account }: Attempt) {
+  const [session, { name, port }] = [people.session(as), nodes.locate(target)];
+  forgetCertificates(session);
+  const args = [...session.flags, 'ssh', ...SSH_OPTIONS, '-p', String(port), `${account}@${name}`];
+  return awaitGreeting(programs.start(programs.xylem, args));
+}
+
+/** Runs `xylem ssh` to the node's other SSH server, and then plain ssh to the target with every saved certificate. */
+export async function reuseCertificates(deployment: ModelDeployment, attempt: Attempt): Promise<Observation> {
+  const { programs, people, nodes } = deployment;
+  const first = await runSsh(deployment, { ...attempt, target: otherSshPort(attempt.target) });
+  if (first.kind !== 'allowed') throw new Error(`xylem ssh to the other port failed: ${JSON.stringify(first)}`);
+  first.channel?.close();
+  const [{ directory, flags }, { name, port, text }] = [people.session(attempt.as ?? ''), nodes.locate(attempt.target)];
+  const certificates = readdirSync(join(directory, 'ssh')).filter((file) => file.endsWith('-cert.pub'));
+  const options = [
+    `ProxyCommand=${[programs.xylem, 'connect', text, ...flags].join(' ')}`,
+    `IdentityFile=${join(directory, 'key.pem')}`,
+    ...certificates.map((file) => `IdentityFile=${join(directory, 'ssh', file.replace('-cert.pub', ''))}`),
+    'StrictHostKeyChecking=no',
+    'UserKnownHostsFile=/dev/null',
+  ].flatMap((option) => ['-o', option]);
+  const args = ['-F', 'none', ...SSH_OPTIONS, ...options, '-p', String(port), `${attempt.account}@${name}`];
+  return awaitGreeting(programs.start('ssh', args));
+}
+
+/** Sends what kubectl would send to the helper that `xylem kubeconfig` sets up. */
+export async function callKubernetes({ programs, people }: ModelDeployment, { as = '', keep }: Attempt) {
+  const { directory, flags, listeners } = people.session(as);
+  const isRunning = listeners.has('kubernetes') && listeners.get('kubernetes')?.program.transcript.ending === undefined;
+  if (!isRunning) {
+    const file = join(directory, 'kubeconfig');
+    const { transcript, exited } = programs.start(programs.xylem, [
+      'kubeconfig',
+      'berlin',
+      '--kubeconfig',
+      file,
+      ...flags,
+    ]);
+    if ((await exited) !== 0) return refused(transcript.ending ?? '');
+  }
+  const saved = readFileSync(join(directory, 'kubernetes', 'berlin.json'), 'utf8');
+  const { port, cert, key } = helperEndpoint.parse(JSON.parse(saved));
+  // The credential plugin would start the helper in the background, where this run could not end it.
+  if (!isRunning)
+    listeners.set('kubernetes', {
+      port,
+      program: programs.start(programs.xylem, ['kubernetes-helper', 'berlin', ...flags]),
+    });
+  return pollUntil('the helper for kubectl', async () => {
+    const socket = connectTls({ host: LOOPBACK, port, ca: cert, cert, key });
+    const seen = await greetOverHttp(socket, { url: '/api', host: LOOPBACK, isKept: keep !== undefined });
+    return seen.kind === 'refused' && !socket.authorized ? undefined : seen;
+  });
+}

@@ -1,0 +1,67 @@
+/** Writes the oracle's policy as the document that an administrator would write. */
+import { stringify } from 'yaml';
+import type { Policy, Rule } from '../oracle/state.ts';
+import type { Place, Service } from '../oracle/world.ts';
+import { SUBNET, WEB_ADDRESS } from './nodes.ts';
+import type { Nodes } from './nodes.ts';
+
+/** The user who approves requests and confirms that changes have arrived. No step refers to this user. */
+export const KEEPER = 'keeper';
+/** The ports of the node `canary`. The group `canary-<port>` may reach each. */
+export const CANARY_PORTS = [1, 2] as const;
+export const APP_HOST = 'app.apps.test';
+const NETWORKS: Readonly<Record<string, string>> = { subnet: SUBNET, address: WEB_ADDRESS, elsewhere: '127.0.7.0/24' };
+const TIMES = { later: '2099-01-01T00:00:00Z', passed: '2020-01-01T00:00:00Z' } as const;
+const MFA_AGES = { long: '30d', short: '1s' } as const;
+
+export interface PolicyContext {
+  readonly nodes: Nodes;
+  /** The port or host name of each place. */
+  readonly places: Readonly<Record<Place, string>>;
+}
+
+/** @param expiring Overrides the `until` of one rule. */
+export function formatPolicy(
+  { rules, apps, ...rest }: Policy,
+  context: PolicyContext,
+  expiring?: { readonly rule: string; readonly at: Date },
+): string {
+  const canaries = CANARY_PORTS.map((port) => ({
+    name: `canary-${port}`,
+    allow: [`group:canary-${port}`],
+    leaves: ['*'],
+    nodes: [`canary:${port}`],
+  }));
+  const written = rules.map((rule) => ({
+    ...formatRule(rule, context),
+    ...(rule.name === expiring?.rule && { until: expiring.at.toISOString() }),
+  }));
+  const document = {
+    ...rest,
+    apps: apps && { [APP_HOST]: context.nodes.locate('web:http').text },
+    rules: [...written, ...canaries],
+  };
+  return stringify(document, { aliasDuplicateObjects: false });
+}
+
+function formatRule(rule: Rule, { nodes, places }: PolicyContext): object {
+  const { effect, subjects, until, mfa, publish, requestable, ...rest } = rule;
+  return {
+    ...rest,
+    [effect]: subjects,
+    nodes: rule.nodes?.map((entry) => formatEntry(entry, (service) => nodes.nodePort(service))),
+    networks: rule.networks?.map((entry) => formatEntry(entry, (service) => nodes.realPort(service))),
+    publish: publish && Object.values(places),
+    until: until && TIMES[until],
+    mfa: mfa && MFA_AGES[mfa],
+    requestable: requestable && { approvers: [KEEPER], maxDuration: '24h' },
+  };
+}
+
+function formatEntry(entry: string, portOf: (service: Service) => number): string {
+  const [name = '', services] = entry.split(':');
+  const ports = services
+    ?.split(',')
+    .map((service) => `${portOf(service as Service)}${service === 'udp' ? '/udp' : ''}`);
+  return `${NETWORKS[name] ?? name}${ports === undefined ? '' : `:${ports.join()}`}`;
+}

@@ -1,0 +1,76 @@
+/** Runs `xylem` and OpenSSH as a user would, in a home directory of their own. */
+import { spawn } from 'node:child_process';
+import type { ChildProcessWithoutNullStreams } from 'node:child_process';
+import { once } from 'node:events';
+import { mkdirSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { childEnvironment, xylemCommand } from '@xylem/harness';
+import { guardChild } from '@xylem/testkit';
+import { Transcript } from './channel.ts';
+import type { Conversation } from './channel.ts';
+
+/** A running program. Its transcript holds the standard output, and ends with the standard error. */
+export interface Program extends Conversation {
+  readonly exited: Promise<number | null>;
+}
+
+export class Programs {
+  readonly environment: NodeJS.ProcessEnv;
+  /** Runs the `xylem` under test. It is first in PATH, where `xylem ssh` looks for its ProxyCommand. */
+  readonly xylem: string;
+  readonly #running = new Map<ChildProcessWithoutNullStreams, Program>();
+
+  constructor(home: string) {
+    const bin = join(home, 'bin');
+    mkdirSync(bin);
+    this.xylem = join(bin, 'xylem');
+    const command = xylemCommand().map((word) => `'${word}'`);
+    writeFileSync(this.xylem, `#!/bin/sh\nexec ${command.join(' ')} "$@"\n`, { mode: 0o755 });
+    const inherited = childEnvironment();
+    const own = { HOME: home, XDG_CONFIG_HOME: join(home, '.config'), PATH: `${bin}:${inherited['PATH']}` };
+    this.environment = { ...inherited, ...own, SSH_AUTH_SOCK: undefined };
+  }
+
+  start(program: string, args: readonly string[]): Program {
+    // In its own process group, the program has no terminal to prompt on and can be ended with its children.
+    const child = spawn(program, args, { env: this.environment, detached: true });
+    guardChild(child, undefined, 'group');
+    const transcript = new Transcript();
+    let errors = '';
+    child.stdin.on('error', () => undefined);
+    child.stdout.on('data', (chunk: Buffer) => transcript.add(chunk));
+    child.stderr.on('data', (chunk: Buffer) => (errors = `${errors}${chunk.toString()}`.slice(-2_000)));
+    const exited = once(child, 'close').then(() => {
+      this.#running.delete(child);
+      transcript.end(`status ${child.exitCode}: ${errors}`);
+      return child.exitCode;
+    });
+    const write = (text: string): void => void child.stdin.write(text);
+    const running = { transcript, exited, write, close: () => this.#kill(child) };
+    this.#running.set(child, running);
+    return running;
+  }
+
+  /** Runs `xylem` to its end. Rejects if it fails. */
+  async run(...args: readonly string[]): Promise<void> {
+    const { transcript, exited } = this.start(this.xylem, args);
+    await transcript.find(/(?!)/);
+    if ((await exited) !== 0) throw new Error(`xylem ${args.join(' ')} ended with ${transcript.ending}`);
+  }
+
+  async close(): Promise<void> {
+    const running = [...this.#running.values()];
+    for (const program of running) program.close();
+    await Promise.all(running.map(({ exited }) => exited));
+  }
+
+  #kill(child: ChildProcessWithoutNullStreams): void {
+    if (child.pid === undefined || !this.#running.has(child)) return;
+    child.ref();
+    try {
+      process.kill(-child.pid, 'SIGKILL');
+    } catch {
+      // The whole group has already exited.
+    }
+  }
+}

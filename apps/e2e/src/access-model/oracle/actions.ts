@@ -1,0 +1,386 @@
+/** What each action changes. "Manage users" in docs/operate/users-and-sso.md is the source for most of it. */
+import { findRequestable, grantingRules, isRestricted, mayDial, mustPresentFactor } from './rules.ts';
+import { createState, findLoggedIn, holderOf, isLoginValid, userNameOf } from './state.ts';
+import type { State, User, Verdict } from './state.ts';
+import { WITHOUT_FACTOR, WITH_FACTOR } from './steps.ts';
+import type { Action, Actions, Expectation } from './steps.ts';
+import { HOSTS, hostOf } from './world.ts';
+
+interface Effect<Arguments> {
+  /** Whether the action succeeds. It is undefined if the action makes no sense now. */
+  readonly succeeds: (state: State, action: Arguments) => Verdict;
+  /** Changes the state after the action has succeeded. */
+  readonly apply: (state: State, action: Arguments) => void;
+  /** Whether the action may come between a backup and its restore, which must not undo it. */
+  readonly survivesRestore?: (action: Arguments) => boolean;
+}
+
+const always = (): true => true;
+const nothing = (): void => undefined;
+const when = (condition: boolean): Verdict => condition || undefined;
+
+/** Describes an administrator's change to an existing user. */
+function onUser<Arguments extends { readonly user: string }>(
+  applies: (user: User, action: Arguments) => boolean,
+  change: (user: User, state: State, action: Arguments) => void,
+): Effect<Arguments> {
+  return {
+    succeeds(state, action) {
+      const user = state.users.get(action.user);
+      return when(user !== undefined && applies(user, action));
+    },
+    apply(state, action) {
+      const user = state.users.get(action.user);
+      if (user !== undefined) change(user, state, action);
+    },
+  };
+}
+
+function withdrawal<Arguments>(effect: Effect<Arguments>): Effect<Arguments> {
+  return { ...effect, survivesRestore: always };
+}
+
+function createUser(state: State, name: string, kind: User['kind'], groups: readonly string[]): User {
+  const secrets = { hasSecret: false, hasFactor: false, sshKey: undefined, hasInvitation: false };
+  return { id: state.nextUserId, name, kind, groups, logins: [], isDisabled: false, epoch: 0, ...secrets };
+}
+
+function addUser(state: State, user: User): User {
+  state.users.set(user.name, user);
+  state.nextUserId += 1;
+  return user;
+}
+
+function giveSecret(state: State, user: User): void {
+  user.hasSecret = true;
+  user.hasInvitation = false;
+  state.issued.secrets.add(user.name);
+  state.backup?.newPasswords.push(user.name);
+}
+
+function giveInvitation(state: State, user: User): void {
+  user.hasInvitation = true;
+  state.issued.invitations.add(user.name);
+}
+
+/** Ends the user's logins and removes what they have published. */
+function cutOff(user: User, state: State): void {
+  user.epoch += 1;
+  for (const [place, publication] of state.published) if (publication.user === user.name) state.published.delete(place);
+}
+
+/** Also removes what someone who had the user's credentials may have added. */
+function revoke(user: User, state: State): void {
+  cutOff(user, state);
+  user.hasInvitation = false;
+  if (user.sshKey === 'own') user.sshKey = undefined;
+}
+
+/** Returns the user as they would be after the first factor of a login, or undefined if that fails. */
+function findAuthenticated(state: State, { login, signOnGroups }: Actions['logIn']): User | undefined {
+  const user = state.users.get(userNameOf(login));
+  if (user?.isDisabled === true) return undefined;
+  if (signOnGroups === undefined) return user?.hasSecret === true ? user : undefined;
+  const signOn = { groups: signOnGroups, age: state.isBrief ? 'brief' : 'current' } as const;
+  return { ...(user ?? createUser(state, userNameOf(login), 'sso', [])), signOn };
+}
+
+function isAskedForFactor(state: State, user: User): boolean {
+  return mustPresentFactor(state, user) || (user.kind === 'password' && user.hasFactor);
+}
+
+const USER_EFFECTS = {
+  addUser: {
+    succeeds: (state, { user }) => when(!state.users.has(user)),
+    apply(state, { user, groups, as }) {
+      const added = addUser(state, createUser(state, user, as ?? 'password', groups));
+      if (as === undefined) giveSecret(state, added);
+    },
+  },
+  invite: {
+    succeeds: (state, { user }) => when(!state.users.has(user)),
+    apply: (state, { user, groups }) =>
+      giveInvitation(state, addUser(state, createUser(state, user, 'password', groups))),
+  },
+  acceptInvitation: withdrawal(
+    onUser(
+      (user) => user.hasInvitation === true,
+      (user, state) => giveSecret(state, user),
+    ),
+  ),
+  replaceUser: onUser(
+    (user) => user.kind === 'password',
+    (user, _, action) => {
+      if ('groups' in action) user.groups = action.groups;
+      else user.logins = action.logins;
+    },
+  ),
+  setGroup: onUser(
+    (user, { group, isMember }) => user.groups.includes(group) !== isMember,
+    (user, _, { group, isMember }) => {
+      user.groups = isMember ? [...user.groups, group] : user.groups.filter((each) => each !== group);
+    },
+  ),
+  setPassword: onUser(
+    (user) => user.kind === 'password' && !user.isDisabled,
+    (user, state) => {
+      revoke(user, state);
+      giveSecret(state, user);
+    },
+  ),
+  disableUser: withdrawal(
+    onUser(
+      (user) => !user.isDisabled,
+      (user, state) => {
+        cutOff(user, state);
+        user.isDisabled = true;
+        user.hasInvitation = false;
+      },
+    ),
+  ),
+  enableUser: onUser(
+    (user) => user.isDisabled,
+    (user) => void (user.isDisabled = false),
+  ),
+  resetUser: onUser(
+    (user) => user.kind === 'password' && !user.isDisabled,
+    (user, state) => {
+      cutOff(user, state);
+      Object.assign(user, { hasSecret: false, hasFactor: false, sshKey: undefined });
+      giveInvitation(state, user);
+    },
+  ),
+  resetMfa: onUser(
+    (user) => user.hasFactor,
+    (user, state) => {
+      cutOff(user, state);
+      user.hasFactor = false;
+    },
+  ),
+  revokeUser: withdrawal(onUser(always, revoke)),
+  removeUser: withdrawal(
+    onUser(always, (user, state) => {
+      cutOff(user, state);
+      state.users.delete(user.name);
+      for (const [id, { userId }] of state.requests) if (userId === user.id) state.requests.delete(id);
+    }),
+  ),
+  addApiKey: onUser(
+    (user) => user.kind === 'service' && !user.hasSecret && !user.isDisabled,
+    (user, state) => giveSecret(state, user),
+  ),
+  removeApiKey: withdrawal(
+    onUser(
+      (user) => user.kind === 'service' && user.hasSecret,
+      (user, state) => {
+        cutOff(user, state);
+        user.hasSecret = false;
+      },
+    ),
+  ),
+  addSshKey: {
+    succeeds(state, { user: name, login }) {
+      const user = login === undefined ? state.users.get(name) : findLoggedIn(state, login);
+      if (user?.name !== name || user.isDisabled || user.sshKey !== undefined) return undefined;
+      return when(user.kind === 'password' ? user.hasSecret : user.kind === 'sso' && login === undefined);
+    },
+    apply: (state, { user, login }) =>
+      void Object.assign(state.users.get(user) ?? {}, { sshKey: login === undefined ? 'assigned' : 'own' }),
+  },
+  removeSshKey: withdrawal(
+    onUser(
+      (user) => user.sshKey !== undefined && !user.isDisabled,
+      (user) => {
+        user.epoch += 1;
+        user.sshKey = undefined;
+      },
+    ),
+  ),
+} satisfies Partial<Effects>;
+
+const LOGIN_EFFECTS = {
+  logIn: {
+    succeeds(state, action) {
+      const name = userNameOf(action.login);
+      if (action.signOnGroups === undefined && !state.issued.secrets.has(name)) return undefined;
+      // A service account's login has a lifetime of its own.
+      if (state.isBrief && state.users.get(name)?.kind === 'service') return undefined;
+      return findAuthenticated(state, action) !== undefined;
+    },
+    apply(state, action) {
+      const user = findAuthenticated(state, action);
+      if (user === undefined) return;
+      const isVerified = isAskedForFactor(state, user);
+      user.hasFactor ||= isVerified;
+      if (state.users.has(user.name)) state.users.set(user.name, user);
+      else addUser(state, user);
+      const age = state.isBrief ? 'brief' : 'current';
+      state.logins.set(action.login, { ...holderOf(user), age, isVerified, isLoggedOut: false, hasOldLink: false });
+    },
+  },
+  logOut: withdrawal({
+    succeeds: (state, { login }) => when(isLoginValid(state, login) === true),
+    apply: (state, { login }) => void Object.assign(state.logins.get(login) ?? {}, { isLoggedOut: true }),
+  }),
+  verify: {
+    succeeds: (state, { login }) => when(findLoggedIn(state, login)?.kind === 'password'),
+    apply(state, { login }) {
+      Object.assign(findLoggedIn(state, login) ?? {}, { hasFactor: true });
+      Object.assign(state.logins.get(login) ?? {}, { isVerified: true });
+    },
+  },
+  passwd: {
+    succeeds: (state, { login }) => when(findLoggedIn(state, login)?.kind === 'password'),
+    apply(state, { login }) {
+      const user = findLoggedIn(state, login);
+      if (user === undefined) return;
+      user.epoch += 1;
+      giveSecret(state, user);
+    },
+  },
+  requestAccess: {
+    succeeds(state, action) {
+      const user = findLoggedIn(state, action.login);
+      if (user === undefined || user.signOn?.age === 'brief' || hostOf(action.target) === 'address') return undefined;
+      if (findRequestable(state, user, action) === undefined) return false;
+      const isRepeated = [...state.requests.values()].some(
+        ({ userId, target }) => userId === user.id && hostOf(target) === hostOf(action.target),
+      );
+      const isOffline = HOSTS[hostOf(action.target)].site === 'tokyo' && state.isTokyoRevoked;
+      return when(!isRepeated && !isOffline && !isRestricted(state, user, action.target, 'deny'));
+    },
+    apply: (state, { id, login, rule, target }) =>
+      void state.requests.set(id, { userId: findLoggedIn(state, login)?.id ?? 0, rule, target, status: 'pending' }),
+  },
+  decide: {
+    succeeds(state, { id, decision }) {
+      const request = state.requests.get(id);
+      const user = [...state.users.values()].find((each) => each.id === request?.userId);
+      if (request?.status !== (decision === 'revoke' ? 'approved' : 'pending') || user === undefined) return undefined;
+      if (decision !== 'approve') return true;
+      const isEligible = user.signOn?.age !== 'brief' && findRequestable(state, user, request) !== undefined;
+      return when(isEligible && !isRestricted(state, user, request.target, 'deny'));
+    },
+    apply(state, { id, decision }) {
+      if (decision === 'approve') Object.assign(state.requests.get(id) ?? {}, { status: 'approved' });
+      else state.requests.delete(id);
+    },
+    survivesRestore: ({ decision }) => decision === 'revoke',
+  },
+  publish: {
+    succeeds(state, { login, place, target }) {
+      if (state.published.has(place)) return undefined;
+      const user = findLoggedIn(state, login);
+      if (user === undefined) return isLoginValid(state, login);
+      if (user.signOn?.age === 'brief') return undefined;
+      if (!grantingRules(state, user, target).some(({ publish }) => publish)) return false;
+      // A registry knows no addresses, so it may accept a publication that the agent will refuse to serve.
+      return when(mayDial(state, user, target, { isSealed: false, isRecorded: false, factor: 'none' }) === true);
+    },
+    apply: (state, { login, place, target }) => void state.published.set(place, { user: userNameOf(login), target }),
+  },
+  unpublish: withdrawal({
+    succeeds: (state, { login, place }) =>
+      when(isLoginValid(state, login) === true && state.published.get(place)?.user === userNameOf(login)),
+    apply: (state, { place }) => void state.published.delete(place),
+  }),
+} satisfies Partial<Effects>;
+
+const DEPLOYMENT_EFFECTS = {
+  reset: {
+    succeeds: always,
+    apply: (state) =>
+      void Object.assign(state, createState(), { connections: state.connections, nextUserId: state.nextUserId }),
+  },
+  setPolicy: { succeeds: always, apply: (state, { policy }) => void (state.policy = policy) },
+  expireRule: {
+    succeeds: ({ policy }, { rule }) =>
+      when(policy.rules.some(({ name, until }) => name === rule && until === 'later')),
+    apply(state, { rule: name }) {
+      const rules = state.policy.rules.map((rule) =>
+        rule.name === name ? { ...rule, until: 'passed' as const } : rule,
+      );
+      state.policy = { ...state.policy, rules };
+    },
+  },
+  label: {
+    succeeds({ labels, isTokyoRevoked }, { on, key, value }) {
+      if (on === 'tokyo' && isTokyoRevoked) return undefined;
+      return when(labels[on][key] !== value);
+    },
+    apply({ labels }, { on, key, value }) {
+      const others = Object.entries(labels[on]).filter(([each]) => each !== key);
+      labels[on] = Object.fromEntries(value === undefined ? others : [...others, [key, value]]);
+    },
+  },
+  renewTokyo: { succeeds: (state) => !state.isTokyoRevoked, apply: nothing },
+  revokeTokyo: withdrawal({
+    succeeds: (state) => when(!state.isTokyoRevoked),
+    apply(state, { command }) {
+      state.isTokyoRevoked = true;
+      if (command === 'sites rm') state.labels.tokyo = {};
+    },
+  }),
+  readmitTokyo: {
+    succeeds: (state) => when(state.isTokyoRevoked),
+    apply(state) {
+      state.isTokyoRevoked = false;
+      state.labels.tokyo = { ...state.labels.tokyo, env: 'prod' };
+    },
+  },
+  restartRegistry: {
+    succeeds: always,
+    apply(state, { isBrief }) {
+      state.isBrief = isBrief;
+      state.wasBrief ||= isBrief;
+    },
+  },
+  restartProxy: {
+    succeeds: always,
+    apply(state) {
+      for (const login of state.logins.values()) login.hasOldLink = true;
+    },
+  },
+  restartAgent: { succeeds: always, apply: nothing },
+  lapse: {
+    succeeds: (state) => when(state.wasBrief),
+    apply(state) {
+      const signOns = [...state.users.values()].flatMap(({ signOn }) => signOn ?? []);
+      for (const issued of [...state.logins.values(), ...signOns]) if (issued.age === 'brief') issued.age = 'lapsed';
+      state.wasBrief = state.isBrief;
+    },
+  },
+  backUp: { succeeds: (state) => when(!state.wasBrief), apply: (state) => void (state.backup = { newPasswords: [] }) },
+  restore: {
+    succeeds: (state) => when(state.backup !== undefined),
+    apply(state) {
+      for (const user of state.users.values()) {
+        if (state.backup?.newPasswords.includes(user.name) === true) user.hasSecret = false;
+        // A restore invalidates single-use secrets, including those that nobody has used.
+        user.hasInvitation = false;
+      }
+      state.backup = undefined;
+    },
+    survivesRestore: always,
+  },
+  close: withdrawal({ succeeds: (state, { connection }) => when(state.connections.has(connection)), apply: nothing }),
+} satisfies Partial<Effects>;
+
+type Effects = { readonly [Kind in keyof Actions]: Effect<Actions[Kind]> };
+const EFFECTS: Effects = { ...USER_EFFECTS, ...LOGIN_EFFECTS, ...DEPLOYMENT_EFFECTS };
+
+function succeeds<Kind extends keyof Actions>(state: State, action: Action<Kind>): Verdict {
+  const effect = EFFECTS[action.do];
+  const fits = state.backup === undefined || action.do === 'reset' || effect.survivesRestore?.(action) === true;
+  return fits ? effect.succeeds(state, action) : undefined;
+}
+
+export function expectAction(state: State, action: Action): Expectation {
+  const isAllowed = succeeds(state, action);
+  const user = action.do === 'logIn' ? findAuthenticated(state, action) : undefined;
+  return { isAllowed, ...(user && { detail: isAskedForFactor(state, user) ? WITH_FACTOR : WITHOUT_FACTOR }) };
+}
+
+export function applyAction<Kind extends keyof Actions>(state: State, action: Action<Kind>): void {
+  EFFECTS[action.do].apply(state, action);
+}

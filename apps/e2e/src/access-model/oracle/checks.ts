@@ -1,0 +1,33 @@
+/** What credentials may do apart from reaching nodes. */
+import { isAdministrator } from './rules.ts';
+import { all, findLoggedIn, isLoginValid } from './state.ts';
+import type { State, Verdict } from './state.ts';
+import type { Check, Checks } from './steps.ts';
+
+const CHECKS: { readonly [Kind in keyof Checks]: (state: State, check: Checks[Kind]) => Verdict } = {
+  administer(state, { login }) {
+    const user = findLoggedIn(state, login);
+    return all(isLoginValid(state, login), user && isAdministrator(state, user));
+  },
+  changePasskeys(state, { login }) {
+    const user = findLoggedIn(state, login);
+    const mayChange = user && user.kind !== 'service' && (!user.hasFactor || state.logins.get(login)?.isVerified);
+    return all(isLoginValid(state, login), mayChange);
+  },
+  downloadLink: (state, { login }) =>
+    all(isLoginValid(state, login), state.logins.get(login)?.hasOldLink === true ? undefined : true),
+  invitation(state, { user }) {
+    if (!state.issued.invitations.has(user)) return undefined;
+    return state.users.has(user) && state.users.get(user)?.hasInvitation;
+  },
+  recording(state, { login, of }) {
+    const [user, owner] = [findLoggedIn(state, login), state.recorded.get(of)];
+    if (owner === undefined) return undefined;
+    return all(isLoginValid(state, login), user && (user.id === owner || isAdministrator(state, user)));
+  },
+  lateRenewal: (_, { isRevoked }) => !isRevoked,
+};
+
+export function expectCheck<Kind extends keyof Checks>(state: State, check: Check<Kind>): Verdict {
+  return CHECKS[check.check](state, check);
+}

@@ -1,0 +1,206 @@
+/** Which new connections are allowed, and what becomes of open ones. */
+import {
+  entitlements,
+  grantingRules,
+  isRecordedByName,
+  isRestricted,
+  mayDial,
+  mustPresentFactor,
+  passesRestrictions,
+} from './rules.ts';
+import type { Dial } from './rules.ts';
+import { all, findHolder, holderOf, isLoginValid, userNameOf } from './state.ts';
+import type { Connection, State, User, Verdict } from './state.ts';
+import type { Action, Attempt, Expectation, Fate } from './steps.ts';
+import { HOSTS, PATHS, PLACES, hostOf, otherSshPort, serviceOf } from './world.ts';
+import type { Path } from './world.ts';
+
+/** The SSH server through which a `gateway-local` forward passes. */
+const LOCAL_FORWARD_SHELL = 'web:ssh';
+
+function findPublication(state: State, path: Path) {
+  const place = PLACES.find((each) => each === path);
+  return place && state.published.get(place);
+}
+
+/** Returns the user whose permissions an attempt uses, or else the verdict on an attempt that has none. */
+function authenticate(state: State, { open: path, as = '', target }: Attempt): User | Verdict {
+  switch (PATHS[path].by) {
+    case 'login':
+      return isLoginValid(state, as) && state.users.get(userNameOf(as));
+    case 'ssh-key': {
+      const user = state.users.get(as);
+      return user?.sshKey !== undefined && !user.isDisabled && !mustPresentFactor(state, user) && user;
+    }
+    case 'anyone': {
+      const publication = findPublication(state, path);
+      if (publication === undefined) return false;
+      return publication.target === target ? state.users.get(publication.user) : undefined;
+    }
+  }
+}
+
+/** Returns the connection that an attempt would open. */
+function describe(state: State, user: User, attempt: Attempt): Connection {
+  const { open: path, target, account, as, terminal = '' } = attempt;
+  const { by, isRelayedShell } = PATHS[path];
+  const shared = state.connections.get(terminal);
+  // The agent cannot see which account an end-to-end SSH connection uses, so it depends on all of them.
+  const own = account === undefined ? [] : [account];
+  const needs = isRelayedShell === true || path === 'gateway-local' ? own : entitlements(state, user, target);
+  return {
+    path: path === 'terminal-reattach' ? 'terminal' : path,
+    target,
+    holder: holderOf(user),
+    login: by === 'login' ? as : undefined,
+    needs,
+    isRecorded: shared?.isRecorded ?? (isRelayedShell === true && isRecordedByName(state, user, target)),
+    ...(path === 'terminal-watch' && { watches: terminal }),
+    ...(path === 'terminal-reattach' && { earlierLogins: [...(shared?.earlierLogins ?? []), shared?.login ?? ''] }),
+    wasTemporary: path === 'terminal-reattach' && shared?.wasTemporary === true,
+  };
+}
+
+/** Whether the policy allows the connection. */
+function permits(state: State, user: User, connection: Connection, factor: Dial['factor']): Verdict {
+  const { path, target, needs, isRecorded } = connection;
+  const dial = { isSealed: PATHS[path].isSealed === true, isRecorded, factor };
+  const dialled = path === 'gateway-local' ? LOCAL_FORWARD_SHELL : target;
+  const granted = entitlements(state, user, dialled);
+  return all(
+    mayDial(state, user, dialled, dial),
+    user.signOn?.age === 'brief' ? undefined : needs.every((need) => granted.includes(need)),
+    // A forward to the node's loopback interface needs no allow rule.
+    path !== 'gateway-local' || passesRestrictions(state, user, target, dial),
+    PATHS[path].by !== 'anyone' || grantingRules(state, user, target).some(({ publish }) => publish),
+  );
+}
+
+/** Applies what the manual says about single paths to the verdict of the policy. */
+function judge(state: State, user: User, attempt: Attempt): Verdict {
+  const { open: path, target, account, terminal = '' } = attempt;
+  const factor = state.logins.get(attempt.as ?? '')?.isVerified === true ? 'verified' : 'none';
+  const connection = describe(state, user, attempt);
+  const verdict = permits(state, user, connection, factor);
+  const hasAccount = account !== undefined && entitlements(state, user, target).includes(account);
+  if (path === 'ssh') return all(verdict, hasAccount);
+  if (path === 'ssh-other-port') {
+    const hasCertificate = judge(state, user, { ...attempt, open: 'ssh', target: otherSshPort(target) }) === true;
+    return hasCertificate ? all(verdict, hasAccount && undefined) : undefined;
+  }
+  if (path === 'web-app') return state.policy.apps && verdict;
+  if (path === 'gateway-local') {
+    // Without an unrecorded login to the node, the gateway may still reach the port through the agent.
+    const direct = mayDial(state, user, target, { isSealed: false, isRecorded: false, factor });
+    return verdict === false && direct !== false ? undefined : verdict;
+  }
+  if (path !== 'terminal-reattach' && path !== 'terminal-watch') return verdict;
+  const shared = state.connections.get(terminal);
+  if (shared?.path !== 'terminal' || shared.target !== target) return undefined;
+  if (path === 'terminal-reattach') {
+    // The login that has the terminal open is not asked again, and nobody else can have it.
+    if (shared.login === attempt.as || shared.needs[0] !== account) return undefined;
+    if (shared.holder.userId !== user.id) return false;
+    if (verdict === false && shared.earlierLogins?.includes(attempt.as ?? '') === true) return undefined;
+  }
+  // The answer is that of a new dial, but a new shell might be recorded when this one is not, or the other way round.
+  const own = permits(state, user, { ...connection, isRecorded: isRecordedByName(state, user, target) }, factor);
+  return own === verdict ? verdict : undefined;
+}
+
+export function expectAttempt(state: State, attempt: Attempt): Expectation {
+  const { open: path, target, account } = attempt;
+  // Without the entry in `apps`, the host name leads to the web UI.
+  if (path === 'web-app' && state.policy.apps === undefined) return { isAllowed: false };
+  const isShared = path === 'terminal-reattach' || path === 'terminal-watch';
+  if (isShared && state.connections.get(attempt.terminal ?? '')?.path !== 'terminal') return { isAllowed: undefined };
+  const user = authenticate(state, attempt);
+  if (typeof user !== 'object') return { isAllowed: user };
+  // A connection that an SSH key opens under brief lifetimes may expire at any moment.
+  if (PATHS[path].by === 'ssh-key' && state.isBrief && attempt.keep !== undefined) return { isAllowed: undefined };
+  const isAllowed = judge(state, user, attempt);
+  if (path === 'kubectl') return { isAllowed, detail: `${user.name} ${entitlements(state, user, target).join()}` };
+  const showsAccount = account !== undefined && path !== 'gateway-local';
+  return { isAllowed, ...(showsAccount && { detail: account }) };
+}
+
+/** Records an allowed attempt. Returns the open connections that it may have replaced. */
+export function applyAttempt(state: State, attempt: Attempt): readonly string[] {
+  const user = authenticate(state, attempt);
+  if (typeof user !== 'object') return [];
+  const connection = describe(state, user, attempt);
+  if (connection.isRecorded && attempt.terminal === undefined && attempt.open !== 'files')
+    state.recorded.set(user.name, user.id);
+  // A login has one file session on each node.
+  const replaced = [...state.connections].flatMap(([name, { path, login, target }]) =>
+    path === 'files' && attempt.open === 'files' && login === attempt.as && target === attempt.target ? [name] : [],
+  );
+  for (const name of replaced) state.connections.delete(name);
+  const name = attempt.open === 'terminal-reattach' ? attempt.terminal : attempt.keep;
+  if (name !== undefined) state.connections.set(name, connection);
+  noteTemporaryAccess(state, connection);
+  return replaced;
+}
+
+function noteTemporaryAccess(state: State, connection: Connection): void {
+  const user = state.users.get(connection.holder.user);
+  const target = connection.path === 'gateway-local' ? LOCAL_FORWARD_SHELL : connection.target;
+  connection.wasTemporary ||= user !== undefined && grantingRules(state, user, target).some(({ until }) => until);
+}
+
+/** Returns the user for as long as the login, SSH key or publication behind a connection is valid. */
+function findOwner(state: State, { path, holder, login }: Connection): User | undefined {
+  if (PATHS[path].by === 'anyone') return findPublication(state, path) && state.users.get(holder.user);
+  return login !== undefined && isLoginValid(state, login) === false ? undefined : findHolder(state, holder);
+}
+
+/** Returns what a restart or a client's own action does to a connection, or undefined if it does not affect it. */
+function fateOfTransport(state: State, action: Action, name: string, connection: Connection): Fate | undefined {
+  const { path, target, login, earlierLogins = [] } = connection;
+  const { site } = HOSTS[hostOf(target)];
+  if (action.do === 'reset' || (action.do === 'close' && action.connection === name)) return 'unknown';
+  if (action.do === 'logIn' && [login, ...earlierLogins].includes(action.login)) return 'unknown';
+  if (action.do === 'restartAgent' && site === 'berlin') return 'unknown';
+  if (action.do === 'renewTokyo' && site === 'tokyo') return 'unknown';
+  if (action.do !== 'restartProxy') return undefined;
+  // A sealed TCP connection resumes, if the policy still allows it.
+  const user = findOwner(state, connection);
+  const resumes = PATHS[path].isSealed === true && serviceOf(target) !== 'udp';
+  return resumes && user !== undefined && permits(state, user, connection, 'checked') === true ? undefined : 'unknown';
+}
+
+function fateOfGrant(before: State, after: State, action: Action, connection: Connection): Fate {
+  const { path, target, earlierLogins = [] } = connection;
+  const user = findOwner(after, connection);
+  if (user === undefined || (HOSTS[hostOf(target)].site === 'tokyo' && after.isTokyoRevoked)) return 'closed';
+  if (earlierLogins.some((login) => isLoginValid(after, login) !== true)) return 'unknown';
+  if (path === 'web-app' && after.policy.apps === undefined) return 'unknown';
+  const verdict = permits(after, user, connection, 'checked');
+  // Root proxies stop serving a publication once it needs a second factor.
+  if (verdict === true && PATHS[path].by === 'anyone' && permits(after, user, connection, 'none') !== true)
+    return 'unknown';
+  if (path === 'terminal-watch' && isRestricted(after, user, target, 'record') && !connection.isRecorded)
+    return 'unknown';
+  if (verdict !== false) return verdict === true ? 'open' : 'unknown';
+  if (after.policy.cutOpenConnections !== false) return 'closed';
+  const endsTemporaryAccess = action.do === 'expireRule' || (action.do === 'decide' && action.decision === 'revoke');
+  const earlier = findOwner(before, connection);
+  if (endsTemporaryAccess && earlier && permits(before, earlier, connection, 'checked') === true) return 'closed';
+  // A publication is served only while the policy allows it, and its port may take its connections with it.
+  return connection.wasTemporary || PATHS[path].by === 'anyone' ? 'unknown' : 'open';
+}
+
+/** Returns the fate of each open connection after an action, and removes those that do not stay open from `after`. */
+export function reviewConnections(before: State, after: State, action: Action): ReadonlyMap<string, Fate> {
+  const fates = new Map<string, Fate>();
+  // A terminal precedes its watchers.
+  for (const [name, connection] of after.connections) {
+    const watched = connection.watches === undefined ? 'open' : (fates.get(connection.watches) ?? 'unknown');
+    const own = fateOfTransport(after, action, name, connection) ?? fateOfGrant(before, after, action, connection);
+    const fate = watched === 'open' || own === 'closed' ? own : watched;
+    fates.set(name, fate);
+    if (fate === 'open') noteTemporaryAccess(after, connection);
+    else after.connections.delete(name);
+  }
+  return fates;
+}

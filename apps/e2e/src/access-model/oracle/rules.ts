@@ -1,0 +1,191 @@
+/** What a policy allows, according to docs/operate/policy.md and the pages that it links to. */
+import { all } from './state.ts';
+import type { AccessRequest, Labels, Rule, State, User, Verdict } from './state.ts';
+import { HOSTS, hostOf, isSsh, serviceOf } from './world.ts';
+import type { Host, Service, Target } from './world.ts';
+
+/** How a connection reaches its node. */
+export interface Dial {
+  readonly isSealed: boolean;
+  readonly isRecorded: boolean;
+  /** `checked` is for an open connection, to which `mfa` does not apply again. */
+  readonly factor: 'verified' | 'none' | 'checked';
+}
+
+function groupsOf({ policy }: State, user: User): readonly string[] {
+  const listed = Object.entries(policy.groups ?? {}).filter(([, members]) => members.includes(user.name));
+  const signedOn = user.signOn?.age === 'lapsed' ? [] : (user.signOn?.groups ?? []);
+  return [...user.groups, ...listed.map(([group]) => group), ...signedOn];
+}
+
+function names(subjects: readonly string[], user: User, groups: readonly string[]): boolean {
+  return subjects.some((subject) =>
+    subject.startsWith('group:') ? groups.includes(subject.slice(6)) : subject === 'everyone' || subject === user.name,
+  );
+}
+
+/** Whether the subjects grant something to the user. */
+export function grantsTo(state: State, subjects: readonly string[], user: User): boolean {
+  return names(subjects, user, groupsOf(state, user));
+}
+
+/** Whether the subjects restrict the user. The groups of a single sign-on still do so after it has lapsed. */
+export function restricts(state: State, subjects: readonly string[], user: User): boolean {
+  return names(subjects, user, [...groupsOf(state, user), ...(user.signOn?.groups ?? [])]);
+}
+
+function matches(pattern: string, name: string): boolean {
+  return new RegExp(`^${pattern.replaceAll('*', '.*')}$`).test(name);
+}
+
+/** Whether an entry such as `web:ssh,echo` has a fitting name and lists the service, or lists none. */
+function lists(entries: readonly string[], isName: (name: string) => boolean, service: Service | undefined): boolean {
+  return entries.some((entry) => {
+    const [name = '', services] = entry.split(':');
+    return isName(name) && (services === undefined || services.split(',').includes(service ?? ''));
+  });
+}
+
+function selects(state: State, rule: Rule, host: Host): boolean {
+  const { site } = HOSTS[host];
+  const labels: Labels = { ...(host === 'web' || host === 'db' ? state.labels[host] : {}), ...state.labels[site] };
+  return (
+    (rule.leaves ?? ['*']).some((pattern) => matches(pattern, site)) &&
+    Object.entries(rule.labels ?? {}).every(([key, pattern]) => key in labels && matches(pattern, labels[key] ?? ''))
+  );
+}
+
+function nodesOf(rule: Rule): readonly string[] {
+  return rule.nodes ?? (rule.networks === undefined && rule.kubernetesGroups === undefined ? ['*'] : []);
+}
+
+function listsNode(state: State, rule: Rule, node: Host, service: Service | undefined): boolean {
+  return selects(state, rule, node) && lists(nodesOf(rule), (pattern) => matches(pattern, node), service);
+}
+
+function listsAddress(state: State, rule: Rule, service: Service): boolean {
+  return selects(state, rule, 'address') && lists(rule.networks ?? [], (name) => name !== 'elsewhere', service);
+}
+
+/** Whether the rule matches the name that the user dials. */
+export function matchesByName(state: State, rule: Rule, target: Target): boolean {
+  const [host, service] = [hostOf(target), serviceOf(target)];
+  const isAllow = rule.effect === 'allow';
+  if (host === 'kubernetes') {
+    if (isAllow) return rule.kubernetesGroups !== undefined && selects(state, rule, host);
+    return selects(state, rule, host) && nodesOf(rule).includes('*');
+  }
+  if (host !== 'address') return listsNode(state, rule, host, service);
+  // A node's SSH servers have other port numbers at its address.
+  const isEverything = lists(nodesOf(rule), (name) => name === '*', isSsh(service) ? undefined : service);
+  return listsAddress(state, rule, service) || (!isAllow && isEverything && selects(state, rule, host));
+}
+
+/** "Restrictions follow the host" in docs/operate/subnets.md. Both nodes are on loopback, so each covers the address. */
+function followsHost(state: State, rule: Rule, target: Target): boolean {
+  const [host, service] = [hostOf(target), serviceOf(target)];
+  if (matchesByName(state, rule, target)) return true;
+  if (host === 'web') return listsAddress(state, rule, service);
+  if (host !== 'address') return false;
+  return listsNode(state, rule, 'web', service) || listsNode(state, rule, 'db', isSsh(service) ? undefined : service);
+}
+
+/** Returns the rule under which the user could make the request now. */
+export function findRequestable(
+  state: State,
+  user: User,
+  { rule: name, target }: Pick<AccessRequest, 'rule' | 'target'>,
+): Rule | undefined {
+  const rule = state.policy.rules.find((each) => each.name === name);
+  if (rule?.requestable !== true || rule.until === 'passed' || user.isDisabled) return undefined;
+  return grantsTo(state, rule.subjects, user) && matchesByName(state, rule, target) ? rule : undefined;
+}
+
+/** Returns the user's allow rules. An approval counts as a temporary rule for the requested target. */
+function allowRules(state: State, user: User): readonly Rule[] {
+  const standing = state.policy.rules.filter(
+    ({ effect, until, requestable, subjects }) =>
+      effect === 'allow' && until !== 'passed' && requestable !== true && grantsTo(state, subjects, user),
+  );
+  const approved = [...state.requests.values()].flatMap((request): readonly Rule[] => {
+    const rule = request.userId === user.id && request.status === 'approved' && findRequestable(state, user, request);
+    if (!rule) return [];
+    return [
+      {
+        ...rule,
+        until: 'later',
+        ...(rule.kubernetesGroups === undefined && { nodes: [request.target] }),
+        networks: [],
+      },
+    ];
+  });
+  return [...standing, ...approved];
+}
+
+/** Returns the rules that allow the user to reach the target, before any restriction. */
+export function grantingRules(state: State, user: User, target: Target): readonly Rule[] {
+  return allowRules(state, user).filter((rule) => matchesByName(state, rule, target));
+}
+
+function restrictions(state: State, user: User, effect: Rule['effect']): readonly Rule[] {
+  return state.policy.rules.filter(
+    (rule) => rule.effect === effect && rule.until !== 'passed' && restricts(state, rule.subjects, user),
+  );
+}
+
+/** Whether a rule with this effect applies to the target under any of its names. */
+export function isRestricted(state: State, user: User, target: Target, effect: Rule['effect']): boolean {
+  return restrictions(state, user, effect).some((rule) => followsHost(state, rule, target));
+}
+
+/** Whether a new shell is recorded. A recorded host accepts shells only by the name that the rule matches. */
+export function isRecordedByName(state: State, user: User, target: Target): boolean {
+  return restrictions(state, user, 'record').some((rule) => matchesByName(state, rule, target));
+}
+
+function satisfiesMfa(state: State, user: User, target: Target, factor: Dial['factor']): Verdict {
+  // A rule with `mfa` for a group of a lapsed sign-on denies its targets until the user signs on again.
+  const lapsed = restrictions(state, user, 'allow').filter(
+    (rule) => rule.mfa !== undefined && !grantsTo(state, rule.subjects, user) && followsHost(state, rule, target),
+  );
+  if (lapsed.length > 0) return factor === 'checked' || lapsed.every((rule) => rule.requestable) ? undefined : false;
+  if (factor === 'checked') return true;
+  const unmet = allowRules(state, user).filter(({ mfa }) => mfa === 'short' || (mfa === 'long' && factor === 'none'));
+  if (unmet.some((rule) => followsHost(state, rule, target))) return false;
+  // A wildcard never grants the API server, and the manual does not say whether its `mfa` applies there.
+  return hostOf(target) === 'kubernetes' && unmet.some((rule) => nodesOf(rule).includes('*')) ? undefined : true;
+}
+
+/** Whether no deny, record, seal or `mfa` rule stops the connection. */
+export function passesRestrictions(state: State, user: User, target: Target, dial: Dial): Verdict {
+  return all(
+    !isRestricted(state, user, target, 'deny'),
+    dial.isSealed || !isRestricted(state, user, target, 'seal'),
+    dial.isRecorded || !isRestricted(state, user, target, 'record'),
+    satisfiesMfa(state, user, target, dial.factor),
+  );
+}
+
+export function mayDial(state: State, user: User, target: Target, dial: Dial): Verdict {
+  if (HOSTS[hostOf(target)].site === 'tokyo' && state.isTokyoRevoked) return false;
+  if (user.signOn?.age === 'brief') return undefined;
+  return all(grantingRules(state, user, target).length > 0, passesRestrictions(state, user, target, dial));
+}
+
+/** Returns the user's Unix accounts on an SSH server or their groups at the API server, sorted. */
+export function entitlements(state: State, user: User, target: Target): readonly string[] {
+  const granted = grantingRules(state, user, target).flatMap(({ logins = ['{user}'], kubernetesGroups }) => {
+    if (kubernetesGroups !== undefined) return kubernetesGroups;
+    if (!isSsh(serviceOf(target))) return [];
+    return logins.flatMap((login) => (login === '{user}' ? [user.name, ...user.logins] : [login]));
+  });
+  return [...new Set(granted)].sort();
+}
+
+export function mustPresentFactor(state: State, user: User): boolean {
+  return user.kind !== 'service' && restricts(state, state.policy.requireMfa ?? [], user);
+}
+
+export function isAdministrator(state: State, user: User): Verdict {
+  return user.signOn?.age === 'brief' ? undefined : grantsTo(state, state.policy.admins ?? [], user);
+}

@@ -1,0 +1,181 @@
+/** Everything that the oracle knows about the deployment. It is plain data, and holds no time, port or secret. */
+import type { Account, Host, Path, Place, Site, Target } from './world.ts';
+
+/** The oracle's answer. It is undefined where the manual promises neither, and such a case is not tried. */
+export type Verdict = boolean | undefined;
+
+/** A rule as an administrator writes it, with names in place of ports and times. */
+export interface Rule {
+  readonly name: string;
+  readonly effect: 'allow' | 'deny' | 'record' | 'seal';
+  /** User names, `group:NAME` or `everyone`. */
+  readonly subjects: readonly string[];
+  readonly leaves?: readonly string[];
+  /** Patterns with optional services, such as `w*` or `web:ssh,echo`. */
+  readonly nodes?: readonly string[];
+  /** `subnet` and `address` contain `web`, and `elsewhere` contains no host. Services are written as in `nodes`. */
+  readonly networks?: readonly string[];
+  readonly labels?: Labels;
+  readonly logins?: readonly (Account | '{user}')[];
+  readonly kubernetesGroups?: readonly string[];
+  /** Allows publishing at every place. */
+  readonly publish?: true;
+  readonly until?: 'later' | 'passed';
+  /** A verification satisfies `long` for the whole run. `short` is one second, so every verification soon fails it. */
+  readonly mfa?: 'long' | 'short';
+  readonly requestable?: true;
+}
+
+export interface Policy {
+  readonly rules: readonly Rule[];
+  readonly groups?: Readonly<Record<string, readonly string[]>>;
+  readonly admins?: readonly string[];
+  readonly requireMfa?: readonly string[];
+  /** Serves `web:http` as a web app. */
+  readonly apps?: true;
+  readonly cutOpenConnections?: false;
+}
+
+export type Labels = Readonly<Record<string, string>>;
+export type Labelled = Site | Extract<Host, 'web' | 'db'>;
+
+/** A `brief` credential has the shortest lifetime. It may expire at any moment, and has `lapsed` after a `lapse` step. */
+export type Age = 'current' | 'brief' | 'lapsed';
+
+export interface User {
+  /** Distinguishes the users who have had the same name. */
+  readonly id: number;
+  readonly name: string;
+  readonly kind: 'password' | 'sso' | 'service';
+  groups: readonly string[];
+  /** The accounts that `{user}` stands for, besides the user's name. */
+  logins: readonly Account[];
+  signOn?: { readonly groups: readonly string[]; age: Age };
+  isDisabled: boolean;
+  /** Whether the password or API key that the user was last given is valid. */
+  hasSecret: boolean;
+  hasFactor: boolean;
+  sshKey: 'own' | 'assigned' | undefined;
+  hasInvitation: Verdict;
+  /** Increases whenever all of the user's logins end. */
+  epoch: number;
+}
+
+/** A user as they were when they authenticated. */
+export interface Holder {
+  readonly user: string;
+  readonly userId: number;
+  readonly epoch: number;
+}
+
+export interface Login extends Holder {
+  age: Age;
+  isLoggedOut: boolean;
+  isVerified: boolean;
+  /** Whether the root proxy has restarted since it gave this login a download link. */
+  hasOldLink: boolean;
+}
+
+export interface AccessRequest {
+  readonly userId: number;
+  readonly rule: string;
+  readonly target: Target;
+  status: 'pending' | 'approved';
+}
+
+export interface Publication {
+  readonly user: string;
+  readonly target: Target;
+}
+
+export interface Connection {
+  readonly path: Path;
+  readonly target: Target;
+  readonly holder: Holder;
+  /** The login that uses the connection, unless an SSH key or an anonymous client opened it. */
+  readonly login: string | undefined;
+  /** The Unix accounts or Kubernetes groups that the connection depends on. */
+  readonly needs: readonly string[];
+  readonly isRecorded: boolean;
+  /** The terminal that this connection watches. */
+  readonly watches?: string;
+  /** The logins that used this terminal before it was reattached. */
+  readonly earlierLogins?: readonly string[];
+  /** Whether a temporary rule or an approval has ever allowed the connection. */
+  wasTemporary: boolean;
+}
+
+export interface State {
+  policy: Policy;
+  readonly users: Map<string, User>;
+  /** Keyed by `<user>/<device>`. A login stays after it has ended, so that its credentials can be tried again. */
+  readonly logins: Map<string, Login>;
+  readonly requests: Map<string, AccessRequest>;
+  readonly published: Map<Place, Publication>;
+  readonly connections: Map<string, Connection>;
+  labels: Record<Labelled, Labels>;
+  /** For each user name, the ID of the last user of that name whose shell was recorded. */
+  readonly recorded: Map<string, number>;
+  /** The names for which a secret or an invitation was ever issued, so that there is one to present. */
+  readonly issued: { readonly secrets: Set<string>; readonly invitations: Set<string> };
+  isTokyoRevoked: boolean;
+  /** Whether the registry runs with the shortest `authority.userTtlMs` and `authority.absenceMs`. */
+  isBrief: boolean;
+  /** Whether the registry has run with those settings since the last `lapse` step. */
+  wasBrief: boolean;
+  /** Set between a backup and its restore. It lists the users who have chosen a password since. */
+  backup: { readonly newPasswords: string[] } | undefined;
+  nextUserId: number;
+}
+
+export function createState(): State {
+  return {
+    policy: { rules: [] },
+    users: new Map(),
+    logins: new Map(),
+    requests: new Map(),
+    published: new Map(),
+    connections: new Map(),
+    labels: { berlin: {}, tokyo: { env: 'prod' }, web: {}, db: {} },
+    recorded: new Map(),
+    issued: { secrets: new Set(), invitations: new Set() },
+    isTokyoRevoked: false,
+    isBrief: false,
+    wasBrief: false,
+    backup: undefined,
+    nextUserId: 1,
+  };
+}
+
+/** Returns the holder's user, unless the user has been removed or disabled or their logins have ended since. */
+export function findHolder(state: State, { user, userId, epoch }: Holder): User | undefined {
+  const found = state.users.get(user);
+  return found?.id === userId && found.epoch === epoch && !found.isDisabled ? found : undefined;
+}
+
+export function holderOf({ name, id, epoch }: User): Holder {
+  return { user: name, userId: id, epoch };
+}
+
+export function isLoginValid(state: State, name: string): Verdict {
+  const login = state.logins.get(name);
+  if (login === undefined) return undefined;
+  if (login.isLoggedOut || login.age === 'lapsed' || findHolder(state, login) === undefined) return false;
+  return login.age === 'brief' ? undefined : true;
+}
+
+/** Returns the user name of a login such as `alice/laptop`. */
+export function userNameOf(login: string): string {
+  return login.slice(0, login.indexOf('/'));
+}
+
+/** Returns the user of a login that is certainly valid. */
+export function findLoggedIn(state: State, login: string): User | undefined {
+  return isLoginValid(state, login) === true ? state.users.get(userNameOf(login)) : undefined;
+}
+
+/** Combines conditions that must all hold. One that certainly fails outweighs one that is unknown. */
+export function all(...verdicts: readonly Verdict[]): Verdict {
+  if (verdicts.includes(false)) return false;
+  return verdicts.includes(undefined) ? undefined : true;
+}

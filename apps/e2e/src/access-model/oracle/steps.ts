@@ -1,0 +1,113 @@
+/** The steps of a run. They are plain data, so that a failure can print them. */
+import type { Labelled, Policy, User, Verdict } from './state.ts';
+import type { Account, Path, Place, Target } from './world.ts';
+
+interface OfUser {
+  readonly user: string;
+}
+
+interface OfLogin {
+  /** `<user>/<device>`. */
+  readonly login: string;
+}
+
+/** The arguments of each thing that an administrator, a user or time can do. */
+export interface Actions {
+  /** Removes every user, rule and label, so that the next sequence does not depend on the previous one. */
+  reset: object;
+  setPolicy: { readonly policy: Policy };
+  /** Moves the `until` of a rule to the near future, and waits until it has passed. */
+  expireRule: { readonly rule: string };
+  /** Sets a label, or removes it if there is no value. */
+  label: { readonly on: Labelled; readonly key: string; readonly value?: string };
+  addUser: OfUser & { readonly groups: readonly string[]; readonly as?: Extract<User['kind'], 'service'> };
+  invite: OfUser & { readonly groups: readonly string[] };
+  acceptInvitation: OfUser;
+  /** `xylem users add --replace`, with `--group` or `--login`. */
+  replaceUser: OfUser & ({ readonly groups: readonly string[] } | { readonly logins: readonly Account[] });
+  /** `xylem users set`, with `--add-group` or `--remove-group`. */
+  setGroup: OfUser & { readonly group: string; readonly isMember: boolean };
+  setPassword: OfUser;
+  disableUser: OfUser;
+  enableUser: OfUser;
+  resetUser: OfUser;
+  resetMfa: OfUser;
+  revokeUser: OfUser;
+  removeUser: OfUser;
+  addApiKey: OfUser;
+  removeApiKey: OfUser;
+  /** Registers the user's SSH key, as the user if a login is given and otherwise as an administrator. */
+  addSshKey: OfUser & Partial<OfLogin>;
+  removeSshKey: OfUser;
+  /** With `signOnGroups`, the login is a single sign-on that reports these groups. */
+  logIn: OfLogin & { readonly signOnGroups?: readonly string[] };
+  logOut: OfLogin;
+  /** Verifies a second factor, after setting one up if the user has none. */
+  verify: OfLogin;
+  passwd: OfLogin;
+  requestAccess: OfLogin & { readonly id: string; readonly rule: string; readonly target: Target };
+  decide: { readonly id: string; readonly decision: 'approve' | 'deny' | 'revoke' };
+  publish: OfLogin & { readonly place: Place; readonly target: Target };
+  unpublish: OfLogin & { readonly place: Place };
+  /** Makes tokyo's agent present a new ID token, as it does whenever a renewal is due. */
+  renewTokyo: object;
+  revokeTokyo: { readonly command: 'identities revoke' | 'sites rm' };
+  /** Replaces tokyo's workload rule, which lets its agent join again. */
+  readmitTokyo: object;
+  restartRegistry: { readonly isBrief: boolean };
+  restartProxy: object;
+  restartAgent: object;
+  /** Waits until everything that the registry issued with brief lifetimes has expired. */
+  lapse: object;
+  backUp: object;
+  restore: object;
+  /** The client closes a connection. */
+  close: { readonly connection: string };
+}
+
+/** The arguments of each check of a credential that leads to no node. */
+export interface Checks {
+  administer: OfLogin;
+  changePasskeys: OfLogin;
+  downloadLink: OfLogin;
+  invitation: OfUser;
+  /** Searches for the last recording that was made under the name `of`. */
+  recording: OfLogin & { readonly of: string };
+  /** Renews the certificate of a spare agent days after it has expired, and after `authority.absenceMs` was raised. */
+  lateRenewal: { readonly isRevoked: boolean };
+}
+
+export type Action<Kind extends keyof Actions = keyof Actions> = {
+  [Each in Kind]: { readonly do: Each } & Actions[Each];
+}[Kind];
+
+export type Check<Kind extends keyof Checks = keyof Checks> = {
+  [Each in Kind]: { readonly check: Each } & Checks[Each];
+}[Kind];
+
+/** An attempt to open a connection. */
+export interface Attempt {
+  readonly open: Path;
+  readonly target: Target;
+  /** A login. For `gateway-key` it is a user name, and anonymous clients have none. */
+  readonly as?: string;
+  readonly account?: Account;
+  /** The open terminal to reattach to or watch. */
+  readonly terminal?: string;
+  /** If set, an allowed connection stays open under this name and is checked after every later action. */
+  readonly keep?: string;
+}
+
+export type Step = Action | Check | Attempt;
+
+export interface Expectation {
+  readonly isAllowed: Verdict;
+  /** What an allowed step must observe: the Unix account, the Kubernetes groups, or whether a factor was asked for. */
+  readonly detail?: string;
+}
+
+/** What must have become of an open connection. If it is `unknown`, the run closes the connection. */
+export type Fate = 'open' | 'closed' | 'unknown';
+
+export const WITH_FACTOR = 'with a second factor';
+export const WITHOUT_FACTOR = 'without a second factor';

@@ -1,0 +1,93 @@
+/** The fixed parts of the modelled deployment: its sites, nodes and services, and the paths that lead to them. */
+
+export type Site = 'berlin' | 'tokyo';
+/** `address` is the node `web`, dialled by its address in the subnet that berlin offers. */
+export type Host = 'web' | 'db' | 'address' | 'app' | 'kubernetes';
+/** Services are named, because their port numbers differ between runs. `ssh` and `ssh2` are separate SSH servers. */
+export type Service = 'ssh' | 'ssh2' | 'echo' | 'http' | 'udp' | 'api';
+export type Target = `${Host}:${Service}`;
+
+export const HOSTS: Readonly<Record<Host, { readonly site: Site; readonly services: readonly Service[] }>> = {
+  web: { site: 'berlin', services: ['ssh', 'ssh2', 'echo', 'http', 'udp'] },
+  db: { site: 'berlin', services: ['echo'] },
+  address: { site: 'berlin', services: ['ssh', 'echo', 'http', 'udp'] },
+  app: { site: 'tokyo', services: ['echo'] },
+  kubernetes: { site: 'berlin', services: ['api'] },
+};
+
+/** The Unix accounts that exist on `web`. */
+export const ACCOUNTS = ['root', 'deploy'] as const;
+export type Account = (typeof ACCOUNTS)[number];
+
+export function hostOf(target: Target): Host {
+  return target.slice(0, target.indexOf(':')) as Host;
+}
+
+export function serviceOf(target: Target): Service {
+  return target.slice(target.indexOf(':') + 1) as Service;
+}
+
+export function isSsh(service: Service): boolean {
+  return service === 'ssh' || service === 'ssh2';
+}
+
+export function otherSshPort(target: Target): Target {
+  return target === 'web:ssh' ? 'web:ssh2' : 'web:ssh';
+}
+
+/** What the manual says about a way of reaching a node. */
+export interface PathTraits {
+  readonly targets: readonly Target[];
+  /** Who opens a connection: a login, a user's SSH key, or an anonymous client of a publication. */
+  readonly by: 'login' | 'ssh-key' | 'anyone';
+  /** The connection is encrypted from the CLI to the agent, and survives the loss of a root proxy. */
+  readonly isSealed?: true;
+  /** A root proxy logs in to the node, so it knows the account and can record the session. */
+  readonly isRelayedShell?: true;
+  /** The client logs in to a Unix account with a certificate. */
+  readonly needsAccount?: true;
+  /** Each connection starts a process, so random runs choose the path less often. */
+  readonly isSlow?: true;
+}
+
+const SHELLS: readonly Target[] = ['web:ssh', 'web:ssh2', 'address:ssh'];
+const STREAMS: readonly Target[] = ['web:echo', 'db:echo', 'address:echo', 'app:echo', 'web:ssh'];
+const RELAYED_SHELL = { targets: SHELLS, by: 'login', isRelayedShell: true, needsAccount: true } as const;
+
+const TRAITS = {
+  'forward-tcp': { targets: STREAMS, by: 'login', isSealed: true, isSlow: true },
+  'forward-udp': { targets: ['web:udp', 'address:udp'], by: 'login', isSealed: true, isSlow: true },
+  'proxy-socks': { targets: STREAMS, by: 'login', isSealed: true },
+  'proxy-http': { targets: ['web:http', 'address:http'], by: 'login', isSealed: true },
+  connect: { targets: STREAMS, by: 'login', isSealed: true, isSlow: true },
+  ssh: { targets: SHELLS, by: 'login', isSealed: true, needsAccount: true, isSlow: true },
+  /** Plain ssh, with the certificates that `xylem ssh` saved for the node's other SSH port. */
+  'ssh-other-port': { targets: ['web:ssh', 'web:ssh2'], by: 'login', isSealed: true, needsAccount: true, isSlow: true },
+  kubectl: { targets: ['kubernetes:api'], by: 'login', isSealed: true, isSlow: true },
+  'gateway-shell': RELAYED_SHELL,
+  'gateway-key': { ...RELAYED_SHELL, by: 'ssh-key' },
+  'gateway-jump': { targets: STREAMS, by: 'login' },
+  /** `ssh -L` to the node's loopback interface, through a gateway login to `web:ssh`. */
+  'gateway-local': { targets: ['web:echo'], by: 'login', needsAccount: true },
+  terminal: RELAYED_SHELL,
+  'terminal-reattach': RELAYED_SHELL,
+  'terminal-watch': { targets: SHELLS, by: 'login', isRelayedShell: true },
+  files: RELAYED_SHELL,
+  'web-app': { targets: ['web:http'], by: 'login' },
+  'http-connect': { targets: STREAMS, by: 'login' },
+  'published-tcp': { targets: ['web:echo', 'db:echo'], by: 'anyone' },
+  'published-udp': { targets: ['web:udp'], by: 'anyone' },
+  'published-host': { targets: ['web:http'], by: 'anyone' },
+} as const satisfies Record<string, PathTraits>;
+
+export type Path = keyof typeof TRAITS;
+export const PATHS: Readonly<Record<Path, PathTraits>> = TRAITS;
+
+/** Each of these paths has one port or host name at which something can be published. */
+export type Place = Extract<Path, `published-${string}`>;
+export const PLACES: readonly Place[] = ['published-tcp', 'published-udp', 'published-host'];
+
+/** Returns the keys of a table, with their type. */
+export function keysOf<Key extends string>(table: Readonly<Partial<Record<Key, unknown>>>): Key[] {
+  return Object.keys(table) as Key[];
+}

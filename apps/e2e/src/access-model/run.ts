@@ -1,0 +1,187 @@
+/** Performs steps on a real deployment, and compares what happens with what the oracle expects. */
+import { setTimeout as sleep } from 'node:timers/promises';
+import { inspect } from 'node:util';
+import { errorMessage } from '@xylem/base';
+
+import { performAction } from './driver/actions.ts';
+import { OPENERS } from './driver/attempts.ts';
+import { DEADLINE_MS } from './driver/channel.ts';
+import type { Observation } from './driver/channel.ts';
+import { observeCheck } from './driver/checks.ts';
+import { ModelDeployment } from './driver/deployment.ts';
+import { applyStep, expectStep } from './oracle/oracle.ts';
+import { createState } from './oracle/state.ts';
+import type { State } from './oracle/state.ts';
+import type { Expectation, Fate, Step } from './oracle/steps.ts';
+import { Tally } from './tally.ts';
+
+/** A sequence of steps. Each step may depend on the oracle's state after the previous one. */
+export interface Sequence {
+  readonly name: string;
+  /** The arguments of `npm run model` that run the sequence again. */
+  readonly replay: string;
+  readonly steps: (state: State) => Iterable<Step>;
+}
+
+export interface RunOptions {
+  /** How long the deployment may take to agree with the oracle. */
+  readonly patienceMs?: number;
+  /** Receives a line for each step. */
+  readonly trace?: (line: string) => void;
+  readonly tally?: Tally;
+}
+
+const RETRY_MS = { first: 20, last: 500 } as const;
+
+/** The deployment did not do what the oracle expected. */
+class Disagreement extends Error {
+  constructor(subject: string, expected: string, seen: string) {
+    super(`${subject}\n  expected: ${expected}\n  seen:     ${seen}`);
+  }
+}
+
+function formatStep(step: Step): string {
+  return inspect(step, { depth: null, breakLength: Infinity, compact: true });
+}
+
+function formatExpectation({ isAllowed, detail }: Expectation): string {
+  return isAllowed === true ? `allowed${detail === undefined ? '' : ` (${detail})`}` : 'refused';
+}
+
+function formatObservation(seen: Observation): string {
+  if (seen.kind === 'allowed') return `allowed${seen.detail ? ` (${seen.detail})` : ''}`;
+  return seen.kind === 'refused' ? `refused: ${seen.why}` : seen.kind;
+}
+
+function agrees({ isAllowed, detail }: Expectation, seen: Observation): boolean {
+  if (seen.kind !== 'allowed') return seen.kind === 'inconclusive' || isAllowed === false;
+  return isAllowed === true && (detail === undefined || detail === seen.detail);
+}
+
+export class ModelRun {
+  readonly tally: Tally;
+  readonly #deployment: ModelDeployment;
+  readonly #options: RunOptions;
+  readonly #state = createState();
+  #hasFailed = false;
+
+  private constructor(deployment: ModelDeployment, options: RunOptions) {
+    this.#deployment = deployment;
+    this.#options = options;
+    this.tally = options.tally ?? new Tally();
+  }
+
+  static async start(options: RunOptions = {}): Promise<ModelRun> {
+    return new ModelRun(await ModelDeployment.start(), options);
+  }
+
+  /** Resets the deployment and performs the steps. Rejects with a report at the first disagreement. */
+  async follow({ name, replay, steps }: Sequence): Promise<void> {
+    const history: string[] = [];
+    try {
+      await this.#perform({ do: 'reset' });
+      for (const step of steps(this.#state)) {
+        const expected = formatExpectation(expectStep(this.#state, step));
+        history.push(`${String(history.length + 1).padStart(5)} ${formatStep(step)} ${expected}`);
+        const startedAt = performance.now();
+        await this.#perform(step);
+        this.#options.trace?.(`${history.at(-1)}, ${Math.round(performance.now() - startedAt)} ms`);
+      }
+    } catch (error) {
+      this.#hasFailed = true;
+      const report = [
+        ...history,
+        `${name} failed at step ${history.length}: ${errorMessage(error)}`,
+        `logs and audit files: ${this.#deployment.directory}`,
+        `replay: npm run model -- ${replay}`,
+      ];
+      throw new Error(report.join('\n'), { cause: error });
+    }
+  }
+
+  /** Stops the deployment. Its files are kept if a sequence has failed. */
+  close(): Promise<void> {
+    return this.#deployment.close(this.#hasFailed);
+  }
+
+  async #perform(step: Step): Promise<void> {
+    const { channels } = this.#deployment;
+    const expected = expectStep(this.#state, step);
+    if (expected.isAllowed === undefined) throw new Error('the oracle has no expectation for this step');
+    const seen = await this.#converge(step, expected);
+    this.tally.noteStep(step, seen.kind);
+    const before = new Map(this.#state.connections);
+    const fates = applyStep(this.#state, step);
+    for (const name of channels.keys()) if (fates.get(name) === 'unknown') this.#close(name);
+    if (seen.kind === 'allowed' && seen.channel !== undefined) {
+      if ('open' in step && step.keep !== undefined) channels.set(step.keep, seen.channel);
+      // A shell is used once, so that its recording is complete.
+      else await seen.channel.isOpen().finally(() => seen.channel?.close());
+    }
+    if (!('do' in step) || seen.kind !== 'allowed') return;
+    const confirm = async (fate: Fate): Promise<void> => {
+      const names = [...fates.keys()].filter((name) => fates.get(name) === fate);
+      await Promise.all(
+        names.map((name) => this.#confirm(name, fate, inspect(before.get(name), { breakLength: Infinity }))),
+      );
+      for (const [name, { path }] of before) if (names.includes(name)) this.tally.noteFate(path, fate);
+    };
+    // Connections must close because of the action itself, and not because of the change that `settle` makes.
+    await confirm('closed');
+    await this.#deployment.settle(this.#state.isTokyoRevoked ? ['berlin'] : ['berlin', 'tokyo']);
+    await confirm('open');
+  }
+
+  #observe(step: Step): Promise<Observation> {
+    if ('do' in step) return performAction(this.#deployment, step, this.#state);
+    if ('check' in step) return observeCheck(this.#deployment, step, this.#state);
+    const [user = ''] = step.as?.split('/') ?? [];
+    return OPENERS[step.open](this.#deployment, step, this.#state.users.get(user)?.id ?? 0);
+  }
+
+  /** Repeats a step until it has the expected outcome. An action is repeated only if it had no outcome. */
+  async #converge(step: Step, expected: Expectation): Promise<Observation> {
+    let last = '';
+    for await (const _ of this.#tries()) {
+      const seen = await this.#observe(step).catch((error: unknown) => void (last = `failed: ${errorMessage(error)}`));
+      if (seen === undefined) continue;
+      if (agrees(expected, seen)) return seen;
+      last = formatObservation(seen);
+      if (seen.kind === 'allowed') seen.channel?.close();
+      if ('do' in step) break;
+    }
+    throw new Disagreement(formatStep(step), formatExpectation(expected), last);
+  }
+
+  async #confirm(name: string, fate: Fate, description: string): Promise<void> {
+    const channel = this.#deployment.channels.get(name);
+    let last = 'never opened';
+    for await (const _ of channel === undefined ? [] : this.#tries()) {
+      last = await (channel?.isOpen() ?? Promise.resolve(false)).then(
+        (isOpen) => (isOpen ? 'open' : 'closed'),
+        (error: unknown) => `stalled: ${errorMessage(error)}`,
+      );
+      if (last === fate) break;
+    }
+    if (last !== fate || fate === 'closed') this.#close(name);
+    if (last !== fate) throw new Disagreement(`the connection ${name} ${description}`, fate, last);
+  }
+
+  #close(name: string): void {
+    this.#deployment.channels.get(name)?.close();
+    this.#deployment.channels.delete(name);
+  }
+
+  /** Yields at once, and then at growing intervals until the run's patience is used up. */
+  async *#tries(): AsyncGenerator<void> {
+    const deadline = performance.now() + (this.#options.patienceMs ?? DEADLINE_MS);
+    for (
+      let waitMs: number = RETRY_MS.first;
+      performance.now() < deadline;
+      waitMs = Math.min(waitMs * 1.5, RETRY_MS.last)
+    ) {
+      yield;
+      await sleep(waitMs);
+    }
+  }
+}

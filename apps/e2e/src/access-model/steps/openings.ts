@@ -1,0 +1,336 @@
+/**
+ * Scripted sequences for the places where two features meet, which chance would seldom reach in a short run. They state
+ * no outcomes: the oracle judges them like any other sequence.
+ */
+import type { Policy, Rule } from '../oracle/state.ts';
+import type { Attempt, Step } from '../oracle/steps.ts';
+import { PATHS, PLACES, keysOf } from '../oracle/world.ts';
+import type { Account, Path, Target } from '../oracle/world.ts';
+import type { Sequence } from '../run.ts';
+
+const [ALICE, PHONE, BOB, SAM, CI] = ['alice/laptop', 'alice/phone', 'bob/laptop', 'sam/laptop', 'ci/job'] as const;
+
+function rule(name: string, effect: Rule['effect'], subject: string, keys: Partial<Rule>): Rule {
+  return { name, effect, subjects: [subject], leaves: ['*'], ...keys };
+}
+
+function policy(rules: readonly Rule[], keys: Omit<Policy, 'rules'> = {}): Step {
+  return { do: 'setPolicy', policy: { rules, apps: true, ...keys } };
+}
+
+/** Adds the user of a login, and logs in. */
+function join(login: string, ...groups: readonly string[]): readonly Step[] {
+  const [user = ''] = login.split('/');
+  const key: readonly Step[] = login === CI ? [{ do: 'addApiKey', user }] : [];
+  return [{ do: 'addUser', user, groups, ...(login === CI && { as: 'service' }) }, ...key, { do: 'logIn', login }];
+}
+
+function open(path: Path, as: string, target: Target, more: Partial<Attempt> = {}): Attempt {
+  return { open: path, target, as, ...more };
+}
+
+function shell(path: Path, as: string, account: Account, keep?: string, target: Target = 'web:ssh'): Attempt {
+  return open(path, as, target, { account, ...(keep !== undefined && { keep }) });
+}
+
+const echo = (as: string, keep?: string): Attempt =>
+  open('http-connect', as, 'web:echo', keep === undefined ? {} : { keep });
+const reattach = (as: string, terminal: string, account: Account): Attempt =>
+  open('terminal-reattach', as, 'web:ssh', { terminal, account });
+const watch = (as: string, terminal: string, keep?: string): Attempt =>
+  open('terminal-watch', as, 'web:ssh', { terminal, ...(keep !== undefined && { keep }) });
+const PUBLISHED: Attempt = { open: 'published-tcp', target: 'web:echo' };
+const publish = (login: string): Step => ({ do: 'publish', login, place: 'published-tcp', target: 'web:echo' });
+
+const EVERYTHING = rule('everything', 'allow', 'group:dev', {
+  nodes: ['*'],
+  networks: ['subnet'],
+  logins: ['root', 'deploy'],
+  publish: true,
+});
+const CLUSTER = rule('cluster', 'allow', 'group:dev', { kubernetesGroups: ['viewers'] });
+const DEPLOY = rule('deploy', 'allow', 'everyone', { nodes: ['web'], logins: ['deploy'] });
+const ROOT = rule('root', 'allow', 'everyone', { nodes: ['web:ssh'], logins: ['root'] });
+
+/** Tries each path that needs no other connection, as Alice. */
+function everyPath(isKept: boolean): readonly Attempt[] {
+  const dependent: readonly Path[] = ['ssh-other-port', 'terminal-reattach', 'terminal-watch'];
+  return keysOf(PATHS).flatMap((path) => {
+    const { targets, by, needsAccount } = PATHS[path];
+    const as = { login: { as: ALICE }, 'ssh-key': { as: 'alice' }, anyone: {} }[by];
+    const more = { ...(needsAccount && { account: 'root' as const }), ...(isKept && { keep: path }) };
+    return dependent.includes(path)
+      ? []
+      : targets.slice(0, 1).map((target) => ({ open: path, target, ...as, ...more }));
+  });
+}
+
+const PATH_OPENINGS = {
+  'every-path': [
+    policy([EVERYTHING, CLUSTER]),
+    ...join(ALICE, 'dev'),
+    ...join(BOB, 'dev'),
+    { do: 'addSshKey', user: 'alice', login: ALICE },
+    ...PLACES.flatMap((place) =>
+      PATHS[place].targets.slice(0, 1).map((target) => ({ do: 'publish', login: ALICE, place, target }) as const),
+    ),
+    ...everyPath(true),
+    watch(BOB, 'terminal', 'watcher'),
+    policy([], { cutOpenConnections: false }),
+    ...everyPath(false),
+    watch(BOB, 'terminal'),
+    policy([EVERYTHING, CLUSTER]),
+    ...everyPath(true).filter(({ as }) => as === undefined),
+    policy([]),
+  ],
+  'mfa-by-network': [
+    policy([EVERYTHING]),
+    ...join(ALICE, 'dev'),
+    { do: 'logIn', login: PHONE },
+    { do: 'verify', login: ALICE },
+    open('web-app', PHONE, 'web:http'),
+    shell('files', PHONE, 'root'),
+    policy([EVERYTHING, rule('production', 'allow', 'alice', { networks: ['subnet'], mfa: 'long' })]),
+    open('web-app', PHONE, 'web:http'),
+    shell('terminal', ALICE, 'root', 'terminal'),
+    reattach(PHONE, 'terminal', 'root'),
+    watch(PHONE, 'terminal'),
+    shell('files', ALICE, 'root'),
+    shell('files', PHONE, 'root'),
+    { do: 'verify', login: PHONE },
+    reattach(PHONE, 'terminal', 'root'),
+    policy([EVERYTHING, rule('production', 'allow', 'alice', { networks: ['subnet'], mfa: 'short' })]),
+    echo(ALICE),
+  ],
+  'watchers-by-network': [
+    policy([EVERYTHING]),
+    ...join(ALICE, 'dev'),
+    ...join(BOB, 'dev'),
+    shell('terminal', ALICE, 'root', 'terminal'),
+    ...(['deny', 'seal'] as const).flatMap((effect) => [
+      policy([EVERYTHING]),
+      watch(BOB, 'terminal', 'watcher'),
+      open('proxy-socks', BOB, 'web:echo', { keep: effect }),
+      policy([EVERYTHING, rule('keep-out', effect, 'bob', { networks: ['subnet'] })]),
+      watch(BOB, 'terminal'),
+      echo(BOB),
+    ]),
+    policy([EVERYTHING]),
+    watch(BOB, 'terminal', 'watcher'),
+    { do: 'logOut', login: BOB },
+  ],
+  'forwards-by-network': [
+    ...join(ALICE, 'dev'),
+    ...(['deny', 'seal', 'record'] as const).flatMap((effect) => [
+      policy([EVERYTHING]),
+      open('gateway-local', ALICE, 'web:echo', { account: 'deploy', keep: 'forward' }),
+      open('gateway-jump', ALICE, 'address:echo', { keep: 'jump' }),
+      policy([EVERYTHING, rule('port', effect, 'alice', { networks: ['subnet:echo'] })]),
+      open('gateway-local', ALICE, 'web:echo', { account: 'deploy' }),
+    ]),
+    policy([EVERYTHING, rule('port', 'allow', 'alice', { networks: ['subnet:echo'], mfa: 'long' })]),
+    open('gateway-local', ALICE, 'web:echo', { account: 'deploy' }),
+    policy([EVERYTHING, rule('node', 'deny', 'alice', { nodes: ['web:echo'] })]),
+    open('gateway-jump', ALICE, 'address:echo'),
+  ],
+  'withdrawn-account': [
+    policy([DEPLOY, ROOT]),
+    ...join(ALICE),
+    shell('terminal', ALICE, 'root', 'root-terminal'),
+    shell('terminal', ALICE, 'deploy', 'deploy-terminal'),
+    shell('gateway-shell', ALICE, 'root', 'root-gateway'),
+    shell('gateway-shell', ALICE, 'deploy', 'deploy-gateway'),
+    shell('files', ALICE, 'root', 'root-files'),
+    shell('ssh', ALICE, 'root', 'root-ssh'),
+    echo(ALICE, 'echo'),
+    { do: 'logIn', login: PHONE },
+    policy([DEPLOY], { cutOpenConnections: false }),
+    reattach(PHONE, 'root-terminal', 'root'),
+    shell('files', PHONE, 'root'),
+    policy([DEPLOY]),
+    shell('files', ALICE, 'root'),
+    shell('terminal', ALICE, 'root'),
+  ],
+  'temporary-root': [
+    policy([
+      { ...DEPLOY, until: 'later', mfa: 'long' },
+      { ...ROOT, requestable: true, mfa: 'long' },
+    ]),
+    ...join(BOB),
+    { do: 'verify', login: BOB },
+    { do: 'requestAccess', login: BOB, id: 'first', rule: 'root', target: 'web:ssh' },
+    shell('terminal', BOB, 'root'),
+    { do: 'decide', id: 'first', decision: 'approve' },
+    shell('terminal', BOB, 'root', 'root'),
+    shell('terminal', BOB, 'deploy', 'deploy'),
+    open('http-connect', BOB, 'web:ssh', { keep: 'end-to-end' }),
+    { do: 'decide', id: 'first', decision: 'revoke' },
+    shell('gateway-shell', BOB, 'root'),
+    policy([DEPLOY, { ...ROOT, until: 'later' }], { cutOpenConnections: false }),
+    shell('gateway-shell', BOB, 'root', 'root'),
+    { do: 'expireRule', rule: 'root' },
+    { do: 'close', connection: 'deploy' },
+  ],
+  'certificate-of-other-port': [
+    policy([
+      rule('host', 'allow', 'bob', { nodes: ['web:ssh'], logins: ['deploy'] }),
+      rule('container', 'allow', 'bob', { nodes: ['web:ssh2'], logins: ['root'] }),
+    ]),
+    ...join(BOB),
+    shell('ssh-other-port', BOB, 'root'),
+    shell('terminal', BOB, 'root', undefined, 'web:ssh2'),
+    shell('gateway-shell', BOB, 'deploy'),
+  ],
+} satisfies Record<string, readonly Step[]>;
+
+const IDENTITY_OPENINGS = {
+  'reused-name': [
+    policy([DEPLOY, rule('watched', 'record', 'everyone', { nodes: ['web:ssh'] })], {
+      admins: ['group:leads'],
+      groups: { leads: ['alice'] },
+    }),
+    ...join(ALICE),
+    ...join(BOB),
+    shell('terminal', BOB, 'deploy'),
+    open('http-connect', BOB, 'web:ssh'),
+    { check: 'recording', login: BOB, of: 'bob' },
+    { check: 'downloadLink', login: BOB },
+    { do: 'removeUser', user: 'bob' },
+    { check: 'downloadLink', login: BOB },
+    { check: 'changePasskeys', login: BOB },
+    ...join('bob/phone'),
+    echo(BOB),
+    { check: 'recording', login: 'bob/phone', of: 'bob' },
+    { check: 'recording', login: ALICE, of: 'bob' },
+    { check: 'administer', login: ALICE },
+    { check: 'administer', login: 'bob/phone' },
+  ],
+  credentials: [
+    policy([EVERYTHING]),
+    { do: 'invite', user: 'bob', groups: ['dev'] },
+    { check: 'invitation', user: 'bob' },
+    { do: 'revokeUser', user: 'bob' },
+    { check: 'invitation', user: 'bob' },
+    { do: 'resetUser', user: 'bob' },
+    { do: 'acceptInvitation', user: 'bob' },
+    { check: 'invitation', user: 'bob' },
+    { do: 'logIn', login: BOB },
+    { check: 'changePasskeys', login: BOB },
+    { do: 'addSshKey', user: 'bob' },
+    shell('gateway-key', 'bob', 'deploy', 'key'),
+    publish(BOB),
+    { ...PUBLISHED, keep: 'published' },
+    { do: 'verify', login: BOB },
+    { do: 'passwd', login: BOB },
+    PUBLISHED,
+    { do: 'removeSshKey', user: 'bob' },
+    shell('gateway-key', 'bob', 'deploy'),
+    { do: 'resetMfa', user: 'bob' },
+    PUBLISHED,
+    { do: 'setPassword', user: 'bob' },
+  ],
+  'changed-user': [
+    policy([EVERYTHING, rule('own', 'allow', 'group:ops', { nodes: ['web:ssh2'] })]),
+    ...join(ALICE, 'ops'),
+    { do: 'disableUser', user: 'alice' },
+    { do: 'replaceUser', user: 'alice', logins: ['deploy'] },
+    { do: 'logIn', login: PHONE },
+    { do: 'setGroup', user: 'alice', group: 'dev', isMember: true },
+    { do: 'logIn', login: PHONE },
+    { do: 'enableUser', user: 'alice' },
+    echo(ALICE),
+    { do: 'logIn', login: PHONE },
+    shell('terminal', PHONE, 'deploy', 'terminal', 'web:ssh2'),
+    echo(PHONE, 'echo'),
+    { do: 'setGroup', user: 'alice', group: 'dev', isMember: false },
+  ],
+  'removed-label': [
+    policy([{ name: 'prod', effect: 'allow', subjects: ['alice'], labels: { env: 'prod' } }]),
+    ...join(ALICE),
+    open('http-connect', ALICE, 'app:echo', { keep: 'app' }),
+    { do: 'label', on: 'tokyo', key: 'env' },
+    { do: 'renewTokyo' },
+    open('http-connect', ALICE, 'app:echo'),
+    { do: 'label', on: 'tokyo', key: 'env', value: 'prod' },
+    open('http-connect', ALICE, 'app:echo', { keep: 'app' }),
+    { do: 'revokeTokyo', command: 'identities revoke' },
+    { do: 'renewTokyo' },
+    { do: 'readmitTokyo' },
+  ],
+  restore: [
+    policy([EVERYTHING, { ...CLUSTER, requestable: true }]),
+    ...join(ALICE, 'dev'),
+    ...join(BOB, 'dev'),
+    ...join(CI, 'dev'),
+    { do: 'invite', user: 'carol', groups: ['dev'] },
+    publish(BOB),
+    echo(BOB, 'echo'),
+    { do: 'backUp' },
+    { do: 'acceptInvitation', user: 'carol' },
+    { do: 'disableUser', user: 'alice' },
+    { do: 'removeApiKey', user: 'ci' },
+    { do: 'unpublish', login: BOB, place: 'published-tcp' },
+    { do: 'restore' },
+    { check: 'invitation', user: 'carol' },
+    echo(ALICE),
+    { do: 'logIn', login: PHONE },
+    echo(CI),
+    { do: 'logIn', login: CI },
+    PUBLISHED,
+    echo(BOB),
+  ],
+  restarts: [
+    policy([EVERYTHING]),
+    ...join(ALICE, 'dev'),
+    open('proxy-socks', ALICE, 'db:echo', { keep: 'resumable' }),
+    { do: 'restartProxy' },
+    { do: 'restartAgent' },
+    echo(ALICE),
+  ],
+} satisfies Record<string, readonly Step[]>;
+
+/** These spend most of their time waiting for something to expire. */
+const WAITING_OPENINGS = {
+  'shortened-lifetimes': [
+    policy([EVERYTHING, DEPLOY], { admins: ['alice'], requireMfa: ['group:ops'] }),
+    ...join(ALICE, 'dev'),
+    ...join(BOB, 'dev'),
+    ...join(CI, 'dev'),
+    ...join('carol/laptop', 'dev'),
+    publish(CI),
+    { do: 'publish', login: 'carol/laptop', place: 'published-host', target: 'web:http' },
+    { do: 'restartRegistry', isBrief: true },
+    { do: 'logIn', login: SAM, signOnGroups: ['dev', 'ops'] },
+    { do: 'addSshKey', user: 'sam' },
+    { do: 'disableUser', user: 'alice' },
+    { do: 'removeUser', user: 'bob' },
+    { do: 'removeApiKey', user: 'ci' },
+    { do: 'passwd', login: 'carol/laptop' },
+    { open: 'published-host', target: 'web:http' },
+    { do: 'restartRegistry', isBrief: false },
+    { do: 'lapse' },
+    { check: 'administer', login: ALICE },
+    { check: 'changePasskeys', login: ALICE },
+    ...[ALICE, BOB, CI, 'carol/laptop', SAM].map((login) => echo(login)),
+    open('proxy-socks', BOB, 'web:echo'),
+    PUBLISHED,
+    { open: 'published-host', target: 'web:http' },
+    shell('gateway-key', 'sam', 'deploy'),
+    policy([EVERYTHING, DEPLOY]),
+    shell('gateway-key', 'sam', 'deploy'),
+    shell('gateway-key', 'sam', 'root'),
+  ],
+  'raised-absence': [
+    { check: 'lateRenewal', isRevoked: true },
+    { check: 'lateRenewal', isRevoked: false },
+  ],
+} satisfies Record<string, readonly Step[]>;
+
+function toSequences(openings: Readonly<Record<string, readonly Step[]>>): readonly Sequence[] {
+  return Object.entries(openings).map(([name, steps]) => ({ name, replay: `--opening ${name}`, steps: () => steps }));
+}
+
+export const OPENINGS = {
+  busy: toSequences({ ...PATH_OPENINGS, ...IDENTITY_OPENINGS }),
+  waiting: toSequences(WAITING_OPENINGS),
+} as const;

@@ -1,0 +1,123 @@
+/** Random edits of a policy. They are small, so that most of what the policy allowed stays allowed. */
+import type { Policy, Rule } from '../oracle/state.ts';
+import { keysOf } from '../oracle/world.ts';
+import type { Random } from './random.ts';
+
+/** Two users with passwords, one with single sign-on, and a service account. */
+export const CAST = { passwords: ['alice', 'bob'], sso: 'sam', service: 'ci' } as const;
+export const NAMES = [...CAST.passwords, CAST.sso, CAST.service] as const;
+export const GROUPS = ['dev', 'ops'] as const;
+/** Sites have the label `env` and nodes the label `role`, because a node cannot override a key of its site. */
+export const LABELS = { env: ['prod', 'test'], role: ['front', 'back'] } as const;
+
+const SUBJECTS = [...NAMES, ...GROUPS.map((group) => `group:${group}`)];
+const NODES = ['web', 'w*', 'web:ssh', 'web:ssh2', 'web:ssh,ssh2', 'web:echo,http,udp', 'db', 'db:echo', 'app'];
+/** These also match the keeper's canary, so they are never combined with `everyone`. */
+const WILDCARDS = ['*', '*:echo', '*:ssh,http'];
+const NETWORKS = ['subnet', 'address', 'subnet:ssh', 'subnet:echo,udp', 'address:http,ssh2', 'elsewhere'];
+/** A record rule without ports means port 22, which an address does not have here. */
+const RECORDED = {
+  nodes: ['web:ssh', 'web:ssh,ssh2', 'web:echo', '*:ssh'],
+  networks: ['subnet:ssh', 'address:ssh2,echo'],
+};
+const MAX_RULES = 7;
+
+type Scope = Pick<Rule, 'subjects' | 'leaves' | 'nodes' | 'networks' | 'labels'>;
+
+function randomScope(random: Random, effect: Rule['effect']): Scope {
+  const isAllow = effect === 'allow';
+  const breadth = isAllow ? 0.25 : 0;
+  const lists = effect === 'record' ? RECORDED : { nodes: [...NODES, ...WILDCARDS], networks: NETWORKS };
+  const [hasNodes, hasNetworks] = random.pick([
+    [true, false],
+    [true, false],
+    [false, true],
+    [true, isAllow],
+  ]);
+  const nodes = hasNodes ? random.some(lists.nodes, breadth) : undefined;
+  const isForEveryone = random.chance(0.25) && nodes?.some((node) => node.startsWith('*')) !== true;
+  const key = random.pick(keysOf(LABELS));
+  const labels = nodes !== undefined && random.chance(0.25) && { [key]: random.pick([...LABELS[key], '*']) };
+  return {
+    subjects: isForEveryone ? ['everyone'] : random.some(SUBJECTS, 2 * breadth),
+    ...(labels && { labels }),
+    ...(!(labels && random.chance(0.5)) && {
+      leaves: random.pick([['*'], ['*'], ['berlin'], ['b*', 'tokyo'], ['tokyo']]),
+    }),
+    ...(nodes && { nodes }),
+    ...(hasNetworks && { networks: random.some(lists.networks, breadth) }),
+  };
+}
+
+function randomLogins(random: Random): NonNullable<Rule['logins']> {
+  return random.some(['root', 'deploy', '{user}']);
+}
+
+function randomRule(random: Random, name: string): Rule {
+  const effect = random.pick(['allow', 'allow', 'allow', 'allow', 'deny', 'record', 'seal']);
+  const timed = { name, effect, ...(random.chance(0.25) && { until: 'later' as const }) };
+  if (effect !== 'allow') return { ...timed, ...randomScope(random, effect) };
+  const conditions = {
+    ...timed,
+    ...(random.chance(0.25) && { mfa: random.chance(0.85) ? ('long' as const) : ('short' as const) }),
+    ...(random.chance(0.25) && { requestable: true as const }),
+  };
+  if (random.chance(0.15)) {
+    const kubernetesGroups = random.some(['viewers', 'operators']);
+    return { ...conditions, subjects: random.some(SUBJECTS), leaves: ['berlin'], kubernetesGroups };
+  }
+  return {
+    ...conditions,
+    ...randomScope(random, effect),
+    ...(random.chance(0.8) && { logins: randomLogins(random) }),
+    ...(random.chance(0.5) && { publish: true }),
+  };
+}
+
+/** Sets a key to a value, or removes the key if it is set. */
+function toggle<Holder extends object, Key extends keyof Holder>(holder: Holder, key: Key, value: Holder[Key]): Holder {
+  const toggled = { ...holder, [key]: value };
+  if (holder[key] !== undefined) Reflect.deleteProperty(toggled, key);
+  return toggled;
+}
+
+function editRule(random: Random, rule: Rule): Rule {
+  if (rule.effect !== 'allow') return toggle(rule, 'until', 'later');
+  const isForEveryone = rule.subjects.includes('everyone');
+  return random.pick<() => Rule>([
+    () => toggle(rule, 'mfa', 'long'),
+    () => toggle(rule, 'until', 'later'),
+    () => ({ ...rule, subjects: isForEveryone ? SUBJECTS : random.some(SUBJECTS, 0.6) }),
+    ...(rule.kubernetesGroups === undefined
+      ? [() => ({ ...rule, logins: randomLogins(random) }), () => toggle(rule, 'publish', true)]
+      : [() => ({ ...rule, kubernetesGroups: random.some(['viewers', 'operators']) })]),
+  ])();
+}
+
+function editRules(random: Random, { rules }: Policy): readonly Rule[] {
+  const free = Array.from({ length: MAX_RULES }, (_, index) => `rule-${index}`).find((name) =>
+    rules.every((rule) => rule.name !== name),
+  );
+  if (free !== undefined && random.chance(1 - rules.length / MAX_RULES)) return [...rules, randomRule(random, free)];
+  // Restrictions and expired rules go sooner, or they would soon refuse everything.
+  const chosen = random.weighted(rules, ({ effect, until }) => (effect === 'allow' && until !== 'passed' ? 1 : 3));
+  if (random.chance(chosen.effect === 'allow' && chosen.until !== 'passed' ? 0.3 : 0.9))
+    return rules.filter((rule) => rule !== chosen);
+  return rules.map((rule) => (rule === chosen ? editRule(random, rule) : rule));
+}
+
+const EDITS: Readonly<
+  Record<keyof Policy, readonly [weight: number, edit: (random: Random, policy: Policy) => Policy]>
+> = {
+  rules: [16, (random, policy) => ({ ...policy, rules: editRules(random, policy) })],
+  groups: [1, (random, policy) => toggle(policy, 'groups', { [random.pick(GROUPS)]: random.some(NAMES) })],
+  admins: [1, (random, policy) => toggle(policy, 'admins', random.some(SUBJECTS, 0.2))],
+  requireMfa: [1, (random, policy) => toggle(policy, 'requireMfa', random.some(SUBJECTS, 0.1))],
+  apps: [0.3, (_, policy) => toggle(policy, 'apps', true)],
+  cutOpenConnections: [1, (_, policy) => toggle(policy, 'cutOpenConnections', false)],
+};
+
+export function editPolicy(random: Random, policy: Policy): Policy {
+  const [, edit] = random.weighted(Object.values(EDITS), ([weight]) => weight);
+  return edit(random, policy);
+}

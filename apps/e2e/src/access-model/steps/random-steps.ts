@@ -1,0 +1,241 @@
+/** Seeded random sequences. They depend only on the seed and on the oracle, so a seed always gives the same steps. */
+import { expectStep } from '../oracle/oracle.ts';
+import { isLoginValid } from '../oracle/state.ts';
+import type { State } from '../oracle/state.ts';
+import type { Action, Actions, Attempt, Check, Checks, Step } from '../oracle/steps.ts';
+import { ACCOUNTS, PATHS, PLACES, keysOf } from '../oracle/world.ts';
+import type { Sequence } from '../run.ts';
+import { CAST, GROUPS, LABELS, NAMES, editPolicy } from './random-policy.ts';
+import { Random } from './random.ts';
+
+interface Source {
+  readonly random: Random;
+  readonly state: State;
+  /** The number of the step. */
+  readonly index: number;
+}
+
+/** How often to propose a step, and its arguments. The oracle discards proposals that make no sense. */
+type Proposer<Arguments> = readonly [weight: number | ((source: Source) => number), (source: Source) => Arguments];
+
+const LOGINS = ['alice/laptop', 'alice/phone', 'bob/laptop', 'bob/phone', 'sam/laptop', 'ci/job'];
+const REQUESTABLE = ['web:ssh', 'web:ssh2', 'web:echo', 'web:http', 'db:echo', 'app:echo', 'kubernetes:api'] as const;
+const MAX_CONNECTIONS = 16;
+const TRIES_PER_ACTION = 3;
+const CANDIDATES = 40;
+/** Steps that wait for many seconds come only after this many others, which keeps short runs short. */
+const FIRST_SLOW_STEP = 400;
+
+const none = (): object => ({});
+const ofUser = ({ random }: Source) => ({ user: random.pick(NAMES) });
+const ofLogin = ({ random }: Source) => ({ login: random.pick(LOGINS) });
+const withGroups = ({ random }: Source) => ({ user: random.pick(CAST.passwords), groups: random.some(GROUPS) });
+const slow = (weight: number) => (source: Source) => (source.index < FIRST_SLOW_STEP ? 0 : weight);
+
+const ACTIONS: { readonly [Kind in keyof Actions]: Proposer<Actions[Kind]> } = {
+  reset: [0, none],
+  setPolicy: [30, ({ random, state }) => ({ policy: editPolicy(random, state.policy) })],
+  expireRule: [8, ({ random, state }) => ({ rule: random.pickName(state.policy.rules.map(({ name }) => name)) })],
+  label: [
+    6,
+    ({ random }) => {
+      const on = random.pick(['berlin', 'tokyo', 'web', 'db']);
+      const key = on === 'berlin' || on === 'tokyo' ? 'env' : 'role';
+      return { on, key, ...(random.chance(0.7) && { value: random.pick(LABELS[key]) }) };
+    },
+  ],
+  addUser: [
+    20,
+    (source) => ({ ...withGroups(source), ...(source.random.chance(0.3) && { user: CAST.service, as: 'service' }) }),
+  ],
+  invite: [8, withGroups],
+  acceptInvitation: [20, ofUser],
+  replaceUser: [
+    2,
+    (source) => {
+      const { user, groups } = withGroups(source);
+      return source.random.chance(0.5)
+        ? { user, groups }
+        : { user, logins: ACCOUNTS.filter(() => source.random.chance(0.5)) };
+    },
+  ],
+  setGroup: [
+    3,
+    ({ random }) => ({ user: random.pick(NAMES), group: random.pick(GROUPS), isMember: random.chance(0.6) }),
+  ],
+  setPassword: [1, ofUser],
+  disableUser: [1, ofUser],
+  enableUser: [20, ofUser],
+  resetUser: [1, ofUser],
+  resetMfa: [2, ofUser],
+  revokeUser: [1, ofUser],
+  removeUser: [1, ofUser],
+  addApiKey: [20, () => ({ user: CAST.service })],
+  removeApiKey: [0.7, () => ({ user: CAST.service })],
+  addSshKey: [
+    8,
+    (source) => {
+      const { user } = ofUser(source);
+      return { user, ...(source.random.chance(0.5) && { login: `${user}/laptop` }) };
+    },
+  ],
+  removeSshKey: [1, ofUser],
+  logIn: [
+    ({ state }) => 3 + 6 * LOGINS.filter((login) => isLoginValid(state, login) !== true).length,
+    ({ random, state }) => {
+      const login = random.weighted(LOGINS, (each) => (isLoginValid(state, each) === true ? 1 : 10));
+      return { login, ...(login.startsWith(CAST.sso) && { signOnGroups: random.some(GROUPS) }) };
+    },
+  ],
+  logOut: [1.5, ofLogin],
+  verify: [3, ofLogin],
+  passwd: [1, ofLogin],
+  requestAccess: [
+    ({ state }) => (state.policy.rules.some(({ requestable }) => requestable) ? 12 : 0),
+    (source) => {
+      const { random, state, index } = source;
+      const rule = random.pickName(state.policy.rules.filter(({ requestable }) => requestable).map(({ name }) => name));
+      return { ...ofLogin(source), id: `request-${index}`, rule, target: random.pick(REQUESTABLE) };
+    },
+  ],
+  decide: [
+    25,
+    ({ random, state }) => ({
+      id: random.pickName(state.requests.keys()),
+      decision: random.pick(['approve', 'approve', 'approve', 'approve', 'deny', 'revoke']),
+    }),
+  ],
+  publish: [
+    12,
+    (source) => {
+      const place = source.random.pick(PLACES);
+      return { ...ofLogin(source), place, target: source.random.pick(PATHS[place].targets) };
+    },
+  ],
+  unpublish: [3, (source) => ({ ...ofLogin(source), place: source.random.pick(PLACES) })],
+  renewTokyo: [0.7, none],
+  revokeTokyo: [0.5, ({ random }) => ({ command: random.pick(['identities revoke', 'sites rm']) })],
+  readmitTokyo: [6, none],
+  restartRegistry: [
+    ({ state }) => (state.isBrief ? 15 : 1),
+    ({ random, state, index }) => ({ isBrief: index >= FIRST_SLOW_STEP && !state.wasBrief && random.chance(0.3) }),
+  ],
+  restartProxy: [0.5, none],
+  restartAgent: [0.3, none],
+  lapse: [({ state }) => (state.isBrief ? 0 : 6), none],
+  backUp: [0.5, none],
+  restore: [2.5, none],
+  close: [
+    ({ state }) => (state.connections.size < MAX_CONNECTIONS ? 0 : 25),
+    ({ random, state }) => ({ connection: random.pickName(state.connections.keys()) }),
+  ],
+};
+
+const CHECKS: { readonly [Kind in keyof Checks]: Proposer<Checks[Kind]> } = {
+  administer: [1, ofLogin],
+  changePasskeys: [1, ofLogin],
+  downloadLink: [1, ofLogin],
+  invitation: [1, ofUser],
+  recording: [1, (source) => ({ ...ofLogin(source), of: source.random.pick(NAMES) })],
+  lateRenewal: [slow(0.005), ({ random }) => ({ isRevoked: random.chance(0.5) })],
+};
+
+function propose<Kind extends string>(source: Source, table: Readonly<Record<Kind, Proposer<object>>>): [Kind, object] {
+  const kind = source.random.weighted(keysOf(table), (each) => {
+    const [weight] = table[each];
+    return typeof weight === 'number' ? weight : weight(source);
+  });
+  return [kind, table[kind][1](source)];
+}
+
+function chooseAction(source: Source): Action {
+  for (;;) {
+    const [kind, fields] = propose(source, ACTIONS);
+    const action = { do: kind, ...fields } as Action;
+    const { isAllowed } = expectStep(source.state, action);
+    if (isAllowed === true || (isAllowed === false && source.random.chance(0.15))) return action;
+  }
+}
+
+function proposeTry(source: Source): Attempt | Check {
+  const { random, state, index } = source;
+  if (random.chance(0.15)) {
+    const [kind, fields] = propose(source, CHECKS);
+    return { check: kind, ...fields } as Check;
+  }
+  const open = random.weighted(keysOf(PATHS), (path) => (PATHS[path].isSlow ? 0.3 : 1));
+  const { targets, by, needsAccount } = PATHS[open];
+  const attempt = {
+    open,
+    target: random.pick(targets),
+    ...(by !== 'anyone' && { as: random.pick(by === 'login' ? LOGINS : NAMES) }),
+    ...(needsAccount && { account: random.pick(ACCOUNTS) }),
+    ...(open !== 'terminal-reattach' &&
+      state.connections.size < MAX_CONNECTIONS &&
+      random.chance(0.6) && { keep: `c${index}` }),
+  };
+  if (open !== 'terminal-reattach' && open !== 'terminal-watch') return attempt;
+  const terminal = random.pickName(
+    [...state.connections].flatMap(([name, { path }]) => (path === 'terminal' ? name : [])),
+  );
+  const { target = attempt.target, needs = [] } = state.connections.get(terminal) ?? {};
+  const account = needsAccount && ACCOUNTS.find((each) => needs.includes(each));
+  return { ...attempt, terminal, target, ...(account && { account }) };
+}
+
+/** Prefers what the last action has changed, and then what is allowed, because most random attempts are refused. */
+function chooseTry(source: Source, earlier: State): Step {
+  const candidates = Array.from({ length: CANDIDATES }, () => proposeTry(source));
+  const weigh = (step: Step): number => {
+    const [{ isAllowed }, { isAllowed: wasAllowed }] = [expectStep(source.state, step), expectStep(earlier, step)];
+    if (isAllowed === undefined) return 0;
+    return wasAllowed === !isAllowed ? 20 : isAllowed ? 3 : 1;
+  };
+  return candidates.some(weigh) ? source.random.weighted(candidates, weigh) : chooseTry(source, earlier);
+}
+
+/** Starts from a policy that allows much, so that there is access to lose. */
+const PRELUDE: readonly Step[] = [
+  {
+    do: 'setPolicy',
+    policy: {
+      apps: true,
+      rules: [
+        {
+          name: 'rule-0',
+          effect: 'allow',
+          subjects: ['group:dev', 'group:ops'],
+          leaves: ['*'],
+          nodes: ['*'],
+          networks: ['subnet'],
+          logins: ['deploy', '{user}'],
+          publish: true,
+        },
+        { name: 'rule-1', effect: 'allow', subjects: ['group:ops'], leaves: ['berlin'], kubernetesGroups: ['viewers'] },
+      ],
+    },
+  },
+  { do: 'addUser', user: 'alice', groups: ['ops'] },
+  { do: 'addUser', user: 'bob', groups: ['dev'] },
+  ...['alice/laptop', 'bob/laptop', 'alice/phone'].map((login) => ({ do: 'logIn', login }) as const),
+];
+
+function* generate(seed: number, count: number, state: State): Iterable<Step> {
+  const random = new Random(seed);
+  yield* PRELUDE.slice(0, count);
+  for (let index = PRELUDE.length + 1; index <= count;) {
+    const earlier = structuredClone(state);
+    yield chooseAction({ random, state, index: index++ });
+    for (let tries = 0; tries < TRIES_PER_ACTION && index <= count; tries += 1)
+      yield chooseTry({ random, state, index: index++ }, earlier);
+  }
+}
+
+/** Returns the first `count` steps of a seed. */
+export function randomSequence(seed: number, count: number): Sequence {
+  return {
+    name: `seed ${seed}`,
+    replay: `--seed ${seed} --steps ${count}`,
+    steps: (state) => generate(seed, count, state),
+  };
+}
