@@ -1,11 +1,9 @@
 import { execFileSync, spawn } from 'node:child_process';
-import type { ChildProcess } from 'node:child_process';
 import { createHash, randomBytes } from 'node:crypto';
 import type { Hash } from 'node:crypto';
 import { once } from 'node:events';
 import { closeSync, copyFileSync, createReadStream, openSync, statSync, writeSync } from 'node:fs';
 import { join } from 'node:path';
-import { createInterface } from 'node:readline';
 import { pipeline } from 'node:stream/promises';
 import { setTimeout as delay } from 'node:timers/promises';
 import { EVENT } from '@xylem/service';
@@ -15,6 +13,8 @@ import { startPostgres, xylemCommand, ECHO_PORT } from '@xylem/harness';
 import { freePort, helperCommand, startListening, xylemVersion } from './run.ts';
 import type { BenchRun } from './run.ts';
 import { assertConnectionsSealed, userCommand } from './sealing.ts';
+import { echoLines, Flow, killChildren, runAlongside, waitForSuccess } from './workload.ts';
+import type { Workload } from './workload.ts';
 
 const TABLE = 'Longest pause during a failure, in ms';
 const MIB = 1_048_576;
@@ -26,45 +26,9 @@ const PARTITION_MS = 20_000;
 const SETTLE_MS = 3_000;
 const RECOVERY_MS = 60_000;
 const POLL_MS = 10;
-/** About 200 MB of data, read at 1.3 MB/s. */
+/** About 200 MB of data. At this rate, the dump lasts longer than the copy, even with 30 MB of it in buffers. */
 const ROWS = 5_000_000;
-const READ_PAUSE_MS = 50;
-
-/** Tracks the longest interval in which a client received no data. */
-class Flow {
-  #progressAt = performance.now();
-  #longestMs = 0;
-  hasProgressed = false;
-
-  recordProgress(): void {
-    this.hasProgressed = true;
-    const now = performance.now();
-    this.#longestMs = Math.max(this.#longestMs, now - this.#progressAt);
-    this.#progressAt = now;
-  }
-
-  /** Returns the longest pause since the previous call. */
-  take(): number {
-    const longest = Math.max(this.#longestMs, performance.now() - this.#progressAt);
-    this.#longestMs = 0;
-    return longest;
-  }
-
-  get stalledMs(): number {
-    return performance.now() - this.#progressAt;
-  }
-}
-
-/** Child processes that are still running. */
-const children = new Set<ChildProcess>();
-
-interface Workload {
-  readonly flows: readonly Flow[];
-  /** Rejects when a byte is wrong or missing. */
-  readonly done: Promise<void>;
-  /** Stops the workload gracefully. It is omitted for workloads that finish on their own. */
-  readonly end?: () => void;
-}
+const READ_BYTES_PER_MS = 1_100;
 
 /**
  * Runs a file copy, a database dump, a WebSocket and SSH shells while each root proxy, the load balancer and the
@@ -105,12 +69,10 @@ export async function benchFailover({ rig, options, report }: BenchRun): Promise
   const forwarded = { oslo: await freePort(rig), lima: await freePort(rig) };
   const ports = Object.entries(forwarded).map(([leaf, port]) => `${port}:echo.${leaf}:${ECHO_PORT}`);
   await startListening(rig, 'forward', userCommand(rig, balancer.address, 'forward', ...ports), forwarded.lima);
-  const failed = Promise.withResolvers<never>();
   try {
     const ssh = { key: userKey(rig.directory, sshd.directory), client, command: xylemCommand().join(' ') };
     const interactive = { WebSocket: echoWebSocket(forwarded.lima), [`${SHELLS} shells`]: shells(ssh) };
-    const begun = Object.values(interactive).flatMap(({ flows }) => flows);
-    while (!begun.every(({ hasProgressed }) => hasProgressed)) await delay(POLL_MS);
+    await runAlongside(interactive, untilStarted(interactive));
     const running: Readonly<Record<string, Workload>> = {
       scp: copy(rig.directory, options.mib, ssh),
       pg_dump: dump(forwarded.oslo, databasePort),
@@ -129,11 +91,8 @@ export async function benchFailover({ rig, options, report }: BenchRun): Promise
       }
       await assertConnectionsSealed(rig, balancer.address, all.length);
     };
-    const done = Promise.all(Object.values(running).map((one) => one.done));
-    // A failed workload aborts the benchmark immediately.
-    done.catch((error: unknown) => failed.reject(error));
     const fail = async (): Promise<void> => {
-      while (!all.every(({ hasProgressed }) => hasProgressed)) await delay(POLL_MS);
+      await untilStarted(running);
       await during('no failure', () => delay(SETTLE_MS));
       for (const { id, service } of proxies) {
         await during(`root proxy ${id} killed`, async () => {
@@ -151,11 +110,11 @@ export async function benchFailover({ rig, options, report }: BenchRun): Promise
         relay.kill('SIGCONT');
       });
     };
-    await Promise.race([fail(), failed.promise]);
+    await runAlongside(running, fail());
     for (const { end } of Object.values(running)) end?.();
-    await done;
+    await Promise.all(Object.values(running).map(({ done }) => done));
   } finally {
-    for (const child of children) child.kill();
+    killChildren();
     sockets.close();
     await Promise.all([balancer.dispose(), sshd.dispose(), database.stop()]);
   }
@@ -164,6 +123,11 @@ export async function benchFailover({ rig, options, report }: BenchRun): Promise
     'After each failure, xylem top showed that every connection was sealed.',
     'Digests and echoes were compared to verify that every byte arrived exactly once.',
   );
+}
+
+async function untilStarted(workloads: Readonly<Record<string, Workload>>): Promise<void> {
+  const flows = Object.values(workloads).flatMap((workload) => workload.flows);
+  while (!flows.every(({ hasProgressed }) => hasProgressed)) await delay(POLL_MS);
 }
 
 interface Ssh {
@@ -231,29 +195,31 @@ function databaseArgs(port: number): readonly string[] {
 /** Dumps the database both through Xylem and directly, and compares the results. */
 function dump(port: number, direct: number): Workload {
   const flow = new Flow();
-  const hashDump = async (at: number, recordProgress: () => Promise<unknown> | undefined): Promise<string> => {
+  const hashDump = async (at: number, onRead: (bytes: number) => Promise<unknown> | undefined): Promise<string> => {
     // By default pg_dump generates a random restrict key, which would make the two dumps differ.
     const dumping = spawn('pg_dump', [...databaseArgs(at), '--restrict-key=bench'], {
       stdio: ['ignore', 'pipe', 'inherit'],
     });
     const hash: Hash = createHash('sha256');
     const exited = waitForSuccess(dumping, 'pg_dump');
-    for await (const piece of dumping.stdout) {
+    for await (const piece of dumping.stdout as AsyncIterable<Buffer>) {
       hash.update(piece);
-      await recordProgress();
+      await onRead(piece.length);
     }
     await exited;
     return hash.digest('hex');
   };
-  const slowly = (): Promise<unknown> => {
+  let isHurried = false;
+  // The pause depends on the size of the piece, which varies with the machine's speed.
+  const slowly = (bytes: number): Promise<unknown> | undefined => {
     flow.recordProgress();
-    return delay(READ_PAUSE_MS);
+    return isHurried ? undefined : delay(bytes / READ_BYTES_PER_MS);
   };
   const done = async (): Promise<void> => {
     const through = await hashDump(port, slowly);
     if (through !== (await hashDump(direct, () => undefined))) throw new Error('pg_dump: the rows differ');
   };
-  return { flows: [flow], done: done() };
+  return { flows: [flow], done: done(), end: () => (isHurried = true) };
 }
 
 function echoWebSocket(port: number): Workload {
@@ -285,18 +251,11 @@ function shells(ssh: Ssh): Workload {
       env: ssh.client,
       stdio: ['pipe', 'pipe', 'inherit'],
     });
-    const exited = waitForSuccess(shell, 'ssh');
-    const lines = createInterface({ input: shell.stdout })[Symbol.asyncIterator]();
-    for (let count = 0; !isStopped; count += 1) {
-      shell.stdin.write(`line ${count}\n`);
-      const { value } = await lines.next();
-      if (value !== `line ${count}`) throw new Error(`ssh: ${value} was echoed for line ${count}`);
+    const onEcho = (): void => {
       flow.recordProgress();
       answered();
-      await delay(10 * POLL_MS);
-    }
-    shell.stdin.end();
-    await exited;
+    };
+    await echoLines(shell, 'ssh', () => isStopped, onEcho);
   };
   let before = Promise.resolve();
   const all = flows.map((flow) => {
@@ -306,11 +265,4 @@ function shells(ssh: Ssh): Workload {
     return done;
   });
   return { flows, done: Promise.all(all).then(() => undefined), end: () => (isStopped = true) };
-}
-
-async function waitForSuccess(child: ChildProcess, name: string): Promise<void> {
-  children.add(child);
-  const [code, signal] = await once(child, 'exit');
-  children.delete(child);
-  if (code !== 0) throw new Error(`${name} exited with ${code ?? signal}`);
 }
