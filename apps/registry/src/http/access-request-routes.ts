@@ -8,6 +8,7 @@ import * as z from 'zod';
 import type { AccessServices } from '../access/open-access.ts';
 import { listRequestableNodes } from '../access/request-view.ts';
 import type { OfferedNodes } from '../access/request-view.ts';
+import { ADMIN_PREFIX } from '../ca/own-identity.ts';
 import { EnrolmentHttpError } from '../login/http-error.ts';
 import { StoreDownError } from '../state/registry-store.ts';
 import { parseBody } from './enrolment-routes.ts';
@@ -41,6 +42,8 @@ export function accessRequestRoute(deps: AccessRequestRouteDeps): EnrolmentRoute
     handle: async ({ body }) => {
       const { user, command } = await authenticate(deps, parseBody(bodySchema, body, SHAPE));
       if (!(await activePolicy.waitUntilLoaded(LOAD_TIMEOUT_MS))) throw new StoreDownError('the policy is not loaded');
+      if (user.startsWith(ADMIN_PREFIX))
+        throw new EnrolmentHttpError(403, 'denied', 'a local administrator has no access requests', 'run: xylem login');
       return runCommand(deps, user, command);
     },
   };
