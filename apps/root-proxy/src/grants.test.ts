@@ -112,6 +112,7 @@ describe('grants', { timeout: 120_000 }, () => {
   for (const restriction of [
     `deny: [bob], ${BY_ADDRESS}`,
     `seal: [bob], ${BY_ADDRESS}`,
+    `record: [bob], leaves: [berlin], nodes: ['web:80']`,
     'seal: [bob], leaves: [berlin], nodes: [web]',
   ]) {
     test(`A96: "${restriction}" detaches a watcher and keeps the user from watching`, async () => {

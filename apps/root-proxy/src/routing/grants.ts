@@ -14,7 +14,7 @@ export interface GrantQuestion {
   readonly target: Target;
   readonly principal: Omit<UserPrincipal, 'token'>;
   readonly path: AccessPath;
-  /** Whether the use is recorded, or only shows what another login does. */
+  /** Whether the session is recorded. */
   readonly isRecorded: boolean;
 }
 

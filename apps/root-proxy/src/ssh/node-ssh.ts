@@ -121,9 +121,9 @@ export class NodeSshClient {
     return findSecondFactorDenial(dials, { target, principal, path, isRecorded: gate.mustRecord(dial) });
   }
 
-  /** Obtains a grant for a login that only watches a session on the target. Rejects with a NotConnectedError. */
-  holdWatchGrant(target: Target, principal: UserPrincipal): Promise<HeldGrant> {
-    return holdGrant(this.#deps.dials, { target, principal, path: 'terminal-watch', isRecorded: true });
+  /** Obtains a grant for a login that only watches a session, which needs no account. Rejects with a NotConnectedError. */
+  holdWatchGrant(node: ReusedLogin, principal: UserPrincipal): Promise<HeldGrant> {
+    return holdGrant(this.#deps.dials, askToReuse(node, principal, 'terminal-watch'));
   }
 
   /**

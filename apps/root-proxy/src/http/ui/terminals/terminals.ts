@@ -101,7 +101,7 @@ export class Terminals {
     const mayWatch = (): boolean => shell !== undefined && this.#gate.mayDial({ user, ...shell.node.target });
     if (shell === undefined || !mayWatch()) return viewer.end(NOT_SHARED);
     try {
-      bindGrant(viewer, await this.#ssh.holdWatchGrant(shell.node.target, principal));
+      bindGrant(viewer, await this.#ssh.holdWatchGrant(shell.node, principal));
     } catch (error) {
       const isDenied = error instanceof NotConnectedError && error.outcome === 'denied' && !needsSecondFactor(error);
       return viewer.end(isDenied ? NOT_SHARED : describeFailure(error));
