@@ -174,7 +174,7 @@ export class NodeSshClient {
     const { tunnel, denial, grant } = server;
     const address = `${target.node}.${target.leaf}:${target.port}`;
     const record = async (size: TerminalDimensions): Promise<Recording | undefined> =>
-      isRecorded ? recordings.start({ user, login, address }, size) : undefined;
+      isRecorded ? recordings.start({ user, userId: principal.userId, login, address }, size) : undefined;
     const { client, transport } = await this.#logIn(server, login, own, dialogue, principal, address);
     const session = { user, source, target, login, isRecorded, mfaAtMs, lastMfaAt, aliases: grant?.aliases ?? [] };
     const forwards = new ForwardAuthorizer({ gate, audit, isAuditRequired, ...session });
