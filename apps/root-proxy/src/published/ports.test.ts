@@ -9,6 +9,7 @@ import type { TestContext } from 'node:test';
 import { Connection, Lane, ResumableEndpoint } from '@xylem/connection';
 import type { Endpoint, EndpointListener } from '@xylem/connection';
 import { freeAddress } from '@xylem/testkit';
+import { publicationLoginId } from '@xylem/trust/tokens';
 import type { RouterDialRequest } from '../routing/types.ts';
 import { PublishedPorts } from './ports.ts';
 import type { OpenConnection } from '../routing/router.ts';
@@ -123,4 +124,23 @@ test('an unpublished port is closed', async (t) => {
   const refused = connect(port, '127.0.0.1');
   const [error] = await once(refused, 'error').catch((reason: unknown) => [reason]);
   assert.match(String(error), /ECONNREFUSED/);
+});
+
+test('closes the connections of a published host name when it is unpublished', () => {
+  const closed: string[] = [];
+  const unused = (): never => assert.fail('a host name has no listener');
+  const ports = new PublishedPorts({
+    host: '127.0.0.1',
+    balancers: [],
+    dials: { closeAllFor: (_, login) => closed.push(login), dial: unused },
+    sessions: { visit: unused },
+    refused: unused,
+    opened: unused,
+    failed: unused,
+  });
+  const at = 'demo.apps.example';
+  ports.update(new Map([[at, { at, user: 'alice', leaf: 'berlin', node: 'web', port: 80 }]]));
+  assert.deepEqual(closed, []);
+  ports.update(new Map());
+  assert.deepEqual(closed, [publicationLoginId(at)]);
 });
