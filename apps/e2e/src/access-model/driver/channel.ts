@@ -2,6 +2,7 @@
 import { randomUUID } from 'node:crypto';
 import type { Duplex } from 'node:stream';
 import { setTimeout as sleep } from 'node:timers/promises';
+import { escapeUnprintable } from '@xylem/base';
 
 /** The deadline of each single operation. It is reached only if something is broken. */
 export const DEADLINE_MS = 30_000;
@@ -23,7 +24,7 @@ export type Observation =
 export const ALLOWED: Observation = { kind: 'allowed' };
 
 export function refused(why: string): Observation {
-  return { kind: 'refused', why: why.trim().slice(-400) };
+  return { kind: 'refused', why: escapeUnprintable(why.trim().slice(-400)) };
 }
 
 /** Repeats `attempt` until it returns a value. Rejects at the deadline. */

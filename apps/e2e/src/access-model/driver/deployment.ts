@@ -12,7 +12,7 @@ import { formatCaPin } from '@xylem/trust/tokens';
 import { joinByIdToken } from '@xylem/trust/workloads';
 import { AdminService, WorkloadService, admin, workload } from '@xylem/wire/admin';
 import type { Policy } from '../oracle/state.ts';
-import { HOSTS, serviceOf } from '../oracle/world.ts';
+import { HOSTS } from '../oracle/world.ts';
 import type { Place, Service as NodeService, Site } from '../oracle/world.ts';
 import { DEADLINE_MS, Transcript, awaitGreeting, pollUntil } from './channel.ts';
 import type { Channel, Observation } from './channel.ts';
@@ -107,9 +107,15 @@ export class ModelDeployment {
     await Promise.all([this.startProxy(), this.startAgent('berlin'), this.startAgent('tokyo')]);
     await people.choosePassword(KEEPER, (password) => this.putUser({ name: KEEPER, password }));
     const { directory } = await people.logIn(KEEPER, KEEPER, false);
-    for (const target of ['web:ssh', 'web:ssh2', 'address:ssh'] as const) {
+    // Both servers of the node trust only the node's CA, and not that of their port.
+    const trusted = [
+      ['ssh', 'web:ssh'],
+      ['ssh2', 'web:ssh'],
+      ['ssh', 'address:ssh'],
+    ] as const;
+    for (const [server, target] of trusted) {
       const { authorities } = await requestSshCertificate(directory, nodes.locate(target).text);
-      appendFileSync(nodes.authoritiesFile(serviceOf(target)), authorities.map((line) => `${line}\n`).join(''));
+      appendFileSync(nodes.authoritiesFile(server), authorities.map((line) => `${line}\n`).join(''));
     }
   }
 

@@ -215,7 +215,14 @@ const LOGIN_EFFECTS = {
       if (state.users.has(user.name)) state.users.set(user.name, user);
       else addUser(state, user);
       const age = state.isBrief ? 'brief' : 'current';
-      state.logins.set(action.login, { ...holderOf(user), age, isVerified, isLoggedOut: false, hasOldLink: false });
+      state.logins.set(action.login, {
+        ...holderOf(user),
+        age,
+        isVerified,
+        isLoggedOut: false,
+        hasOldLink: false,
+        usedFiles: [],
+      });
     },
   },
   logOut: withdrawal({

@@ -4,6 +4,7 @@ import {
   grantingRules,
   isRecordedByName,
   isRestricted,
+  matchesByName,
   mayDial,
   mustPresentFactor,
   passesRestrictions,
@@ -86,8 +87,15 @@ function judge(state: State, user: User, attempt: Attempt): Verdict {
   if (path === 'ssh') return all(verdict, hasAccount);
   if (path === 'ssh-other-port') {
     const hasCertificate = judge(state, user, { ...attempt, open: 'ssh', target: otherSshPort(target) }) === true;
-    return hasCertificate ? all(verdict, hasAccount && undefined) : undefined;
+    // "Several SSH servers on one node" in docs/use/ssh.md says when the second port counts as an SSH server.
+    const isSecondServer = grantingRules(state, user, 'web:ssh2').some(
+      (rule) => rule.logins !== undefined && !matchesByName(state, rule, 'web:ssh'),
+    );
+    return hasCertificate ? all(verdict, hasAccount || !isSecondServer ? undefined : false) : undefined;
   }
+  // A login's own file session is an open connection, for which the second factor is not checked again.
+  if (path === 'files' && verdict === false && state.logins.get(attempt.as ?? '')?.usedFiles.includes(target) === true)
+    return permits(state, user, connection, 'checked') === false ? false : undefined;
   if (path === 'web-app') return state.policy.apps && verdict;
   if (path === 'gateway-local') {
     // Without an unrecorded login to the node, the gateway may still reach the port through the agent.
@@ -104,7 +112,10 @@ function judge(state: State, user: User, attempt: Attempt): Verdict {
     if (verdict === false && shared.earlierLogins?.includes(attempt.as ?? '') === true) return undefined;
   }
   // The answer is that of a new dial, but a new shell might be recorded when this one is not, or the other way round.
-  const own = permits(state, user, { ...connection, isRecorded: isRecordedByName(state, user, target) }, factor);
+  // A watcher must be able to open a terminal on the node, which may be under a name that a record rule matches.
+  const isRecorded =
+    path === 'terminal-watch' ? isRestricted(state, user, target, 'record') : isRecordedByName(state, user, target);
+  const own = permits(state, user, { ...connection, isRecorded }, factor);
   return own === verdict ? verdict : undefined;
 }
 
@@ -131,6 +142,7 @@ export function applyAttempt(state: State, attempt: Attempt): readonly string[] 
   const connection = describe(state, user, attempt);
   if (connection.isRecorded && attempt.terminal === undefined && attempt.open !== 'files')
     state.recorded.set(user.name, user.id);
+  if (attempt.open === 'files') state.logins.get(attempt.as ?? '')?.usedFiles.push(attempt.target);
   // A login has one file session on each node.
   const replaced = [...state.connections].flatMap(([name, { path, login, target }]) =>
     path === 'files' && attempt.open === 'files' && login === attempt.as && target === attempt.target ? [name] : [],

@@ -74,6 +74,8 @@ export interface Login extends Holder {
   isVerified: boolean;
   /** Whether the root proxy has restarted since it gave this login a download link. */
   hasOldLink: boolean;
+  /** The targets on which this login has had a file session. */
+  readonly usedFiles: Target[];
 }
 
 export interface AccessRequest {

@@ -81,6 +81,7 @@ const PATH_OPENINGS = {
     watch(BOB, 'terminal'),
     policy([EVERYTHING, CLUSTER]),
     ...everyPath(true).filter(({ as }) => as === undefined),
+    { do: 'logOut', login: BOB },
     policy([]),
   ],
   'mfa-by-network': [
@@ -89,7 +90,6 @@ const PATH_OPENINGS = {
     { do: 'logIn', login: PHONE },
     { do: 'verify', login: ALICE },
     open('web-app', PHONE, 'web:http'),
-    shell('files', PHONE, 'root'),
     policy([EVERYTHING, rule('production', 'allow', 'alice', { networks: ['subnet'], mfa: 'long' })]),
     open('web-app', PHONE, 'web:http'),
     shell('terminal', ALICE, 'root', 'terminal'),
@@ -178,6 +178,7 @@ const PATH_OPENINGS = {
     ]),
     ...join(BOB),
     shell('ssh-other-port', BOB, 'root'),
+    shell('ssh-other-port', BOB, 'deploy', undefined, 'web:ssh2'),
     shell('terminal', BOB, 'root', undefined, 'web:ssh2'),
     shell('gateway-shell', BOB, 'deploy'),
   ],
