@@ -13,6 +13,7 @@ const CUTOFF_KEY = `${AUTHORITY_PREFIX}pruned-before`;
 /** Every release keeps a record for at least this long after its certificate expires. */
 const DAY_MS = 24 * 60 * 60_000;
 const BATCH = 64;
+const MAX_ATTEMPTS = 8;
 
 /**
  * Returns a time before which every certificate of a deleted record expired. Such a certificate is never renewed, even
@@ -33,14 +34,12 @@ export async function pruneExpiredIdentities(store: RegistryStore, nowMs: number
     Math.max(record.notAfterMs + absenceMs, getLatestExpiry(record)) + DAY_MS < nowMs;
   const all = await store.list(IDENTITIES_PREFIX, decodeIdentity);
   const gone = all.filter(({ record }) => record !== undefined && isGone(record));
-  const read = await readCutoff(store);
   // Earlier releases delete records without moving the cutoff.
   const cutoffMs = gone.reduce(
     (latest, { record }) => Math.max(latest, record === undefined ? 0 : getLatestExpiry(record) + 1),
-    Math.max(read.record ?? nowMs - DAY_MS, nowMs - absenceMs - DAY_MS),
+    nowMs - absenceMs - DAY_MS,
   );
-  const put = { type: 'put', key: CUTOFF_KEY, value: String(cutoffMs), lease: 0n } as const;
-  if (cutoffMs !== read.record && !(await store.commit({ compares: [compareUnchanged(read)], steps: [put] }))) return 0;
+  if (!(await advanceCutoff(store, cutoffMs, nowMs))) return 0;
   let deleted = 0;
   for (let at = 0; at < gone.length; at += BATCH) {
     const batch = gone.slice(at, at + BATCH);
@@ -49,6 +48,18 @@ export async function pruneExpiredIdentities(store: RegistryStore, nowMs: number
     if (await store.commit({ compares: batch.map(compareUnchanged), steps })) deleted += batch.length;
   }
   return deleted;
+}
+
+/** Returns false if other registries kept moving the cutoff meanwhile. */
+async function advanceCutoff(store: RegistryStore, atLeastMs: number, nowMs: number): Promise<boolean> {
+  for (let attempt = 0; attempt < MAX_ATTEMPTS; attempt += 1) {
+    const read = await readCutoff(store);
+    const cutoffMs = Math.max(read.record ?? nowMs - DAY_MS, atLeastMs);
+    const put = { type: 'put', key: CUTOFF_KEY, value: String(cutoffMs), lease: 0n } as const;
+    if (cutoffMs === read.record || (await store.commit({ compares: [compareUnchanged(read)], steps: [put] })))
+      return true;
+  }
+  return false;
 }
 
 function readCutoff(store: RegistryStore): Promise<VersionedRecord<number>> {
