@@ -175,3 +175,24 @@ test("a grant names its rules and conditions, and reveals the host's address onl
   });
   assert.deepEqual(grantToWire(terminal).aliases, [{ name: '10-9-0-5', isNode: false }]);
 });
+
+test('a restricted name that cannot be resolved neither keeps a denied connection open nor refuses other ports', async () => {
+  const resolve = () => Promise.reject(Object.assign(new Error('SERVFAIL'), { code: 'ESERVFAIL' }));
+  const bench = new GrantBench(NODES, { resolve });
+  const vault = (ports: string) => ({ deny: ['alice'], networks: [`vault.corp.example${ports}`] });
+  await bench.sign({ rules: [DB] });
+  const cuts = await bench.open(SSH);
+  await bench.sign({ rules: [DB, vault(':8200')] });
+  const terminal = await bench.issue(asAccount('alice'));
+  assert.ok(terminal.kind === 'granted');
+  assert.ok(
+    grantToWire(terminal).aliases.some(({ name }) => name === 'vault.corp.example'),
+    'forwards to 8200 are refused',
+  );
+  await bench.sign({ rules: [DB, vault('')] });
+  assert.equal((await bench.issue(SSH)).kind, 'failed');
+  assert.deepEqual(cuts, []);
+  await bench.sign({ rules: [DB, vault(''), { deny: ['alice'], networks: ['10.9.0.0/24'] }] });
+  await turnOver();
+  assert.equal(cuts.length, 1);
+});

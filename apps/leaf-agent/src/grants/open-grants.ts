@@ -29,8 +29,10 @@ interface OpenGrant {
 }
 
 /** Maximum interval between checks. Timers do not follow the wall clock when it jumps or the machine sleeps. */
-const MAX_PAUSE_MS = 1_000;
+const MAX_CHECK_INTERVAL_MS = 1_000;
 const RESOLVE_TIMEOUT_MS = 10_000;
+/** Connections share the lookups of restricted names, so a batch waits for a slow name only once. */
+const CONCURRENT_REFRESHES = 256;
 
 /**
  * Holds the grants of open connections, decides each again when the policy changes or a rule expires, and ends those
@@ -84,19 +86,20 @@ export class OpenGrants {
     if (policy !== undefined) void this.#refreshAliases(grants, policy);
   }
 
-  /** Looks up the names that a new policy restricts. A host whose lookup fails keeps its known names. */
+  /** Looks up the names that a new policy restricts. A newer policy takes over the grants that are left. */
   async #refreshAliases(grants: readonly OpenGrant[], policy: Policy): Promise<void> {
     const { networks, policy: cache } = this.#deps;
-    for (const open of grants) {
+    const due = grants.filter(({ issued }) => networks.needsAliases(issued.host, policy));
+    const refresh = async (open: OpenGrant): Promise<void> => {
       const { host, request } = open.issued;
-      if (cache.latest()?.policy !== policy) return;
-      if (this.#open.get(open.id) !== open || !networks.needsAliases(host, policy)) continue;
-      const query = { policy, request, nowMs: cache.currentTimeMs() };
+      const query = { policy, request, nowMs: cache.currentTimeMs(), isOpen: true };
       const found = await networks.resolve(host, query, new AbortController().signal, RESOLVE_TIMEOUT_MS);
-      if (found.kind === 'failed' || this.#open.get(open.id) !== open) continue;
+      if (found.kind === 'failed' || this.#open.get(open.id) !== open || cache.latest()?.policy !== policy) return;
       open.issued = { ...open.issued, policy, request: { ...open.issued.request, aliases: found.aliases } };
       this.#reevaluate(open);
-    }
+    };
+    for (let start = 0; start < due.length && cache.latest()?.policy === policy; start += CONCURRENT_REFRESHES)
+      await Promise.all(due.slice(start, start + CONCURRENT_REFRESHES).map(refresh));
   }
 
   #reevaluate(open: OpenGrant): void {
@@ -151,7 +154,7 @@ export class OpenGrants {
   #schedule(expiresAtMs: number): void {
     this.#nextExpiryMs = expiresAtMs;
     clearTimeout(this.#timer);
-    const delayMs = Math.min(MAX_PAUSE_MS, expiresAtMs - this.#deps.policy.currentTimeMs());
+    const delayMs = Math.min(MAX_CHECK_INTERVAL_MS, expiresAtMs - this.#deps.policy.currentTimeMs());
     this.#timer = setTimeout(() => this.#checkExpiry(), Math.max(0, delayMs)).unref();
   }
 

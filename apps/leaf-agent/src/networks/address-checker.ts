@@ -8,7 +8,7 @@ import type { NodeDialFailure } from '../nodes/connect.ts';
 import type { NodeAddress, NodeList } from '../nodes/list.ts';
 import { systemResolver } from '../nodes/resolve.ts';
 import type { Resolver } from '../nodes/resolve.ts';
-import { AliasFinder, THIS_MACHINE, listAddressLabels } from './aliases.ts';
+import { AliasFinder, THIS_MACHINE, isRestricted, listAddressLabels } from './aliases.ts';
 import type { OfferedNetwork } from './schema.ts';
 
 export interface AddressCheckerDeps {
@@ -40,6 +40,8 @@ export interface AliasQuery {
   readonly policy: Policy;
   readonly request: GrantRequest;
   readonly nowMs: number;
+  /** Whether the connection is already open. */
+  readonly isOpen?: boolean;
 }
 
 /** Where a name may resolve to if its entry lists no subnets: the ranges of RFC 1918, RFC 6598 and RFC 4193. */
@@ -73,7 +75,7 @@ export class AddressChecker {
   /** Resolves a host, or returns the reason to refuse it. Never rejects. */
   async check(
     { address, networks, isForwarding }: DialledHost,
-    { policy, request, nowMs }: AliasQuery,
+    { policy, request, nowMs, isOpen = false }: AliasQuery,
     signal: AbortSignal,
   ): Promise<ResolvedHost | NodeDialFailure> {
     if ('path' in address) return { kind: 'resolved', address, aliases: [] };
@@ -86,11 +88,16 @@ export class AddressChecker {
     if (isOpsPort && this.#aliases.identifyHosts(resolved).includes(THIS_MACHINE)) return OWN_METRICS;
     const query = { ...request, port, groups: [], nowMs };
     // Addresses that are not dialled count too, because a host that is denied by its IPv4 address may also have IPv6.
-    const named = await this.#aliases.find(policy, query, all, signal, isForwarding).catch(() => undefined);
-    if (named === undefined) return UNKNOWN_ALIASES;
+    const { aliases: named, unresolved } = await this.#aliases.find(policy, query, all, signal, isForwarding);
+    // A name that may be this host refuses a new dial to the ports that it restricts. An open connection keeps what it knew.
+    const isUnknown = unresolved.some((alias) => isRestricted(policy, { ...query, ...alias }, alias.port));
+    if (isUnknown && !isOpen) return UNKNOWN_ALIASES;
+    const assumed = isOpen
+      ? unresolved.filter(({ node }) => request.aliases.some((known) => known.node === node))
+      : unresolved;
     const hostName = foldCase(address.host).replace(/\.$/, '');
     const hosts = [...listAddressLabels(all), ...(isIP(hostName) === 0 && hostName.includes('.') ? [hostName] : [])];
-    const aliases = [...named, ...hosts.map((node) => ({ node, port }))];
+    const aliases = [...named, ...assumed, ...hosts.map((node) => ({ node, port }))];
     return { kind: 'resolved', address: { ...address, resolved }, aliases };
   }
 }

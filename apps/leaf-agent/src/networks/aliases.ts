@@ -35,6 +35,11 @@ export function listAddressLabels(addresses: readonly string[]): readonly string
     .map(formatAddressLabel);
 }
 
+/** Reports whether a deny, record, seal or `mfa` rule covers a port of the queried name. */
+export function isRestricted(policy: Policy, query: PolicyQuery, port: number | 'any'): boolean {
+  return (findRestrictingRule(policy, query, port) ?? findMfaRequirement(policy, query, port)) !== undefined;
+}
+
 export class AliasFinder {
   readonly #nodes: NodeList;
   readonly #resolve: Resolver;
@@ -61,8 +66,7 @@ export class AliasFinder {
   }
 
   /**
-   * Returns the restricted names that stand for one of the addresses. Rejects if such a name cannot be resolved, because
-   * it could be one of them.
+   * Returns the restricted names that stand for one of the addresses, and those that might because their lookup failed.
    *
    * @param query The dial, with the port that the agent connects to.
    * @param isAnyPort Whether a restriction on any port counts.
@@ -73,18 +77,20 @@ export class AliasFinder {
     addresses: readonly string[],
     signal: AbortSignal,
     isAnyPort = false,
-  ): Promise<readonly TargetAlias[]> {
+  ): Promise<Readonly<Record<'aliases' | 'unresolved', readonly TargetAlias[]>>> {
     const restricted = this.#listRestrictedNames(policy, query, isAnyPort);
     const dialled = new Set(restricted.length === 0 ? [] : this.identifyHosts(addresses));
     const aliases: TargetAlias[] = [];
+    const unresolved: TargetAlias[] = [];
     for (let start = 0; start < restricted.length; start += CONCURRENT_LOOKUPS) {
-      signal.throwIfAborted();
       const lookups = restricted.slice(start, start + CONCURRENT_LOOKUPS).map(async ({ alias, host }) => {
-        if (this.identifyHosts(await this.#lookUp(host)).some((key) => dialled.has(key))) aliases.push(alias);
+        const found = signal.aborted ? undefined : await this.#lookUp(host).catch(() => undefined);
+        if (found === undefined) unresolved.push(alias);
+        else if (this.identifyHosts(found).some((key) => dialled.has(key))) aliases.push(alias);
       });
       await Promise.all(lookups);
     }
-    return aliases;
+    return { aliases, unresolved };
   }
 
   #listRestrictedNames(policy: Policy, query: PolicyQuery, isAnyPort: boolean): readonly RestrictedName[] {
@@ -100,8 +106,7 @@ export class AliasFinder {
     return [...names, ...nodes].filter(({ alias, host }) => {
       // A root proxy applies later rules to these names, so they include every node that needs no DNS lookup.
       if (isAnyPort && parseSubnet(host) !== undefined) return true;
-      const [named, ports] = [{ ...query, ...alias }, isAnyPort ? 'any' : alias.port] as const;
-      return (findRestrictingRule(policy, named, ports) ?? findMfaRequirement(policy, named, ports)) !== undefined;
+      return isRestricted(policy, { ...query, ...alias }, isAnyPort ? 'any' : alias.port);
     });
   }
 
