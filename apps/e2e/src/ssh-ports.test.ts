@@ -40,8 +40,13 @@ describe('two SSH servers on one node', { timeout: 300_000 }, () => {
 
   before(
     async () => {
-      [host, container] = await Promise.all([startSshd(), startSshd()]);
       deployment = await JoinedDeployment.create({ certificateTtlMs: 3_600_000, policy: POLICY });
+      // The container's server also has a host certificate, which ssh would prefer to its plain key.
+      const hostKey = join(deployment.directory, 'host-key');
+      execFileSync('ssh-keygen', ['-q', '-t', 'ed25519', '-N', '', '-f', hostKey]);
+      execFileSync('ssh-keygen', ['-q', '-s', hostKey, '-h', '-I', 'container', `${hostKey}.pub`]);
+      const config = [`HostKey ${hostKey}`, `HostCertificate ${hostKey}-cert.pub`];
+      [host, container] = await Promise.all([startSshd(), startSshd({ config })]);
       home = join(deployment.directory, 'bob');
       await deployment.startRegistry();
       const { public: root } = (await deployment.startProxy('p1')).addresses;
@@ -91,7 +96,7 @@ describe('two SSH servers on one node', { timeout: 300_000 }, () => {
     signer.kill();
     await closed;
     assert.deepEqual([crossed.code, crossed.stdout], [255, '']);
-    assert.match(String(await message), /the login is for another server than web\.berlin:2222/);
+    assert.match(String(await message), /the host key does not match the SSH server at web\.berlin:2222/);
   });
 
   test("the user's own agent still serves the login and is forwarded, without the registry's key", async (t) => {

@@ -222,7 +222,8 @@ function createAgent(
   const trust = (): string => tls.current().ca;
   const verifier = new StatementVerifier({ domain, trust, hasExternalCa: config.tls !== undefined });
   const policy: LeafPolicyCache = new LeafPolicyCache({ domain, leaf, verifier });
-  const nodes = new NodeList(config.nodes, machineFingerprint());
+  const hostKeys = new HostKeyStore({ directory: config.identity.dir, resolve: overrides.resolve });
+  const nodes = new NodeList(config.nodes, machineFingerprint(), (node, port) => hostKeys.isPinned(node, port));
   const opsPort = parseHostPort(config.ops.listen)?.port ?? 0;
   const networks = new NetworkGate(config.networks, { nodes, resolve: overrides.resolve, opsPort });
   const authenticator = new DialAuthenticator({ domain, leaf, trust, verifier, policy });
@@ -250,7 +251,7 @@ function createAgent(
         telemetry: new DialTelemetry(telemetry, audit),
         lanes: new SpareLanePool({ root, proxy, transport, domain, tls, refusal: (peer) => policy.refusal(peer) }),
         resumable: new ResumableConnections(),
-        hostKeys: new HostKeyStore({ directory: config.identity.dir, resolve: overrides.resolve }),
+        hostKeys,
         sshAccounts: new SshAccountGuard(config.sshAccounts, audit),
         kubectl: new KubectlGateway(config.kubernetes, { policy, audit }),
         own: () => tls.current(),

@@ -85,3 +85,4 @@ export type {
 } from './policy/types.ts';
 export { listLoginExpiries } from './policy/temporary-logins.ts';
 export { listPortBoundLogins } from './policy/ssh-ports.ts';
+export type { ReportedPorts } from './policy/ssh-ports.ts';

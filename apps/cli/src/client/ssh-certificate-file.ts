@@ -42,6 +42,22 @@ export function writeCachedSshLogin(
   writeKeyFile(filePath(identityDir, target), `# ${JSON.stringify(login)}\n${certificate}\n`);
 }
 
+/**
+ * Saves the certificate that covers `account` in a file of its own, and returns its name. The usual file may be rewritten
+ * at any moment for a login to another account.
+ */
+export function writeAccountCertificate(
+  identityDir: string,
+  target: string,
+  login: CachedSshLogin,
+  account: string,
+): string {
+  const bound = findPortBound(login, account);
+  const name = `${sshFileName(target)}.${bound === undefined ? 'node' : 'port'}-cert.pub`;
+  writeKeyFile(join(identityDir, 'ssh', name), `${(bound ?? login).certificate}\n`);
+  return name;
+}
+
 /** Returns the certificates for an account that the user has on only one of the node's SSH servers. */
 export function findPortBound(
   login: CachedSshLogin | undefined,

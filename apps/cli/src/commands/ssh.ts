@@ -39,7 +39,12 @@ import { openIdentity, proxyTo } from '../client/root-proxy-client.ts';
 import { flagArguments, loadClientConfig, searchPath, sshAgentSocket, sshEnvironment } from '../client/config.ts';
 import type { ClientConfig } from '../client/config.ts';
 import { completeNodeName } from '../client/short-names.ts';
-import { findPortBound, readCachedSshLogin, writeCachedSshLogin } from '../client/ssh-certificate-file.ts';
+import {
+  findPortBound,
+  readCachedSshLogin,
+  writeAccountCertificate,
+  writeCachedSshLogin,
+} from '../client/ssh-certificate-file.ts';
 import type { CachedSshLogin } from '../client/ssh-certificate-file.ts';
 import { createSignerPath } from '../local/ssh-signer.ts';
 import { saveSshLoginName } from '../client/ssh-login-announcement.ts';
@@ -170,15 +175,28 @@ async function resolveLogin(
     // ssh splits an option's value at spaces, and interprets quotes in it.
     ['User', /[ '#]/.test(as) ? `"${as}"` : as] as const,
     ...(login === undefined ? [] : [loginOption(setup)]),
+    ...(login?.portBound === undefined ? [] : [certificateOption(setup.config, target, login, as)]),
     ...(signer === undefined
       ? []
       : ([
           ['IdentityAgent', sshConfigPath(dirname(signer), basename(signer))],
           ['IdentitiesOnly', 'no'],
+          // The login must name the plain host key, which is what the agent attests.
+          ['HostKeyAlgorithms', '-*-cert-v01@openssh.com'],
         ] as const)),
     ...sshOptions(setup, login && sshProxyArguments(['--login', as, ...signerFlags])),
   ];
   return { login, as, loginOptions };
+}
+
+function certificateOption(
+  { identityDir }: ClientConfig,
+  target: string,
+  login: CachedSshLogin,
+  account: string,
+): readonly [name: string, value: string] {
+  const name = writeAccountCertificate(identityDir, target, login, account);
+  return ['CertificateFile', sshConfigPath(resolvePath(identityDir, 'ssh'), name.replaceAll('%', '%%'))];
 }
 
 /**

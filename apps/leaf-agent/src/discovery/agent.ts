@@ -85,6 +85,8 @@ export class DiscoveryAgent implements AgentHost {
   constructor(config: LeafConfig, deps: DiscoveryAgentDeps) {
     this.#config = config;
     this.#deps = deps;
+    const { hostKeys, nodes } = deps.dialDeps;
+    hostKeys.onPinned = (node, port) => (nodes.foundSshServer(node, port) ? this.#advertise() : undefined);
     const discovery = new LeafDiscovery(config, SYSTEM_RANDOM, SYSTEM_CLOCK.now());
     this.runner = new AgentRunner(discovery, new DialFence(), SYSTEM_CLOCK, this);
     this.#recorder = new DiscoveryRecorder(deps.telemetry, deps.audit, this.status(), deps.root);
@@ -112,7 +114,12 @@ export class DiscoveryAgent implements AgentHost {
     const { nodes: list, networks: gate } = this.#deps.dialDeps;
     list.replace(nodes);
     if (networks !== undefined) gate.replace(networks);
-    for (const tunnel of this.#tunnels.values()) tunnel.offer(list.offered, gate.offered);
+    this.#advertise();
+  }
+
+  #advertise(): void {
+    const { nodes, networks } = this.#deps.dialDeps;
+    for (const tunnel of this.#tunnels.values()) tunnel.offer(nodes.offered, networks.offered);
   }
 
   /** Drains and closes all tunnels. Resolves when they are closed, or shortly after the deadline at the latest. */

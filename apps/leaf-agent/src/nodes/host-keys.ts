@@ -46,6 +46,8 @@ const REFUSED = nodeDialFailure(
  * and a server that no longer has a pinned key is rejected until an administrator changes the pin file.
  */
 export class HostKeyStore {
+  /** Called when an SSH server is found for the first time. */
+  onPinned: ((node: string, port: number) => void) | undefined;
   readonly #options: HostKeyStoreOptions;
   /** The latest probe of each server, for each list of preferred key types. Nodes may share a server. */
   readonly #probes = new Map<string, { readonly atMs: number; readonly result: Promise<HostKeyResult> }>();
@@ -61,11 +63,23 @@ export class HostKeyStore {
     this.#options = options;
   }
 
+  /** Reports whether an SSH server has been found on a port of a node. */
+  isPinned(node: string, port: number): boolean {
+    const file = this.#fileOf(node, port);
+    return this.#unsaved.has(file) || existsSync(file);
+  }
+
+  #fileOf(node: string, port: number): string {
+    return join(this.#options.directory, `host-key-${port === SSH_PORT ? node : `${node}:${port}`}.pub`);
+  }
+
   /** Returns the host key of the node that users dial as `node`. Never rejects. */
   async of(node: string, port: number, address: NodeAddress): Promise<HostKeyResult> {
-    const file = join(this.#options.directory, `host-key-${port === SSH_PORT ? node : `${node}:${port}`}.pub`);
+    const wasPinned = this.isPinned(node, port);
     try {
-      return await this.#lookUp(file, address);
+      const found = await this.#lookUp(this.#fileOf(node, port), address);
+      if (!wasPinned && found.kind === 'known') this.onPinned?.(node, port);
+      return found;
     } catch (error) {
       return nodeDialFailure('denied', `the SSH host key of ${node} cannot be read: ${errorMessage(error)}`);
     }

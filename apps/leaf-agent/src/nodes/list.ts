@@ -33,6 +33,7 @@ export type NodeLookup =
   | { readonly kind: 'no-such-node'; readonly detail: string }
   | { readonly kind: 'invalid'; readonly detail: string };
 
+const SSH_PORT = 22;
 const LOOPBACK = /^(?:localhost|127\.[\d.]+|::1)$/;
 
 function isOnThisMachine(address: ServiceAddress): boolean {
@@ -42,6 +43,7 @@ function isOnThisMachine(address: ServiceAddress): boolean {
 /** Allowlist of the nodes that may be dialled. Their addresses are never sent outside this process. */
 export class NodeList {
   readonly #machine: string;
+  readonly #isSshServer: (node: string, port: number) => boolean;
   #nodes: ReadonlyMap<string, ReadonlyMap<number, NodeAddress>> = new Map();
   /** Sorted node list that is advertised to root proxies. Each change replaces the array. */
   offered: tunnel.Node[] = [];
@@ -50,10 +52,16 @@ export class NodeList {
 
   /**
    * @param machine Fingerprint of this machine, advertised for nodes with a loopback or Unix socket address.
+   * @param isSshServer Tells whether an SSH server has been found on a port.
    * @throws Error if an address is invalid, which configuration validation should have caught.
    */
-  constructor(nodes: readonly ListedNode[], machine: string) {
+  constructor(
+    nodes: readonly ListedNode[],
+    machine: string,
+    isSshServer: (node: string, port: number) => boolean = () => false,
+  ) {
     this.#machine = machine;
+    this.#isSshServer = isSshServer;
     this.replace(nodes);
   }
 
@@ -70,7 +78,22 @@ export class NodeList {
         ...(name === KUBERNETES_NODE && { isCluster: this.offersCluster }),
         ...(labels.has(name) && { reportedLabels: { pairs: labels.get(name) ?? [] } }),
       }))
+      .map((node) => this.#withSshPorts(node))
       .sort((a, b) => (a.name < b.name ? -1 : 1));
+  }
+
+  /** Updates the advertised SSH ports of a node. Returns whether the list has changed. */
+  foundSshServer(name: string, port: number): boolean {
+    if (port === SSH_PORT || !this.#nodes.has(name)) return false;
+    this.offered = this.offered.map((node) => (node.name === name ? this.#withSshPorts(node) : node));
+    return true;
+  }
+
+  #withSshPorts(node: tunnel.Node): tunnel.Node {
+    // Registries compare the accounts on a node's SSH servers, so a single port need not be looked up.
+    const others = node.ports.length === 1 ? [] : node.ports.filter((port) => port !== SSH_PORT);
+    const ports = others.filter((port) => this.#isSshServer(node.name, port));
+    return ports.length === 0 ? node : { ...node, sshPorts: { ports } };
   }
 
   /** The address of each port of each node. */

@@ -17,7 +17,7 @@ import { ACCESS_REQUESTS_PREFIX, decodeAccessRequest } from '../state/access-req
 import type { AccessRequestRecord } from '../state/access-request-record.ts';
 import type { StoreMirror } from '../state/mirror.ts';
 import { decodePolicyRecord } from '../state/policy-record.ts';
-import { findIsCluster, isAddressInGrantedSubnet, isAddressListedAsNode } from './listed-nodes.ts';
+import { findIsCluster, findReportedPorts, isAddressInGrantedSubnet, isAddressListedAsNode } from './listed-nodes.ts';
 import { SiteLabelReader } from './site-labels.ts';
 import { encodePolicyParts, listApprovedRules, withoutExpiredRestrictions } from './temporary-rules.ts';
 import type { RequestContext } from './temporary-rules.ts';
@@ -176,7 +176,13 @@ export class ActivePolicy {
 
   /** Returns those of `loginsFor` that the user lacks on another SSH server of the node. */
   portBoundLoginsFor(question: UserTarget): readonly string[] {
-    return listPortBoundLogins(this.#rules.policy, this.#buildQuery(question), this.user(question.user)?.logins);
+    const reported = findReportedPorts(this.#mirror, question);
+    return listPortBoundLogins(
+      this.#rules.policy,
+      this.#buildQuery(question),
+      reported,
+      this.user(question.user)?.logins,
+    );
   }
 
   /**

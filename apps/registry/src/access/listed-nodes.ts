@@ -1,15 +1,20 @@
-/** Resolves ambiguous node names, such as `10-1-0-5` and `xylem-kubernetes`, by what agents have reported. */
+/** What agents have reported about a node: its ports, and what a name such as `10-1-0-5` or `xylem-kubernetes` means. */
 import { matchesNetworkPattern, parseAddressLabel } from '@xylem/base';
 import type { Target } from '@xylem/base';
 import { INVENTORY_PREFIX } from '@xylem/trust/pki';
 import { KUBERNETES_NODE, slicePolicyForLeaf } from '@xylem/trust/policy';
-import type { Policy } from '@xylem/trust/policy';
+import type { Policy, ReportedPorts } from '@xylem/trust/policy';
 import * as z from 'zod';
 import type { StoreMirror } from '../state/mirror.ts';
 
 type Host = Pick<Target, 'leaf' | 'node'>;
 
-const reportedNode = z.object({ name: z.string(), isCluster: z.boolean().optional() });
+const reportedNode = z.object({
+  name: z.string(),
+  ports: z.array(z.int()).default([]),
+  sshPorts: z.object({ ports: z.array(z.int()) }).optional(),
+  isCluster: z.boolean().optional(),
+});
 const inventoryEntry = z.object({ leaf: z.string(), nodes: z.array(reportedNode) });
 
 function findReportedNodes(
@@ -17,7 +22,10 @@ function findReportedNodes(
   { leaf, node }: Host,
 ): readonly z.output<typeof reportedNode>[] {
   return mirror.under(INVENTORY_PREFIX).flatMap((text) => {
-    const entry = text.includes(`"${node}"`) ? inventoryEntry.safeParse(JSON.parse(text)).data : undefined;
+    const entry =
+      text.includes(`"${leaf}"`) && text.includes(`"${node}"`)
+        ? inventoryEntry.safeParse(JSON.parse(text)).data
+        : undefined;
     return entry?.leaf === leaf ? entry.nodes.filter(({ name }) => name === node) : [];
   });
 }
@@ -25,6 +33,14 @@ function findReportedNodes(
 /** Reports whether the name is an address label that an agent of the leaf cluster has reported as one of its nodes. */
 export function isAddressListedAsNode(mirror: Pick<StoreMirror, 'under'>, host: Host): boolean {
   return parseAddressLabel(host.node) !== undefined && findReportedNodes(mirror, host).length > 0;
+}
+
+/** Returns the ports of a node at all agents that offer it, or undefined if none has reported it. */
+export function findReportedPorts(mirror: Pick<StoreMirror, 'under'>, host: Host): ReportedPorts | undefined {
+  const nodes = findReportedNodes(mirror, host);
+  if (nodes.length === 0) return undefined;
+  const sshPorts = nodes.flatMap((node) => node.sshPorts?.ports ?? []);
+  return { ports: [...nodes.flatMap(({ ports }) => ports), ...sshPorts], sshPorts };
 }
 
 /** Returns whether a node is a Kubernetes API server, or undefined if no agent has said. */

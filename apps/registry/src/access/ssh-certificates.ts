@@ -112,10 +112,10 @@ export class SshCertificateIssuer {
     if (request === undefined)
       return this.#refuse(
         question,
-        'the login does not name its server, which needs OpenSSH 8.9 or later on both ends',
+        'this account requires host-bound authentication (OpenSSH 8.9 or later on client and server)',
       );
     if (!request.hostKey.equals(hostKey))
-      return this.#refuse(question, `the login is for another server than ${formatTarget(question)}`);
+      return this.#refuse(question, `the host key does not match the SSH server at ${formatTarget(question)}`);
     if (!policy.loginsFor(question).includes(request.login))
       return this.#refuse(question, 'the policy does not allow this login name');
     return new SshLoginSigner(keyring.secrets[0], question.user, question).sign(data);

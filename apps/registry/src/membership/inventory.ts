@@ -9,7 +9,14 @@ import { ASSUMED_CERTIFICATE_TTL_MS, MAX_AGENTS, recordUnknownAgent } from './un
 const record = z.object({
   leaf: z.string(),
   agent: z.string(),
-  nodes: z.array(z.object({ name: z.string(), ports: z.array(z.int()), isCluster: z.boolean().optional() })),
+  nodes: z.array(
+    z.object({
+      name: z.string(),
+      ports: z.array(z.int()),
+      isCluster: z.boolean().optional(),
+      sshPorts: z.object({ ports: z.array(z.int()) }).optional(),
+    }),
+  ),
   /** When the agent was last known to be connected, and to which root proxy. */
   seenAtMs: z.int(),
   proxy: z.string(),
@@ -101,10 +108,11 @@ export class RegistryInventory {
         ({ name, isCluster }, index) =>
           index < MAX_NODES || (index < MAX_ADDRESS_NODES && (isCluster !== undefined || parseAddressLabel(name))),
       )
-      .map(({ name, ports, isCluster }) => ({
+      .map(({ name, ports, isCluster, sshPorts }) => ({
         name,
         ports: ports.slice(0, MAX_PORTS),
         ...(isCluster !== undefined && { isCluster }),
+        ...(sshPorts && { sshPorts: { ports: sshPorts.ports.slice(0, MAX_PORTS) } }),
       }));
     const detail =
       absentMs === 0 ? '' : reported.detail.slice(0, MAX_DETAIL).replaceAll(/[^\x20-\x7e]/g, '?') || 'disconnected';

@@ -132,7 +132,7 @@ export class MachineDirectory {
 
   #allowedNodes(user: string, { leaf, nodes }: access.Machine): wire.Node[] {
     const { authorizer } = this.#deps;
-    return nodes.flatMap((node) => {
+    return nodes.flatMap(({ sshPorts: _sshPorts, ...node }) => {
       const ports = node.ports.filter((port) => authorizer.mayDial({ user, leaf, node: node.name, port }));
       return ports.length === 0 ? [] : { ...node, ports };
     });

@@ -230,7 +230,10 @@ class Visible {
 
   #nodes(leaf: string, nodes: Nodes): tunnel.Node[] {
     return nodes
-      .map((node) => ({ ...node, ports: node.ports.filter((port) => this.#mayDial(leaf, node.name, port)) }))
+      .map(({ sshPorts: _sshPorts, ...node }) => ({
+        ...node,
+        ports: node.ports.filter((port) => this.#mayDial(leaf, node.name, port)),
+      }))
       .filter(({ ports }) => ports.length > 0);
   }
 

@@ -116,10 +116,11 @@ export function parseOfferedNodes(
   try {
     return (
       malformedNodes(nodes) ??
-      nodes.map(({ name, ports, machine, reportedLabels, isCluster = isLegacyCluster }) => ({
+      nodes.map(({ name, ports, machine, reportedLabels, sshPorts, isCluster = isLegacyCluster }) => ({
         name,
         ports,
         machine: TOKEN.test(machine) ? machine : '',
+        ...(sshPorts && { sshPorts: { ports: ports.filter((port) => sshPorts.ports.includes(port)) } }),
         ...(name === KUBERNETES_NODE && { isCluster }),
         ...(reportedLabels && { reportedLabels: { pairs: formatLabels(parseLabels(reportedLabels.pairs)) } }),
       }))

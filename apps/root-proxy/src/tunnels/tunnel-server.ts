@@ -283,6 +283,10 @@ export class TunnelServer extends EventEmitter<TunnelServerEvents> implements Tu
     tunnel.isDraining = true;
   }
 
+  offered(tunnel: Tunnel): void {
+    this.inventory.agentConnected(tunnel.hello);
+  }
+
   leaving(tunnel: Tunnel): void {
     tunnel.isDraining = true;
     this.#runner.feed({ type: 'agentDraining', tunnel: tunnel.id });

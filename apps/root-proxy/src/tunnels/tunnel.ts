@@ -33,6 +33,8 @@ export interface TunnelObserver {
   pinged(roundTripMs: number): void;
   /** The agent answered a liveness challenge. */
   alive(tunnel: Tunnel): void;
+  /** The agent changed its nodes or networks. */
+  offered(tunnel: Tunnel): void;
   /** The agent announced that it is draining. */
   leaving(tunnel: Tunnel): void;
   /** The agent sent an invalid message. The tunnel stays open. */
@@ -204,7 +206,7 @@ export class Tunnel implements PingHost {
         const networks = parseOfferedNetworks(message.value.networks);
         if (typeof networks === 'string') return this.#observer.rejected(this, networks);
         this.#hello = { ...this.#hello, nodes, networks };
-        return;
+        return this.#observer.offered(this);
       }
       case 'upgradeStatus':
         this.#hello = { ...this.#hello, upgrade: sanitizeUpgradeStatus(message.value) };

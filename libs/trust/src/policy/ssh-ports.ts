@@ -1,39 +1,54 @@
 /** Finds the SSH accounts that a user has on one port of a node but not on its other SSH servers. */
 import { isUdp } from '@xylem/base';
-import { allowedSshLogins, listUserRules } from './decide.ts';
+import { allowedSshLogins, listMatchingRules, listUserRules } from './decide.ts';
 import { matchesTargetHost } from './networks.ts';
-import { includesPort } from './ports.ts';
 import type { Policy, PolicyQuery } from './types.ts';
 
 const SSH_PORT = 22;
 
+/** What a node's agents have reported. */
+export interface ReportedPorts {
+  readonly ports: readonly number[];
+  /** The ports on which an agent has found an SSH server. */
+  readonly sshPorts: readonly number[];
+}
+
 /**
- * Returns the accounts that the user has on the queried port, and lacks on another SSH port that the user may dial.
+ * Returns the accounts that the user has on the queried port, and lacks on another SSH server of the node.
  *
+ * @param reported Undefined if no agent has reported the node, as for a host in a network.
  * @param userLogins As in `allowedSshLogins`.
  */
 export function listPortBoundLogins(
   policy: Policy,
   query: PolicyQuery,
+  reported: ReportedPorts | undefined,
   userLogins?: readonly string[],
 ): readonly string[] {
-  const elsewhere = listSshPorts(policy, query)
+  const elsewhere = listSshPorts(policy, query, reported)
     .filter((port) => port !== query.port)
-    .map((port) => allowedSshLogins(policy, { ...query, port }, userLogins))
-    .filter((logins) => logins.length > 0);
+    .map((port) => allowedSshLogins(policy, { ...query, port }, userLogins));
   return allowedSshLogins(policy, query, userLogins).filter((login) =>
     elsewhere.some((logins) => !logins.includes(login)),
   );
 }
 
-/** Besides port 22, a port is an SSH server if a rule gives it `logins` without covering port 22 too. */
-function listSshPorts(policy: Policy, query: PolicyQuery): readonly number[] {
-  const ports = listUserRules(policy, query).flatMap((rule) => {
-    const targets = rule.targets.filter(({ node }) => matchesTargetHost(rule, node, query));
-    if (rule.logins === undefined || targets.some((target) => includesPort(target, SSH_PORT))) return [];
-    return targets.flatMap(({ ports: specs = [] }) =>
-      specs.flatMap((spec) => (typeof spec === 'number' ? spec : [spec.from, spec.to])),
-    );
-  });
-  return [...new Set([SSH_PORT, ...ports])].filter((port) => !isUdp(port));
+/**
+ * Port 22 counts even if the user may not dial it, because a shell on another port can reach it. Another port counts only
+ * if it looks like an SSH server and a rule gives the user `logins` there. A database or a Git server with its own keys
+ * must not cost the certificates for port 22 their validity with plain ssh.
+ */
+function listSshPorts(policy: Policy, query: PolicyQuery, reported: ReportedPorts | undefined): readonly number[] {
+  const rulesOn = (port: number) => listMatchingRules(policy, { ...query, port });
+  const listed = listUserRules(policy, query).flatMap((rule) =>
+    rule.targets
+      .filter(({ node }) => matchesTargetHost(rule, node, query))
+      .flatMap(({ ports = [] }) => ports.filter((spec) => typeof spec === 'number')),
+  );
+  const others = [...new Set(reported?.ports ?? listed)]
+    .filter((port) => port !== SSH_PORT && !isUdp(port))
+    .filter((port) => port % 100 === SSH_PORT || reported?.sshPorts.includes(port) === true)
+    .filter((port) => rulesOn(port).some(({ logins }) => logins !== undefined));
+  const hasPort22 = reported?.ports.includes(SSH_PORT) ?? rulesOn(SSH_PORT).length > 0;
+  return hasPort22 ? [SSH_PORT, ...others] : others;
 }

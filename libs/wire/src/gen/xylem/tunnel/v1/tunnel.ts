@@ -149,7 +149,16 @@ export interface Node {
     | LabelList
     | undefined;
   /** Whether a node named `xylem-kubernetes` stands for a Kubernetes API server. Older agents omit it. */
-  isCluster?: boolean | undefined;
+  isCluster?:
+    | boolean
+    | undefined;
+  /** The ports other than 22 on which the agent has found an SSH server. Absent if there are none. */
+  sshPorts?: PortList | undefined;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface PortList {
+  ports: number[];
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -1275,7 +1284,15 @@ export const HostInfo: MessageFns<HostInfo> = {
 };
 
 function createBaseNode(): Node {
-  return { name: "", ports: [], machine: "", reportedLabels: undefined, isCluster: undefined, _unknownFields: {} };
+  return {
+    name: "",
+    ports: [],
+    machine: "",
+    reportedLabels: undefined,
+    isCluster: undefined,
+    sshPorts: undefined,
+    _unknownFields: {},
+  };
 }
 
 export const Node: MessageFns<Node> = {
@@ -1298,6 +1315,9 @@ export const Node: MessageFns<Node> = {
     }
     if (message.isCluster !== undefined) {
       writer.uint32(88).bool(message.isCluster);
+    }
+    if (message.sshPorts !== undefined) {
+      PortList.encode(message.sshPorts, writer.uint32(98).fork()).join();
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -1373,6 +1393,14 @@ export const Node: MessageFns<Node> = {
             message.isCluster = reader.bool();
             continue;
           }
+          case 12: {
+            if (tag !== 98) {
+              break;
+            }
+
+            message.sshPorts = PortList.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1405,6 +1433,94 @@ export const Node: MessageFns<Node> = {
       ? LabelList.fromPartial(object.reportedLabels)
       : undefined;
     message.isCluster = object.isCluster ?? undefined;
+    message.sshPorts = (object.sshPorts !== undefined && object.sshPorts !== null)
+      ? PortList.fromPartial(object.sshPorts)
+      : undefined;
+    return message;
+  },
+};
+
+function createBasePortList(): PortList {
+  return { ports: [], _unknownFields: {} };
+}
+
+export const PortList: MessageFns<PortList> = {
+  encode(message: PortList, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.ports.length !== 0) {
+      writer.uint32(10).fork();
+      for (const v of message.ports) {
+        writer.uint32(v);
+      }
+      writer.join();
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): PortList {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBasePortList();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag === 8) {
+              message.ports.push(reader.uint32());
+
+              continue;
+            }
+
+            if (tag === 10) {
+              const end2 = reader.uint32() + reader.pos;
+              while (reader.pos < end2) {
+                message.ports.push(reader.uint32());
+              }
+
+              continue;
+            }
+
+            break;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        const list = message._unknownFields![tag];
+
+        if (list === undefined) {
+          message._unknownFields![tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<PortList>, I>>(base?: I): PortList {
+    return PortList.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<PortList>, I>>(object: I): PortList {
+    const message = createBasePortList();
+    message.ports = object.ports?.map((e) => e) || [];
     return message;
   },
 };
