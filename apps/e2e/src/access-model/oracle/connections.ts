@@ -3,7 +3,6 @@ import {
   entitlements,
   grantingRules,
   isRecordedByName,
-  isRestricted,
   matchesByName,
   mayDial,
   mustPresentFactor,
@@ -111,12 +110,9 @@ function judge(state: State, user: User, attempt: Attempt): Verdict {
     if (shared.holder.userId !== user.id) return false;
     if (verdict === false && shared.earlierLogins?.includes(attempt.as ?? '') === true) return undefined;
   }
-  // The answer is that of a new dial, but a new shell might be recorded when this one is not, or the other way round.
-  // A watcher must be able to open a terminal on the node, which may be under a name that a record rule matches.
-  const isRecorded =
-    path === 'terminal-watch' ? isRestricted(state, user, target, 'record') : isRecordedByName(state, user, target);
-  const own = permits(state, user, { ...connection, isRecorded }, factor);
-  return own === verdict ? verdict : undefined;
+  // A recorded terminal may have been opened under a name by which this login's own shell would be refused.
+  const own = permits(state, user, { ...connection, isRecorded: isRecordedByName(state, user, target) }, factor);
+  return verdict && (own === true || undefined);
 }
 
 export function expectAttempt(state: State, attempt: Attempt): Expectation {
@@ -190,8 +186,6 @@ function fateOfGrant(before: State, after: State, action: Action, connection: Co
   const verdict = permits(after, user, connection, 'checked');
   // Root proxies stop serving a publication once it needs a second factor.
   if (verdict === true && PATHS[path].by === 'anyone' && permits(after, user, connection, 'none') !== true)
-    return 'unknown';
-  if (path === 'terminal-watch' && isRestricted(after, user, target, 'record') && !connection.isRecorded)
     return 'unknown';
   if (verdict !== false) return verdict === true ? 'open' : 'unknown';
   if (after.policy.cutOpenConnections !== false) return 'closed';

@@ -107,11 +107,11 @@ const PATH_OPENINGS = {
     ...join(ALICE, 'dev'),
     ...join(BOB, 'dev'),
     shell('terminal', ALICE, 'root', 'terminal'),
-    ...(['deny', 'seal'] as const).flatMap((effect) => [
+    ...(['deny', 'seal', 'record'] as const).flatMap((effect) => [
       policy([EVERYTHING]),
       watch(BOB, 'terminal', 'watcher'),
       open('proxy-socks', BOB, 'web:echo', { keep: effect }),
-      policy([EVERYTHING, rule('keep-out', effect, 'bob', { networks: ['subnet'] })]),
+      policy([EVERYTHING, rule('keep-out', effect, 'bob', { networks: ['subnet:ssh,echo'] })]),
       watch(BOB, 'terminal'),
       echo(BOB),
     ]),
@@ -317,8 +317,9 @@ const WAITING_OPENINGS = {
     PUBLISHED,
     { open: 'published-host', target: 'web:http' },
     shell('gateway-key', 'sam', 'deploy'),
-    policy([EVERYTHING, DEPLOY]),
+    policy([EVERYTHING, DEPLOY, rule('container', 'allow', 'group:ops', { nodes: ['web:ssh2'], mfa: 'long' })]),
     shell('gateway-key', 'sam', 'deploy'),
+    shell('gateway-key', 'sam', 'deploy', undefined, 'web:ssh2'),
     shell('gateway-key', 'sam', 'root'),
   ],
   'raised-absence': [
