@@ -207,10 +207,11 @@ const PERFORMERS: { readonly [Kind in keyof Actions]: Performer<Kind> } = {
     rmSync(join(deployment.directory, 'model.backup'), { force: true });
     return administer(deployment, 'backup', join(deployment.directory, 'model.backup'));
   },
-  async restore(deployment) {
+  async restore(deployment, { noReplay }) {
     const { registry, programs, people, directory } = deployment;
     await registry.stop();
-    await programs.run('restore', '--config', registry.configFile, '--force', join(directory, 'model.backup'));
+    const flags = ['--config', registry.configFile, '--force', ...(noReplay ? ['--no-replay'] : [])];
+    await programs.run('restore', ...flags, join(directory, 'model.backup'));
     people.discardRecoveryCodes();
     await deployment.startRegistry(false);
   },

@@ -1,7 +1,7 @@
 /** What each action changes. "Manage users" in docs/operate/users-and-sso.md is the source for most of it. */
 import { findRequestable, grantingRules, isRestricted, mayDial, mustPresentFactor } from './rules.ts';
 import { createState, findLoggedIn, holderOf, isLoginValid, userNameOf } from './state.ts';
-import type { State, User, Verdict } from './state.ts';
+import type { SinceBackup, State, User, Verdict } from './state.ts';
 import { WITHOUT_FACTOR, WITH_FACTOR } from './steps.ts';
 import type { Action, Actions, Expectation } from './steps.ts';
 import { HOSTS, hostOf } from './world.ts';
@@ -11,8 +11,8 @@ interface Effect<Arguments> {
   readonly succeeds: (state: State, action: Arguments) => Verdict;
   /** Changes the state after the action has succeeded. */
   readonly apply: (state: State, action: Arguments) => void;
-  /** Whether the action may come between a backup and its restore, which must not undo it. */
-  readonly survivesRestore?: (action: Arguments) => boolean;
+  /** Whether the action may come between a backup and its restore, which must not undo a `withdrawal`. */
+  readonly afterBackup?: (action: Arguments, since: SinceBackup) => 'withdrawal' | 'other' | undefined;
 }
 
 const always = (): true => true;
@@ -37,7 +37,7 @@ function onUser<Arguments extends { readonly user: string }>(
 }
 
 function withdrawal<Arguments>(effect: Effect<Arguments>): Effect<Arguments> {
-  return { ...effect, survivesRestore: always };
+  return { ...effect, afterBackup: () => 'withdrawal' };
 }
 
 function createUser(state: State, name: string, kind: User['kind'], groups: readonly string[]): User {
@@ -89,13 +89,27 @@ function isAskedForFactor(state: State, user: User): boolean {
   return mustPresentFactor(state, user) || (user.kind === 'password' && user.hasFactor);
 }
 
+/** "Keep withdrawn access withdrawn" in docs/operate/backup-and-restore.md. */
+function restore(state: State, { noReplay }: Actions['restore']): void {
+  const { addedUsers = [], newPasswords = [] } = state.backup ?? {};
+  for (const name of addedUsers) state.users.delete(name);
+  for (const login of state.logins.values()) if (noReplay && addedUsers.includes(login.user)) login.isOrphaned = true;
+  for (const user of state.users.values()) {
+    if (newPasswords.includes(user.name)) user.hasSecret = false;
+    user.hasInvitation = false;
+  }
+  state.backup = undefined;
+}
+
 const USER_EFFECTS = {
   addUser: {
     succeeds: (state, { user }) => when(!state.users.has(user)),
     apply(state, { user, groups, as }) {
       const added = addUser(state, createUser(state, user, as ?? 'password', groups));
       if (as === undefined) giveSecret(state, added);
+      state.backup?.addedUsers.push(user);
     },
+    afterBackup: () => 'other',
   },
   invite: {
     succeeds: (state, { user }) => when(!state.users.has(user)),
@@ -104,7 +118,7 @@ const USER_EFFECTS = {
   },
   acceptInvitation: withdrawal(
     onUser(
-      (user) => user.hasInvitation === true,
+      (user) => user.hasInvitation,
       (user, state) => giveSecret(state, user),
     ),
   ),
@@ -224,6 +238,7 @@ const LOGIN_EFFECTS = {
         usedFiles: [],
       });
     },
+    afterBackup: ({ login }, { addedUsers }) => (addedUsers.includes(userNameOf(login)) ? 'other' : undefined),
   },
   logOut: withdrawal({
     succeeds: (state, { login }) => when(isLoginValid(state, login) === true),
@@ -272,7 +287,7 @@ const LOGIN_EFFECTS = {
       if (decision === 'approve') Object.assign(state.requests.get(id) ?? {}, { status: 'approved' });
       else state.requests.delete(id);
     },
-    survivesRestore: ({ decision }) => decision === 'revoke',
+    afterBackup: ({ decision }) => (decision === 'revoke' ? 'withdrawal' : undefined),
   },
   publish: {
     succeeds(state, { login, place, target }) {
@@ -357,18 +372,14 @@ const DEPLOYMENT_EFFECTS = {
       state.wasBrief = state.isBrief;
     },
   },
-  backUp: { succeeds: (state) => when(!state.wasBrief), apply: (state) => void (state.backup = { newPasswords: [] }) },
+  backUp: {
+    succeeds: (state) => when(!state.wasBrief),
+    apply: (state) => void (state.backup = { addedUsers: [], newPasswords: [], hasWithdrawals: false }),
+  },
   restore: {
-    succeeds: (state) => when(state.backup !== undefined),
-    apply(state) {
-      for (const user of state.users.values()) {
-        if (state.backup?.newPasswords.includes(user.name) === true) user.hasSecret = false;
-        // A restore invalidates single-use secrets, including those that nobody has used.
-        user.hasInvitation = false;
-      }
-      state.backup = undefined;
-    },
-    survivesRestore: always,
+    succeeds: ({ backup }, { noReplay }) => when(backup !== undefined && !(noReplay && backup.hasWithdrawals)),
+    apply: restore,
+    afterBackup: () => 'other',
   },
   close: withdrawal({ succeeds: (state, { connection }) => when(state.connections.has(connection)), apply: nothing }),
 } satisfies Partial<Effects>;
@@ -378,7 +389,8 @@ const EFFECTS: Effects = { ...USER_EFFECTS, ...LOGIN_EFFECTS, ...DEPLOYMENT_EFFE
 
 function succeeds<Kind extends keyof Actions>(state: State, action: Action<Kind>): Verdict {
   const effect = EFFECTS[action.do];
-  const fits = state.backup === undefined || action.do === 'reset' || effect.survivesRestore?.(action) === true;
+  const fits =
+    state.backup === undefined || action.do === 'reset' || effect.afterBackup?.(action, state.backup) !== undefined;
   return fits ? effect.succeeds(state, action) : undefined;
 }
 
@@ -389,5 +401,7 @@ export function expectAction(state: State, action: Action): Expectation {
 }
 
 export function applyAction<Kind extends keyof Actions>(state: State, action: Action<Kind>): void {
-  EFFECTS[action.do].apply(state, action);
+  const [effect, { backup }] = [EFFECTS[action.do], state];
+  if (backup !== undefined && effect.afterBackup?.(action, backup) === 'withdrawal') backup.hasWithdrawals = true;
+  effect.apply(state, action);
 }

@@ -18,7 +18,7 @@ const CHECKS: { readonly [Kind in keyof Checks]: (state: State, check: Checks[Ki
     all(isLoginValid(state, login), state.logins.get(login)?.hasOldLink === true ? undefined : true),
   invitation(state, { user }) {
     if (!state.issued.invitations.has(user)) return undefined;
-    return state.users.has(user) && state.users.get(user)?.hasInvitation;
+    return state.users.get(user)?.hasInvitation === true;
   },
   recording(state, { login, of }) {
     const [user, owner] = [findLoggedIn(state, login), state.recorded.get(of)];
@@ -29,5 +29,7 @@ const CHECKS: { readonly [Kind in keyof Checks]: (state: State, check: Checks[Ki
 };
 
 export function expectCheck<Kind extends keyof Checks>(state: State, check: Check<Kind>): Verdict {
+  const isAtRootProxy = check.check === 'downloadLink' || check.check === 'recording';
+  if (isAtRootProxy && 'login' in check && state.logins.get(check.login)?.isOrphaned) return undefined;
   return CHECKS[check.check](state, check);
 }

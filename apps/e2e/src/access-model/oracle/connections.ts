@@ -27,6 +27,7 @@ function findPublication(state: State, path: Path) {
 function authenticate(state: State, { open: path, as = '', target }: Attempt): User | Verdict {
   switch (PATHS[path].by) {
     case 'login':
+      if (state.logins.get(as)?.isOrphaned) return undefined;
       return isLoginValid(state, as) && state.users.get(userNameOf(as));
     case 'ssh-key': {
       const user = state.users.get(as);
@@ -168,6 +169,7 @@ function fateOfTransport(state: State, action: Action, name: string, connection:
   const { site } = HOSTS[hostOf(target)];
   if (action.do === 'reset' || (action.do === 'close' && action.connection === name)) return 'unknown';
   if (action.do === 'logIn' && [login, ...earlierLogins].includes(action.login)) return 'unknown';
+  if (state.logins.get(login ?? '')?.isOrphaned) return 'unknown';
   if (action.do === 'restartAgent' && site === 'berlin') return 'unknown';
   if (action.do === 'renewTokyo' && site === 'tokyo') return 'unknown';
   if (action.do !== 'restartProxy') return undefined;

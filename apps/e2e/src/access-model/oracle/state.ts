@@ -56,7 +56,7 @@ export interface User {
   hasSecret: boolean;
   hasFactor: boolean;
   sshKey: 'own' | 'assigned' | undefined;
-  hasInvitation: Verdict;
+  hasInvitation: boolean;
   /** Increases whenever all of the user's logins end. */
   epoch: number;
 }
@@ -76,6 +76,8 @@ export interface Login extends Holder {
   hasOldLink: boolean;
   /** The targets on which this login has had a file session. */
   readonly usedFiles: Target[];
+  /** Whether a restore without the audit log lost the user. Only registries then know that the login has ended. */
+  isOrphaned?: true;
 }
 
 export interface AccessRequest {
@@ -107,6 +109,13 @@ export interface Connection {
   wasTemporary: boolean;
 }
 
+export interface SinceBackup {
+  readonly addedUsers: string[];
+  /** The users who have chosen a password. */
+  readonly newPasswords: string[];
+  hasWithdrawals: boolean;
+}
+
 export interface State {
   policy: Policy;
   readonly users: Map<string, User>;
@@ -125,8 +134,8 @@ export interface State {
   isBrief: boolean;
   /** Whether the registry has run with those settings since the last `lapse` step. */
   wasBrief: boolean;
-  /** Set between a backup and its restore. It lists the users who have chosen a password since. */
-  backup: { readonly newPasswords: string[] } | undefined;
+  /** Set between a backup and its restore. */
+  backup: SinceBackup | undefined;
   nextUserId: number;
 }
 

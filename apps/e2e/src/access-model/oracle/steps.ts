@@ -60,7 +60,8 @@ export interface Actions {
   /** Waits until everything that the registry issued with brief lifetimes has expired. */
   lapse: object;
   backUp: object;
-  restore: object;
+  /** Restores the backup, and replays the audit log unless told not to. */
+  restore: { readonly noReplay?: true };
   /** The client closes a connection. */
   close: { readonly connection: string };
 }

@@ -259,7 +259,7 @@ const IDENTITY_OPENINGS = {
     { do: 'readmitTokyo' },
   ],
   restore: [
-    policy([EVERYTHING, { ...CLUSTER, requestable: true }]),
+    policy([EVERYTHING], { admins: ['dave'] }),
     ...join(ALICE, 'dev'),
     ...join(BOB, 'dev'),
     ...join(CI, 'dev'),
@@ -279,6 +279,11 @@ const IDENTITY_OPENINGS = {
     { do: 'logIn', login: CI },
     PUBLISHED,
     echo(BOB),
+    { do: 'backUp' },
+    ...join('dave/laptop'),
+    { do: 'restore', noReplay: true },
+    { check: 'administer', login: 'dave/laptop' },
+    { check: 'changePasskeys', login: 'dave/laptop' },
   ],
   restarts: [
     policy([EVERYTHING]),

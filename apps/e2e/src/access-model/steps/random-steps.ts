@@ -124,7 +124,7 @@ const ACTIONS: { readonly [Kind in keyof Actions]: Proposer<Actions[Kind]> } = {
   restartAgent: [0.3, none],
   lapse: [({ state }) => (state.isBrief ? 0 : 6), none],
   backUp: [0.5, none],
-  restore: [2.5, none],
+  restore: [2.5, ({ random }) => (random.chance(0.3) ? { noReplay: true } : {})],
   close: [
     ({ state }) => (state.connections.size < MAX_CONNECTIONS ? 0 : 25),
     ({ random, state }) => ({ connection: random.pickName(state.connections.keys()) }),
