@@ -22,7 +22,7 @@ export interface PolicyContext {
 
 /** @param expiring Overrides the `until` of one rule. */
 export function formatPolicy(
-  { rules, apps, ...rest }: Policy,
+  { rules, apps, admins = [], ...rest }: Policy,
   context: PolicyContext,
   expiring?: { readonly rule: string; readonly at: Date },
 ): string {
@@ -38,6 +38,8 @@ export function formatPolicy(
   }));
   const document = {
     ...rest,
+    // An administrator can revoke an approval even after its rule has been removed.
+    admins: [...admins, KEEPER],
     apps: apps && { [APP_HOST]: context.nodes.locate('web:http').text },
     rules: [...written, ...canaries],
   };

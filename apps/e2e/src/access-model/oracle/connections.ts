@@ -123,7 +123,8 @@ export function expectAttempt(state: State, attempt: Attempt): Expectation {
   const isShared = path === 'terminal-reattach' || path === 'terminal-watch';
   if (isShared && state.connections.get(attempt.terminal ?? '')?.path !== 'terminal') return { isAllowed: undefined };
   const user = authenticate(state, attempt);
-  if (typeof user !== 'object') return { isAllowed: user };
+  // Without a valid login, there is no certificate to try at the other port.
+  if (typeof user !== 'object') return { isAllowed: path === 'ssh-other-port' ? undefined : user };
   // A connection that an SSH key opens under brief lifetimes may expire at any moment.
   if (PATHS[path].by === 'ssh-key' && state.isBrief && attempt.keep !== undefined) return { isAllowed: undefined };
   const isAllowed = judge(state, user, attempt);
