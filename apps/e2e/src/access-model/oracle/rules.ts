@@ -25,12 +25,12 @@ function names(subjects: readonly string[], user: User, groups: readonly string[
 }
 
 /** Whether the subjects grant something to the user. */
-export function grantsTo(state: State, subjects: readonly string[], user: User): boolean {
+function grantsTo(state: State, subjects: readonly string[], user: User): boolean {
   return names(subjects, user, groupsOf(state, user));
 }
 
 /** Whether the subjects restrict the user. The groups of a single sign-on still do so after it has lapsed. */
-export function restricts(state: State, subjects: readonly string[], user: User): boolean {
+function restricts(state: State, subjects: readonly string[], user: User): boolean {
   return names(subjects, user, [...groupsOf(state, user), ...(user.signOn?.groups ?? [])]);
 }
 

@@ -282,8 +282,8 @@ const IDENTITY_OPENINGS = {
     { do: 'backUp' },
     ...join('dave/laptop'),
     { do: 'restore', noReplay: true },
-    { check: 'administer', login: 'dave/laptop' },
     { check: 'changePasskeys', login: 'dave/laptop' },
+    { check: 'administer', login: 'dave/laptop' },
   ],
   restarts: [
     policy([EVERYTHING]),
