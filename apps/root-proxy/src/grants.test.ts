@@ -106,7 +106,7 @@ describe('grants', { timeout: 120_000 }, () => {
     assert.ok(!opened.messages.some(({ kind }) => kind === 'moved' || kind === 'ended'));
     await setPolicy([OPEN]);
     assert.equal((await terminal(`resume/${id}`, second).receive('open ended'))['kind'], 'open');
-    await deployment.audited(/"dial\.allowed".*"path":"terminal-takeover".*"rules":"open"/);
+    await deployment.audited(/"dial\.allowed".*"path":"terminal-takeover","grantOnly":true.*"rules":"open"/);
   });
 
   for (const restriction of [

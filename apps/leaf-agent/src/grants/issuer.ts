@@ -10,6 +10,9 @@ import type { NodeList } from '../nodes/list.ts';
 import type { DialAuthenticator, DialRefusal, DialRequester } from '../trust/dial-admission.ts';
 import type { LeafPolicyCache } from '../trust/leaf-policy.ts';
 
+/** The client chooses the account name, and the refusal repeats it in the audit log. */
+const MAX_SHOWN_ACCOUNT = 64;
+
 export interface GrantIssuerDeps {
   readonly leaf: string;
   readonly authenticator: Pick<DialAuthenticator, 'check'>;
@@ -69,8 +72,8 @@ export class GrantIssuer {
       isCluster: nodes.offersCluster && node === KUBERNETES_NODE,
       isSealed: isOnSealedLane || open.seal !== undefined,
     };
-    const isForwarding = isRootProxyLogin(requester, userRequest);
-    const host = resumed?.host ?? { address: target.address, networks: target.networks, isForwarding };
+    const allowsSshForwards = isRootProxyLogin(requester, userRequest);
+    const host = resumed?.host ?? { address: target.address, networks: target.networks, allowsSshForwards };
     let byName = this.#decide(dial, requester, request, host);
     if (byName.kind === 'refused') {
       // The root proxy allowed this dial, so it may have a newer policy. Wait briefly for an update and check again.
@@ -121,7 +124,7 @@ export class GrantIssuer {
     if (own.length === 0 && announced.certificate !== '' && policy.userLogins !== undefined)
       return refuse({
         reason: 'account-not-granted',
-        detail: `the policy does not let you log in to ${formatTarget(request)} with this account`,
+        detail: `the policy does not let you log in to ${formatTarget(request)} as ${JSON.stringify(announced.login.slice(0, MAX_SHOWN_ACCOUNT))}`,
       });
     // A user's own SSH client may log in to any account, whatever it announces.
     const isKnown = isRootProxyLogin(requester, userRequest) && (own.length > 0 || announced.certificate === '');

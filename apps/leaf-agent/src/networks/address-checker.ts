@@ -24,7 +24,7 @@ export interface DialledHost {
   /** The networks that offer the target, or undefined if it is a listed node. */
   readonly networks: readonly OfferedNetwork[] | undefined;
   /** Whether the host's names matter on every port, because SSH forwards can reach them all. */
-  readonly isForwarding: boolean;
+  readonly allowsSshForwards: boolean;
 }
 
 export interface ResolvedHost {
@@ -74,7 +74,7 @@ export class AddressChecker {
 
   /** Resolves a host, or returns the reason to refuse it. Never rejects. */
   async check(
-    { address, networks, isForwarding }: DialledHost,
+    { address, networks, allowsSshForwards }: DialledHost,
     { policy, request, nowMs, isOpen = false }: AliasQuery,
     signal: AbortSignal,
   ): Promise<ResolvedHost | NodeDialFailure> {
@@ -88,7 +88,7 @@ export class AddressChecker {
     if (isOpsPort && this.#aliases.identifyHosts(resolved).includes(THIS_MACHINE)) return OWN_METRICS;
     const query = { ...request, port, groups: [], nowMs };
     // Addresses that are not dialled count too, because a host that is denied by its IPv4 address may also have IPv6.
-    const { aliases: named, unresolved } = await this.#aliases.find(policy, query, all, signal, isForwarding);
+    const { aliases: named, unresolved } = await this.#aliases.find(policy, query, all, signal, allowsSshForwards);
     // A name that may be this host refuses a new dial to the ports that it restricts. An open connection keeps what it knew.
     const isUnknown = unresolved.some((alias) => isRestricted(policy, { ...query, ...alias }, alias.port));
     if (isUnknown && !isOpen) return UNKNOWN_ALIASES;

@@ -77,8 +77,8 @@ export class NetworkGate {
   }
 
   /** A listed node has to be resolved only if a rule restricts a network, which may contain the node. */
-  needsAliases({ networks, isForwarding }: DialledHost, policy: Policy): boolean {
-    if (networks !== undefined || isForwarding) return true;
+  needsAliases({ networks, allowsSshForwards }: DialledHost, policy: Policy): boolean {
+    if (networks !== undefined || allowsSshForwards) return true;
     const restricts =
       this.#restrictsNetworks.get(policy) ??
       policy.rules.some((rule) => isRestrictingRule(rule) && rule.targets.some(({ node }) => isNetworkPattern(node)));

@@ -95,6 +95,7 @@ export class DialTelemetry {
           detail,
           by,
           ...(isSealed && { sealed: true }),
+          ...(request.grantOnly === true && { grantOnly: true }),
           ...describeGrant(grant),
         });
       },

@@ -46,7 +46,7 @@ export interface AccessSnapshot {
   readonly appsWithOptions: string;
   /** Group memberships by user name. Users without groups are omitted. */
   readonly groups: ReadonlyMap<string, readonly string[]>;
-  /** The further SSH accounts from user records, by user name. Users without any are omitted. */
+  /** The additional SSH accounts from user records, by user name. Users without any are omitted. */
   readonly userLogins: ReadonlyMap<string, readonly string[]>;
   /** Publications by public port or host name, newest first. If two conflict, the older one wins. */
   readonly published: ReadonlyMap<string, UserPublication>;

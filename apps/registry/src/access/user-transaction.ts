@@ -28,7 +28,7 @@ export interface UserView {
 /** A request to end all of a user's logins. */
 export interface UserRevocation {
   readonly reason: string;
-  /** Set if no login that could have published something is in doubt. Otherwise the publications are removed. */
+  /** True if the user's logins are not suspected of compromise. Otherwise the user's publications are removed. */
   readonly keepsPublications?: boolean;
 }
 

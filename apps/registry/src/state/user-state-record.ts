@@ -23,7 +23,7 @@ const instant = z.int().nonnegative();
 const userState = z.object({
   name: z.string(),
   id: z.string().regex(/^[0-9a-f]{32}$/),
-  /** What bears the name and is older belongs to an earlier user. 0 if the time was not recorded. */
+  /** Older data under this name belongs to an earlier user. 0 if the time was not recorded. */
   createdAtMs: instant,
   /** Credentials that were issued before this time are invalid. It never decreases, not even for the name's next user. */
   revokedBeforeMs: instant,

@@ -10,7 +10,7 @@ import type { UserPrincipal } from '../auth/principal.ts';
 import { dialInProcess, needsSecondFactor, toDuplexStream } from './in-process.ts';
 import type { DialRouter } from './router.ts';
 
-export interface GrantQuestion {
+export interface GrantCheckRequest {
   readonly target: Target;
   readonly principal: Omit<UserPrincipal, 'token'>;
   readonly path: AccessPath;
@@ -33,7 +33,7 @@ const RELEASE_MS = 5_000;
 /** Rejects with a NotConnectedError if the agent refuses or cannot be asked. */
 export async function holdGrant(
   dials: Pick<DialRouter, 'dial'>,
-  { target, principal, ...use }: GrantQuestion,
+  { target, principal, ...use }: GrantCheckRequest,
 ): Promise<HeldGrant> {
   const { user, login, ask, reauthorize, source, traceparent, notAfterMs } = principal;
   const { leaf, node, port } = target;
@@ -51,7 +51,7 @@ export async function holdGrant(
     stream.once('close', () => clearTimeout(late)).end();
   };
   if (grant === undefined) closeLane();
-  else stream.once('close', () => end('the agent no longer confirms your access'));
+  else stream.once('close', () => end('the connection to the agent was lost'));
   const release = (): void => {
     cancelExpiry();
     if (!isReleased && grant !== undefined) closeLane();
@@ -63,9 +63,9 @@ export async function holdGrant(
 /** Returns the grant that a dial would get now. Rejects like `holdGrant`. */
 export async function checkGrant(
   dials: Pick<DialRouter, 'dial'>,
-  question: GrantQuestion,
+  check: GrantCheckRequest,
 ): Promise<carry.Grant | undefined> {
-  const held = await holdGrant(dials, question);
+  const held = await holdGrant(dials, check);
   held.release();
   return held.grant;
 }
@@ -73,9 +73,9 @@ export async function checkGrant(
 /** Returns the agent's message if a dial would need a more recent second factor. Other failures are left to that dial. */
 export function findSecondFactorDenial(
   dials: Pick<DialRouter, 'dial'>,
-  question: GrantQuestion,
+  check: GrantCheckRequest,
 ): Promise<string | undefined> {
-  return checkGrant(dials, question).then(
+  return checkGrant(dials, check).then(
     () => undefined,
     (error: unknown) => (needsSecondFactor(error) ? error.message : undefined),
   );

@@ -7,7 +7,7 @@ import type { carry } from '@xylem/wire';
 import type { Client, NextAuthHandler, ParsedKey, ServerHostKeyAlgorithm } from 'ssh2';
 import type { DialRouter, OpenConnection } from '../routing/router.ts';
 import { checkGrant, findSecondFactorDenial, holdGrant } from '../routing/grants.ts';
-import type { GrantQuestion, HeldGrant } from '../routing/grants.ts';
+import type { GrantCheckRequest, HeldGrant } from '../routing/grants.ts';
 import { dialInProcess, NotConnectedError, toDuplexStream } from '../routing/in-process.ts';
 import type { Recording } from '../recordings/recording.ts';
 import type { RecordingStore, TerminalDimensions } from '../recordings/recordings.ts';
@@ -123,7 +123,7 @@ export class NodeSshClient {
 
   /** Obtains a grant for a login that only watches a session, which needs no account. Rejects with a NotConnectedError. */
   holdWatchGrant(node: ReusedLogin, principal: UserPrincipal): Promise<HeldGrant> {
-    return holdGrant(this.#deps.dials, askToReuse(node, principal, 'terminal-watch'));
+    return holdGrant(this.#deps.dials, buildReuseRequest(node, principal, 'terminal-watch'));
   }
 
   /**
@@ -131,7 +131,7 @@ export class NodeSshClient {
    * admitted the user by a password or key. Rejects with a NotConnectedError.
    */
   async holdTakeoverGrant(node: ReusedLogin, principal: UserPrincipal): Promise<HeldGrant> {
-    const held = await holdGrant(this.#deps.dials, askToReuse(node, principal, 'terminal-takeover'));
+    const held = await holdGrant(this.#deps.dials, buildReuseRequest(node, principal, 'terminal-takeover'));
     try {
       assertAccountGranted(node, held.grant);
       return held;
@@ -143,7 +143,7 @@ export class NodeSshClient {
 
   /** Confirms that a file session would be allowed if it were opened now. Rejects with a NotConnectedError. */
   async confirmFileSession(node: ReusedLogin, principal: UserPrincipal): Promise<void> {
-    assertAccountGranted(node, await checkGrant(this.#deps.dials, askToReuse(node, principal, 'files')));
+    assertAccountGranted(node, await checkGrant(this.#deps.dials, buildReuseRequest(node, principal, 'files')));
   }
 
   /**
@@ -248,7 +248,7 @@ export class NodeSshClient {
   async #openStream(
     target: Target,
     principal: UserPrincipal,
-    use: Pick<GrantQuestion, 'path' | 'isRecorded'>,
+    use: Pick<GrantCheckRequest, 'path' | 'isRecorded'>,
     sshLogin: carry.SshLogin,
   ): Promise<Server> {
     const userRequest = { ...principal.ask(target), wantsHostKey: true, sshLogin };
@@ -274,10 +274,10 @@ export class NodeSshClient {
   }
 }
 
-/** What another use of an open SSH connection is decided by. */
+/** The attributes of an open SSH connection that decide whether a login may reuse it. */
 export type ReusedLogin = Pick<NodeLogin, 'target' | 'login' | 'grant' | 'isRecorded'>;
 
-function askToReuse({ target, isRecorded }: ReusedLogin, principal: UserPrincipal, path: AccessPath): GrantQuestion {
+function buildReuseRequest({ target, isRecorded }: ReusedLogin, principal: UserPrincipal, path: AccessPath): GrantCheckRequest {
   return { target, principal, path, isRecorded };
 }
 

@@ -23,6 +23,8 @@ export interface DialSummary extends Target {
   readonly userRequest: Pick<carry.UserRequest, 'who'>;
   /** How the user asked for the dial. */
   readonly path?: string;
+  /** True if the dial asks for a grant without a connection to the node. */
+  readonly grantOnly?: boolean | undefined;
   /** The agent's decision, once it has allowed the dial. */
   readonly grant?: carry.Grant | undefined;
   /** Set if the dial is on a sealed lane or asks for one. */

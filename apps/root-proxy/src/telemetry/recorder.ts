@@ -195,6 +195,7 @@ export class ProxyRecorder {
       by,
       ...sealedField(order),
       ...(order.path !== undefined && { path: order.path }),
+      ...(order.grantOnly === true && { grantOnly: true }),
       ...describeGrant(order.grant),
     });
   }

@@ -89,7 +89,7 @@ export function decodeDistributedPolicy(text: string, capabilities = CAPABILITIE
   const { admins, apps, cutOpenConnections, groups, userLogins } = data;
   const document = { admins, cutOpenConnections, groups: {}, ...(apps && { apps: Object.fromEntries(apps) }) };
   const frame = policySchema.safeParse({ ...canonicalSchema.parse(document), groups }).data;
-  // The rules are parsed apart, because approved requests can take their number beyond the limit of a document.
+  // The rules are parsed separately, because with approved requests they can exceed the limit of a document.
   const rules = z.array(ruleSchema).safeParse(data.rules.flatMap((rule) => toDocumentRule(rule, capabilities))).data;
   return frame && rules && { ...frame, rules, ...(userLogins && { userLogins: new Map(userLogins) }) };
 }

@@ -113,7 +113,7 @@ export interface Policy {
    */
   readonly siteLabels?: SiteLabelMap | undefined;
   /**
-   * The further SSH accounts that `{user}` stands for, by user. They come from the user records, and only leaf policies
+   * The additional SSH accounts that `{user}` stands for, by user. They come from the user records, and only leaf policies
    * include them. Undefined if they are unknown.
    */
   readonly userLogins?: ReadonlyMap<string, readonly string[]> | undefined;

@@ -57,8 +57,8 @@ export function replayFleet(store: RestoredStore, events: readonly ReplayEvent<'
   }
 }
 
-/** Withdraws what is good for one join, and lists the other tokens. It is for logs that may have missed their use. */
-export function distrustFleet(store: RestoredStore): void {
+/** Withdraws single-use fleet credentials and lists the other tokens, because an incomplete log may omit their use. */
+export function invalidateUnverifiedFleetTokens(store: RestoredStore): void {
   for (const [key, token] of store.list(FLEET_TOKENS_PREFIX, decodeFleetToken)) {
     const fingerprint = fleetTokenFingerprint(token.hash);
     if (token.expiresAtMs <= store.nowMs || token.uses >= token.maxUses) continue;

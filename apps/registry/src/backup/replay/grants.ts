@@ -52,8 +52,8 @@ function closeRequest(store: RestoredStore, event: GrantEvent): void {
   store.withdrawn.add(`access request ${id} of ${request.user}: ${end.status}`);
 }
 
-/** Lists the approvals that are still running. It is for logs that may have missed their revocation. */
-export function distrustApprovals(store: RestoredStore): void {
+/** Lists the active approvals, because an incomplete log may omit their revocation. */
+export function listUnverifiedApprovals(store: RestoredStore): void {
   for (const request of store.list(ACCESS_REQUESTS_PREFIX, decodeAccessRequest).values()) {
     if (getRequestStatus(request, store.nowMs) !== 'approved') continue;
     const text = `the approved access of ${request.user} to ${request.node}.${request.leaf} may have been revoked`;

@@ -13,8 +13,8 @@ import { replayDeployment } from './deployment.ts';
 import type { PolicyFile } from './deployment.ts';
 import { readHistory, selectEvents } from './events.ts';
 import type { History } from './events.ts';
-import { distrustFleet, replayFleet } from './fleet.ts';
-import { distrustApprovals, replayGrants } from './grants.ts';
+import { invalidateUnverifiedFleetTokens, replayFleet } from './fleet.ts';
+import { listUnverifiedApprovals, replayGrants } from './grants.ts';
 import { replayLabels } from './labels.ts';
 import { replayMachines } from './machines.ts';
 import { RestoredStore, xylem } from './restored-store.ts';
@@ -84,6 +84,6 @@ function reportUncertainty(store: RestoredStore, { logs, gaps, failed, unknown }
     },
   );
   distrustRecoveryCodes(store);
-  distrustFleet(store);
-  distrustApprovals(store);
+  invalidateUnverifiedFleetTokens(store);
+  listUnverifiedApprovals(store);
 }

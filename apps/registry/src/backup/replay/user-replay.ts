@@ -258,10 +258,10 @@ export class UserReplay {
       void this.#store.undecided.push({ text: `user/${name} ${text}`, command });
     if (this.#needsPassword) this.#lose('got a new password or link', xylem('users', 'reset', name));
     else if (totp !== undefined && totp.secret !== this.#savedFactors?.totp?.secret)
-      this.#lose('added an authenticator app, and cannot answer for it', xylem('users', 'reset-mfa', name));
+      this.#lose('added an authenticator app whose secret is not in the backup', xylem('users', 'reset-mfa', name));
     else if (this.#passkeyCount > 0 && passkeys.length === 0 && totp === undefined && usesMfa(this.#policy))
       undecided(
-        'had a passkey but now has no second factor, so their first factor can enrol one',
+        'had a passkey but now has no second factor, so anyone with their password can enrol one',
         xylem('users', 'reset', name),
       );
     if (this.#mayHaveOtherKeys && sshKeys.length > 0) {

@@ -55,7 +55,7 @@ function endLogin(store: RestoredStore, event: UserEvent): boolean {
   if (issuedAtMs === undefined || notAfterMs === undefined) return false;
   const identity = loginRevocationName(event.subject, issuedAtMs);
   if (store.revoke({ identity, beforeMs: issuedAtMs + 1, reason: 'logged out' }, notAfterMs))
-    store.withdrawn.add(`${event.subject}: ended the logins that were logged out`);
+    store.withdrawn.add(`${event.subject}: reapplied logouts`);
   return true;
 }
 
