@@ -277,7 +277,11 @@ export class NodeSshClient {
 /** The attributes of an open SSH connection that decide whether a login may reuse it. */
 export type ReusedLogin = Pick<NodeLogin, 'target' | 'login' | 'grant' | 'isRecorded'>;
 
-function buildReuseRequest({ target, isRecorded }: ReusedLogin, principal: UserPrincipal, path: AccessPath): GrantCheckRequest {
+function buildReuseRequest(
+  { target, isRecorded }: ReusedLogin,
+  principal: UserPrincipal,
+  path: AccessPath,
+): GrantCheckRequest {
   return { target, principal, path, isRecorded };
 }
 
