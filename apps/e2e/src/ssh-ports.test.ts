@@ -86,7 +86,7 @@ describe('two SSH servers on one node', { timeout: 300_000 }, () => {
     assert.equal((await xylem('ssh', '-p', '2222', `${ME}@web.berlin`, 'true')).status, 0);
     // The signer of a connection to port 2222 is offered to an ssh that talks to port 22.
     const socket = join(deployment.directory, 'signer', 'agent');
-    const [program = '', ...words] = deployment.program;
+    const [program, ...words] = deployment.program;
     const flags = ['--ssh', '--login', ME, '--signer', socket, 'web.berlin:2222'];
     const signer = spawn(program, [...words, '--config', join(home, 'client.yaml'), 'connect', ...flags]);
     const closed = once(signer, 'close');

@@ -105,17 +105,16 @@ export class DialTelemetry {
       },
       closed: (carried, end) => {
         this.#open.delete(carried);
-        this.#counters.ends.add(end.reason ?? 'clean');
-        this.#endedUpBytes += end.upBytes;
-        this.#endedDownBytes += end.downBytes;
-        log.debug(EVENT.connectionClosed, {
-          reason: end.reason ?? end.kind,
-          detail: end.detail,
-          upBytes: end.upBytes,
-          downBytes: end.downBytes,
-        });
+        this.#recordEnd(log, end);
       },
     };
+  }
+
+  #recordEnd(log: Telemetry['log'], { kind, reason, detail, upBytes, downBytes }: ConnectionResult): void {
+    this.#counters.ends.add(reason ?? 'clean');
+    this.#endedUpBytes += upBytes;
+    this.#endedDownBytes += downBytes;
+    log.debug(EVENT.connectionClosed, { reason: reason ?? kind, detail, upBytes, downBytes });
   }
 
   #refused(

@@ -12,7 +12,7 @@ import { freeAddress } from '@xylem/testkit';
 import { publicationLoginId } from '@xylem/trust/tokens';
 import type { RouterDialRequest } from '../routing/types.ts';
 import { PublishedPorts } from './ports.ts';
-import type { OpenConnection } from '../routing/router.ts';
+import type { OpenConnection } from '../routing/open-connection.ts';
 
 /** A node that echoes its input. */
 class Echo implements Endpoint {

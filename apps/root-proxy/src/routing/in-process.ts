@@ -3,7 +3,8 @@ import type { Duplex } from 'node:stream';
 import { SocketEndpoint } from '@xylem/connection';
 import type { DialOutcome, Endpoint, ResetReason } from '@xylem/connection';
 import type { DenialReason } from '@xylem/trust/policy';
-import type { DialRouter, OpenConnection } from './router.ts';
+import type { OpenConnection } from './open-connection.ts';
+import type { DialRouter } from './router.ts';
 import type { RouterDialRequest } from './types.ts';
 
 const ROUTE_LOST: ReadonlySet<ResetReason> = new Set(['tunnel-lost', 'drain-deadline', 'shutdown']);

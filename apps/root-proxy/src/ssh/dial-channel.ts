@@ -3,7 +3,7 @@ import { PassThrough } from 'node:stream';
 import type { Duplex } from 'node:stream';
 import { SocketEndpoint } from '@xylem/connection';
 import type { Connection, ServerChannel } from 'ssh2';
-import type { OpenConnection } from '../routing/router.ts';
+import type { OpenConnection } from '../routing/open-connection.ts';
 import type { SshTransport } from './transport.ts';
 
 const MAX_UNSENT_BYTES = 1_048_576;

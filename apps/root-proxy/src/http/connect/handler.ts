@@ -1,5 +1,6 @@
 import { SocketEndpoint } from '@xylem/connection';
-import type { DialRouter, OpenConnection, RoutedDialResult } from '../../routing/router.ts';
+import type { OpenConnection, RoutedDialResult } from '../../routing/open-connection.ts';
+import type { DialRouter } from '../../routing/router.ts';
 import type { ProxyRecorder } from '../../telemetry/recorder.ts';
 import type { AuthenticatedUser, TokenSessions } from '../../auth/token-sessions.ts';
 import {

@@ -1,0 +1,166 @@
+import { classifyResumeFailure, Connection, ResumableClientEndpoint } from '@xylem/connection';
+import type {
+  ConnectionResult,
+  DialOutcome,
+  Endpoint,
+  Lane,
+  ReadThrottleFactory,
+  ResetReason,
+  ResumeRequest,
+  ResumeResult,
+} from '@xylem/connection';
+import type { DenialReason } from '@xylem/trust/policy';
+import type { carry } from '@xylem/wire';
+import { now } from '../clock.ts';
+import type { Tunnel } from '../tunnels/tunnel.ts';
+import type { SealedRoute } from './sealed-route.ts';
+import type { GrantedSealedDial } from './sealed-routes.ts';
+import type { LaneRoute } from './select-route.ts';
+import type { RouterDialRequest, TrackedConnection } from './types.ts';
+
+/** Timeout of one attempt to resume a connection on another route. */
+const RESUME_MS = 3_000;
+
+export interface AbortCause {
+  readonly reason: ResetReason;
+  readonly detail: string;
+}
+
+/** A dial that the node has accepted. */
+interface ConnectedDial {
+  readonly id: string;
+  readonly request: RouterDialRequest;
+  /** The resolved port, even if the request specified none. */
+  readonly port: number;
+  readonly agent: string;
+  /** For a resumed connection, the number of bytes that the agent has received. */
+  readonly receivedBytes: bigint | undefined;
+  /** The agent's decision. Undefined if the agent or a peer on the route is older. */
+  readonly grant: carry.Grant | undefined;
+  readonly releaseQuota: () => void;
+  /** Set if the agent granted a sealed lane and has not dialled the node yet. */
+  readonly sealed: Pick<GrantedSealedDial, 'span' | 'startedAt' | 'via'> | undefined;
+}
+
+export type RoutedDialResult =
+  | { readonly outcome: 'connected'; readonly via: readonly string[]; readonly connection: OpenConnection }
+  | {
+      readonly outcome: Exclude<DialOutcome, 'connected'>;
+      readonly detail: string;
+      readonly reason?: DenialReason | undefined;
+      readonly via: readonly string[];
+    };
+
+/** The router that tracks an open connection and can find it another route. */
+export interface ConnectionOwner {
+  readonly aborted: AbortCause | undefined;
+  dial(request: RouterDialRequest): { readonly answer: Promise<RoutedDialResult> };
+  createReadThrottle(request: RouterDialRequest): ReadThrottleFactory;
+  createSealedRoute(open: OpenConnection, user: Lane): SealedRoute;
+  transferRoute(open: OpenConnection, next: OpenConnection): void;
+  closed(open: OpenConnection, end: ConnectionResult): void;
+}
+
+/** A connection that the node has accepted. The caller must call `carry`, or `seal` for a sealed lane, exactly once. */
+export class OpenConnection {
+  readonly dial: ConnectedDial;
+  readonly openedAt = now();
+  /** The route and the lane change when the connection is resumed. */
+  route: LaneRoute;
+  lane: Lane;
+  /** The byte counts that the router has already reported as traffic. */
+  reported = { upBytes: 0, downBytes: 0 };
+  readonly #router: ConnectionOwner;
+  #carried: Connection | undefined;
+  #sealed: SealedRoute | undefined;
+  #cut: AbortCause | undefined;
+  #isUsersEnd = false;
+
+  constructor(router: ConnectionOwner, dial: ConnectedDial, route: LaneRoute, lane: Lane) {
+    this.#router = router;
+    this.dial = dial;
+    this.route = route;
+    this.lane = lane;
+  }
+
+  /** The tunnel that the connection currently uses, or undefined if it is routed through a peer. */
+  get tunnel(): Tunnel | undefined {
+    return this.route.kind === 'tunnel' ? this.route.tunnel : undefined;
+  }
+
+  /** Returns a resumable node side, for a connection that terminates on this root proxy. Call it at most once. */
+  usersEnd(): Endpoint {
+    this.#isUsersEnd = true;
+    return new ResumableClientEndpoint(this.lane, (from) => this.#resume(from));
+  }
+
+  /** Forwards bytes between the two sides until both have closed. */
+  carry(user: Endpoint, node: Endpoint = this.usersEnd()): Connection {
+    const { request } = this.dial;
+    const carried = new Connection(user, node, this.#router.createReadThrottle(request));
+    carried.owner = request.user;
+    this.#carried = carried;
+    const early = this.#cut ?? this.#router.aborted;
+    if (early !== undefined) carried.abort(early.reason, early.detail);
+    void carried.closed.then((end) => this.#router.closed(this, end));
+    return carried;
+  }
+
+  /** Sets up the sealed lane that the agent granted. `user` becomes its control lane. */
+  seal(user: Lane): void {
+    this.#sealed = this.#router.createSealedRoute(this, user);
+    this.#sealed.start();
+    const early = this.#cut ?? this.#router.aborted;
+    if (early !== undefined) this.#sealed.cut(early.reason, early.detail);
+  }
+
+  /** Resets both ends of the connection, immediately or as soon as forwarding starts. */
+  cut(reason: ResetReason, detail: string): void {
+    this.#cut = { reason, detail };
+    this.#sealed?.cut(reason, detail);
+    this.#carried?.abort(reason, detail);
+  }
+
+  /** Handles shutdown. A client that can resume is redirected to another root proxy, and other clients are reset. */
+  redirectOrReset(reason: ResetReason, detail: string): void {
+    if (this.#isUsersEnd) this.#carried?.abort(reason, detail);
+    else this.lane.fail('tunnel-lost', detail);
+  }
+
+  /** Returns undefined for a sealed lane that has no connection at the moment. */
+  snapshot(): TrackedConnection | undefined {
+    const { request, port } = this.dial;
+    const isSealed = this.dial.sealed !== undefined;
+    const current = this.#sealed?.connection;
+    if (isSealed && current === undefined) return undefined;
+    const { id, openedAt } = current ?? { id: this.dial.id, openedAt: this.openedAt };
+    const { user, leaf, node, source, hops } = request;
+    const { upBytes = 0, downBytes = 0 } = current ?? this.#carried ?? {};
+    return { id, user, leaf, node, port, source, hops, ageMs: now() - openedAt, upBytes, downBytes, isSealed };
+  }
+
+  /** Resumes the connection over another route to the same agent. */
+  async #resume({ attempt, receivedBytes }: ResumeRequest): Promise<ResumeResult> {
+    const router = this.#router;
+    if (router.aborted !== undefined) return { kind: 'over', ...router.aborted };
+    const { request, agent } = this.dial;
+    const { leaf, node, port, userRequest, reauthorize } = request;
+    const connection = userRequest.signature?.nonce ?? Buffer.alloc(0);
+    const renewed = await reauthorize?.({ leaf, node, port, resumes: { connection, attempt } });
+    if (renewed === undefined)
+      return {
+        kind: 'over',
+        reason: 'tunnel-lost',
+        detail: 'only the client that opened the connection can resume it',
+      };
+    if ('kind' in renewed) {
+      const { cause, detail } = renewed;
+      return cause === 'token' ? { kind: 'over', reason: 'denied', detail } : { kind: 'retryable', detail };
+    }
+    const resume = { connection, agent, attempt, receivedBytes: BigInt(receivedBytes) };
+    const answer = await router.dial({ ...request, userRequest: renewed, resume, timeoutMs: RESUME_MS }).answer;
+    if (answer.outcome !== 'connected') return classifyResumeFailure(answer.outcome, answer.detail);
+    router.transferRoute(this, answer.connection);
+    return { kind: 'connected', lane: this.lane, receivedBytes: Number(answer.connection.dial.receivedBytes ?? 0n) };
+  }
+}
