@@ -29,7 +29,8 @@ export class CookieCipher {
   /** Decrypts a value. Returns undefined if it was altered, or encrypted with another key or purpose. */
   decrypt(sealed: string, purpose: string): string | undefined {
     const bytes = Buffer.from(sealed, 'base64url');
-    if (bytes.length <= NONCE_BYTES + TAG_BYTES) return undefined;
+    // The decoder ignores stray characters, so compare the encoding to accept only one spelling of each value.
+    if (bytes.length <= NONCE_BYTES + TAG_BYTES || bytes.toString('base64url') !== sealed) return undefined;
     const tagEnd = NONCE_BYTES + TAG_BYTES;
     const cipher = createDecipheriv(CIPHER, this.#key, bytes.subarray(0, NONCE_BYTES));
     cipher.setAAD(Buffer.from(purpose)).setAuthTag(bytes.subarray(NONCE_BYTES, tagEnd));
