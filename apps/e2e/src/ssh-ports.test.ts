@@ -82,6 +82,11 @@ describe('two SSH servers on one node', { timeout: 300_000 }, () => {
     assert.match(crossed.stderr, /Permission denied/);
   });
 
+  test('a refusal names the port', async () => {
+    const refused = await xylem('ssh', '-p', '2222', 'nobody@web.berlin', 'true');
+    assert.match(refused.err, /log in to web\.berlin:2222 as /);
+  });
+
   test("A99: the registry signs no login to another port's server", async () => {
     assert.equal((await xylem('ssh', '-p', '2222', `${ME}@web.berlin`, 'true')).status, 0);
     // The signer of a connection to port 2222 is offered to an ssh that talks to port 22.

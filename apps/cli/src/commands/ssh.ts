@@ -429,7 +429,8 @@ function normalizeTarget(text: string): string {
 }
 
 function displayName(target: string): string {
-  return target.replace(`:${SSH_PORT}`, '');
+  const suffix = `:${SSH_PORT}`;
+  return target.endsWith(suffix) ? target.slice(0, -suffix.length) : target;
 }
 
 function sshFilePath({ identityDir }: Pick<ClientConfig, 'identityDir'>, target: string, suffix = ''): string {
