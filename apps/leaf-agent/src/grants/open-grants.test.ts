@@ -117,7 +117,8 @@ test('A94: removing an account closes the SSH connections that may use it, and n
   ];
   await bench.sign({ rules: [{ ...DB, logins: ['deploy'] }] });
   const closed = 'the policy no longer allows access to db.berlin:22 as root';
-  assert.deepEqual(opened, [[closed], [closed], [], [], []]);
+  const unknown = `${closed}, and this connection could have used that account; connect again to use another`;
+  assert.deepEqual(opened, [[closed], [unknown], [], [], []]);
   const stale = await bench.issue(asAccount('root'));
   assert.equal(stale.kind === 'refused' && stale.reason, 'account-not-granted');
 });

@@ -5,6 +5,9 @@ import type { NetworkGate } from '../networks/gate.ts';
 import type { LeafPolicyCache } from '../trust/leaf-policy.ts';
 import type { IssuedGrant } from './issuer.ts';
 
+/** Explains why a connection closes although its user may have logged in to another account. */
+const ACCOUNT_UNKNOWN = ', and this connection could have used that account; connect again to use another';
+
 export interface OpenGrantsDeps {
   readonly policy: Pick<LeafPolicyCache, 'latest' | 'currentTimeMs' | 'onUpdate' | 'isRevoked'>;
   readonly networks: Pick<NetworkGate, 'resolve' | 'needsAliases'>;
@@ -133,15 +136,17 @@ export class OpenGrants {
     if (grant.kind === 'grant') open.untilMs = grant.untilMs;
     else if (open.untilMs !== Infinity) return `temporary access to ${target} ended at ${endedAt(open.untilMs)}`;
     else if (policy.cutOpenConnections) return grant.detail;
+    const hint = ({ kind }: Privilege): string =>
+      kind === 'account' && open.privileges.size > 1 ? ACCOUNT_UNKNOWN : '';
     for (const [privilege, knownMs] of open.privileges) {
       const untilMs = grant.kind === 'grant' ? findPrivilegeExpiry(policy, request.user, grant, privilege) : 0;
       const isInUse = privilege.kind === 'kubernetes-group' || open.holder.isSsh();
       if (untilMs > 0) open.privileges.set(privilege, untilMs);
       else if (!isInUse) open.privileges.delete(privilege);
       else if (knownMs !== Infinity)
-        return `temporary access to ${target} ${describe(privilege)} ended at ${endedAt(knownMs)}`;
+        return `temporary access to ${target} ${describe(privilege)} ended at ${endedAt(knownMs)}${hint(privilege)}`;
       else if (policy.cutOpenConnections)
-        return `the policy no longer allows access to ${target} ${describe(privilege)}`;
+        return `the policy no longer allows access to ${target} ${describe(privilege)}${hint(privilege)}`;
     }
     return undefined;
   }
