@@ -13,7 +13,6 @@ import { OfflineBadge } from './sites/badge.tsx';
 import { SitesScreen } from './sites/screen.tsx';
 import { tabs } from './terminals/tabs.ts';
 import { TerminalsScreen } from './terminals/terminals.tsx';
-import { WatchScreen } from './terminals/watch.tsx';
 import { Icon } from './ui/icon.tsx';
 import type { IconName } from './ui/icon.tsx';
 import { LazyScreen } from './ui/lazy-screen.tsx';
@@ -71,6 +70,7 @@ const loadConnections = async () => (await import('./lazy-screens.ts')).Connecti
 const loadFiles = async () => (await import('./lazy-screens.ts')).FilesScreen;
 const loadRecordings = async () => (await import('./lazy-screens.ts')).RecordingsScreen;
 const loadMachine = async () => (await import('./lazy-screens.ts')).MachineScreen;
+const loadWatch = async () => (await import('./lazy-screens.ts')).WatchScreen;
 const loadMesh = async () => (await import('./lazy-screens.ts')).MeshScreen;
 const loadAudit = async () => (await import('./lazy-screens.ts')).AuditScreen;
 
@@ -95,7 +95,7 @@ function CurrentScreen() {
     case 'connections':
       return <LazyScreen load={loadConnections} />;
     case 'watch':
-      return <WatchScreen />;
+      return <LazyScreen load={loadWatch} />;
     case 'files':
       return <LazyScreen load={loadFiles} />;
     case 'recordings':

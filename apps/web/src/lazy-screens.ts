@@ -13,3 +13,4 @@ export { MeshScreen } from './mesh/mesh.tsx';
 export { FilesScreen } from './files/screen.tsx';
 export { RecordingsScreen } from './recordings/screen.tsx';
 export { DeviceScreen } from './device/screen.tsx';
+export { WatchScreen } from './terminals/watch.tsx';
