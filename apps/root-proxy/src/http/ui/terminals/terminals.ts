@@ -27,17 +27,18 @@ const ENVIRONMENT = { LANG: 'C.UTF-8' };
 
 const SHELL_ENDED = { kind: 'ended', detail: 'This shell has ended.' } as const;
 const NOT_SHARED = { kind: 'ended', detail: 'This shell is not shared with you.' } as const;
+const NO_LONGER_ALLOWED = { kind: 'ended', detail: 'The policy no longer allows you to watch this shell.' } as const;
 
 /** Manages the shells of web terminal users on this root proxy. */
 export class Terminals {
   readonly #proxy: string;
   readonly #ssh: NodeSshClient;
-  readonly #gate: Pick<DialAuthorizer, 'mayDial'>;
+  readonly #gate: Pick<DialAuthorizer, 'mayDial' | 'epoch'>;
   readonly #shells = new Map<string, Shell>();
   /** The access token with which each shell was opened. */
   readonly #openers = new WeakMap<Shell, string>();
 
-  constructor(proxy: string, ssh: NodeSshClient, gate: Pick<DialAuthorizer, 'mayDial'>) {
+  constructor(proxy: string, ssh: NodeSshClient, gate: Pick<DialAuthorizer, 'mayDial' | 'epoch'>) {
     this.#proxy = proxy;
     this.#ssh = ssh;
     this.#gate = gate;
@@ -100,11 +101,13 @@ export class Terminals {
     const shell = [...this.#shells.values()].find(({ watchers }) => code !== '' && watchers.state.code === code);
     const mayWatch = (): boolean => shell !== undefined && this.#gate.mayDial({ user, ...shell.node.target });
     if (shell === undefined || !mayWatch()) return viewer.end(NOT_SHARED);
+    let { epoch } = this.#gate;
+    let held: HeldGrant;
     try {
-      bindGrant(viewer, await this.#ssh.holdWatchGrant(shell.node, principal));
+      held = await this.#ssh.holdWatchGrant(shell.node, principal);
+      bindGrant(viewer, held);
     } catch (error) {
-      const isDenied = error instanceof NotConnectedError && error.outcome === 'denied' && !needsSecondFactor(error);
-      return viewer.end(isDenied ? NOT_SHARED : describeFailure(error));
+      return viewer.end(isPolicyDenial(error) ? NOT_SHARED : describeFailure(error));
     }
     // The owner may have stopped sharing while the agent was asked.
     if (!viewer.isOpen || shell.watchers.state.code !== code || !this.#shells.has(shell.id))
@@ -112,9 +115,20 @@ export class Terminals {
     shell.watchers.add(viewer, user);
     while (viewer.isOpen) {
       await new Promise((resolve) => setTimeout(resolve, RECHECK_MS).unref());
-      await authenticate();
-      if (!mayWatch()) viewer.end({ kind: 'ended', detail: 'The policy no longer allows you to watch this shell.' });
+      const current = await authenticate();
+      // An older agent does not report the end of a grant, so it is asked again after each policy change.
+      const mustAsk = held.grant === undefined && epoch !== this.#gate.epoch;
+      epoch = this.#gate.epoch;
+      if (!mayWatch() || (mustAsk && !(await this.#confirmWatcher(shell, current)))) viewer.end(NO_LONGER_ALLOWED);
     }
+  }
+
+  /** Resolves to false if the agent refuses or cannot be asked. As for any open session, an old second factor will do. */
+  #confirmWatcher(shell: Shell, principal: UserPrincipal): Promise<boolean> {
+    return this.#ssh.holdWatchGrant(shell.node, principal).then((held) => {
+      held.release();
+      return true;
+    }, needsSecondFactor);
   }
 
   #isFull(user: string): boolean {
@@ -155,6 +169,10 @@ export class Terminals {
 function bindGrant(viewer: Viewer, held: HeldGrant): void {
   void held.ended.then((detail) => viewer.evict({ kind: 'ended', detail: `You were disconnected: ${detail}.` }));
   void viewer.closed.then(() => held.release());
+}
+
+function isPolicyDenial(error: unknown): boolean {
+  return error instanceof NotConnectedError && error.outcome === 'denied' && !needsSecondFactor(error);
 }
 
 function describeFailure(error: unknown): TerminalServerMessage {
