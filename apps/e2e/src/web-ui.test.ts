@@ -31,7 +31,7 @@ const run = promisify(execFile);
 const POLICY = `admins: [tester]
 apps: { ${APP}: 'wiki.berlin:80' }
 rules:
-  - { name: all, allow: [everyone], leaves: ['*'], nodes: ['*'], logins: [${ME}] }
+  - { name: all, allow: [everyone], leaves: ['*'], nodes: ['*'], logins: [${ME}, zoe] }
   - { name: watched, record: [everyone], leaves: ['*'], nodes: [vault] }
 `;
 
@@ -248,6 +248,15 @@ describe('the web UI', { timeout: 360_000 }, () => {
     }
     await page.getByRole('button', { name: 'Open again' }).click();
     await typeLine('echo by certificate $((6*8))');
+    await waitForTerminalText('by certificate 48');
+  });
+
+  test('opens a terminal as another granted account', async () => {
+    await page.getByRole('button', { name: 'Open as zoe' }).click();
+    await page.getByRole('button', { name: 'zoe@web.berlin' }).waitFor();
+    // The node has no such account, so it refuses the certificate.
+    assert.equal(await page.getByLabel('SSH user name').inputValue(), 'zoe');
+    await page.getByRole('button', { name: 'Close web.berlin' }).last().click();
     await waitForTerminalText('by certificate 48');
   });
 

@@ -7,6 +7,7 @@ import { after, before, describe, test } from 'node:test';
 import { startSshd } from '@xylem/testkit';
 import type { SshdProcess } from '@xylem/testkit';
 import { WebSocket } from 'ws';
+import { NodeSshClient } from './ssh/node-ssh.ts';
 import { runScript, SSH_ACCOUNT, SshDeployment } from './testing/ssh-deployment.ts';
 import { connectThrough, eventually } from './testing/world.ts';
 
@@ -132,6 +133,41 @@ describe('grants', { timeout: 120_000 }, () => {
       );
     });
   }
+
+  test('A96: a subnet deny rule detaches a watcher even if the agent is too old to report the end of a grant', async (t) => {
+    const hold = Reflect.get(NodeSshClient.prototype, 'holdWatchGrant');
+    t.mock.method(NodeSshClient.prototype, 'holdWatchGrant', async function (this: NodeSshClient, ...args) {
+      (await Reflect.apply(hold, this, args)).release();
+      return { grant: undefined, ended: new Promise(() => undefined), release: () => undefined };
+    });
+    await setPolicy([OPEN]);
+    const owner = terminal('open/web.berlin:80', login('alice'));
+    await owner.receive('open');
+    owner.send({ kind: 'share', isShared: true });
+    const watcher = terminal(`watch/${(await owner.receive('shared', 'code'))['code']}`, login('bob'));
+    assert.equal((await watcher.receive('watching ended'))['kind'], 'watching');
+    await setPolicy([OPEN, `{ name: out, deny: [bob], ${BY_ADDRESS} }`]);
+    assert.equal((await watcher.receive('ended'))['detail'], 'The policy no longer allows you to watch this shell.');
+  });
+
+  test('terminals and file sessions list the granted accounts, and say why another needs a password', async () => {
+    await setPolicy([OPEN.replace(', other', '')]);
+    const token = login('alice');
+    const url = `http://127.0.0.1:${deployment.port}/api/files/web.berlin:80/log-in`;
+    const request = { method: 'POST', headers: { authorization: `Bearer ${token}` }, body: '{"login":""}' };
+    assert.deepEqual((await (await fetch(url, request)).json()).logins, [SSH_ACCOUNT]);
+    await setPolicy([OPEN]);
+    assert.deepEqual((await (await fetch(url, request)).json()).logins, [SSH_ACCOUNT, 'other'].sort());
+    assert.deepEqual(
+      (await terminal('open/web.berlin:80', token).receive('open'))['logins'],
+      [SSH_ACCOUNT, 'other'].sort(),
+    );
+    await setPolicy([WITHOUT_ACCOUNT]);
+    assert.equal(
+      (await terminal('open/web.berlin:80', token).receive('login'))['problem'],
+      `The policy does not grant you the account ${SSH_ACCOUNT} on this node. Enter its password or key, or connect as other with an empty password.`,
+    );
+  });
 
   test('A94: removing an account from logins closes its terminal and its file session', async () => {
     await setPolicy([OPEN]);

@@ -96,7 +96,11 @@ test('the file browser continues a login with the code from a second request', a
   };
   const first = await logIn({ login: 'partial', proof: { kind: 'password', password: 'secret' } });
   assert.equal(first.kind === 'challenge' && first.challenge.prompts[0]?.text, 'Verification code: ');
-  assert.deepEqual(await logIn({ login: '', answers: ['123456'] }), { kind: 'open', login: 'partial' });
+  assert.deepEqual(await logIn({ login: '', answers: ['123456'] }), {
+    kind: 'open',
+    login: 'partial',
+    logins: [SSH_ACCOUNT],
+  });
   assert.deepEqual(node.received, ['secret', '123456']);
 });
 

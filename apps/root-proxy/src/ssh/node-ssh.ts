@@ -23,6 +23,7 @@ import { NodeAuthenticator } from './node-authentication.ts';
 import type { LoginDialogue } from './node-authentication.ts';
 import { SSH_SOFTWARE_VERSION, SshTransport } from './transport.ts';
 import type { UserPrincipal } from '../auth/principal.ts';
+import { explainUngrantedLogin } from './ungranted-login.ts';
 
 /**
  * Keepalive interval. Three missed keepalives close the connection, which takes longer than the two-minute resume
@@ -57,6 +58,8 @@ export interface NodeLogin {
   readonly forwards: Pick<ForwardAuthorizer, 'authorize' | 'isAllowed' | 'mustClose'>;
   /** Login name on the node. */
   readonly login: string;
+  /** The accounts that the policy granted the user on this port at the time of the login. */
+  readonly logins: readonly string[];
   /** Node address, such as `web.berlin:22`. */
   readonly address: string;
   readonly target: Target;
@@ -147,6 +150,11 @@ export class NodeSshClient {
     assertAccountGranted(node, await checkGrant(this.#deps.dials, buildReuseRequest(node, principal, 'files')));
   }
 
+  /** Returns the accounts that the policy grants the user on a port, or undefined if no registry answers. */
+  async listAccounts(target: Target, { token }: UserPrincipal): Promise<readonly string[] | undefined> {
+    return (await this.#deps.logins.login(token, target).catch(() => undefined))?.logins;
+  }
+
   /**
    * Logs in to a node without storing the user's credentials. Rejects with a user-facing error, which is
    * LoginNameRequiredError if the user must choose a login name.
@@ -176,7 +184,8 @@ export class NodeSshClient {
     const address = `${target.node}.${target.leaf}:${target.port}`;
     const record = async (size: TerminalDimensions): Promise<Recording | undefined> =>
       isRecorded ? recordings.start({ user, userId: principal.userId, login, address }, size) : undefined;
-    const { client, transport } = await this.#logIn(server, login, own, dialogue, principal, address);
+    const explained = explainUngrantedLogin(dialogue, login, logins);
+    const { client, transport } = await this.#logIn(server, login, own, explained, principal, address);
     const session = { user, source, target, login, isRecorded, mfaAtMs, lastMfaAt, aliases: grant?.aliases ?? [] };
     const forwards = new ForwardAuthorizer({ gate, audit, isAuditRequired, ...session });
     const end = (): void => {
@@ -190,6 +199,7 @@ export class NodeSshClient {
       transport,
       forwards,
       login,
+      logins,
       address,
       target,
       grant,

@@ -20,7 +20,8 @@ export interface Listing {
 }
 
 export type FilesLogin =
-  | { readonly kind: 'open'; readonly login: string }
+  /** `logins` lists the accounts that the policy grants. Older root proxies omit it. */
+  | { readonly kind: 'open'; readonly login: string; readonly logins?: readonly string[] }
   /** The node rejected the certificate and requires a password or key. */
   | { readonly kind: 'login'; readonly login: string; readonly problem: string; readonly banner?: string }
   /** The node sent keyboard-interactive prompts. The next login request must include the `answers`. */

@@ -16,6 +16,7 @@ import { readDroppedFiles, startUploads } from './uploads.ts';
 import type { PendingUpload } from './uploads.ts';
 import './files.css';
 import { navigate } from '../route.ts';
+import { AccountMenu } from '../terminals/account-menu.tsx';
 import { ChallengeForm } from '../terminals/challenge-form.tsx';
 import { lastLogin } from '../terminals/logins.ts';
 import type { NodeCredentials } from '../terminals/tab.ts';
@@ -108,6 +109,7 @@ function Folder({ at, listing }: { readonly at: RemoteDirectory; readonly listin
       <header class="heading">
         <Breadcrumbs at={at} />
         <div class="tools">
+          {account.value !== undefined && <AccountMenu {...account.value} onChoose={(login) => openAs(here, login)} />}
           <button type="button" onClick={() => (isCreating.value = true)}>
             New folder
           </button>
@@ -316,14 +318,26 @@ type FilesView =
 /** The view state for the directory in the URL. */
 const view = signal<FilesView>({ kind: 'loading' });
 
+/** The account of the open file session, and the others that the user may choose. */
+const account = signal<{ readonly login: string; readonly logins: readonly string[] | undefined } | undefined>(
+  undefined,
+);
+/** Nodes on which the user has chosen an account, which then takes precedence over the remembered one. */
+const switched = new Set<string>();
+
 const GATEWAY_FAILED = 502;
 /** Login timeout. It allows for the two dials that a login may need. */
 const LOGIN_MS = 60_000;
 
+function openAs(at: RemoteDirectory, login: string): void {
+  switched.add(at.address);
+  void open(at, login);
+}
+
 /** Logs in to the node if necessary and lists the directory. */
 async function open(
   at: RemoteDirectory,
-  login = lastLogin(at.address),
+  login = switched.has(at.address) ? '' : lastLogin(at.address),
   input?: { readonly proof: NodeCredentials } | { readonly answers: readonly string[] },
 ): Promise<void> {
   try {
@@ -331,7 +345,10 @@ async function open(
     const response = await apiRequest('POST', fileApiUrl(at, 'log-in'), body, AbortSignal.timeout(LOGIN_MS));
     const outcome = (await response.json()) as FilesLogin;
     if (outcome.kind !== 'open') view.value = outcome;
-    else await list(at);
+    else {
+      account.value = { login: outcome.login, logins: outcome.logins };
+      await list(at);
+    }
   } catch (error) {
     const own = session.value?.proxy ?? '';
     const isGone = error instanceof RequestFailedError && error.status === GATEWAY_FAILED;

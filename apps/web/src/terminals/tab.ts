@@ -23,6 +23,8 @@ export interface SessionLocation {
   readonly proxy: string;
   readonly id: string;
   readonly isRecorded: boolean;
+  /** The accounts that the policy granted when the session opened. */
+  readonly logins?: readonly string[];
 }
 
 const FIRST_RETRY_MS = 300;

@@ -18,8 +18,8 @@ const addressed = computed(() => {
 });
 
 /** Opens a terminal to a target such as `web.berlin:22`. */
-export function openTab(address: string): void {
-  const tab = new Tab(address, lastLogin(address));
+export function openTab(address: string, login = lastLogin(address)): void {
+  const tab = new Tab(address, login);
   tabs.value = [...tabs.value, tab];
   select(tab);
   void tab.connect();

@@ -5,6 +5,7 @@ import { wellKnownService } from '../sites/sites.ts';
 import { askToConfirm } from '../ui/confirm.tsx';
 import { Icon } from '../ui/icon.tsx';
 import { Empty, LoadingIndicator } from '../ui/screen.tsx';
+import { AccountMenu } from './account-menu.tsx';
 import { ChallengeForm } from './challenge-form.tsx';
 import { KeyBar } from './key-bar.tsx';
 import { LoginForm } from './login-form.tsx';
@@ -157,7 +158,8 @@ function Panel({ tab }: { readonly tab: Tab }) {
 }
 
 function describePhase(phase: Tab['phase']['value']): string {
-  if (phase.kind === 'lost') return 'Connection lost. The shell is still running. Reconnecting…';
+  if (phase.kind === 'lost')
+    return 'Connection lost. The shell keeps running unless its root proxy has stopped. Reconnecting…';
   return phase.kind === 'ended' ? phase.detail : '';
 }
 
@@ -220,6 +222,7 @@ function Status({ tab }: { readonly tab: Tab }) {
           ))}
         </p>
       )}
+      <AccountMenu login={tab.login} logins={place.logins} onChoose={(login) => openTab(tab.address, login)} />
       <button type="button" class="quiet" onClick={share}>
         {label}
       </button>

@@ -60,7 +60,7 @@ describe('file transfers', { timeout: 60_000 }, () => {
     const proof = { kind: 'key', key: readFileSync(key, 'utf8'), passphrase: '' };
     const body = JSON.stringify({ login: userInfo().username, proof });
     const answer = await fetch(urlOf('log-in', ''), { method: 'POST', headers: headers(), body });
-    assert.deepEqual(await answer.json(), { kind: 'open', login: userInfo().username });
+    assert.deepEqual(await answer.json(), { kind: 'open', login: userInfo().username, logins: ['alice'] });
   });
   after(async () => {
     await world.close();

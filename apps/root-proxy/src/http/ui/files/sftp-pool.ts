@@ -14,6 +14,8 @@ import { HttpStatusError, SecondFactorRequiredError } from '../../../net/http-er
 
 interface PooledSession extends ReusedLogin {
   readonly files: RemoteFiles;
+  /** The accounts that the user may choose, and the policy epoch in which they were listed. */
+  accounts: { readonly logins: readonly string[]; readonly epoch: string };
   /** The policy epoch in which the agent last allowed the session. */
   epoch: string;
   /** Number of requests in progress. */
@@ -46,7 +48,7 @@ const MAX_LOGINS_OF_USER = 16;
 
 /** Pools the file browser's SFTP sessions, one per login and node. A login never uses another login's session. */
 export class SftpSessionPool {
-  readonly #ssh: Pick<NodeSshClient, 'connect' | 'confirmFileSession'>;
+  readonly #ssh: Pick<NodeSshClient, 'connect' | 'confirmFileSession' | 'listAccounts'>;
   readonly #gate: Pick<DialAuthorizer, 'epoch' | 'cutsOpenConnections'>;
   /** Keyed by user, login and node address. */
   readonly #pool = new Map<string, PooledSession>();
@@ -56,7 +58,7 @@ export class SftpSessionPool {
   readonly #pending = new Map<string, PendingLogin>();
 
   constructor(
-    ssh: Pick<NodeSshClient, 'connect' | 'confirmFileSession'>,
+    ssh: Pick<NodeSshClient, 'connect' | 'confirmFileSession' | 'listAccounts'>,
     gate: Pick<DialAuthorizer, 'epoch' | 'cutsOpenConnections'>,
   ) {
     this.#ssh = ssh;
@@ -74,7 +76,7 @@ export class SftpSessionPool {
     const known = this.#pool.get(key);
     if (known !== undefined && (proof ?? answers) === undefined && (wanted === '' || wanted === known.login)) {
       await this.#confirm(key, principal);
-      return { kind: 'open', login: known.login };
+      return { kind: 'open', login: known.login, logins: await this.#listAccounts(known, principal) };
     }
     const { epoch } = this.#gate;
     const waiting = this.#pending.get(key);
@@ -94,13 +96,13 @@ export class SftpSessionPool {
       if (form !== undefined) return form;
       throw toRefusal(409, step.error);
     }
-    const { client, login, grant, isRecorded, end } = step.node;
+    const { client, login, logins, grant, isRecorded, end } = step.node;
     const files = await RemoteFiles.open(client).catch((error: unknown) => {
       end();
       throw error instanceof HttpStatusError ? error : new HttpStatusError(409, errorMessage(error));
     });
-    this.#keep(key, principal, { files, target, login, grant, isRecorded, epoch });
-    return { kind: 'open', login };
+    this.#keep(key, principal, { files, target, login, accounts: { logins, epoch }, grant, isRecorded, epoch });
+    return { kind: 'open', login, logins };
   }
 
   #startLogin(principal: UserPrincipal, target: Target, { login: wanted, proof }: FilesLoginRequest): PendingLogin {
@@ -168,6 +170,14 @@ export class SftpSessionPool {
         this.#pool.delete(key);
       throw toRefusal(409, error);
     }
+  }
+
+  /** Lists the user's accounts again after a policy change, such as the approval of a request. */
+  async #listAccounts(pooled: PooledSession, principal: UserPrincipal): Promise<readonly string[]> {
+    const { epoch } = this.#gate;
+    const logins = pooled.accounts.epoch === epoch ? undefined : await this.#ssh.listAccounts(pooled.target, principal);
+    if (logins !== undefined) pooled.accounts = { logins, epoch };
+    return pooled.accounts.logins;
   }
 
   #check({ user }: UserPrincipal): void {

@@ -86,8 +86,8 @@ export class Shell {
 
   describe(): ShellSummary {
     const { proxy, node } = this.#deps;
-    const { login, address, isRecorded } = node;
-    return { proxy, id: this.id, login, address, isRecorded, ageMs: Math.round(now() - this.#openedAt) };
+    const { login, logins, address, isRecorded } = node;
+    return { proxy, id: this.id, login, logins, address, isRecorded, ageMs: Math.round(now() - this.#openedAt) };
   }
 
   /** Attaches a browser with the given terminal size. A previously attached browser is notified and detached. */
