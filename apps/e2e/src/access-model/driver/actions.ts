@@ -62,8 +62,10 @@ function changeUser(
   return deployment.putUser({ name, replace: true, keepGroups: true, ...fields });
 }
 
-async function readmitTokyo(deployment: ModelDeployment): Promise<void> {
+async function readmitTokyo(deployment: ModelDeployment, _: object, { labels }: State): Promise<void> {
   await deployment.stopAgent('tokyo');
+  // The registry refuses a rule whose label contradicts the site's.
+  if ('env' in labels.tokyo) await setLabel(deployment, { on: 'tokyo', key: 'env', value: 'prod' });
   await deployment.registry.call(WorkloadService.removeWorkloadRule, { name: WORKLOAD_RULE });
   await deployment.putWorkloadRule();
   await deployment.joinTokyo();
@@ -73,7 +75,7 @@ async function readmitTokyo(deployment: ModelDeployment): Promise<void> {
 
 async function reset(deployment: ModelDeployment, _: object, state: State): Promise<void> {
   if (state.isBrief) await deployment.startRegistry(false);
-  if (state.isTokyoRevoked) await readmitTokyo(deployment);
+  if (state.isTokyoRevoked) await readmitTokyo(deployment, {}, state);
   for (const login of state.logins.keys()) deployment.people.forget(login);
   for (const user of state.users.keys()) await removeUser(deployment, { user }, state);
   const initial = createState().labels;
