@@ -195,6 +195,8 @@ function fateOfGrant(before: State, after: State, action: Action, connection: Co
   const endsTemporaryAccess = action.do === 'expireRule' || (action.do === 'decide' && action.decision === 'revoke');
   const earlier = findOwner(before, connection);
   if (endsTemporaryAccess && earlier && permits(before, earlier, connection, 'checked') === true) return 'closed';
+  // Watching counts as a new use of a connection, so a watcher may be detached when the access ends.
+  if (path === 'terminal-watch') return 'unknown';
   // A publication is served only while the policy allows it, and its port may take its connections with it.
   return connection.wasTemporary || PATHS[path].by === 'anyone' ? 'unknown' : 'open';
 }
