@@ -1,7 +1,7 @@
 import type { Command } from 'commander';
 import { append } from './options.ts';
 import type { Terminal } from '../terminal/terminal.ts';
-import type { RestoreFlags } from '../host/restore-backup.ts';
+import type { RestoreFlags } from '../host/restore-command.ts';
 
 /** Registers `xylem restore`. The implementation is loaded on demand because it imports the registry. */
 export function addRestoreCommand(program: Command, terminal: Terminal): void {

@@ -23,18 +23,9 @@ import { serverFiles } from './server/files.ts';
 import { restoreServerFiles } from './server/restore-files.ts';
 import type { Terminal } from '../terminal/terminal.ts';
 import { describeBackup } from './create-backup.ts';
+import { formatRepeatedRestore } from './restore-command.ts';
+import type { RestoreFlags } from './restore-command.ts';
 import { formatRestoreReport } from './restore-report.ts';
-
-export interface RestoreFlags {
-  readonly dir?: string;
-  readonly config?: string;
-  readonly passphraseFile?: string;
-  readonly force?: boolean;
-  readonly check?: boolean;
-  readonly auditLog?: readonly string[];
-  readonly replay?: boolean;
-  readonly policy?: string;
-}
 
 interface Restored {
   /** Path of the file in which the replaced records were saved, if any. */
@@ -61,7 +52,9 @@ export async function runRestore(file: string, flags: RestoreFlags, terminal: Te
     readBackupRootCertificate(backup, name);
     const logs = flags.replay === false ? [] : [...listOwnAuditFiles(backup, flags), ...(flags.auditLog ?? [])];
     const prepared = await prepareBackup(backup, await findAuditLogs(logs), readPolicyFile(flags.policy));
-    const report = formatRestoreReport(prepared.report, flags.check === true);
+    const report = formatRestoreReport(prepared, flags.check === true, (input) =>
+      formatRepeatedRestore(file, flags, input),
+    );
     if (flags.check === true)
       return terminal.out([`${name}: valid ${describeBackup(backup)}`, ...report, ''].join('\n'));
     const { savedTo, notes } = await (flags.config === undefined

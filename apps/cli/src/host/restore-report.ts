@@ -1,26 +1,59 @@
 import { escapeUnprintable } from '@xylem/base';
-import type { RestoreReport } from '@xylem/registry/backup';
+import type { PreparedBackup, RestoreInput, RestoreReport } from '@xylem/registry/backup';
+
+/** A copy of a bucket has a log for every agent. */
+const MAX_IGNORED_LOGS = 5;
 
 /**
  * Formats what a restore did with the audit logs. The list that needs a decision comes last, where it is seen.
  *
  * @param isPreview Whether nothing was restored.
+ * @param repeat Returns the command that repeats this restore with another input.
  */
-export function formatRestoreReport(report: RestoreReport, isPreview: boolean): readonly string[] {
+export function formatRestoreReport(
+  { report, createdAtMs }: PreparedBackup,
+  isPreview: boolean,
+  repeat: (input: RestoreInput) => string,
+): readonly string[] {
   const section = (title: string, lines: readonly string[]): string[] =>
     lines.length === 0 ? [] : [`${title}:`, ...lines.map((line) => `  ${escapeUnprintable(line)}`)];
-  const withCommands = (items: RestoreReport['lost']): string[] =>
-    items.flatMap(({ text, command }) => [text, `  ${command}`]);
-  const logs = report.logs.map(({ path, instances, lastAtMs }) =>
-    instances.length === 0
-      ? `${path}: no events`
-      : `${path}: registry ${instances.join(', ')}, until ${new Date(lastAtMs).toISOString()}`,
+  const withCommands = (items: RestoreReport['undecided']): string[] =>
+    items.flatMap(({ text, command, repeatWith }) => {
+      const commands = [repeatWith && repeat(repeatWith), command].filter((each) => each !== undefined);
+      return [text, ...commands.map((each, index) => `  ${index === 0 ? '' : 'or: '}${each}`)];
+    });
+  const ends = [...findLogEnds(report, createdAtMs)].map(
+    ([registry, atMs]) =>
+      `anything that registry ${registry} withdrew after ${new Date(atMs).toISOString()} ${isPreview ? 'would be' : 'is'} back`,
   );
+  const newerLogs = withCommands([{ text: 'if newer logs exist, restore again with them', repeatWith: 'audit-log' }]);
   return [
-    ...section('audit logs', logs),
+    ...section('audit logs', describeLogs(report)),
     ...section(isPreview ? 'a restore would withdraw' : 'withdrawn', report.withdrawn),
     ...section('not restored; to grant it again, run the command', withCommands(report.lost)),
     ...section('the audit log may lack events', report.gaps),
+    ...section('a log that was cut short looks complete', ends.length === 0 ? [] : [...ends, ...newerLogs]),
     ...section('UNDECIDED; access may be back until you check these', withCommands(report.undecided)),
   ];
+}
+
+function describeLogs({ logs, ignoredLogs }: RestoreReport): readonly string[] {
+  const unlisted = ignoredLogs.length - MAX_IGNORED_LOGS;
+  return [
+    ...logs.map(({ path, instances, lastAtMs }) =>
+      instances.length === 0
+        ? `${path}: no events`
+        : `${path}: registry ${instances.join(', ')}, until ${new Date(lastAtMs).toISOString()}`,
+    ),
+    ...ignoredLogs.slice(0, MAX_IGNORED_LOGS).map((path) => `${path}: ignored, because it is not a registry's log`),
+    ...(unlisted > 0 ? [`and ${unlisted} more that no registry wrote`] : []),
+  ];
+}
+
+/** Returns, by registry, the time until which its changes are known from the backup or from any of its logs. */
+function findLogEnds({ logs }: RestoreReport, backupAtMs: number): ReadonlyMap<string, number> {
+  const ends = new Map<string, number>();
+  for (const { instances, lastAtMs } of logs)
+    for (const registry of instances) ends.set(registry, Math.max(ends.get(registry) ?? backupAtMs, lastAtMs));
+  return ends;
 }

@@ -6,4 +6,6 @@ export { decryptBackup, encryptBackup, isEncrypted } from './encryption.ts';
 export { backupFileName, writeBackupFile } from './file.ts';
 export { prepareBackup } from './replay/replay.ts';
 export type { PreparedBackup, RestoreReport } from './replay/replay.ts';
+export { xylem as formatXylemCommand } from './replay/restored-store.ts';
+export type { RestoreInput } from './replay/restored-store.ts';
 export { restoreBackup, readBackupRootCertificate } from './restore.ts';

@@ -21,7 +21,8 @@ export async function readBase(requests: StoreRequests, timeoutMs: number): Prom
   if (outcome.status !== 'done' || outcome.result.type !== 'txn') return outcome;
   const value = outcome.result.steps[0]?.value;
   if (value?.startsWith(RESTORE_MARKER_PREFIX) === true) {
-    const detail = 'a restore is running or was interrupted; wait for it, or run xylem restore again';
+    const detail =
+      'a restore is running or was interrupted; wait for it, or repeat the same xylem restore command with all of its options';
     return { status: 'failed', cause: 'unavailable', detail };
   }
   if (value !== MIGRATION_MARKER) return BigInt(value ?? 0);

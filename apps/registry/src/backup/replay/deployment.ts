@@ -48,7 +48,8 @@ export function replayDeployment(
       case 'authority.rotated':
         if (store.includes(event) && (readInteger(event, 'generation') ?? 0) <= trust.generation) break;
         store.undecided.push({
-          text: `the CA rotation went from ${event.subject} at ${event.time}, and the backup has the old CA; use a newer backup, or rotate again`,
+          text: `the CA rotation went from ${event.subject} at ${event.time}, and the backup has the old CA; restore a newer backup, or rotate again`,
+          repeatWith: 'backup',
           command: xylem('ca', 'rotate'),
         });
     }
@@ -70,9 +71,9 @@ function comparePolicy(store: RestoredStore, last: DeploymentEvent, yaml: string
   const change = `policy version ${readInteger(last, 'version')}, which ${last.actor} set at ${last.time}`;
   const text =
     replacement === undefined
-      ? `the backup's policy is older than ${change}, and may allow more; restore again with --force --policy FILE, or set the policy right after the start`
-      : `${replacement.path} differs from ${change}`;
-  store.undecided.push({ text, command: xylem('policy', 'set', 'FILE') });
+      ? `the backup's policy is older than ${change}, and may allow more; restore again with the latest policy, or set the policy right after the start`
+      : `${replacement.path} differs from ${change}; restore again with the latest policy, or set the policy right after the start`;
+  store.undecided.push({ text, repeatWith: 'policy', command: xylem('policy', 'set', 'FILE') });
 }
 
 function replacePolicy(store: RestoredStore, { path, yaml }: PolicyFile, lastVersion: number): void {

@@ -99,6 +99,8 @@ export interface ReplayEvent<Of extends Topic = Topic> extends LocatedAuditLine 
 /** What the registries' logs say about the time since a backup. */
 export interface History {
   readonly logs: readonly AuditLogSummary[];
+  /** The paths of the logs that belong to other services. */
+  readonly ignoredLogs: readonly string[];
   /** The changes that succeeded, oldest first. The backup may already include those that are older than it. */
   readonly events: readonly LocatedAuditLine[];
   /** Changes that were reported as failed and not repeated. The store may have applied them. */
@@ -142,6 +144,7 @@ export async function readHistory(files: readonly AuditLogFiles[], backup: Backu
   const changes = new ChangeList();
   const unknown: LocatedAuditLine[] = [];
   const logs: AuditLogSummary[] = [];
+  const ignoredLogs: string[] = [];
   const onEvent = (event: LocatedAuditLine): void => {
     const topics = TOPICS_BY_KIND.get(event.kind);
     if (topics === undefined) unknown.push(event);
@@ -150,12 +153,13 @@ export async function readHistory(files: readonly AuditLogFiles[], backup: Backu
   const sinceMs = backup.createdAtMs - CLOCK_TOLERANCE_MS;
   for (const each of files) {
     const log = await readAuditLog(each, { service: 'registry', sinceMs, onEvent });
-    if (log !== undefined) logs.push(log);
+    if (log === undefined) ignoredLogs.push(each.at(-1)?.path ?? '');
+    else logs.push(log);
   }
   const { events, failed } = changes.finish();
   const gaps = [...logs.flatMap((log) => log.gaps), ...findLogGaps(selectEvents({ events }, 'log'), backup)];
   const isRecent = ({ atMs }: LocatedAuditLine): boolean => atMs >= backup.createdAtMs;
-  return { logs, events, failed: failed.filter(isRecent), unknown, gaps: logs.length === 0 ? [] : gaps };
+  return { logs, ignoredLogs, events, failed: failed.filter(isRecent), unknown, gaps: logs.length === 0 ? [] : gaps };
 }
 
 function findLogGaps(events: readonly ReplayEvent<'log'>[], { registry, revision }: Backup): readonly string[] {

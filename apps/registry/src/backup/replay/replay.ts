@@ -18,7 +18,7 @@ import { listUnverifiedApprovals, replayGrants } from './grants.ts';
 import { replayLabels } from './labels.ts';
 import { replayMachines } from './machines.ts';
 import { RestoredStore, xylem } from './restored-store.ts';
-import type { RestoreItem } from './restored-store.ts';
+import type { RestoreItem, UndecidedItem } from './restored-store.ts';
 import { distrustRecoveryCodes, invalidateSingleUseSecrets } from './single-use.ts';
 import { replayUsers } from './users.ts';
 import { replayWorkloads } from './workloads.ts';
@@ -26,11 +26,13 @@ import { replayWorkloads } from './workloads.ts';
 /** What a restore changes in a backup, and what it leaves to the operator. Texts may contain any character. */
 export interface RestoreReport {
   readonly logs: readonly AuditLogSummary[];
+  /** The logs that were not read, because another service wrote them. */
+  readonly ignoredLogs: readonly string[];
   /** Reasons why the logs may lack events. */
   readonly gaps: readonly string[];
   readonly withdrawn: readonly string[];
   /** Access that may have come back. */
-  readonly undecided: readonly RestoreItem[];
+  readonly undecided: readonly UndecidedItem[];
   /** Access that an administrator must grant again. */
   readonly lost: readonly RestoreItem[];
 }
@@ -64,19 +66,21 @@ export async function prepareBackup(
   store.put(RECENT_RESTORE_KEY, String(nowMs), MAX_CREDENTIAL_LIFETIME_MS);
 
   const { undecided, lost } = store;
-  const report = { logs: history.logs, gaps: history.gaps, withdrawn: [...store.withdrawn].sort(), undecided, lost };
+  const { ignoredLogs, gaps } = history;
+  const report = { logs: history.logs, ignoredLogs, gaps, withdrawn: [...store.withdrawn].sort(), undecided, lost };
   return { ...backup, records: store.records, report };
 }
 
-function reportUncertainty(store: RestoredStore, { logs, gaps, failed, unknown }: History): void {
+function reportUncertainty(store: RestoredStore, { logs, ignoredLogs, gaps, failed, unknown }: History): void {
   for (const event of failed) store.cannotReplay(event, 'was reported as failed, but may have been stored');
   for (const event of unknown) store.cannotReplay(event, 'is unknown to this release');
   if (logs.length > 0 && gaps.length === 0) return;
-  const cause = logs.length === 0 ? 'no audit log was read' : 'the audit log is incomplete';
+  const absent = ignoredLogs.length === 0 ? 'no audit log was read' : "none of the audit logs is a registry's";
+  const cause = logs.length === 0 ? absent : 'the audit log is incomplete';
   store.undecided.push(
     {
       text: `${cause}, so users, credentials, agents, labels and policy rules that were withdrawn since the backup may be back; restore again with the logs of all registries`,
-      command: xylem('restore', '--force', '--audit-log', 'PATH', '...'),
+      repeatWith: 'audit-log',
     },
     {
       text: 'users and machines that were added since the backup keep their certificates',

@@ -11,6 +11,17 @@ export interface RestoreItem {
   readonly command: string;
 }
 
+/** What another restore needs that this one lacked. */
+export type RestoreInput = 'policy' | 'audit-log' | 'backup';
+
+/** Access that may have come back. It has at least one of the two remedies. */
+export interface UndecidedItem {
+  readonly text: string;
+  readonly command?: string;
+  /** Set if restoring again settles it. The caller formats that command, because it must repeat every argument. */
+  readonly repeatWith?: RestoreInput;
+}
+
 /** The records of a backup while a restore edits them, and the account of the edits. */
 export class RestoredStore {
   readonly backupAtMs: number;
@@ -18,7 +29,7 @@ export class RestoredStore {
   /** Access that the backup had and the restored store does not. */
   readonly withdrawn = new Set<string>();
   /** Access that may have come back. */
-  readonly undecided: RestoreItem[] = [];
+  readonly undecided: UndecidedItem[] = [];
   /** Access that someone should have, and that an administrator must grant again. */
   readonly lost: RestoreItem[] = [];
   readonly #records: Map<string, SnapshotRecord>;

@@ -1,0 +1,108 @@
+/** Runs `xylem restore` and follows the remedies that it prints. */
+import assert from 'node:assert/strict';
+import { execFileSync } from 'node:child_process';
+import { mkdtempSync, readFileSync, realpathSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { after, test } from 'node:test';
+import { gzipSync } from 'node:zlib';
+import { createHash } from 'node:crypto';
+import { openAudit } from '@xylem/trust/audit';
+import type { AuditEntry } from '@xylem/trust/audit';
+import { TRUST_KEY, createInitialTrust, createRootCa, userKey } from '@xylem/trust/pki';
+import { runCommand } from '../testing/run.ts';
+import { formatRepeatedRestore } from './restore-command.ts';
+
+const home = realpathSync(mkdtempSync(join(tmpdir(), "xylem's restore ")));
+after(() => rmSync(home, { recursive: true }));
+
+function write(name: string, content: string | Buffer): string {
+  writeFileSync(join(home, name), content);
+  return join(home, name);
+}
+
+async function writeBackup(): Promise<string> {
+  const bob = { name: 'bob', groups: [], sshKeys: [], passkeys: [], disabled: false, changedBy: '', changedAtMs: 1 };
+  const records = [
+    { key: TRUST_KEY, value: JSON.stringify(createInitialTrust(await createRootCa('xylem.internal'))) },
+    { key: userKey('bob'), value: JSON.stringify(bob) },
+  ];
+  const server = { directory: join(home, 'lost'), registry: 'id: r1\ndomain: xylem.internal\n', rootProxy: '{}\n' };
+  const source = { release: 'test', revision: '7', domain: 'xylem.internal', registry: 'r1', server };
+  const header = { xylemBackup: 1, storeFormat: 2, createdAtMs: Date.now() - 1_000, ...source };
+  const body = [header, ...records].map((line) => `${JSON.stringify(line)}\n`).join('');
+  const trailer = { records: records.length, sha256: createHash('sha256').update(body).digest('hex') };
+  return write('b1.backup', gzipSync(`${body}${JSON.stringify(trailer)}\n`));
+}
+
+async function writeLog(name: string, service: string, ...entries: Partial<AuditEntry>[]): Promise<string> {
+  const log = await openAudit({ file: join(home, name), service, instance: 'r1', onAlarm() {} });
+  for (const entry of entries) await log.commit({ actor: 'user/root', subject: 'user/bob', outcome: 'done', ...entry });
+  await log.close();
+  return join(home, name);
+}
+
+/** Returns the arguments of the command that is printed below a text, as a shell splits them. */
+function readRemedy(out: string, text: string): string[] {
+  const lines = out.split('\n');
+  const command = lines[lines.findIndex((line) => line.includes(text)) + 1];
+  return execFileSync('sh', ['-c', `printf '%s\\n' ${command}`], { encoding: 'utf8' })
+    .split('\n')
+    .slice(1, -1);
+}
+
+const POLICY = 'rules: []\n';
+const backup = await writeBackup();
+const log = await writeLog(
+  'full.audit',
+  'registry',
+  { kind: 'backup.created', details: { revision: '7' } },
+  { kind: 'policy.set', details: { version: 2, sha256: createHash('sha256').update(POLICY).digest('hex') } },
+  { kind: 'user.put', details: { disabled: true } },
+);
+
+test('the command that restores again with a policy withdraws what the first restore did', async () => {
+  const dir = join(home, 'policy');
+  const first = await runCommand(['restore', '--dir', dir, '--audit-log', log, backup]);
+  assert.match(first.out, /user\/bob: disabled/, first.err);
+  const remedy = readRemedy(first.out, "the backup's policy is older");
+  assert.deepEqual(remedy, ['restore', '--force', '--dir', dir, '--audit-log', log, '--policy', 'FILE', backup]);
+  const second = await runCommand(remedy.with(-2, write('policy.yaml', POLICY)));
+  assert.match(second.out, /policy: replaced.*user\/bob: disabled/s, second.err);
+  assert.doesNotMatch(second.out, /UNDECIDED/);
+});
+
+test('says that withdrawals after the end of a log are back, and how to add newer logs', async () => {
+  const dir = join(home, 'cut');
+  const lines = readFileSync(log, 'utf8')
+    .split(/(?<=\n)/)
+    .slice(0, -1);
+  const cut = write('cut.audit', lines.join(''));
+  const { out } = await runCommand(['restore', '--dir', dir, '--audit-log', cut, backup]);
+  assert.ok(out.includes(`anything that registry r1 withdrew after ${JSON.parse(lines.at(-1)).time} is back`), out);
+  assert.doesNotMatch(out, /user\/bob: disabled/);
+  const remedy = readRemedy(out, 'if newer logs exist');
+  assert.deepEqual(remedy, ['restore', '--force', '--dir', dir, '--audit-log', cut, '--audit-log', 'PATH', backup]);
+  assert.match((await runCommand(remedy.with(-2, log))).out, /user\/bob: disabled/);
+});
+
+test("names a log that is not a registry's", async () => {
+  const other = await writeLog('root-proxy.audit', 'root-proxy', { kind: 'dial.allowed' });
+  const check = ['restore', '--check', '--dir', join(home, 'other'), '--audit-log', other];
+  const { out } = await runCommand([...check, backup]);
+  assert.ok(out.includes(`${other}: ignored, because it is not a registry's log`), out);
+  assert.deepEqual(readRemedy(out, "none of the audit logs is a registry's"), [
+    ...check,
+    '--audit-log',
+    'PATH',
+    backup,
+  ]);
+});
+
+test('a repeated restore keeps every option that does not conflict with the new input', () => {
+  const flags = { config: '/r.yaml', passphraseFile: '/pass', policy: '/p.yaml', replay: false };
+  const start = 'xylem restore --force --config /r.yaml --passphrase-file /pass';
+  assert.equal(formatRepeatedRestore('-', flags, 'audit-log'), `${start} --audit-log PATH --policy /p.yaml -`);
+  assert.equal(formatRepeatedRestore('/b', flags, 'policy'), `${start} --no-replay --policy FILE /b`);
+  assert.equal(formatRepeatedRestore('/b', flags, 'backup'), `${start} --no-replay --policy /p.yaml BACKUP`);
+});

@@ -1,0 +1,40 @@
+import { resolve } from 'node:path';
+import { formatXylemCommand } from '@xylem/registry/backup';
+import type { RestoreInput } from '@xylem/registry/backup';
+
+export interface RestoreFlags {
+  readonly dir?: string;
+  readonly config?: string;
+  readonly passphraseFile?: string;
+  readonly force?: boolean;
+  readonly check?: boolean;
+  readonly auditLog?: readonly string[];
+  readonly replay?: boolean;
+  readonly policy?: string;
+}
+
+/**
+ * Returns the shell command that repeats a restore. It keeps every argument, because a restore that lacks one of the
+ * audit logs brings back what that log withdrew. Paths are absolute, so that it works in any directory.
+ *
+ * @param input What to add or replace. The command has a placeholder for it.
+ */
+export function formatRepeatedRestore(file: string, flags: RestoreFlags, input?: RestoreInput): string {
+  const absolute = (path: string): string => (path === '-' ? path : resolve(path));
+  const option = (name: string, path: string | undefined): string[] =>
+    path === undefined ? [] : [name, absolute(path)];
+  const words: Record<keyof RestoreFlags, readonly string[]> = {
+    check: flags.check === true ? ['--check'] : [],
+    force: flags.force === true || flags.check !== true ? ['--force'] : [],
+    dir: option('--dir', flags.dir),
+    config: option('--config', flags.config),
+    passphraseFile: option('--passphrase-file', flags.passphraseFile),
+    replay: flags.replay === false && input !== 'audit-log' ? ['--no-replay'] : [],
+    auditLog: [
+      ...(flags.auditLog ?? []).flatMap((path) => option('--audit-log', path)),
+      ...(input === 'audit-log' ? ['--audit-log', 'PATH'] : []),
+    ],
+    policy: input === 'policy' ? ['--policy', 'FILE'] : option('--policy', flags.policy),
+  };
+  return formatXylemCommand('restore', ...Object.values(words).flat(), input === 'backup' ? 'BACKUP' : absolute(file));
+}
