@@ -9,6 +9,7 @@ import { findAuditLogs, openAudit } from '@xylem/trust/audit';
 import type { AuditEntry } from '@xylem/trust/audit';
 import { TRUST_KEY, createInitialTrust, createRootCa, userKey } from '@xylem/trust/pki';
 import { fleetDeviceKey } from '../../fleet/records.ts';
+import { factorKey } from '../../state/factor-record.ts';
 import { labelsKey } from '../../state/label-record.ts';
 import { describeWithdrawals } from '../../state/user-withdrawals.ts';
 import { createTempDir } from '../../testing/world.ts';
@@ -54,6 +55,34 @@ test('removes the passkey that the log names, or all of them if it gives only th
       { kind: 'user.passkeys', details: { passkeys: 1, ...details } },
     );
     assert.deepEqual(read(userKey('alice')).passkeys, expected);
+  }
+});
+
+test('after a password change, suggests the command that keeps the most and says what it removes', async (t) => {
+  const [changed, addedApp] = ['set-password', 'add-totp'].map(
+    (action) => ({ kind: 'user.credentials', details: { action } }) as const,
+  );
+  const passkeys = [{ id: 'id', publicKey: 'k', counter: 0, name: 'key', addedAtMs: 1 }];
+  const user = {
+    [userKey('alice')]: {
+      ...ALICE,
+      passkeys,
+      published: [{ at: '20001', leaf: 'berlin', node: 'web', port: 80, sinceMs: 1 }],
+    },
+  };
+  const totp = { secret: 'A'.repeat(32), lastStep: 0, addedAtMs: 1 };
+  const withApp = { ...user, [factorKey('alice')]: { totp, recoveryCodes: [], failures: {} } };
+  const removed = '1 passkey, the publication at 20001';
+  for (const [saved, entries, command, losses] of [
+    [withApp, [changed], 'xylem users set alice --password', removed],
+    [user, [changed], 'xylem users reset alice', removed],
+    [user, [changed, addedApp], 'xylem users reset alice', `the authenticator app, ${removed}`],
+    [user, [addedApp], 'xylem users reset-mfa alice', removed],
+    [{ [userKey('alice')]: ALICE }, [changed], 'xylem users reset alice', undefined],
+  ] as const) {
+    const { lost } = await replay(t, saved, ...entries);
+    const remedies = lost.map((item) => [item.command, item.text.split('; the command also removes: ')[1]]);
+    assert.deepEqual(remedies, [[command, losses]]);
   }
 });
 

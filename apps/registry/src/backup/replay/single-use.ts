@@ -3,7 +3,7 @@ import { AUTHORITY_PREFIX, TOKENS_PREFIX, USERS_PREFIX, decodeToken } from '@xyl
 import { isTokenUsable } from '../../ca/join-tokens.ts';
 import { decodeFactors, factorKey } from '../../state/factor-record.ts';
 import { decodeUser, encodeUser } from '../../state/user-record.ts';
-import { xylem } from './restored-store.ts';
+import { describeRecovery } from './recovery.ts';
 import type { RestoredStore } from './restored-store.ts';
 
 /** Logins and enrolments in progress. They last minutes, and their users start again. */
@@ -19,9 +19,8 @@ export function invalidateSingleUseSecrets(store: RestoredStore): void {
     store.put(key, encodeUser(user));
     const link = invitation.purpose === 'invite' ? 'invitation' : 'reset link';
     store.withdrawn.add(`user/${user.name}: cancelled the ${link}`);
-    const command = xylem('users', 'reset', user.name);
-    if (!user.disabled && !store.lost.some((item) => item.command === command))
-      store.lost.push({ text: `user/${user.name} needs a new link`, command });
+    const item = describeRecovery(store, user, 'needs a new link', 'reset');
+    if (!user.disabled && !store.lost.some(({ command }) => command === item.command)) store.lost.push(item);
   }
 }
 

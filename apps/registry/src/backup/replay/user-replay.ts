@@ -12,6 +12,7 @@ import { UNLISTED, abbreviatePasskey, abbreviateSshKey } from '../../state/user-
 import { readInteger, readText } from './events.ts';
 import type { ReplayEvent } from './events.ts';
 import { getGroupEffect, listRestrictingGroups } from './policy-effect.ts';
+import { choosePasswordRecovery, describeRecovery } from './recovery.ts';
 import { xylem } from './restored-store.ts';
 import type { RestoredStore } from './restored-store.ts';
 
@@ -252,21 +253,25 @@ export class UserReplay {
   }
 
   #reportCredentials(): void {
-    const { name, sshKeys, passkeys } = this.#user;
+    const [store, user] = [this.#store, this.#user];
+    const { name, sshKeys, passkeys } = user;
     const totp = this.#factors?.totp;
-    const undecided = (text: string, command: string): void =>
-      void this.#store.undecided.push({ text: `user/${name} ${text}`, command });
-    if (this.#needsPassword) this.#lose('got a new password or link', xylem('users', 'reset', name));
-    else if (totp !== undefined && totp.secret !== this.#savedFactors?.totp?.secret)
-      this.#lose('added an authenticator app whose secret is not in the backup', xylem('users', 'reset-mfa', name));
-    else if (this.#passkeyCount > 0 && passkeys.length === 0 && totp === undefined && usesMfa(this.#policy))
-      undecided(
-        'had a passkey but now has no second factor, so anyone with their password can enrol one',
-        xylem('users', 'reset', name),
-      );
+    const isAppLost = totp !== undefined && totp.secret !== this.#savedFactors?.totp?.secret;
+    if (this.#needsPassword) {
+      const needsReset = isAppLost || user.invitation !== undefined;
+      const recovery = needsReset ? 'reset' : choosePasswordRecovery(store, user);
+      store.lost.push(describeRecovery(store, user, 'got a new password or link', recovery));
+    } else if (isAppLost) {
+      const problem = 'added an authenticator app whose secret is not in the backup';
+      store.lost.push(describeRecovery(store, user, problem, 'reset-mfa'));
+    } else if (this.#passkeyCount > 0 && passkeys.length === 0 && totp === undefined && usesMfa(this.#policy)) {
+      const problem = 'had a passkey but now has no second factor, so anyone with their password can enrol one';
+      store.undecided.push(describeRecovery(store, user, problem, 'reset'));
+    }
     if (this.#mayHaveOtherKeys && sshKeys.length > 0) {
       const command = xylem('users', 'set', name, '--remove-ssh-key', 'FINGERPRINT');
-      undecided('was changed by an earlier release, which does not log whether an SSH key was replaced', command);
+      const text = `user/${name} was changed by an earlier release, which does not log whether an SSH key was replaced`;
+      store.undecided.push({ text, command });
     }
   }
 

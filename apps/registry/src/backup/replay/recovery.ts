@@ -1,0 +1,43 @@
+/** Describes the commands that let a user log in again after a restore, with what each of them takes away. */
+import { decodeFactors, factorKey } from '../../state/factor-record.ts';
+import { extractSshKey } from '../../state/user-record.ts';
+import type { UserRecord } from '../../state/user-record.ts';
+import { xylem } from './restored-store.ts';
+import type { RestoreItem, RestoredStore } from './restored-store.ts';
+
+type Recovery = 'set-password' | 'reset' | 'reset-mfa';
+
+/** @param user The user as restored. The user's second factors must be in `store` already. */
+export function describeRecovery(
+  store: RestoredStore,
+  user: UserRecord,
+  problem: string,
+  recovery: Recovery,
+): RestoreItem {
+  const { name } = user;
+  const losses = listLosses(store, user, recovery);
+  return {
+    text: `user/${name} ${problem}${losses.length === 0 ? '' : `; the command also removes: ${losses.join(', ')}`}`,
+    command: recovery === 'set-password' ? xylem('users', 'set', name, '--password') : xylem('users', recovery, name),
+  };
+}
+
+/** Prefers a link, with which the administrator does not learn the password, unless the reset would remove more. */
+export function choosePasswordRecovery(store: RestoredStore, user: UserRecord): Recovery {
+  const isGentler = listLosses(store, user, 'set-password').join() !== listLosses(store, user, 'reset').join();
+  return isGentler ? 'set-password' : 'reset';
+}
+
+function listLosses(store: RestoredStore, user: UserRecord, recovery: Recovery): readonly string[] {
+  const selfAddedKeys = user.sshKeys.filter((line) => user.selfAddedKeys?.includes(extractSshKey(line)) === true);
+  const sshKeys = { 'set-password': selfAddedKeys, reset: user.sshKeys, 'reset-mfa': [] }[recovery];
+  const hasApp = store.get(factorKey(user.name), decodeFactors)?.totp !== undefined;
+  const count = ({ length }: readonly unknown[], noun: string): string[] =>
+    length === 0 ? [] : [`${length} ${noun}${length === 1 ? '' : 's'}`];
+  return [
+    ...(hasApp && recovery === 'reset' ? ['the authenticator app'] : []),
+    ...count(user.passkeys, 'passkey'),
+    ...count(sshKeys, 'SSH key'),
+    ...user.published.map(({ at }) => `the publication at ${at}`),
+  ];
+}
