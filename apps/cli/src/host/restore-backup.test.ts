@@ -1,7 +1,7 @@
 /** Runs `xylem restore` and follows the remedies that it prints. */
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
-import { mkdtempSync, readFileSync, realpathSync, rmSync, writeFileSync } from 'node:fs';
+import { mkdirSync, mkdtempSync, readFileSync, realpathSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, test } from 'node:test';
@@ -97,6 +97,18 @@ test("names a log that is not a registry's", async () => {
     'PATH',
     backup,
   ]);
+});
+
+test('says that the store was restored if the configuration cannot be written, and how to finish', async () => {
+  const dir = join(home, 'unfinished');
+  mkdirSync(join(dir, 'root-proxy.yaml'), { recursive: true });
+  const { status, err } = await runCommand(['restore', '--dir', dir, '--audit-log', log, backup]);
+  assert.equal(status, 1);
+  assert.match(err, /the store was restored, but the other files in .*unfinished were not: /);
+  const remedy = readRemedy(err.replace('run: ', 'run:\n'), 'run:');
+  assert.deepEqual(remedy, ['restore', '--force', '--dir', dir, '--audit-log', log, backup]);
+  rmSync(join(dir, 'root-proxy.yaml'), { recursive: true });
+  assert.match((await runCommand(remedy)).out, /^restored the backup.*user\/bob: disabled/s);
 });
 
 test('a repeated restore keeps every option that does not conflict with the new input', () => {

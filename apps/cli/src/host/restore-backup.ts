@@ -58,7 +58,7 @@ export async function runRestore(file: string, flags: RestoreFlags, terminal: Te
     if (flags.check === true)
       return terminal.out([`${name}: valid ${describeBackup(backup)}`, ...report, ''].join('\n'));
     const { savedTo, notes } = await (flags.config === undefined
-      ? toServer(prepared, name, flags)
+      ? toServer(prepared, name, flags, formatRepeatedRestore(file, flags))
       : toRegistry(prepared, name, flags.config, flags));
     const lines = [
       `restored the ${describeBackup(backup)}`,
@@ -115,7 +115,8 @@ async function toRegistry(
   return { savedTo, notes: [`next, start the registries: xylem registry --config ${config}`] };
 }
 
-async function toServer(backup: PreparedBackup, name: string, flags: RestoreFlags): Promise<Restored> {
+/** @param repeat The command that repeats this restore. */
+async function toServer(backup: PreparedBackup, name: string, flags: RestoreFlags, repeat: string): Promise<Restored> {
   const directory = serverDirectory(flags);
   const files = serverFiles(directory);
   const isConfigured = existsSync(files.registry);
@@ -126,7 +127,15 @@ async function toServer(backup: PreparedBackup, name: string, flags: RestoreFlag
   const target = isConfigured ? registrySettings(files.registry, {}) : { directory };
   return withDirectoryOwnership(directory, async () => {
     const savedTo = await restoreBackup(backup, { ...optionsOf(name, flags), target });
-    const notes = restoreServerFiles(files, backup.server, readBackupRootCertificate(backup, name));
+    let notes: readonly string[];
+    try {
+      notes = restoreServerFiles(files, backup.server, readBackupRootCertificate(backup, name));
+    } catch (error) {
+      const saved = savedTo === undefined ? '' : ` (the previous one is ${savedTo})`;
+      const problem = `the store was restored${saved}, but the other files in ${directory} were not: ${errorMessage(error)}`;
+      const message = `${problem}; before you start the server, fix that and run: ${repeat}`;
+      throw new CommandError(STATUS.failed, message, { cause: error });
+    }
     const start = `xylem server${flags.dir === undefined ? '' : ` --dir ${directory}`}`;
     return { savedTo, notes: [...notes, `next, start the server: ${start} (add --yes to install it as a service)`] };
   });

@@ -1,5 +1,6 @@
 import { mkdirSync } from 'node:fs';
 import { join } from 'node:path';
+import { errorMessage } from '@xylem/base';
 import { restoreEmbeddedStore, restoreEtcdStore, revisionAfterRestore } from '@xylem/store';
 import type { Snapshot } from '@xylem/store';
 import { activeRoot, decodeTrust, TRUST_KEY } from '@xylem/trust/pki';
@@ -74,7 +75,13 @@ export async function restoreBackup(
 async function savePrevious(settings: RegistrySettings, snapshot: Snapshot): Promise<string> {
   const directory = getRegistryDataDir(settings);
   const path = join(directory, `before-restore-${backupFileName(settings.id, Date.now(), false)}`);
+  const bytes = await encodeBackup(buildBackup(settings, snapshot, 'etcd'));
   mkdirSync(directory, { recursive: true, mode: 0o700 });
-  await writeBackupFile(path, await encodeBackup(buildBackup(settings, snapshot, 'etcd')));
+  await writeBackupFile(path, bytes).catch((error: unknown) => {
+    const problem = `cannot save the previous records to ${path}: ${errorMessage(error instanceof BackupError ? error.cause : error).split(',', 1)[0]}`;
+    const remedy =
+      'nothing was changed; free space on that disk or fix its permissions, and run the same command again';
+    throw new BackupError(`${problem}; ${remedy}`, { cause: error });
+  });
   return path;
 }

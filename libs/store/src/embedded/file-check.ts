@@ -19,8 +19,11 @@ const HEADER_BYTES = 100;
 
 const SQLITE_BUSY = 5;
 const SQLITE_CORRUPT = 11;
+const SQLITE_FULL = 13;
 const SQLITE_CANTOPEN = 14;
 const SQLITE_NOTADB = 26;
+/** The extended result code for an index of the write-ahead log that cannot grow. */
+const SQLITE_IOERR_SHMSIZE = 4_874;
 
 /** Throws a StoreFileError unless the file is an intact store with a supported schema. Never modifies the file. */
 export function checkStoreFile(path: string): void {
@@ -108,6 +111,14 @@ export function toStoreFileError(path: string, error: unknown): StoreFileError {
         cause,
       );
   }
+}
+
+/** Whether an error, or one of its causes, means that a disk or a quota is full. */
+export function isDiskFull(error: unknown): boolean {
+  if (!(error instanceof Error)) return false;
+  const { code } = describe(error);
+  if (code === SQLITE_FULL || code === 'ENOSPC' || code === 'EDQUOT') return true;
+  return ('errcode' in error && error.errcode === SQLITE_IOERR_SHMSIZE) || isDiskFull(error.cause);
 }
 
 /** SQLite's primary result code, or the system's error name. */

@@ -5,33 +5,70 @@ import type { MvccChange } from '../mvcc/store.ts';
 import { containsDeployment, maxRevision, leaseSeconds, RestoreRefusedError } from '../restore.ts';
 import type { RestoreRequest } from '../restore.ts';
 import { isDurable } from '../snapshot.ts';
-import { StoreFileError, StoreFileInUseError } from './file-check.ts';
+import { StoreFileError, StoreFileInUseError, isDiskFull } from './file-check.ts';
 import { STORE_FILE_NAME, openStoreFile, syncStoreDirectory } from './file.ts';
+
+/** The previous store was moved aside and could not be put back. */
+class HalfRenamedError extends Error {}
 
 /**
  * Atomically replaces the embedded store in `dataDir`. Returns the new path of the previous file, unless it was empty.
- * Throws a RestoreRefusedError if the store is in use, or if it is not empty and `force` is not set.
+ * Throws a RestoreRefusedError if the store is in use, if it is not empty and `force` is not set, or if the disk is full.
  */
 export function restoreEmbeddedStore(dataDir: string, request: RestoreRequest): string | undefined {
+  let aside: string | undefined;
+  try {
+    aside = replace(dataDir, request);
+  } catch (error) {
+    throw isDiskFull(error) && !(error instanceof HalfRenamedError) ? diskFullError(dataDir, error) : error;
+  }
+  syncStoreDirectory(dataDir);
+  return aside;
+}
+
+function diskFullError(dataDir: string, cause?: unknown): RestoreRefusedError {
+  const problem = `cannot write ${join(dataDir, STORE_FILE_NAME)}: the disk is full, and nothing was changed`;
+  return new RestoreRefusedError(`${problem}; free space on it and run the same command again`, { cause });
+}
+
+function replace(dataDir: string, request: RestoreRequest): string | undefined {
   const file = join(dataDir, STORE_FILE_NAME);
   mkdirSync(dataDir, { recursive: true, mode: 0o700 });
   const before = inspect(dataDir, request.force);
   const draft = mkdtempSync(join(dataDir, '.restore-'));
   try {
     write(draft, request.records, maxRevision(request.minRevision, before.revision) + 1n);
+    // Closing merges the log into the file, unless the disk is full.
+    if (existsSync(join(draft, `${STORE_FILE_NAME}-wal`))) throw diskFullError(dataDir);
     // Check again, because a registry may have started while the new file was being written.
     const { isEmpty } = inspect(dataDir, request.force);
     const aside = `${file}.before-restore-${Date.now()}`;
     // A log left by the previous file would be replayed into the new one.
-    for (const suffix of ['', '-wal', '-shm'].filter((each) => existsSync(file + each))) {
-      if (isEmpty) rmSync(file + suffix);
-      else renameSync(file + suffix, aside + suffix);
-    }
-    renameSync(join(draft, STORE_FILE_NAME), file);
-    syncStoreDirectory(dataDir);
+    const previous = ['', '-wal', '-shm']
+      .filter((suffix) => existsSync(file + suffix))
+      .map((suffix) => [file + suffix, (isEmpty ? join(draft, 'empty') : aside) + suffix] as const);
+    renameAll([...previous, [join(draft, STORE_FILE_NAME), file]]);
     return isEmpty ? undefined : aside;
   } finally {
     rmSync(draft, { recursive: true, force: true });
+  }
+}
+
+/** Renames all files or none. A longer name can need a new directory block, which a full disk refuses. */
+function renameAll([first, ...rest]: readonly (readonly [string, string])[]): void {
+  if (first === undefined) return;
+  const [from, to] = first;
+  renameSync(from, to);
+  try {
+    renameAll(rest);
+  } catch (error) {
+    try {
+      renameSync(to, from);
+    } catch (undoError) {
+      const message = `cannot move ${to} back to ${from}: ${String(undoError)}; rename it and its -wal file yourself`;
+      throw new HalfRenamedError(message, { cause: undoError });
+    }
+    throw error;
   }
 }
 
@@ -46,7 +83,8 @@ function inspect(dataDir: string, force: boolean): { readonly isEmpty: boolean; 
     if (!isEmpty && !force) throw new RestoreRefusedError(`${file} already contains a deployment; ${remedy}`);
     return { isEmpty, revision: state.revision };
   } catch (error) {
-    if (!(error instanceof StoreFileError)) throw error;
+    // A store that cannot be opened for lack of space is not damaged.
+    if (!(error instanceof StoreFileError) || isDiskFull(error)) throw error;
     if (error instanceof StoreFileInUseError) {
       throw new RestoreRefusedError(`${file} is in use; stop xylem server or the registry first`, { cause: error });
     }
@@ -69,7 +107,4 @@ function write(directory: string, records: RestoreRequest['records'], revision: 
   } finally {
     file.close();
   }
-  // Closing merges the log into the file, unless the disk is full.
-  if (existsSync(join(directory, `${STORE_FILE_NAME}-wal`)))
-    throw new Error(`cannot write to ${directory}; check that its disk is not full`);
 }
