@@ -239,6 +239,24 @@ describe('users, the policy and logins', LIMIT, () => {
     assert.equal((await xylem([...login, join(tempDir, 'password')])).status, 77);
   });
 
+  it('revoking a name that no user has suggests no command, and does not mark its next user', async () => {
+    const revoke = async (): Promise<string> => (await administer('identities', 'revoke', '--force', 'user/leadx')).out;
+    const listState = async (): Promise<string | undefined> =>
+      /^user\/leadx +(\w+)/m.exec((await administer('identities', 'ls')).out)?.[1];
+    assert.match(await revoke(), /closed; the registry has no user leadx, so there is no account to disable\n$/);
+    assert.equal(await listState(), 'revoked');
+    const password = ['--password-file', file('leadx-password', 'correct horse')];
+    assert.equal((await administer('users', 'add', 'leadx', ...password)).status, 0);
+    assert.equal(await listState(), undefined);
+    assert.equal((await xylem(['login', '--root', enrol, '--user', 'leadx', '--pin', pin, ...password])).status, 0);
+    assert.equal(await listState(), 'active');
+    assert.match(await revoke(), /to block future logins: xylem users disable leadx\n$/);
+    assert.equal(await listState(), 'revoked');
+    await administer('users', 'disable', 'leadx');
+    assert.match(await revoke(), /the user is already disabled\n$/);
+    await administer('users', 'rm', 'leadx');
+  });
+
   it('a policy file may have a byte order mark, and keeps its encoding when its version is renewed', async () => {
     const path = join(tempDir, 'encoded.yaml');
     for (const encode of [

@@ -4,7 +4,7 @@ import { AdminService } from '@xylem/wire/admin';
 import type { Command } from 'commander';
 import { hasExternalCa } from '../client/admin-client.ts';
 import type { Registry } from '../client/admin-client.ts';
-import { fetchIdentities, fetchUsers } from '../client/admin-lists.ts';
+import { fetchIdentities, fetchUser, fetchUsers } from '../client/admin-lists.ts';
 import { CommandError, STATUS } from '../terminal/exit.ts';
 import { formatSuggestion } from '../client/name-cache.ts';
 import { addCommandGroup, printFromRegistry, withAdminOptions } from './options.ts';
@@ -50,11 +50,19 @@ async function revokeIdentity(registry: Registry, identity: string, { reason, fo
     const text = `cannot revoke ${identity}: no such identity${formatSuggestion(identity, known, 'xylem identities ls')}`;
     throw new CommandError(STATUS.noHost, `${text} (to revoke it anyway, add --force)`);
   }
-  await channel.unary(AdminService.revoke, { identity, reason }, deadlineMs);
+  // Look the user up first, because administrators can revoke their own login.
   const next = identity.startsWith('user/')
-    ? `to block future logins: xylem users disable ${identity.slice('user/'.length)}`
+    ? await describeFutureLogins(registry, identity.slice('user/'.length))
     : `to let it join again: ${tokenCommand(identity)}`;
+  await channel.unary(AdminService.revoke, { identity, reason }, deadlineMs);
   return `${identity} has been revoked and its connections closed; ${next}\n`;
+}
+
+async function describeFutureLogins(registry: Registry, name: string): Promise<string> {
+  const user = await fetchUser(registry, name);
+  if (user === undefined) return `the registry has no user ${name}, so there is no account to disable`;
+  const word = name.includes("'") ? `"${name}"` : name;
+  return user.disabled ? 'the user is already disabled' : `to block future logins: xylem users disable ${word}`;
 }
 
 /** Returns the identities of all enrolled services and all users. */

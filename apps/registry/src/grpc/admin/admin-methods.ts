@@ -20,7 +20,7 @@ import { fleetMethods, fleetTokenToWire } from './fleet.ts';
 import { labelMethods } from './labels.ts';
 import { adminMethod } from './method.ts';
 import { siteMethods } from './sites.ts';
-import { getUserState } from './user-state.ts';
+import { getUserState, isRevokedPredecessor } from './user-state.ts';
 import { userMethods } from './users.ts';
 import { readPage } from './paging.ts';
 import { RegistryRequestError } from '../../state/request-error.ts';
@@ -73,7 +73,8 @@ function identityMethods(
 ): readonly MethodBinding[] {
   return [
     adminMethod(authorizer, AdminService.listIdentities, async (request) => {
-      const filter = (record: IdentityRecord): boolean => !isRemovedEphemeralDevice(record);
+      const filter = (record: IdentityRecord): boolean =>
+        !isRemovedEphemeralDevice(record) && !isRevokedPredecessor(store.mirror, record);
       const { records, nextPageToken } = await readPage(
         { store, prefix: IDENTITIES_PREFIX, decode: decodeIdentity, filter },
         request,

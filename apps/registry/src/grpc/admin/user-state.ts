@@ -1,8 +1,16 @@
 import { userKey } from '@xylem/trust/pki';
+import type { IdentityRecord } from '@xylem/trust/pki';
 import type { admin } from '@xylem/wire/admin';
 import { decodeUser } from '../../state/user-record.ts';
 import type { StoreMirror } from '../../state/mirror.ts';
 import { ADMIN_PREFIX } from '../../ca/own-identity.ts';
+
+/** Whether a user's name was revoked before the user was added. The user's first login replaces such a record. */
+export function isRevokedPredecessor(mirror: Pick<StoreMirror, 'get'>, { identity, revoked }: IdentityRecord): boolean {
+  if (revoked === undefined || !identity.startsWith('user/')) return false;
+  const text = mirror.get(userKey(identity.slice('user/'.length)));
+  return text !== undefined && (decodeUser(text)?.createdAtMs ?? 0) > revoked.atMs;
+}
 
 /** Returns whether a user is disabled or removed. The user's identity record does not contain this information. */
 export function getUserState(
