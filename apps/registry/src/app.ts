@@ -319,6 +319,7 @@ function createGrpcServer(
     audit,
     isAdmin: (user) => user.startsWith(ADMIN_PREFIX) || access.activePolicy.isAdmin(user),
     refusal: (identity, { notBeforeMs = 0 }) => services.callers.refusal(identity, notBeforeMs + BACKDATE_MS),
+    isDeactivated: (identity) => services.callers.isDeactivated(identity),
   });
   const longestTtlMs = Math.max(authority.certificateTtlMs, authority.userTtlMs);
   const webCertificate = () => acme && encodeAcmeStatus(acme);

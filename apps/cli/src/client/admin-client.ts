@@ -98,6 +98,7 @@ function connectRemedy({ stage }: ConnectError, { adminDir, isRelayed }: AdminRo
 
 function denialRemedy({ reason, detail }: StatusError, { adminDir }: AdminRoute): string {
   if (adminDir !== undefined) return `credentials were read from ${adminDir}`;
+  if (reason === 'deactivated') return 'your account is disabled or was removed, so ask an administrator';
   const isRevoked = (reason ?? legacyDenialReason(detail)) === 'revoked';
   return isRevoked ? 'log in again: xylem login' : 'xylem whoami shows your login';
 }

@@ -71,7 +71,15 @@ async function openLoggedIn(t: TestContext) {
     await changeRecords(store, { ...changes, [revocationKey('user/alice')]: undefined, [marker]: {} });
     await eventually(() => bench.registry.authority.store.mirror.get(marker) !== undefined);
   };
-  return { ...bench, store, listAllowed, withoutRevocation };
+  /** Returns the remedy of an HTTP route and the reason of a gRPC method. */
+  const readRefusal = async (): Promise<unknown[]> => {
+    const [address, tls] = [`127.0.0.1:${bench.registry.port}`, memoryTlsSource(own)];
+    const channel = new GrpcChannel({ address, tls, serverName: `registry.${DOMAIN}` });
+    const [result] = await Promise.allSettled([channel.unary(AdminService.putUser, enable, 20_000)]);
+    channel.close();
+    return [(await bench.send(ACCOUNT_PATH, { accessToken })).remedy, result.reason?.reason];
+  };
+  return { ...bench, store, listAllowed, readRefusal, withoutRevocation };
 }
 
 test('A101: without any revocation record, a disabled administrator can do nothing, nor can her old login later', async (t) => {
@@ -94,6 +102,17 @@ test("A102: without any revocation record, a removed user's login works neither 
   await putUser('alice');
   await withoutRevocation();
   assert.deepEqual(await listAllowed(), []);
+});
+
+test('only a user who can log in again is told to', async (t) => {
+  const { call, putUser, readRefusal } = await openLoggedIn(t);
+  const askAdministrator = ['your account is disabled or was removed, so ask an administrator', 'deactivated'];
+  await putUser('alice', { disabled: true });
+  assert.deepEqual(await readRefusal(), askAdministrator);
+  await putUser('alice', { disabled: false });
+  assert.deepEqual(await readRefusal(), ['run: xylem login', 'revoked']);
+  await call(AdminService.removeUser, { name: 'alice' });
+  assert.deepEqual(await readRefusal(), askAdministrator);
 });
 
 test('a login survives a rewrite by a format 2 registry, but not a user that such a registry disables', async (t) => {

@@ -17,6 +17,14 @@ export interface CallerCheckerDeps {
   readonly hasExternalCa: boolean;
 }
 
+/** Why a login is invalid, and what its holder can do. */
+export interface LoginRefusal {
+  readonly detail: string;
+  readonly remedy: string;
+}
+
+const LOG_IN = 'run: xylem login';
+const ASK_ADMINISTRATOR = 'your account is disabled or was removed, so ask an administrator';
 const USER = 'user/';
 const REVOKED = 'its certificate was revoked';
 /** How much older than its user a credential can be: logins may be backdated, and clocks differ. */
@@ -43,10 +51,26 @@ export class CallerChecker {
   }
 
   /** Like `refusal`, for clients that discard a refused login. Throws a StoreDownError until the users are loaded. */
-  finalRefusal(identity: string, issuedAtMs: number): string | undefined {
+  finalRefusal(identity: string, issuedAtMs: number): LoginRefusal | undefined {
     if (this.#deps.mirror.revision === 0n) throw new StoreDownError('the users are not loaded');
-    return this.refusal(identity, issuedAtMs);
+    const detail = this.refusal(identity, issuedAtMs);
+    return detail === undefined
+      ? undefined
+      : { detail, remedy: this.isDeactivated(identity) ? ASK_ADMINISTRATOR : LOG_IN };
   }
+
+  /** Whether the identity is a user who is known to be disabled or removed, so that a new login cannot help. */
+  isDeactivated(identity: string): boolean {
+    const { mirror, directory, hasExternalCa } = this.#deps;
+    if (!identity.startsWith(USER) || identity.startsWith(`${USER}${ADMIN_PREFIX}`) || mirror.revision === 0n)
+      return false;
+    return directory.get(identity.slice(USER.length)).record?.disabled ?? !hasExternalCa;
+  }
+}
+
+/** Returns the remedy for a reason from `findUserRefusal`. */
+export function chooseLoginRemedy({ record }: UserView): string {
+  return record === undefined || record.disabled ? ASK_ADMINISTRATOR : LOG_IN;
 }
 
 /** Returns a reason unless the user exists, is enabled, and is the one to whom a credential was issued at that time. */
@@ -63,5 +87,5 @@ export function findUserRefusal({ record, state }: UserView, issuedAtMs: number)
 export function requireValidUser(user: UserView, issuedAtMs: number): UserRecord {
   const refusal = findUserRefusal(user, issuedAtMs);
   if (refusal === undefined && user.record !== undefined) return user.record;
-  throw new RegistryRequestError('revoked', refusal ?? REVOKED, 'run: xylem login');
+  throw new RegistryRequestError('revoked', refusal ?? REVOKED, chooseLoginRemedy(user));
 }

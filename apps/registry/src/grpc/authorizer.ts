@@ -82,6 +82,8 @@ export interface RegistryAuthorizerOptions {
   readonly isAdmin: (user: string) => boolean;
   /** Returns why the peer must be rejected, such as a revocation, or undefined to accept it. */
   readonly refusal: (identity: string, peer: StreamPeer) => string | undefined;
+  /** Reports whether a rejected peer is a disabled or removed user. By default, none is. */
+  readonly isDeactivated?: (identity: string) => boolean;
   readonly audit: Pick<AuditLog, 'record'>;
 }
 
@@ -160,15 +162,17 @@ export class RegistryAuthorizer {
   }
 
   #identity(method: RegistryMethodPath, peer: StreamPeer): Identity {
-    const { domain, audit, refusal } = this.#options;
+    const { domain, audit, refusal, isDeactivated } = this.#options;
     const identity = parseIdentity(peer.uris, domain);
     if (identity.kind === 'problem') {
       const details = { source: peer.address, cause: 'identity' };
       audit.record({ kind: 'request.denied', actor: 'anonymous', subject: method, outcome: 'denied', details });
       throw new StatusError(Status.PERMISSION_DENIED, identity.detail);
     }
-    const why = refusal(formatIdentityPath(identity, domain), peer);
-    if (why !== undefined) throw this.#denied(method, identity, peer, why, 'revoked');
+    const path = formatIdentityPath(identity, domain);
+    const why = refusal(path, peer);
+    if (why !== undefined)
+      throw this.#denied(method, identity, peer, why, isDeactivated?.(path) === true ? 'deactivated' : 'revoked');
     return identity;
   }
 
@@ -177,7 +181,7 @@ export class RegistryAuthorizer {
     identity: Identity,
     peer: StreamPeer,
     why: string,
-    reason: 'role' | 'revoked' = 'role',
+    reason: 'role' | 'revoked' | 'deactivated' = 'role',
   ): StatusError {
     const { domain, audit } = this.#options;
     const details = { source: peer.address, cause: 'role' };

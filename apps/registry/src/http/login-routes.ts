@@ -27,6 +27,7 @@ import {
 } from '@xylem/trust/pki';
 import type { PresentedCertificate, SignedRequest } from '@xylem/trust/pki';
 import * as z from 'zod';
+import type { LoginRefusal } from '../access/callers.ts';
 import type { ActivePolicy } from '../access/active-policy.ts';
 import type { PublicationService } from '../access/publications.ts';
 import type { RouteRequest } from './request-handler.ts';
@@ -142,7 +143,7 @@ export interface LoginRouteDeps {
   readonly trust: () => string;
   readonly verifier: Pick<StatementVerifier, 'accessToken'>;
   /** Returns why a credential issued to `identity` at that time is invalid, if it is. See `CallerChecker`. */
-  readonly refusal: (identity: string, issuedAtMs: number) => string | undefined;
+  readonly refusal: (identity: string, issuedAtMs: number) => LoginRefusal | undefined;
 }
 
 /** Returns the login and user self-service routes. See "Enrolment" in docs/reference/protocol.md. */
@@ -249,7 +250,7 @@ export async function verifyAccessToken(
   const token = await verifier.accessToken(accessToken);
   if (token.kind === 'refused') throw new EnrolmentHttpError(401, 'token-refused', token.detail, LOG_IN);
   const revoked = refusal(`user/${token.content.user}`, token.issuedAtMs);
-  if (revoked !== undefined) throw new EnrolmentHttpError(401, 'revoked', revoked, LOG_IN);
+  if (revoked !== undefined) throw new EnrolmentHttpError(401, 'revoked', revoked.detail, revoked.remedy);
   return token;
 }
 
@@ -434,8 +435,11 @@ export function requireUser({ refusal }: LoginRouteDeps, presented: PresentedCer
   if (identity.kind !== 'user')
     throw new EnrolmentHttpError(400, 'invalid', 'this request requires a user certificate', '');
   const { user } = identity;
-  const ended = notAfterMs < Date.now() ? 'your login has expired' : refusal(`user/${user}`, issuedAtMs);
-  if (ended !== undefined) throw new EnrolmentHttpError(403, 'revoked', ended, LOG_IN);
+  const ended =
+    notAfterMs < Date.now()
+      ? { detail: 'your login has expired', remedy: LOG_IN }
+      : refusal(`user/${user}`, issuedAtMs);
+  if (ended !== undefined) throw new EnrolmentHttpError(403, 'revoked', ended.detail, ended.remedy);
   return user;
 }
 

@@ -3,6 +3,7 @@ import { addressLimitKey } from '@xylem/service';
 import type { AuditLog } from '@xylem/trust/audit';
 import { CsrError, csrKeyFingerprint, keyFingerprint, loginId, pemToDer, verifyCertificate } from '@xylem/trust/pki';
 import type { StatementSigner } from '@xylem/trust/tokens';
+import type { LoginRefusal } from '../access/callers.ts';
 import type { CaService } from '../ca/ca-service.ts';
 import { runAudited } from '../state/audited-change.ts';
 import { DeviceLoginStore, hashDeviceCode } from '../state/device-login-records.ts';
@@ -21,7 +22,7 @@ export interface DeviceLoginDeps {
   readonly signer: Pick<StatementSigner, 'accessToken'>;
   readonly audit: AuditLog;
   /** Returns why a credential issued to `identity` at that time is invalid, or undefined if it is valid. */
-  readonly refusal: (identity: string, issuedAtMs: number) => string | undefined;
+  readonly refusal: (identity: string, issuedAtMs: number) => LoginRefusal | undefined;
 }
 
 type DeviceDescription = Pick<DeviceLoginRecord, 'request' | 'machine' | 'account' | 'system' | 'user'>;
@@ -164,7 +165,7 @@ export class DeviceLoginService {
     const { user, certificate, issuedAtMs, notAfterMs, mfaAtMs } = approval;
     if (notAfterMs <= Date.now()) throw codeExpiredError();
     const refusal = this.#deps.refusal(`user/${user}`, issuedAtMs);
-    if (refusal !== undefined) throw new EnrolmentHttpError(403, 'revoked', refusal, LOG_IN_AGAIN);
+    if (refusal !== undefined) throw new EnrolmentHttpError(403, 'revoked', refusal.detail, refusal.remedy);
     const login = loginId(user, issuedAtMs);
     const accessToken = signer.accessToken({ user, domain, login }, notAfterMs - issuedAtMs, issuedAtMs);
     if (mfaAtMs !== undefined) await logins.mfa.sessions.record(hashAccessToken(accessToken), mfaAtMs, notAfterMs);

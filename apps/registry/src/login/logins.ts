@@ -7,7 +7,7 @@ import type { VersionedRecord } from '@xylem/trust/pki';
 import type { AccessToken, SignOnFinishRequest, SignOnStartRequest, StatementSigner } from '@xylem/trust/tokens';
 import { RateQuota } from '@xylem/base';
 import { addressLimitKey } from '@xylem/service';
-import { findUserRefusal } from '../access/callers.ts';
+import { chooseLoginRemedy, findUserRefusal } from '../access/callers.ts';
 import type { PasswordHasher } from '../access/passwords.ts';
 import { runAudited } from '../state/audited-change.ts';
 import { isSignedBy } from '../access/ssh-key.ts';
@@ -287,7 +287,7 @@ export class LoginService {
     const read = await this.#deps.users.read(user);
     const refusal = findUserRefusal(read, issuedAtMs);
     if (refusal === undefined && read.record !== undefined) return read.record;
-    throw new EnrolmentHttpError(401, 'revoked', refusal ?? '', 'run: xylem login');
+    throw new EnrolmentHttpError(401, 'revoked', refusal ?? '', chooseLoginRemedy(read));
   }
 
   /** Checks the password of a user who is already logged in. Attempts are limited per user, from all networks. */
