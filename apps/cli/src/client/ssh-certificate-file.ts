@@ -43,8 +43,8 @@ export function writeCachedSshLogin(
 }
 
 /**
- * Saves the certificate that covers `account` in a file of its own, and returns its name. The usual file may be rewritten
- * at any moment for a login to another account.
+ * Saves the certificate that covers `account` in a file of its own, and returns the name of the key file by which ssh
+ * finds it. The usual file may be rewritten at any moment for a login to another account.
  */
 export function writeAccountCertificate(
   identityDir: string,
@@ -53,8 +53,8 @@ export function writeAccountCertificate(
   account: string,
 ): string {
   const bound = findPortBound(login, account);
-  const name = `${sshFileName(target)}.${bound === undefined ? 'node' : 'port'}-cert.pub`;
-  writeKeyFile(join(identityDir, 'ssh', name), `${(bound ?? login).certificate}\n`);
+  const name = `${sshFileName(target)}.${bound === undefined ? 'node' : 'port'}`;
+  writeKeyFile(join(identityDir, 'ssh', `${name}-cert.pub`), `${(bound ?? login).certificate}\n`);
   return name;
 }
 

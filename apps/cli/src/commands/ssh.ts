@@ -174,8 +174,7 @@ async function resolveLogin(
   const loginOptions = [
     // ssh splits an option's value at spaces, and interprets quotes in it.
     ['User', /[ '#]/.test(as) ? `"${as}"` : as] as const,
-    ...(login === undefined ? [] : [loginOption(setup)]),
-    ...(login?.portBound === undefined ? [] : [certificateOption(setup.config, target, login, as)]),
+    ...(login === undefined ? [] : [accountOption(setup, target, login, as)]),
     ...(signer === undefined
       ? []
       : ([
@@ -189,14 +188,24 @@ async function resolveLogin(
   return { login, as, loginOptions };
 }
 
-function certificateOption(
-  { identityDir }: ClientConfig,
+/** Returns the option that selects the key with the certificate for one account. */
+function accountOption(
+  setup: SshSetup,
   target: string,
   login: CachedSshLogin,
   account: string,
 ): readonly [name: string, value: string] {
+  if (login.portBound === undefined) return loginOption(setup);
+  const { identityDir } = setup.config;
   const name = writeAccountCertificate(identityDir, target, login, account);
-  return ['CertificateFile', sshConfigPath(resolvePath(identityDir, 'ssh'), name.replaceAll('%', '%%'))];
+  linkKey(identityDir, join(identityDir, 'ssh', name));
+  return ['IdentityFile', sshConfigPath(resolvePath(identityDir, 'ssh'), name.replaceAll('%', '%%'))];
+}
+
+/** Makes the user's key available under a name, because ssh pairs a certificate with its key by the file name. */
+function linkKey(identityDir: string, path: string): void {
+  if (!canUseSymlinks()) writeKeyFile(path, readIdentityDirectory(identityDir).material.key);
+  else if (!existsSync(path)) symlinkSync(join('..', 'key.pem'), path);
 }
 
 /**
@@ -394,9 +403,7 @@ async function sshLogin(
   if (certificate === '') throw new CommandError(STATUS.denied, denial);
   const issued = { issuedAtMs, notAfterMs, logins, certificate, portBound };
   makePrivateDirectory(join(identityDir, 'ssh'));
-  const key = sshFilePath(config, target);
-  if (!canUseSymlinks()) writeKeyFile(key, readIdentityDirectory(identityDir).material.key);
-  else if (!existsSync(key)) symlinkSync(join('..', 'key.pem'), key);
+  linkKey(identityDir, sshFilePath(config, target));
   writeCachedSshLogin(identityDir, target, issued, wanted);
   return issued;
 }

@@ -181,6 +181,12 @@ const PATH_OPENINGS = {
     shell('ssh-other-port', BOB, 'deploy', undefined, 'web:ssh2'),
     shell('terminal', BOB, 'root', undefined, 'web:ssh2'),
     shell('gateway-shell', BOB, 'deploy'),
+    policy([
+      rule('host', 'allow', 'bob', { nodes: ['web:ssh'], logins: ['root', 'deploy'] }),
+      rule('container', 'allow', 'bob', { nodes: ['web:ssh2'], logins: ['root'] }),
+    ]),
+    shell('ssh', BOB, 'root'),
+    shell('ssh', BOB, 'deploy'),
   ],
 } satisfies Record<string, readonly Step[]>;
 
