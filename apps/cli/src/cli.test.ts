@@ -182,7 +182,11 @@ describe('xylem', LIMIT, () => {
     const strict = await FakeRootProxy.start({ graceMs: 300, lastWordsMs: 100 });
     t.after(() => strict.close());
     const identityDir = await strict.identity(directory, { kind: 'user', user: 'cem' }, FIRST_TTL_MS);
-    const server = createServer((socket) => socket.on('error', () => {}));
+    // The fake root proxy keeps the node's connection open for a resume that never comes.
+    const server = createServer((socket) => {
+      socket.on('error', () => {});
+      t.after(() => socket.resetAndDestroy());
+    });
     servers.push(server);
     strict.answers.set('idle.berlin', { port: await listen(server) });
     const child = start(['--root', strict.address, '--identity-dir', identityDir, 'connect', 'idle.berlin:7']);
