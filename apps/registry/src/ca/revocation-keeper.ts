@@ -1,4 +1,4 @@
-/** Keeps revocations in force that an earlier release stored for too short a time, or has already let expire. */
+/** Extends or recreates the revocations that an earlier release stored for too short a time. */
 import {
   IDENTITIES_PREFIX,
   MAX_CREDENTIAL_LIFETIME_MS,
